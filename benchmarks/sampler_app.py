@@ -1,4 +1,4 @@
-"""The endpoints through which a learner samples and scores, for servers that stand in for vLLM. Loads no torch."""
+"""The endpoints through which a learner samples, for servers that stand in for vLLM. Loads no torch."""
 
 from abc import ABC, abstractmethod
 from collections.abc import AsyncIterator, Sequence
@@ -7,7 +7,7 @@ from typing import NamedTuple
 
 from starlette.applications import Starlette
 from starlette.requests import Request
-from starlette.responses import JSONResponse, PlainTextResponse, StreamingResponse
+from starlette.responses import PlainTextResponse, StreamingResponse
 from starlette.routing import Route
 
 from gvm_vllm.samples_wire import Call, EndLine, SampleLine, pack_logprobs, read_call, write_line
@@ -30,7 +30,6 @@ class SamplerApp(ABC):
             routes=[
                 Route("/health", lambda _: PlainTextResponse("")),
                 Route("/gvm/v1/samples", self._samples, methods=["POST"]),
-                Route("/inference/v1/generate", self._score, methods=["POST"]),
                 *routes,
             ]
         )
@@ -43,10 +42,6 @@ class SamplerApp(ABC):
     @abstractmethod
     def responses(self, call: Call) -> AsyncIterator[Response]:
         """One response for each row of the call, in their order."""
-
-    @abstractmethod
-    async def logprobs(self, token_ids: Sequence[int]) -> list[float]:
-        """log π(token t | tokens before t) for t = 1 … len − 1, in nats."""
 
     def decode(self, token_ids: Sequence[int]) -> str:
         """The text in which to look for stop strings."""
@@ -84,11 +79,3 @@ class SamplerApp(ABC):
                 return Response(token_ids[:num], whole.logprobs[:num], is_finished=True)
         is_whole = len(token_ids) == len(whole.token_ids)
         return Response(token_ids, whole.logprobs[: len(token_ids)], is_finished=whole.is_finished and is_whole)
-
-    async def _score(self, request: Request) -> JSONResponse:
-        token_ids = (await request.json())["token_ids"]
-        async with self.answering():
-            scores = await self.logprobs(token_ids)
-            logprobs = [{str(token): {"logprob": score}} for token, score in zip(token_ids[1:], scores, strict=True)]
-            choice = {"weight_versions": [{"version": self.version}]}
-            return JSONResponse({"choices": [choice], "prompt_logprobs": [None, *logprobs]})

@@ -5,7 +5,6 @@ Each row gives the same numbers whatever the other rows are, to the last bit, so
 
 import json
 from collections.abc import Sequence
-from itertools import pairwise
 from pathlib import Path
 
 import numpy as np
@@ -30,10 +29,6 @@ class Engine:
         scale = np.sqrt((embedded**2).mean(1, keepdims=True) + self._epsilon)
         self._logits = (embedded / scale * weights["model.norm.weight"]) @ weights["lm_head.weight"].T
         self._logprobs = _log_softmax(self._logits)
-
-    def score(self, token_ids: Sequence[int]) -> list[float]:
-        """log π(token t | token before t) for t = 1 … len − 1, in nats."""
-        return [float(self._logprobs[pair]) for pair in pairwise(token_ids)]
 
     def draw(self, prompt: Sequence[int], seed: int, *, max_tokens: int, temperature: float) -> Response:
         """One response; temperature 0 is greedy."""

@@ -9,7 +9,7 @@ real servers' code (`gvm_vllm.shards`). Each sample takes a moment, so that ther
 import asyncio
 import os
 import sys
-from collections.abc import AsyncIterator, Sequence
+from collections.abc import AsyncIterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import asynccontextmanager
 from multiprocessing import Pipe, Process
@@ -109,10 +109,6 @@ class Server(sampler_app.SamplerApp):
         for prompt, seed in call.rows:
             yield await self._engine.call("draw", call.prompts[prompt], seed, **options)
             await asyncio.sleep(_SECONDS_PER_SAMPLE)
-
-    async def logprobs(self, token_ids: Sequence[int]) -> list[float]:
-        """See `SamplerApp.logprobs`."""
-        return list(await self._engine.call("score", token_ids))
 
     async def _pause(self, _: Request) -> Response:
         self._is_open.clear()

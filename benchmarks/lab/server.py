@@ -48,10 +48,6 @@ class SamplerServer(SamplerApp):
         ):
             yield response
 
-    async def logprobs(self, token_ids: Sequence[int]) -> list[float]:
-        """See `SamplerApp.logprobs`."""
-        return await asyncio.get_running_loop().run_in_executor(self._worker, self._sampler.score, token_ids)
-
     def decode(self, token_ids: Sequence[int]) -> str:
         """See `SamplerApp.decode`."""
         return str(self._tokenizer.decode(list(token_ids)))

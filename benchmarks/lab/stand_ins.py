@@ -27,6 +27,7 @@ from gvm_trainer.engine.gang import Gang
 from gvm_trainer.engine.update_stats import UpdateStats
 from gvm_trainer.losses.stats import LossStats
 from gvm_trainer.samples import SequenceScore, TrainingSample
+from gvm_trainer.weight_sync.probes import PROBE_TOKENS
 
 ROOT = Path(__file__).parents[2]
 UPDATES = 2
@@ -82,7 +83,7 @@ class Learner:
     def broadcast_call(self, method: str, *args: Any) -> None:
         """Does nothing, because there are no other ranks."""
 
-    def update(self, samples: Sequence[TrainingSample], position: int) -> UpdateStats:
+    def update(self, samples: Sequence[TrainingSample], position: int, *_: Any) -> UpdateStats:
         """See `Engine.update`."""
         self._is_amid_updates = True
         self._update()
@@ -161,13 +162,10 @@ class Servers:
         self.policy, self.version = number.item(), version
         return 8
 
-    def score(self, token_ids: Sequence[int]) -> list[float]:
-        """See `Sampler.score`."""
-        return [LOGPROB] * (len(token_ids) - 1)
-
-    def draw(self, rows: Sequence[Row], **_: Any) -> list[Response]:
+    def draw(self, rows: Sequence[Row], max_tokens: int, **_: Any) -> list[Response]:
         """See `Sampler.draw`."""
-        self._draw(len(rows))
+        if max_tokens > PROBE_TOKENS:
+            self._draw(len(rows))
         chosen = [np.random.default_rng((self.policy, row.seed)).integers(len(self._responses)) for row in rows]
         drawn = [self._responses[at] for at in chosen]
         return [Response(token_ids, [LOGPROB] * len(token_ids), is_finished=True) for token_ids in drawn]

@@ -20,7 +20,7 @@ class InstantServers(SamplerApp):
 
     def __init__(self, text: Sequence[int], endings: Sequence[Sequence[int]], logprob: float, version: Any) -> None:
         super().__init__(max_model_len=2 * MOST_TOKENS, vocab_size=2**31)
-        self._logprob, self._version = logprob, version
+        self._version = version
         drawn = np.sort(np.random.default_rng(0).lognormal(0, 0.8, 1000 * _NUM_KINDS))[500::1000]
         self._rests = []
         for number, length in enumerate(drawn * MEAN_TOKENS / drawn.mean()):
@@ -37,10 +37,6 @@ class InstantServers(SamplerApp):
     def responses(self, call: Call) -> AsyncIterator[Response]:
         """Encoding them would take longer than reading them."""
         raise NotImplementedError
-
-    async def logprobs(self, token_ids: Sequence[int]) -> list[float]:
-        """See `SamplerApp.logprobs`."""
-        return [self._logprob] * (len(token_ids) - 1)
 
     async def _lines(self, call: Call) -> AsyncIterator[bytes]:
         for row, (_, seed) in enumerate(call.rows):

@@ -70,7 +70,7 @@ class Learner(stand_ins.Learner):
 
     gang: Gang
 
-    def update(self, samples: Sequence[TrainingSample], position: int) -> UpdateStats:
+    def update(self, samples: Sequence[TrainingSample], position: int, *_arguments: Any) -> UpdateStats:
         """See `Engine.update`."""
         shard = scatter(
             self.gang,

@@ -20,7 +20,9 @@ import torch.distributed as dist
 from gvm_api.spec import JobSpec
 from gvm_trainer.engine.engine import Engine
 from gvm_trainer.engine.gang import Gang
+from gvm_trainer.engine.update_gate import UpdateGate
 from gvm_trainer.factory.engine import build_engine
+from gvm_trainer.process.stopping import StoppedError
 from gvm_trainer.samples import TokenBaseline, TokenSequence, TrainingSample
 
 MINI_BATCHES = [slice(0, 7), slice(7, 14), slice(14, 21), slice(0, 1)]
@@ -154,6 +156,9 @@ def case(engine: Engine) -> dict[str, Any]:
     result["logprobs"] = [score.logprobs.tolist() for score in engine.score(sequences(), None, False)[0]]
     result["updates"] = [asdict(engine.update(samples()[part])) for part in MINI_BATCHES[:2]]
     result["poisoned"] = [engine.update(poisoned(value)) for value in (math.nan, math.inf)]
+    result["before_refusal"] = [s.logprobs for s in engine.score(samples()[MINI_BATCHES[0]], None, False)[0]]
+    refusing = UpdateGate(allows_step=lambda logprobs: result.update(at_gate=logprobs) or False)
+    result["refused"] = engine.update(samples()[MINI_BATCHES[0]], 0, refusing)
     result["updates"] += [asdict(engine.update(samples()[part])) for part in MINI_BATCHES[2:]]
     result["logprobs_after"] = [score.logprobs.tolist() for score in engine.score(sequences(), None, False)[0]]
     result["one"] = engine.score(sequences()[:1], coefficients()[:1], True)
@@ -212,6 +217,11 @@ def whole_case(spec: JobSpec, gang: Gang, directory: Path) -> dict[str, Any]:
         engine.leave_gpu()
         engine.take_gpu()
     result["uninterrupted"] = next_update(engine)
+    engine.save_state(str(directory / "before-stop")).result()
+    try:
+        engine.update(samples() * 2, 0, UpdateGate(should_stop=lambda: gang.is_leader))
+    except StoppedError:
+        engine.save_state(str(directory / "after-stop")).result()
     del engine
     gc.collect()  # one engine at a time: sharded loading is a switch of the whole process
     result["resumed"] = resumed_case(spec, gang, directory)

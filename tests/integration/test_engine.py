@@ -269,6 +269,20 @@ def test_an_update_that_is_not_finite_is_skipped_and_does_not_count(run: tuple[P
     # That the weights are as if it had not been, the comparison with plain PyTorch tells.
 
 
+@pytest.mark.parametrize("case", [*WHOLE, *BFLOAT16, *OFFLOAD, "bfloat16-lora"])
+def test_a_gate_sees_the_logprobs_of_all_ranks_and_can_refuse_the_step(run, case):
+    results = run[1]["cases"][case]
+    assert results["refused"].is_skipped
+    torch.testing.assert_close(results["at_gate"], results["before_refusal"], rtol=0, atol=1e-5)
+
+
+def test_a_stop_between_micro_batches_leaves_weights_and_optimiser_as_they_were(run):
+    saved = list(run[0].glob("**/before-stop/state/*.safetensors"))
+    assert len(saved) >= len(WHOLE)
+    for file in saved:
+        assert file.read_bytes() == Path(str(file).replace("before-stop", "after-stop")).read_bytes()
+
+
 @pytest.mark.parametrize("case", [case for case in WHOLE + CHECKPOINTING if case not in ADAPTER_NORMS])
 def test_scores_and_signed_sums_equal_autograds(run: tuple[Path, Results], case: str) -> None:
     results = run[1]["cases"][case]

@@ -108,5 +108,5 @@ def test_the_parity_check_fails_if_the_servers_get_two_images_swapped(tmp_path) 
     model = {"processorKwargs": {"do_image_splitting": False}}  # images of different lengths are caught earlier
     file = job(tmp_path, "idefics3", model=model, rollout=rollout, weightSync={"parityTolerance": None})
 
-    with pytest.raises(AssertionError, match="log-probabilities after images of servers and learner differ"):
+    with pytest.raises(AssertionError, match="sampled tokens after images differ from the learner"):
         finish(start(file, tmp_path / "run"), tmp_path / "run")

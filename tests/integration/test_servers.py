@@ -35,6 +35,7 @@ from gvm_api.resolved import CPU_BLOCK_SIZE
 from gvm_api.spec import JobSpec, LoraSpec, RewardSpec
 from gvm_cli.run.ports import free_ports
 from gvm_operator.children.containers import ADAPTER_MIDDLEWARE
+from gvm_trainer.engine.fingerprint import fingerprint
 from gvm_trainer.engine.model.adapter import add_adapter, weights
 from gvm_trainer.extensions.teacher.server import TeacherServer
 from gvm_trainer.records.prefix_cache import tokens_prefilled
@@ -46,13 +47,13 @@ from gvm_trainer.samples import Group, Prompt, Rollout, TrainingSample
 from gvm_trainer.weight_sync import (
     FilesystemWeightSync,
     HttpWeightSync,
-    ParityResult,
     WeightSync,
     WeightSyncError,
-    parity,
 )
-from gvm_trainer.weight_sync.arrival import Arrival, Fingerprinted
+from gvm_trainer.weight_sync.arrival import Arrival
 from gvm_trainer.weight_sync.control import ServerControl
+from gvm_trainer.weight_sync.fingerprints import Fingerprinted
+from gvm_trainer.weight_sync.parity import Difference
 from gvm_trainer.weight_sync.shards import Shard
 from gvm_vllm import engine_facts
 
@@ -194,16 +195,14 @@ def text_of(servers: Servers, completion: Completion) -> str:
     return decoder(servers.path).decode(prompt, completion.token_ids, is_cut_off=completion.finish_reason != "stop")
 
 
-def compare(servers: Servers, url: str, model: Qwen2ForCausalLM) -> ParityResult:
-    sequences = [(*PROMPT.token_ids, *completion.token_ids.tolist()) for completion in draw(servers, url, 4)]
-
-    async def run() -> ParityResult:
-        async with open_client(
-            [url],
-        ) as client:
-            return await parity(client, sequences, [score(model, tokens) for tokens in sequences])
-
-    return asyncio.run(run())
+def compare(servers: Servers, url: str, model: Qwen2ForCausalLM) -> Difference:
+    gaps = np.concatenate(
+        [
+            abs(c.logprobs - score(model, (*PROMPT.token_ids, *c.token_ids.tolist()))[len(PROMPT.token_ids) - 1 :])
+            for c in draw(servers, url, 4)
+        ]
+    )
+    return Difference(gaps.mean(), gaps.max(), len(gaps))
 
 
 async def call(url: str, step: Callable[[ServerControl], Coroutine[Any, Any, T]]) -> T:
@@ -626,6 +625,53 @@ def test_what_vllm_s_lora_support_cannot_use_is_an_error_of_the_sync(  # three a
     assert compare(servers, lora_server.url, model).max_abs < 1e-4
 
 
+DOWN = "model.layers.{}.mlp.down_proj.weight".format
+
+
+def sync_and_check(url, sync, weights_of_learner, faulty, base=None, *, is_merged=False):
+    """Send the learner's weights, which must pass, and then `faulty` ones in their place."""
+
+    async def run():
+        async with open_client([url]) as client:
+            arrival = Arrival(client, 30)
+            arrival.expected.base = {name: fingerprint(weight) for name, weight in (base or {}).items()}
+            arrival.expected.is_merged = is_merged
+            await sync.push(Fingerprinted(ListedWeights(weights_of_learner.items()), arrival.expected.sent), 1)
+            assert await arrival.check_fingerprints(version=1) == []
+            await sync.push(ListedWeights(faulty.items()), 2)
+            await arrival.check_fingerprints(version=2)
+
+    asyncio.run(run())
+
+
+@pytest.mark.parametrize(("fault", "num_wrong"), [("missed", 30), ("zeroed", 1), ("swapped", 2)])
+def test_fingerprints_find_any_change_of_the_weights(servers, tmp_path, fault, num_wrong):
+    old, new = (dict(load_policy(servers.path, noise=noise).state_dict()) for noise in (0.0, 1e-6))
+    changes = {
+        "missed": old,
+        "zeroed": {DOWN(1): torch.zeros_like(new[DOWN(1)])},
+        "swapped": {DOWN(1): new[DOWN(2)], DOWN(2): new[DOWN(1)]},
+    }
+    with pytest.raises(WeightSyncError, match=f"version 2, {num_wrong} of 30 weights are not the learner's"):
+        sync_and_check(servers.filesystem, open_sync("filesystem", servers, tmp_path), new, new | changes[fault])
+
+
+@pytest.mark.parametrize("is_merged", [True, False])
+def test_fingerprints_find_a_dropped_adapter_and_another_base_model(servers, lora_server, tmp_path, is_merged):
+    url = servers.http if is_merged else lora_server.url
+    adapter = {w.name: 1e-3 * w.read() for w in weights(with_adapter(servers.path, seed=0), trained_only=True)}
+    dropped = adapter | {name: torch.zeros_like(matrix) for name, matrix in adapter.items() if "lora_B" in name}
+    base, other = (dict(load_policy(servers.path, noise=noise).named_parameters()) for noise in (0.0, 1e-6))
+    with closing(http_sync(url, tmp_path / "weights")) as sync:
+        with pytest.raises(WeightSyncError, match="version 2, 28 of its adapter's 56 matrices are not the learner's"):
+            sync_and_check(url, sync, adapter, dropped, base, is_merged=is_merged)
+        with pytest.raises(WeightSyncError, match="version 1, it has another base model, in which 50 of 50 weights"):
+            sync_and_check(url, sync, adapter, adapter, other, is_merged=is_merged)
+        if is_merged:
+            with pytest.raises(WeightSyncError, match="version 2, 16 of 26 weights are not the learner's"):
+                sync_and_check(url, sync, adapter, {n: w.detach() for n, w in base.items()}, base, is_merged=True)
+
+
 def test_a_server_that_is_stopped_exits_although_a_request_waits_for_its_engine(lora_server: OwnServer) -> None:
     """Its engine is gone by then, so the request would never end."""
     httpx.post(f"{lora_server.url}/pause", params={"mode": "keep"}, timeout=60).raise_for_status()
@@ -679,11 +725,11 @@ def test_a_sync_that_misses_weights_is_found_although_parity_holds(
             arrival = Arrival(client, 30)
             assert await arrival.why_impossible() == ""
             await arrival.zero(PROMPT.token_ids)
-            await sync.push(Fingerprinted(ListedWeights(old.items()), arrival.fingerprints), 1)
-            await arrival.check(PROMPT.token_ids, version=1)
-            await Fingerprinted(ListedWeights(new.items()), arrival.fingerprints).read(list)
+            await sync.push(Fingerprinted(ListedWeights(old.items()), arrival.expected.sent), 1)
+            await arrival.check_changes(version=1)
+            await Fingerprinted(ListedWeights(new.items()), arrival.expected.sent).read(list)
             await sync.push(ListedWeights((name, (old if missed in name else new)[name]) for name in new), 2)
-            await arrival.check(PROMPT.token_ids, version=2)
+            await arrival.check_changes(version=2)
 
     with pytest.raises(WeightSyncError, match=f"the sync to version 2 {says}"):
         asyncio.run(run())

@@ -39,6 +39,8 @@ COMMON = {
 JOBS = {
     "grpo": {},
     "overlap": {"algorithm.maxStaleness": 1},
+    "long updates": {"learner.microBatchTokens": 20},
+    "long updates with overlap": {"learner.microBatchTokens": 20, "algorithm.maxStaleness": 1},
     "rare syncs": {"algorithm.maxStaleness": 2},
     "predictor and replay": {
         "algorithm.name": "raftpp",
@@ -47,7 +49,7 @@ JOBS = {
 }
 STAGES = {
     "sampling": (Schedule, "sample"),
-    "update": (Updater, "update"),
+    "update": (Updater, "_prepared"),
     "sync": (TrainingLoop, "sync"),
     "evaluation": (Evaluator, "run"),
     "checkpoint": (Checkpointer, "_start_save"),
@@ -119,6 +121,8 @@ def assert_same(resumed, expected, *, atol=0.0):
     [
         ("grpo", [("sampling", 3, 2), ("update", 1, 3), ("evaluation", 1, 4), ("sync", 3, 6)]),
         ("overlap", [("update", 2, 1), ("checkpoint", 1, 4), ("sync", 2, 5)]),
+        ("long updates", [("update", 3, 1), ("update", 2, 2)]),  # only an iteration's first update is abandoned
+        ("long updates with overlap", [("update", 3, 1)]),
         ("rare syncs", [("update", 1, 2)]),
         ("predictor and replay", [("sampling", 4, 3), ("sampling", 3, 5)]),
     ],

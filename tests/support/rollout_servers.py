@@ -38,15 +38,8 @@ def sample_lines(body: dict[str, Any], *versions: str) -> list[bytes]:
     return [json.dumps(line).encode() + b"\n" for line in (*reversed(lines), {"end": len(lines)})]
 
 
-def scores(body: dict[str, Any], version: str) -> dict[str, Any]:
-    """What vLLM would say of given tokens, were the logprob of token t −t."""
-    spans = [{"version": version, "start": 0, "end": 2}]
-    logprobs = [None] + [{str(t): {"logprob": -float(t)}} for t in body["token_ids"][1:]]
-    return {"choices": [{"weight_versions": spans}], "prompt_logprobs": logprobs}
-
-
 def num_samples(body: dict[str, Any]) -> int:
-    return len(body.get("rows", ["the one token of a score"]))
+    return len(body["rows"])
 
 
 class Servers(httpx.AsyncBaseTransport):
@@ -68,7 +61,7 @@ class Servers(httpx.AsyncBaseTransport):
             return httpx.Response(200, json=self.info) if self.info else httpx.Response(404)
         body = json.loads(request.content)
         self.queries.append(dict(request.url.params))
-        assert request.url.path == ("/gvm/v1/samples" if "rows" in body else "/inference/v1/generate")
+        assert request.url.path == "/gvm/v1/samples"
         self.bodies[host].append(body)
         self.in_flight[host] += num_samples(body)
         self.most_in_flight[host] = max(self.most_in_flight[host], self.in_flight[host])
@@ -84,9 +77,7 @@ class Servers(httpx.AsyncBaseTransport):
 
 def serving(version: str) -> Handler:
     async def handle(body: dict[str, Any]) -> httpx.Response:
-        if "rows" in body:
-            return httpx.Response(200, content=b"".join(sample_lines(body, version)))
-        return httpx.Response(200, json=scores(body, version))
+        return httpx.Response(200, content=b"".join(sample_lines(body, version)))
 
     return handle
 

@@ -44,6 +44,7 @@ from gvm_trainer.update import Updater
 from gvm_trainer.weight_sync import WeightSync
 from gvm_trainer.weight_sync.choice import weight_sync
 from gvm_trainer.weight_sync.colocation import Turns, with_gpu_turns
+from gvm_trainer.weight_sync.parity import ParityCheck
 from gvm_trainer.weight_sync.policy_sync import PolicySync
 from gvm_trainer.workers.services import Services
 from gvm_trainer.workers.setup import when_available
@@ -143,8 +144,11 @@ async def lead(
         if (mirror := uploader_of(spec, settings.run_dir, checkpoints, troubles)) is not None:
             await stack.enter_async_context(mirror.in_background())
         client, allocator = peers.client, peers.allocator
-        policy_sync = PolicySync(spec=spec, sync=peers.sync, client=client, collective=collective, metrics=measures)
-        measures.set_initial_values(parity_tolerance=policy_sync.tolerance, num_dropped=training.num_dropped)
+        parity = ParityCheck(spec=spec, client=client, collective=collective, metrics=measures, training=training)
+        policy_sync = PolicySync(
+            spec=spec, sync=peers.sync, client=client, collective=collective, metrics=measures, parity=parity
+        )
+        measures.set_initial_values(parity_tolerance=parity.tolerance, num_dropped=training.num_dropped)
         measures.follow_queues(rollout=lambda: client.num_waiting, verifier=lambda: reward.num_waiting)
         prices = await _prices(spec, collective, checkpoints)
         reporter = Reporter(
@@ -217,7 +221,7 @@ async def lead(
                 needs_positive_rewards=estimator.advantage.needs_positive_rewards,
                 warnings=lambda: reward.warnings,
             ),
-            updater=Updater(spec, estimator, extensions, collective=collective, reporter=reporter),
+            updater=Updater(spec, estimator, extensions, collective=collective, reporter=reporter, parity=parity),
             policy_sync=policy_sync,
             evaluator=Evaluator(
                 spec=spec,

@@ -4,8 +4,8 @@ An iteration draws rollouts, trains on them and sends the new policy to the serv
 servers draw the next rollouts while the learner trains on the current ones, and they only stop to load the new weights.
 Above 1, some iterations have no weight sync.
 
-A request to stop abandons sampling, a sync and an evaluation, but lets an iteration's updates finish. So the weights
-are those of a whole iteration, and are saved.
+A request to stop abandons sampling, a sync, an evaluation and an iteration's first update, but lets its later updates
+finish. So the weights are those of a whole iteration, and are saved.
 """
 
 import asyncio
@@ -32,7 +32,6 @@ from gvm_trainer.run_state import RunState
 from gvm_trainer.samples import Group, SampledBatch
 from gvm_trainer.schedules.base import Schedule
 from gvm_trainer.update import Updater
-from gvm_trainer.weight_sync.parity import image_probes, probes
 from gvm_trainer.weight_sync.policy_sync import PolicySync
 
 
@@ -82,7 +81,7 @@ class TrainingLoop:
         if algorithm.max_staleness and batch.iteration < algorithm.max_iterations:
             trained, state.ahead = await self._train_while_sampling(state, batch)
         else:
-            trained, state.ahead = await self._train(batch), None
+            trained, state.ahead = await self._train(state, batch), None
         state.count(batch)
         synced = await self._sync_if_due(state, batch)
         scores = await self._evaluate_if_due(state)
@@ -95,9 +94,9 @@ class TrainingLoop:
         )
         return await self._check_reward(batch)
 
-    async def _train(self, batch: SampledBatch) -> Trained:
+    async def _train(self, state: RunState, batch: SampledBatch) -> Trained:
         async with beside(self.reporter.record_samples(batch)) as recording:
-            trained = await self.updater.run(batch)
+            trained = await self.updater.run(batch, may_stop=self._is_resumable(state))
             with self.reporter.timed("records"):
                 await recording
         return trained
@@ -109,12 +108,8 @@ class TrainingLoop:
         return Synced()
 
     async def sync(self, state: RunState, groups: Sequence[Group] = ()) -> Synced:
-        """Load the policy of `state` into the servers, and compare them with the learner on the groups' tokens."""
-        synced = await self.policy_sync.push(
-            probes(self.spec, groups, self.training.prompts),
-            version=state.iteration,
-            with_images=image_probes(self.spec, groups, self.training),
-        )
+        """Load the policy of `state` into the servers, and check that they have it."""
+        synced = await self.policy_sync.push(groups, version=state.iteration)
         state.served_version = state.iteration
         return synced
 
@@ -199,7 +194,7 @@ class TrainingLoop:
         plan = await interruptible(planning, when=lambda: self._is_resumable(state) or self._stop_abandons_samples())
         started = time.perf_counter()
         async with beside(self.schedule.sample(plan)) as sampling:
-            trained = await self._train(batch)
+            trained = await self._train(state, batch)
             training_seconds = time.perf_counter() - started
             if self.spec.syncs_after(batch.iteration):
                 with self.reporter.timed("sync"), suppress(StoppedError):

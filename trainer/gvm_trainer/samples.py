@@ -105,6 +105,8 @@ class Rollout:
     """What the reward reads."""
     finish_reason: FinishReason
     policy_version: int
+    server: str = ""
+    """URL of the server that drew its last turn. Not saved."""
     reward: float | None = None
     reward_parts: Mapping[str, float] = field(default_factory=dict)
     """Each part's reward before its weight."""

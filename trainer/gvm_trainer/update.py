@@ -1,22 +1,28 @@
 """Training in one iteration: weighs its rollouts, and takes one optimiser step on each mini-batch."""
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import replace
+from functools import partial
 
 import numpy as np
 
 from gvm_api.spec import JobSpec
 from gvm_trainer.engine.collective import Collective
 from gvm_trainer.engine.scoring import score_rollouts
+from gvm_trainer.engine.update_gate import UpdateGate
 from gvm_trainer.engine.update_stats import UpdateStats
 from gvm_trainer.engine.update_watch import UpdateWatch, skipped_message
 from gvm_trainer.estimator.weighting import Estimator, training_samples, unfiltered
 from gvm_trainer.extension import Extension, MiniBatch
+from gvm_trainer.process import stopping
+from gvm_trainer.process.stopping import interruptible
 from gvm_trainer.process.termination import InvalidInputError
 from gvm_trainer.records.iteration_metrics import Trained, update_metrics
 from gvm_trainer.records.reporter import Reporter
 from gvm_trainer.records.work import Updates, num_with_gradient, training_work
-from gvm_trainer.samples import Group, SampledBatch, TrainingSample
+from gvm_trainer.samples import Group, Logprobs, SampledBatch, TrainingKey, TrainingSample
+from gvm_trainer.weight_sync.parity import ParityCheck
+from gvm_trainer.weight_sync.probes import Sampled, sampled_in
 
 
 class Updater:
@@ -30,16 +36,22 @@ class Updater:
         *,
         collective: Collective,
         reporter: Reporter,
+        parity: ParityCheck,
     ) -> None:
         self._spec, self._estimator, self._extensions = spec, estimator, extensions
-        self._collective, self._reporter = collective, reporter
+        self._collective, self._reporter, self._parity = collective, reporter, parity
         self._watch = UpdateWatch(has_own_loss="loss" in spec.algorithm.own_functions)
 
-    async def run(self, batch: SampledBatch) -> Trained:
-        """Weigh, train, and return the metrics."""
+    async def run(self, batch: SampledBatch, *, may_stop: bool = False) -> Trained:
+        """Weigh, train, and return the metrics.
+
+        Raises:
+            WeightSyncError: the rollouts are from another model. No step has been taken.
+            StoppedError: with `may_stop`, the process was asked to stop before the first step.
+        """
         batch = replace(batch, groups=await self._with_old_logprobs(batch.groups))
         with self._reporter.timed("train"):
-            updates = await self._train(batch.iteration, self._weigh(batch))
+            updates = await self._train(batch, self._weigh(batch), may_stop)
             trained = self._metrics(batch, updates)
             for extension in self._extensions:
                 trained = await extension.after_updates(batch, updates, trained)
@@ -47,9 +59,31 @@ class Updater:
 
     async def update(self, samples: Sequence[TrainingSample], position: int) -> UpdateStats:
         """One optimiser step, see `Engine.update`."""
+        return await self._collective.call(self._collective.engine.update, await self._prepared(samples), position)
+
+    async def _prepared(self, samples: Sequence[TrainingSample]) -> Sequence[TrainingSample]:
         for extension in self._extensions:
             samples = await extension.before_update(samples)
-        return await self._collective.call(self._collective.engine.update, samples, position)
+        return samples
+
+    async def _first_update(
+        self, samples: Sequence[TrainingSample], position: int, on_policy: Mapping[TrainingKey, Sampled], may_stop: bool
+    ) -> UpdateStats:
+        """An update whose forward pass is also the parity check. A suspicion is settled before the step."""
+        samples = await self._prepared(samples)
+        suspects: list[list[Sampled]] = []
+
+        def agrees_with_servers(logprobs: Sequence[Logprobs]) -> bool:
+            scores = {on_policy[s.key]: row for s, row in zip(samples, logprobs, strict=True) if s.key in on_policy}
+            suspects.extend(self._parity.suspects(list(scores), list(scores.values())))
+            return not suspects
+
+        update = partial(self._collective.call, self._collective.engine.update, samples, position)
+        gate = UpdateGate(should_stop=lambda: may_stop and stopping.is_requested())
+        stats = await update(replace(gate, allows_step=agrees_with_servers))
+        for suspect in suspects:
+            await interruptible(self._parity.judge(suspect), when=lambda: may_stop)
+        return await update(gate) if suspects else stats
 
     async def _with_old_logprobs(self, groups: list[Group]) -> list[Group]:
         """Compute the learner's log-probabilities before the first update, if they are needed and not known yet."""
@@ -74,12 +108,22 @@ class Updater:
             mini_batches = extension.weigh(batch, mini_batches)
         return mini_batches
 
-    async def _train(self, iteration: int, mini_batches: Sequence[MiniBatch]) -> Updates:
+    async def _train(self, batch: SampledBatch, mini_batches: Sequence[MiniBatch], may_stop: bool) -> Updates:
         """One optimiser step for each mini-batch that has something to train on."""
-        updates = []
+        on_policy = {} if batch.staleness else sampled_in(batch.groups)
+        first = next((mini_batch.samples for mini_batch in mini_batches if mini_batch.samples), ())
+        # A wrong server's samples may all be rejected, so that no update would ever compare them.
+        compared = {on_policy[sample.key].server for sample in first if sample.key in on_policy}
+        if others := [sample for sample in on_policy.values() if sample.server not in compared]:
+            await interruptible(self._parity.spot_check(others), when=lambda: may_stop)
+        iteration = batch.iteration
+        updates: list[tuple[Sequence[TrainingSample], UpdateStats]] = []
         for number, mini_batch in enumerate(mini_batches):
-            if samples := mini_batch.samples:
-                updates.append((samples, await self.update(samples, (iteration - 1) * len(mini_batches) + number)))
+            samples, position = mini_batch.samples, (iteration - 1) * len(mini_batches) + number
+            if samples and not updates:
+                updates.append((samples, await self._first_update(samples, position, on_policy, may_stop)))
+            elif samples:
+                updates.append((samples, await self.update(samples, position)))
             self._reporter.fraction("train", (number + 1) / len(mini_batches))
         steps = [stats for _, stats in updates]
         if message := skipped_message(iteration, steps):

@@ -1,4 +1,4 @@
-"""Multiplies by large float32 weights faster on CPUs.
+"""Multiplies by large weights faster on CPUs.
 
 vLLM's prefix cache shares only whole blocks, and only those of prompts. So a step often computes the same token in the
 same context many times: in a template's last tokens, in the rest of a group's prompt, and in responses that begin
@@ -6,8 +6,11 @@ alike. Such tokens are equal rows of a layer's input, and are multiplied once.
 
 torch computes a linear layer as x Wᵀ, which MKL divides badly among its threads if there are few rows. (W xᵀ)ᵀ is the
 same product, and up to twice as fast on an AMD EPYC.
+
+Without instructions for bfloat16, a product in float32 is up to three times as fast, even with the conversions.
 """
 
+from functools import cache
 from typing import Any
 
 import numpy as np
@@ -19,33 +22,52 @@ from gvm_vllm.private_names import replace
 _FEWEST_WEIGHTS = 2**17
 """For smaller matrices, comparing and transposing cost more than they save."""
 _MOST_TRANSPOSED_ROWS = 256
-_VECTOR_LENGTH = 8
+_VECTOR_LENGTH = 16
 """The transposed product is fastest if the number of rows is a multiple of this."""
+_CONVERTED_WEIGHTS = 2**21
+"""How many weights are converted to float32 at a time, so that they stay in the cache."""
 
 
 def linear(layer: Any, x: Tensor, weight: Tensor, bias: Tensor | None = None) -> Tensor:
     """x Wᵀ + b. Other cases are left to the function that vLLM has chosen for the layer."""
     matrix = weight.data  # without vLLM's subclass of Tensor, which slows down every operation
-    if matrix.dtype != torch.float32 or matrix.numel() < _FEWEST_WEIGHTS or x.ndim != 2:
+    if matrix.dtype not in (torch.float32, torch.bfloat16) or matrix.numel() < _FEWEST_WEIGHTS or x.ndim != 2:
         result: Tensor = layer.cpu_linear(x, weight, bias)
         return result
     rows, positions = distinct_rows(x)
-    if len(rows) > _MOST_TRANSPOSED_ROWS:
-        product = rows @ matrix.T
+    if matrix.dtype == torch.float32:
+        product = _product(rows, matrix, bias)
+    elif len(rows) <= _VECTOR_LENGTH // 2 or not _emulates_bfloat16():
+        product = layer.cpu_linear(rows, weight, bias)
     else:
-        if len(rows) > _VECTOR_LENGTH:
-            rows = torch.constant_pad_nd(rows, (0, 0, 0, -len(rows) % _VECTOR_LENGTH))
-        product = (matrix @ rows.T).T.contiguous()
-    product = product[: len(x)] if positions is None else product.index_select(0, positions)
+        parts = matrix.split(max(_CONVERTED_WEIGHTS // matrix.shape[1], 1))
+        product = torch.cat([_product(rows.float(), part.float()) for part in parts], dim=1)
+        product = (product if bias is None else product.add_(bias)).bfloat16()
+    return product if positions is None else product.index_select(0, positions)
+
+
+def _product(rows: Tensor, matrix: Tensor, bias: Tensor | None = None) -> Tensor:
+    if len(rows) > _MOST_TRANSPOSED_ROWS or len(rows) < 2:
+        return torch.nn.functional.linear(rows, matrix, bias)
+    columns = rows.new_zeros(rows.shape[1], len(rows) + -len(rows) % _VECTOR_LENGTH)
+    columns[:, : len(rows)] = rows.T
+    product = (matrix @ columns).T.contiguous()[: len(rows)]
     return product if bias is None else product.add_(bias)
+
+
+@cache
+def _emulates_bfloat16() -> bool:
+    return not any(has for name, has in torch.cpu.get_capabilities().items() if name.endswith("bf16"))
 
 
 def distinct_rows(x: Tensor) -> tuple[Tensor, Tensor | None]:
     """The distinct rows of `x`, and where each row of `x` is among them; or else `x` itself and None."""
-    bits = x.detach().numpy().view(np.int32)
-    _, firsts, positions = np.unique(bits.sum(axis=1, dtype=np.int64), return_index=True, return_inverse=True)
-    if len(firsts) == len(x) or not np.array_equal(bits[firsts[positions]], bits):  # other rows can have the same sum
+    bits = x.detach().view(torch.int32 if x.itemsize == 4 else torch.int16).numpy()
+    first_rows: dict[bytes, int] = {}
+    first_equal = [first_rows.setdefault(row.tobytes(), number) for number, row in enumerate(bits)]
+    if len(first_rows) == len(x):
         return x, None
+    firsts, positions = np.unique(first_equal, return_inverse=True)
     return x.index_select(0, torch.from_numpy(firsts)), torch.from_numpy(positions)
 
 

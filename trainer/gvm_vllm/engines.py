@@ -11,17 +11,17 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any, Literal
 
-from torch import Tensor, nn
+from torch import Tensor
 from vllm.distributed.weight_transfer.base import (
     WeightTransferEngine,
     WeightTransferInitInfo,
     WeightTransferUpdateInfo,
 )
 from vllm.model_executor.model_loader import get_model_loader
-from vllm.model_executor.model_loader.reload import finalize_layerwise_reload, initialize_layerwise_reload
-from vllm.platforms import current_platform
 
+from gvm_vllm.fingerprints import AdapterInputs, fingerprint, unquantised
 from gvm_vllm.merged_adapter import is_adapter, merged
+from gvm_vllm.reloading import can_load_in_place, load_in_place, reload
 from gvm_vllm.served_adapter import ServedAdapter
 from gvm_vllm.shards import HttpSource, Shard, Spool, WeightsRejectedError, iterate_tensors, stop_sharing, verify
 
@@ -54,7 +54,7 @@ class StagedUpdateInfo(WeightTransferUpdateInfo):  # type: ignore[misc]  # as ab
     shards: list[dict[str, Any]] = field(default_factory=list)
 
 
-class _StagedEngine(WeightTransferEngine[Any, StagedUpdateInfo]):  # type: ignore[misc]  # as above
+class StagedEngine(WeightTransferEngine[Any, StagedUpdateInfo]):  # type: ignore[misc]  # as above
     """Verifies files before loading them. Subclasses define where they come from."""
 
     update_info_cls = StagedUpdateInfo
@@ -65,6 +65,7 @@ class _StagedEngine(WeightTransferEngine[Any, StagedUpdateInfo]):  # type: ignor
 
     def __init__(self, *arguments: Any, **settings: Any) -> None:
         super().__init__(*arguments, **settings)
+        self.adapter_inputs = AdapterInputs()
         if self.vllm_config.lora_config is not None:
             self._served = ServedAdapter(self.model)
 
@@ -99,37 +100,49 @@ class _StagedEngine(WeightTransferEngine[Any, StagedUpdateInfo]):  # type: ignor
                 self._forget()
 
     def _load(self) -> None:
+        weights = iterate_tensors(self._paths, self._shards)
+        has_adapter = is_adapter(name for shard in self._shards for name in shard.tensors)
+        if has_adapter:
+            adapter = dict(weights)
+            self._record_inputs(adapter)
+            weights = iter(adapter.items())
         if self._served is not None:
-            self._served.replace(iterate_tensors(self._paths, self._shards))
+            self._served.replace(weights)
             return
-        weights = self._weights()
         try:
-            _pack_experts_again(self.model)
-            initialize_layerwise_reload(self.model)
-            # Quantisation adds scales to these afterwards, which are computed from the weights.
-            loadable = {name for name, _ in self.model.named_parameters()}
-            loaded = self.model.load_weights(weights)
-            finalize_layerwise_reload(self.model, self.model_config)
+            load = load_in_place if has_adapter and can_load_in_place(self.model, self.model_config) else reload
+            missing = load(self.model, self.model_config, self._merged(weights) if has_adapter else weights)
         except Exception as error:  # whatever the model's loader raises, the weights are now undefined
             raise WeightsUndefinedError(f"loading the fetched weights failed: {error!r}") from error
         # Layers that received nothing keep the old weights, but a policy must not mix two versions.
-        missing = sorted(({name for name, _ in self.model.named_parameters()} & loadable) - (loaded or set()))
         if missing:
             raise WeightsUndefinedError(f"no weights came for {', '.join(missing[:5])} ({len(missing)} in all)")
 
-    def _weights(self) -> Iterator[tuple[str, Tensor]]:
-        """The fetched weights. A fetched adapter is added to the weights that this server started with."""
-        fetched = iterate_tensors(self._paths, self._shards)
-        if not is_adapter(name for shard in self._shards for name in shard.tensors):
-            return fetched
+    def _record_inputs(self, adapter: dict[str, Tensor]) -> None:
+        dtype = self.model_config.dtype
+        base = self.adapter_inputs.base or {
+            name: fingerprint(weight.to(self.device, dtype)) for name, weight in unquantised(self._base_weights())
+        }
+        self.adapter_inputs = AdapterInputs(base, {name: fingerprint(matrix) for name, matrix in adapter.items()})
+
+    def _merged(self, adapter: Iterator[tuple[str, Tensor]]) -> Iterator[tuple[str, Tensor]]:
+        """The weights that this server started with, with the adapter added."""
+        names = getattr(self.model, "hf_to_vllm_mapper", None)
+        return merged(
+            self._base_weights(),
+            adapter,
+            dtype=self.model_config.dtype,
+            device=self.device,
+            renamed=str if names is None else names.get_rename_mapper().map_name,
+            on_merged=lambda name, weight: self.adapter_inputs.merged.update({name: fingerprint(weight)}),
+        )
+
+    def _base_weights(self) -> Iterator[tuple[str, Tensor]]:
         config = self.vllm_config.load_config
         # Mistral's models also come in files with other names for the weights, which vLLM would prefer.
         load_format = "hf" if config.load_format in ("auto", "mistral") else config.load_format
         loader = get_model_loader(replace(config, load_format=load_format, use_tqdm_on_load=False))
-        base = loader.get_all_weights(self.model_config, self.model)
-        names = getattr(self.model, "hf_to_vllm_mapper", None)
-        renamed = str if names is None else names.get_rename_mapper().map_name
-        return merged(base, fetched, dtype=self.model_config.dtype, device=self.device, renamed=renamed)
+        return iter(loader.get_all_weights(self.model_config, self.model))
 
     def finish_weight_update(self) -> None:
         """Delete files that were fetched but not loaded. The load stage itself finalises the model."""
@@ -144,7 +157,7 @@ class _StagedEngine(WeightTransferEngine[Any, StagedUpdateInfo]):  # type: ignor
         self._release()
 
 
-class HttpWeightEngine(_StagedEngine):
+class HttpWeightEngine(StagedEngine):
     """`gvm_http`: downloads shards from the learner's file server into a private directory."""
 
     init_info_cls = HttpInitInfo
@@ -173,7 +186,7 @@ class HttpWeightEngine(_StagedEngine):
             self._spool = None
 
 
-class FilesystemWeightEngine(_StagedEngine):
+class FilesystemWeightEngine(StagedEngine):
     """`gvm_filesystem`: reads shards from a directory shared with the learner, without copying them."""
 
     init_info_cls = FilesystemInitInfo
@@ -193,15 +206,3 @@ class FilesystemWeightEngine(_StagedEngine):
                 raise WeightsRejectedError(f"{shard.location}: lies outside {self._directory}")
             verify(shard, path)
         return paths
-
-
-def _pack_experts_again(model: nn.Module) -> None:
-    """Let vLLM pack the weights of experts after this reload too, as its kernel for CPUs expects them.
-
-    It only does so while there is no kernel yet, and would otherwise sample from a mixed-up model without any error.
-    """
-    if current_platform.is_cpu():
-        for module in model.modules():
-            method: Any = getattr(module, "quant_method", None)
-            if hasattr(method, "moe_kernel"):
-                method.moe_kernel = None

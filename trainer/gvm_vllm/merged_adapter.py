@@ -26,6 +26,7 @@ def merged(
     dtype: torch.dtype,
     device: torch.device,
     renamed: Callable[[str], str | None] = str,
+    on_merged: Callable[[str, Tensor], None] = lambda *_: None,
 ) -> Iterator[Named]:
     """The base weights, with the adapter added.
 
@@ -35,6 +36,7 @@ def merged(
         dtype: number format of the policy, on the learner and on this server.
         device: device on which to multiply the matrices.
         renamed: the server's name for a weight. Gemma 3's files and the learner have different ones.
+        on_merged: called with each weight to which the adapter was added.
 
     Raises:
         ValueError: a matrix does not match any weight.
@@ -45,7 +47,9 @@ def merged(
         layer = layers.get(renamed(name), "")
         if layer + _A in left:
             A, B = (left.pop(layer + suffix).to(device).float() for suffix in (_A, _B))
-            weight = rounded((B @ A).add_(weight.to(device, dtype)), dtype, seed=crc32(f"{layer}.weight".encode()))
+            total = weight.to(device, dtype).to(torch.float32, copy=dtype == weight.dtype).addmm_(B, A)
+            weight = rounded(total, dtype, seed=crc32(f"{layer}.weight".encode()))
+            on_merged(name, weight)
         yield name, weight
     if left:
         raise ValueError(f"the model has no weight for {min(left)}; the server must use the learner's model")
@@ -56,5 +60,9 @@ def rounded(values: Tensor, dtype: torch.dtype, *, seed: int) -> Tensor:
     if dtype != torch.bfloat16:
         return values.to(dtype)
     generator = torch.Generator(values.device).manual_seed(seed)
-    chance = torch.randint(1 << 16, values.shape, generator=generator, dtype=torch.int32, device=values.device)
-    return (values.view(torch.int32) + chance).bitwise_and_(-1 << 16).view(torch.float32).to(dtype)
+    rows, columns = (
+        torch.randint(1 << 16, (size,), generator=generator, dtype=torch.int32, device=values.device)
+        for size in values.shape
+    )
+    bits = (rows[:, None] ^ columns).add_(values.view(torch.int32))
+    return bits.bitwise_and_(-1 << 16).view(torch.float32).to(dtype)

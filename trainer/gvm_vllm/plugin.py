@@ -16,11 +16,14 @@ def register() -> None:
     from vllm import ModelRegistry, _custom_ops
     from vllm.distributed.weight_transfer.factory import WeightTransferEngineFactory
     from vllm.platforms import current_platform
+    from vllm.v1.worker.worker_base import WorkerBase
 
+    from gvm_vllm import fingerprints
     from gvm_vllm.cpu_linear import replace_linear
     from gvm_vllm.cpu_speculation import keep_temperatures
 
     use_pillow()
+    setattr(WorkerBase, fingerprints.WORKER_METHOD, fingerprints.of_worker)  # --worker-extension-cls stays the user's
     for module in ("gemma3", "idefics3"):
         model = f"{module.capitalize()}ForConditionalGeneration"
         ModelRegistry.register_model(model, f"gvm_vllm.models.{module}:{model}")

@@ -17,6 +17,7 @@ from vllm.exceptions import VLLMClientError
 from vllm.lora.request import LoRARequest
 from vllm.sampling_params import RequestOutputKind, SamplingParams
 
+from gvm_vllm import fingerprints
 from gvm_vllm.engine_facts import describe, num_processed
 from gvm_vllm.image_inputs import ImageInputs
 from gvm_vllm.samples_wire import (
@@ -45,7 +46,7 @@ _ALIVE = b"\n"
 
 
 class SamplesEndpoint:
-    """Answers `PATH` and `INFO_PATH`, and passes all other requests to the server's own routes."""
+    """Answers `PATH`, `INFO_PATH` and `fingerprints.PATH`, and passes all other requests to the server's own routes."""
 
     def __init__(self, app: "ASGIApp") -> None:
         self._app = app
@@ -57,6 +58,8 @@ class SamplesEndpoint:
             await self._sample(scope, receive, send)
         elif route == ("GET", INFO_PATH):
             await JSONResponse(describe(scope["app"].state.engine_client.vllm_config))(scope, receive, send)
+        elif route == ("GET", fingerprints.PATH):
+            await JSONResponse(await fingerprints.of_server(scope["app"].state.engine_client))(scope, receive, send)
         else:
             await self._app(scope, receive, send)
 

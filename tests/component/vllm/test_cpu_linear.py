@@ -5,6 +5,7 @@ from types import SimpleNamespace
 import pytest
 import torch
 
+from gvm_vllm import cpu_linear
 from gvm_vllm.cpu_linear import distinct_rows, linear
 
 
@@ -32,6 +33,16 @@ def test_rows_with_the_same_numbers_in_another_order_are_not_confused():
     torch.testing.assert_close(linear(None, x, weight), x @ weight.T, atol=1e-4, rtol=1e-5)
 
 
-@pytest.mark.parametrize("weight", [torch.empty(0), torch.ones(512, 256, dtype=torch.bfloat16)])
-def test_a_layer_that_vllm_has_packed_keeps_its_own_kernel(weight):
-    assert linear(SimpleNamespace(cpu_linear=lambda *_: "packed"), torch.ones(1, 256), weight) == "packed"
+def test_a_layer_that_vllm_has_packed_keeps_its_own_kernel():
+    assert linear(SimpleNamespace(cpu_linear=lambda *_: "packed"), torch.ones(1, 256), torch.empty(0)) == "packed"
+
+
+@pytest.mark.parametrize("is_emulated", [False, True])
+@pytest.mark.parametrize("num_tokens", [0, 3, 20])
+def test_a_product_in_bfloat16_is_rounded_once(monkeypatch, is_emulated, num_tokens):
+    monkeypatch.setattr(cpu_linear, "_emulates_bfloat16", lambda: is_emulated)
+    x, weight, bias = (torch.randn(shape).bfloat16() for shape in [(num_tokens, 256), (9000, 256), (9000,)])
+    product = linear(SimpleNamespace(cpu_linear=torch.nn.functional.linear), x.repeat(2, 1), weight, bias)
+    exact = torch.nn.functional.linear(x.float(), weight.float(), bias.float()).repeat(2, 1)
+    assert product.dtype == torch.bfloat16
+    torch.testing.assert_close(product.float(), exact, rtol=2**-8, atol=1e-4)

@@ -3,7 +3,7 @@
 import asyncio
 import math
 from collections import Counter
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
@@ -77,13 +77,13 @@ def test_token_frequencies_match_policy_probabilities(sampler: Sampler, tokenize
     assert sum(counts[token] for token in likely) > 1950
 
 
-def test_the_learner_s_client_draws_and_scores_through_the_lab_s_endpoints(
+def test_the_learner_s_client_draws_through_the_lab_s_endpoints(
     sampler: Sampler, tokenizer: PreTrainedTokenizerBase
 ) -> None:
     ids = tuple(asked(tokenizer, "133+257="))
     requests = [SampleRequest(token_ids=ids, seed=i) for i in range(5)]
 
-    async def ask() -> tuple[list[str], list[int], Sequence[float]]:
+    async def ask() -> tuple[list[str], list[int]]:
         with ThreadPoolExecutor(max_workers=1) as worker:
             async with RolloutClient(
                 ["http://sampler"],
@@ -98,12 +98,11 @@ def test_the_learner_s_client_draws_and_scores_through_the_lab_s_endpoints(
                 async with client.stream() as stream:
                     completions = await asyncio.gather(*map(stream.draw, requests))
                 texts = [tokenizer.decode(c.token_ids, skip_special_tokens=True) for c in completions]
-                return texts, [c.policy_version for c in completions], await client.prompt_logprobs(ids)
+                return texts, [c.policy_version for c in completions]
 
-    texts, versions, logprobs = asyncio.run(ask())
+    texts, versions = asyncio.run(ask())
     assert versions == [7] * 5
     assert any(text.endswith("#390") for text in texts)
-    assert logprobs == pytest.approx(sampler.score(ids), abs=1e-6)
 
 
 def test_settings_reach_fields_that_the_file_does_not_have_yet() -> None:

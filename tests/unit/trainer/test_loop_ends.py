@@ -26,7 +26,7 @@ from gvm_trainer.rewards.watch import RewardWatch
 from gvm_trainer.rollouts.client import RolloutError
 from gvm_trainer.run_state import RunState
 from gvm_trainer.samples import Group, PlanFigures, Prompt, Rollout, SampledBatch, Variances
-from gvm_trainer.weight_sync.parity import probes
+from gvm_trainer.weight_sync.probes import probe_contexts
 
 PROMPT = Prompt(id="a", text="12+9=", token_ids=(1, 5), answer="21")
 PLAN = PlanFigures(policy="uniform", predicted_variance=Variances(plan=1.0, uniform=1.0))
@@ -196,28 +196,12 @@ def test_a_learner_that_fails_does_not_wait_for_samples() -> None:
     assert given_up
 
 
-def test_parity_probes_handle_unsampled_and_single_token_prompts() -> None:
+def test_probes_continue_responses_with_room_to_spare_and_fall_back_on_the_training_set():
+    training = PromptSet(prompts=(PROMPT,), num_dropped=0)
     short = Prompt(id="b", text="?", token_ids=(4,), answer="")
-    spec, prompts = spec_of(), (PROMPT, short)
-    drawn = Group(prompt=short, rollouts=(failed(0),))
-    assert probes(spec, [Group(prompt=PROMPT), drawn], prompts) == [(4, 7)]
-    assert probes(spec, [Group(prompt=PROMPT)], prompts) == probes(spec, [], prompts) == [(1, 5), (4, 4)]
-
-
-@pytest.mark.parametrize(("max_response_tokens", "probed"), [(500, 699), (3000, 1024)])
-def test_a_probe_is_short_and_leaves_a_server_room_for_the_token_that_it_draws(
-    max_response_tokens: int, probed: int
-) -> None:
-    spec = spec_of(max_prompt_tokens=200, max_response_tokens=max_response_tokens)
-    prompt = Prompt(id="b", text="?", token_ids=(4,) * 200, answer="")
-    full = rollout_of("rejected", "b", token_ids=(7,) * max_response_tokens)
-    (probe,) = probes(spec, [Group(prompt=prompt, rollouts=(full,))], ())
-    assert len(probe) == probed
-
-
-def test_a_long_prompt_is_probed_in_part() -> None:
-    prompt = Prompt(id="b", text="?", token_ids=(4,) * 3000, answer="")
-    assert [len(probe) for probe in probes(spec_of(max_prompt_tokens=3000), [], [prompt])] == [1024]
+    drawn = Group(prompt=short, rollouts=(rollout_of("rejected", "b", token_ids=(7,) * 10),))
+    assert probe_contexts([Group(prompt=short), drawn, drawn], training, 4) == [(4, 7, 7), (4,), (1, 5)]
+    assert probe_contexts([drawn, drawn], training, 1) == [(4, 7, 7)]
 
 
 @pytest.mark.parametrize(

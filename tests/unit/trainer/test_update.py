@@ -6,6 +6,7 @@ from contextlib import nullcontext
 from dataclasses import replace
 from types import SimpleNamespace
 from typing import Any, cast
+from unittest.mock import AsyncMock
 
 import numpy as np
 import pytest
@@ -44,7 +45,7 @@ class Updates:
     async def call(self, function: Callable[..., Any], *arguments: Any) -> Any:
         return function(*arguments)
 
-    def _update(self, samples: list[TrainingSample], position: int) -> UpdateStats:
+    def _update(self, samples: list[TrainingSample], position: int, *_: Any) -> UpdateStats:
         assert position == 1, "the first iteration counts, although it made no update"
         self.batches.append(samples)
         means = dict.fromkeys(LossStats.__dataclass_fields__, 0.0)
@@ -92,7 +93,9 @@ def trained_on(
     replay = Replay(spec=spec, estimator=estimator, prices=GPU_LIKE, training=cast(Any, None), code_checksum="")
     replay.buffer.add(1, stored)
     fitting = [BaselineFitting(estimator.baseline, pytest.fail)] if estimator.baseline else []
-    updater = Updater(spec, estimator, [*fitting, replay], collective=cast(Any, updates), reporter=listener)
+    updater = Updater(
+        spec, estimator, [*fitting, replay], collective=cast(Any, updates), reporter=listener, parity=AsyncMock()
+    )
     plan = PlanFigures(policy="uniform", width=width)
     batch = SampledBatch(iteration=2, policy_version=1, groups=list(groups), plan=plan, sampling_seconds=1.0)
     asyncio.run(updater.run(batch))
@@ -170,7 +173,7 @@ def test_a_teacher_on_a_server_scores_every_sample_and_is_counted_in_the_metrics
     spec, updates = JobSpec.model_validate({"model": {"path": "m"}, "dataset": {"path": "d"}, **parts}), Updates()
     teacher = Distillation(spec, updates.engine, SimpleNamespace(score_samples=scored), pytest.fail)
     listener = SimpleNamespace(timed=nullcontext, fraction=lambda *_: None)
-    updater = Updater(spec, build_estimator(spec), [teacher], collective=updates, reporter=listener)
+    updater = Updater(spec, build_estimator(spec), [teacher], collective=updates, reporter=listener, parity=AsyncMock())
     groups, plan = [group("solved", "++", filters=False)], PlanFigures(policy="uniform")
     batch = SampledBatch(iteration=2, policy_version=1, groups=groups, plan=plan, sampling_seconds=1.0)
     trained = asyncio.run(updater.run(batch))

@@ -38,6 +38,7 @@ def _write_group(group: Group) -> dict[str, Any]:
 def _write_rollout(rollout: Rollout) -> dict[str, Any]:
     assert rollout.score is None, "rollouts are scored by the iteration that trains on them"
     entries = _entries(rollout)
+    del entries["server"]
     if rollout.episode is None:
         del entries["starts"], entries["episode"]
     else:

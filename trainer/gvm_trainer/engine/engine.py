@@ -26,6 +26,7 @@ from gvm_host.model_source import locate
 from gvm_trainer.disk.checksums import Sums
 from gvm_trainer.engine.deepspeed_config import deepspeed_config
 from gvm_trainer.engine.deepspeed_patches import choosing_optimizer, patch_deepspeed
+from gvm_trainer.engine.fingerprint import Fingerprint, fingerprint
 from gvm_trainer.engine.gang import Gang, Tensors
 from gvm_trainer.engine.grad_norms.gradients import require_closed_form, score_batch
 from gvm_trainer.engine.grad_norms.signed_gradients import SignedGradientSum
@@ -38,6 +39,7 @@ from gvm_trainer.engine.model.adapter import (
     without_adapter,
     write_adapter,
 )
+from gvm_trainer.engine.model.dither import dithered
 from gvm_trainer.engine.model.policy_model import TokenLogprobs, head_chunks
 from gvm_trainer.engine.model.prefix_check import kernel_fault, model_fault
 from gvm_trainer.engine.model.pretrained import (
@@ -55,6 +57,7 @@ from gvm_trainer.engine.scoring_batch import ScoringBatch, collate_scoring
 from gvm_trainer.engine.sketches import HeadSketch, SketchSum
 from gvm_trainer.engine.state.random_states import seed_everything
 from gvm_trainer.engine.state.saved_state import load_state, save_state
+from gvm_trainer.engine.update_gate import UpdateGate
 from gvm_trainer.engine.update_stats import UpdateStats
 from gvm_trainer.images.placement import ModelInput
 from gvm_trainer.losses.batching import TokenBatch, TrainingBatch, collate, collate_sequences
@@ -62,6 +65,7 @@ from gvm_trainer.losses.policy_loss import PolicyLoss
 from gvm_trainer.losses.stats import LossStats
 from gvm_trainer.losses.terms import TokenScores
 from gvm_trainer.process.hardware import RankFacts, survey
+from gvm_trainer.process.stopping import StoppedError
 from gvm_trainer.samples import Logprobs, Mask, SequenceScore, TokenSequence, TrainingSample
 
 
@@ -120,11 +124,16 @@ class Engine:
         """The module being trained."""
         return self.engine.module  # type: ignore[no-any-return]  # DeepSpeed has no type hints
 
-    def update(self, samples: Sequence[TrainingSample] | None, position: int = 0) -> UpdateStats:
+    def update(
+        self, samples: Sequence[TrainingSample] | None, position: int = 0, gate: UpdateGate | None = None
+    ) -> UpdateStats:
         """One optimiser step on the leader's mini-batch, divided among micro-batches and ranks.
 
         If the loss or the gradient is not finite, the step is skipped and not counted. `position` is the number of
         mini-batches before this one in the run, see `learning_rate`.
+
+        Raises:
+            StoppedError: the leader's `gate` has asked for that.
         """
         self._set_learning_rate(position)
         self.engine.train()
@@ -133,13 +142,19 @@ class Engine:
         shard = self._scatter(samples, lambda at: partial(collate, [samples[i] for i in at]))
         total = torch.zeros(1 + len(LossStats.__dataclass_fields__), dtype=torch.float64)
         rows: list[Tensors] = []
+        is_gated, gate, logprobs = self.gang.decide(gate is not None), gate or UpdateGate(), []
         for number, batch in enumerate(shard, start=1):
+            if is_gated and number > 1 and self.gang.decide(gate.should_stop()):
+                raise StoppedError
             self.engine.set_gradient_accumulation_boundary(number == len(shard))
             batch = batch.to(self.gang.device)
             reference_logprobs = self._reference_logprobs(batch)  # first, while there are no activations in memory
             scores, measured = self._forward(batch)
             rows.append(measured)
             loss, stats = self.loss(scores, batch, reference_logprobs)
+            logprobs.append(scores.logprobs.detach())
+            if is_gated and number == len(shard) and not self._allows_step(gate, shard, samples, logprobs):
+                loss = loss * math.nan  # every kind of optimiser then drops its gradients
             # DeepSpeed averages over ranks, but the loss is a sum. An infinite loss can have finite gradients.
             self.engine.backward(loss * self.gang.size * torch.where(loss.isfinite(), 1.0, math.nan))
             total += torch.cat([loss.detach().double().reshape(1).cpu(), stats.stacked().cpu()])
@@ -162,6 +177,12 @@ class Engine:
         if update_stats.is_skipped:
             self._forget_gradients()
         return update_stats
+
+    def _allows_step(
+        self, gate: UpdateGate, shard: Shard[Batch], samples: Sequence[TokenSequence], logprobs: list[Tensor]
+    ) -> bool:
+        gathered = self.gang.gather({"logprobs": torch.cat(logprobs).float().cpu()})["logprobs"]
+        return self.gang.decide(self.gang.is_leader and gate.allows_step(_by_sequence(gathered, shard, samples)))
 
     def _forward(self, batch: TrainingBatch) -> tuple[TokenScores, Tensors]:
         """The policy's scores of a micro-batch, and its rows of the arrays in `UpdateStats`."""
@@ -233,7 +254,7 @@ class Engine:
         sequences: Sequence[TokenSequence] | None,
         coefficients: np.ndarray | None,
         with_norms: bool,
-        temperature: float | None = None,
+        dither: float = 0.0,
     ) -> tuple[list[SequenceScore], list[float]]:
         """Log-probabilities, gradient norms, and ‖Σ_b c[b, k]·g_b‖² for each column of `coefficients`.
 
@@ -243,7 +264,7 @@ class Engine:
             sequences: B sequences.
             coefficients: [B, K], or None for no sums.
             with_norms: False only computes log-probabilities, which takes a single forward pass.
-            temperature: None is the policy's own, rollout.temperature.
+            dither: see `dithered`.
         """
         self.engine.eval()
         sequences = sequences or ()
@@ -254,7 +275,7 @@ class Engine:
             may_share=not with_norms,
         )
         signed = self._signed_sum(next(iter(shard)).coefficients.shape[1])
-        with self.policy.at_temperature(temperature):
+        with dithered(self.policy, dither, self.gang.device):
             scored = [self._score_batch(batch.to(self.gang.device), signed, with_norms=with_norms) for batch in shard]
         gathered = self.gang.gather(
             {name: torch.cat([batch_scores[name] for batch_scores in scored]).cpu() for name in scored[0]}
@@ -265,19 +286,10 @@ class Engine:
             sums = signed.sq_norms().tolist()
         if not self.gang.is_leader:
             return [], []
-        lengths = [int(sequences[i].is_scored.sum()) if i >= 0 else 0 for i in shard.order]
-        logprobs = shard.in_order(torch.split(gathered["logprobs"], lengths))
+        logprobs = _by_sequence(gathered["logprobs"], shard, sequences)
         norms = shard.in_order(gathered["grad_norms"].tolist())
-        return [
-            SequenceScore(
-                logprobs=_zero_outside_mask(sequence_logprobs, sequence.is_scored),
-                grad_norm=norm if with_norms else None,
-                num_computed=num,
-            )
-            for sequence, sequence_logprobs, norm, num in zip(
-                sequences, logprobs, norms, shard.num_computed, strict=True
-            )
-        ], sums
+        rows = zip(logprobs, norms, shard.num_computed, strict=True)
+        return [SequenceScore(row, norm if with_norms else None, num) for row, norm, num in rows], sums
 
     @torch.no_grad()
     def prompt_features(self, prompts: Sequence[ModelInput] | None) -> np.ndarray | None:
@@ -353,6 +365,15 @@ class Engine:
         for weight in weights(self.policy.model, trained_only=trained_only):
             with self.gathered(weight.parameters):
                 pass
+
+    def frozen_fingerprints(self) -> dict[str, Fingerprint]:
+        """The fingerprints of the weights that are not trained."""
+        fingerprints = {}
+        for name, parameter in self.policy.model.named_parameters():
+            if not parameter.requires_grad:
+                with self.gathered([parameter]):
+                    fingerprints[name.replace(".base_layer.", ".")] = fingerprint(parameter)
+        return fingerprints
 
     def save_model(self, directory: str) -> None:
         """Write the policy as a plain Hugging Face folder, or only its adapter if the job says so."""
@@ -463,6 +484,13 @@ class Engine:
         if any(getattr(parameter, "ds_status", None) is ZeroParamStatus.INFLIGHT for parameter in parameters):
             self.engine.optimizer.empty_partition_cache()
         return deepspeed.zero.GatheredParameters(list(parameters))  # type: ignore[no-any-return]  # no type hints
+
+
+def _by_sequence(logprobs: Tensor, shard: Shard[Batch], sequences: Sequence[TokenSequence]) -> list[Logprobs]:
+    """Leader: divide the log-probabilities of all ranks among their sequences."""
+    lengths = [int(sequences[i].is_scored.sum()) if i >= 0 else 0 for i in shard.order]
+    rows = shard.in_order(torch.split(logprobs, lengths))
+    return [_zero_outside_mask(row, sequence.is_scored) for sequence, row in zip(sequences, rows, strict=True)]
 
 
 def _zero_outside_mask(logprobs: Tensor, mask: Mask) -> Logprobs:

@@ -6,7 +6,7 @@ import os
 import pickle
 from collections.abc import Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from datetime import timedelta
 from typing import Any, TypeVar
 
@@ -16,6 +16,8 @@ import torch.distributed as dist
 from deepspeed.utils import groups as deepspeed_groups
 from safetensors.torch import load, save
 from torch import Tensor
+
+from gvm_trainer.process.stopping import StoppedError
 
 T = TypeVar("T")
 Tensors = dict[str, Tensor]
@@ -79,7 +81,7 @@ class Gang:
         """Other ranks: execute the leader's calls until it dismisses them."""
         while (call := self._broadcast(None)) is not None:
             method, args = call
-            with self._dump_stacks_if_hung(method):
+            with self._dump_stacks_if_hung(method), suppress(StoppedError):  # the leader's next call saves the run
                 getattr(target, method)(*args)
 
     def dismiss(self) -> None:
@@ -102,6 +104,12 @@ class Gang:
             return rows
         parts = [rows, *(load(bytes(self._receive(rank))) for rank in range(1, self.size))]
         return {name: torch.cat([part[name] for part in parts]) for name in rows}
+
+    def decide(self, decision: bool) -> bool:
+        """The leader's decision, on every rank."""
+        flag = torch.tensor(int(decision))
+        dist.broadcast(flag, src=0, group=self.control)
+        return bool(flag)
 
     def wait(self) -> None:
         """Wait for all ranks."""

@@ -99,7 +99,8 @@ class _Call:
                     dispatcher.record_answer(server)
                     if not self._is_pinned:  # otherwise it is a probe
                         dispatcher.record_sample(answer)
-                    yield row, replace(answer, server=server.url)
+                    version = answer.policy_version + dispatcher.skipped_versions
+                    yield row, replace(answer, server=server.url, policy_version=version)
             if version_fault and is_restored:
                 raise UnusableAnswerError(f"{version_fault}, although it has just been updated")
             if version_fault:

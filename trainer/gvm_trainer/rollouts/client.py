@@ -12,8 +12,8 @@ import httpx
 
 from gvm_api.wire import Waiting
 from gvm_trainer.process.readiness import wait_for
-from gvm_trainer.rollouts import generate_api, samples_api
-from gvm_trainer.rollouts.call import Endpoint, Route
+from gvm_trainer.rollouts import samples_api
+from gvm_trainer.rollouts.call import Route
 from gvm_trainer.rollouts.dispatcher import Dispatcher
 from gvm_trainer.rollouts.messages import SampleRequest, SamplingParams, Stop
 from gvm_trainer.rollouts.servers import (
@@ -24,7 +24,6 @@ from gvm_trainer.rollouts.servers import (
     http_timeout,
 )
 from gvm_trainer.rollouts.stream import SampleStream
-from gvm_trainer.samples import Logprobs
 
 __all__ = ["RolloutClient", "RolloutError", "SampleRequest", "SampleStream", "SamplingParams"]
 
@@ -38,7 +37,6 @@ class RolloutClient:
     Args:
         urls: base URLs. `dns+http://host:port` stands for all current addresses of the host: new ones are used, and
             requests to those that disappear are repeated elsewhere at once.
-        model: the name under which the servers serve the policy.
         max_tokens: longest response of a training sample.
         temperature: temperature of training samples.
         top_p: nucleus sampling of training samples.
@@ -59,7 +57,6 @@ class RolloutClient:
         self,
         urls: Sequence[str],
         *,
-        model: str = "policy",
         max_tokens: int,
         temperature: float = 1.0,
         top_p: float = 1.0,
@@ -76,7 +73,6 @@ class RolloutClient:
     ) -> None:
         if not urls:
             raise ValueError("urls: at least one rollout server is needed")
-        self._model = model
         self.training = SamplingParams(max_tokens=max_tokens, temperature=temperature, top_p=top_p)
         self._timeout_seconds = timeout_seconds
         self._retries = retries
@@ -106,7 +102,12 @@ class RolloutClient:
 
     @expected_version.setter
     def expected_version(self, version: int | None) -> None:
-        self._dispatcher.expected_version = version
+        self._dispatcher.expected_version, self._dispatcher.skipped_versions = version, 0
+
+    def count_samples_as(self, version: int) -> None:
+        """Give samples this policy version, which has the same weights as `expected_version`."""
+        assert self.expected_version is not None, "a sync comes first"
+        self._dispatcher.skipped_versions = version - self.expected_version
 
     @property
     def waiting(self) -> Waiting | None:
@@ -115,7 +116,7 @@ class RolloutClient:
 
     @property
     def num_retries(self) -> int:
-        """Samples and scores that were requested again since the client was created."""
+        """Samples that were requested again since the client was created."""
         return self._num_retries + sum(stream.num_retries for stream in self._streams)
 
     @property
@@ -154,40 +155,17 @@ class RolloutClient:
         except TimeoutError as error:
             raise RolloutError(str(error)) from error
 
-    def stream(
+    @asynccontextmanager
+    async def stream(
         self, params: SamplingParams | None = None, *, url: str | None = None
-    ) -> AbstractAsyncContextManager[SampleStream]:
+    ) -> AsyncIterator[SampleStream]:
         """A stream of samples, from any server or the one at `url`. `params` defaults to those of training.
 
-        `SampleStream.draw` and `prompt_logprobs` describe the errors.
+        Besides its own errors, `SampleStream.draw` raises a ServerGoneError if the server at `url` is not listed.
         """
         params = params or self.training
         silence = samples_api.silence_limit(params.max_tokens, floor_seconds=self._timeout_seconds)
-        return self._stream(
-            partial(
-                samples_api.stream,
-                self.http,
-                params=params,
-                stop=self._stop,
-                silence_seconds=silence,
-            ),
-            url,
-        )
-
-    async def prompt_logprobs(self, token_ids: Sequence[int], *, url: str | None = None) -> Logprobs:
-        """log π(token t | tokens before t) for t = 1 … len − 1, from the server at `url` or any other.
-
-        Raises:
-            ServerGoneError: the server at `url` is unknown, or disappeared before it answered.
-            RolloutError: see `SampleStream.draw`.
-        """
-        score = partial(generate_api.score, self.http, model=self._model, timeout_seconds=self._timeout_seconds)
-        async with self._stream(score, url) as stream:
-            return (await stream.draw(SampleRequest(token_ids=tuple(token_ids), seed=0))).logprobs
-
-    @asynccontextmanager
-    async def _stream(self, endpoint: Endpoint, url: str | None = None) -> AsyncIterator[SampleStream]:
-        """A stream of calls of an endpoint, to any server or only to the one at `url`."""
+        endpoint = partial(samples_api.stream, self.http, params=params, stop=self._stop, silence_seconds=silence)
         await self.prepare()
         await self._dispatcher.look_up()
         route = Route(self._dispatcher, endpoint, url)

@@ -40,6 +40,7 @@ class Dispatcher:
         self.waiting: Waiting | None = None
         """What requests are waiting for, if no server is available."""
         self.expected_version: int | None = None
+        self.skipped_versions = 0  # later ones with the same weights, which the servers were not sent
         """The policy version that answers must have; None accepts any."""
 
     @property

@@ -118,7 +118,7 @@ class _Draws:
         generate = _Turns(self.stream, self.max_tokens, urgency)
         seed = sample_seed(self.seed, self.prompt.id) + index
         rollout = await self.environment.rollout(self.prompt, generate, seed=seed)
-        return replace(rollout, stage=self.stage, index=index)
+        return replace(rollout, stage=self.stage, index=index, server=generate.server)
 
 
 @dataclass(slots=True)

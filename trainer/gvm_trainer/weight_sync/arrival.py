@@ -1,62 +1,34 @@
-"""Checks that a sync has changed the servers' weights.
+"""Checks that a sync has brought the learner's weights into the servers.
 
-The parity check cannot see that: a few updates move log-probabilities by less than bfloat16 rounds them, and the first
-sync sends the weights that the servers have anyway. So their weights are set to zero before the first sync. After a
-sync, every weight that has changed in the learner must have another checksum in the server.
+Most weights can be compared by their `fingerprints`. For those that vLLM converts, there is a weaker check: if a weight
+has changed in the learner, it must have another checksum in the server. The first sync sends the weights that the
+servers have anyway, so theirs are set to zero before it.
 """
 
 import asyncio
 import hashlib
-import re
 from collections import defaultdict
-from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 import httpx
-import torch
-from torch import Tensor
 
 from gvm_trainer.rollouts import samples_api
 from gvm_trainer.rollouts.client import RolloutClient
 from gvm_trainer.rollouts.messages import Completion, SampleRequest, SamplingParams, UnusableAnswerError
 from gvm_trainer.rollouts.servers import ServerGoneError
-from gvm_trainer.weight_sync.contract import UnreachableError, Weights, WeightShape, WeightSyncError
+from gvm_trainer.weight_sync.contract import UnreachableError, WeightSyncError
 from gvm_trainer.weight_sync.control import ServerControl
-
-T = TypeVar("T")
+from gvm_trainer.weight_sync.fingerprints import ExpectedWeights
+from gvm_trainer.weight_sync.weight_names import sources_of
 
 ZEROED_VERSION = 2**31 - 1
 """Policy version of a server whose weights are zero. No run reaches it."""
 
 _NO_BYTES = hashlib.sha256().hexdigest()
 """Checksum of a weight that vLLM has emptied, because it keeps it in another form."""
-_IN_LAYER = re.compile(r"(?<=\.)\d+\..*")
-
-
-@dataclass(frozen=True, slots=True)
-class Fingerprinted:
-    """`Weights` that record a fingerprint of each weight as it is read. A weight of zeros has the fingerprint 0."""
-
-    weights: Weights
-    fingerprints: dict[str, int]
-
-    def declared(self) -> list[WeightShape]:
-        """See `Weights.declared`."""
-        return self.weights.declared()
-
-    async def read(self, use: Callable[[Iterator[tuple[str, Tensor]]], T], *, trained_only: bool = False) -> T:
-        """See `Weights.read`."""
-        return await self.weights.read(
-            lambda tensors: use(self._record_fingerprints(tensors)), trained_only=trained_only
-        )
-
-    def _record_fingerprints(self, weights: Iterator[tuple[str, Tensor]]) -> Iterator[tuple[str, Tensor]]:
-        for name, tensor in weights:
-            # Integers that wrap around have the same sum in any order, and need no copy.
-            self.fingerprints[name] = int(tensor.flatten().view(torch.int16).sum(dtype=torch.int16))
-            yield name, tensor
 
 
 class _State(NamedTuple):
@@ -72,24 +44,51 @@ class Arrival:
 
     client: RolloutClient
     timeout_seconds: float
-    fingerprints: dict[str, int] = field(default_factory=dict)
-    """Fingerprints of the weights that were read last."""
+    expected: ExpectedWeights = field(default_factory=ExpectedWeights)
+    _knows_layout: bool = False
+    _prompt: Sequence[int] = ()
     _before: dict[str, _State] = field(default_factory=dict)
     _decoded_zeros: dict[str, list[float]] = field(default_factory=dict)
 
     async def zero(self, prompt: Sequence[int]) -> None:
         """Set the weights of all servers to zero. They draw no valid sample until the next sync."""
+        self._prompt = prompt
 
         async def zero_server(control: ServerControl) -> None:
             await control.set_version(str(ZEROED_VERSION))
             await control.zero_weights()
             self._before[control.url] = _State(await control.checksums(), {})
-            self._decoded_zeros[control.url] = await self._sample_logprobs(control.url, prompt)
+            self._decoded_zeros[control.url] = await self._sample_logprobs(control.url)
 
         await self.client.prepare()
         await self._on_every_server(zero_server)
 
-    async def check(self, prompt: Sequence[int], *, version: int) -> None:
+    async def check_fingerprints(self, *, version: int) -> list[str]:
+        """Compare the servers that have `version` with the learner. Returns those of earlier releases, which cannot.
+
+        Raises:
+            WeightSyncError: a server has other weights.
+        """
+        unchecked, is_first = [], not self._knows_layout
+
+        async def check_server(control: ServerControl) -> None:
+            if (copies := await control.fingerprints()) is None:
+                unchecked.append(control.url)
+            elif await control.version() == str(version):  # otherwise it has restarted, and gets the weights later
+                for workers in copies:
+                    if is_first:
+                        self.expected.learn_layout(workers)
+                        self._knows_layout = True
+                    if fault := self.expected.fault(workers):
+                        raise WeightSyncError(
+                            f"rollout server {control.url}: after the sync to version {version}, {fault}: the server "
+                            "does not sample from the model that is being trained"
+                        )
+
+        await self._on_every_server(check_server)
+        return unchecked
+
+    async def check_changes(self, *, version: int) -> None:
         """Compare the servers that have `version` with their state at the last check, or with zeros.
 
         Raises:
@@ -99,7 +98,7 @@ class Arrival:
         async def check_server(control: ServerControl) -> None:
             url, before = control.url, self._before.pop(control.url, None)
             decoded_zeros = self._decoded_zeros.pop(url, None)
-            now = _State(await control.checksums(), dict(self.fingerprints))
+            now = _State(await control.checksums(), {name: sent.bits for name, sent in self.expected.sent.items()})
             if await control.version() != str(version):  # it has restarted, and gets the weights later
                 return
             self._before[url] = now
@@ -109,7 +108,7 @@ class Arrival:
                     f"weights as they were, first {stale[0]}, although the learner has others: the server does not "
                     "sample from the model that is being trained"
                 )
-            if decoded_zeros and decoded_zeros == await self._sample_logprobs(url, prompt):
+            if decoded_zeros and decoded_zeros == await self._sample_logprobs(url):
                 raise WeightSyncError(
                     f"rollout server {url}: it decodes the same with the learner's weights as with zeros, so decoding "
                     "reads a copy that syncs do not reach; try rollout.engineArgs: {enforce-eager: true}"
@@ -143,9 +142,12 @@ class Arrival:
             if error is not None:
                 raise error
 
-    async def _sample_logprobs(self, url: str, prompt: Sequence[int]) -> list[float]:
+    async def _sample_logprobs(self, url: str) -> list[float]:
         """Log-probabilities of a few tokens after the first, which comes from prefill."""
-        request, greedy = SampleRequest(token_ids=tuple(prompt), seed=0), SamplingParams(max_tokens=4, temperature=0)
+        request, greedy = (
+            SampleRequest(token_ids=tuple(self._prompt), seed=0),
+            SamplingParams(max_tokens=4, temperature=0),
+        )
         answers = samples_api.stream(self.client.http, url, [request], greedy, silence_seconds=self.timeout_seconds)
         try:
             (answer,) = [reply async for reply in answers]
@@ -155,42 +157,17 @@ class Arrival:
 
 
 def stale_weights(before: _State, now: _State) -> list[str]:
-    """The server's weights that are as before in all its workers, although their sources in the learner have changed.
-
-    A weight's source has the same name. One without a namesake, such as qkv_proj, is made of those in its module that
-    have none either.
-    """
-    is_new: defaultdict[str, list[bool]] = defaultdict(list)
-    for name, fingerprint in now.fingerprints.items():
-        if not name.endswith(".lora_B"):  # an adapter's A stands for the weight that it is added to
-            is_new[_key(name.replace(".lora_A", ".weight"))].append(fingerprint != before.fingerprints.get(name, 0))
+    """The server's weights that are as before in all its workers, although all their sources have changed."""
+    is_new = {
+        name.replace(".lora_A", ".weight"): bits != before.fingerprints.get(name, 0)
+        for name, bits in now.fingerprints.items()
+        if not name.endswith(".lora_B")  # an adapter's A stands for the weight that it is added to
+    }
     has_moved: defaultdict[str, bool] = defaultdict(bool)
     for key, checksum in now.checksums.items():
         has_moved[key.rpartition(":")[2]] |= checksum == _NO_BYTES or checksum != before.checksums.get(key)
-    fused = _by_module(is_new.keys() - set(map(_key, has_moved)))
-
-    def must_move(key: str) -> bool:
-        sources = [key] if key in is_new else fused[_module(key)]
-        return bool(sources) and all(all(is_new[source]) for source in sources)
-
-    return [name for name, moved in has_moved.items() if not moved and must_move(_key(name))]
-
-
-def _key(name: str) -> str:
-    """The end of a weight's name, which transformers and vLLM have in common: 3.mlp.down_proj.weight, norm.weight."""
-    in_layer = _IN_LAYER.search(name)
-    return in_layer[0] if in_layer else ".".join(name.split(".")[-2:])
-
-
-def _module(key: str) -> tuple[str, ...]:
-    """The key without the name of its layer: (3, mlp, weight)."""
-    *outer, _, kind = f".{key}".split(".")
-    return (*outer, kind)
-
-
-def _by_module(keys: Iterable[str]) -> defaultdict[tuple[str, ...], list[str]]:
-    by_module = defaultdict(list)
-    for key in keys:
-        if key[0].isdigit():
-            by_module[_module(key)].append(key)
-    return by_module
+    return [
+        name
+        for name, sources in sources_of(has_moved, is_new).items()
+        if sources and not has_moved[name] and all(is_new[source] for source in sources)
+    ]

@@ -6,14 +6,17 @@ from functools import cache
 from typing import Any
 
 import httpx
+from pydantic import TypeAdapter
 from tenacity import retry, retry_if_exception_type, stop_after_delay, wait_fixed
 
 from gvm_trainer.rollouts.servers import http_timeout
 from gvm_trainer.weight_sync.contract import UnreachableError, WeightSyncError
+from gvm_trainer.weight_sync.fingerprints import Worker
 
 UNDEFINED_VERSION = "undefined"
 """Version of a server that is loading weights or was interrupted while doing so. Samples from it are rejected."""
 
+_COPIES = TypeAdapter(list[list[Worker]])
 _HEALTH_SECONDS = 10.0
 _RESUME_SECONDS = 3.0
 
@@ -132,6 +135,11 @@ class ServerControl:
         """The server's release, for messages."""
         response = await self._call("GET", "version", ok=(httpx.codes.NOT_FOUND,))
         return f"vLLM {response.json()['version']}" if response.is_success else "an unknown version of vLLM"
+
+    async def fingerprints(self) -> list[list[Worker]] | None:
+        """The workers of each copy of the model. None for a server of an earlier release."""
+        response = await self._call("GET", "gvm/v1/fingerprints", ok=(httpx.codes.NOT_FOUND,))
+        return _COPIES.validate_json(response.content) if response.is_success else None
 
     async def can_check_weights(self) -> bool:
         """Whether the server has the route of the next two methods, which only takes POST."""

@@ -1,171 +1,202 @@
-"""Checks that servers and learner have the same model, by comparing their log-probabilities for the same tokens."""
+"""Checks that servers sample from the learner's policy, by comparing the log-probabilities of the tokens they drew.
 
-import asyncio
-from collections.abc import Awaitable, Callable, Sequence
-from dataclasses import dataclass, replace
-from itertools import islice
-from typing import TypeVar
+A large difference is only a suspicion, because it may come from a few tokens, or from a model that rounds badly. The
+verdict rests on enough tokens, and on how much the learner's own rounding changes their log-probabilities.
+"""
+
+import logging
+from collections import defaultdict
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass, field
+from itertools import chain, count, cycle, islice
+from typing import NamedTuple
 
 import numpy as np
 
+from gvm_api import resolved
 from gvm_api.spec import JobSpec
-from gvm_trainer.images.placement import ModelInput, placed_in
-from gvm_trainer.losses.prefixes import common_length
-from gvm_trainer.prompt import Prompt
+from gvm_trainer.engine.collective import Collective
+from gvm_trainer.images.placement import placed_in
 from gvm_trainer.prompts.prompt_set import PromptSet
+from gvm_trainer.records.prometheus import LearnerMetrics
 from gvm_trainer.rollouts.client import RolloutClient
-from gvm_trainer.rollouts.messages import Completion, SampleRequest
-from gvm_trainer.rollouts.servers import ServerGoneError
-from gvm_trainer.samples import Group, Logprobs, TokenSequence
+from gvm_trainer.samples import Group, Logprobs
+from gvm_trainer.weight_sync.contract import WeightSyncError
+from gvm_trainer.weight_sync.probes import PROBE_TOKENS, Sampled, draw_probes, probe_contexts, probe_every_server
 
-T = TypeVar("T")
-Score = Callable[[Sequence[TokenSequence]], Awaitable[list[Logprobs]]]
-"""The learner's log-probabilities of responses, at the temperature of training."""
+logger = logging.getLogger(__name__)
 
-PROBE_TOKENS = 1024
-"""Most tokens that a server is asked to score at a time. Some of vLLM's model runners compute all their logits at once,
-in memory that nothing has reserved."""
+_ROUNDING_FACTOR = 4.0
+"""How many times the learner's own rounding error a server may differ by. docs/reliability.md has the margins."""
+_EARLY_SUSPICION = 0.75
+"""Share of the tolerance at which the rounding error is first measured: before the alert GVMParityLost would fire."""
+_HARMFUL_ROUNDING = 0.2
+"""From this rounding error on, the usual clip of the probability ratio hits a typical token."""
+_FEWEST_TOKENS, _MOST_PROBES = 256, 64
+"""A suspicion that rests on fewer tokens gets further probes."""
 
 
-@dataclass(frozen=True, kw_only=True, slots=True)
-class ParityResult:
-    """Differences |log π_server − log π_learner| over tokens, in nats."""
+class Difference(NamedTuple):
+    """|log π − log π'| over some tokens, in nats. NaN counts as infinite."""
 
-    max_abs: float
-    """The largest difference on any server."""
     mean_abs: float
-    """The mean on the server at `worst_url`, where it is largest. A mean over all would hide one wrong server."""
+    max_abs: float
     num_tokens: int
-    """Compared tokens, over all servers."""
-    worst_url: str
 
 
-def probes(spec: JobSpec, groups: Sequence[Group], prompts: Sequence[Prompt]) -> list[tuple[int, ...]]:
-    """Token sequences to compare: prompts of the groups with their first rollout, or else the first `prompts`."""
-    num = spec.weight_sync.parity_samples
-    # A server draws one more token after the sequence it scores, so leave room for it.
-    longest = min(spec.dataset.max_prompt_tokens + spec.rollout.max_response_tokens - 1, PROBE_TOKENS)
-    if sampled := [group for group in groups if group.rollouts][:num]:
-        return [(*_text(g.prompt), *g.rollouts[0].token_ids[:longest].tolist())[:longest] for g in sampled]
-    alone = [_text(prompt)[:longest] for prompt in prompts[:num]]
-    return [ids if len(ids) > 1 else ids * 2 for ids in alone]  # log-probabilities begin at the second token
+@dataclass(kw_only=True, slots=True)
+class ParityCheck:
+    """Compares samples with the learner's current policy, which must be the one that drew them.
 
+    Its coroutines raise a WeightSyncError if a server has another policy.
+    """
 
-def _text(prompt: Prompt) -> tuple[int, ...]:
-    """A prompt's tokens without the placeholders of its images, which no model has learned to predict."""
-    tokens = tuple(prompt.token_ids)
-    for _, start, end in reversed(placed_in(prompt.token_ids)):
-        tokens = tokens[:start] + tokens[end:]
-    return tokens
+    spec: JobSpec
+    client: RolloutClient
+    collective: Collective
+    metrics: LearnerMetrics
+    training: PromptSet
+    latest: Difference = field(default=Difference(0.0, 0.0, 0), init=False)
+    """The worst server's difference in the last comparison."""
+    rounding: float | None = field(default=None, init=False)
+    """The learner's mean rounding error per token, as measured for the last suspicion."""
 
+    @property
+    def tolerance(self) -> float:
+        """Mean |Δ log π| per token, in nats, above which a server and the learner count as different policies."""
+        if self.spec.weight_sync.parity_tolerance is not None:
+            return self.spec.weight_sync.parity_tolerance
+        if self._dither:
+            return max(0.1, _ROUNDING_FACTOR * (self.rounding or 0.0))
+        # On GPUs vLLM's attention multiplies float32 with the precision of TF32.
+        return 1e-2 if self._on_gpu else 1e-3
 
-def image_probes(spec: JobSpec, groups: Sequence[Group], training: PromptSet) -> list[ModelInput]:
-    """Prompts with images: those of the groups that have been sampled, or else the first of the training set."""
-    sampled = [group.prompt for group in groups if group.rollouts and group.prompt.images]
-    prompts = sampled or (training.prompts[at] for at in training.with_images.values())
-    return [prompt.token_ids for prompt in islice(prompts, spec.weight_sync.parity_samples)]
-
-
-async def score_probes(sequences: Sequence[Sequence[int]], score: Score) -> list[Logprobs]:
-    """The learner's log-probabilities of all tokens but the first. It scores a common beginning only once."""
-    tokens = [np.array(sequence, np.int32) for sequence in sequences]
-    starts = [1, *(min(max(common_length(tokens[0], ids), 1), len(ids) - 1) for ids in tokens[1:])]
-    scores = await score(
-        [
-            TokenSequence(prompt_token_ids=tuple(ids[:start].tolist()), response_token_ids=ids[start:])
-            for ids, start in zip(tokens, starts, strict=False)
+    @property
+    def warnings(self) -> list[str]:
+        """What the comparisons so far say about the job's precision."""
+        if (self.rounding or 0.0) <= _HARMFUL_ROUNDING:
+            return []
+        remedy = "try without kv-cache-dtype" if self._has_fp8_cache else "consider model.dtype: float32"
+        return [
+            f"rounding changes this model's log-probabilities by about {self.rounding:.2g} nats per token, which makes "
+            f"updates noisy; {remedy}"
         ]
-    )
-    return [np.concatenate([scores[0][: start - 1], rest]) for start, rest in zip(starts, scores, strict=False)]
+
+    def suspects(self, samples: Sequence[Sampled], logprobs: Sequence[Logprobs]) -> list[list[Sampled]]:
+        """The samples of each server that differs too much from the learner's `logprobs`, the worst first."""
+        scores = dict(zip(samples, logprobs, strict=True))
+        parts = _by_origin(samples)
+        compared = [(difference(part, [scores[sample] for sample in part]), part) for part in parts]
+        compared.sort(key=lambda pair: pair[0], reverse=True)
+        if compared:
+            self._record(compared[0][0]._replace(max_abs=max(measured.max_abs for measured, _ in compared)))
+        limit = self.tolerance * (_EARLY_SUSPICION if self._dither and self.rounding is None else 1)
+        return [part for measured, part in compared if measured.mean_abs > limit]
+
+    async def spot_check(self, samples: Iterable[Sampled]) -> None:
+        """Compare a few of each server's samples."""
+        num = self.spec.weight_sync.parity_samples
+        await self._check([s for part in _by_origin(samples) for s in part[:: max(len(part) // num, 1)][:num]])
+
+    async def probe(self, groups: Sequence[Group]) -> None:
+        """Let every server draw a few tokens, and compare them."""
+        contexts = probe_contexts(groups, self.training, self.spec.weight_sync.parity_samples)
+        await self._check(await probe_every_server(self.client, contexts))
+
+    async def judge(self, suspect: Sequence[Sampled]) -> None:
+        """Decide whether these samples of one server differ by more than rounding explains."""
+        server, has_images = _origin(suspect[0])
+        suspect = [*suspect, *await self._further_probes(suspect)]
+        logprobs = await self._score(suspect)
+        measured = difference(suspect, logprobs)
+        if self._dither:
+            rounding = difference(suspect, logprobs, await self._score(suspect, self._dither)).mean_abs
+            self.rounding = rounding if np.isfinite(rounding) else 0.0
+        self._record(measured)
+        mean, tolerance = _distinguishable(measured.mean_abs, self.tolerance)
+        finding = (
+            f"rollout server {server}: its log-probabilities of {measured.num_tokens:,} sampled tokens"
+            f"{' after images' * has_images} differ from the learner's by {mean} nats per token"
+        )
+        if self.rounding is not None:
+            finding += f" (rounding explains about {self.rounding:.2g})"
+        if measured.mean_abs > self.tolerance:
+            raise WeightSyncError(f"{finding}, more than weightSync.parityTolerance {tolerance}: {self._advice}")
+        logger.info("%s, within the tolerance of %s", finding, tolerance)
+
+    async def _further_probes(self, suspect: Sequence[Sampled]) -> list[Sampled]:
+        """At least half have the suspect contexts, in case the fault depends on them."""
+        server, has_images = _origin(suspect[0])
+        num_tokens = sum(int(sample.is_scored.sum()) for sample in suspect)
+        num = min(int((_FEWEST_TOKENS - num_tokens) / min(num_tokens / len(suspect), PROBE_TOKENS)), _MOST_PROBES)
+        if num <= 0:
+            return []
+        others = [c for c in probe_contexts((), self.training, num // 2) if bool(placed_in(c)) == has_images]
+        contexts = chain(others[: num // 2], cycle(sample.prompt_token_ids for sample in suspect))
+        return await draw_probes(self.client, server, list(islice(contexts, num)))
+
+    async def _check(self, samples: Sequence[Sampled]) -> None:
+        for suspect in self.suspects(samples, await self._score(samples)) if samples else ():
+            await self.judge(suspect)
+
+    async def _score(self, samples: Sequence[Sampled], dither: float = 0.0) -> list[Logprobs]:
+        scores, _ = await self.collective.call(self.collective.engine.score, samples, None, False, dither)
+        return [score.logprobs for score in scores]
+
+    def _record(self, measured: Difference) -> None:
+        self.latest = measured
+        self.metrics.compared(mean_abs=measured.mean_abs, max_abs=measured.max_abs)
+
+    @property
+    def _dither(self) -> float:
+        """The relative size of rounding errors. 0 if the tolerance does not depend on them."""
+        if self.spec.weight_sync.parity_tolerance is not None:
+            return 0.0
+        if self._has_fp8_cache:
+            return 2**-6  # FP8 rounds 16 times as coarsely as bfloat16, but only keys and values
+        return 2**-8 if resolved.dtype(self.spec.model, on_gpu=self._on_gpu) == "bfloat16" else 0.0
+
+    @property
+    def _on_gpu(self) -> bool:
+        return self.collective.gang.device.type == "cuda" or self.spec.rollout.resources.num_gpus > 0
+
+    @property
+    def _has_fp8_cache(self) -> bool:
+        return str(self.spec.rollout.engine_args.get("kv-cache-dtype")).startswith("fp8")
+
+    @property
+    def _advice(self) -> str:
+        if self.spec.weight_sync.parity_tolerance is not None:
+            return "check the server's image and rollout.engineArgs, or unset the tolerance, which allows for rounding"
+        if self._has_fp8_cache:
+            return "some models lose too much in an FP8 cache, so try without kv-cache-dtype"
+        return "the server does not sample from the model that is being trained; check its image and rollout.engineArgs"
 
 
-async def parity(
-    client: RolloutClient, sequences: Sequence[Sequence[int]], learner_logprobs: Sequence[Logprobs]
-) -> ParityResult:
-    """Score `sequences` on every server and compare. Servers that disappear are ignored, and new ones are included.
-
-    Args:
-        client: client of the servers.
-        sequences: token IDs of prompt and response together, at least two each.
-        learner_logprobs: for each sequence log π(token t | tokens before t) for t = 1 … len − 1, in nats.
-
-    Returns:
-        The differences. NaN counts as infinite.
-
-    Raises:
-        ValueError: there is nothing to compare, or lengths do not match.
-        RolloutError: there are no servers, or one does not answer, for as long as the client waits.
-    """
-    for tokens, logprobs in zip(sequences, learner_logprobs, strict=True):
-        if len(tokens) != len(logprobs) + 1:
-            raise ValueError(f"learner_logprobs: {len(logprobs)} for {len(tokens)} tokens; one less is needed")
-    if not any(map(len, learner_logprobs)):
-        raise ValueError("sequences: no token to compare")
-    return _result(await _on_every_server(client, lambda url: _differences(client, url, sequences, learner_logprobs)))
+def difference(
+    samples: Sequence[Sampled], logprobs: Sequence[Logprobs], others: Sequence[Logprobs] | None = None
+) -> Difference:
+    """How far `logprobs` are from `others`, or else from the servers', on the sampled tokens."""
+    rows = zip(samples, logprobs, others or [sample.logprobs for sample in samples], strict=True)
+    with np.errstate(invalid="ignore"):
+        gaps = np.concatenate([np.abs(first - second)[sample.is_scored] for sample, first, second in rows])
+    gaps[np.isnan(gaps)] = np.inf
+    return Difference(float(gaps.mean(dtype=np.float64)), float(gaps.max()), len(gaps))
 
 
-async def decoding_parity(
-    client: RolloutClient, prompts: Sequence[ModelInput], score: Score, *, num_tokens: int
-) -> ParityResult:
-    """Let every server draw `num_tokens` after each prompt, as for training, and compare their log-probabilities.
-
-    Scoring given tokens only runs prefill at temperature 1, whereas samples come from other kernels and CUDA graphs.
-    """
-    requests = [SampleRequest(token_ids=p, seed=at) for at, p in enumerate(prompts)]
-    params = replace(client.training, max_tokens=min(num_tokens, client.training.max_tokens))
-
-    async def draw(url: str) -> list[Completion]:
-        async with client.stream(params, url=url) as stream:
-            return await asyncio.gather(*map(stream.draw, requests))
-
-    drawn = await _on_every_server(client, draw)
-    samples = [(url, completion) for url, completions in drawn.items() for completion in completions]
-    expected = await score(
-        [TokenSequence(prompt_token_ids=c.request.token_ids, response_token_ids=c.token_ids) for _, c in samples]
-    )
-    differences: dict[str, list[float]] = {url: [] for url in drawn}
-    for (url, completion), logprobs in zip(samples, expected, strict=True):
-        differences[url] += map(_difference, completion.logprobs.tolist(), logprobs.tolist())
-    return _result(differences)
+def _origin(sample: Sampled) -> tuple[str, bool]:
+    return sample.server, bool(placed_in(sample.prompt_token_ids))
 
 
-async def _on_every_server(client: RolloutClient, ask: Callable[[str], Awaitable[T]]) -> dict[str, T]:
-    answers: dict[str, T] = {}
-    while left := [url for url in await client.find_servers() if url not in answers]:
-        for url, outcome in zip(left, await asyncio.gather(*map(ask, left), return_exceptions=True), strict=True):
-            if not isinstance(outcome, BaseException):
-                answers[url] = outcome
-            elif not isinstance(outcome, ServerGoneError):
-                raise outcome
-    return answers
+def _by_origin(samples: Iterable[Sampled]) -> list[list[Sampled]]:
+    """Each server's samples, with images and without. A mean over all would hide a fault in one of these parts."""
+    parts = defaultdict(list)
+    for sample in samples:
+        parts[_origin(sample)].append(sample)
+    return list(parts.values())
 
 
-def _result(differences: dict[str, list[float]]) -> ParityResult:
-    means = {url: sum(per_token) / len(per_token) for url, per_token in differences.items()}
-    worst_url = max(means, key=lambda url: means[url])
-    return ParityResult(
-        max_abs=max(map(max, differences.values())),
-        mean_abs=means[worst_url],
-        num_tokens=sum(map(len, differences.values())),
-        worst_url=worst_url,
-    )
-
-
-async def _differences(
-    client: RolloutClient, url: str, sequences: Sequence[Sequence[int]], learner_logprobs: Sequence[Logprobs]
-) -> list[float]:
-    served: list[Logprobs] = []
-    at_a_time = max(PROBE_TOKENS // max(map(len, sequences)), 1)
-    for start in range(0, len(sequences), at_a_time):
-        calls = (client.prompt_logprobs(tokens, url=url) for tokens in sequences[start : start + at_a_time])
-        for result in await asyncio.gather(*calls, return_exceptions=True):  # so that no call outlives a failure
-            if isinstance(result, BaseException):
-                raise result
-            served.append(result)
-    pairs = zip(np.concatenate(served).tolist(), np.concatenate(learner_logprobs).tolist(), strict=True)
-    return [_difference(a, b) for a, b in pairs]
-
-
-def _difference(a: float, b: float) -> float:
-    difference = abs(a - b)
-    return difference if difference == difference else float("inf")  # NaN is not equal to itself
+def _distinguishable(first: float, second: float) -> tuple[str, str]:
+    """Both numbers, with as many digits as it takes to tell them apart."""
+    texts = ((f"{first:.{digits}g}", f"{second:.{digits}g}") for digits in count(3))
+    return next(pair for pair in texts if pair[0] != pair[1] or first == second)

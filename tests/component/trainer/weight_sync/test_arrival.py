@@ -1,4 +1,4 @@
-"""Sync faults that the parity check on fixed tokens misses, injected into a server with one number per weight."""
+"""Sync faults that the parity check misses, in a server with one number per weight and no fingerprints."""
 
 import asyncio
 import base64
@@ -11,11 +11,14 @@ import pytest
 import torch
 from cluster_in_memory import new_job
 from listed_weights import ListedWeights
-from rollout_servers import A, open_client
+from rollout_servers import A, open_client, requests_for, sample
 
 from gvm_api.spec import GVMTrainingJob
+from gvm_trainer.prompt import Prompt
+from gvm_trainer.prompts.prompt_set import PromptSet
 from gvm_trainer.records.prometheus import LearnerMetrics
 from gvm_trainer.weight_sync import SyncResult, WeightSyncError, policy_sync
+from gvm_trainer.weight_sync.parity import ParityCheck
 
 SOURCES = {
     "model.embed_tokens.weight": ["model.embed_tokens.weight"],
@@ -35,16 +38,16 @@ class Both:
         self.served, self.version = dict(self.trained), "default"
         self.missed: list[str] = []
         self.decode = lambda: -1.0 if any(self.served.values()) else -9.0
-        self.temperatures = []
+        self.num_updates = self.num_sent = self.num_scored = 0
         manifest = new_job("math")
         manifest["spec"] |= spec
         job = GVMTrainingJob.model_validate(manifest)
         monkeypatch.setattr(policy_sync, "LiveWeights", lambda *_: self.weights())
         self.engine, self.gang = self, SimpleNamespace(device=torch.device("cpu"))
         client = open_client(httpx.MockTransport(self.answer), [A])
-        self.sync = policy_sync.PolicySync(
-            spec=job.spec, sync=self, client=client, collective=self, metrics=LearnerMetrics(job)
-        )
+        parts = {"spec": job.spec, "client": client, "collective": self, "metrics": LearnerMetrics(job)}
+        training = PromptSet(prompts=[Prompt(id="a", text="", token_ids=(1, 2), answer="")], num_dropped=0)
+        self.sync = policy_sync.PolicySync(sync=self, parity=ParityCheck(training=training, **parts), **parts)
 
     def weights(self) -> ListedWeights:
         return ListedWeights((name, torch.tensor([value])) for name, value in self.trained.items())
@@ -52,17 +55,19 @@ class Both:
     async def call(self, method, *args):
         return method(*args)
 
-    def score(self, sequences, _coefficients, _with_norms, temperature):
-        self.temperatures.append(temperature)
+    def score(self, sequences, *_):
+        self.num_scored += 1
         return [SimpleNamespace(logprobs=-np.ones(len(s.response_token_ids))) for s in sequences], []
 
     async def push(self, weights, version: int) -> SyncResult:
         self.served |= await weights.read(lambda each: {n: float(t) for n, t in each if n not in self.missed})
-        self.version = str(version)
+        self.version, self.num_sent = str(version), self.num_sent + 1
         return SyncResult(seconds=0.1, num_bytes=24, num_servers=1)
 
     def answer(self, request: httpx.Request) -> httpx.Response:
         body = json.loads(request.content or "{}")
+        if request.url.path == "/gvm/v1/fingerprints":
+            return httpx.Response(404)
         if request.url.path == "/gvm/v1/samples":
             logprobs = base64.b64encode(np.full(2, self.decode(), "<f4").tobytes()).decode()
             line = {
@@ -81,15 +86,14 @@ class Both:
             "checksums": {
                 f"tp0:{served_name}": str([self.served[n] for n in names]) for served_name, names in SOURCES.items()
             },
-            "choices": [{"weight_versions": [{"version": self.version}]}],
-            "prompt_logprobs": [{str(token): {"logprob": -1.0}} for token in body.get("token_ids", ())],
         }
         return httpx.Response(200, json=answer)
 
-    def iterate(self, version: int, changed=NAMES) -> None:
+    def iterate(self, version: int, changed=NAMES, num_updates=1):
+        self.num_updates += num_updates
         self.trained |= dict.fromkeys(changed, 1 + version * 1e-6)
         self.sync.client._dispatcher._changed = asyncio.Event()  # each call has its own event loop
-        asyncio.run(self.sync.push([(1, 2, 3)], version=version))
+        return asyncio.run(self.sync.push(version=version))
 
 
 def test_syncs_pass_whether_all_weights_some_or_none_have_changed(monkeypatch) -> None:
@@ -125,27 +129,22 @@ def test_decoding_from_a_copy_that_syncs_do_not_reach_is_found_at_the_first_sync
         both.iterate(0)
 
 
-def test_sampled_tokens_are_compared_at_the_temperature_of_training(monkeypatch) -> None:
-    both = Both(monkeypatch, rollout={"temperature": 0.7})
-    both.iterate(0)
-    assert both.temperatures == [1.0, 0.7]
+def test_without_an_update_nothing_is_sent_but_samples_have_the_new_version(monkeypatch):
+    both = Both(monkeypatch)
+    sent, skipped = both.iterate(0), both.iterate(1, [], num_updates=0)
+    assert (sent.sync_seconds, sent.sync_bytes, skipped.sync_seconds, skipped.sync_bytes) == (0.1, 24, 0, 0)
+    exposed = both.sync.metrics.registry.prometheus.get_sample_value
+    assert exposed("gvm_weight_sync_bytes_total", {"namespace": "default", "job": "math"}) == 24
+    assert (both.num_sent, both.version) == (1, "0")
+    assert sample(both.sync.client, requests_for("p", 1))[0].policy_version == 1
 
-    both.decode = lambda: -1.2
-    with pytest.raises(WeightSyncError, match=r"for sampled tokens of servers and learner differ by 0\.2 nats"):
-        both.iterate(1)
 
-
-def test_an_fp8_cache_may_differ_more_in_prompts_than_in_sampled_tokens(monkeypatch) -> None:
-    rollout = {"engineArgs": {"kv-cache-dtype": "fp8"}}
-    both = Both(monkeypatch, rollout=rollout)
-    assert both.sync.tolerance == 0.5
-    both.decode = lambda: logprob if any(both.served.values()) else -9.0
-    logprob = -1.05
-    both.iterate(0)
-    logprob = -1.2
-    with pytest.raises(WeightSyncError, match=r"sampled tokens .*parityTolerance 0\.1: .* without kv-cache-dtype$"):
-        both.iterate(1)
-    assert Both(monkeypatch, rollout=rollout, weightSync={"parityTolerance": 0.02}).sync.tolerance == 0.02
+@pytest.mark.parametrize(("max_staleness", "num_probed"), [(0, 3), (1, 64)])
+def test_probes_are_rare_unless_sampling_overlaps_training(monkeypatch, max_staleness, num_probed):
+    both = Both(monkeypatch, algorithm={"maxStaleness": max_staleness})
+    for version in range(64):
+        both.iterate(version)
+    assert both.num_scored == num_probed
 
 
 def test_a_server_whose_weights_cannot_be_checked_is_named_with_its_version(monkeypatch) -> None:
@@ -154,7 +153,10 @@ def test_a_server_whose_weights_cannot_be_checked_is_named_with_its_version(monk
             routes = {"/weight_checker": httpx.Response(404), "/version": httpx.Response(200, json={"version": "0.99"})}
             return routes.get(request.url.path) or super().answer(request)
 
-    for both, num_warnings in ((Both(monkeypatch), 0), (Newer(monkeypatch), 1)):
+    for both, says in (
+        (Both(monkeypatch), f"only checked in part, because rollout server {A} reports no fingerprints"),
+        (Newer(monkeypatch), f"are off, because rollout server {A} (vLLM 0.99) has no /weight_checker"),
+    ):
         both.iterate(0)
-        assert len(both.sync.warnings) == num_warnings
-    assert f"are off, because rollout server {A} (vLLM 0.99) has no /weight_checker" in both.sync.warnings[0]
+        (warning,) = both.sync.warnings
+        assert says in warning

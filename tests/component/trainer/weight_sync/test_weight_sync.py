@@ -1,11 +1,10 @@
 """Weight sync against fake servers: the order of calls, and what is left when one of them fails.
 
 Cases: the sequence over two servers; downloads ahead of it; failure before, while and after loading; hangs; updates
-left open; restore; parity.
+left open; restore.
 """
 
 import asyncio
-import json
 import socket
 import threading
 import time
@@ -13,15 +12,13 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any
 
-import httpx
 import pytest
 from listed_weights import WEIGHTS, ListedWeights
 from name_service import NameService, run_with
 from torch import Tensor
 from weight_server import FakeServer
 
-from gvm_trainer.rollouts.client import RolloutClient
-from gvm_trainer.weight_sync import FilesystemWeightSync, HttpWeightSync, WeightSyncError, parity
+from gvm_trainer.weight_sync import FilesystemWeightSync, HttpWeightSync, WeightSyncError
 from gvm_trainer.weight_sync.contract import SyncResult, UnreachableError
 from gvm_vllm import shards as plugin
 
@@ -391,53 +388,3 @@ def test_restarted_server_is_restored_once_without_touching_others(
 def test_nothing_can_be_restored_before_the_first_push(tmp_path: Path, pair: tuple[FakeServer, FakeServer]) -> None:
     with pytest.raises(WeightSyncError, match="none were pushed yet"):
         asyncio.run(open_sync(tmp_path, *pair).restore(pair[0].url))
-
-
-def scoring(**shifts: float) -> httpx.MockTransport:
-    """Servers by host that give every token −1 plus the host's shift."""
-
-    def handle(request: httpx.Request) -> httpx.Response:
-        tokens = json.loads(request.content)["token_ids"]
-        scores = [None, *({str(t): {"logprob": -1.0 + shifts[request.url.host]}} for t in tokens[1:])]
-        spans = [{"version": "3", "start": 0, "end": 1}]
-        return httpx.Response(200, json={"prompt_logprobs": scores, "choices": [{"weight_versions": spans}]})
-
-    return httpx.MockTransport(handle)
-
-
-def compare(transport: httpx.MockTransport, *urls: str, expected: list[list[float]]) -> Any:
-    async def run() -> Any:
-        async with RolloutClient(
-            urls,
-            max_tokens=1,
-            concurrency=4,
-            timeout_seconds=5,
-            retries=0,
-            transport=transport,
-        ) as client:
-            return await parity(client, [[5, 6, 7], [5, 8]], expected)
-
-    return asyncio.run(run())
-
-
-def test_parity_is_that_of_the_worst_server() -> None:
-    result = compare(scoring(a=0.0, b=0.5), "http://a", "http://b", expected=[[-1.0, -1.25], [-1.0]])
-
-    assert result.num_tokens == 6
-    assert result.max_abs == 0.75
-    assert result.mean_abs == pytest.approx((0.5 + 0.75 + 0.5) / 3)
-    assert result.worst_url == "http://b"
-
-
-def test_nan_logprob_fails_parity() -> None:
-    result = compare(scoring(a=0.0), "http://a", expected=[[-1.0, float("nan")], [-1.0]])
-
-    assert result.max_abs == float("inf")
-
-
-@pytest.mark.parametrize(
-    ("expected", "says"), [([[-1.0], [-1.0]], "1 for 3 tokens"), ([[-1.0] * 3, [-1.0]], "3 for 3")]
-)
-def test_parity_needs_one_logprob_for_each_token_but_the_first(expected: list[list[float]], says: str) -> None:
-    with pytest.raises(ValueError, match=says):
-        compare(scoring(a=0.0), "http://a", expected=expected)

@@ -216,13 +216,6 @@ def test_norms_and_sketches_are_those_of_the_policy_at_its_temperature(cap: floa
     torch.testing.assert_close(sketch.sketches()[0], torch.zeros(256).index_add(0, buckets.flatten(), signed.flatten()))
 
 
-def test_the_policy_can_be_asked_at_another_temperature_for_a_moment() -> None:
-    learner, batch = policy(0.6), collate_tokens([(PROMPT.token_ids, (END,))])
-    with learner.at_temperature(1.0):
-        assert learner(batch).logprobs.item() == pytest.approx(logprobs()[0].item())
-    assert learner(batch).logprobs.item() == pytest.approx(logprobs(0.6)[0].item())
-
-
 def with_teacher(reward_weight: float, **teacher: float) -> JobSpec:
     algorithm = {"name": "rloo", "teacher": {"path": "t", **teacher}, "rewardWeight": reward_weight}
     spec = {"model": {"path": "m"}, "dataset": {"path": "d"}, "rollout": {"maxResponseTokens": 1}}

@@ -17,7 +17,6 @@ from rollout_servers import (
     assert_each_once,
     collect,
     down,
-    failing,
     first,
     hanging,
     healthy,
@@ -32,15 +31,7 @@ from rollout_servers import (
 from gvm_trainer.rollouts.client import RolloutClient, RolloutError
 from gvm_trainer.rollouts.messages import Completion
 from gvm_trainer.rollouts.servers import ServerGoneError, http_timeout, resolve_servers
-from gvm_trainer.weight_sync import parity
-
-
-def test_prompt_logprobs_omit_the_first_token() -> None:
-    async def score() -> Any:
-        async with open_client(Servers(b=failing)) as client:
-            return await client.prompt_logprobs([4, 5, 6], url=A)
-
-    assert asyncio.run(score()).tolist() == [-5.0, -6.0]
+from gvm_trainer.weight_sync.probes import probe_every_server
 
 
 def test_dns_name_resolves_to_one_server_per_address() -> None:
@@ -286,7 +277,7 @@ def test_refused_connection_shows_the_os_error() -> None:
 
 
 def probe(client: RolloutClient) -> Any:
-    return parity(client, [[4, 5, 6]], [[-5.0, -6.0]])
+    return probe_every_server(client, [(4, 5, 6)])
 
 
 def test_the_parity_probe_moves_on_from_a_server_that_vanishes_to_those_that_are_there() -> None:
@@ -306,7 +297,7 @@ def test_the_parity_probe_moves_on_from_a_server_that_vanishes_to_those_that_are
 
     result = run_with(names, run)
 
-    assert (result.num_tokens, result.max_abs) == (4, 0.0)
+    assert {httpx.URL(sample.server).host for sample in result} == {NEW, OTHER}
     assert servers.bodies[NEW]
     assert servers.bodies[OTHER]
 
@@ -321,7 +312,7 @@ def test_the_parity_probe_waits_for_a_server_where_there_is_none() -> None:
             names.addresses.append(NEW)
             return await probing
 
-    assert run_with(names, run).num_tokens == 2
+    assert len(run_with(names, run)) == 1
 
 
 def test_the_parity_probe_gives_up_a_server_that_takes_no_connection_and_says_how_long_it_has_waited() -> None:
@@ -337,8 +328,8 @@ def test_the_parity_probe_gives_up_a_server_that_takes_no_connection_and_says_ho
 
 def test_a_server_that_is_not_listed_cannot_be_asked_by_its_url() -> None:
     async def run() -> None:
-        async with open_client(Servers()) as client:
-            await client.prompt_logprobs([4, 5], url="http://c:8000")
+        async with open_client(Servers()) as client, client.stream(url="http://c:8000") as stream:
+            await stream.draw(*requests_for("p", 1))
 
     with pytest.raises(ServerGoneError, match="http://c:8000: DNS no longer lists its address"):
         run_with(NameService(), run)

@@ -149,20 +149,25 @@ def write_adapter(model: PreTrainedModel, directory: Path, spec: ModelSpec) -> N
 @torch.no_grad()
 def merged_weight(name: str, weight: Tensor, left: Tensor, right: Tensor) -> Tensor:
     """A weight plus the product of two matrices, in the weight's type."""
-    return rounded(weight.float() + left.float() @ right.float(), weight.dtype, seed=crc32(name.encode()))
+    return rounded(weight.float().addmm(left.float(), right.float()), weight.dtype, seed=crc32(name.encode()))
 
 
 def rounded(values: Tensor, dtype: torch.dtype, *, seed: int) -> Tensor:
-    """Convert float32 `values` to another type. For bfloat16 it rounds up or down at random, to be right on average.
+    """Convert a float32 matrix to another type. For bfloat16 it rounds up or down at random, to be right on average.
 
     The change from a few updates is often smaller than half the distance between two bfloat16 numbers, so rounding to
-    the nearest would remove most of it.
+    the nearest would remove most of it. One random number per row and per column makes the errors uncorrelated, and
+    is far cheaper than one per element.
     """
     if dtype != torch.bfloat16:
         return values.to(dtype)
     generator = torch.Generator(values.device).manual_seed(seed)
-    noise = torch.randint(1 << 16, values.shape, generator=generator, dtype=torch.int32, device=values.device)
-    return (values.view(torch.int32) + noise).bitwise_and_(-1 << 16).view(torch.float32).to(dtype)
+    rows, columns = (
+        torch.randint(1 << 16, (size,), generator=generator, dtype=torch.int32, device=values.device)
+        for size in values.shape
+    )
+    bits = (rows[:, None] ^ columns).add_(values.view(torch.int32))
+    return bits.bitwise_and_(-1 << 16).view(torch.float32).to(dtype)
 
 
 def _layers(model: nn.Module) -> Iterator[tuple[str, LoraLinear]]:

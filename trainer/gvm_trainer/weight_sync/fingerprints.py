@@ -1,0 +1,111 @@
+"""Compares a server's weights with the learner's, exactly, by their fingerprints.
+
+This finds what log-probabilities cannot: a few updates move those by less than bfloat16 rounds them. With an adapter
+the server computes its own weights, so the learner compares their inputs, and then the results with what vLLM holds.
+"""
+
+import re
+from collections import defaultdict
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import TypeVar
+
+from torch import Tensor
+
+from gvm_trainer.engine.fingerprint import Fingerprint, combined, fingerprint
+from gvm_trainer.weight_sync.contract import Weights, WeightShape
+from gvm_trainer.weight_sync.weight_names import common_name, sources_of
+
+T = TypeVar("T")
+Fingerprints = dict[str, Fingerprint]
+Worker = Mapping[str, Fingerprints]
+"""What one of a server's workers reports; see `gvm_vllm.fingerprints.of_worker`."""
+_Kind = tuple[str, int, int]
+"""Weights that vLLM treats alike: their name without numbers, their size in the server, and that of their sources."""
+
+
+@dataclass(frozen=True, slots=True)
+class Fingerprinted:
+    """`Weights` that record a fingerprint of each weight as it is read."""
+
+    weights: Weights
+    fingerprints: Fingerprints
+
+    def declared(self) -> list[WeightShape]:
+        """See `Weights.declared`."""
+        return self.weights.declared()
+
+    async def read(self, use: Callable[[Iterator[tuple[str, Tensor]]], T], *, trained_only: bool = False) -> T:
+        """See `Weights.read`."""
+        return await self.weights.read(lambda tensors: use(self._record(tensors)), trained_only=trained_only)
+
+    def _record(self, weights: Iterator[tuple[str, Tensor]]) -> Iterator[tuple[str, Tensor]]:
+        for name, tensor in weights:
+            self.fingerprints[name] = fingerprint(tensor)
+            yield name, tensor
+
+
+@dataclass(slots=True)
+class ExpectedWeights:
+    """The weights that servers must have."""
+
+    sent: Fingerprints = field(default_factory=dict)
+    base: Fingerprints = field(default_factory=dict)
+    """The learner's frozen weights, if it only sends an adapter."""
+    is_merged: bool = False
+    """Whether the servers add that adapter to their weights."""
+    _comparable: set[_Kind] = field(default_factory=set)
+
+    def learn_layout(self, workers: Sequence[Worker]) -> None:
+        """Find out from a first sync which kinds of weights can be compared: those that agree in most layers.
+
+        vLLM converts or repeats the others, for example if there are more workers than heads for keys.
+        """
+        votes: defaultdict[_Kind, int] = defaultdict(int)
+        for _, kind, expected, agrees in self._compare(workers):
+            if expected.bits:  # zeros agree in any layout
+                votes[kind] += 1 if agrees else -1
+        self._comparable |= {kind for kind, margin in votes.items() if margin > 0}
+
+    def fault(self, workers: Sequence[Worker]) -> str:
+        """How one copy of the model differs from the learner's. Empty if it does not."""
+        for worker in workers if self.base else ():
+            if wrong := [name for name, sent in self.sent.items() if worker["adapter"].get(name) != sent]:
+                return (
+                    f"{len(wrong)} of its adapter's {len(self.sent)} matrices are not the learner's, first {wrong[0]}"
+                )
+            if self.is_merged and 2 * len(worker["merged"]) != len(self.sent):
+                return f"it has added the adapter to {len(worker['merged'])} weights instead of {len(self.sent) // 2}"
+            if wrong := self._other_base_weights(worker["base"]):
+                return (
+                    f"it has another base model, in which {len(wrong)} of {len(self.base)} weights differ, first "
+                    f"{wrong[0]} (if the model has changed on the hub, set model.revision to the learner's commit)"
+                )
+        compared = {name: agrees for name, kind, _, agrees in self._compare(workers) if kind in self._comparable}
+        if wrong := [name for name, agrees in compared.items() if not agrees]:
+            return f"{len(wrong)} of {len(compared)} weights are not the learner's, first {wrong[0]}"
+        return ""
+
+    def _other_base_weights(self, served: Fingerprints) -> list[str]:
+        candidates = defaultdict(set)  # several if a vision encoder has the same names
+        for name, (dtype, size, bits) in served.items():
+            candidates[common_name(name), dtype, size].add(bits)
+        return [
+            name
+            for name, (dtype, size, bits) in self.base.items()
+            if bits not in candidates.get((common_name(name), dtype, size), {bits})
+        ]
+
+    def _compare(self, workers: Sequence[Worker]) -> Iterator[tuple[str, _Kind, Fingerprint, bool]]:
+        """Each served weight with its kind, its sources' fingerprint, and whether the two agree."""
+        loaded = workers[0]["base"] | workers[0]["merged"] if self.base else self.sent
+        shards = defaultdict(list)
+        for worker in workers:
+            for name, shard in worker["parameters"].items():
+                shards[name].append(shard)
+        for name, sources in sources_of(shards, loaded).items():
+            served, expected = combined(shards[name]), combined([loaded[source] for source in sources])
+            if served.dtype == expected.dtype:
+                # Workers either divide a weight, or each has all of it.
+                agrees = served.bits == expected.bits or set(shards[name]) == {expected}
+                yield name, (re.sub(r"\.\d+\.", ".", name), served.size, expected.size), expected, agrees
