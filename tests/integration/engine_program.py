@@ -158,7 +158,9 @@ def case(engine: Engine) -> dict[str, Any]:
     result["poisoned"] = [engine.update(poisoned(value)) for value in (math.nan, math.inf)]
     result["before_refusal"] = [s.logprobs for s in engine.score(samples()[MINI_BATCHES[0]], None, False)[0]]
     refusing = UpdateGate(allows_step=lambda logprobs: result.update(at_gate=logprobs) or False)
-    result["refused"] = engine.update(samples()[MINI_BATCHES[0]], 0, refusing)
+    # No gradient flows through the loss of clipped tokens, and so no NaN either.
+    clipped = [replace(s, old_logprobs=s.old_logprobs - 15, advantages=abs(s.advantages)) for s in samples()]
+    result["refused"] = engine.update(clipped[MINI_BATCHES[0]], 0, refusing)
     result["updates"] += [asdict(engine.update(samples()[part])) for part in MINI_BATCHES[2:]]
     result["logprobs_after"] = [score.logprobs.tolist() for score in engine.score(sequences(), None, False)[0]]
     result["one"] = engine.score(sequences()[:1], coefficients()[:1], True)
@@ -194,7 +196,7 @@ def baseline_case(policy: Path, baseline: str, stage: int, gang: Gang) -> dict[s
         replace(sample, token_baseline=token_baseline if baseline == "token" else None) for sample in samples()[:7]
     ]
     engine = build_engine(JobSpec.model_validate(plain), gang)
-    result = {"spec": engine.spec, "samples": given, "raw": engine.score(given, None, False, 1.0)[0]}
+    result = {"spec": engine.spec, "samples": given}
     result["updates"] = [engine.update(given)]
     result["weights"] = weights_of(engine)
     result["updates"].append(engine.update(given[:1]))

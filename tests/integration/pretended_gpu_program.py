@@ -34,7 +34,7 @@ from gvm_trainer.factory.engine import build_engine
 from gvm_trainer.images.image import Image
 from gvm_trainer.images.processor import ImageProcessor
 from gvm_trainer.samples import NUM_TOKEN_FEATURES, TokenBaseline, TrainingSample
-from gvm_trainer.weight_sync.arrival import Fingerprinted
+from gvm_trainer.weight_sync.fingerprints import Fingerprinted
 from gvm_trainer.weight_sync.shards import Staging, write_shards
 
 ZERO_3 = {"stage3_param_persistence_threshold": 100, "stage3_max_reuse_distance": 0, "stage3_prefetch_bucket_size": 300}
@@ -178,7 +178,7 @@ def sync(engine: Engine, folder: Path) -> list[str]:
         engine.follow_weights(True)
         return []
     noted = Fingerprinted(ListedWeights([]), {})
-    write_shards(folder, noted._record_fingerprints(engine.each_weight(True)), staging=Staging(1 << 20))
+    write_shards(folder, noted._record(engine.each_weight(True)), staging=Staging(1 << 20))
     return list(noted.fingerprints)
 
 

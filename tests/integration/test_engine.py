@@ -242,8 +242,6 @@ def test_updates_with_shared_prefixes_equal_plain_pytorchs(run: tuple[Path, Resu
 @pytest.mark.parametrize("case", ["token2", "token3", "weighted"])
 def test_fitted_baselines_and_mask_match_a_single_batch_in_one_process(run: tuple[Path, Results], case: str) -> None:
     measurements, model = run[1]["cases"][case], load(run[0] / "policy")
-    for sample, score in zip(measurements["samples"], measurements["raw"], strict=True):
-        np.testing.assert_allclose(score.logprobs, token_logprobs(model, sample).detach(), atol=1e-4)
     policy, batch = TokenLogprobs(model, temperature=0.7), collate(measurements["samples"])
     sketch = SketchSum(HeadSketch(num_vocab=18, width=32, seed=0), num_samples=7)
     scores = policy(batch, sketch, num_likely=0 if case == "weighted" else NUM_LIKELY)

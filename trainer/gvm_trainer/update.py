@@ -74,6 +74,8 @@ class Updater:
         suspects: list[list[Sampled]] = []
 
         def agrees_with_servers(logprobs: Sequence[Logprobs]) -> bool:
+            if not all(np.isfinite(row).all() for row in logprobs):
+                return False  # the learner's own fault, which `UpdateWatch` reports
             scores = {on_policy[s.key]: row for s, row in zip(samples, logprobs, strict=True) if s.key in on_policy}
             suspects.extend(self._parity.suspects(list(scores), list(scores.values())))
             return not suspects
@@ -82,7 +84,7 @@ class Updater:
         gate = UpdateGate(should_stop=lambda: may_stop and stopping.is_requested())
         stats = await update(replace(gate, allows_step=agrees_with_servers))
         for suspect in suspects:
-            await interruptible(self._parity.judge(suspect), when=lambda: may_stop)
+            await interruptible(self._parity.judge(suspect, on_policy.values()), when=lambda: may_stop)
         return await update(gate) if suspects else stats
 
     async def _with_old_logprobs(self, groups: list[Group]) -> list[Group]:
@@ -113,8 +115,8 @@ class Updater:
         on_policy = {} if batch.staleness else sampled_in(batch.groups)
         first = next((mini_batch.samples for mini_batch in mini_batches if mini_batch.samples), ())
         # A wrong server's samples may all be rejected, so that no update would ever compare them.
-        compared = {on_policy[sample.key].server for sample in first if sample.key in on_policy}
-        if others := [sample for sample in on_policy.values() if sample.server not in compared]:
+        compared = {on_policy[sample.key].origin for sample in first if sample.key in on_policy}
+        if others := [sample for sample in on_policy.values() if sample.origin not in compared]:
             await interruptible(self._parity.spot_check(others), when=lambda: may_stop)
         iteration = batch.iteration
         updates: list[tuple[Sequence[TrainingSample], UpdateStats]] = []

@@ -17,7 +17,7 @@ from vllm.distributed.weight_transfer.base import (
     WeightTransferInitInfo,
     WeightTransferUpdateInfo,
 )
-from vllm.model_executor.model_loader import get_model_loader
+from vllm.model_executor.model_loader import DefaultModelLoader, RunaiModelStreamerLoader, get_model_loader
 
 from gvm_vllm.fingerprints import AdapterInputs, fingerprint, unquantised
 from gvm_vllm.merged_adapter import is_adapter, merged
@@ -119,10 +119,10 @@ class StagedEngine(WeightTransferEngine[Any, StagedUpdateInfo]):  # type: ignore
             raise WeightsUndefinedError(f"no weights came for {', '.join(missing[:5])} ({len(missing)} in all)")
 
     def _record_inputs(self, adapter: dict[str, Tensor]) -> None:
-        dtype = self.model_config.dtype
-        base = self.adapter_inputs.base or {
-            name: fingerprint(weight.to(self.device, dtype)) for name, weight in unquantised(self._base_weights())
-        }
+        base, dtype = self.adapter_inputs.base, self.model_config.dtype
+        # Other loaders cannot list the weights. The learner then warns that it compares none.
+        if not base and isinstance(self._loader(), DefaultModelLoader | RunaiModelStreamerLoader):
+            base = {name: fingerprint(weight.to(dtype)) for name, weight in unquantised(self._base_weights())}
         self.adapter_inputs = AdapterInputs(base, {name: fingerprint(matrix) for name, matrix in adapter.items()})
 
     def _merged(self, adapter: Iterator[tuple[str, Tensor]]) -> Iterator[tuple[str, Tensor]]:
@@ -138,11 +138,13 @@ class StagedEngine(WeightTransferEngine[Any, StagedUpdateInfo]):  # type: ignore
         )
 
     def _base_weights(self) -> Iterator[tuple[str, Tensor]]:
+        return iter(self._loader().get_all_weights(self.model_config, self.model))
+
+    def _loader(self) -> Any:
         config = self.vllm_config.load_config
         # Mistral's models also come in files with other names for the weights, which vLLM would prefer.
         load_format = "hf" if config.load_format in ("auto", "mistral") else config.load_format
-        loader = get_model_loader(replace(config, load_format=load_format, use_tqdm_on_load=False))
-        return iter(loader.get_all_weights(self.model_config, self.model))
+        return get_model_loader(replace(config, load_format=load_format, use_tqdm_on_load=False))
 
     def finish_weight_update(self) -> None:
         """Delete files that were fetched but not loaded. The load stage itself finalises the model."""

@@ -16,7 +16,7 @@ probabilities is used depends on the loss:
 
 The cap limits the variance but causes a bias. So does weighting token by token: only the product over the whole
 response would be exact, with a variance that grows with its length. Weights are near 1 unless something is wrong, which
-the parity check after each sync would detect. With algorithm.maxStaleness they also contain the updates that the
+the parity check would detect. With algorithm.maxStaleness they also contain the updates that the
 servers lack. All log-probabilities are at rollout.temperature. The KL term is not weighted.
 
 Sources: F. Yao et al., Your Efficient RL Framework Secretly Brings You Off-Policy RL Training (2025); truncation,

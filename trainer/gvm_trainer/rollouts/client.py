@@ -104,6 +104,10 @@ class RolloutClient:
     def expected_version(self, version: int | None) -> None:
         self._dispatcher.expected_version, self._dispatcher.skipped_versions = version, 0
 
+    def after_restore(self, check: Callable[[str], Awaitable[None]]) -> None:
+        """Await `check` with a server's URL after `on_stale`. If it raises a RolloutError, sampling fails."""
+        self._dispatcher.check_restored = check
+
     def count_samples_as(self, version: int) -> None:
         """Give samples this policy version, which has the same weights as `expected_version`."""
         assert self.expected_version is not None, "a sync comes first"

@@ -40,8 +40,10 @@ class Dispatcher:
         self.waiting: Waiting | None = None
         """What requests are waiting for, if no server is available."""
         self.expected_version: int | None = None
-        self.skipped_versions = 0  # later ones with the same weights, which the servers were not sent
         """The policy version that answers must have; None accepts any."""
+        self.skipped_versions = 0
+        """Later versions with the same weights, which the servers were not sent."""
+        self.check_restored: Callable[[str], Awaitable[None]] | None = None
 
     @property
     def urls(self) -> list[str]:
@@ -122,6 +124,8 @@ class Dispatcher:
         if self._on_stale is None:
             raise UnusableAnswerError(fault)
         await self._on_stale(server.url)
+        if self.check_restored is not None:
+            await self.check_restored(server.url)
 
     async def find_servers(self) -> list[str]:
         """Wait until there are servers for a weight sync, and return their URLs.

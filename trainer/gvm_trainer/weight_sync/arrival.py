@@ -18,7 +18,7 @@ import httpx
 from gvm_trainer.rollouts import samples_api
 from gvm_trainer.rollouts.client import RolloutClient
 from gvm_trainer.rollouts.messages import Completion, SampleRequest, SamplingParams, UnusableAnswerError
-from gvm_trainer.rollouts.servers import ServerGoneError
+from gvm_trainer.rollouts.servers import RolloutError, ServerGoneError
 from gvm_trainer.weight_sync.contract import UnreachableError, WeightSyncError
 from gvm_trainer.weight_sync.control import ServerControl
 from gvm_trainer.weight_sync.fingerprints import ExpectedWeights
@@ -72,21 +72,48 @@ class Arrival:
         unchecked, is_first = [], not self._knows_layout
 
         async def check_server(control: ServerControl) -> None:
-            if (copies := await control.fingerprints()) is None:
+            if (fault := await self._fault(control, version, learns_layout=is_first)) is None:
                 unchecked.append(control.url)
-            elif await control.version() == str(version):  # otherwise it has restarted, and gets the weights later
-                for workers in copies:
-                    if is_first:
-                        self.expected.learn_layout(workers)
-                        self._knows_layout = True
-                    if fault := self.expected.fault(workers):
-                        raise WeightSyncError(
-                            f"rollout server {control.url}: after the sync to version {version}, {fault}: the server "
-                            "does not sample from the model that is being trained"
-                        )
+            elif fault:
+                raise WeightSyncError(fault)
 
         await self._on_every_server(check_server)
         return unchecked
+
+    async def check_restored(self, url: str) -> None:
+        """The same for a server that got the weights between two syncs.
+
+        Raises:
+            RolloutError: it has other weights. After any other error, it would be asked for samples again.
+        """
+        control = ServerControl(self.client.http, url, timeout_seconds=self.timeout_seconds)
+        if fault := await self._fault(control, self.client.expected_version, learns_layout=False):
+            raise RolloutError(fault)
+
+    async def has_stale_server(self) -> bool:
+        """Whether a server lacks the weights of the last sync, because it is new or has restarted."""
+        versions = set()
+
+        async def ask_server(control: ServerControl) -> None:
+            versions.add(await control.version())
+
+        await self._on_every_server(ask_server)
+        return versions != {str(self.client.expected_version)}
+
+    async def _fault(self, control: ServerControl, version: int | None, *, learns_layout: bool) -> str | None:
+        """What is wrong with a server's weights. Empty if nothing is, and None if it has no fingerprints."""
+        if (copies := await control.fingerprints()) is None:
+            return None
+        if await control.version() != str(version):  # it has restarted, and gets the weights later
+            return ""
+        if learns_layout:
+            self.expected.learn_layout(copies[0])
+            self._knows_layout = True
+        fault = max(map(self.expected.fault, copies))
+        return fault and (
+            f"rollout server {control.url}: after the sync to version {version}, {fault}: the server does not sample "
+            "from the model that is being trained"
+        )
 
     async def check_changes(self, *, version: int) -> None:
         """Compare the servers that have `version` with their state at the last check, or with zeros.

@@ -4,6 +4,7 @@ This finds what log-probabilities cannot: a few updates move those by less than 
 the server computes its own weights, so the learner compares their inputs, and then the results with what vLLM holds.
 """
 
+import logging
 import re
 from collections import defaultdict
 from collections.abc import Callable, Iterator, Mapping, Sequence
@@ -15,6 +16,8 @@ from torch import Tensor
 from gvm_trainer.engine.fingerprint import Fingerprint, combined, fingerprint
 from gvm_trainer.weight_sync.contract import Weights, WeightShape
 from gvm_trainer.weight_sync.weight_names import common_name, sources_of
+
+logger = logging.getLogger(__name__)
 
 T = TypeVar("T")
 Fingerprints = dict[str, Fingerprint]
@@ -66,6 +69,14 @@ class ExpectedWeights:
             if expected.bits:  # zeros agree in any layout
                 votes[kind] += 1 if agrees else -1
         self._comparable |= {kind for kind, margin in votes.items() if margin > 0}
+        num_served = len({name for worker in workers for name in worker["parameters"]})
+        num_comparable = sum(kind in self._comparable for _, kind, _, _ in self._compare(workers))
+        logger.info("%d of a server's %d unquantised weights are compared after each sync", num_comparable, num_served)
+
+    @property
+    def can_compare(self) -> bool:
+        """Whether the servers keep any weights as the learner does."""
+        return bool(self._comparable)
 
     def fault(self, workers: Sequence[Worker]) -> str:
         """How one copy of the model differs from the learner's. Empty if it does not."""
@@ -87,7 +98,7 @@ class ExpectedWeights:
         return ""
 
     def _other_base_weights(self, served: Fingerprints) -> list[str]:
-        candidates = defaultdict(set)  # several if a vision encoder has the same names
+        candidates = defaultdict(set)  # several if the files also have a draft model
         for name, (dtype, size, bits) in served.items():
             candidates[common_name(name), dtype, size].add(bits)
         return [

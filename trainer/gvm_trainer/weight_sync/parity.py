@@ -93,19 +93,27 @@ class ParityCheck:
         limit = self.tolerance * (_EARLY_SUSPICION if self._dither and self.rounding is None else 1)
         return [part for measured, part in compared if measured.mean_abs > limit]
 
-    async def spot_check(self, samples: Iterable[Sampled]) -> None:
+    async def spot_check(self, samples: Sequence[Sampled]) -> None:
         """Compare a few of each server's samples."""
         num = self.spec.weight_sync.parity_samples
-        await self._check([s for part in _by_origin(samples) for s in part[:: max(len(part) // num, 1)][:num]])
+        await self._check([s for part in _by_origin(samples) for s in part[:: max(len(part) // num, 1)][:num]], samples)
 
     async def probe(self, groups: Sequence[Group]) -> None:
         """Let every server draw a few tokens, and compare them."""
         contexts = probe_contexts(groups, self.training, self.spec.weight_sync.parity_samples)
         await self._check(await probe_every_server(self.client, contexts))
 
-    async def judge(self, suspect: Sequence[Sampled]) -> None:
-        """Decide whether these samples of one server differ by more than rounding explains."""
-        server, has_images = _origin(suspect[0])
+    async def judge(self, suspect: Sequence[Sampled], others: Iterable[Sampled] = ()) -> None:
+        """Decide whether these samples of one origin differ by more than rounding explains.
+
+        If they are too few, `others` of the same iteration are added before any probes, because a fault may be over.
+        """
+        server, has_images = suspect[0].origin
+        for sample in others:
+            if sum(chosen.num_tokens for chosen in suspect) >= _FEWEST_TOKENS:
+                break
+            if sample.origin == suspect[0].origin and sample not in suspect:
+                suspect = [*suspect, sample]
         suspect = [*suspect, *await self._further_probes(suspect)]
         logprobs = await self._score(suspect)
         measured = difference(suspect, logprobs)
@@ -126,8 +134,8 @@ class ParityCheck:
 
     async def _further_probes(self, suspect: Sequence[Sampled]) -> list[Sampled]:
         """At least half have the suspect contexts, in case the fault depends on them."""
-        server, has_images = _origin(suspect[0])
-        num_tokens = sum(int(sample.is_scored.sum()) for sample in suspect)
+        server, has_images = suspect[0].origin
+        num_tokens = sum(sample.num_tokens for sample in suspect)
         num = min(int((_FEWEST_TOKENS - num_tokens) / min(num_tokens / len(suspect), PROBE_TOKENS)), _MOST_PROBES)
         if num <= 0:
             return []
@@ -135,9 +143,9 @@ class ParityCheck:
         contexts = chain(others[: num // 2], cycle(sample.prompt_token_ids for sample in suspect))
         return await draw_probes(self.client, server, list(islice(contexts, num)))
 
-    async def _check(self, samples: Sequence[Sampled]) -> None:
+    async def _check(self, samples: Sequence[Sampled], others: Sequence[Sampled] = ()) -> None:
         for suspect in self.suspects(samples, await self._score(samples)) if samples else ():
-            await self.judge(suspect)
+            await self.judge(suspect, others)
 
     async def _score(self, samples: Sequence[Sampled], dither: float = 0.0) -> list[Logprobs]:
         scores, _ = await self.collective.call(self.collective.engine.score, samples, None, False, dither)
@@ -184,15 +192,11 @@ def difference(
     return Difference(float(gaps.mean(dtype=np.float64)), float(gaps.max()), len(gaps))
 
 
-def _origin(sample: Sampled) -> tuple[str, bool]:
-    return sample.server, bool(placed_in(sample.prompt_token_ids))
-
-
 def _by_origin(samples: Iterable[Sampled]) -> list[list[Sampled]]:
     """Each server's samples, with images and without. A mean over all would hide a fault in one of these parts."""
     parts = defaultdict(list)
     for sample in samples:
-        parts[_origin(sample)].append(sample)
+        parts[sample.origin].append(sample)
     return list(parts.values())
 
 

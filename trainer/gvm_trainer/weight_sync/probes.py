@@ -5,7 +5,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from itertools import islice
 
-from gvm_trainer.images.placement import ModelInput
+from gvm_trainer.images.placement import ModelInput, placed_in
 from gvm_trainer.prompts.prompt_set import PromptSet
 from gvm_trainer.rollouts.client import RolloutClient
 from gvm_trainer.rollouts.messages import SampleRequest
@@ -22,6 +22,16 @@ class Sampled(TokenSequence):
 
     server: str
     logprobs: Logprobs
+
+    @property
+    def origin(self) -> tuple[str, bool]:
+        """The server, and whether it has read images. A fault may be limited to one origin."""
+        return self.server, bool(placed_in(self.prompt_token_ids))
+
+    @property
+    def num_tokens(self) -> int:
+        """The number of sampled tokens."""
+        return int(self.is_scored.sum())
 
 
 def sampled_in(groups: Sequence[Group]) -> dict[TrainingKey, Sampled]:

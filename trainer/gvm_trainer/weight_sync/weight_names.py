@@ -5,13 +5,17 @@ from collections import defaultdict
 from collections.abc import Collection
 
 _IN_LAYER = re.compile(r"(?<=\.)\d+\..*")
+_ENCODER = re.compile("vision|visual|audio")
 
 
 def common_name(name: str) -> str:
     """The end of a weight's name, which all of them have in common: 3.mlp.down_proj.weight, norm.weight."""
     name = name.replace(".base_layer.", ".")
     in_layer = _IN_LAYER.search(name)
-    return in_layer[0] if in_layer else ".".join(name.split(".")[-2:])
+    if in_layer is None:
+        return ".".join(name.split(".")[-2:])
+    is_encoder = _ENCODER.search(name[: in_layer.start()])  # its layers may have the same names as the decoder's
+    return in_layer[0].replace(".", ".encoder.", 1) if is_encoder else in_layer[0]
 
 
 def sources_of(served: Collection[str], sent: Collection[str]) -> dict[str, list[str]]:

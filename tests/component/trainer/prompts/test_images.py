@@ -38,7 +38,7 @@ from gvm_trainer.records.sample_rows import preview_rows, write_parquet
 from gvm_trainer.rollouts.messages import SampleRequest, SamplingParams
 from gvm_trainer.rollouts.samples_api import call_body
 from gvm_trainer.samples import Group, Rollout
-from gvm_trainer.weight_sync.parity import probes
+from gvm_trainer.weight_sync.probes import probe_contexts
 from gvm_vllm.samples_wire import BadCallError, read_call
 
 A, B = encoded(picture(0)), encoded(picture(1))
@@ -182,12 +182,12 @@ def test_a_missing_image_is_not_replaced_by_one_in_the_working_directory(load, t
         load([{"images": "pictures/a.png"}, {"images": "x.png"}])
 
 
-def test_the_parity_check_of_text_leaves_out_the_placeholders(load) -> None:
-    (prompt,) = load([{"images": "pictures/a.png"}]).prompts
-    ((_, start, end),) = prompt.token_ids.placed
-    spec = JobSpec.model_validate({"model": {"path": "m"}, "dataset": {"path": "d"}})
+def test_probes_include_a_prompt_with_images_which_cannot_be_cut(load) -> None:
+    training = load([{"images": None}, {"images": "pictures/a.png"}])
+    text, prompt = training.prompts
+    ((_, start, _),) = prompt.token_ids.placed
 
-    assert probes(spec, [], [prompt]) == [prompt.token_ids.ids[:start] + prompt.token_ids.ids[end:]]
+    assert probe_contexts([], training, 1) == [text.token_ids, prompt.token_ids]
     with pytest.raises(TypeError):
         prompt.token_ids[:start]
 

@@ -77,6 +77,11 @@ def test_an_outlier_in_a_response_of_one_token_is_cleared_by_probes():
     assert parity.latest == (1 / 129, 1.0, 129)
 
 
+def test_wrong_samples_are_not_excused_by_a_server_that_is_right_again():
+    with pytest.raises(WeightSyncError, match="of 256 sampled tokens differ from the learner's by 2 nats"):
+        check(parity_of(), *(sampled(2.0, num_tokens=1) for _ in range(300)))
+
+
 def test_tokens_that_the_policy_did_not_sample_do_not_count():
     mask = np.arange(256) < 100
     check(parity := parity_of(), sampled(9.0 * ~mask, loss_mask=mask))
