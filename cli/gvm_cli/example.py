@@ -15,6 +15,7 @@ EXAMPLES = {
     "calculator": "a tiny model learns to use a tool over several turns",
     "countdown": "a tiny model learns to reach a target number, with a reward in Python",
     "distillation": "a tiny model learns to add numbers from a stronger one",
+    "reasoning": "SmolLM2-135M, downloaded from the Hugging Face hub, learns to calculate step by step",
     "reverse": "SmolLM2-135M, downloaded from the Hugging Face hub, learns to reverse words with the recommended job",
     "shapes": "SmolVLM-256M, downloaded from the Hugging Face hub, learns to count shapes in pictures",
     "skills": "a tiny model learns when to use which of five operations",

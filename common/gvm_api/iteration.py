@@ -577,10 +577,46 @@ class Synced(Figures):
     """Largest absolute difference of log-probabilities between servers and learner after the sync, in nats."""
 
 
+class SftRecord(Figures):
+    """Supervised fine-tuning. It counts towards no other field of a record, except `elapsed_seconds`."""
+
+    model_config = ConfigDict(extra="allow")
+
+    max_steps: int
+    """The job's sft.steps."""
+
+    num_examples: int
+    """Different rows that these steps use."""
+
+    losses: tuple[float, ...] = ()
+    """The loss of each step taken, in nats per response token."""
+
+    seconds: float = 0.0
+    """Duration of these steps."""
+
+    eval_before: dict[str, EvaluationScore] = {}
+    """The initial model's results by evaluation set."""
+
+    @property
+    def step(self) -> int:
+        """Number of steps taken."""
+        return len(self.losses)
+
+    @property
+    def is_finished(self) -> bool:
+        """Whether all steps have been taken."""
+        return self.step >= self.max_steps
+
+    def after_step(self, *, loss: float, seconds: float) -> Self:
+        """The record with one more step."""
+        return self.model_copy(update={"losses": (*self.losses, loss), "seconds": self.seconds + seconds})
+
+
 class IterationRecord(Synced, RetryCounts, Updated, Replayed, Planned, Sampled, RunPosition):
     """One line of metrics.jsonl. Unless their description says otherwise, values are counts or means of the iteration.
 
     Iteration 0 is the evaluation before training. It has only iteration, step, eval, the times and the idle shares.
+    With `sft`, it is the evaluation after that.
     """
 
     model_config = ConfigDict(extra="allow")
@@ -637,6 +673,9 @@ class IterationRecord(Synced, RetryCounts, Updated, Replayed, Planned, Sampled, 
 
     eval: dict[str, EvaluationScore | None] | None = None
     """Results by evaluation set, in the order of the job; null if no evaluation was due."""
+
+    sft: SftRecord | None = None
+    """Only in iteration 0 of a job with `sft`."""
 
     idle_rollout: float | None = None
     """Share of the iteration's time in which the servers were idle."""

@@ -130,6 +130,8 @@ class RunDirectory:
     def resumption(self) -> str:
         """What the run does when it is started again, as a phrase that follows "will" or "to"."""
         newest = max(self.find_checkpoints(), default=None)
+        if newest == 0:
+            return "resume after the last saved step of SFT"
         return "start from the beginning" if newest is None else f"resume after iteration {newest}"
 
     def adapts_rows(self) -> bool:

@@ -7,7 +7,7 @@ from typing import ClassVar, Self
 
 from pydantic import Field, ValidationError
 
-from gvm_api.base import Contract
+from gvm_api.base import UNSET, Contract
 from gvm_api.run_directory import replace_file
 from gvm_api.spec.job import POLICY_PATH, TEACHER_PATH
 
@@ -39,6 +39,8 @@ class ModelOrigin(_File):
     """`ModelInput.weights` of the model that the run started from, to which an adapter has to be added."""
     training: str
     """`RunInputs.training` of the run."""
+    sft: str | None = UNSET
+    """`RunInputs.sft` of the run."""
 
 
 class ModelInput(Contract):
@@ -100,6 +102,8 @@ class RunInputs(_File):
     """The teacher. None if there is none, or if it runs on a server."""
     training: str
     """Checksum of the training prompts."""
+    sft: str | None = UNSET
+    """Checksum of the questions and responses for `sft`."""
     evaluation: dict[str, EvaluationInput] = Field(default_factory=dict)
     """The evaluation sets by name."""
     code: str = ""

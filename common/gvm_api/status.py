@@ -6,7 +6,7 @@ from typing import Annotated, Any, Literal
 from pydantic import Field, SerializerFunctionWrapHandler, model_serializer, model_validator
 
 from gvm_api import names
-from gvm_api.base import Contract
+from gvm_api.base import UNSET, Contract
 
 Phase = Literal["Pending", "Starting", "Running", "Suspended", "Succeeded", "Failed"]
 TERMINAL: frozenset[str] = frozenset({"Succeeded", "Failed"})
@@ -83,6 +83,32 @@ class MeanReward(Contract):
         return f"{self.mean:.3f}{interval}"
 
 
+class SftProgress(Contract):
+    """Progress of supervised fine-tuning."""
+
+    step: int
+    """Number of steps taken."""
+
+    max_steps: int
+    """Number of steps in all."""
+
+    loss: float | None = None
+    """Loss of the last step, in nats per response token."""
+
+    accuracy_before: float | None = None
+    """The initial model's accuracy on the first evaluation set."""
+
+    accuracy_after: float | None = None
+    """The accuracy after the last step, from which reinforcement learning starts."""
+
+    @property
+    def text(self) -> str:
+        """For example: step 12/12, loss 0.153, accuracy before 0.006, after 0.512."""
+        figures = {"loss": self.loss, "accuracy before": self.accuracy_before, "after": self.accuracy_after}
+        known = [f"{name} {value:.3f}" for name, value in figures.items() if value is not None]
+        return ", ".join([f"step {self.step}/{self.max_steps}", *known])
+
+
 class JobProgress(Contract):
     """Training progress."""
 
@@ -93,7 +119,7 @@ class JobProgress(Contract):
     """Number of iterations in the whole run."""
 
     summary: str = ""
-    """iteration/maxIterations, for kubectl's table."""
+    """iteration/maxIterations, for kubectl's table. During `sft` its steps, as in sft 3/12."""
 
     step: int = 0
     """Number of optimiser steps so far."""
@@ -103,6 +129,9 @@ class JobProgress(Contract):
 
     eval_reward: MeanReward | None = None
     """Latest mean reward on the first evaluation set."""
+
+    sft: SftProgress | None = UNSET
+    """Supervised fine-tuning, if the job has any. Its steps do not count towards `step`."""
 
     best_iteration: int | None = None
     """The iteration with the best evaluation.metric on the first evaluation set, if storage.keepBest has kept it."""
@@ -134,6 +163,8 @@ class JobProgress(Contract):
         rounded = {name: round(value, 4) if isinstance(value, float) else value for name, value in figures.items()}
         changed = self.model_copy(update=rounded)
         summary = f"{changed.iteration}/{changed.max_iterations}" if changed.max_iterations else ""
+        if (sft := changed.sft) is not None and sft.step < sft.max_steps:
+            summary = f"sft {sft.step}/{sft.max_steps}"
         reduction = changed.realised_variance_reduction
         ratio = None if reduction is None else round(1 - reduction, 4)
         best = None if changed.best_iteration is None else "checkpoints/best"

@@ -239,7 +239,7 @@ def test_token_ids_come_back_with_eos_its_logprob_and_the_version(servers: Serve
     assert all(c.token_ids[-1] == EOS and EOS not in c.token_ids[:-1] for c in stopped)
     assert all("<eos>" not in text_of(servers, c) for c in completions)
     assert all(len(c.token_ids) == 48 and EOS not in c.token_ids for c in completions if c not in stopped)
-    assert {c.policy_version for c in completions} <= {0, 1, 2, 3}
+    assert {c.policy_version for c in completions} <= {-1, 0, 1, 2, 3}
 
 
 def test_logprobs_of_samples_are_those_of_transformers(servers: Servers) -> None:

@@ -314,6 +314,17 @@ BAD: list[tuple[Changes, str, str]] = [
     ),
     ({"spec/dataset/imageField": "image", "spec/environment/agent": "a:b"}, "spec", "does not work with images"),
     (UNIFORM | {"spec/dataset/imageField": "image", "spec/algorithm": TAUGHT}, "spec", "does not work with images"),
+    ({"spec/sft/steps": 1, "spec/dataset/imageField": "image"}, "spec", "does not work with images"),
+    ({"spec/sft": {"steps": 1, "dataset": {"path": "a", "imageField": "image"}}}, "spec", "does not work with images"),
+    ({"spec/sft/steps": 1, "spec/environment/agent": "a:b"}, "spec", "does not work with environment"),
+    (
+        {
+            "spec/sft": {"steps": 1, "dataset": {"path": "a"}},
+            "spec/dataset": {"sources": [_SET | {"systemPrompt": "b"}]},
+        },
+        "spec",
+        "their own templates",
+    ),
     ({"spec/reward/acceptBy": "a"}, "spec.reward", "acceptBy is not the name"),
     *(
         ({"spec/dataset": {"sources": [_SET | {field: "\boxed{prompt}"}]}}, "spec.dataset.sources[]", "control")
@@ -595,6 +606,7 @@ FROZEN: list[tuple[str, Any, str]] = [
     ("spec/evaluation/everyIterations", 7, "spec.evaluation"),
     ("spec/evaluation/datasets", RUNNING["spec"]["evaluation"]["datasets"][::-1], "spec.evaluation.datasets"),
     ("spec/environment", {"class": "tools:Calculator"}, "spec.environment"),
+    ("spec/sft", {"steps": 1}, "spec.sft"),
     ("spec/code", {"configMap": "task"}, "spec.code"),
     ("spec/commonMetadata", {"labels": {"team": "a"}}, "spec.commonMetadata"),
     ("spec/managedBy", "kueue.x-k8s.io/multikueue", "spec.managedBy"),

@@ -36,7 +36,7 @@ from gvm_trainer.process.termination import InvalidInputError, as_invalid_input
 from gvm_trainer.prompts.mixture import prompt_order
 from gvm_trainer.prompts.prompt_set import PromptSet, other_prompts
 from gvm_trainer.prompts.tokenizer import end_of_turn
-from gvm_trainer.records.inputs import write_inputs
+from gvm_trainer.records.inputs import training_fingerprints, write_inputs
 from gvm_trainer.records.reporter import Reporter
 from gvm_trainer.records.run_directory import Records
 from gvm_trainer.records.startup import Startup
@@ -101,6 +101,8 @@ class Checkpointer:
     mirror: Uploader | None
     parts: Sequence[Part]
     """All that the run has learned, besides the policy and the allocator's estimates."""
+    sft_fingerprints: Sequence[int] = ()
+    """See `Examples.fingerprints`."""
     saving: BackgroundSave = field(default_factory=BackgroundSave)
     started: float = field(default_factory=time.monotonic)
     """Waiting for the servers counts as time of the run, because the learner holds its GPUs meanwhile."""
@@ -115,7 +117,10 @@ class Checkpointer:
         """
         checkpoint = self.checkpoints.latest()
         state = await (self._begin_run() if checkpoint is None else self._resume(checkpoint))
-        await asyncio.to_thread(write_inputs, RunDirectory(self.run_dir), self.inputs, self.training)
+        run, trained = RunDirectory(self.run_dir), [*self.training.fingerprints, *self.sft_fingerprints]
+        if checkpoint and self.sft_fingerprints and (recorded := training_fingerprints(run)) is not None:
+            trained = sorted({*trained, *recorded.tolist()})  # with other evaluation sets, sft used other rows
+        await asyncio.to_thread(write_inputs, run, self.inputs, trained)
         self._wake_mirror()
         return state
 
@@ -128,6 +133,13 @@ class Checkpointer:
         else:
             self.allocator.journal.clear()
             await self._start_save(self._loop_state(state, line, snapshot), partial(save_parts, self.parts))
+
+    async def save_sft(self, state: RunState) -> None:
+        """Write the checkpoint of iteration 0. Needs no allocator or servers, because nothing has been sampled."""
+        line, empty = IterationRecord(iteration=0, sft=state.sft), Snapshot(allocation=self.spec.allocation, state={})
+        self.reporter.stage("checkpoint")
+        await self._start_save(self._loop_state(state, line, empty), partial(save_parts, self.parts))
+        await self.saving.finish()
 
     async def remember(self, state: RunState, line: IterationRecord) -> None:
         """Copy what planning and sampling will change, so that `save_on_stop` can still save this iteration."""
@@ -223,6 +235,10 @@ class Checkpointer:
         """Load a checkpoint, roll the allocator and the records back to it, and return the loop's state."""
         logger.info("resuming from checkpoint %s", checkpoint)
         saved = await self._load(checkpoint)
+        if saved.iteration == 0:
+            self.records.keep_job(self.job_file)
+            started = self.started - max(saved.elapsed_seconds, self.records.elapsed_seconds())
+            return replace(await self._begin_run(), sft=saved.metrics_line.sft, started=started)
         saved_inputs = RunInputs.read(checkpoint) or self.inputs
         if saved_inputs.code_fingerprint and saved_inputs.code != self.inputs.code:
             # The user's code for rewards or the environment has changed. Mark earlier scores as those of the old code.
@@ -290,7 +306,12 @@ class Checkpointer:
 
     def _write_model(self, iteration: int, directory: Path) -> None:
         self.collective.gang.call(self.collective.engine, "save_model", str(directory))
-        origin = ModelOrigin(iteration=iteration, base_weights=self.inputs.model.weights, training=self.inputs.training)
+        origin = ModelOrigin(
+            iteration=iteration,
+            base_weights=self.inputs.model.weights,
+            training=self.inputs.training,
+            sft=self.inputs.sft,
+        )
         origin.write(directory)
         self.tokenizer.save_pretrained(directory)
         model_files.complete(directory, turn_end=end_of_turn(self.tokenizer, self.spec.dataset))

@@ -38,8 +38,8 @@ class Evaluator:
     code: str | None = None
     """See `EvaluationScore.code`."""
 
-    async def run(self, iteration: int) -> dict[str, EvaluationScore]:
-        """The scores of all held-out sets, by name. Their responses are recorded as those after `iteration`."""
+    async def run(self, iteration: int | None) -> dict[str, EvaluationScore]:
+        """The scores of all held-out sets, by name. Their responses are recorded under `iteration`, if there is one."""
         datasets = self.spec.evaluation.datasets
         scores: dict[str, EvaluationScore] = {}
         sets: dict[str, list[Group]] = {}
@@ -52,7 +52,7 @@ class Evaluator:
             for dataset in datasets:
                 rows = sets[dataset.name] = await self._sample(dataset, report)
                 scores[dataset.name], results[dataset.name] = await asyncio.to_thread(self._summarise, dataset, rows)
-            if sets:
+            if sets and iteration is not None:
                 await asyncio.to_thread(self.records.write_evaluation, iteration, sets, results)
         return scores
 

@@ -16,6 +16,7 @@ from gvm_api.figures.health.judgement import findings
 from gvm_api.spec import GVMTrainingJob, JobSpec
 from gvm_api.status import LearnerCondition
 from gvm_api.trial import TRIAL
+from gvm_host import hub
 from gvm_trainer.allocation.client import AllocatorClient
 from gvm_trainer.allocation.stored_rates import StoredRates
 from gvm_trainer.checkpointing import Checkpointer, prepare, uploader_of
@@ -39,6 +40,8 @@ from gvm_trainer.rewards import Verifier
 from gvm_trainer.rewards.response_text import ResponseText
 from gvm_trainer.rewards.watch import RewardWatch
 from gvm_trainer.rollouts.client import RolloutClient
+from gvm_trainer.sft.examples import load_examples
+from gvm_trainer.sft.phase import SftPhase
 from gvm_trainer.trials.choice import train_or_try
 from gvm_trainer.update import Updater
 from gvm_trainer.weight_sync import WeightSync
@@ -126,7 +129,13 @@ async def lead(
         peers = await connect(stack, job, settings, tokenizer, wake)
         async with startup.reporting(peers.allocator):
             with as_invalid_input():
-                inputs = await asyncio.to_thread(describe_inputs, spec, settings.run_dir, training, held_out)
+                outage = startup.outage(hub.HUB, has_worked=checkpoints.latest() is not None)
+                load = partial(hub.patiently, partial(load_examples, spec, tokenizer, training, held_out), outage)
+                examples = await asyncio.to_thread(load) if spec.sft else None
+                checksum = examples.checksum if examples else None
+                inputs = await asyncio.to_thread(
+                    describe_inputs, spec, settings.run_dir, training, held_out, sft=checksum
+                )
             warning = await prepare(job, settings.run_dir, checkpoints, startup, inputs)
         if checkpoints.latest() is None:  # a resumed run records its job once the checkpoint has loaded
             records.keep_job(settings.job_file)
@@ -252,9 +261,16 @@ async def lead(
                 ],
                 tokenizer=tokenizer,
                 training=training,
+                sft_fingerprints=examples.fingerprints if examples else (),
             ),
+            sft=SftPhase(examples, collective, reporter) if examples else None,
             reporter=reporter,
-            warnings=[*filter(None, [warning]), *warnings, *collective.engine.warnings],
+            warnings=[
+                *filter(None, [warning]),
+                *warnings,
+                *collective.engine.warnings,
+                *(examples.warnings if examples else ()),
+            ],
         )
         async with reporter.reporting():
             for peer in (client, allocator):

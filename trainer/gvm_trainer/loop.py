@@ -31,6 +31,7 @@ from gvm_trainer.rewards.watch import RewardWatch
 from gvm_trainer.run_state import RunState
 from gvm_trainer.samples import Group, SampledBatch
 from gvm_trainer.schedules.base import Schedule
+from gvm_trainer.sft.phase import VERSION_BEFORE_SFT, SftPhase
 from gvm_trainer.update import Updater
 from gvm_trainer.weight_sync.policy_sync import PolicySync
 
@@ -48,6 +49,7 @@ class TrainingLoop:
     evaluator: Evaluator
     checkpointer: Checkpointer
     reporter: Reporter
+    sft: SftPhase | None = None
     warnings: Sequence[str] = ()
     """Warnings about the inputs. They are issued when training starts, as the status shows only the latest message."""
 
@@ -107,9 +109,9 @@ class TrainingLoop:
                 return await interruptible(self.sync(state, batch.groups))
         return Synced()
 
-    async def sync(self, state: RunState, groups: Sequence[Group] = ()) -> Synced:
+    async def sync(self, state: RunState, groups: Sequence[Group] = (), *, version: int | None = None) -> Synced:
         """Load the policy of `state` into the servers, and check that they have it."""
-        synced = await self.policy_sync.push(groups, version=state.iteration)
+        synced = await self.policy_sync.push(groups, version=state.iteration if version is None else version)
         state.served_version = state.iteration
         return synced
 
@@ -159,16 +161,26 @@ class TrainingLoop:
         return batch
 
     async def _start(self, state: RunState) -> None:
-        """Give the servers the policy, and evaluate it if the run is new or was stopped during an evaluation."""
+        """Give the servers the policy, finish `sft`, and evaluate if the run is new or was stopped doing so."""
+        sft = None if state.iteration or (state.sft and state.sft.is_finished) else self.sft
         self.reporter.restart_stopwatch()
         with self.reporter.timed("sync", shown_as="sync" if state.iteration else "first sync"):
-            await self.sync(state)
+            await self.sync(state, version=VERSION_BEFORE_SFT if sft else None)
         warnings = [*self.warnings, *self.policy_sync.warnings]
         self.reporter.running([*warnings, *remarks(self.training, self.evaluator.held_out)])
+        if sft is not None:
+            await sft.run(state, self.evaluator, self.checkpointer)
+            self.policy_sync.forget_served()
+            self.reporter.restart_stopwatch()
+            with self.reporter.timed("sync"):
+                await self.sync(state)
+        elif state.sft is not None:
+            self.reporter.sft_step(state.sft, seconds=0.0)
         if state.iteration == 0:
             scores = await self.evaluator.run(0) if self.spec.evaluation.before_training else {}
             state.first_score = next(iter(scores.values()), None)
-            self.reporter.write(self.reporter.with_times(IterationRecord(iteration=0, step=0, eval=scores), state), [])
+            line = IterationRecord.of(iteration=0, step=0, eval=scores, **({"sft": state.sft} if state.sft else {}))
+            self.reporter.write(self.reporter.with_times(line, state), [])
         elif self.evaluator.is_overdue(state):
             scores = await self.evaluator.run(state.iteration)
             state.note_scores(scores, self.spec.evaluation)

@@ -5,7 +5,7 @@ from dataclasses import dataclass, field
 
 from gvm_api.figures.best import best_of
 from gvm_api.figures.evaluations import scores_of
-from gvm_api.iteration import EvaluationScore, IterationRecord
+from gvm_api.iteration import EvaluationScore, IterationRecord, SftRecord
 from gvm_api.spec import EvaluationSpec
 from gvm_trainer.prompts.mixture import MixtureOrder
 from gvm_trainer.prompts.order import PromptOrder
@@ -25,6 +25,8 @@ class RunState:
     """The next iteration's rollouts, if they were drawn while the learner trained."""
     first_score: EvaluationScore | None = None
     """The initial policy's score on the first held-out set. Not checkpointed, because later results replace it."""
+    sft: SftRecord | None = None
+    """The supervised steps so far. Only known until the run resumes after an iteration."""
     samples_total: int = 0
     tokens_total: int = 0
     evaluations: list[IterationRecord] = field(default_factory=list)

@@ -713,6 +713,76 @@ spec:
                   message: 'environment needs `tools`, `class` or `agent`; add tools: [package.module:function]'
                 - rule: '!(has(self.agent) && (has(self.class) || has(self.tools) && size(self.tools) > 0))'
                   message: agent calls its own tools; remove `tools` and `class`, or `agent`
+              sft:
+                type: object
+                description: 'Supervised fine-tuning on worked examples before the first iteration. Its result is iteration 0, and the KL reference. Unset: none.'
+                properties:
+                  dataset:
+                    type: object
+                    description: 'The examples, whose columns have the same defaults as in spec.dataset. They need no answers. Unset: the rows of spec.dataset, or of all its sources.'
+                    properties:
+                      path:
+                        type: string
+                        description: A .jsonl, .json, .parquet, .csv or .tsv file, also compressed (.gz), a directory of such files or one that `datasets` saved, or the hub ID of a Hugging Face data set.
+                        minLength: 1
+                        maxLength: 4096
+                      config:
+                        type: string
+                        description: 'Configuration of a hub data set, the `name` argument of `load_dataset`. Unset: the default configuration.'
+                        maxLength: 253
+                      split:
+                        type: string
+                        description: Split of a hub data set or a directory. Single files have only the split `train`.
+                        maxLength: 253
+                        default: train
+                      promptField:
+                        type: string
+                        description: 'Column with the question: either text or a list of chat messages, which CSV files contain as JSON.'
+                        maxLength: 253
+                        default: prompt
+                      answerField:
+                        type: string
+                        description: 'Column with the correct answer, which is passed to the reward. `a.b` is the entry b of the objects in column a, such as reward_model.ground_truth, and `a.items` reads
+                          a text such as ["4", "four"] as a list. Rows with an empty answer are left out. "": the rows have no answers, and the reward needs none.'
+                        maxLength: 253
+                        default: answer
+                      idField:
+                        type: string
+                        description: 'Column with a unique ID for each row. Set it if rows may be added or reordered between runs. Unset: rows are numbered.'
+                        maxLength: 253
+                      imageField:
+                        type: string
+                        description: 'Column with an image or a list of them: paths relative to the data file, bytes as `datasets` saves them, or URLs. If the messages contain their images, name their column.
+                          "": none. Unset: that of `dataset`, or none.'
+                        maxLength: 253
+                      limit:
+                        type: integer
+                        description: 'Number of rows to use, from the first one. Unset: all rows.'
+                        minimum: 1
+                    required:
+                    - path
+                  responseField:
+                    type: string
+                    description: 'Column with the response to learn: text, or a list with one assistant message. Rows in which it is empty are left out, as are those with a question of an evaluation set.'
+                    maxLength: 253
+                    default: response
+                  steps:
+                    type: integer
+                    description: Number of optimiser steps. Examples are drawn in random order, and again when all have been used.
+                    minimum: 1
+                  batchSize:
+                    type: integer
+                    description: Examples per step, on all ranks together. learner.microBatchTokens limits the memory.
+                    minimum: 1
+                    default: 16
+                  learningRate:
+                    type: number
+                    description: Constant learning rate of these steps. An adapter needs at least ten times the default.
+                    minimum: 0
+                    exclusiveMinimum: true
+                    default: 2.0e-05
+                required:
+                - steps
               algorithm:
                 type: object
                 description: The update rule, and how long to train.
@@ -884,8 +954,8 @@ spec:
                     exclusiveMinimum: true
                   klCoefficient:
                     type: number
-                    description: Weight of the KL divergence from the initial model in the loss. At 0 the initial model is not kept in memory. raft and raftpp only measure it on accepted responses, as the
-                      paper's code does, and do not hold back the others.
+                    description: Weight of the KL divergence from the initial model, or the result of `sft`. At 0 that model is not kept. raft and raftpp only measure it on accepted responses, as the paper's
+                      code does, and do not hold back the others.
                     minimum: 0
                     default: 0.0
                   replay:
@@ -2310,7 +2380,7 @@ spec:
                     default: 5
                   beforeTraining:
                     type: boolean
-                    description: Whether the initial model is evaluated too. Policy gvm plans its first iteration by the result.
+                    description: Whether the initial model is evaluated too, and the result of `sft`. Policy gvm plans its first iteration by the score.
                     default: true
                   datasets:
                     type: array
@@ -2655,6 +2725,15 @@ spec:
             - rule: '!(has(self.environment) && (has(self.dataset.imageField) && self.dataset.imageField != '''' || self.dataset.sources.exists(s, has(s.imageField) && s.imageField != '''') || self.evaluation.datasets.exists(d,
                 has(d.imageField) && d.imageField != '''') || has(self.dataset.maxImagePixels) || has(self.dataset.imageHosts) && size(self.dataset.imageHosts) > 0))'
               message: environment does not work with images; remove it, or imageField and the fields for it
+            - rule: '!(has(self.sft) && (has(self.dataset.imageField) && self.dataset.imageField != '''' || self.dataset.sources.exists(s, has(s.imageField) && s.imageField != '''') || self.evaluation.datasets.exists(d,
+                has(d.imageField) && d.imageField != '''') || has(self.dataset.maxImagePixels) || has(self.dataset.imageHosts) && size(self.dataset.imageHosts) > 0))'
+              message: sft does not work with images; remove it, or imageField and the fields for it
+            - rule: '!(has(self.sft) && has(self.sft.dataset) && has(self.sft.dataset.imageField) && size(self.sft.dataset.imageField) > 0)'
+              message: sft does not work with images; remove imageField
+            - rule: '!(has(self.sft) && has(self.environment))'
+              message: sft learns single responses, so it does not work with environment; remove one of them
+            - rule: '!(has(self.sft) && has(self.sft.dataset) && self.dataset.sources.exists(s, has(s.systemPrompt) || has(s.promptTemplate) || has(s.rewards) && size(s.rewards) > 0))'
+              message: sft.dataset does not work with dataset.sources that have their own templates or rewards; remove it, and give the sources a column of responses
             - rule: '!(has(self.algorithm.teacher) && (has(self.dataset.imageField) && self.dataset.imageField != '''' || self.dataset.sources.exists(s, has(s.imageField) && s.imageField != '''') || self.evaluation.datasets.exists(d,
                 has(d.imageField) && d.imageField != '''') || has(self.dataset.maxImagePixels) || has(self.dataset.imageHosts) && size(self.dataset.imageHosts) > 0))'
               message: algorithm.teacher does not work with images; remove it, or imageField and the fields for it
@@ -2836,7 +2915,7 @@ spec:
                     description: Number of iterations in the whole run.
                   summary:
                     type: string
-                    description: iteration/maxIterations, for kubectl's table.
+                    description: iteration/maxIterations, for kubectl's table. During `sft` its steps, as in sft 3/12.
                   step:
                     type: integer
                     description: Number of optimiser steps so far.
@@ -2858,6 +2937,28 @@ spec:
                         description: Upper end of that interval.
                     required:
                     - mean
+                  sft:
+                    type: object
+                    description: Supervised fine-tuning, if the job has any. Its steps do not count towards `step`.
+                    properties:
+                      step:
+                        type: integer
+                        description: Number of steps taken.
+                      maxSteps:
+                        type: integer
+                        description: Number of steps in all.
+                      loss:
+                        type: number
+                        description: Loss of the last step, in nats per response token.
+                      accuracyBefore:
+                        type: number
+                        description: The initial model's accuracy on the first evaluation set.
+                      accuracyAfter:
+                        type: number
+                        description: The accuracy after the last step, from which reinforcement learning starts.
+                    required:
+                    - step
+                    - maxSteps
                   bestIteration:
                     type: integer
                     description: The iteration with the best evaluation.metric on the first evaluation set, if storage.keepBest has kept it.
@@ -3222,6 +3323,8 @@ spec:
         - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || !has(self.spec.environment) || !has(oldSelf.spec.environment) || self.spec.environment.workerMemoryGib
             == oldSelf.spec.environment.workerMemoryGib)'
           message: 'spec.environment.workerMemoryGib cannot be changed while the job runs; set suspend: true first'
+        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (has(self.spec.sft) == has(oldSelf.spec.sft) && (!has(self.spec.sft) || self.spec.sft == oldSelf.spec.sft))'
+          message: 'spec.sft cannot be changed after the job has started; change it back, or set storage.claimRetentionPolicy: Retain and create the job again (gvm resume does this to train longer)'
         - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.algorithm.name == oldSelf.spec.algorithm.name)'
           message: 'spec.algorithm.name cannot be changed after the job has started; change it back, or set storage.claimRetentionPolicy: Retain and create the job again (gvm resume does this to train longer)'
         - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.algorithm.baseline == oldSelf.spec.algorithm.baseline)'

@@ -6,6 +6,8 @@ from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
 from gvm_api.errors import SpecWarning
+from gvm_api.figures.sft import sft_progress
+from gvm_api.figures.wording import counted
 from gvm_api.iteration import IterationRecord
 from gvm_api.spec.job import POLICY_PATH
 from gvm_cli.compare import settings
@@ -58,6 +60,8 @@ def _inputs(run: Run) -> Iterator[tuple[_Input, object]]:
             yield _Input(field, named.revision, f"{named.path!r} had other weights"), (model.weights, model.adapter)
     data = (settings.identity(settings.prompts(run)), spec.algorithm.trains_on_reward)
     yield _Input("spec.dataset.path", data, f"{spec.dataset.paths!r} had other prompts"), inputs.training
+    if spec.sft is not None:
+        yield _Input("spec.sft", (data, spec.sft.dataset, spec.sft.response_field), "had other examples"), inputs.sft
     for column, checksum in inputs.columns.items():
         yield _Input("spec.dataset.path", data, f"the column {column!r} had other values"), checksum
     if inputs.code:
@@ -117,6 +121,19 @@ def token_means(groups: Sequence[Group]) -> list[float]:
         return [math.nan] * len(groups)
     totals = [[total_tokens(_line(run, last)) for run in group.runs] for group in groups]
     return [sum(group_totals) / len(group_totals) for group_totals in totals]
+
+
+def sft_remark(groups: Sequence[Group]) -> str:
+    """A remark if runs began with supervised fine-tuning, otherwise empty."""
+    starts = []
+    for group in groups:
+        if (sft := group.runs[0].job.spec.sft) is not None:
+            ends = [progress.accuracy_after for run in group.runs if (progress := sft_progress(run.lines[0]))]
+            known = [accuracy for accuracy in ends if accuracy is not None]
+            reached = f" to accuracy {sum(known) / len(known):.3f}" if known else ""
+            starts.append(f"{group.label}: {counted(sft.steps, 'step')}{reached}")
+    remark = f"Iteration 0 is the model after SFT ({'; '.join(starts)}). Its gain is not due to the iterations"
+    return f"{remark}, and its cost is not counted." if starts else ""
 
 
 def steps_remark(groups: Sequence[Group]) -> str:

@@ -6,7 +6,7 @@ from collections.abc import Mapping, Sequence
 from gvm_api.iteration import Metric
 from gvm_cli.compare.comparison import Comparison, Result, costs_of_evaluations, is_interpolated
 from gvm_cli.compare.costs import COSTS, CostName, accounting_conflict
-from gvm_cli.compare.differences import steps_remark, token_excess, token_means
+from gvm_cli.compare.differences import sft_remark, steps_remark, token_excess, token_means
 from gvm_cli.compare.groups import Group
 from gvm_cli.compare.seed_statistics import Interval
 from gvm_cli.compare.verdicts import bounds
@@ -66,7 +66,7 @@ def remarks(groups: Sequence[Group], token_tolerance: float) -> list[str]:
             "tokens therefore compare different numbers of updates, and results by iterations different numbers of "
             "tokens."
         )
-    notes += [remark] if (remark := steps_remark(groups)) else []
+    notes += filter(None, [steps_remark(groups), sft_remark(groups)])
     if conflict := accounting_conflict(groups):
         notes.append(f"Priced tokens are not compared, because {conflict}.")
     baselines = {group.label: group.runs[0].job.spec.algorithm.baseline for group in groups}

@@ -47,6 +47,7 @@ def with_sets(job: GVMTrainingJob, datasets: Sequence[str], fields: Mapping[str,
         sets = [data | {"passAt": [k for k in data.get("passAt", ()) if k <= data["samples"]]} for data in sets]
     manifest["spec"]["evaluation"] = {"datasets": sets, **_manifest(job.spec.evaluation, "metric")}
     manifest["spec"].get("allocation", {}).pop("knownRates", None)  # unused, and their source may be gone
+    manifest["spec"].pop("sft", None)  # likewise
     return validate_job(manifest)
 
 

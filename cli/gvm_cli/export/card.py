@@ -11,6 +11,7 @@ from gvm_api import yaml_format
 from gvm_api.figures.evaluations import change, code_change, scores_of, scoring_change, superseded, values_of
 from gvm_api.figures.health.judgement import findings
 from gvm_api.figures.intervals import score_text
+from gvm_api.figures.sft import score_before_sft, sft_summary, start_label
 from gvm_api.figures.summary import UNCHANGED, unchanged_message
 from gvm_api.iteration import METRICS, IterationRecord
 from gvm_api.run_directory import RunDirectory
@@ -40,11 +41,15 @@ def model_card(
     """
     algorithm = spec.algorithm
     methods = [algorithm.name] * algorithm.trains_on_reward + ["distillation"] * (algorithm.teacher is not None)
+    methods = ["sft"] * (spec.sft is not None) + ["reinforcement-learning", *methods] * (chosen.iteration > 0)
+    phases = ["supervised fine-tuning (SFT)"] * (spec.sft is not None) + ["reinforcement learning"] * (
+        chosen.iteration > 0
+    )
     metadata = {
         "library_name": "peft" if form == "adapter" else "transformers",
         "pipeline_tag": "image-text-to-text" if spec.has_images else "text-generation",
         **({"base_model": base.path} if base.is_on_hub else {}),
-        "tags": ["gvm", "reinforcement-learning", *methods, *(["lora"] if spec.model.lora else [])],
+        "tags": ["gvm", *methods, *(["lora"] if spec.model.lora else [])],
     }
     origin = base.path if base.is_on_hub else Path(base.path).name
     revision = f" (revision {_code(base.revision)})" if base.revision else ""
@@ -52,8 +57,9 @@ def model_card(
     parts = [
         f"---\n{yaml_format.dump(metadata)}---",
         f"# {_name(name.rpartition('/')[2])}",
-        f"{kind} {_code(origin)}{revision}, trained by reinforcement learning with the GVM operator. The licences of "
-        f"that model{', of its teacher' * (spec.algorithm.teacher is not None)} and of the training data apply.",
+        f"{kind} {_code(origin)}{revision}, trained by {' and then '.join(phases)} with the GVM operator. The "
+        f"licences of that model{', of its teacher' * (spec.algorithm.teacher is not None)} and of the training data "
+        "apply.",
         *(f"> **Warning.** {_escape_markdown(warning)}" for warning in health_warnings(spec, lines, chosen)),
         "## Training",
         "\n".join(f"- {line}" for line in _training_facts(spec, _records_until(lines, chosen), chosen)),
@@ -72,7 +78,9 @@ def model_card(
 def health_warnings(spec: JobSpec, lines: Sequence[IterationRecord], chosen: ChosenModel) -> list[str]:
     """The findings that the run had when it wrote the chosen model."""
     until = _records_until(lines, chosen)
-    unchanged = [f"{UNCHANGED.capitalize()}."] if unchanged_message(until) else []
+    unchanged = (
+        [f"{UNCHANGED.capitalize()}{' since SFT' * (spec.sft is not None)}."] if unchanged_message(until) else []
+    )
     return [*unchanged, *(finding.public_text for finding in findings(spec, until))]
 
 
@@ -83,6 +91,12 @@ def _records_until(lines: Sequence[IterationRecord], chosen: ChosenModel) -> lis
 def _training_facts(spec: JobSpec, lines: Sequence[IterationRecord], chosen: ChosenModel) -> Iterator[str]:
     role = f"the {chosen.role} checkpoint, " if chosen.role else ""
     yield f"Checkpoint: {role}after iteration {chosen.iteration} of {spec.algorithm.max_iterations}"
+    if (sft := spec.sft) is not None:
+        data = ", ".join(map(_data, [sft.dataset] if sft.dataset else spec.dataset.sets))
+        facts = [data, f"learning rate {sft.learning_rate:g}", sft_summary(lines, with_scores=False)]
+        yield f"SFT: {', '.join(filter(None, facts))}"
+        if not chosen.iteration:
+            return
     if spec.algorithm.trains_on_reward:
         yield f"Algorithm: {spec.algorithm.name}, with the allocation policy {_name(spec.allocation.policy)}"
     if (teacher := spec.algorithm.teacher) is not None:
@@ -141,7 +155,10 @@ def evaluation(
                 continue
             score = scores[chosen.iteration]
             parts = [f"{_name(data.name)} ({how}): {score.label(metric)} {score_text(score, metric)}"]
-            parts += [f"{values[0]:.3f} before training"] if 0 in values else []
+            initial = score_before_sft(records, data.name)
+            if 0 in values and initial is not None and initial.value(metric) is not None:
+                parts.append(f"{initial.value(metric):.3f} before SFT")
+            parts += [f"{values[0]:.3f} {start_label(records)}"] if 0 in values else []
             is_best = chosen.role == "best" and index == 0  # a choice by one metric favours the other one too
             if difference := change(run, records, data.name, chosen.iteration, metric=metric, is_best=is_best):
                 parts += [f"change {difference.text}", difference.caveat * (metric == spec.evaluation.metric)]

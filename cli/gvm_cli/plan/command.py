@@ -110,6 +110,8 @@ def plan(
         response_tokens = response_tokens or spec.longest_sequence - spec.dataset.max_prompt_tokens
         _plan_on_cpus(spec, shape, prompt_tokens + response_tokens, as_json=as_json)
         return
+    if spec.sft is not None:
+        warn(["spec.sft: the time of its steps is not included"])
     default = default_assumptions(spec)
     assumed = Assumptions(
         prompt_tokens=prompt_tokens or default.prompt_tokens,

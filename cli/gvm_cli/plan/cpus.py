@@ -67,7 +67,9 @@ def estimate_on_cpus(spec: JobSpec, shape: ModelShape, sequence_tokens: int | No
         _LIBRARIES: num_servers * _SERVER + num_learners * _LEARNER + _OTHERS,
     }
     storage = spec.storage
-    num_written = math.ceil(spec.algorithm.max_iterations / storage.checkpoint_every_iterations)
+    num_written = math.ceil(spec.algorithm.max_iterations / storage.checkpoint_every_iterations) + (
+        spec.sft is not None
+    )
     num_kept = min(num_written, storage.keep_last + storage.keep_best + 1)  # one more while the newest is written
     disk = {
         "checkpoints": num_kept * checkpoint_bytes(spec, shape, value_bytes=value_bytes),

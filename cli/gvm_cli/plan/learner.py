@@ -84,9 +84,16 @@ def learner_memory(spec: JobSpec, shape: ModelShape, *, value_bytes: int) -> Lea
         activations=activations,
         logits=logits,
         buffers=max(0, max(reduction, scoring) - logits),
-        reference=weights if spec.algorithm.kl_coefficient > 0 and spec.model.lora is None else 0,
+        reference=_reference(spec, weights, adapter=e * trained),
         teacher=sum(_teacher(spec, shape, model, e) for model in shape.auxiliary),
     )
+
+
+def _reference(spec: JobSpec, weights: int, *, adapter: int) -> int:
+    """Bytes of the KL reference. With an adapter it uses the policy's frozen weights, except after sft with ZeRO 3."""
+    if spec.model.lora is None:
+        return weights * (spec.algorithm.kl_coefficient > 0)
+    return (weights if spec.learner.zero_stage == 3 else adapter) * spec.saves_reference
 
 
 def _num_resident_parameters(spec: JobSpec, size: int) -> int:
@@ -123,8 +130,9 @@ def host_gibibytes(spec: JobSpec, shape: ModelShape, *, value_bytes: int, per_pr
 
 
 def checkpoint_bytes(spec: JobSpec, shape: ModelShape, *, value_bytes: int) -> int:
-    """Bytes of a checkpoint: the model or its adapter, and the optimiser's moments and float32 weights."""
-    return model_bytes(spec, shape, value_bytes=value_bytes) + 12 * num_trained(spec, shape)
+    """Bytes of a checkpoint: the model or its adapter, the optimiser's moments and float32 weights, any reference."""
+    state = 12 + value_bytes * spec.saves_reference
+    return model_bytes(spec, shape, value_bytes=value_bytes) + state * num_trained(spec, shape)
 
 
 def model_bytes(spec: JobSpec, shape: ModelShape, *, value_bytes: int) -> int:

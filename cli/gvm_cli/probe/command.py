@@ -56,7 +56,7 @@ def probe(
     Samples a few hundred responses with the job's servers and reward, and trains on
     none. Prints acceptance rates, lengths and gradient norms, the savings in total
     cost with their intervals, and the settings to use. The job's run directory is
-    left alone.
+    left alone. A job with sft takes those steps first, within --timeout.
 
     Example: gvm probe arithmetic.yaml
     """
@@ -147,7 +147,7 @@ def _print_forecast(console: Console, forecast: Forecast, prices: dict[str, floa
     print_table(console, "total cost of an equally precise gradient", [header, *rows])
     console.print(
         f"Reading a prompt's token costs {prices['prefilled']:g} times as much as generating one, and training on a "
-        f"token {prices['trained']:g} times. The forecast is for the initial model, without replay.",
+        f"token {prices['trained']:g} times. The forecast is for the first iteration, without replay.",
         soft_wrap=False,
     )
 

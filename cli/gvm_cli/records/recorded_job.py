@@ -50,7 +50,13 @@ def working_directory(run: RunDirectory, spec: JobSpec) -> Path:
     if (inputs := RunInputs.read(run.path)) is not None:
         moved = [folder for folder in run_dir.parents if folder / inputs.run_directory == run_dir]
         candidates = [*moved, Path(inputs.working_directory), *candidates]
-    parts = (*spec.models.values(), spec.code, *spec.dataset.sets, *spec.evaluation.datasets)
+    parts = (
+        *spec.models.values(),
+        spec.code,
+        spec.sft and spec.sft.dataset,
+        *spec.dataset.sets,
+        *spec.evaluation.datasets,
+    )
     modules = [part.function.partition(":")[0] for part in spec.reward.resolved_parts if part.function]
     paths = [*(part.path for part in parts if part), *(f"{module.replace('.', '/')}.py" for module in modules)]
     usable = [folder for folder in candidates if os.access(folder, os.X_OK)]

@@ -61,7 +61,7 @@ _TERMS = (
         "How far the model had moved from the policy that drew the samples when it trained on them, in nats per token. "
         "With one update per iteration on fresh samples it is only rounding noise, and is not shown.",
     ),
-    ("KL to reference", "The divergence from the initial model, which TRL logs as kl. It needs a klCoefficient."),
+    ("KL to reference", "The divergence from iteration 0, which TRL logs as kl. It needs a klCoefficient."),
     ("entropy", "How undecided the policy is about the next token, in nats. Near 0 it stops exploring."),
     ("clip fraction", "Share of tokens whose importance ratio left the clip range, so that they are not trained on."),
     ("idle", "Share of the time in which the servers or the learner waited for the other."),

@@ -70,7 +70,7 @@ _NUMBERS = (("samples of this prompt", "sample_size"), ("its estimated acceptanc
 def before_and_after_cards(name: str, comparison: BeforeAndAfter) -> list[Card]:
     """For a few prompts of a set, the response in the first evaluation, and that in the last."""
     whens = [
-        f"after iteration {iteration:,}" if iteration else "before training"
+        f"after iteration {iteration:,}" if iteration else comparison.start
         for iteration in (comparison.change.since, comparison.change.iteration)
     ]
     return [

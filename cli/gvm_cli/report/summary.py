@@ -8,6 +8,7 @@ from gvm_api.figures.before_and_after import BeforeAndAfter
 from gvm_api.figures.derived import gradient_share, has_moved_since_sampling
 from gvm_api.figures.evaluations import scores_of, since_code_change
 from gvm_api.figures.intervals import score_estimate
+from gvm_api.figures.sft import sft_summary
 from gvm_api.figures.summary import source_shares, unchanged_message
 from gvm_api.figures.variance import PILOT_CAVEAT, VARIANCE_CAVEAT, variance_basis, variance_ratio, variance_verdict
 from gvm_api.figures.wording import counted, percent
@@ -42,7 +43,13 @@ _MOST_EVALUATIONS = 24
 
 
 def headline(run: Run, compared: Compared = NONE) -> str:
-    """What the run achieved. Without an update, a change of accuracy is noise, so we omit it."""
+    """What the iterations achieved, and then what `sft` had achieved before them."""
+    sft = sft_summary(run.lines)
+    return _achievement(run, compared) + f" Supervised fine-tuning (SFT) came first: {sft}." * bool(sft)
+
+
+def _achievement(run: Run, compared: Compared) -> str:
+    """Without an update, a change of accuracy is noise, so we omit it."""
     if unchanged := unchanged_message(run.lines):
         return f"{unchanged[0].upper()}{unchanged[1:]}. The run took {_cost(run.lines[-1])}."
     cost = _cost(run.lines[-1])
@@ -56,7 +63,7 @@ def headline(run: Run, compared: Compared = NONE) -> str:
         return f"{form.name.capitalize()} on {name}: {form.value(first)}, measured once. {cost}."
     # An interrupted run continued after its last evaluation, and that cost did not contribute to the accuracy.
     beyond = "" if line is run.lines[-1] else f" The run was recorded up to {cost}."
-    when = f" after iteration {start.iteration:,}" if start.iteration else ""
+    when = f" after iteration {start.iteration:,}" if start.iteration else " after SFT" * (start.sft is not None)
     change = f" That is {text}." if (text := _change(compared.get(name), metric)) else ""
     course = f"went from {form.value(first)}{when} to {form.value(last)}"
     return f"{form.name.capitalize()} on {name} {course} in {_cost(line)}.{change}{beyond}"

@@ -109,6 +109,8 @@ class Display:
         where = self._describe_position(status, progress)
         if self._bar is not None and self._task is not None:
             done = progress.iteration / progress.max_iterations if progress and progress.max_iterations else 0.0
+            if progress and progress.sft and not self._seen:
+                done = progress.sft.step / progress.sft.max_steps
             room = self.console.width - len(where) - _BAR_COLUMNS - len("   0:00:00")
             self._bar.update(
                 self._task, completed=done, description=where, facts=_join_within_width(room, self._facts(progress))
@@ -182,6 +184,8 @@ class Display:
             return status.phase.lower()
         fraction = "" if progress.stage_fraction is None else f" {100 * progress.stage_fraction:.0f} %"
         stage = stage_name(progress.stage) + fraction
+        if progress.sft is not None and not self._seen:
+            return f"SFT {progress.sft.text}" if progress.stage == "sft" else f"SFT step {progress.sft.step}: {stage}"
         if not self._seen and not progress.iteration:
             return f"before training: {stage}"
         current = min(progress.iteration + 1, progress.max_iterations)
@@ -207,6 +211,9 @@ class Display:
         return printable(f"waiting for {waiting.target} ({self.unix_clock() - waiting.since:.0f} s)")
 
     def _note_iteration(self, progress: LearnerProgress) -> None:
+        if progress.sft is not None and not self._seen:  # its time says nothing about that of an iteration
+            self._first = None
+            return
         # Until a learner is running, it has not loaded its checkpoint, and reports iteration 0.
         if progress.phase == "Running" and (self._first is None or progress.iteration != self._last[1]):
             self._last = (self.clock(), progress.iteration)

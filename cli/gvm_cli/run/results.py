@@ -10,6 +10,7 @@ from gvm_api.figures.derived import gradient_share
 from gvm_api.figures.evaluations import change, code_change, scores_of, scoring_change, values_of
 from gvm_api.figures.health.judgement import findings
 from gvm_api.figures.intervals import score_text
+from gvm_api.figures.sft import sft_summary, start_label
 from gvm_api.figures.stages import largest_stages
 from gvm_api.figures.wording import counted, percent
 from gvm_api.iteration import METRICS, IterationRecord, Metric
@@ -31,6 +32,7 @@ def closing_rows(
     trained = [line for line in lines if line.iteration > 0]
     read = [f"gvm samples {run.path} --eval"] if run.find_evaluations() else []
     rows = {
+        "SFT": sft_summary(lines).replace(", ", "\n"),
         **_held_out_rows(run, job.spec, lines),
         "warning": "\n".join(finding.text for finding in findings(job.spec, lines)),
         **baseline_facts(job, lines),
@@ -74,7 +76,7 @@ def _describe_change(run: RunDirectory, lines: Sequence[IterationRecord], name: 
     """The first and the last result, and the change between them."""
     scores, measured, parts = scores_of(lines, name), list(values_of(lines, name, metric)), []
     for iteration in sorted({*measured[:1], *measured[-1:]}):
-        score, when = scores[iteration], f"after iteration {iteration}" if iteration else "before training"
+        score, when = scores[iteration], f"after iteration {iteration}" if iteration else start_label(lines)
         unjudged = f", {percent(score.unjudged_fraction)} not judged" if score.unjudged_fraction else ""
         parts.append(f"{score_text(score, metric)} {when}{unjudged}")
     if difference := change(run, lines, name, metric=metric):
@@ -112,7 +114,7 @@ def _best(run: RunDirectory, spec: JobSpec, lines: Sequence[IterationRecord]) ->
     values, label = values_of(lines, name, metric), scores_of(lines, name)[iteration].label(metric)
     parts = [str(path), f"iteration {iteration}, {label} {values[iteration]:.3f} on {name}"]
     if 0 in values and values[iteration] <= values[0]:
-        parts.append(f"no higher than before training ({values[0]:.3f})")
+        parts.append(f"no higher than {start_label(lines)} ({values[0]:.3f})")
     elif iteration == lines[-1].iteration:
         parts.append("the same model as the final one")
     elif (difference := change(run, lines, name, iteration, metric=metric, is_best=True)) and difference.caveat:

@@ -9,6 +9,7 @@ from typing import Annotated
 import typer
 from rich.console import Console
 
+from gvm_api.figures.sft import start_label
 from gvm_api.figures.wording import counted
 from gvm_api.run_directory import RunDirectory
 from gvm_cli.records.location import NAMESPACE_HELP, RunArgument, open_location
@@ -142,7 +143,8 @@ def samples(
             prompts_and_count = by_prompt(
                 location.directory, files, query, _columns(as_json=as_json), only_changed=changed
             )
-            _print_prompts(*prompts_and_count, as_json=as_json)
+            start = start_label(RunDirectory(location.directory).read_metrics().records)
+            _print_prompts(*prompts_and_count, start=start, as_json=as_json)
             return
         location.list_samples()
         files = choose(sample_files(location.directory), iteration)
@@ -159,13 +161,13 @@ def _columns(*, as_json: bool) -> tuple[str, ...]:
     return (*(ALL_COLUMNS if as_json else COLUMNS), *OPTIONAL_COLUMNS)
 
 
-def _print_prompts(prompts: Sequence[Sequence[Row]], num_matching: int, *, as_json: bool) -> None:
+def _print_prompts(prompts: Sequence[Sequence[Row]], num_matching: int, *, start: str, as_json: bool) -> None:
     console = new_console()
     for rows in prompts:
         if as_json:
             sys.stdout.writelines(sample_json(row) + "\n" for row in rows)
         else:
-            console.print(evaluations_text(rows, has_colours=_has_colours(console)))
+            console.print(evaluations_text(rows, start=start, has_colours=_has_colours(console)))
     if not prompts:
         typer.echo("gvm: no held-out prompt matches; remove a filter", err=True)
     elif num_matching > len(prompts):

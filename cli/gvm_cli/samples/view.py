@@ -45,7 +45,7 @@ def sample_text(row: Row, *, has_colours: bool = False) -> Text:
     return shown.append_text(_images(row, has_colours)).append_text(_texts(texts_of(row)))
 
 
-def evaluations_text(rows: Sequence[Row], *, has_colours: bool = False) -> Text:
+def evaluations_text(rows: Sequence[Row], *, start: str = "before training", has_colours: bool = False) -> Text:
     """A held-out prompt, and its responses in several evaluations.
 
     Example:
@@ -59,7 +59,7 @@ def evaluations_text(rows: Sequence[Row], *, has_colours: bool = False) -> Text:
     """
     shown = Text.assemble((printable(str(rows[0]["prompt_id"])), "bold"), f"  {printable(rows[0]['source'])}\n")
     shown.append_text(_images(rows[0], has_colours)).append_text(_texts(texts_of(rows[0])[:2]))
-    first = "before training" if rows[-1]["iteration"] else "response"  # gvm eval only has an iteration 0
+    first = start if rows[-1]["iteration"] else "response"  # gvm eval only has an iteration 0
     for row in rows:
         when = f"after iteration {row['iteration']}" if row["iteration"] else first
         number = f", sample {row['index'] + 1}" if row["sample_size"] > 1 else ""

@@ -154,7 +154,8 @@ def _head(job: Manifest, status: JobStatus, now: datetime) -> list[Text]:
     learning = find(status.conditions, LEARNING)
     findings = learning.message.splitlines() if learning and learning.status == "False" else []
     warnings = [Text(f"warning: {finding}", style="yellow") for finding in findings]
-    return [title, *([Text(status.message)] if status.message else []), line, *warnings, Text()]
+    sft = [Text(f"SFT {status.progress.sft.text}")] if status.progress.sft else []
+    return [title, *([Text(status.message)] if status.message else []), line, *sft, *warnings, Text()]
 
 
 def _roles(status: JobStatus) -> Table:

@@ -5,6 +5,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from gvm_api.figures.evaluations import Change, change, read_results
+from gvm_api.figures.sft import start_label
 from gvm_api.iteration import IterationRecord
 from gvm_api.run_directory import RunDirectory
 
@@ -21,6 +22,8 @@ class BeforeAndAfter:
     reward_change: Change | None = None
     pairs: list[tuple[Sample, Sample]]
     """Both responses to a few prompts, chosen regardless of their results. Empty if the run kept no responses."""
+    start: str
+    """See `start_label`."""
 
 
 def before_and_after(run: RunDirectory, lines: Sequence[IterationRecord]) -> dict[str, BeforeAndAfter]:
@@ -30,6 +33,7 @@ def before_and_after(run: RunDirectory, lines: Sequence[IterationRecord]) -> dic
         name: BeforeAndAfter(
             change=accuracy_change,
             reward_change=change(run, lines, name, metric="reward"),
+            start=start_label(lines),
             pairs=_pairs(run, name, accuracy_change),
         )
         for name, accuracy_change in changes.items()

@@ -106,7 +106,7 @@ CHARTS = (
                 "to reference",
                 style="dotted",
                 needs_nonzero=True,
-                remark="The reference is the initial model.",
+                remark="The reference is the model of iteration 0.",
             ),
             Series("teacher_kl", "to teacher", needs_nonzero=True, remark="The KL to the teacher should fall."),
         ),

@@ -126,11 +126,15 @@ class Change:
     """Number of evaluations among which this one was chosen for its result; 1 if it was not."""
     verdict: str
     """For example: no measurable change on 18 prompts."""
+    follows_sft: bool = False
 
     @property
     def text(self) -> str:
         """For example: -0.056 (95 % interval -0.261 to +0.161), no measurable change on 18 prompts."""
-        estimate, since = self.difference, f" since iteration {self.since}" if self.since else ""
+        estimate, since = (
+            self.difference,
+            f" since iteration {self.since}" if self.since else " since SFT" * self.follows_sft,
+        )
         return (
             f"{estimate.value:+.3f}{since} (95 % interval {estimate.low:+.3f} to {estimate.high:+.3f}), {self.verdict}"
         )
@@ -176,4 +180,5 @@ def change(
         is_paired=paired is not None,
         best_of=best_of,
         verdict=verdict_on(difference, score, metric),
+        follows_sft=lines[0].sft is not None,
     )

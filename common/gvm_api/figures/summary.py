@@ -6,6 +6,7 @@ from operator import attrgetter
 from gvm_api.figures.decisions import changed_decisions, decision_text
 from gvm_api.figures.derived import gradient_share, has_moved_since_sampling
 from gvm_api.figures.intervals import score_text
+from gvm_api.figures.sft import sft_summary, start_label
 from gvm_api.figures.spending import PARTS, spending
 from gvm_api.figures.stages import largest_stages
 from gvm_api.figures.variance import RECENT_ITERATIONS
@@ -13,6 +14,7 @@ from gvm_api.figures.wording import MISSING, compact, counted, finite, percent, 
 from gvm_api.iteration import IterationRecord
 
 UNCHANGED = "no update was made; the model is unchanged"
+UNCHANGED_SINCE_SFT = f"{UNCHANGED} since SFT"
 LEGEND = (
     "accuracy is measured on held-out prompts; reward and len (tokens) are means\n"
     "over the training samples, and entropy only over those that were trained on;\n"
@@ -54,7 +56,7 @@ def summary_line(line: IterationRecord, max_iterations: int, *, width: int | Non
         f"{compact(finite(line.samples_per_second)):>5} samples/s",
     ]
     if not line.iteration:
-        columns = [_BEFORE.ljust(len(columns[0])), columns[1], seconds]
+        columns = [start_label([line]).ljust(len(columns[0])), columns[1], seconds]
     if stages := list(largest_stages([line]).items())[:_NUM_STAGES]:
         columns.append(f"({', '.join(f'{name} {seconds:.1f}' for name, seconds in stages)})")
     while width is not None and len(columns) > 1 and len("  ".join(columns)) > width:
@@ -69,7 +71,8 @@ def remarks(line: IterationRecord, earlier: Iterable[IterationRecord] = ()) -> l
     )
     is_due = line.iteration == 1 or line.iteration % RECENT_ITERATIONS == 0
     decisions = [decision_text(name, decision) for name, decision in changed_decisions(line, before).items()]
-    return [*_evaluations(line), *(_overview(line) if is_due else ()), *decisions, *iteration_warnings(line)]
+    sft = [f"SFT: {sft_summary([line])}"] if line.sft else []
+    return [*sft, *_evaluations(line), *(_overview(line) if is_due else ()), *decisions, *iteration_warnings(line)]
 
 
 def _evaluations(line: IterationRecord) -> list[str]:
@@ -173,7 +176,7 @@ def unchanged_message(lines: Sequence[IterationRecord]) -> str:
     trained = [line for line in lines if line.iteration > 0]
     if not trained or trained[-1].step != 0:
         return ""
-    return f"{UNCHANGED}: {_why_unchanged(trained)}"
+    return f"{UNCHANGED_SINCE_SFT if lines[0].sft else UNCHANGED}: {_why_unchanged(trained)}"
 
 
 def _why_unchanged(lines: Sequence[IterationRecord]) -> str:

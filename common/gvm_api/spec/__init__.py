@@ -15,6 +15,7 @@ from gvm_api.spec.roles import (
     RolloutSpec,
 )
 from gvm_api.spec.running import RunPolicySpec, StorageSpec, WeightSyncSpec
+from gvm_api.spec.sft import SftSpec
 from gvm_api.spec.training import MAX_PROMPTS, AlgorithmName, AlgorithmSpec
 
 __all__ = [
@@ -47,6 +48,7 @@ __all__ = [
     "RewardSpec",
     "RolloutSpec",
     "RunPolicySpec",
+    "SftSpec",
     "StorageSpec",
     "WeightSyncSpec",
 ]

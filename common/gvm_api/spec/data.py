@@ -227,7 +227,8 @@ class EvaluationSpec(SpecPart):
     """Iterations between evaluations."""
 
     before_training: Setup[bool] = True
-    """Whether the initial model is evaluated too. Policy gvm plans its first iteration by the result."""
+    """Whether the initial model is evaluated too, and the result of `sft`. Policy gvm plans its first iteration by the
+    score."""
 
     datasets: Scoring[Annotated[tuple[EvaluationDataset, ...], Field(max_length=32)]] = ()
     """Held-out sets. The accuracy on the first one is shown as the job's accuracy, and that set decides which

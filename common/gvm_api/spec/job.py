@@ -5,7 +5,7 @@ from typing import Annotated, Any, Literal
 from pydantic import ConfigDict, Field, field_validator, model_validator
 
 from gvm_api import names
-from gvm_api.base import Contract, SpecPart
+from gvm_api.base import UNSET, Contract, SpecPart
 from gvm_api.errors import SpecError
 from gvm_api.spec.affects import Nothing, Pods, Setup
 from gvm_api.spec.allocation import AllocationSpec
@@ -19,6 +19,7 @@ from gvm_api.spec.reward import RewardSpec
 from gvm_api.spec.roles import AllocatorSpec, LearnerSpec, RolloutSpec
 from gvm_api.spec.rules import ACROSS_SECTIONS
 from gvm_api.spec.running import RunPolicySpec, StorageSpec, WeightSyncSpec
+from gvm_api.spec.sft import SftSpec
 from gvm_api.spec.teacher import TEACHER
 from gvm_api.spec.training import WITH_BASELINES, AlgorithmSpec
 
@@ -51,6 +52,10 @@ class JobSpec(SpecPart):
 
     environment: EnvironmentSpec | None = None
     """Tools or an agent, for episodes of several turns. Unset: the model answers once."""
+
+    sft: SftSpec | None = UNSET
+    """Supervised fine-tuning on worked examples before the first iteration. Its result is iteration 0, and the KL
+    reference. Unset: none."""
 
     algorithm: AlgorithmSpec = AlgorithmSpec()
     """The update rule, and how long to train."""
@@ -123,6 +128,11 @@ class JobSpec(SpecPart):
     def models(self) -> dict[str, ModelSpec]:
         """The models that the learner loads, by the field with their path."""
         return {POLICY_PATH: self.model} | ({TEACHER_PATH: self.teacher_model} if self.teacher_model else {})
+
+    @property
+    def saves_reference(self) -> bool:
+        """Whether checkpoints contain the KL reference, because it is the result of `sft`."""
+        return self.sft is not None and self.algorithm.kl_coefficient > 0
 
     @property
     def sketches_gradients(self) -> bool:

@@ -115,7 +115,7 @@ class AlgorithmSpec(SpecPart):
     earlier updates. Unset: all responses are trained on."""
 
     kl_coefficient: Learning[Annotated[float, Field(ge=0)]] = 0.0
-    """Weight of the KL divergence from the initial model in the loss. At 0 the initial model is not kept in memory.
+    """Weight of the KL divergence from the initial model, or the result of `sft`. At 0 that model is not kept.
     raft and raftpp only measure it on accepted responses, as the paper's code does, and do not hold back the others."""
 
     replay: Learning[ReplaySpec] = ReplaySpec()

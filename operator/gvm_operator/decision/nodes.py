@@ -146,7 +146,7 @@ def _movable_children(job: GVMTrainingJob, status: JobStatus) -> list[tuple[str,
     """
     storage, movable = job.spec.storage, []
     may_be_local = "hostPath" in storage.volume and job.spec.learner.replicas == 1
-    if not (may_be_local and storage.mirror is None and status.progress.iteration):
+    if not (may_be_local and storage.mirror is None and (status.progress.iteration or status.progress.sft)):
         movable.append(("Job", names.LEARNER))
     if not (may_be_local and job.spec.weight_sync.backend == "filesystem") and not servers_follow_learner(job):
         movable.append(("Deployment", names.ROLLOUT))

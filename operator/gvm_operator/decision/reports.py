@@ -40,6 +40,7 @@ def figures(status: JobStatus, report: Progress | None, max_iterations: int | No
         reported = report.model_dump(include=set(_FIGURES), by_alias=False)
         new |= {name: value for name, value in reported.items() if value is not None and math.isfinite(value)}
         new |= {"eval_reward": report.eval_reward} if report.eval_reward else {}
+        new |= {"sft": report.sft} if report.sft else {}
     return status.progress.updated(**new)
 
 
@@ -63,6 +64,8 @@ def result(status: JobStatus, report: Progress | None) -> str:
     if report is not None and report.has_stopped_early and report.message:
         return report.message
     accuracy = "" if progress.accuracy is None else f", accuracy {progress.accuracy:.3f}"
+    if accuracy and progress.sft and progress.sft.accuracy_after is not None:
+        accuracy += f" ({progress.sft.accuracy_after:.3f} after SFT)"
     reward = f", mean reward {progress.eval_reward.text}" if progress.eval_reward else ""
     return f"{counted(progress.iteration, 'iteration')}{accuracy}{reward}"
 

@@ -153,7 +153,7 @@ def test_spans_with_the_same_version_count_as_one_version() -> None:
     (answer,) = ask(engine, request(3, 5))
 
     assert isinstance(answer, Completion)
-    assert answer.policy_version == 0
+    assert answer.policy_version == -1
 
 
 @pytest.mark.parametrize(

@@ -17,8 +17,8 @@ from gvm_cli.main import app
 ROOT = Path(__file__).parents[3]
 EXAMPLES = [*sorted((ROOT / "examples").glob("*.yaml")), *sorted((ROOT / "examples/paper").glob("*/*.yaml"))]
 NAMES = [path.relative_to(ROOT / "examples").with_suffix("").as_posix() for path in EXAMPLES]
-FOR_CLUSTERS = [path for path in EXAMPLES if path.stem != "reverse"]
-"""The README's job is for `gvm run`, and leaves out what only a cluster needs."""
+FOR_CLUSTERS = [path for path in EXAMPLES if path.stem not in ("reasoning", "reverse")]
+"""These two are for `gvm run`, and leave out what only a cluster needs."""
 
 
 def spec_of(name: str) -> JobSpec:
@@ -39,6 +39,7 @@ def test_example_list_is_complete_and_job_names_are_unique() -> None:
         "private-model",
         "queue",
         "qwen2.5-math-1.5b",
+        "reasoning",
         "reverse",
         "shapes",
         "skills",

@@ -28,6 +28,9 @@ ELSEWHERE = {
     "reward.ignore",
     "reward.requireOrder",
     "reward.signature",
+    *(f"sft.{name}" for name in ("responseField", "steps", "batchSize", "learningRate")),
+    *(f"sft.dataset.{name}" for name in ("path", "config", "split", "limit")),
+    *(f"sft.dataset.{name}Field" for name in ("prompt", "answer", "id", "image")),
     "storage.volume",
     "runPolicy.suspend",
 }

@@ -10,7 +10,7 @@ from tools.crd.definition import definition
 from tools.crd.structural import structural
 
 from gvm_api import yaml_format
-from gvm_api.spec import JobSpec
+from gvm_api.spec import JobSpec, SftSpec
 
 ROOT = Path(__file__).parents[3]
 FILE = ROOT / "crds/gvmtrainingjobs.yaml"
@@ -116,6 +116,7 @@ def test_defaults_match_the_models_and_status_defaults_only_mark_a_new_job() -> 
     whole = JobSpec.model_validate({**job.model_dump(exclude_unset=True), **optional}).model_dump(
         mode="json", exclude_none=True
     )
+    whole["sft"] = SftSpec(steps=1).model_dump(mode="json")  # which excludes an environment
     whole["dataset"]["path"] = ""  # as with sources
     assert spec["suspend"]["default"] == whole["suspend"]
     for section, node in spec.items():

@@ -46,7 +46,7 @@ def _phase() -> panels.Number:
 
 def _stage() -> panels.Number:
     says = (
-        "Current stage of the training loop: plan, main, score, train, sync, evaluate, records, checkpoint, and with "
+        "Current stage of the learner: sft, plan, main, score, train, sync, evaluate, records, checkpoint, and with "
         "schedule two_stage pilot and grad_norms. While no learner runs, it is the last stage that was scraped."
     )
     frame = Frame("Stage", says, "none", width=4, height=4, none="none seen")
@@ -133,6 +133,7 @@ def _outcomes() -> tuple[panels.Lines, ...]:
             Query(JOB.newest("gvm_accuracy", "set"), "{{set}}"),
             Query(JOB.newest("gvm_pass_at", "set", "k"), "{{set}} pass@{{k}}"),
             Query(JOB.newest("gvm_job_accuracy"), _IN_STATUS),
+            Query(JOB.newest("gvm_sft_accuracy", "when"), "first set, {{when}} SFT"),
             low=0,
             high=1,
         ),
@@ -180,6 +181,7 @@ def _updates() -> tuple[panels.Lines, ...]:
                 panels.NATS,
             ),
             Query(_ENTROPY, "entropy"),
+            Query(f"{JOB.newest('gvm_sft_loss_nats')} unless {_ENTROPY}", "SFT loss (cross-entropy)"),
             low=0,
         ),
         lines(

@@ -29,8 +29,13 @@ def check_inputs(spec: JobSpec, before: RunInputs, now: RunInputs) -> list[str]:
     """Returns a warning for each change with which the run can continue.
 
     Raises:
-        ValueError: a model that training still reads has been replaced.
+        ValueError: a model that training still reads has been replaced, or the examples of `sft` have.
     """
+    if before.sft != now.sft:
+        raise ValueError(
+            "spec.sft: the examples are not those with which this run started; restore them, or start anew with "
+            "gvm run --new, or as a job with another name"
+        )
     warnings = []
     reads_base = spec.model.lora is not None or spec.algorithm.kl_coefficient > 0 or spec.has_images
     for field, path in replaced_models(before, now).items():

@@ -288,10 +288,12 @@ def publish(temporary: Path, final: Path) -> None:
     """Give a directory its name, once everything is on disk. Replaces an existing one."""
     for path in [*temporary.rglob("*"), temporary]:
         flush(path)
-    if final.exists():
-        _delete(final)
+    # Deleting takes time, in which a crash would leave neither of the two.
+    replaced = final.rename(final.with_name(f".deleting-{final.name}")) if final.exists() else None
     temporary.rename(final)
     flush(final.parent)
+    if replaced is not None:
+        shutil.rmtree(replaced)
 
 
 def _delete(directory: Path) -> None:

@@ -11,6 +11,7 @@ from gvm_trainer.dry_run.findings import Finding, Request
 from gvm_trainer.dry_run.objective import try_objective
 from gvm_trainer.dry_run.prompts import try_prompts
 from gvm_trainer.dry_run.rewards import try_rewards
+from gvm_trainer.dry_run.sft import try_sft
 from gvm_trainer.dry_run.tokenizer import find_tokenizer
 from gvm_trainer.dry_run.weights import try_weights
 
@@ -20,7 +21,9 @@ async def dry_run(request: Request, say: Callable[[Finding], None]) -> None:
     tokenizer = find_tokenizer(request, say)
     examples = try_prompts(request, tokenizer, say)
     attempts = await try_episodes(request, tokenizer, examples, say)
-    await try_rewards(request, attempts, say)
+    loaded = await try_rewards(request, attempts, say)
+    if examples and request.spec.sft is not None:
+        await try_sft(request, tokenizer, loaded, say)
     try_weights(request, say)
     if request.trains:
         await try_objective(request, tokenizer, say)

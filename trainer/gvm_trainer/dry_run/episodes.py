@@ -99,9 +99,15 @@ def _responses(example: Example) -> dict[str, ResponseKind]:
 def _attempt(
     example: Example, text: str, kind: ResponseKind, tokenizer: "PreTrainedTokenizerBase | None", *, is_episode: bool
 ) -> Attempt:
+    ending = Ending(messages=[{"role": "assistant", "content": text}], transcript=text, reward=None, state=None)
+    return Attempt(example, kind, written_rollout(example.prompt, text, tokenizer), ending if is_episode else None)
+
+
+def written_rollout(prompt: Prompt, text: str, tokenizer: "PreTrainedTokenizerBase | None") -> Rollout:
+    """A response that no model has sampled."""
     token_ids = list(text.encode()) if tokenizer is None else tokenizer.encode(text, add_special_tokens=False)
-    rollout = Rollout(
-        prompt_id=example.prompt.id,
+    return Rollout(
+        prompt_id=prompt.id,
         token_ids=np.array(token_ids, np.int32),
         logprobs=np.zeros(len(token_ids), np.float32),
         loss_mask=np.ones(len(token_ids), bool),
@@ -109,8 +115,6 @@ def _attempt(
         finish_reason="stop",
         policy_version=0,
     )
-    ending = Ending(messages=[{"role": "assistant", "content": text}], transcript=text, reward=None, state=None)
-    return Attempt(example, kind, rollout, ending if is_episode else None)
 
 
 async def _play_episodes(

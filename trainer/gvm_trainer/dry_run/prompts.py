@@ -19,7 +19,7 @@ from gvm_trainer.prompts.rows import by_field, is_missing
 if TYPE_CHECKING:
     from transformers import PreTrainedTokenizerBase
 
-_READING_SECONDS = 240.0
+READING_SECONDS = 240.0
 """Enough for several million rows."""
 _NUM_EXAMPLES = 3
 
@@ -49,12 +49,14 @@ def try_prompts(
 ) -> list[Example]:
     """The first, middle and last row of each data set on this machine. None at all if a row is faulty."""
     spec = request.spec
-    say(Finding("step", "reading the data sets", _READING_SECONDS))
+    say(Finding("step", "reading the data sets", READING_SECONDS))
     for field, data in by_field(spec).items():
         if not is_here(data) and not is_missing(data):
             say(Finding("untried", f"the rows of {field}.path {data.path!r}, because only a run downloads data sets"))
     try:
         if not all(map(is_here, spec.dataset.sets)):
+            if spec.sft is not None:
+                say(Finding("untried", "the examples of spec.sft, because the training set is not on this machine"))
             for remark in check_files(spec):
                 say(Finding.of(remark))
             return []
@@ -126,7 +128,7 @@ def _examples(
     shows_tools = spec.environment is None and spec.dataset.show_tools is not False
     for problem_set, pairs in zip(problems.training, chosen, strict=False):
         if unseen := _unseen_columns(
-            problem_set, has_tools=shows_tools and any(row_problem.tools for row_problem, _ in pairs)
+            problem_set, spec, has_tools=shows_tools and any(row_problem.tools for row_problem, _ in pairs)
         ):
             say(
                 Finding(
@@ -147,11 +149,12 @@ def _evenly_spaced(numbers: Sequence[int]) -> list[int]:
     return sorted({numbers[(len(numbers) - 1) * at // (_NUM_EXAMPLES - 1)] for at in range(_NUM_EXAMPLES) if numbers})
 
 
-def _unseen_columns(problems: Problems, *, has_tools: bool) -> list[str]:
+def _unseen_columns(problems: Problems, spec: JobSpec, *, has_tools: bool) -> list[str]:
     data = problems.data
     used = {"", VARIABLES_COLUMN, data.id_field, *(placeholder.column for placeholder in problems.placeholders)}
     used |= {problems.images.image_field} if problems.images else set()
     used |= {TOOLS_COLUMN} if has_tools else set()
     named = [data.answer_field, *([data.prompt_field] if "{prompt}" in problems.template else [])]
+    named += [spec.sft.response_field] if spec.sft and spec.sft.dataset is None else []
     taken = {part.casefold() for name in named for part in (name, name.partition(".")[0])}
     return [name for name in problems.rows.columns if name not in used and name.casefold() not in taken][:50]

@@ -19,8 +19,8 @@ _LONGEST_SHOWN = 50
 Judged = Sequence[tuple[Attempt, Verdict]]
 
 
-async def try_rewards(request: Request, attempts: Sequence[Attempt], say: Callable[[Finding], None]) -> None:
-    """Say what each part gives for the first row, and where it fails."""
+async def try_rewards(request: Request, attempts: Sequence[Attempt], say: Callable[[Finding], None]) -> list[str]:
+    """Say what each part gives for the first row, and where it fails. Returns the names of those that were loaded."""
     reward = request.spec.reward
     judged_by_part: dict[str, Judged] = {}
     for at, part in enumerate(reward.resolved_parts):
@@ -35,7 +35,7 @@ async def try_rewards(request: Request, attempts: Sequence[Attempt], say: Callab
             continue
         say(Finding("step", f"trying {field} ({_name(part)})", STEP_SECONDS))
         try:
-            verifier = Verifier(_with_only_part(reward, at), request.spec)
+            verifier = Verifier(with_only_part(reward, at), request.spec)
         except ValueError as error:
             say(load_failure_finding(error, request, prefix="spec.", field=f"{field}.function", name=part.function))
             continue
@@ -48,6 +48,7 @@ async def try_rewards(request: Request, attempts: Sequence[Attempt], say: Callab
         judged_by_part[part.name] = judged
     for finding in verdict_findings(reward, judged_by_part):
         say(finding)
+    return list(judged_by_part)
 
 
 def verdict_findings(reward: RewardSpec, judged_by_part: Mapping[str, Judged]) -> Iterator[Finding]:
@@ -101,7 +102,7 @@ def _is_worth_loading(request: Request, part: RewardPart, attempts: Sequence[Att
     return part.type == "python" or bool(attempts)
 
 
-def _with_only_part(reward: RewardSpec, at: int) -> RewardSpec:
+def with_only_part(reward: RewardSpec, at: int) -> RewardSpec:
     """The reward with one worker for this part. The others keep their places, as a type that has no workers."""
     parts = tuple(
         part if index == at else RewardPart(name=part.name, type="environment")

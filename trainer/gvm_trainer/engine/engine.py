@@ -55,7 +55,9 @@ from gvm_trainer.engine.model.vision import Vision
 from gvm_trainer.engine.scatter import Batch, Shard, scatter
 from gvm_trainer.engine.scoring_batch import ScoringBatch, collate_scoring
 from gvm_trainer.engine.sketches import HeadSketch, SketchSum
+from gvm_trainer.engine.state.optimizer_state import reset_moments
 from gvm_trainer.engine.state.random_states import seed_everything
+from gvm_trainer.engine.state.reference import TunedReference, share_frozen_weights
 from gvm_trainer.engine.state.saved_state import load_state, save_state
 from gvm_trainer.engine.update_gate import UpdateGate
 from gvm_trainer.engine.update_stats import UpdateStats
@@ -96,10 +98,7 @@ class Engine:
         policy = self._token_logprobs(spec.model, merges_adapter=spec.model.lora is None)
         if spec.allocation.measures_grad_norms:
             require_closed_form(policy, spec.allocation.grad_norm.parameters)
-        if spec.model.lora is not None and self.source.adapter is not None:
-            StartingAdapter.read(self.source.adapter, policy.model).add_to(policy.model, spec.model.lora)
-        elif spec.model.lora is not None:
-            add_adapter(policy.model, spec.model.lora)
+        self._add_adapter(policy)
         if spec.learner.gradient_checkpointing:
             offload = bool(spec.learner.offload_activations) and gang.device.type == "cuda"  # a CPU cannot pin memory
             policy.model.gradient_checkpointing_enable({"use_reentrant": False}, offload=offload)
@@ -112,6 +111,7 @@ class Engine:
         )
         with choosing_optimizer(spec.learner, self.config):
             self.engine, *_ = deepspeed.initialize(model=policy, optimizer=optimizer, config=self.config)
+        self._tuned_reference: TunedReference | None = None
         self.reference = self._load_reference() if spec.algorithm.kl_coefficient > 0 else None
         self._hooks = list(hooks_of(self))
         self.auxiliary_models = [model for hook in self._hooks for model in hook.models]
@@ -135,9 +135,7 @@ class Engine:
         Raises:
             StoppedError: the leader's `gate` has asked for that.
         """
-        self._set_learning_rate(position)
-        self.engine.train()
-        switch_off_dropout(self.policy.model)
+        self._begin_update(learning_rate(self.spec, num_updates=self.num_updates, position=position))
         samples = samples or ()
         shard = self._scatter(samples, lambda at: partial(collate, [samples[i] for i in at]))
         total = torch.zeros(1 + len(LossStats.__dataclass_fields__), dtype=torch.float64)
@@ -155,18 +153,13 @@ class Engine:
             logprobs.append(scores.logprobs.detach())
             if is_gated and number == len(shard) and not self._allows_step(gate, shard, samples, logprobs):
                 loss = loss * math.nan  # every kind of optimiser then drops its gradients
-            # DeepSpeed averages over ranks, but the loss is a sum. An infinite loss can have finite gradients.
-            self.engine.backward(loss * self.gang.size * torch.where(loss.isfinite(), 1.0, math.nan))
+            self._backward(loss)
             total += torch.cat([loss.detach().double().reshape(1).cpu(), stats.stacked().cpu()])
-        unsharded_norm = self._unsharded_grad_norm()
-        if unsharded_norm is None or unsharded_norm.isfinite():  # sharding optimisers skip such steps themselves
-            self.engine.step()
-        else:
-            self.policy.zero_grad(set_to_none=True)
+        grad_norm = self._step()
         dist.all_reduce(total, group=self.gang.control)
         update_stats = UpdateStats(
             loss=float(total[0]),
-            grad_norm=float(self.engine.get_global_grad_norm() if unsharded_norm is None else unsharded_norm),
+            grad_norm=grad_norm,
             learning_rate=float(self.engine.optimizer.param_groups[0]["lr"]),
             num_samples=len(samples),
             means=LossStats.from_stacked(total[1:]).means(),
@@ -183,6 +176,44 @@ class Engine:
     ) -> bool:
         gathered = self.gang.gather({"logprobs": torch.cat(logprobs).float().cpu()})["logprobs"]
         return self.gang.decide(self.gang.is_leader and gate.allows_step(_by_sequence(gathered, shard, samples)))
+
+    def sft_update(self, sequences: Sequence[TokenSequence] | None, rate: float) -> tuple[float, float]:
+        """One step on the mean of −log π over all response tokens, at temperature 1. Returns loss and gradient norm."""
+        self._begin_update(rate)
+        shard = self._scatter_tokens(sequences or ())
+        num_tokens = torch.tensor(sum(len(sequence.response_token_ids) for sequence in sequences or ()))
+        dist.broadcast(num_tokens, 0, group=self.gang.control)
+        total = torch.zeros((), dtype=torch.float64)
+        with self.policy.at_temperature(1.0):
+            for number, batch in enumerate(shard, start=1):
+                self.engine.set_gradient_accumulation_boundary(number == len(shard))
+                loss = -self.engine(batch.to(self.gang.device)).logprobs.sum() / int(num_tokens)
+                self._backward(loss)
+                total += loss.detach().cpu()
+        grad_norm = self._step()
+        dist.all_reduce(total, group=self.gang.control)
+        self.num_updates += 1
+        return float(total), grad_norm
+
+    def finish_sft(self) -> None:
+        """Make the policy the KL reference, and start Adam anew, because the next gradients have another scale."""
+        reset_moments(self.engine)
+        self.num_updates = 0
+        if self._tuned_reference is not None:
+            self._tuned_reference.copy_policy(self.gathered)
+
+    def _backward(self, loss: Tensor) -> None:
+        # DeepSpeed averages over ranks, but the loss is a sum. An infinite loss can have finite gradients.
+        self.engine.backward(loss * self.gang.size * torch.where(loss.isfinite(), 1.0, math.nan))
+
+    def _step(self) -> float:
+        """Apply the gradient if it is finite, and return its norm before clipping."""
+        unsharded_norm = self._unsharded_grad_norm()
+        if unsharded_norm is None or unsharded_norm.isfinite():  # sharding optimisers skip such steps themselves
+            self.engine.step()
+        else:
+            self.policy.zero_grad(set_to_none=True)
+        return float(self.engine.get_global_grad_norm() if unsharded_norm is None else unsharded_norm)
 
     def _forward(self, batch: TrainingBatch) -> tuple[TokenScores, Tensors]:
         """The policy's scores of a micro-batch, and its rows of the arrays in `UpdateStats`."""
@@ -393,11 +424,13 @@ class Engine:
 
     def save_state(self, directory: str) -> Future[Sums]:
         """Begin to write weights, optimiser and random states, see `saved_state.save_state`."""
-        return save_state(self.engine, self.gang, Path(directory), num_updates=self.num_updates)
+        return save_state(
+            self.engine, self.gang, Path(directory), num_updates=self.num_updates, reference=self._tuned_reference
+        )
 
     def load_state(self, directory: str) -> None:
         """Restore what `save_state` wrote."""
-        self.num_updates = load_state(self.engine, self.gang, Path(directory))
+        self.num_updates = load_state(self.engine, self.gang, Path(directory), self._tuned_reference)
 
     def leave_gpu(self) -> None:
         """Move everything that is kept between updates to the host's memory, until `take_gpu`."""
@@ -438,14 +471,32 @@ class Engine:
             vision=vision,
         )
 
+    def _add_adapter(self, policy: TokenLogprobs) -> None:
+        lora = self.spec.model.lora
+        if lora is not None and self.source.adapter is not None:
+            StartingAdapter.read(self.source.adapter, policy.model).add_to(policy.model, lora)
+        elif lora is not None:
+            add_adapter(policy.model, lora)
+
     def _load_reference(self) -> Callable[..., TokenScores]:
+        if self.spec.sft is not None:
+            copy = self._token_logprobs(self.spec.model, merges_adapter=self.spec.model.lora is None)
+            self._add_adapter(copy)
+            if self.spec.learner.zero_stage < 3:
+                share_frozen_weights(self.policy, copy)
+            frozen = self._freeze(copy)
+            self._tuned_reference = TunedReference(self.policy, frozen)
+            return frozen
         if self.spec.model.lora is not None and self.source.adapter is None:
             return without_adapter(self.policy)
         return self.load_frozen(self.spec.model)
 
     def load_frozen(self, spec: ModelSpec) -> TokenLogprobs:
         """Load a model that is not trained, sharded like the policy."""
-        model = self._token_logprobs(spec, merges_adapter=True).eval().requires_grad_(False)
+        return self._freeze(self._token_logprobs(spec, merges_adapter=True))
+
+    def _freeze(self, model: TokenLogprobs) -> TokenLogprobs:
+        model.eval().requires_grad_(False)
         if self.spec.learner.zero_stage < 3:
             return model.to(self.gang.device)
         config = {key: value for key, value in self.config.items() if key != "gradient_clipping"}
@@ -465,8 +516,9 @@ class Engine:
         """Whether the policy computes in bfloat16 instead of float32."""
         return resolved.dtype(self.spec.model, on_gpu=self.gang.device.type == "cuda") == "bfloat16"
 
-    def _set_learning_rate(self, position: int) -> None:
-        rate = learning_rate(self.spec, num_updates=self.num_updates, position=position)
+    def _begin_update(self, rate: float) -> None:
+        self.engine.train()
+        switch_off_dropout(self.policy.model)
         for group in self.engine.optimizer.param_groups:
             group["lr"] = rate
 

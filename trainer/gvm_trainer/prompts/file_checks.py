@@ -9,7 +9,7 @@ from gvm_trainer.prompts.files.formats import one_line
 from gvm_trainer.prompts.job_problems import JobProblems, check_number, read_problems
 from gvm_trainer.prompts.problems import Problems
 from gvm_trainer.prompts.row_images import RowImages
-from gvm_trainer.prompts.rows import by_field, open_rows
+from gvm_trainer.prompts.rows import SFT_DATASET, by_field, open_rows
 
 
 def check_files(spec: JobSpec, *, renders: bool = False) -> list[str]:
@@ -22,7 +22,7 @@ def check_files(spec: JobSpec, *, renders: bool = False) -> list[str]:
         ValueError: the first problem, with field, value and fix.
     """
     if not all(map(is_here, spec.dataset.sets)):
-        local_sets = {field: data for field, data in by_field(spec).items() if is_here(data)}
+        local_sets = {field: data for field, data in by_field(spec).items() if is_here(data) and field != SFT_DATASET}
         return [remark for field, data in local_sets.items() for remark in _check_alone(spec, data, field)]
     problems = read_problems(spec, is_wanted=is_here)
     if renders and _has_tokenizer(spec.model):

@@ -6,12 +6,12 @@ from dataclasses import dataclass, replace
 
 from gvm_api.errors import SpecError, SpecWarning
 from gvm_api.figures.wording import counted
-from gvm_api.spec import DatasetSpec, DataSpec, EvaluationDataset, JobSpec
+from gvm_api.spec import DatasetSpec, DataSpec, EvaluationDataset, JobSpec, SftSpec
 from gvm_api.spec.reward import RewardPart
 from gvm_trainer.prompts.mixture import shares
 from gvm_trainer.prompts.problems import Problems
 from gvm_trainer.prompts.row_images import RowImages
-from gvm_trainer.prompts.rows import open_rows, training_by_field
+from gvm_trainer.prompts.rows import SFT_DATASET, Rows, open_rows, training_by_field
 from gvm_trainer.prompts.template import find_placeholders, remarks_on_template
 
 
@@ -103,12 +103,7 @@ def _read(
 ) -> Problems:
     """The problems in `data`, for the template of `dataset`."""
     rows = open_rows(data, field=field_name)
-    if (
-        keeps_unanswered
-        and data.answer_field == DataSpec.model_fields["answer_field"].default
-        and not rows.has("answer")
-    ):
-        data = data.model_copy(update={"answer_field": ""})
+    data = _with_optional_answers(data, rows) if keeps_unanswered else data
     rows.require_columns(data, field=field_name)
     placeholders = find_placeholders(dataset.model_copy(update={"answer_field": data.answer_field}), rows)
     return Problems(
@@ -122,10 +117,27 @@ def _read(
     )
 
 
+def _with_optional_answers(data: DataSpec, rows: Rows) -> DataSpec:
+    is_absent = data.answer_field == DataSpec.model_fields["answer_field"].default and not rows.has("answer")
+    return data.model_copy(update={"answer_field": ""}) if is_absent else data
+
+
+def sft_problems(training: Problems, sft: SftSpec) -> Problems:
+    """The problems of `sft.dataset`, for the template of the training set."""
+    data = sft.dataset
+    assert data is not None
+    rows = open_rows(data, field=SFT_DATASET, columns=(data.prompt_field, sft.response_field))
+    return _like_training(training, rows, _with_optional_answers(data, rows), SFT_DATASET)
+
+
 def evaluation_problems(training: Problems, data: EvaluationDataset, *, field_name: str) -> Problems:
     """All problems of an evaluation set, for the template of the training set."""
     is_same = all(getattr(data, name) == getattr(training.data, name) for name in ("path", "config", "split", "limit"))
     rows = training.rows if is_same else open_rows(data, field=field_name)
+    return _like_training(training, rows, data, field_name)
+
+
+def _like_training(training: Problems, rows: Rows, data: DataSpec, field_name: str) -> Problems:
     rows.require_columns(data, field=field_name)
     for placeholder in training.placeholders:
         hint = ". {prompt} stands for the column that promptField names"

@@ -241,6 +241,17 @@ def overlap(train: PromptSet, evaluation: PromptSet) -> int:
     return int(np.isin(evaluation.fingerprints, train.fingerprints).sum())
 
 
+def rendered_prompt(prompt: Prompt, problem: Problem, renderer: PromptRenderer) -> Prompt:
+    """A problem's prompt with its text and tokens."""
+    text = renderer.short_text(problem)
+    return replace(
+        prompt,
+        text=renderer.special.unmarked(text),
+        token_ids=renderer.prompt_tokens(problem, text),
+        messages=renderer.messages(problem) if renderer.is_chat else (),
+    )
+
+
 class _LazyPrompts(Sequence[Prompt]):
     """The prompts of the rows with these numbers, rendered when they are asked for."""
 
@@ -283,13 +294,7 @@ class _LazyPrompts(Sequence[Prompt]):
         if number in self._remembered:
             return self._remembered[number]
         problem = self._problem(number)
-        text = self.renderer.short_text(problem)
-        prompt = replace(
-            self.problems.prompt(problem, source=self._source),
-            text=self.renderer.special.unmarked(text),
-            token_ids=self.renderer.prompt_tokens(problem, text),
-            messages=self.renderer.messages(problem) if self.renderer.is_chat else (),
-        )
+        prompt = rendered_prompt(self.problems.prompt(problem, source=self._source), problem, self.renderer)
         if self._num_tokens < _MAX_REMEMBERED_TOKENS:
             self._remembered[number] = prompt
             self._num_tokens += len(prompt.token_ids) + len(repr(prompt.row)) // 32 + 16
@@ -339,7 +344,7 @@ def _prompt_set(problems: Problems, renderer: PromptRenderer, *, limit: int, sou
     warnings: dict[str, str] = {}
     with_images: dict[str, int] = {}
     for batch in _checked_batches(problems, renderer):
-        warnings = _check_conversations(batch, problems, renderer) | warnings
+        warnings = check_conversations(batch, problems, renderer) | warnings
         is_adaptable = is_adaptable or any(map(renderer.is_adaptable, batch))
         kept = list(itertools.compress(batch, lengths.fit(batch)))
         num_dropped += len(batch) - len(kept)
@@ -393,7 +398,7 @@ def _checked_batches(problems: Problems, renderer: PromptRenderer) -> Iterator[l
         yield batch
 
 
-def _check_conversations(batch: Sequence[Problem], problems: Problems, renderer: PromptRenderer) -> dict[str, str]:
+def check_conversations(batch: Sequence[Problem], problems: Problems, renderer: PromptRenderer) -> dict[str, str]:
     """Raise ValueError if the chat template loses a part of a row.
 
     If the omission may be deliberate, or the run began before it was refused, returns warnings keyed by their fix.

@@ -33,6 +33,7 @@ from gvm_trainer.prompts.packed import PackedRows
 logger = logging.getLogger(__name__)
 
 T = TypeVar("T")
+SFT_DATASET = "spec.sft.dataset"
 _MOST_DOUBTS = 5
 _PART_OF_SPLIT = re.compile(r"\s*([^\[\]]+?)(?:\[(-?\d+%?)?:(-?\d+%?)?\])?\s*")
 
@@ -235,7 +236,8 @@ def is_missing(data: DataSpec) -> bool:
 def by_field(spec: JobSpec) -> dict[str, DataSpec]:
     """A job's data sets, those for training first, by the field that contains them."""
     evaluation = {f"spec.evaluation.datasets[{index}]": data for index, data in enumerate(spec.evaluation.datasets)}
-    return {**training_by_field(spec), **evaluation}
+    sft = {SFT_DATASET: spec.sft.dataset} if spec.sft and spec.sft.dataset else {}
+    return {**training_by_field(spec), **sft, **evaluation}
 
 
 def training_by_field(spec: JobSpec) -> dict[str, DatasetSpec]:

@@ -52,3 +52,9 @@ def end_of_turn(tokenizer: PreTrainedTokenizerBase, dataset: DatasetSpec) -> int
     following = tokenizer(rest.lstrip(), add_special_tokens=False).input_ids if is_there else []
     is_token = bool(following) and following[0] in tokenizer.added_tokens_decoder
     return following[0] if is_token and following[0] != tokenizer.eos_token_id else None
+
+
+def end_of_response(tokenizer: PreTrainedTokenizerBase, dataset: DatasetSpec) -> int | None:
+    """The token with which a worked example ends. The servers stop at it."""
+    turn_end = end_of_turn(tokenizer, dataset)
+    return tokenizer.eos_token_id if turn_end is None else turn_end

@@ -1,7 +1,7 @@
 """Builds and writes the record of a run's inputs: inputs.json and training_prompts.bin."""
 
 import os
-from collections.abc import Collection, Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from pathlib import Path
 
 import numpy as np
@@ -19,7 +19,7 @@ from gvm_trainer.prompts.prompt_set import PromptSet
 
 
 def describe_inputs(
-    spec: JobSpec, run_dir: Path, training: PromptSet, evaluation: Mapping[str, PromptSet]
+    spec: JobSpec, run_dir: Path, training: PromptSet, evaluation: Mapping[str, PromptSet], *, sft: str | None = None
 ) -> RunInputs:
     """The inputs as this process finds them. Raises like `describe_model`."""
     return RunInputs(
@@ -28,6 +28,7 @@ def describe_inputs(
         model=describe_model(spec.model),
         teacher=describe_model(spec.teacher_model) if spec.teacher_model else None,
         training=training.checksum,
+        sft=sft,
         evaluation={name: prompts.record for name, prompts in evaluation.items() if prompts.record},
     )
 
@@ -59,7 +60,7 @@ def earlier_training(inputs: RunInputs, evaluation: Mapping[str, PromptSet]) -> 
     """Warn if the initial model comes from another run, which may have trained on what this one evaluates."""
     path = inputs.initial_model.path
     folder = Path(mounted_path(path))
-    if (origin := ModelOrigin.read(folder)) is None or origin.training == inputs.training:
+    if (origin := ModelOrigin.read(folder)) is None or (origin.training == inputs.training and origin.sft is None):
         return
     trained = training_fingerprints(place[0]) if (place := run_of_model(folder)) else None
     for name, prompts in evaluation.items():
@@ -69,13 +70,13 @@ def earlier_training(inputs: RunInputs, evaluation: Mapping[str, PromptSet]) -> 
             yield f"{shared} of {len(prompts.prompts)} prompts of {name} were in the training set of {path}"
 
 
-def write_inputs(run: RunDirectory, inputs: RunInputs, training: PromptSet) -> None:
-    """Replace the run's record."""
+def write_inputs(run: RunDirectory, inputs: RunInputs, fingerprints: Sequence[int]) -> None:
+    """Replace the run's record. `fingerprints` are those of all prompts that it trains on."""
     with writing(run.training_prompts):
-        replace_file(run.training_prompts, np.asarray(training.fingerprints, "<i8").tobytes())
+        replace_file(run.training_prompts, np.asarray(fingerprints, "<i8").tobytes())
         inputs.write(run.path)
 
 
 def training_fingerprints(run: RunDirectory) -> NDArray[np.int64] | None:
-    """`Problem.fingerprint` of each prompt in the run's training set. None before release 0.6.0."""
+    """`Problem.fingerprint` of each prompt that the run trains on, also in sft. None before release 0.6.0."""
     return np.fromfile(run.training_prompts, "<i8") if run.training_prompts.exists() else None

@@ -16,6 +16,7 @@ from gvm_api.figures.stages import STAGES as LOOP_STAGES
 from gvm_api.figures.variance import VARIANCES
 from gvm_api.iteration import IterationRecord, VarianceKind
 from gvm_api.spec import GVMTrainingJob
+from gvm_api.status import SftProgress
 from gvm_api.wire import PriorSource
 from gvm_metrics.catalogue import DIFFICULTIES, DIFFICULTY_BOUNDS, LEARNER, STAGES
 from gvm_metrics.registry import Registry
@@ -157,6 +158,18 @@ class LearnerMetrics:
             self._show(name, values.get((name, *labels)), *labels)
         self._labelled = set(values)
 
+    def show_sft(self, sft: SftProgress) -> None:
+        """Set the gauges of supervised fine-tuning."""
+        self._set("gvm_sft_step", sft.step)
+        self._show("gvm_sft_loss_nats", sft.loss)
+        self._show("gvm_sft_accuracy", sft.accuracy_before, "before")
+        self._show("gvm_sft_accuracy", sft.accuracy_after, "after")
+
+    def count_sft_step(self, seconds: float) -> None:
+        """Count a supervised step. Like an iteration, it shows that the job has not stalled."""
+        self._set("gvm_last_iteration_timestamp_seconds", time.time())
+        self._count_seconds("sft", seconds, self._pods)
+
     def set_variance_saved(self, shares: Mapping[VarianceKind, float | None]) -> None:
         """Set the share of the variance that recent plans saved, realised and predicted."""
         for kind, share in shares.items():
@@ -175,12 +188,14 @@ class LearnerMetrics:
         if line.num_servers is not None:
             pods[names.ROLLOUT] = line.num_servers  # the number of servers can change
         for stage in LOOP_STAGES:
-            seconds = line.stage_seconds(stage) or 0.0
-            self._add("gvm_stage_seconds_total", seconds, stage)
-            for role, num_gpus in self._gpus.items():
-                self._add("gvm_gpu_seconds_total", pods[role] * num_gpus * seconds, role, stage)
+            self._count_seconds(stage, line.stage_seconds(stage) or 0.0, pods)
         self._count_failures(line.num_timeouts, line.num_errors)
         self.registry.observe("gvm_response_tokens", response_lengths, *self._job)
+
+    def _count_seconds(self, stage: str, seconds: float, pods: Mapping[str, int]) -> None:
+        self._add("gvm_stage_seconds_total", seconds, stage)
+        for role, num_gpus in self._gpus.items():
+            self._add("gvm_gpu_seconds_total", pods[role] * num_gpus * seconds, role, stage)
 
     def _count_stage(
         self, stage: str, num_samples: int | None, tokens_prompt: int | None, tokens_generated: int | None

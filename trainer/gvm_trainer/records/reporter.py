@@ -15,11 +15,21 @@ from gvm_api import names, wire
 from gvm_api.cost import Prices
 from gvm_api.figures.health.finding import Finding
 from gvm_api.figures.health.judgement import relevant_records
+from gvm_api.figures.sft import sft_progress
 from gvm_api.figures.spending import cost_of
 from gvm_api.figures.summary import remarks, summary_line, tool_trouble, unchanged_message, unjudged_fraction
 from gvm_api.figures.variance import RECENT_ITERATIONS, VARIANCES, variance_saved
 from gvm_api.figures.wording import shortened, without_numbers
-from gvm_api.iteration import EvaluationScore, IterationRecord, Mirror, RetryCounts, Synced, TokenPrices, Work
+from gvm_api.iteration import (
+    EvaluationScore,
+    IterationRecord,
+    Mirror,
+    RetryCounts,
+    SftRecord,
+    Synced,
+    TokenPrices,
+    Work,
+)
 from gvm_api.status import LearnerCondition, MeanReward
 from gvm_trainer.allocation.client import AllocatorClient, AllocatorError
 from gvm_trainer.process.pod_files import leave_result
@@ -170,6 +180,20 @@ class Reporter:
         if stage == self._progress.stage:
             self._progress = self._progress.model_copy(update={"stage_fraction": fraction})
 
+    def sft_step(self, record: SftRecord, *, seconds: float) -> None:
+        """Report the supervised steps so far, of which the last took `seconds`."""
+        self.stage("sft")
+        self.fraction("sft", record.step / record.max_steps)
+        self._show_sft(IterationRecord(iteration=0, sft=record))
+        self._metrics.count_sft_step(seconds)
+        if record.losses:
+            logger.info("SFT step %d/%d, loss %.3f", record.step, record.max_steps, record.losses[-1])
+
+    def _show_sft(self, line: IterationRecord) -> None:
+        if (sft := sft_progress(line)) is not None:
+            self._progress = self._progress.model_copy(update={"sft": sft})
+            self._metrics.show_sft(sft)
+
     async def record_plan(self, iteration: int, plan: PlanFigures, groups: Sequence[Group]) -> None:
         """Record how many samples each prompt gets, including the pilot."""
         await asyncio.to_thread(self._records.write_plan, iteration, plan, groups)
@@ -239,6 +263,7 @@ class Reporter:
         evaluated = {"accuracy": scores[0].accuracy, "eval_reward": _mean_reward(scores[0])} if scores else {}
         self._recent.append(line)
         earlier = self._relevant or self._records.newest(sys.maxsize)  # a resumed run needs older ones than it shows
+        self._show_sft(earlier[0] if earlier else line)
         self._relevant = relevant_records([*(past for past in earlier if past.iteration < line.iteration), line])
         self._work_total = line.work_total if line.iteration else Work()
         saved = {kind: variance_saved(self._recent, kind) for kind in VARIANCES}

@@ -10,7 +10,9 @@ from gvm_trainer.rollouts.servers import RolloutError
 from gvm_trainer.samples import FinishReason, Logprobs, TokenIds
 
 INITIAL_VERSION = "default"
-"""vLLM's name for its initial weights, which are policy version 0 here."""
+"""vLLM's name for its initial weights."""
+UNSYNCED = -1
+"""Their policy version. Version 0 differs from them after `sft`, and if the run starts from an adapter."""
 
 
 class UnusableAnswerError(RuntimeError):
@@ -75,8 +77,8 @@ def read_version(request: SampleRequest, labels: Collection[str]) -> int | NotDr
         return NotDrawn(request=request, cause=f"weights changed while it answered: versions {sorted(labels)}")
     (label,) = labels
     if label == INITIAL_VERSION:
-        return 0
-    if not label.isdecimal():
+        return UNSYNCED
+    if not label.removeprefix("-").isdecimal():
         cause = f"its weights are {label!r}, not those of a policy version"
         return NotDrawn(request=request, cause=cause, is_unversioned=True)
     return int(label)

@@ -25,6 +25,7 @@ from gvm_trainer.loop import TrainingLoop
 from gvm_trainer.prompts.prompt_set import remarks
 from gvm_trainer.run_state import RunState
 from gvm_trainer.samples import SampledBatch, TrainingSample
+from gvm_trainer.sft.phase import SftPhase
 from gvm_trainer.trials import machines
 from gvm_trainer.trials.steps import begin, reward_remarks, sample_evenly, say
 from gvm_trainer.weight_sync.control import open_http
@@ -54,6 +55,9 @@ async def doctor(loop: TrainingLoop) -> None:
     say(machines.versions(spec, ranks, servers))
     with _fail_check_on_error("volume", "check the volume and its permissions"):
         say(await asyncio.to_thread(volume, loop.checkpointer.run_dir, needed_bytes(spec, collective.engine)))
+    if loop.sft is not None:
+        with _fail_check_on_error("sft", f"if memory ran out, {_SMALLER}"):
+            say(await _check_sft(loop.sft))
     with _fail_check_on_error("weight sync", _SYNC), loop.reporter.timed("sync", shown_as="first sync"):
         await loop.sync(state)
     with _fail_check_on_error("sample", "read the servers' logs"):
@@ -95,6 +99,17 @@ def _check_data(loop: TrainingLoop) -> Check:
     return check.warned("; ".join(notes)) if notes else check
 
 
+async def _check_sft(sft: SftPhase) -> Check:
+    record = await anext(sft.steps(sft.new_record()))
+    await sft.collective.call(sft.collective.engine.finish_sft)
+    finding = (
+        f"{counted(record.num_examples, 'example')}; step 1 of {record.max_steps:,} in {record.seconds:.1f} s, loss "
+        f"{record.losses[0]:.3f}; the checks below sample without further steps"
+    )
+    check = Check(name="sft", found=finding)
+    return check.warned("; ".join(sft.examples.warnings)) if sft.examples.warnings else check
+
+
 async def _server_facts(url: str) -> machines.ServerFacts:
     async with open_http(timeout_seconds=120) as http:  # vLLM asks pip and nvidia-smi
         answers: list[httpx.Response] = [await http.get(f"{url}/{route}") for route in ("server_info", "version")]
@@ -105,8 +120,10 @@ async def _server_facts(url: str) -> machines.ServerFacts:
 def needed_bytes(spec: JobSpec, engine: Engine) -> int:
     """Bytes of the checkpoints that can exist at once, each with a model and the optimiser, and of the final model."""
     (total, trained), storage, lora = _num_parameters(engine), spec.storage, spec.model.lora
-    model = (2 if engine.is_bfloat16 else 4) * (trained if lora is not None and lora.export == "adapter" else total)
-    return (storage.keep_last + storage.keep_best + 1) * (model + 12 * trained) + model
+    value_bytes = 2 if engine.is_bfloat16 else 4
+    state = (12 + value_bytes * spec.saves_reference) * trained
+    model = value_bytes * (trained if lora is not None and lora.export == "adapter" else total)
+    return (storage.keep_last + storage.keep_best + 1) * (model + state) + model
 
 
 def volume(run_dir: Path, needed: int) -> Check:

@@ -1,4 +1,4 @@
-"""The learner's side of `gvm probe`: samples a pool from the initial policy, describes it, and forecasts savings."""
+"""The learner's side of `gvm probe`: samples a pool from iteration 0's policy, describes it, and forecasts savings."""
 
 import asyncio
 from collections.abc import Sequence
@@ -32,6 +32,9 @@ async def probe(loop: TrainingLoop) -> None:
         InvalidInputError: the reward does not work.
     """
     spec, collective, state = loop.spec, loop.schedule.collective, await begin(loop)
+    if loop.sft is not None:
+        async for _ in loop.sft.steps(loop.sft.new_record()):
+            pass
     with loop.reporter.timed("sync", shown_as="first sync"):
         await loop.sync(state)
     batch = await sample_evenly(loop, state, num_prompts=int(env.require(PROBE_PROMPTS)), num_samples=PROBE_SAMPLES)

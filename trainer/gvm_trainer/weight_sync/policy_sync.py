@@ -75,6 +75,10 @@ class PolicySync:
             parity_max_abs=self.parity.latest.max_abs,
         )
 
+    def forget_served(self) -> None:
+        """Make the next push send the weights. After `sft` they are new, although the engine counts from 0 again."""
+        self._served_step = None
+
     async def _send(self, version: int) -> SyncResult:
         self._num_pushes += 1
         if self._num_pushes == 1:

@@ -7,7 +7,8 @@ class Evaluations {
   }
 
   /** The chosen prompt stays chosen when a new evaluation comes. */
-  draw(view) {
+  draw(view, hasSft) {
+    this.start = hasSft ? "After SFT" : "Before training";
     const select = byId("question");
     const chosen = select.value;
     const sets = Object.entries(view?.sets ?? {});
@@ -39,13 +40,13 @@ class Evaluations {
         ...imagesOf(before),
         ...labelled("Expected answer", before.answer),
       ),
-      responseCard(before, set.since),
+      responseCard(before, set.since, this.start),
       responseCard(after, set.iteration),
     );
   }
 }
 
-function responseCard(sample, iteration) {
-  const when = iteration ? `After iteration ${count(iteration)}` : "Before training";
+function responseCard(sample, iteration, start) {
+  const when = iteration ? `After iteration ${count(iteration)}` : start;
   return make("article", { class: "card" }, make("h3", {}, `${when}: `, ...verdictParts(sample)), ...responseOf(sample));
 }

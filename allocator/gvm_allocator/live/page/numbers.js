@@ -42,6 +42,7 @@ function numbers(state) {
   const results = evaluationSets(state)
     .slice(0, 2)
     .flatMap((name) => [accuracyNumber(state, name), ...(isGraded(state, name) ? [rewardNumber(state, name)] : [])]);
+  if (state.progress.sft) results.push(sftNumber(state));
   if (!lines.length) return results;
   const since = codeChange(state);
   const rewarded = lines.filter((line) => line.iteration >= since);
@@ -64,16 +65,29 @@ function accuracyNumber(state, name) {
   const lines = scored(state, name, "accuracy");
   const curve = lines.map((line) => line.eval[name].accuracy);
   const interval = last(lines).derived?.accuracyIntervals[name];
-  const once = last(lines).iteration === 0 ? "before training" : "measured once";
+  const once = last(lines).iteration === 0 ? (lines[0].sft ? "after SFT" : "before training") : "measured once";
   const set = state.evaluations?.sets[name];
   const change = set && `: ${points(set.change[0])} (${signed(set.change[1])} to ${signed(set.change[2])}), ${set.verdict}`;
   return {
     name: `Accuracy, ${name}`,
     value: percent(curve.at(-1)),
     more: interval && `95 % interval ${percent(interval[0])} to ${percent(interval[1])}`,
-    caveat: curve.length > 1 ? `from ${percent(curve[0])}${change ?? ""}` : once,
+    caveat: curve.length > 1 ? `from ${percent(curve[0])}${lines[0].sft ? " after SFT" : ""}${change ?? ""}` : once,
     curve,
     isWide: true,
+  };
+}
+
+function sftNumber({ progress: { sft }, lines }) {
+  const accuracies = Object.entries({ before: sft.accuracyBefore, after: sft.accuracyAfter })
+    .filter(([, accuracy]) => isNumber(accuracy))
+    .map(([when, accuracy]) => `${percent(accuracy)} ${when}`);
+  return {
+    name: "SFT loss",
+    value: short(sft.loss),
+    more: `step ${count(sft.step)} of ${count(sft.maxSteps)}`,
+    caveat: accuracies.length > 0 && `accuracy ${accuracies.join(", ")}`,
+    curve: lines[0]?.sft?.losses ?? [],
   };
 }
 

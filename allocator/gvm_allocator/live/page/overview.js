@@ -6,6 +6,7 @@ const STAGES = {
   resuming: ["Resuming", "The learner is restoring its last checkpoint."],
   "first sync": ["First weight sync", "The learner is sending its weights to the servers and checking that both agree."],
   evaluate: ["Evaluating", "The servers are answering held-out prompts."],
+  sft: ["Supervised fine-tuning", "The learner is training on the worked examples."],
   pilot: ["Sampling, first stage", "New prompts get a few samples, which show how hard they are."],
   grad_norms: ["Gradient norms", "The learner is measuring the gradients of the accepted samples."],
   plan: ["Planning", "The allocator is deciding which prompts are worth sampling, and when each has enough samples."],
@@ -59,13 +60,13 @@ const factsText = (facts) =>
 
 function stageText({ progress, lines }) {
   if (progress.phase === "Succeeded" && last(lines).step === 0)
-    return ["Done, without an update", "The run has finished, but no update was made; the model is unchanged."];
+    return ["Done, without an update", `The run has finished, but no update was made; the model is unchanged${progress.sft ? " since SFT" : ""}.`];
   if (progress.phase === "Succeeded") return ["Done", "The run has finished, and the trained model is saved."];
   if (progress.phase === "Failed")
     return ["Failed", "The run has ended without a trained model. The learner’s log says why."];
   const [title, help] = STAGES[progress.stage] ?? [words(progress.stage), ""];
   if (progress.stage === "evaluate" && !lines.length)
-    return ["Evaluating", "Accuracy is being measured before training."];
+    return ["Evaluating", `Accuracy is being measured ${progress.sft ? "after SFT" : "before training"}.`];
   return [title, help];
 }
 

@@ -63,7 +63,7 @@ async function look() {
   if (hasNewSamples) Object.assign(state, { samples: latest, samplesVersion: view.samplesVersion });
   if (hasNewEvaluations) {
     Object.assign(state, { evaluations: compared, evaluationsVersion: view.evaluationsVersion });
-    evaluations.draw(compared);
+    evaluations.draw(compared, Boolean(state.lines[0]?.sft));
   }
   show({ hasNewLines, hasNewPlan, hasNewSamples });
   return POLL_MS;

@@ -10,7 +10,9 @@ from gvm_api.figures.wording import percent
 from gvm_api.iteration import IterationRecord
 from gvm_api.spec import JobSpec
 
-_WARM_UP = """warm the model up with TRL's SFTTrainer: see "The model never succeeds" in docs/troubleshooting.md"""
+_WARM_UP = (
+    """train on worked examples first, with spec.sft: see "The model never succeeds" in docs/troubleshooting.md"""
+)
 _TEST_THE_REWARD = "Try a wrong response with `gvm score --job FILE`. If it is rejected, use harder prompts or stop"
 _HARDER = "Use harder prompts, or stop the run"
 _TOO_RARE = 0.01

@@ -1,4 +1,4 @@
-"""Rules for `dataset` and `evaluation`."""
+"""Rules for `dataset`, `evaluation` and `sft`."""
 
 from typing import Any
 
@@ -136,6 +136,13 @@ def text_only(section: str) -> Rule:
     return Rule(has(section) & _HAS_IMAGES, section, "does not work with images", fix)
 
 
+_HAS_SFT_DATASET = has("sft") & has("sft.dataset")
+_SOURCES_DIFFER = Expression(
+    lambda spec: any(s.system_prompt is not None or s.prompt_template or s.rewards for s in spec.dataset.sources),
+    "self.dataset.sources.exists(s, has(s.systemPrompt) || has(s.promptTemplate) "
+    "|| has(s.rewards) && size(s.rewards) > 0)",
+)
+
 ACROSS_SECTIONS = (
     _names_exist("dataset.sources", "rewards", "reward.parts", is_list=True),
     _names_exist("evaluation.datasets", "rewards", "reward.parts", is_list=True),
@@ -147,4 +154,18 @@ ACROSS_SECTIONS = (
         "set storage.keepBest: true",
     ),
     text_only("environment"),
+    text_only("sft"),
+    Rule(_HAS_SFT_DATASET & filled("sft.dataset.imageField"), "sft", "does not work with images", "remove imageField"),
+    Rule(
+        has("sft") & has("environment"),
+        "sft",
+        "learns single responses, so it does not work with environment",
+        "remove one of them",
+    ),
+    Rule(
+        _HAS_SFT_DATASET & _SOURCES_DIFFER,
+        "sft.dataset",
+        "does not work with dataset.sources that have their own templates or rewards",
+        "remove it, and give the sources a column of responses",
+    ),
 )

@@ -230,3 +230,21 @@ def test_a_new_volume_gets_the_record_of_the_job_too(run_in):
     (again.path / "job.yaml").unlink()
     again.restore()
     assert (again.path / "job.yaml").read_text() == (first.path / "job.yaml").read_text()
+
+
+def test_a_checkpoint_of_sft_that_is_replaced_during_its_upload_is_not_marked_complete(run_in, store, monkeypatch):
+    run, mirrored = run_in("a"), store / "checkpoints/iteration-000000"
+    run.train(0, weights=b"step 1")
+    upload = type(run.bucket).upload
+
+    async def replacing(bucket, key, path):
+        monkeypatch.undo()
+        await upload(bucket, key, path)
+        run.train(0, weights=b"step 2")
+
+    monkeypatch.setattr(type(run.bucket), "upload", replacing)
+    asyncio.run(run.uploader.flush())
+    assert not (mirrored / "SHA256SUMS").exists()
+    asyncio.run(run.uploader.flush())
+    assert (mirrored / "SHA256SUMS").exists()
+    assert (mirrored / "state/weights").read_bytes() == b"step 2"

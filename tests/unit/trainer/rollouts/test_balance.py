@@ -14,7 +14,7 @@ def test_every_request_is_answered_once_with_the_rollout_of_its_own_seed() -> No
 
     assert_each_once(completions, requests)
     assert {tuple(c.logprobs) for c in completions} == {(-0.5, -0.25)}
-    assert all(c.policy_version == 0 for c in completions)
+    assert all(c.policy_version == -1 for c in completions)
 
 
 def test_evaluation_draws_from_a_distribution_of_its_own() -> None:

@@ -22,22 +22,23 @@ from gvm_trainer.rollouts.client import RolloutError
 from gvm_trainer.rollouts.servers import ServerError
 
 
-def test_a_restarted_server_gets_the_weights_back_before_its_samples_count() -> None:
+@pytest.mark.parametrize("version", [7, 0, -2])
+def test_a_restarted_server_gets_the_weights_back_before_its_samples_count(version: int) -> None:
     servers = Servers(a=serving("default"))
     restored: list[str] = []
 
     async def restore(url: str) -> None:
         restored.append(url)
-        servers.handlers["a"] = serving("7")
+        servers.handlers["a"] = serving(str(version))
 
     client = open_client(servers, [A], on_stale=restore, retries=0)
-    client.expected_version = 7
+    client.expected_version = version
     requests = requests_for("p", 4)
 
     completions = sample(client, requests)
 
     assert_each_once(completions, requests)
-    assert {c.policy_version for c in completions} == {7}
+    assert {c.policy_version for c in completions} == {version}
     assert restored == [A]
 
 

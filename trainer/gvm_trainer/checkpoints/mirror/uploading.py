@@ -224,6 +224,8 @@ class Uploader:
             if not self._is_sent(prefix + name, version):
                 await self._bucket.upload(prefix + name, folder / name)
                 self._record_sent(prefix + name, version)
+        if folder == self._run.checkpoint(0) and (await asyncio.to_thread(sums_text, folder)).encode() != sums:
+            return  # sft has replaced its checkpoint meanwhile, so the files may be from both
         await self._bucket.write(marker, sums)
         self._record_sent(marker, (len(sums), 0))
 

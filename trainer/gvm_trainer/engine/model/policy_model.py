@@ -5,7 +5,9 @@ logits of all tokens never exist together. Every parameter is used only inside i
 sharded head is called equally often for every batch, so that ZeRO-3's collective calls match on all ranks.
 """
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from dataclasses import replace
 from functools import partial
 from typing import Any, cast
 
@@ -129,6 +131,15 @@ class TokenLogprobs(nn.Module):
         if self.chunk_tokens is None:
             return self.head_chunks
         return max(1, -(-len(tokens.contexts) // self.chunk_tokens))
+
+    @contextmanager
+    def at_temperature(self, temperature: float) -> Iterator[None]:
+        """Score at this temperature inside the block."""
+        usual, self.transform = self.transform, replace(self.transform, temperature=temperature)
+        try:
+            yield
+        finally:
+            self.transform = usual
 
     def in_row(self, values: Tensor, tokens: TokenBatch) -> Tensor:
         """The decoder's values for each token, [N, …], without padding."""

@@ -1,6 +1,6 @@
 """Saves master weights and Adam's moments by parameter name, for any number of ranks and any ZeRO stage.
 
-All ranks must call both functions. DeepSpeed's universal checkpoint has the same purpose, but needs a conversion step
+All ranks must call these functions. DeepSpeed's universal checkpoint has the same purpose, but needs a conversion step
 between saving and loading, and a second copy on the disk.
 """
 
@@ -22,15 +22,25 @@ _FILE_BYTES = 2 * 1024**3
 """A rank writes a file when it has collected more than this."""
 
 
-def save_optimizer(engine: Any, directory: Path, write: Callable[[Path, dict[str, Tensor]], None]) -> None:
+Write = Callable[[Path, dict[str, Tensor]], None]
+
+
+def save_optimizer(engine: Any, directory: Path, write: Write) -> None:
     """Write master weights and moments. Each rank passes copies of a share of the parameters to `write`."""
     _link_round_robin(engine)
     _create_moments(engine, num_steps=None)
+    gathered = (
+        {f"{name}/{kind}": _gather_tensor(engine, parameter, kind) for kind in (MASTER, *MOMENTS)}
+        for name, parameter in _trained_parameters(engine.module)
+    )
+    write_share(gathered, directory, write)
+
+
+def write_share(gathered: Iterator[dict[str, Tensor]], directory: Path, write: Write) -> None:
+    """All ranks gather the tensors of each parameter, and one of them passes copies to `write`."""
     rank, number = dist.get_rank(), 0
     share: dict[str, Tensor] = {}
-    for place, (name, parameter) in enumerate(_trained_parameters(engine.module)):
-        # All ranks gather each parameter, and one of them keeps it.
-        tensors = {f"{name}/{kind}": _gather_tensor(engine, parameter, kind) for kind in (MASTER, *MOMENTS)}
+    for place, tensors in enumerate(gathered):
         if place % dist.get_world_size() != rank:
             continue
         share |= {key: tensor.to("cpu", copy=True) for key, tensor in tensors.items()}
@@ -51,7 +61,7 @@ def load_optimizer(engine: Any, directory: Path, *, num_steps: int, is_linked: b
     """
     if is_linked:
         _link_round_robin(engine)
-    _restore(engine, _read(directory), directory, num_steps=num_steps)
+    _restore(engine, read_tensors(directory), directory, num_steps=num_steps)
     if not is_linked and _link_round_robin(engine):
         # The same wrong links put the partitions back as they were, but not the model's own weights.
         _create_moments(engine, num_steps=None)
@@ -66,7 +76,14 @@ def load_deepspeed_optimizer(engine: Any, checkpoint: Path, *, num_steps: int) -
     _restore(engine, read_optimizer(checkpoint, shapes), checkpoint, num_steps=num_steps)
 
 
-def _read(directory: Path) -> Iterator[Saved]:
+def reset_moments(engine: Any) -> None:
+    """Make Adam start anew from the current weights."""
+    for partition in _partitions(engine):
+        for value in _base_optimizer(engine).state[partition].values():
+            value.zero_()
+
+
+def read_tensors(directory: Path) -> Iterator[Saved]:
     """The saved tensors. They are memory-mapped, so a rank reads only the parts that it uses."""
     for file in sorted(directory.glob("*.safetensors")):
         with safe_open(file, framework="pt") as tensors:

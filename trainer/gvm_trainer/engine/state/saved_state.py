@@ -16,12 +16,15 @@ from gvm_trainer.engine.state.deepspeed_checkpoint import read_ranks
 from gvm_trainer.engine.state.file_writer import FileWriter, spare_bytes
 from gvm_trainer.engine.state.optimizer_state import load_deepspeed_optimizer, load_optimizer, save_optimizer
 from gvm_trainer.engine.state.random_states import random_states, set_random_states
+from gvm_trainer.engine.state.reference import TunedReference
 from gvm_trainer.process.termination import InvalidInputError
 
 _STATE = "state"
 
 
-def save_state(engine: Any, gang: Gang, directory: Path, *, num_updates: int) -> Future[Sums]:
+def save_state(
+    engine: Any, gang: Gang, directory: Path, *, num_updates: int, reference: TunedReference | None = None
+) -> Future[Sums]:
     """Copy the state of a DeepSpeed engine, which may then go on training, and write it in the background.
 
     `load_state` accepts any number of ranks and any ZeRO stage. Returns the result of `FileWriter.finish`.
@@ -31,13 +34,15 @@ def save_state(engine: Any, gang: Gang, directory: Path, *, num_updates: int) ->
     with nullcontext() if gang.is_leader else writing(directory):
         state.mkdir(parents=True, exist_ok=True)
         save_optimizer(engine, state, writer.write)
+        if reference is not None:
+            reference.save(state, writer.write)
         rank_state = {"num_updates": num_updates, "random": random_states(gang.device), "is_linked": True}
         torch.save(rank_state, state / _rank_file(gang.rank))
         writer.add(state / _rank_file(gang.rank))
     return writer.finish()
 
 
-def load_state(engine: Any, gang: Gang, directory: Path) -> int:
+def load_state(engine: Any, gang: Gang, directory: Path, reference: TunedReference | None = None) -> int:
     """Restore what `save_state` wrote, and return the number of updates. Additional ranks keep their random states.
 
     Raises:
@@ -59,6 +64,8 @@ def load_state(engine: Any, gang: Gang, directory: Path) -> int:
         ) from error
     num_updates: int = rank_state["num_updates"]
     load_optimizer(engine, state, num_steps=num_updates, is_linked=rank_state.get("is_linked", False))
+    if reference is not None:
+        reference.load(state)
     if rank_file.exists():
         set_random_states(rank_state["random"], gang.device)
     return num_updates

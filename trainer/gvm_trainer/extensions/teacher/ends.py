@@ -12,7 +12,7 @@ from transformers import PreTrainedTokenizerBase
 
 from gvm_api.errors import SpecError
 from gvm_api.spec import JobSpec
-from gvm_trainer.prompts.tokenizer import end_of_turn
+from gvm_trainer.prompts.tokenizer import end_of_response, end_of_turn
 
 CONVERSATION = [{"role": "user", "content": "What is 2 + 3?"}, {"role": "assistant", "content": "5"}]
 _GROWTH = "the teacher would penalise the end of every response, and responses would grow without limit"
@@ -51,6 +51,8 @@ def check_ends(
         ValueError: one model does not stop at the token with which the other ends a response.
     """
     policy_stops, name = stop_tokens(tokenizer, folder), tokenizer.convert_ids_to_tokens
+    taught = end_of_response(tokenizer, spec.dataset) if spec.sft else None
+    policy_stops |= set() if taught is None else {taught}
     turn_end = next((token for token in reversed(chat[-2:]) if token in stops), None)
     if turn_end is not None and turn_end not in policy_stops:
         raise SpecError(
@@ -58,9 +60,9 @@ def check_ends(
             f"{teacher} ends a response with {name(turn_end)!r}, but the policy with {tokenizer.eos_token!r}, so "
             f"{_GROWTH}",
             "start from the instruction-tuned version of the policy, or first fine-tune it on the "
-            f"teacher's responses in its chat format, with eos_token={name(turn_end)!r} in TRL's SFTConfig",
+            "teacher's responses with spec.sft, and with the teacher's template in spec.model.chatTemplate",
         )
-    if tokenizer.eos_token_id not in (None, *stops):
+    if tokenizer.eos_token_id not in (None, *stops) and taught not in stops:
         raise SpecError(
             field,
             f"{teacher} does not end a response with {tokenizer.eos_token!r}, as the policy does, so {_GROWTH}",
@@ -68,7 +70,7 @@ def check_ends(
         )
     warnings = []
     configured_ends = _configured_end_tokens(folder, "config.json")
-    if turn_end is not None and configured_ends and turn_end not in configured_ends:
+    if turn_end is not None and turn_end != taught and configured_ends and turn_end not in configured_ends:
         warnings.append(
             f"{field}: {teacher} ends a response with {name(turn_end)!r}, which is not an eos_token_id in the "
             "policy's config.json. "

@@ -1,0 +1,19 @@
+# SmolLM2-135M, downloaded from the Hugging Face hub, learns to calculate step by step: first from 192 worked examples,
+# and then from its own responses. Run it from the repository's root: gvm run examples/reasoning.yaml.
+apiVersion: gvm.rlhflow.dev/v1alpha1
+kind: GVMTrainingJob
+metadata: {name: reasoning}
+spec:
+  model: {path: HuggingFaceTB/SmolLM2-135M-Instruct, lora: {rank: 16}}
+  dataset:
+    path: examples/reasoning/train.jsonl
+    useChatTemplate: false
+    maxPromptTokens: 64
+    promptTemplate: "Q: {prompt}\nA:"
+  reward: {type: exact, pattern: '(\d+)\D*$'}   # only the last number counts
+  sft: {dataset: {path: examples/reasoning/sft.jsonl}, steps: 12, batchSize: 16, learningRate: 5.0e-4}
+  algorithm: {name: raftpp, maxIterations: 24, promptsPerIteration: 128, updatesPerIteration: 1, replay: {responsesPerIteration: 0}}
+  allocation: {policy: gvm, cost: total, samplesPerPrompt: 0.5, maxSamples: 16}
+  rollout: {maxResponseTokens: 46, stop: ["\n"]}
+  learner: {learningRate: 2.0e-4, adamEpsilon: 1.0e-15}
+  evaluation: {everyIterations: 24, datasets: [{name: heldout, path: examples/reasoning/eval.jsonl, temperature: 1.0}]}
