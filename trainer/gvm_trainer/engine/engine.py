@@ -152,7 +152,7 @@ class Engine:
             loss, stats = self.loss(scores, batch, reference_logprobs)
             logprobs.append(scores.logprobs.detach())
             if is_gated and number == len(shard) and not self._allows_step(gate, shard, samples, logprobs):
-                loss = loss * math.nan  # every kind of optimiser then drops its gradients
+                loss = loss + scores.logprobs.sum() * math.nan  # every kind of optimiser then drops its gradients
             self._backward(loss)
             total += torch.cat([loss.detach().double().reshape(1).cpu(), stats.stacked().cpu()])
         grad_norm = self._step()

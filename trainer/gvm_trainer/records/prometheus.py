@@ -229,10 +229,11 @@ class LearnerMetrics:
         self.registry.observe("gvm_weight_sync_seconds", [seconds], *self._job)
         self._add("gvm_weight_sync_bytes_total", num_bytes)
 
-    def compared(self, *, mean_abs: float, max_abs: float) -> None:
+    def compared(self, *, mean_abs: float, max_abs: float, tolerance: float) -> None:
         """Set the difference between servers and learner, even if it ends the run."""
         self._set("gvm_parity_mean_abs_nats", mean_abs)
         self._set("gvm_parity_max_abs_nats", max_abs)
+        self._set("gvm_parity_tolerance_nats", tolerance)
 
     def count_retries(self, target: str, total: int) -> None:
         """Count requests that were repeated since the process started."""

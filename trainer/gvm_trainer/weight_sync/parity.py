@@ -153,7 +153,7 @@ class ParityCheck:
 
     def _record(self, measured: Difference) -> None:
         self.latest = measured
-        self.metrics.compared(mean_abs=measured.mean_abs, max_abs=measured.max_abs)
+        self.metrics.compared(mean_abs=measured.mean_abs, max_abs=measured.max_abs, tolerance=self.tolerance)
 
     @property
     def _dither(self) -> float:

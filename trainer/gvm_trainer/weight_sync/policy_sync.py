@@ -12,7 +12,7 @@ from gvm_trainer.rollouts.client import RolloutClient
 from gvm_trainer.samples import Group
 from gvm_trainer.weight_sync.arrival import Arrival
 from gvm_trainer.weight_sync.contract import SyncResult, Weights, WeightSync
-from gvm_trainer.weight_sync.fingerprints import Fingerprinted
+from gvm_trainer.weight_sync.fingerprints import Fingerprinted, Fingerprints
 from gvm_trainer.weight_sync.live_weights import LiveWeights
 from gvm_trainer.weight_sync.parity import ParityCheck
 
@@ -36,12 +36,14 @@ class PolicySync:
     warnings: list[str] = field(default_factory=list, init=False)
     """Warnings about rounding, and checks that these servers do not support. Known after the first push."""
     _arrival: Arrival = field(init=False)
+    _last_read: Fingerprints = field(default_factory=dict, init=False)
     _has_checksums: bool = field(default=False, init=False)
     _num_pushes: int = field(default=0, init=False)
     _served_step: int | None = field(default=None, init=False)
 
     def __post_init__(self) -> None:
         self._arrival = Arrival(self.client, self.spec.weight_sync.timeout_seconds)
+        self.client.after_restore(self._arrival.check_restored)
 
     async def send_ahead(self, *, version: int) -> None:
         """Start to push `version` while the servers are still sampling; see `WeightSync.send_ahead`."""
@@ -59,7 +61,9 @@ class PolicySync:
             WeightSyncError: a server does not accept the weights, or has a different policy from the trained one.
         """
         await self.client.find_servers()  # waits, and reports it, if there are none
-        pushed = await self._send(version) if self._has_new_weights else None
+        # Other backends restore a server when it is next used.
+        rejoins = self.spec.weight_sync.backend == "nccl" and await self._arrival.has_stale_server()
+        pushed = await self._send(version) if self._has_new_weights or rejoins else None
         self.client.count_samples_as(version)
         is_due = pushed is not None and (self._num_pushes <= 2 or self._num_pushes % _PROBE_EVERY == 0)
         if is_due:
@@ -86,11 +90,16 @@ class PolicySync:
         pushed = await self.sync.push(self._weights(), version=version)
         self.client.expected_version, self._served_step = version, self.collective.engine.num_updates
         self.metrics.synced(seconds=pushed.seconds, num_bytes=pushed.num_bytes)
+        self._arrival.expected.sent = dict(self._last_read)  # the next weights may be read while these are in use
         unchecked = await self._arrival.check_fingerprints(version=version)
-        if unchecked and not self.warnings:
+        if (unchecked or not self._arrival.expected.can_compare) and not self.warnings:
             self.warnings.append(
-                f"synced weights are only checked in part, because rollout server {unchecked[0]} reports no "
-                "fingerprints; use this release's rollout image"
+                "synced weights are only checked in part, because "
+                + (
+                    f"rollout server {unchecked[0]} reports no fingerprints; use this release's rollout image"
+                    if unchecked
+                    else "the servers keep them in another format than the learner"
+                )
             )
         is_due = self._num_pushes.bit_count() == 1 or pushed.num_bytes <= _SMALL_BYTES
         if self._has_checksums and self._shows_changes and is_due:
@@ -126,4 +135,4 @@ class PolicySync:
         return self._replaces_weights and (is_exact or self._num_pushes == 1)
 
     def _weights(self) -> Weights:
-        return Fingerprinted(LiveWeights(self.collective, self.client.prepare), self._arrival.expected.sent)
+        return Fingerprinted(LiveWeights(self.collective, self.client.prepare), self._last_read)

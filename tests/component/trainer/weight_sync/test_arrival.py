@@ -14,9 +14,11 @@ from listed_weights import ListedWeights
 from rollout_servers import A, open_client, requests_for, sample
 
 from gvm_api.spec import GVMTrainingJob
+from gvm_trainer.engine.fingerprint import fingerprint
 from gvm_trainer.prompt import Prompt
 from gvm_trainer.prompts.prompt_set import PromptSet
 from gvm_trainer.records.prometheus import LearnerMetrics
+from gvm_trainer.rollouts.servers import RolloutError
 from gvm_trainer.weight_sync import SyncResult, WeightSyncError, policy_sync
 from gvm_trainer.weight_sync.parity import ParityCheck
 
@@ -137,6 +139,34 @@ def test_without_an_update_nothing_is_sent_but_samples_have_the_new_version(monk
     assert exposed("gvm_weight_sync_bytes_total", {"namespace": "default", "job": "math"}) == 24
     assert (both.num_sent, both.version) == (1, "0")
     assert sample(both.sync.client, requests_for("p", 1))[0].policy_version == 1
+
+
+def test_with_nccl_a_restarted_server_gets_the_weights_although_they_are_unchanged(monkeypatch):
+    gpu = {"resources": {"limits": {"nvidia.com/gpu": 1}}}
+    both = Both(monkeypatch, weightSync={"backend": "nccl"}, rollout=gpu, learner=gpu)
+    both.iterate(0)
+    assert both.iterate(1, [], num_updates=0).sync_bytes == 0
+    both.version = "default"
+    assert both.iterate(2, [], num_updates=0).sync_bytes == 24
+
+
+def test_a_server_that_is_restored_with_wrong_weights_draws_no_sample(monkeypatch):
+    class WithFingerprints(Both):
+        def answer(self, request):
+            if request.url.path != "/gvm/v1/fingerprints":
+                return super().answer(request)
+            held = {name: fingerprint(torch.tensor([value])) for name, value in self.served.items()}
+            return httpx.Response(200, json=[[{"parameters": held}]])
+
+    async def restore(_url):
+        both.version, both.served[NAMES[0]] = "0", 0.0
+
+    both = WithFingerprints(monkeypatch)
+    both.iterate(0)
+    assert not both.sync.warnings
+    both.version, both.sync.client._dispatcher._on_stale = "default", restore
+    with pytest.raises(RolloutError, match="1 of 6 weights are not the learner's"):
+        sample(both.sync.client, requests_for("p", 1))
 
 
 @pytest.mark.parametrize(("max_staleness", "num_probed"), [(0, 3), (1, 64)])
