@@ -126,7 +126,7 @@ docs: $(READY) ## build the documentation as a site in build/site, and check its
 	NO_MKDOCS_2_WARNING=1 $(BIN)/mkdocs build --strict --quiet
 
 bench: $(READY) ## every benchmark, one JSON object each (the operator's where KUBECONFIG names a cluster)
-	for name in data_loading rollout sampling weight_sync adapter observability convergence; do $(BIN)/python -m benchmarks.$$name --json || exit 1; done
+	for name in data_loading rollout sampling weight_sync adapter observability; do $(BIN)/python -m benchmarks.$$name --json || exit 1; done
 	$(BIN)/python -m benchmarks.weight_sync --folder /dev/shm --json
 	@test -z "$$KUBECONFIG" || $(BIN)/python -m benchmarks.operator_load --json
 

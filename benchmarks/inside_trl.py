@@ -1,4 +1,4 @@
-"""Compares TRL's GRPOTrainer with gvm_trl.GVMTrainer at equal samples, on the sorting task of benchmarks.epochs.
+"""Compares TRL's GRPOTrainer with gvm_trl.GVMTrainer at equal samples, on the studies' task of sorting digits.
 
     python -m benchmarks.inside_trl --folder build/epochs/varied
 
@@ -19,7 +19,7 @@ from typing import Any
 
 import numpy as np
 import torch
-from benchmarks.epochs.task import prepare
+from benchmarks.studies.tasks.digits_data import prepare
 from datasets import Dataset
 from transformers import AutoModelForCausalLM, AutoTokenizer, PrinterCallback
 from trl import GRPOConfig, GRPOTrainer

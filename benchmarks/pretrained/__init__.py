@@ -1,1 +1,1 @@
-"""The recommended job on a pretrained model, examples/reverse.yaml: how fast it is, and what allocation saves."""
+"""The recommended job on a pretrained model, examples/reverse.yaml: how fast it is."""

@@ -21,9 +21,9 @@ from pathlib import Path
 from typing import Any
 
 import psutil
-from benchmarks.convergence.runs import link_data
-from benchmarks.convergence.studies import Trial, load_studies
 from benchmarks.job_files import set_fields
+from benchmarks.studies.study import Trial
+from benchmarks.studies.tasks import STUDIES
 
 from gvm_api import yaml_format
 from gvm_api.load import load_job
@@ -117,7 +117,7 @@ def _timed(side: str, job: Path, run_dir: Path, *, iterations: int) -> dict[str,
 
 
 def main() -> None:
-    study = load_studies()[_STUDY]
+    study = STUDIES[_STUDY]
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--data", type=Path, help="folder of the word problems")
     parser.add_argument("--iterations", type=int, default=2)
@@ -127,12 +127,13 @@ def main() -> None:
     if options.train_with_trl:
         _train_with_trl(*options.train_with_trl)
         return
-    link_data(options.data, [study])
+    if options.data is None:
+        parser.error("give --data the folder of the word problems, see benchmarks/results/studies.md")
     for seed in options.seeds:
-        trial = next(candidate for candidate in study.trials({}) if candidate.design == _DESIGN)
-        manifest = study.manifest(Trial(_DESIGN, seed, trial.learning_rate))
         # One more iteration than is timed, because the last one also writes a checkpoint.
-        set_fields(manifest["spec"], {"algorithm.maxIterations": options.iterations + 1, "evaluation.datasets": []})
+        manifest = study.manifest(Trial(_DESIGN, study.first_rate, "eval", seed, options.iterations + 1), Path())
+        data = {"dataset.path": str(options.data / "train.jsonl"), "evaluation.datasets": []}
+        set_fields(manifest["spec"], data | {"storage.checkpointEveryIterations": options.iterations + 1})
         with tempfile.TemporaryDirectory() as folder:
             (job := Path(folder, "job.yaml")).write_text(yaml_format.dump(manifest))
             sides = {

@@ -8,21 +8,30 @@ import sys
 import time
 from contextlib import suppress
 from pathlib import Path
-from typing import Any
+from typing import Any, NamedTuple
 
 import numpy as np
 import psutil
-from benchmarks.convergence.plots import draw
-from benchmarks.convergence.results import Cost, Curve, Result, read_curve
+from benchmarks.studies.picture import draw
 from benchmarks.versus_trl.job import dr_grpo, written
 from benchmarks.versus_trl.process import lines, trl
 from benchmarks.versus_trl.times import Times, compared, ratios, spread
 
-from gvm_api.load import load_job
-from gvm_cli.records.curves import first_reach
+from gvm_api.iteration import IterationRecord
+from gvm_cli.compare import costs
+from gvm_cli.records.curves import FloatArray, first_reach
 
-COSTS: tuple[Cost, ...] = ("tokens", "seconds")
+COSTS = ("tokens", "seconds")
 _LABELS = {"gvm": "ours, the job file as it is", "dr_grpo": "ours, Dr. GRPO", "trl": "TRL, Dr. GRPO"}
+
+
+class Curve(NamedTuple):
+    """A run at each of its evaluations."""
+
+    accuracy: FloatArray
+    tokens: FloatArray
+    seconds: FloatArray
+    updates: FloatArray
 
 
 def compare_runs(options: argparse.Namespace, job: dict[str, Any]) -> dict[str, Any]:
@@ -36,9 +45,11 @@ def compare_runs(options: argparse.Namespace, job: dict[str, Any]) -> dict[str, 
             took, curve = trl_run(options, file) if design == "trl" else own_run(options, file)
             times[design] += took[1:]  # the first one warms up
             curves[design].append(curve)
-    rate = load_job(options.job).spec.learner.learning_rate
-    results = {label: Result(rate, curves[design]) for design, label in _LABELS.items()}
-    draw(results, COSTS, options.folder / "accuracy.png")
+    drawn = {
+        label: np.array([np.c_[c.tokens, c.seconds, c.accuracy] for c in curves[design]])
+        for design, label in _LABELS.items()
+    }
+    draw(drawn, ("generated tokens", "seconds of sampling and training"), options.folder / "accuracy.png")
     reached = min(float(curve.accuracy.max()) for seed_curves in curves.values() for curve in seed_curves)
     have_learned = all(curve.accuracy[0] < reached for seed_curves in curves.values() for curve in seed_curves)
     return {
@@ -57,8 +68,7 @@ def trl_run(options: argparse.Namespace, file: Path) -> tuple[list[Times], Curve
     arguments = ("--iterations", str(options.iterations), "--every", str(options.every))
     with trl(file, *arguments, "--micro-batches", str(options.micro_batches)) as process:
         *times, last = lines(process)
-    unknown = [np.nan, np.nan]  # price and greedy accuracy
-    curve = Curve(*np.array([point + unknown for point in last["curve"]], dtype=float).T)
+    curve = Curve(*np.array(last["curve"], dtype=float).T)
     # Only the iterations that `own_run` times, those without an evaluation, so that they can be compared in pairs.
     return [duration for number, duration in enumerate(times[:-1], start=1) if number % options.every], curve
 
@@ -82,7 +92,17 @@ def own_run(options: argparse.Namespace, file: Path) -> tuple[list[Times], Curve
         if number and not line.get("eval"):  # evaluations take processor time too
             seconds = line["seconds"]["total"] - line["seconds"]["checkpoint"]
             times.append({"seconds": seconds, "cpu_seconds": seen[number] - seen[number - 1]})
-    return times, read_curve(run_dir)
+    return times, _read_curve(metrics)
+
+
+def _read_curve(metrics: Path) -> Curve:
+    records = list(map(IterationRecord.model_validate_json, metrics.read_text().splitlines()))
+    points = [
+        (next(iter(line.scores.values())).accuracy, line.tokens_total or 0, seconds, line.step)
+        for line, seconds in zip(records, costs.COSTS["seconds"].spent(records), strict=True)
+        if line.scores
+    ]
+    return Curve(*np.array(points, dtype=float).T)
 
 
 def processor_seconds(pid: int) -> float:
@@ -95,7 +115,7 @@ def processor_seconds(pid: int) -> float:
     return total
 
 
-def _to_accuracy(curves: dict[str, list[Curve]], cost: Cost, accuracy: float) -> dict[str, Any]:
+def _to_accuracy(curves: dict[str, list[Curve]], cost: str, accuracy: float) -> dict[str, Any]:
     """What each design spends until it first has an accuracy, linear between evaluations, and TRL's cost over it."""
     spent = {}
     for design, seed_curves in curves.items():
@@ -103,5 +123,5 @@ def _to_accuracy(curves: dict[str, list[Curve]], cost: Cost, accuracy: float) ->
         targets = np.full(len(seed_curves), accuracy)
         spent[design] = first_reach(getattr(points, cost), points.accuracy, targets).tolist()
     return {
-        design: {"cost": spread(costs), "ratio": spread(ratios(costs, spent["trl"]))} for design, costs in spent.items()
+        design: {"cost": spread(sums), "ratio": spread(ratios(sums, spent["trl"]))} for design, sums in spent.items()
     }

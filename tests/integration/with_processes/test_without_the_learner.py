@@ -1,12 +1,13 @@
 """`gvm` installed from the wheel alone, without torch, vLLM and the learner's other packages."""
 
+import json
 import os
+import shutil
 import subprocess
 import sys
 from pathlib import Path
 
 import pytest
-from benchmarks.convergence.published import published_runs
 
 ROOT = Path(__file__).parents[3]
 ARITHMETIC = "examples/arithmetic.yaml"
@@ -61,8 +62,14 @@ def test_init_works_without_learner_packages(tmp_path: Path) -> None:
 
 
 def test_compare_works_without_learner_packages(tmp_path: Path) -> None:
-    wide, narrow = (published_runs("arithmetic")[f"uniform-{width}-70"].unpack(tmp_path) for width in (1, 4))
-    done = gvm("compare", f"wide={wide}", f"narrow={narrow}", "-o", tmp_path / "compare.html")
+    for name, gain in (("slow", 0.1), ("fast", 0.2)):
+        lines = [
+            {"iteration": i, "tokens_total": 100 * i, "eval": {"heldout": {"accuracy": gain * i}}} for i in range(4)
+        ]
+        (tmp_path / name).mkdir()
+        (tmp_path / name / "metrics.jsonl").write_text("".join(json.dumps(line) + "\n" for line in lines))
+        shutil.copy(ROOT / ARITHMETIC, tmp_path / name / "job.yaml")
+    done = gvm("compare", f"slow={tmp_path}/slow", f"fast={tmp_path}/fast", "-o", tmp_path / "compare.html")
     assert done.returncode == 0, done.stderr[-2000:]
 
 

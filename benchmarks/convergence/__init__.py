@@ -1,1 +1,0 @@
-"""Compares allocation policies by the accuracy they reach with the same tokens."""

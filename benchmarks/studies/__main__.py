@@ -1,0 +1,106 @@
+"""Runs what a study's records lack, and prints its table. Call it again to continue after an interruption.
+
+    python -m benchmarks.studies reverse --parallel 2     # every study whose name begins like this
+    python -m benchmarks.studies overlap --records runs/overlap     # repeat one, without the published records
+    python -m benchmarks.studies speedup-small-grpo --variant 'eager:allocation.exploration=0.3'
+
+Learning rates are tuned on other seeds and held-out prompts than those of the results.
+"""
+
+import argparse
+import re
+from collections.abc import Sequence
+from dataclasses import replace
+from pathlib import Path
+
+from benchmarks.job_files import parse_settings
+from benchmarks.studies.progress import Progress
+from benchmarks.studies.records import PUBLISHED, curves_of, read_records
+from benchmarks.studies.runner import complete
+from benchmarks.studies.study import Design, Study, Trial
+from benchmarks.studies.tables import PAGES, table, with_table
+from benchmarks.studies.tasks import STUDIES
+
+from gvm_api.spec import GVMTrainingJob
+
+
+def new_parser() -> argparse.ArgumentParser:
+    """The command's options."""
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    add = parser.add_argument
+    add("study", help=", ".join(STUDIES))
+    add("--parallel", type=int, default=1, help="runs at a time")
+    add("--only", choices=("tune", "read"), help="stop after tuning, or run nothing")
+    add(
+        "--variant", action="append", default=[], metavar="NAME:FIELD=VALUE;...", help="add a design: the last, changed"
+    )
+    add("--records", type=Path, default=PUBLISHED, help="folder of the records, to which new ones are added")
+    add("--folder", type=Path, default=Path("runs/studies"), help="for data, initial models and checkpoints")
+    add("--picture", nargs="+", metavar="DESIGN", help="draw these designs, next to the records")
+    add("--publish", action="store_true", help="update the table in benchmarks/results/*.md")
+    return parser
+
+
+def chosen_studies(options: argparse.Namespace) -> list[Study]:
+    """The studies with their variants. Raises ValueError if there are none, or a variant is invalid."""
+    if not (studies := [study for name, study in STUDIES.items() if name.startswith(options.study)]):
+        raise ValueError(f"there is no study {options.study!r}; choose from {', '.join(STUDIES)}")
+    return [_with_variants(study, options.variant) for study in studies]
+
+
+def _with_variants(study: Study, variants: Sequence[str]) -> Study:
+    *_, last = study.designs.values()
+    for variant in variants:
+        name, _, settings = variant.partition(":")
+        if name in study.designs or not re.fullmatch(r"[\w+-]+", name):
+            raise ValueError(f"--variant {variant!r}: needs a new name first, as in mine:allocation.maxSamples=4")
+        design = Design(last.settings | parse_settings(settings.split(";")), ideas=last.ideas)
+        study = replace(study, designs={**study.designs, name: design})
+        trial = Trial(name, study.first_rate, "eval", 0, study.iterations(name))
+        GVMTrainingJob.model_validate(study.manifest(trial, Path()))
+    return study
+
+
+def _draw(progress: Progress, names: Sequence[str], file: Path) -> None:
+    from benchmarks.studies.picture import draw  # matplotlib is slow to load
+
+    if unknown := set(names) - progress.longest.keys():
+        raise ValueError(f"--picture: {min(unknown)!r} has no results; choose from {', '.join(progress.longest)}")
+    if len({run.accounting for name in names for run in progress.longest[name]}) > 1:
+        raise ValueError("--picture: these designs' costs were counted differently; repeat them with other --records")
+    curves = {name: curves_of(progress.longest[name])[..., [0, 2, 3]] for name in names}
+    draw(curves, ("iteration", "cost, in generated tokens"), file, progress.target)
+
+
+def _run(study: Study, options: argparse.Namespace) -> None:
+    file, folder = options.records.absolute() / f"{study.name}.jsonl", options.folder.absolute()
+    if options.only != "read":
+        complete(study, file, folder, parallel=max(options.parallel, 1), only_tunes=options.only == "tune")
+    progress = Progress(study, records := read_records(file))
+    hours = sum(record.cpu_seconds or 0 for record in records.values()) / 3600
+    print(f"\n{study.name}: {len(records)} runs, {hours:.1f} recorded CPU hours, {len(progress.missing)} runs due\n")
+    for name, tuned in progress.tuned.items():
+        print(f"{name} reached {tuned.accuracy:.3f} in tuning, at a learning rate of {tuned.learning_rate:g}")
+    if progress.runs:
+        print(table(progress))
+    if options.picture:
+        _draw(progress, options.picture, file.with_suffix(".png"))
+    if options.publish:
+        if progress.missing or options.variant or options.records != PUBLISHED:
+            raise ValueError(f"--publish: needs all runs of {study.name}, without --variant and --records")
+        for page in PAGES:
+            page.write_text(with_table(page.read_text(), progress))
+
+
+def main() -> None:
+    parser = new_parser()
+    options = parser.parse_args()
+    try:
+        for study in chosen_studies(options):
+            _run(study, options)
+    except (ValueError, ChildProcessError) as error:
+        parser.exit(1, f"{error}\n")
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,84 @@
+"""Where a study stands, and which trials come next. Pure: the records are a study's only state."""
+
+from collections.abc import Mapping, Sequence
+from statistics import fmean
+from typing import NamedTuple
+
+from benchmarks.studies.records import Record, curves_of
+from benchmarks.studies.speedup import accuracy_reached
+from benchmarks.studies.study import Study, Trial
+
+_LONGEST = 4
+"""A design continues towards the target for up to this many times its usual iterations."""
+
+
+class Tuned(NamedTuple):
+    """A design's best learning rate, and its mean final accuracy in tuning."""
+
+    learning_rate: float
+    accuracy: float
+
+
+class Progress:
+    """What follows from a study's records. No design is evaluated before all are tuned.
+
+    Raises:
+        ValueError: a record was made with other settings than its design has now.
+    """
+
+    def __init__(self, study: Study, records: Mapping[Trial, Record]) -> None:
+        self.study, self._records = study, records
+        self.missing: list[Trial] = []
+        """The trials that can run now. Empty once the study is complete."""
+        self.runs: dict[str, list[Record]] = {}
+        """By design and seed, at the usual number of iterations."""
+        self.longest: dict[str, list[Record]] = {}
+        """The same runs, as far as they have continued."""
+        untuned = [name for name, design in study.designs.items() if design.learning_rate is None]
+        self.tuned = {name: best for name in untuned if (best := self._tune(name))}
+        self.reference, self.target = study.references[0], None if isinstance(study.target, str) else study.target
+        if self.missing:
+            return
+        if len(study.references) > 1:
+            self.reference = max(study.references, key=lambda name: self.tuned[name].accuracy)
+        if study.target == "tuned":
+            assert study.baseline is not None, "a target is for speed-ups"
+            self.target = round(self.tuned[study.baseline].accuracy, 2)
+        for name in study.designs:
+            if name in (self.reference, study.baseline) or name not in study.references:
+                self._evaluate(name)
+
+    def _tune(self, name: str) -> Tuned | None:
+        rate, seeds, iterations = self.study.first_rate, self.study.tuning_seeds, self.study.iterations(name)
+        while True:
+            rates = (rate, rate / 2, rate * 2)
+            runs = {r: self._look_up([Trial(name, r, "tune", seed, iterations) for seed in seeds]) for r in rates}
+            if not all(runs.values()):
+                return None
+            tried = [Tuned(r, fmean(record.accuracy for record in runs[r])) for r in rates]
+            best = max(tried, key=lambda tuned: tuned.accuracy)
+            if best.learning_rate == rate:
+                return best
+            rate = best.learning_rate
+
+    def _evaluate(self, name: str) -> None:
+        """All seeds continue together, because a run that stopped at its own lucky evaluation would look faster."""
+        design, usual = self.study.designs[name], self.study.iterations(name)
+        rate, seeds = design.learning_rate or self.tuned[name].learning_rate, self.study.seeds[: design.num_seeds]
+        for iterations in range(usual, _LONGEST * usual + 1, usual):
+            if not (runs := self._look_up([Trial(name, rate, "eval", seed, iterations) for seed in seeds])):
+                return
+            self.runs.setdefault(name, runs)
+            self.longest[name] = runs
+            if self.target is None or accuracy_reached(curves_of(runs)) >= self.target:
+                return
+
+    def _look_up(self, trials: Sequence[Trial]) -> list[Record]:
+        """The records of one design's trials, or none if any is missing."""
+        name, records = trials[0].design, [self._records[trial] for trial in trials if trial in self._records]
+        if {record.fingerprint for record in records} - {None, self.study.fingerprint(name)}:
+            raise ValueError(
+                f"{self.study.name}: design {name!r} was recorded with other settings; delete its records, or rename it"
+            )
+        self.missing += [trial for trial in trials if trial not in self._records]
+        return records if len(records) == len(trials) else []

@@ -1,0 +1,66 @@
+"""Runs the trials that a study lacks, each in a new process. An interruption loses only those that are running."""
+
+import multiprocessing
+import sys
+from collections.abc import Callable
+from multiprocessing.connection import wait
+from multiprocessing.process import BaseProcess
+from pathlib import Path
+from typing import Any
+
+from benchmarks.studies.progress import Progress
+from benchmarks.studies.records import read_records
+from benchmarks.studies.study import Study, Trial
+
+
+def complete(study: Study, file: Path, folder: Path, *, parallel: int = 1, only_tunes: bool = False) -> Progress:
+    """Add the missing records to `file`. Data, models and runs that may continue are kept in `folder`.
+
+    Raises:
+        ChildProcessError: a run failed. The others that had begun were finished first.
+        ValueError: the records cannot be used.
+    """
+    running: dict[Trial, BaseProcess] = {}
+    try:
+        while True:
+            progress = Progress(study, read_records(file))
+            waiting = [t for t in progress.missing if t not in running and (t.split == "tune" or not only_tunes)]
+            for trial in waiting[: parallel - len(running)]:
+                _prepare(study, folder / study.task)
+                print(f"{study.name}: {len(progress.missing)} known runs left; starting {trial}", file=sys.stderr)
+                running[trial] = _start(_run, study, trial, folder, file)
+            if not running:
+                return progress
+            ended = wait([process.sentinel for process in running.values()])  # a run has its own deadlines
+            for trial in [trial for trial, process in running.items() if process.sentinel in ended]:
+                _join(running.pop(trial), f"{study.name}: {trial}")
+    finally:
+        for process in running.values():
+            process.join()
+
+
+def _prepare(study: Study, task: Path) -> None:
+    if not (task / "complete").exists():
+        task.mkdir(parents=True, exist_ok=True)
+        _join(_start(study.prepare, task), f"preparing {task}")
+        (task / "complete").touch()
+
+
+def _run(study: Study, trial: Trial, folder: Path, file: Path) -> None:
+    from benchmarks.studies.training import run_trial  # reading records needs no torch
+
+    run_trial(study, trial, folder).append_to(file)
+
+
+def _start(function: Callable[..., None], *arguments: Any) -> BaseProcess:
+    context = multiprocessing.get_context("forkserver")
+    context.set_forkserver_preload(["benchmarks.studies.training"])  # the imports take longer than a small run
+    process = context.Process(target=function, args=arguments)
+    process.start()
+    return process
+
+
+def _join(process: BaseProcess, what: str) -> None:
+    process.join()
+    if process.exitcode:
+        raise ChildProcessError(f"{what} ended with exit code {process.exitcode}; repeat the command to continue")

@@ -1,0 +1,126 @@
+"""What a study is: a job, the designs that change it, and the seeds on which they are compared."""
+
+import hashlib
+import json
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Any, Literal, NamedTuple
+
+from benchmarks.job_files import Settings, set_fields
+
+from gvm_api.cost import GPU_LIKE
+from gvm_api.spec import API_VERSION, KIND
+
+NUM_SAMPLES = 64
+"""Per iteration, unless a design says otherwise."""
+
+
+class Trial(NamedTuple):
+    """What identifies a run within its study."""
+
+    design: str
+    learning_rate: float
+    split: str
+    """The held-out prompts: tune or eval."""
+    seed: int
+    iterations: int
+
+
+@dataclass(frozen=True)
+class Design:
+    """A row of a study's table."""
+
+    settings: Settings
+    learning_rate: float | None = None
+    """If it is None, the runner tunes it."""
+    ideas: Sequence[str] = ()
+    """Functions in `ideas`, which change the product's code in the run's process."""
+    num_seeds: int | None = None
+    """Limits the design to the study's first seeds."""
+
+
+@dataclass(frozen=True, kw_only=True)
+class Study:
+    """Designs under one protocol."""
+
+    name: str
+    task: str
+    """Names the folder with the data and the initial model, which several studies can share."""
+    prepare: Callable[[Path], None]
+    """Fills that folder."""
+    job: Settings
+    """The spec. In its texts and those of the designs, $TASK is that folder, and $SPLIT and $SEED are the trial's."""
+    designs: Mapping[str, Design]
+    seeds: Sequence[int]
+    sampler: Literal["lab", "tree", "vllm"] = "lab"
+    """tree is the lab's faster sampler for adapters. vllm uses `gvm run`, where ideas and `final` have no effect."""
+    final: Mapping[str, Settings] = field(default_factory=dict)
+    """Further evaluations at the job's maxIterations, by name, as changes to its first held-out set."""
+
+    tuning_seeds: Sequence[int] = (100, 101)
+    first_rate: float = 2.5e-4
+    """Tuning halves or doubles it until neither raises the final accuracy."""
+    references: Sequence[str]
+    """Accuracies are compared with one of these designs: the best in tuning. The others are only tuned."""
+    baseline: str | None = None
+    """The design over which speed-ups are measured. They need a constant learning rate."""
+    target: float | Literal["tuned"] | None = None
+    """The accuracy for speed-ups; tuned is the baseline's in tuning. A design whose mean falls short of it continues,
+    for up to four times the iterations. None is the baseline's own final accuracy, and no design continues."""
+
+    def iterations(self, design: str) -> int:
+        """The length of a design's runs, unless they continue towards the target."""
+        return int(self._spec(design)["algorithm"]["maxIterations"])
+
+    def manifest(self, trial: Trial, folder: Path) -> dict[str, Any]:
+        """The trial's job file, if the tasks' folders are in `folder`."""
+        spec, usual = self._spec(trial.design), self.iterations(trial.design)
+        settings: Settings = {
+            "algorithm.seed": trial.seed,
+            "algorithm.maxIterations": trial.iterations,
+            "allocation.prices": {"prefilled": GPU_LIKE.prefilled, "trained": GPU_LIKE.trained},
+            "learner.learningRate": trial.learning_rate,
+            "storage": {"checkpointEveryIterations": usual, "keepLast": 1, "keepBest": False, "saveSamples": False},
+        }
+        if trial.split == "tune":
+            settings |= {"evaluation.beforeTraining": False, "evaluation.everyIterations": usual}
+        elif trial.iterations > usual:  # curves are flat by then
+            settings["evaluation.everyIterations"] = max(usual // 2, 1)
+        set_fields(spec, settings)
+        text = json.dumps(spec)
+        for name, value in {"$TASK": folder / self.task, "$SPLIT": trial.split, "$SEED": trial.seed}.items():
+            text = text.replace(name, json.dumps(str(value))[1:-1])
+        return {"apiVersion": API_VERSION, "kind": KIND, "metadata": {"name": self.name}, "spec": json.loads(text)}
+
+    def fingerprint(self, design: str) -> str:
+        """Identifies a design's settings, so that records of other settings are not taken for its own."""
+        settings = [self._spec(design), self.designs[design].ideas, self.task, self.sampler, self.final]
+        return hashlib.sha256(json.dumps(settings, sort_keys=True).encode()).hexdigest()[:8]
+
+    def _spec(self, design: str) -> dict[str, Any]:
+        spec: dict[str, Any] = {}
+        for settings in (self.job, self.designs[design].settings):
+            set_fields(spec, settings)
+        return spec
+
+
+def sampling(policy: str, per_prompt: float, num_samples: int = NUM_SAMPLES) -> Settings:
+    """The fields with which a policy draws `num_samples` per iteration."""
+    return {
+        "allocation.policy": policy,
+        "allocation.measureVariance": policy == "gvm",  # no other decides by it
+        "allocation.samplesPerPrompt": per_prompt,
+        "algorithm.promptsPerIteration": round(num_samples / per_prompt),
+    }
+
+
+def usual_settings(algorithm: str) -> dict[str, Settings]:
+    """The designs that most studies have, by name."""
+    has_groups = algorithm == "grpo"
+    select = sampling("gvm_select", 0.5 if has_groups else 0.125)
+    return {f"uniform-{width}": sampling("uniform", width) for width in (1, 2, 4, 8)} | {
+        "gvm": sampling("gvm", 4 if has_groups else 0.5) | {"allocation.cost": "total", "allocation.maxSamples": 16},
+        "gvm_select": select,
+        "gvm_select+known": select | {"allocation.knownRates": {"column": "pass_rate"}},
+    }

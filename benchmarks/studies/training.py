@@ -1,0 +1,104 @@
+"""One trial: the product's loop, and the record of its evaluations. It changes the process, so each needs a new one."""
+
+import gc
+import shutil
+import subprocess
+import sys
+import time
+from collections.abc import Mapping
+from dataclasses import replace
+from pathlib import Path
+from typing import Any
+
+import torch
+from benchmarks.job_files import Settings
+from benchmarks.lab import run as lab
+from benchmarks.lab.tree_sampler import TreeSampler
+from benchmarks.pretrained.task import end_tokens
+from benchmarks.studies import ideas
+from benchmarks.studies.records import Record
+from benchmarks.studies.study import Study, Trial
+from transformers import AutoTokenizer
+
+from gvm_api import yaml_format
+from gvm_api.iteration import EvaluationScore, IterationRecord
+from gvm_api.load import load_job
+from gvm_api.spec import EvaluationDataset
+from gvm_host.model_source import locate
+from gvm_trainer import leader
+from gvm_trainer.factory.engine import build_engine
+from gvm_trainer.loop import TrainingLoop
+
+
+def run_trial(study: Study, trial: Trial, folder: Path) -> Record:
+    """Train, from the checkpoint of a shorter trial if this one continues it."""
+    fingerprint, usual = study.fingerprint(trial.design), study.iterations(trial.design)
+    run_dir = folder / "runs" / study.name / "-".join(map(str, (*trial[:-1], fingerprint)))
+    if trial.iterations == usual and run_dir.exists():
+        shutil.rmtree(run_dir)
+    elif trial.iterations > usual and not run_dir.exists():
+        raise FileNotFoundError(f"{run_dir} is gone, so the run cannot continue; delete its records to repeat it")
+    for idea in study.designs[trial.design].ideas:
+        getattr(ideas, idea)()
+    scores: dict[str, EvaluationScore] = {}
+    if study.final and (trial.split, trial.iterations) == ("eval", usual):
+        _evaluate_at_the_end(study.final, scores)
+    train(study.manifest(trial, folder), run_dir, study.sampler)
+    lines = list(map(IterationRecord.model_validate_json, (run_dir / "metrics.jsonl").read_text().splitlines()))
+    if study.target is None or trial.split == "tune":
+        shutil.rmtree(run_dir)
+    final: dict[str, float | None] = {}
+    for position, (name, score) in enumerate((lines[-1].scores | scores).items()):
+        final |= {f"pass@{k}": rate for k, rate in (score.pass_at or {}).items()}
+        final |= {name: score.accuracy} if position and not score.pass_at else {}
+    final["entropy"] = lines[-1].entropy
+    return Record(
+        trial=trial,
+        curve=[_point(line) for line in lines if line.scores],
+        final={name: round(value, 4) for name, value in final.items() if value is not None},
+        cpu_seconds=None if study.sampler == "vllm" else round(time.process_time(), 1),
+        accounting=lines[-1].accounting,
+        fingerprint=fingerprint,
+    )
+
+
+def train(manifest: Mapping[str, Any], run_dir: Path, sampler: str) -> None:
+    """Run or resume a job, see `Study.sampler`. The lab uses one core."""
+    torch.set_num_threads(1)
+    gc.freeze()  # or collections would keep visiting the objects of all imported libraries
+    gc.set_threshold(50_000)
+    run_dir.mkdir(parents=True, exist_ok=True)
+    (job := Path(f"{run_dir}.yaml")).write_text(yaml_format.dump(dict(manifest)))
+    if sampler == "vllm":
+        subprocess.run([sys.executable, "-m", "gvm_cli", "run", "--quiet", job, "--run-dir", run_dir], check=True)
+    elif sampler == "lab":
+        lab.run(job, run_dir)
+    else:
+        spec = load_job(job).spec
+        gang, ends = lab.one_rank(spec), end_tokens(AutoTokenizer.from_pretrained(spec.model.path), spec.rollout.stop)
+        lab.run_around(gang, build_engine(spec, gang), TreeSampler(locate(spec.model).weights, ends), job, run_dir)
+        gang.close()
+
+
+def _point(line: IterationRecord) -> tuple[int, int | None, int | None, float]:
+    accuracy, cost = next(iter(line.scores.values())).accuracy, line.cost_total.total if line.cost_total else 0
+    assert accuracy is not None, "a study's job has a reward"
+    return line.iteration, line.samples_total or 0, round(cost), round(accuracy, 4)
+
+
+def _evaluate_at_the_end(changes: Mapping[str, Settings], scores: dict[str, EvaluationScore]) -> None:
+    """Make the run fill `scores`. As sets of the job, these would be paid for at every evaluation."""
+
+    async def train_and_evaluate(loop: TrainingLoop) -> None:
+        await loop.run()
+        spec, first = loop.spec, loop.spec.evaluation.datasets[0]
+        fields = first.model_dump(by_alias=True, exclude_unset=True)
+        sets = [EvaluationDataset.model_validate(fields | changes[name] | {"name": name}) for name in changes]
+        evaluator = replace(
+            loop.evaluator,
+            spec=spec.model_copy(update={"evaluation": spec.evaluation.model_copy(update={"datasets": sets})}),
+            held_out=dict.fromkeys(changes, loop.evaluator.held_out[first.name]),
+        )
+        scores.update(await evaluator.run(spec.algorithm.max_iterations))
+
+    ideas.patch(leader, "train_or_try", train_and_evaluate)

@@ -1,0 +1,153 @@
+"""The studies' statistics and protocol on known curves, their published tables, and a real small study."""
+
+import os
+import re
+import shlex
+from dataclasses import replace
+from multiprocessing import forkserver
+from pathlib import Path
+
+import numpy as np
+import pytest
+from benchmarks.job_files import read_job
+from benchmarks.studies.__main__ import chosen_studies, new_parser
+from benchmarks.studies.progress import Progress
+from benchmarks.studies.records import PUBLISHED, Record, read_records
+from benchmarks.studies.runner import complete
+from benchmarks.studies.speedup import intervals, speedups
+from benchmarks.studies.study import Design, Study, Trial, sampling
+from benchmarks.studies.tables import PAGES, table, with_table
+from benchmarks.studies.tasks import STUDIES
+from job_cases import ROOT
+
+from gvm_api.spec import GVMTrainingJob
+
+ITERATIONS = np.arange(0, 41, 5)
+
+
+def curves(pace, *, price=1.0, noise=0.0, seed=0, plateau=1.0):
+    accuracy = np.minimum(0.4 + 0.003 * pace * ITERATIONS, plateau)
+    errors = np.random.default_rng(seed).normal(0, noise, (10, len(ITERATIONS)))
+    return np.array([np.stack([ITERATIONS, price * ITERATIONS, accuracy + error], axis=1) for error in errors])
+
+
+def speedup(*arguments):
+    return [each.ratio for each in speedups(*arguments)]
+
+
+def test_costlier_iterations_lower_the_cost_saving():
+    assert speedup(curves(1), curves(3, price=2)) == pytest.approx([3, 1.5])
+
+
+def test_design_that_never_reaches_the_target_has_no_speedup():
+    assert speedup(curves(1), curves(0.9)) == [0, 0]
+
+
+def test_the_baseline_is_not_charged_for_its_plateau():
+    assert speedup(curves(1, plateau=0.46), curves(1)) == pytest.approx([1, 1])
+
+
+def test_there_is_no_speedup_over_a_baseline_that_does_not_learn():
+    assert speedup(curves(-1), curves(1)) == [0, 0]
+
+
+def test_noise_does_not_flatter_and_the_interval_covers_the_truth():
+    pairs = [(curves(1, noise=0.015, seed=seed), curves(2, noise=0.015, seed=1000 + seed)) for seed in range(100)]
+    assert np.mean([speedup(*pair)[0] for pair in pairs]) == pytest.approx(2, abs=0.04)
+    assert (
+        sum(low.ratio <= 2 <= high.ratio for low, high in (intervals(*pair, num_draws=200)[0] for pair in pairs)) >= 88
+    )
+
+
+def finished(baseline_pace, target):
+    """A study whose designs gain a known accuracy per iteration, and most at a learning rate of 1e-3."""
+    paces = {"base": baseline_pace, "narrow": 0.01, "wide": 0.015, "ours": 0.03}
+    study = Study(
+        name="known",
+        task="",
+        prepare=os.listdir,
+        job={"algorithm.maxIterations": 10},
+        designs=dict.fromkeys(paces, Design({})),
+        seeds=(0, 1),
+        references=("narrow", "wide"),
+        baseline="base",
+        target=target,
+    )
+    records = {}
+    while missing := Progress(study, records).missing:
+        for trial in missing:
+            pace = paces[trial.design] / (1 + abs(np.log2(trial.learning_rate / 1e-3)))
+            curve = [(i, i * (1 + (trial.design == "ours")), 1000 * i, pace * i) for i in range(trial.iterations + 1)]
+            records[trial] = Record(trial=trial, curve=curve, fingerprint=study.fingerprint(trial.design))
+    return study, records
+
+
+@pytest.mark.parametrize(
+    ("pace", "target", "iterations", "cells"),
+    [
+        (0.01, "tuned", 10, "| 3.0 (3.0 to 3.0) | 1.5 (1.5 to 1.5) |"),
+        (0.01, 0.25, 30, "| 3.0 (3.0 to 3.0) | 1.5 (1.5 to 1.5) |"),
+        (0.001, 0.28, 40, "| over 4.2 (over 4.2 to over 4.2) | over 2.1 "),
+    ],
+)
+def test_the_baseline_continues_until_the_target_or_gives_a_lower_bound(pace, target, iterations, cells):
+    progress = Progress(*finished(pace, target))
+    assert {tuned.learning_rate for tuned in progress.tuned.values()} == {1e-3}
+    assert list(progress.runs) == ["base", "wide", "ours"]
+    assert [progress.longest[name][0].trial.iterations for name in ("base", "ours")] == [iterations, 10]
+    assert cells in table(progress)
+
+
+def test_records_of_other_settings_or_another_accounting_are_not_mixed_in():
+    study, records = finished(0.01, None)
+    with pytest.raises(ValueError, match="design 'ours' was recorded with other settings"):
+        Progress(replace(study, designs=study.designs | {"ours": Design({"allocation.maxSamples": 2})}), records)
+    for trial in records:
+        records[trial].accounting = "shared_prefixes" if trial.design == "ours" else None
+    assert table(Progress(study, records)).endswith("| not comparable |")
+
+
+@pytest.mark.parametrize("study", STUDIES.values(), ids=STUDIES)
+def test_jobs_are_valid_and_published_tables_follow_from_the_records(study):
+    for name, design in study.designs.items():
+        if "without_rules" not in design.ideas:
+            GVMTrainingJob.model_validate(study.manifest(Trial(name, 1e-4, "eval", 0, study.iterations(name)), Path()))
+    if records := read_records(PUBLISHED / f"{study.name}.jsonl"):
+        progress, pages = Progress(study, records), "".join(page.read_text() for page in PAGES)
+        assert not progress.missing
+        assert f"<!-- study: {study.name} -->" in pages
+        assert with_table(pages, progress) == pages, f"run python -m benchmarks.studies {study.name} --publish"
+
+
+@pytest.mark.parametrize("page", [*PAGES, ROOT / "examples/own_policy/README.md"], ids=lambda page: page.name)
+def test_documented_commands_name_studies(page):
+    calls = re.findall(r"^    python -m benchmarks.studies (.*)", page.read_text().replace("\\\n", ""), re.MULTILINE)
+    assert calls
+    assert all(chosen_studies(new_parser().parse_args(shlex.split(call, comments=True))) for call in calls)
+
+
+def test_a_real_run_continues_from_its_checkpoint_and_is_never_repeated(tmp_path, monkeypatch, request):
+    request.addfinalizer(forkserver._forkserver._stop)
+    monkeypatch.chdir(ROOT)
+    held_out = {"name": "heldout", "path": "examples/arithmetic/eval.jsonl", "limit": 16, "temperature": 1.0}
+    job = {"algorithm.maxIterations": 1, "evaluation.datasets": [held_out], "reward.workers": 1}
+    study = Study(
+        name="small",
+        task="none",
+        prepare=os.listdir,
+        job=read_job(ROOT / "examples/arithmetic.yaml")["spec"] | job,
+        designs={"idea": Design(sampling("gvm_select", 0.25, 8), 1e-5, ("free_predictor", "mild_choice"))},
+        seeds=[0],
+        references=["idea"],
+        final={"greedy": {"temperature": 0}, "pass": {"samples": 2, "passAt": [2]}},
+        target=1.0,
+    )
+    monkeypatch.setattr("benchmarks.studies.progress._LONGEST", 2)
+    for _ in range(2):
+        progress = complete(study, tmp_path / "records.jsonl", tmp_path)
+    (first,), (longer,) = progress.runs["idea"], progress.longest["idea"]
+    assert len((tmp_path / "records.jsonl").read_text().splitlines()) == 2
+    assert [point[:2] for point in longer.curve] == [(0, 0), (1, 8), (2, 16)]
+    assert (longer.curve[:2], longer.accounting) == (first.curve, "shared_prefixes")
+    assert min(first.final["greedy"], first.final["pass@2"]) > 0
+    assert list(tmp_path.glob("runs/small/*/checkpoints/iteration-000002/predictor-outline*"))

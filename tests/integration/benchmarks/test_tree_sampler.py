@@ -1,0 +1,32 @@
+"""The sampler that computes each prefix once, against plain transformers."""
+
+import pytest
+import torch
+from benchmarks.lab.sampler import Row, Sampler
+from benchmarks.lab.tree_sampler import TreeSampler
+from job_cases import ROOT
+from transformers import AutoModelForCausalLM
+
+POLICY = str(ROOT / "examples/arithmetic/policy")
+
+
+def test_the_probability_of_a_response_is_summed_over_all_end_tokens():
+    model, ends = AutoModelForCausalLM.from_pretrained(POLICY), {1, 5, 6}
+    pairs = [((3, 4, 7), (8, 9)), ((3, 4, 7), (8,)), ((3, 9), (4, 7, 8))]
+
+    def probability(prompt, response):
+        logprobs = model(torch.tensor([prompt + response])).logits[0, len(prompt) - 1 : -1].log_softmax(-1)
+        return logprobs[range(len(response)), response].sum().exp().item()
+
+    expected = [sum(probability(prompt, (*response, end)) for end in ends) for prompt, response in pairs]
+    assert TreeSampler(POLICY, ends).probabilities(pairs) == pytest.approx(expected, rel=1e-3, abs=0)
+
+
+@pytest.mark.parametrize("temperature", [0, 1.5])
+def test_it_draws_the_responses_of_the_plain_sampler(temperature):
+    rows = [Row((3, 4, *[5 + seed % 9] * (seed % 20)), seed) for seed in range(70)]
+    tree, plain = TreeSampler(POLICY, {1}), Sampler(POLICY, end=1)
+    drawn = (sampler.draw(rows, max_tokens=6, temperature=temperature) for sampler in (tree, plain))
+    for ours, theirs in zip(*drawn, strict=True):
+        assert (ours.token_ids, ours.is_finished) == (theirs.token_ids, theirs.is_finished)
+        assert ours.logprobs == pytest.approx(theirs.logprobs, abs=1e-3)
