@@ -271,6 +271,7 @@ def install():
     _kernels.impl("_flash_attention_forward", _flash, "CPU")
     _kernels.impl("_flash_attention_backward", _flash_backward, "CPU")
     dist.init_process_group, dist.new_group = _as_gloo(dist.init_process_group), _as_gloo(dist.new_group)
+    dist.get_backend = lambda group=None: "nccl" if (group or dist.group.WORLD).group_name in _nccl else "gloo"
     run = threading.Thread.run
 
     def run_in_mode(thread):

@@ -1,9 +1,14 @@
-"""DeepSpeed's configuration from the learner's spec. Pure."""
+"""DeepSpeed's configuration from the learner's spec."""
 
+import logging
+import re
+from importlib import metadata
 from typing import Any
 
 from gvm_api.resolved import zero_stage
 from gvm_api.spec import LearnerSpec
+
+logger = logging.getLogger(__name__)
 
 _REDUCE_BUCKET_ELEMENTS = 200_000_000
 """Number of gradients reduced together. They take 0.8 GB in float32, and 0.4 GB more in bfloat16. DeepSpeed's default
@@ -43,7 +48,17 @@ def deepspeed_config(learner: LearnerSpec, *, is_bfloat16: bool, num_ranks: int)
         "zero_allow_untested_optimizer": True,
         "zero_force_ds_cpu_optimizer": False,
     }
-    return _deep_merge(config, learner.deepspeed)
+    config = _deep_merge(config, learner.deepspeed)
+    zero = config["zero_optimization"]
+    if isinstance(zero, dict) and zero["stage"] != 3 and zero.get("overlap_comm") and not _overlaps_safely():
+        logger.warning("overlap_comm is off, because it can corrupt gradients before DeepSpeed 0.20.4; upgrade that")
+        zero["overlap_comm"] = False
+    return config
+
+
+def _overlaps_safely() -> bool:
+    """Earlier releases free a gradient that exceeds the bucket while another stream is still reducing it."""
+    return [int(number) for number in re.findall(r"\d+", metadata.version("deepspeed"))] >= [0, 20, 4]
 
 
 def _deep_merge(base: dict[str, Any], overlay: dict[str, Any]) -> dict[str, Any]:
