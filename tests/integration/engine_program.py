@@ -12,6 +12,7 @@ import sys
 from dataclasses import asdict, replace
 from pathlib import Path
 from typing import Any
+from unittest import mock
 
 import numpy as np
 import torch
@@ -20,6 +21,7 @@ import torch.distributed as dist
 from gvm_api.spec import JobSpec
 from gvm_trainer.engine.engine import Engine
 from gvm_trainer.engine.gang import Gang
+from gvm_trainer.engine.model.policy_model import TokenLogprobs
 from gvm_trainer.engine.update_gate import UpdateGate
 from gvm_trainer.factory.engine import build_engine
 from gvm_trainer.process.stopping import StoppedError
@@ -70,9 +72,12 @@ def run_cases(out: Path, gang: Gang) -> None:
         f"checkpointing{stage}": case(build_engine(spec(policy, stage, 64, gradientCheckpointing=True), gang))
         for stage in (2, 3)
     }
-    cases |= {f"bfloat16-{stage}": bfloat16_case(policy, stage, gang, out) for stage in (0, 2, 3)}
+    cases |= {
+        f"bfloat16-{stage}": bfloat16_case(spec(policy, stage, 64, "bfloat16"), gang, out / f"bfloat16-{stage}")
+        for stage in (0, 2, 3)
+    }
     once = spec(policy, 2, 64, "bfloat16", reduceOncePerUpdate=True, processesPerNode=2)
-    cases["bfloat16-once"] = whole_case(once, gang, out / "bfloat16-once")
+    cases["bfloat16-once"] = bfloat16_case(once, gang, out / "bfloat16-once")
     cases["offload"] = case(build_engine(spec(policy, 2, 64, "bfloat16", offload="optimizer"), gang))
     cases["offload-all"] = case(build_engine(spec(policy, 3, 64, "bfloat16", offload="all"), gang))
     cases["bfloat16-lora"] = case(build_engine(spec(policy, 3, 64, "bfloat16", lora=LORA), gang))
@@ -256,8 +261,10 @@ def weights_of(engine: Engine, *, trained_only: bool = False) -> dict[str, torch
     return {name: tensor.clone() for name, tensor in engine.each_weight(trained_only)}
 
 
-def bfloat16_case(policy: Path, stage: int, gang: Gang, out: Path) -> dict[str, Any]:
-    return whole_case(spec(policy, stage, 64, "bfloat16"), gang, out / f"bfloat16-{stage}")
+def bfloat16_case(job: JobSpec, gang: Gang, directory: Path) -> dict[str, Any]:
+    """Every stage divides the head's tokens as ZeRO 3 must, so that its gradient is rounded in the same way."""
+    with mock.patch.object(TokenLogprobs, "num_head_parts", lambda policy, _: policy.head_chunks):
+        return whole_case(job, gang, directory)
 
 
 def prefetching_case(policy: Path, stage: int, gang: Gang) -> list[torch.Tensor]:
