@@ -5,6 +5,7 @@ from typing import Any
 
 from torch import Tensor, nn
 from vllm.model_executor.layers.attention import Attention, is_deferred_attention_layer
+from vllm.model_executor.layers.fused_moe.fused_moe_method_base import FusedMoEMethodBase
 from vllm.model_executor.layers.linear import UnquantizedLinearMethod
 from vllm.model_executor.layers.vocab_parallel_embedding import UnquantizedEmbeddingMethod
 from vllm.model_executor.model_loader.reload import finalize_layerwise_reload, initialize_layerwise_reload
@@ -55,5 +56,5 @@ def _pack_experts_again(model: nn.Module) -> None:
     """
     if current_platform.is_cpu():
         for _, method in _kernels(model):
-            if hasattr(method, "moe_kernel"):
+            if isinstance(method, FusedMoEMethodBase) and method.moe_kernel is not None:
                 method.moe_kernel = None

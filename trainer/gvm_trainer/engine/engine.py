@@ -225,8 +225,9 @@ class Engine:
         return scores, rows
 
     def _forget_gradients(self) -> None:
-        """With an optimiser in the host's memory, DeepSpeed would add the next gradients to those of a skipped step."""
-        summed = getattr(self.engine.optimizer, "averaged_gradients", {})
+        """With an offloaded optimiser, DeepSpeed 0.19 would add the next gradients to those of a skipped step."""
+        engine = self.engine
+        summed = engine.optimizer.averaged_gradients if engine.zero_optimization() and engine.zero_cpu_offload() else {}
         for group in summed:
             summed[group] = None
 

@@ -39,7 +39,7 @@ def use_packed_attention(model: PreTrainedModel) -> bool:
     forwards_arguments = model._supports_attention_backend and model._supports_flash_attn and model._supports_sdpa
     if not forwards_arguments or config.model_type in _WITHOUT_ARGUMENTS:
         return False
-    if getattr(model, "_is_stateful", False) or not _LAYER_TYPES.issuperset(getattr(config, "layer_types", None) or ()):
+    if model._is_stateful or not _LAYER_TYPES.issuperset(getattr(config, "layer_types", None) or ()):
         return False
     AttentionInterface.register(_NAME, packed_attention)
     model.set_attn_implementation(_NAME)

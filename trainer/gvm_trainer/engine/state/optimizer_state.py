@@ -11,6 +11,9 @@ from typing import Any, cast
 import torch
 import torch.distributed as dist
 from deepspeed import utils, zero
+from deepspeed.runtime.bf16_optimizer import BF16_Optimizer
+from deepspeed.runtime.zero.stage3 import DeepSpeedZeroOptimizer_Stage3
+from deepspeed.runtime.zero.stage_1_and_2 import DeepSpeedZeroOptimizer
 from safetensors import safe_open
 from torch import Tensor, nn
 
@@ -130,9 +133,10 @@ def _trained_parameters(module: nn.Module) -> Iterator[tuple[str, nn.Parameter]]
 def _partitions(engine: Any) -> list[Tensor]:
     """The tensors that the optimiser updates: this rank's parts of the master weights, or the parameters."""
     sharding = engine.optimizer
-    for name in ("fp32_partitioned_groups_flat", "single_partition_of_fp32_groups"):  # ZeRO 3, and 1 and 2
-        if hasattr(sharding, name):
-            return list(getattr(sharding, name))
+    if isinstance(sharding, DeepSpeedZeroOptimizer_Stage3):
+        return list(sharding.fp32_partitioned_groups_flat)
+    if isinstance(sharding, DeepSpeedZeroOptimizer):
+        return list(sharding.single_partition_of_fp32_groups)
     return [parameter for _, parameter in _trained_parameters(engine.module)]
 
 
@@ -146,7 +150,7 @@ def _link_round_robin(engine: Any) -> bool:
     With round_robin_gradients, DeepSpeed reorders the parameters in its partitions but links them in the first order.
     """
     sharding = engine.optimizer
-    if not getattr(sharding, "round_robin_gradients", False):
+    if not (isinstance(sharding, DeepSpeedZeroOptimizer) and sharding.round_robin_gradients):
         return False
     groups, sharding.bit16_groups = sharding.bit16_groups, sharding.round_robin_bit16_groups
     sharding._link_all_hp_params()
@@ -163,7 +167,7 @@ def _create_moments(engine: Any, *, num_steps: int | None) -> None:
             state |= {kind: torch.zeros_like(partition) for kind in MOMENTS}
         if num_steps is not None:
             state["step"].fill_(num_steps)
-    if hasattr(engine.optimizer, "_hp_optimizer_states_linked"):
+    if isinstance(engine.optimizer, DeepSpeedZeroOptimizer | BF16_Optimizer):
         # DeepSpeed links moments to parameters only once, after the first group's first step, when the others have
         # none.
         engine.optimizer._hp_optimizer_states_linked = False

@@ -1,0 +1,124 @@
+"""The names that we use from libraries, and that an upgrade may remove without notice.
+
+These are private names, names that we replace, and names that only some objects have, which `getattr` or `hasattr`
+would take for absent after a renaming. The libraries' sources are parsed, because importing them takes much longer.
+"""
+
+import ast
+import re
+from collections.abc import Iterator
+from importlib.util import find_spec
+from pathlib import Path
+
+import pytest
+
+ROOT = Path(__file__).parents[2]
+NAMES = {
+    "deepspeed.accelerator.cuda_accelerator": "available_memory",
+    "deepspeed.ops.__init__": "__compatible_ops__",
+    "deepspeed.runtime.engine": "_do_optimizer_sanity_check",
+    "deepspeed.runtime.zero.partition_parameters": "ds_id ds_shape ds_status ds_tensor",
+    "deepspeed.runtime.zero.stage3": "averaged_gradients fp32_partitioned_groups_flat optimizer",
+    "deepspeed.runtime.zero.stage_1_and_2": """
+        _hp_optimizer_states_linked _lazy_init_hp_params_optimizer_state _link_all_hp_params averaged_gradients
+        bit16_groups optimizer round_robin_bit16_groups round_robin_gradients single_partition_of_fp32_groups""",
+    "deepspeed.utils.groups": "_WORLD_GROUP",
+    "deepspeed.utils.mixed_precision_linkage": "_hp_mapping",
+    "mpmath.ctx_mp_python": "_mpf_",
+    "torch.nn.modules.module": "_non_persistent_buffers_set",
+    "transformers.configuration_utils": "is_encoder_decoder",
+    "transformers.integrations.heterogeneity.configuration_utils": "is_heterogeneous",
+    "transformers.modeling_layers": "gradient_checkpointing",
+    "transformers.modeling_utils": """
+        _init_weights _is_stateful _supports_attention_backend _supports_flash_attn _supports_sdpa""",
+    "transformers.models.cohere.configuration_cohere": "logit_scale",
+    "transformers.models.deepseek_v3.configuration_deepseek_v3": "kv_lora_rank num_experts_per_tok",
+    "transformers.models.falcon.modeling_falcon": "FalconLinear",
+    "transformers.models.gemma2.configuration_gemma2": "final_logit_softcapping",
+    "transformers.models.gemma3.modeling_gemma3": "embed_scale language_model",
+    "transformers.models.granite.configuration_granite": "logits_scaling",
+    "transformers.models.idefics3.modeling_idefics3": "text_model",
+    "transformers.models.phi3.modeling_phi3": "rope_type",
+    "transformers.models.qwen2_moe.configuration_qwen2_moe": "layer_types rope_parameters",
+    "transformers.models.qwen2_moe.modeling_qwen2_moe": "config",
+    "transformers.models.qwen3_vl.modeling_qwen3_vl": "deepstack_features",
+    "transformers.processing_utils": "get_attributes",
+    "transformers.tokenization_utils_tokenizers": "backend_tokenizer",
+    "transformers.trainer": "_get_output_dir _load_optimizer_and_scheduler _remove_unused_columns _save_checkpoint",
+    "trl.trainer.grpo_trainer": "_calculate_rewards _generate_and_score_completions _get_train_sampler",
+    "vllm._custom_ops": "_supports_onednn",
+    "vllm.distributed.weight_transfer.factory": "_registry",
+    "vllm.model_executor.layers.fused_moe.fused_moe_method_base": "moe_kernel",
+    "vllm.model_executor.layers.fused_moe.routed_experts": "quant_method",
+    "vllm.model_executor.layers.utils": "cpu_unquantized_gemm",
+    "vllm.model_executor.models.gemma3_mm": "hf_to_vllm_mapper",
+    "vllm.model_executor.models.idefics3": "_parse_and_validate_image_input",
+    "vllm.utils.cpu_triton_utils": "_expand_kernel_impl",
+}
+"""By the module that defines them."""
+OF_PYTHON = {"_asdict", "_exit", "_fields", "_make", "_replace", "__func__", "errno"}
+IN_MODEL_FILES = {"auto_map", "quantization_config"}
+SET_BY_US = {"_loaded_values", "_snapshot_data", "_utf8", "video_processor"}
+ON_LIBRARIES = re.compile(r"gvm_trainer/(engine|export|images|weight_sync)/|gvm_vllm/|gvm_trl/")
+"""The code in which `getattr` and `hasattr` look at libraries' objects. Elsewhere those are mostly the user's."""
+is_private = re.compile(r"_[A-Za-z]").match
+
+
+def defined(nodes: list[ast.AST], *, on_any_object: bool) -> Iterator[str]:
+    for node in nodes:
+        match node:
+            case ast.FunctionDef() | ast.AsyncFunctionDef() | ast.ClassDef():
+                yield node.name
+            case ast.Name(name, ast.Store()) | ast.Attribute(ast.Name("self"), name, ast.Store()):
+                yield name
+            case ast.Attribute(_, name, ast.Store()) | ast.Subscript(_, ast.Constant(name), ast.Store()):
+                yield from [name] * on_any_object
+
+
+def used(nodes: list[ast.AST], *, is_on_libraries: bool) -> Iterator[tuple[str, bool]]:
+    """Each name, and whether it is a library's even if we define the same one."""
+    for node in nodes:
+        match node:
+            case ast.Attribute(owner, name) if is_private(name):
+                yield name, is_on_libraries and ast.unparse(owner) == "super()"
+            case ast.Call(ast.Name("getattr" | "hasattr" | "setattr" | "replace"), [_, ast.Constant(name), *_]):
+                if is_on_libraries or is_private(name):
+                    yield name, is_on_libraries
+            case ast.alias(path) | ast.ImportFrom(str(path)):
+                yield from ((part, True) for part in path.split(".") if is_private(part))
+
+
+def foreign_names(sources: dict[str, str]) -> set[str]:
+    own, uses = set(), set()
+    for path, text in sources.items():
+        nodes = list(ast.walk(ast.parse(text)))
+        own.update(defined(nodes, on_any_object=False))
+        uses.update(used(nodes, is_on_libraries=bool(ON_LIBRARIES.search(path))))
+    return {name for name, is_foreign in uses if is_foreign or name not in own}
+
+
+@pytest.mark.parametrize("module", NAMES)
+def test_the_library_still_defines_the_names(module: str) -> None:
+    library, *path = module.split(".")
+    file = Path(find_spec(library).origin).parent.joinpath(*path).with_suffix(".py")
+    nodes = list(ast.walk(ast.parse(file.read_text())))
+    assert set(NAMES[module].split()) - set(defined(nodes, on_any_object=True)) == set()
+
+
+def test_every_such_name_in_our_source_is_listed() -> None:
+    listed = {name for module, names in NAMES.items() for name in (*module.split("."), *names.split())}
+    found = foreign_names({str(file): file.read_text() for file in ROOT.glob("*/gvm_*/**/*.py")})
+    assert "_WORLD_GROUP" in found
+    assert found - listed - OF_PYTHON - IN_MODEL_FILES - SET_BY_US == set()
+
+
+def test_names_are_found_however_they_are_used() -> None:
+    source = """
+from library._module import _imported
+class Ours(Theirs):
+    def _overridden(self):
+        self._own = library._assigned = self._inherited
+        return super()._overridden(self._own, getattr(self, "optional", None))
+"""
+    expected = {"_module", "_imported", "_overridden", "_assigned", "_inherited", "optional"}
+    assert foreign_names({"gvm_trl/new.py": source}) == expected
