@@ -66,7 +66,7 @@ class LocalGpus:
 
 
 def detect_gpus() -> LocalGpus:
-    """The GPUs in CUDA_VISIBLE_DEVICES, or else all of them, with those that support bfloat16 first."""
+    """The GPUs in CUDA_VISIBLE_DEVICES, or else all: first those that support bfloat16, and among them the largest."""
     named = os.environ.get(VARIABLE)
     # CUDA ignores everything from the first entry that names no device, such as -1.
     names = list(takewhile(_DEVICE_NAME.fullmatch, (name.strip() for name in (named or "").split(","))))
@@ -74,7 +74,7 @@ def detect_gpus() -> LocalGpus:
         return LocalGpus()
     drivers = _query("driver_version", warns=True)
     if drivers and (listed := _listed_gpus()):
-        chosen = sorted(listed, key=lambda gpu: bool(gpu.why_unusable("bfloat16")))
+        chosen = sorted(listed, key=lambda gpu: (bool(gpu.why_unusable("bfloat16")), -(gpu.memory or 0)))
         return LocalGpus(devices=tuple(_named_gpus(names, listed) if names else chosen), driver=drivers[0][0])
     # A container may have GPUs without nvidia-smi.
     numbers = [str(number) for number, _ in enumerate(_DEVICE_FILES.glob("nvidia[0-9]*"))]
@@ -121,8 +121,8 @@ def _named_gpus(names: list[str], listed: list[LocalGpu]) -> list[LocalGpu]:
 
     def find_gpu(name: str) -> LocalGpu:
         matching = [gpu for gpu in listed if gpu.id == name or (not name.isdecimal() and gpu.uuid.startswith(name))]
-        if matching:
-            return replace(matching[0], id=name)
+        if len(matching) == 1:  # vLLM cannot resolve a shortened UUID, and CUDA refuses an ambiguous one
+            return replace(matching[0], id=name if name.isdecimal() else matching[0].uuid)
         return LocalGpu(id=name, is_missing=name.isdecimal() and int(name) >= len(listed))
 
     return list(map(find_gpu, names))

@@ -53,7 +53,7 @@ def problem(tmp_path, monkeypatch):
     [
         (None, [("1", "NVIDIA L4"), ("0", "Tesla T4")]),
         ("0", [("0", "Tesla T4")]),
-        ("GPU-1a, 0", [("GPU-1a", "NVIDIA L4"), ("0", "Tesla T4")]),
+        ("GPU-1a, 0", [("GPU-1abc", "NVIDIA L4"), ("0", "Tesla T4")]),
         ("1,-1,0", [("1", "NVIDIA L4")]),
         ("-1", []),
         ("", []),
@@ -64,6 +64,20 @@ def test_gpus_are_those_that_cuda_would_show_and_usable_ones_come_first(tmp_path
     if named is not None:
         monkeypatch.setenv("CUDA_VISIBLE_DEVICES", named)
     assert [(gpu.id, gpu.name) for gpu in detect_gpus().devices] == expected
+
+
+def test_the_largest_usable_gpus_come_first_unless_the_user_names_them(tmp_path, monkeypatch):
+    nvidia_smi(tmp_path, monkeypatch, "NVIDIA RTX A400, 4094, 8.6", T4, H100, "NVIDIA GB10, [N/A]", H100)
+    assert visible_gpus() == ["2", "4", "0", "3", "1"]
+    monkeypatch.setenv("CUDA_VISIBLE_DEVICES", "0,2")
+    assert visible_gpus() == ["0", "2"]
+
+
+@pytest.mark.parametrize(("named", "passed_on"), [("MIG-1d", "MIG-1def"), ("GPU-10", "GPU-10abc"), ("GPU-1", "GPU-1")])
+def test_a_shortened_uuid_is_completed_unless_it_is_ambiguous(tmp_path, monkeypatch, named, passed_on):
+    nvidia_smi(tmp_path, monkeypatch, *[H100] * 11, slices=["3g.40gb"] * 2)
+    monkeypatch.setenv("CUDA_VISIBLE_DEVICES", named)
+    assert visible_gpus() == [passed_on]
 
 
 def test_wsl_has_its_nvidia_smi_outside_the_path_and_a_container_may_have_none(tmp_path, monkeypatch):
