@@ -3,9 +3,9 @@
     python -m benchmarks.gpu [--model FOLDER] [--only PART …] [--device cpu] [--output FILE]
 
 Runs the tests marked `gpu`, a job with `gvm run` (random weights in the shape of Qwen2.5-0.5B, or your own model),
-short variants of it with an adapter, colocation and NCCL, and the benchmarks. The result, time and last lines of each
-part are written to docs/gpu-results.md under the device's name. If a part fails, the next ones still run, and the exit
-code is 1. `--device cpu` tries the same without a GPU, as far as that is possible.
+short variants of it with an adapter, colocation and NCCL, the rehearsal of init's jobs, and the benchmarks. The result,
+time and last lines of each part are written to docs/gpu-results.md under the device's name. If a part fails, the next
+ones still run, and the exit code is 1. `--device cpu` tries the same without a GPU, as far as that is possible.
 """
 
 import argparse
@@ -22,6 +22,7 @@ from pathlib import Path
 from typing import Any
 
 import torch
+from benchmarks import rehearsal
 from benchmarks.devices import Device, add_device
 from benchmarks.job_files import Settings, set_fields
 from benchmarks.real_shapes import write_policy
@@ -50,7 +51,7 @@ VARIANTS = {
     "two-stages": ["benchmarks.rollout", "--schedule", "two_stage"],
     "download": ["benchmarks.weight_sync", "--folder", "/dev/shm"],  # another disk, so files cannot be linked
 }
-PARTS = (*TESTS, *JOBS, *BENCHMARKS, *VARIANTS)
+PARTS = (*TESTS, *JOBS, *rehearsal.JOBS, *BENCHMARKS, *VARIANTS)
 LAST_LINES = 30
 
 
@@ -78,7 +79,7 @@ def main() -> None:
     if arguments.device == "cuda" and not torch.cuda.is_available():
         sys.exit("gpu: torch finds no NVIDIA GPU here; run `make gpu` on a machine that has one")
     num_gpus = torch.cuda.device_count() if arguments.device == "cuda" else 0
-    skipped = [part for part in arguments.only or PARTS if NEEDED_GPUS.get(part, 0) > num_gpus]
+    skipped = [part for part in arguments.only or PARTS if needed_gpus(part, arguments.device) > num_gpus]
     with tempfile.TemporaryDirectory() as folder:
         outcomes: list[Outcome] = []
         for part in arguments.only or PARTS:
@@ -92,6 +93,10 @@ def main() -> None:
     sys.exit(any(outcome.exit_code for outcome in outcomes))
 
 
+def needed_gpus(part: str, device: Device) -> int:
+    return rehearsal.needed_gpus(part) if part in rehearsal.JOBS and device == "cuda" else NEEDED_GPUS.get(part, 0)
+
+
 def run(part: str, folder: Path, arguments: argparse.Namespace) -> Outcome:
     environment: Mapping[str, str] = os.environ
     if part in TESTS:
@@ -103,6 +108,8 @@ def run(part: str, folder: Path, arguments: argparse.Namespace) -> Outcome:
         command = ["gvm_cli.main", "run", str(file), "--run-dir", str(folder / part)]
         if len(visible := gpus.visible_gpus()) == 1:  # named twice, so that server and learner share it
             environment = {**os.environ, VARIABLE: ",".join(visible * 2)}
+    elif part in rehearsal.JOBS:
+        command = ["benchmarks.rehearsal", part, "--device", arguments.device]
     elif part in VARIANTS:
         command = [*VARIANTS[part], "--device", arguments.device]
     else:
