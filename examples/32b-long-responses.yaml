@@ -46,6 +46,8 @@ spec:
   learner:
     replicas: 2
     processesPerNode: 8
+    podTemplate:                            # time to finish the updates and write a checkpoint when stopped
+      spec: {terminationGracePeriodSeconds: 2580}
     zeroStage: 3
     learningRate: 1.0e-6
     warmupSteps: 10

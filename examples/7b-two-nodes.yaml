@@ -55,12 +55,13 @@ spec:
     env:
     - {name: NCCL_DEBUG, value: WARN}
     maxUnavailable: 0                       # no drains, because the whole learner would restart
-    # For InfiniBand, with your cluster's resource names:
-    # podTemplate:
-    #   spec:
-    #     containers:
-    #     - name: learner
-    #       resources: {limits: {rdma/ib: 8}}
+    podTemplate:
+      spec:
+        terminationGracePeriodSeconds: 420  # time to finish the updates and write a checkpoint when stopped
+        # For InfiniBand, with your cluster's resource names:
+        # containers:
+        # - name: learner
+        #   resources: {limits: {rdma/ib: 8}}
     # The nodes' container runtime must not limit locked memory (LimitMEMLOCK=infinity): the pods do not run as root, so
     # the capability IPC_LOCK has no effect.
   allocator:

@@ -47,6 +47,8 @@ spec:
     adamEpsilon: 1.0e-15
     maxGradNorm: 0.031                      # corresponds to 1 in TRL and verl
     gradientCheckpointing: true
+    podTemplate:                            # time to finish the updates and write a checkpoint when stopped
+      spec: {terminationGracePeriodSeconds: 240}
     resources:
       requests: {cpu: 4, memory: 64Gi, ephemeral-storage: 11Gi}
       limits: {cpu: 8, memory: 128Gi, nvidia.com/gpu: 1}

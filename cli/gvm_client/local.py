@@ -14,18 +14,18 @@ from typing import Self
 import psutil
 
 from gvm_api.errors import SpecError
+from gvm_api.grace_period import stop_seconds
 from gvm_api.load import InvalidJobError
 from gvm_api.run_directory import RunDirectory
 from gvm_api.run_models import RunModels
 from gvm_api.spec import GVMTrainingJob
-from gvm_api.spec.running import STOP_SECONDS
 from gvm_api.status import TERMINAL, JobStatus
 from gvm_cli.main import ERRORS_FILE
 from gvm_cli.records import run_directory
 from gvm_cli.run.processes import is_running, runner_of
 from gvm_client.job import Job, JobError
 
-_START_SECONDS, _STOP_SECONDS = 300.0, STOP_SECONDS + 60.0
+_START_SECONDS, _CLEANUP_SECONDS = 300.0, 60.0
 
 
 class LocalJob(Job):
@@ -79,7 +79,7 @@ class LocalJob(Job):
         if (runner := self._live_runner()) is not None:
             runner.terminate()
             with suppress(JobError):  # `wait` raises it for a stopped job
-                self.wait(_STOP_SECONDS)
+                self.wait(stop_seconds(RunDirectory(self.run_dir).read_job().spec.learner) + _CLEANUP_SECONDS)
 
     def _live_runner(self) -> psutil.Process | None:
         """The process of `gvm run`. It outlives its record, because it writes the report last."""

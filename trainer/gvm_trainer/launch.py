@@ -11,10 +11,10 @@ from functools import partial
 from pathlib import Path
 
 from gvm_api import env
+from gvm_api.grace_period import stop_seconds
 from gvm_api.load import load_job
 from gvm_api.outages import Outage
 from gvm_api.spec import JobSpec, LearnerSpec
-from gvm_api.spec.running import STOP_SECONDS
 from gvm_api.spec.teacher import blaming_the_teacher
 from gvm_host import gpus
 from gvm_host.model_folder import ambiguous_model
@@ -45,7 +45,7 @@ def torchrun_command(learner: LearnerSpec, *, node_rank: int, host: str, port: i
         f"--master-port={port}",
         f"--rdzv-conf=timeout={seconds}",
         "--max-restarts=0",  # after a failure, the caller restarts all processes from the checkpoint
-        f"--shutdown-timeout={STOP_SECONDS}",
+        f"--shutdown-timeout={stop_seconds(learner)}",
         "-m",
         "gvm_trainer",
     ]

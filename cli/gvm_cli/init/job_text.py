@@ -28,9 +28,11 @@ _COMMENTS = {
     "learner.maxGradNorm": "TRL's 1, if responses use a quarter of their limit",
     "learner.reduceOncePerUpdate": "saves traffic between GPUs, costs memory",
     "learner.gradientCheckpointing": "saves memory, costs time",
+    "learner.podTemplate": "time to finish the updates and write a checkpoint when stopped",
     "weightSync.backend": "from GPU to GPU; use http if NCCL cannot connect the pods",
     "evaluation": "on prompts that are not trained on",
     "evaluation.metric": "the mean reward chooses the best model",
+    "runPolicy.startupDeadlineSeconds": "includes the wait for a learner that is stopping",
     "runPolicy.restartAfterSilenceSeconds": "restarts a frozen learner",
 }
 _UNQUOTED = {

@@ -8,6 +8,7 @@ from gvm_api.figures.wording import counted
 from gvm_api.load import parse_job
 from gvm_api.spec import GVMTrainingJob, JobSpec
 from gvm_cli.init.cpu_sizing import sized_for_cpus
+from gvm_cli.init.grace_period import grace_period
 from gvm_cli.init.job_text import job_text
 from gvm_cli.init.layout import cheapest_layout, node_gibibytes, unsized_layout, with_fields
 from gvm_cli.init.machine import Machine
@@ -87,7 +88,8 @@ def _fields_that_fit(recipe: Recipe, shape: ModelShape, machine: Machine) -> Fie
     job = _job(fields)
     if layout := cheapest_layout(job, shape, machine, allows_nccl=not recipe.model.needs_adapter):
         spec = with_fields(job.spec, layout)
-        return fields | layout | sized_resources(spec, shape, recipe.model, per_process=machine.process_memory)
+        resources = sized_resources(spec, shape, recipe.model, per_process=machine.process_memory)
+        return fields | layout | resources | grace_period(spec, shape, machine.gpu)
     return None
 
 

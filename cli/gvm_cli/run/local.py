@@ -23,10 +23,10 @@ from gvm_api.figures.health.finding import with_warning
 from gvm_api.figures.health.judgement import findings
 from gvm_api.figures.summary import unchanged_message
 from gvm_api.figures.wording import counted
+from gvm_api.grace_period import stop_seconds
 from gvm_api.load import InvalidJobError
 from gvm_api.run_directory import RunDirectory
 from gvm_api.spec import GVMTrainingJob
-from gvm_api.spec.running import STOP_SECONDS
 from gvm_api.status import JobProgress, JobStatus, RoleStatus
 from gvm_api.tokens import read_token
 from gvm_api.wire import Progress
@@ -217,7 +217,8 @@ class LocalRun:
         if was_training:
             waiting = f"stopping after a checkpoint; press Ctrl-C to stop at once and later {self._files.resumption()}"
             self._show(self._status.model_copy(update={"message": waiting}))
-            processes.stop(self._learners(), grace_seconds=STOP_SECONDS, is_hurried=lambda: self.is_hurried)
+            seconds = stop_seconds(self.job.spec.learner)
+            processes.stop(self._learners(), grace_seconds=seconds, is_hurried=lambda: self.is_hurried)
             self._update_status(message=interrupted_message(self._files))
             self._show(self._status.model_copy(update={"message": ""}))  # an iteration may have ended meanwhile
 

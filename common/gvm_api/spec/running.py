@@ -12,9 +12,6 @@ from gvm_api.spec.roles import KubernetesObject, Quantity
 from gvm_api.spec.rules.hardware import STORAGE
 from gvm_api.spec.values import Name, Positive
 
-STOP_SECONDS = 600
-"""Longest time that a learner gets to write a checkpoint when it is stopped. A pod's grace period may be shorter."""
-
 RELAY_FAN_OUT = 2
 """With the backend http, the number of servers that download from the learner, and from each other server."""
 

@@ -4,6 +4,7 @@ from pathlib import Path
 from typing import Any
 
 from gvm_api import env, names
+from gvm_api.grace_period import DEFAULT_GRACE_SECONDS, GRACE_KEY
 from gvm_api.run_directory import RunDirectory
 from gvm_api.spec import GVMTrainingJob, PodSpec
 from gvm_host.model_folder import has_model_in_code
@@ -23,8 +24,6 @@ _POD_SECURITY = {
 }
 _KEEP_NODE = {"karpenter.sh/do-not-disrupt": "true", "cluster-autoscaler.kubernetes.io/safe-to-evict": "false"}
 """Autoscalers must not move a learner to save a node, because it would lose what it trained since its checkpoint."""
-_GRACE_SECONDS = 120
-"""Time for a learner to finish its updates and write a checkpoint. It also delays the replacement of a lost node."""
 _WEIGHTS_DIR = "/gvm/weights"
 _REQUIRED = "requiredDuringSchedulingIgnoredDuringExecution"
 _CONTAINER_SECURITY = {
@@ -179,7 +178,7 @@ def _gang(job: GVMTrainingJob, gang: str) -> Manifest:
     # Indexed Jobs set host names themselves. For a single pod it is set here too, because old clusters do not.
     alone = {"hostname": f"{gang}-0"} if job.spec.learner.replicas == 1 else {}
     subdomain = names.child(job.metadata.name, names.LEARNER)
-    return {"restartPolicy": "Never", "terminationGracePeriodSeconds": _GRACE_SECONDS, "subdomain": subdomain, **alone}
+    return {"restartPolicy": "Never", GRACE_KEY: DEFAULT_GRACE_SECONDS, "subdomain": subdomain, **alone}
 
 
 def _volumes(job: GVMTrainingJob, role: str) -> tuple[list[Manifest], list[Manifest]]:

@@ -12,6 +12,7 @@ from benchmarks.plan.times import against_logs, against_peer
 from nvidia_stand_in import nvidia_smi
 from typer.testing import CliRunner
 
+from gvm_api.grace_period import stop_seconds
 from gvm_api.load import load_with_warnings, parse_job
 from gvm_cli.init.machine import Machine, choose_machine
 from gvm_cli.init.model import Model, read_model
@@ -20,8 +21,10 @@ from gvm_cli.init.recipe import Recipe
 from gvm_cli.init.sizing import sized_job
 from gvm_cli.main import app
 from gvm_cli.plan.cpus import estimate_on_cpus
+from gvm_cli.plan.estimate import estimate
+from gvm_cli.plan.learner import checkpoint_bytes
 from gvm_cli.plan.model_shape import model_shape
-from gvm_cli.plan.workload import Assumptions
+from gvm_cli.plan.workload import Assumptions, default_assumptions
 from gvm_operator.decision.acceptance import VALID, accept
 from gvm_operator.decision.observed import Observed
 
@@ -95,6 +98,11 @@ def test_each_job_passes_without_a_warning_or_init_says_what_would_fit(tmp_path,
     assert ("ReadWriteMany" in spec.storage.access_modes) == (spec.learner.replicas > 1)
     assert spec.storage.claim_retention_policy == "Retain"
     assert (spec.rollout.max_response_tokens >= 8192) == name.startswith("Qwen3")
+    shape, assumed = model_shape(CONFIGS[name]), default_assumptions(spec)
+    _, updates, _ = estimate(accepted.job, shape, gpu, assumed).stages
+    stop = updates.seconds + checkpoint_bytes(spec, shape, value_bytes=2) / assumed.disk
+    grace = spec.learner.pod_template["spec"]["terminationGracePeriodSeconds"]
+    assert stop < grace <= stop_seconds(spec.learner) <= spec.run_policy.startup_deadline_seconds - 1200
 
 
 @pytest.mark.parametrize(

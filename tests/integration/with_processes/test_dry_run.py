@@ -208,6 +208,13 @@ def test_code_that_may_only_work_in_the_cluster_is_not_refused():
     assert "'heavy:f' was not checked: No module named 'only_in_the_image'" in result.stderr
 
 
+def test_a_grace_period_does_not_excuse_code_that_fails():
+    Path("keyed.py").write_text("import os\nos.environ['KEY']\n")
+    learner = {"podTemplate": {"spec": {"terminationGracePeriodSeconds": 900}}}
+    result = gvm("validate", reward={"type": "python", "function": "keyed:f"}, learner=learner)
+    assert (result.exit_code, "KeyError" in result.stderr) == (2, True), result.output
+
+
 def test_a_service_is_only_called_if_asked(serve):
     labels = []
 

@@ -49,6 +49,12 @@ def test_torchrun_command_for_a_multi_node_learner() -> None:
     ]
 
 
+@pytest.mark.parametrize(("grace", "limit"), [(30, 600), (None, 600), (1500, 1500), (1500.0, 1500)])
+def test_torchrun_waits_for_at_least_the_grace_period(grace: object, limit: int) -> None:
+    learner = LearnerSpec(pod_template={"spec": {"terminationGracePeriodSeconds": grace}})
+    assert f"--shutdown-timeout={limit}" in torchrun_command(learner, node_rank=0, host="job", port=1, seconds=1)
+
+
 def launch(tmp_path: Path, **environment: str) -> tuple[int, dict[str, Any]]:
     """The launcher's process id, and what torchrun would have got."""
     stand_in = tmp_path / "torch" / "distributed"

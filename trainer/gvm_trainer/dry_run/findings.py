@@ -5,6 +5,7 @@ from typing import Literal, NamedTuple
 from pydantic import BaseModel
 
 from gvm_api.errors import as_error
+from gvm_api.grace_period import GRACE_KEY
 from gvm_api.spec import JobSpec
 from gvm_trainer.workers.text import UserCodeError
 
@@ -70,7 +71,8 @@ def load_failure_finding(
         packages = [path.partition(":")[0].partition(".")[0] for path in (name or "").split(", ")]
         unchecked = f"{field} {name!r} was not checked: No module named {cause.name!r}"
         return Finding("warning", cluster_only_warning(field, name) if cause.name in packages else unchecked)
-    has_learner_settings = learner.env or (not request.runs_here and (learner.image or learner.pod_template))
+    changes_pod = any(key != GRACE_KEY for part in learner.pod_template.values() for key in part)
+    has_learner_settings = learner.env or (not request.runs_here and (learner.image or changes_pod))
     if has_learner_settings and cause:
         fix = f"{finding.fix}, unless it needs a variable or a folder that only the learner has"
         return finding._replace(kind="warning", fix=fix)

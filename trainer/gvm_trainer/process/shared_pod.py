@@ -19,8 +19,8 @@ from urllib.parse import urlsplit
 import httpx
 
 from gvm_api import env
+from gvm_api.grace_period import stop_seconds
 from gvm_api.spec import JobSpec
-from gvm_api.spec.running import STOP_SECONDS
 from gvm_host import gpus
 from gvm_host.root_cause import last_line, root_cause
 from gvm_trainer.process.termination import InvalidInputError, report_to_doctor
@@ -52,11 +52,11 @@ class _Child:
                     sys.stdout.buffer.write(prefix + line.removesuffix(b"\n") + b"\n")
                     sys.stdout.buffer.flush()
 
-    def terminate(self) -> None:
-        """Ask the process to end, and kill it if it does not."""
+    def terminate(self, seconds: float) -> None:
+        """Ask the process to end, and kill it if it has not ended after `seconds`."""
         self.process.terminate()
         with suppress(subprocess.TimeoutExpired):
-            self.process.wait(STOP_SECONDS)
+            self.process.wait(seconds)
         self.kill()
 
     def kill(self) -> None:
@@ -97,7 +97,7 @@ def run_with_servers(learner_command: Sequence[str], spec: JobSpec, urls: Sequen
                     _check(servers)
                     time.sleep(_POLL_SECONDS)
         learner = _Child(learner_command, _learner_variables())
-        stack.callback(learner.terminate)
+        stack.callback(learner.terminate, stop_seconds(spec.learner))
         while (code := learner.process.poll()) is None:
             _check(servers)
             time.sleep(_POLL_SECONDS)
