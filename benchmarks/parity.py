@@ -89,7 +89,7 @@ def _answer(prompt: Prompt, tokenizer: PreTrainedTokenizerBase) -> TrainingSampl
 
 async def _report(case: str, parity: ParityCheck, prompts: PromptSet, first: int, **facts: object) -> None:
     """Judge the server as if its samples of four prompts had raised a suspicion."""
-    chosen = [prompts.prompts[at] for at in range(first, first + 36)]
+    chosen = [prompts.prompts[at] for at in range(first, first + 64)]
     parity.training = PromptSet(prompts=chosen[4:], num_dropped=0)
     with suppress(WeightSyncError):  # the share is above 1 then
         await parity.judge(await probe_every_server(parity.client, [prompt.token_ids for prompt in chosen[:4]]))
@@ -147,7 +147,7 @@ async def _measure(options: argparse.Namespace, job: GVMTrainingJob, collective:
         for num_tokens in (1, PROBE_TOKENS):
             client.training = replace(client.training, max_tokens=num_tokens)
             for repeat in range(options.repeats):
-                await _report("right", parity, prompts, 36 * repeat, response_tokens=num_tokens, fingerprints=error)
+                await _report("right", parity, prompts, 64 * repeat, response_tokens=num_tokens, fingerprints=error)
         for case, sync.wrong in faults.items():
             await _report(case, parity, prompts, 0, fingerprints=await _error_of_sync(policy_sync))
     if options.sibling:

@@ -49,6 +49,8 @@ def deepspeed_config(learner: LearnerSpec, *, is_bfloat16: bool, num_ranks: int)
         "zero_force_ds_cpu_optimizer": False,
     }
     config = _deep_merge(config, learner.deepspeed)
+    if isinstance(config["bf16"], dict) and not config["bf16"].pop("check_grad_overflow", True):
+        logger.warning("bf16.check_grad_overflow stays on, because the learner needs it to skip an update")
     zero = config["zero_optimization"]
     if isinstance(zero, dict) and zero["stage"] != 3 and zero.get("overlap_comm") and not _overlaps_safely():
         logger.warning("overlap_comm is off, because it can corrupt gradients before DeepSpeed 0.20.4; upgrade that")

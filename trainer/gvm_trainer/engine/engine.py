@@ -287,6 +287,7 @@ class Engine:
         coefficients: np.ndarray | None,
         with_norms: bool,
         dither: float = 0.0,
+        seed: int = 0,
     ) -> tuple[list[SequenceScore], list[float]]:
         """Log-probabilities, gradient norms, and ‖Σ_b c[b, k]·g_b‖² for each column of `coefficients`.
 
@@ -297,6 +298,7 @@ class Engine:
             coefficients: [B, K], or None for no sums.
             with_norms: False only computes log-probabilities, which takes a single forward pass.
             dither: see `dithered`.
+            seed: the same.
         """
         self.engine.eval()
         sequences = sequences or ()
@@ -307,7 +309,7 @@ class Engine:
             may_share=not with_norms,
         )
         signed = self._signed_sum(next(iter(shard)).coefficients.shape[1])
-        with dithered(self.policy, dither, self.gang.device):
+        with dithered(self.policy, dither, seed, self.gang.device):
             scored = [self._score_batch(batch.to(self.gang.device), signed, with_norms=with_norms) for batch in shard]
         gathered = self.gang.gather(
             {name: torch.cat([batch_scores[name] for batch_scores in scored]).cpu() for name in scored[0]}

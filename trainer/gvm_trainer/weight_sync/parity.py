@@ -8,7 +8,7 @@ import logging
 from collections import defaultdict
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
-from itertools import chain, count, cycle, islice
+from itertools import count, cycle, islice
 from typing import NamedTuple
 
 import numpy as np
@@ -30,6 +30,8 @@ _ROUNDING_FACTOR = 4.0
 """How many times the learner's own rounding error a server may differ by. docs/reliability.md has the margins."""
 _EARLY_SUSPICION = 0.75
 """Share of the tolerance at which the rounding error is first measured: before the alert GVMParityLost would fire."""
+_MOST_DITHERS = 3
+"""A close verdict takes the largest of this many rounding errors. On few distinct tokens, one may be small by luck."""
 _HARMFUL_ROUNDING = 0.2
 """From this rounding error on, the usual clip of the probability ratio hits a typical token."""
 _FEWEST_TOKENS, _MOST_PROBES = 256, 64
@@ -117,9 +119,12 @@ class ParityCheck:
         suspect = [*suspect, *await self._further_probes(suspect)]
         logprobs = await self._score(suspect)
         measured = difference(suspect, logprobs)
-        if self._dither:
-            rounding = difference(suspect, logprobs, await self._score(suspect, self._dither)).mean_abs
-            self.rounding = rounding if np.isfinite(rounding) else 0.0
+        self.rounding = None
+        for seed in range(_MOST_DITHERS if self._dither else 0):
+            rounding = difference(suspect, logprobs, await self._score(suspect, self._dither, seed)).mean_abs
+            self.rounding = max(self.rounding or 0.0, rounding if np.isfinite(rounding) else 0.0)
+            if measured.mean_abs <= self.tolerance / 2:
+                break
         self._record(measured)
         mean, tolerance = _distinguishable(measured.mean_abs, self.tolerance)
         finding = (
@@ -133,22 +138,22 @@ class ParityCheck:
         logger.info("%s, within the tolerance of %s", finding, tolerance)
 
     async def _further_probes(self, suspect: Sequence[Sampled]) -> list[Sampled]:
-        """At least half have the suspect contexts, in case the fault depends on them."""
+        """In the suspect contexts, in case the fault depends on them, and in others, because equal tokens round alike."""
         server, has_images = suspect[0].origin
         num_tokens = sum(sample.num_tokens for sample in suspect)
         num = min(int((_FEWEST_TOKENS - num_tokens) / min(num_tokens / len(suspect), PROBE_TOKENS)), _MOST_PROBES)
         if num <= 0:
             return []
-        others = [c for c in probe_contexts((), self.training, num // 2) if bool(placed_in(c)) == has_images]
-        contexts = chain(others[: num // 2], cycle(sample.prompt_token_ids for sample in suspect))
+        others = [c for c in probe_contexts((), self.training, num) if bool(placed_in(c)) == has_images]
+        contexts = cycle([*(sample.prompt_token_ids for sample in suspect[: num // 2 + 1]), *others])
         return await draw_probes(self.client, server, list(islice(contexts, num)))
 
     async def _check(self, samples: Sequence[Sampled], others: Sequence[Sampled] = ()) -> None:
         for suspect in self.suspects(samples, await self._score(samples)) if samples else ():
             await self.judge(suspect, others)
 
-    async def _score(self, samples: Sequence[Sampled], dither: float = 0.0) -> list[Logprobs]:
-        scores, _ = await self.collective.call(self.collective.engine.score, samples, None, False, dither)
+    async def _score(self, samples: Sequence[Sampled], dither: float = 0.0, seed: int = 0) -> list[Logprobs]:
+        scores, _ = await self.collective.call(self.collective.engine.score, samples, None, False, dither, seed)
         return [score.logprobs for score in scores]
 
     def _record(self, measured: Difference) -> None:

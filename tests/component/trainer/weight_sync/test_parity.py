@@ -27,7 +27,7 @@ RIGHT = [-0.5, -0.25]
 
 
 def parity_of(dtype="bfloat16", *, device="cpu", rounding=0.0, **sections):
-    async def call(_method, sequences, _coefficients, _with_norms, dither):
+    async def call(_method, sequences, _coefficients, _with_norms, dither, _seed):
         shift = rounding * dither / 2**-8
         return [SequenceScore(np.resize(RIGHT, len(s.response_token_ids)) - shift, None) for s in sequences], []
 

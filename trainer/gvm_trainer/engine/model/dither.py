@@ -12,9 +12,9 @@ from torch import Tensor, nn
 
 
 @contextmanager
-def dithered(model: nn.Module, size: float, device: torch.device) -> Iterator[None]:
+def dithered(model: nn.Module, size: float, seed: int, device: torch.device) -> Iterator[None]:
     """Change the outputs of all normalisation layers at random, by up to the fraction `size`, inside the block."""
-    generator = torch.Generator(device).manual_seed(0)
+    generator = torch.Generator(device).manual_seed(seed)
 
     def dither(_module: nn.Module, _inputs: object, output: object) -> object:
         if not isinstance(output, Tensor):

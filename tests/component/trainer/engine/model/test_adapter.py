@@ -186,3 +186,11 @@ def test_the_folder_of_the_adapter_loads_on_the_plain_model(tmp_path: Path) -> N
 def test_unknown_target_module_lists_valid_names(name: str) -> None:
     with pytest.raises(ValueError, match=rf"targetModules: '{name}' does not match .*use some of down_proj, gate"):
         add_adapter(model(), LoraSpec(target_modules=("q_proj", name)))
+
+
+def test_a_server_merges_into_files_that_leave_out_the_name_of_the_decoder():
+    adapter = {f"transformer.h.0.mlp.c_fc.lora_{matrix}": torch.ones(2, 2) for matrix in "AB"}
+    base = [("h.0.mlp.c_fc.weight", torch.ones(2, 2))]
+    ((_, weight),) = server_side.merged(base, adapter.items(), dtype=torch.float32, device=torch.device("cpu"))
+    assert (weight == 3).all()
+    assert (base[0][1] == 1).all()
