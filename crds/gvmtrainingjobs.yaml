@@ -2356,13 +2356,13 @@ spec:
                     default: 600.0
                   paritySamples:
                     type: integer
-                    description: Sequences used after each sync to check that servers and learner compute the same log-probabilities.
+                    description: Sequences per server on which log-probabilities are compared with the learner's, if training does not do it.
                     minimum: 1
                     default: 4
                   parityTolerance:
                     type: number
-                    description: 'Largest mean difference of log-probabilities per token on any server, in nats; above it the run fails. Unset: 0.1 in bfloat16; in float32 0.01 on GPUs and 0.001 on CPUs.
-                      With an FP8 cache 0.5, and 0.1 for sampled tokens.'
+                    description: 'Largest mean difference of log-probabilities per token on any server, in nats; above it the run fails. Unset: in bfloat16 or with an FP8 cache, four times the model''s
+                      measured rounding error and at least 0.1; in float32, 0.01 on GPUs and 0.001 on CPUs.'
                     minimum: 0
                     exclusiveMinimum: true
               evaluation:

@@ -564,17 +564,17 @@ class Synced(Figures):
     """The weight sync at the end of the iteration. With algorithm.maxStaleness above 1, some iterations have none."""
 
     sync_seconds: float | None = None
-    """Seconds until all servers had the new weights."""
+    """Seconds until all servers had the new weights. 0 if no update has changed them."""
 
     sync_bytes: int | None = None
-    """Size of the weights in bytes."""
+    """Size of the weights that were sent, in bytes."""
 
     parity_mean_abs: float | None = None
-    """Mean absolute difference of log-probabilities between learner and the worst server after the sync, in nats per
-    token."""
+    """Mean absolute difference of log-probabilities between learner and the worst server in the latest comparison of
+    sampled tokens, in nats per token."""
 
     parity_max_abs: float | None = None
-    """Largest absolute difference of log-probabilities between servers and learner after the sync, in nats."""
+    """Largest absolute difference in that comparison, in nats."""
 
 
 class SftRecord(Figures):

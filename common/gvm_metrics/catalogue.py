@@ -367,13 +367,13 @@ LEARNER = (
         "gvm_parity_mean_abs_nats",
         "gauge",
         "nats",
-        "Mean absolute difference of log-probabilities between learner and the worst server after the last sync.",
+        "Mean absolute difference of log-probabilities between learner and the worst server in the latest comparison.",
     ),
     _job(
         "gvm_parity_max_abs_nats",
         "gauge",
         "nats",
-        "Largest absolute difference of log-probabilities between servers and learner after the last sync.",
+        "Largest absolute difference of log-probabilities between servers and learner in the latest comparison.",
     ),
     _job("gvm_parity_tolerance_nats", "gauge", "nats", "Mean difference above which the run fails."),
     # storage.mirror, as of the last iteration.

@@ -31,11 +31,12 @@ class WeightSyncSpec(SpecPart):
     """Seconds allowed for updating all servers. Raise it for large models on slow networks."""
 
     parity_samples: Pods[Annotated[int, Field(ge=1)]] = 4
-    """Sequences used after each sync to check that servers and learner compute the same log-probabilities."""
+    """Sequences per server on which log-probabilities are compared with the learner's, if training does not do it."""
 
     parity_tolerance: Pods[Annotated[float, Field(gt=0)] | None] = None
     """Largest mean difference of log-probabilities per token on any server, in nats; above it the run fails. Unset:
-    0.1 in bfloat16; in float32 0.01 on GPUs and 0.001 on CPUs. With an FP8 cache 0.5, and 0.1 for sampled tokens."""
+    in bfloat16 or with an FP8 cache, four times the model's measured rounding error and at least 0.1; in float32, 0.01
+    on GPUs and 0.001 on CPUs."""
 
 
 class StorageSpec(SpecPart):

@@ -49,7 +49,7 @@ def rollout(job: GVMTrainingJob, site: Site) -> dict[str, Any]:
         "block-size": None if on_gpu else resolved.CPU_BLOCK_SIZE,
         "enable-sleep-mode": spec.rollout.sleeps or None,
         "distributed-executor-backend": None if on_gpu or _is_split(spec.rollout.engine_args) else _IN_ENGINE,
-        "enable-scale-out": True,  # /inference/v1/generate: token ids in, token ids out
+        "enable-scale-out": True,  # /inference/v1/generate, for learners of releases before 0.8.0
         # On CPUs, vLLM's engine crashes on a seeded request if it splits the prefill, because generators have no offset
         # there.
         "no-enable-chunked-prefill": True if not on_gpu else None,

@@ -25,8 +25,8 @@ def _sync() -> tuple[panels.Lines, ...]:
         lines(
             Frame(
                 "Parity of servers and learner",
-                "Difference between the log-probabilities of servers and learner for the same tokens after a weight "
-                "sync. Normal: the mean is far below the tolerance. Above it the run fails, because it would train on "
+                "Difference between the log-probabilities of servers and learner for sampled tokens. "
+                "Normal: the mean is far below the tolerance. Above it the run fails, because it would train on "
                 "samples from another model.",
                 panels.NATS,
                 width=12,

@@ -139,7 +139,7 @@ function notesText(state) {
   const synced = lines.findLast((line) => isNumber(line.parity_mean_abs));
   const parts = [
     synced &&
-      `Servers and learner differ by ${short(synced.parity_mean_abs)} nats per token after the last weight sync`,
+      `Servers and learner differ by ${short(synced.parity_mean_abs)} nats per token`,
     whole && `samples not judged: ${counted(sum("num_timeouts"), "timeout")}, ${counted(sum("num_errors"), "error")}`,
     isNumber(newest.num_prompts_dropped) &&
       `${counted(newest.num_prompts_dropped, "training prompt")} dropped as too long`,
