@@ -21,7 +21,9 @@ from tools.dashboards.substitution import targets
 
 __all__ = ["gvm_run"]
 
-OF_OTHER_JOBS = r"gvm_(reward_part|reward_metric|source|episode|mirror|masked|pass_at|teacher|allocation_(floor|cap))"
+OF_OTHER_JOBS = (
+    r"gvm_(reward_part|reward_metric|source|episode|mirror|masked|pass_at|teacher|sft|allocation_(floor|cap))"
+)
 
 
 @pytest.fixture(scope="module")
@@ -59,12 +61,12 @@ def test_the_training_dashboard_draws_all_that_was_measured_and_nothing_else(run
     wanted = [each for each in queries if not re.search(r"realised|gradient_noise", each.expr)]
     assert len(wanted) > 80
     assert 0 < len(queries) - len(wanted) < 7
-    # This job has no reward parts, sources, tools, mirror, mask, pass@k, teacher, two stages or operator.
+    # This job has no reward parts, sources, tools, mirror, mask, pass@k, teacher, sft, two stages or operator.
     absent = [each for each in wanted if re.search(OF_OTHER_JOBS, each.expr) or "status" in each.legend]
-    assert len(seen.without_numbers(absent)) == len(absent) == 19
+    assert len(seen.without_numbers(absent)) == len(absent) == 21
     if not metrics(run.run_dir)[1].get("decisions"):  # levers only set themselves with allocation.cost: total
         absent += [each for each in wanted if "gvm_lever_setting" in each.expr]
-        assert len(seen.without_numbers(absent)) == 20
+        assert len(seen.without_numbers(absent)) == 22
     (empty,) = seen.without_numbers([each for each in wanted if each not in absent])
     assert empty.startswith("KL divergence (to reference): "), "it is not measured without a klCoefficient"
 

@@ -2,7 +2,6 @@
 
 import json
 import os
-import re
 import subprocess
 import sys
 from pathlib import Path
@@ -30,18 +29,16 @@ CASES = {
     },
     "marks": {"reward": {"type": "python", "function": "marking:marks"}, "algorithm.name": "raftpp"},
     "cold": {"dataset.path": "easy.jsonl", "reward": ANSWER_ALONE},
-    "warm": {"dataset.path": "easy.jsonl", "reward": ANSWER_ALONE, "model.path": "warm-model"},
+    "warm": {
+        "dataset.path": "easy.jsonl",
+        "reward": ANSWER_ALONE,
+        "sft": {"steps": 50, "batchSize": 8, "learningRate": 3e-4},
+    },
 }
 
 
 def write_rows(path, rows):
     path.write_text("".join(f"{json.dumps(row)}\n" for row in rows))
-
-
-def warm_up_script():
-    """The recipe as it is printed, for a model that is a hundred times smaller and needs larger steps."""
-    (script,) = re.findall(r"```python\n(.*?)```", (ROOT / "docs/troubleshooting.md").read_text(), re.DOTALL)
-    return script.replace("HuggingFaceTB/SmolLM2-135M-Instruct", str(POLICY)).replace("5e-5", "1e-3")
 
 
 @pytest.fixture(scope="module")
@@ -55,9 +52,7 @@ def folder(tmp_path_factory):
         {"prompt": f"{a}+{b}=", "answer": f"{a + b}", "response": f"#{a + b}"} for a in range(10) for b in range(10)
     ]
     write_rows(folder / "easy.jsonl", easy)
-    write_rows(folder / "examples.jsonl", easy * 2)
     (folder / "marking.py").write_text(REWARDS)
-    (folder / "warm_up.py").write_text(warm_up_script())
     usual = {
         "model.path": str(POLICY),
         "dataset": {"path": "sums.jsonl", "maxPromptTokens": 32},
@@ -72,13 +67,11 @@ def folder(tmp_path_factory):
     (folder / "cut-1").mkdir()
     (folder / "cut-2").symlink_to("cut-1")
     paths = os.pathsep.join([str(ROOT), str(folder), *sys.path])
-    variables = os.environ | {"PYTHONPATH": paths, "OMP_NUM_THREADS": "1", "HF_DATASETS_CACHE": str(folder / "cache")}
-    for command in (["warm_up.py"], [str(ROOT / "tests/integration/lab_program.py"), str(folder)]):
-        done = subprocess.run(
-            [*warm_python(), *command], cwd=folder, env=variables, capture_output=True, text=True, timeout=600
-        )
-        assert not done.returncode, done.stderr[-3000:]
-        assert "Traceback" not in done.stderr, done.stderr[-3000:]
+    variables = os.environ | {"PYTHONPATH": paths, "OMP_NUM_THREADS": "1"}
+    command = [*warm_python(), str(ROOT / "tests/integration/lab_program.py"), str(folder)]
+    done = subprocess.run(command, cwd=folder, env=variables, capture_output=True, text=True, timeout=600)
+    assert not done.returncode, done.stderr[-3000:]
+    assert "Traceback" not in done.stderr, done.stderr[-3000:]
     return folder
 
 

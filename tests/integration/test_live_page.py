@@ -653,3 +653,17 @@ def test_cost_decisions_sources_and_episodes_are_shown(run: Run, open_page: Open
         assert table_of(page, "source-samples")[-1] == ["4", "5.0 %", "95.0 %"]
         assert table_of(page, "pass-at")[-1] == ["4", "75.0 %"]
         expect(page, "#reward-metrics-plot .legendtext", "correct/<i>steps</i>")
+
+
+def test_sft_shows_its_steps_and_its_own_gain(run: Run, open_page: Open) -> None:
+    sft = {"step": 1, "maxSteps": 2, "loss": 0.7, "accuracyBefore": 0.05}
+    with run.served(), Learner(run) as learner:
+        learner.say(stage="sft", stageFraction=0.5, sft=sft)
+        page = open_page()
+        expect(page, "#stage", "Supervised fine-tuning")
+        expect(page, "#numbers", "step 1 of 2")
+        first = metrics_line(0) | {"sft": {"max_steps": 2, "num_examples": 8, "losses": [0.7, 0.3]}}
+        (run.folder / "metrics.jsonl").write_text(json.dumps(first) + "\n")
+        learner.say(stage="main", sft=sft | {"step": 2, "accuracyAfter": 0.4})
+        expect(page, "#numbers", "after SFT")
+        expect(page, "#numbers", "accuracy 5.0 % before, 40.0 % after")

@@ -123,6 +123,7 @@ def test_eval_takes_no_steps_and_knows_the_examples_as_trained_on(whole, monkeyp
     assert "10 of 10 prompts of sft are also in the training set" in outcome.stdout + outcome.stderr
 
 
+@pytest.mark.slow
 def test_probe_samples_from_the_result_of_sft(whole, monkeypatch):
     monkeypatch.chdir(whole[0])
     assert project.are_equal(succeed("probe", "job.yaml").weights[0], whole[1].weights[0])

@@ -36,6 +36,7 @@ BOUNDED = {
     "lever",
     "choice",
     "bound",
+    "when",
     # of the job file, 32 at most
     "set",
     "k",

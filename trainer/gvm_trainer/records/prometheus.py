@@ -160,7 +160,6 @@ class LearnerMetrics:
 
     def show_sft(self, sft: SftProgress) -> None:
         """Set the gauges of supervised fine-tuning."""
-        self._set("gvm_sft_step", sft.step)
         self._show("gvm_sft_loss_nats", sft.loss)
         self._show("gvm_sft_accuracy", sft.accuracy_before, "before")
         self._show("gvm_sft_accuracy", sft.accuracy_after, "after")

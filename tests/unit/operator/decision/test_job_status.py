@@ -549,3 +549,12 @@ def test_a_few_unjudged_samples_are_reported_but_keep_the_condition_true(make_jo
     assert few.message == "iteration 3 of 20"
     away = live(make_job, *team, before=few)
     assert condition(away, "RewardJudging") == condition(few, "RewardJudging"), "as it stood, where nobody can be asked"
+
+
+def test_the_status_shows_the_steps_of_sft_and_the_accuracy_that_it_reached() -> None:
+    during = Progress(phase="Running", max_iterations=7, sft={"step": 3, "maxSteps": 12})
+    assert reports.figures(JobStatus(), during, 7).summary == "sft 3/12"
+    sft = {"step": 12, "maxSteps": 12, "accuracyAfter": 0.5}
+    last = Progress(phase="Succeeded", iteration=7, max_iterations=7, step=7, accuracy=0.7, sft=sft)
+    assert reports.figures(JobStatus(), last, 7).summary == "7/7"
+    assert reports.result(JobStatus(), last) == "7 iterations, accuracy 0.700 (0.500 after SFT)"

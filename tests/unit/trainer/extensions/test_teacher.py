@@ -246,3 +246,9 @@ def test_a_refused_request_is_invalid_input_without_the_key(server, tokenizer):
     server.statuses = [401] * 9
     with pytest.raises(InvalidInputError, match=r"^spec\.algorithm\.teacher\.url: .* status 401.* TEACHER_API_KEY"):
         scores(server, tokenizer)
+
+
+def test_sft_teaches_a_base_model_the_end_token_of_a_chat_teacher(tmp_path):
+    student, teacher = (str(write_qwen(tmp_path / kind, kind)) for kind in ("base", "chat"))
+    spec = job({"path": teacher}, model={"path": student}, sft={"steps": 1})
+    assert check_loaded_teacher(spec, AutoTokenizer.from_pretrained(student)) == []

@@ -19,8 +19,8 @@ def reasons(spec, lines):
 
 
 FAULTS = [
-    (GRPO, FAILING, ["AllRejected"], "SFTTrainer"),
-    (RAFT, FAILING, ["AllRejected"], "SFTTrainer"),
+    (GRPO, FAILING, ["AllRejected"], "spec.sft"),
+    (RAFT, FAILING, ["AllRejected"], "spec.sft"),
     (GRPO, FAILING | {"zero_gradient_fraction": 0.0}, ["AllRejected"], "100 % of 48 prompts in iterations 1 to 3"),
     (RAFT, FAILING | {"reward_mean": 0.4, "reward_std": 0.2}, ["AllRejected"], "reward.acceptThreshold 1 counts"),
     (GRPO, PASSING, ["AllSolved"], "harder prompts"),
