@@ -203,6 +203,23 @@ def traffic(folder: Path, gang: Gang) -> list[tuple[JobSpec, dict[str, int]]]:
     return counted
 
 
+def oversized_gradients(folder: Path, gang: Gang) -> list[bool]:
+    """For each gradient that exceeds the bucket, whether its memory is reserved for the stream that reduces it."""
+    fields, bucket = spec(folder, "zero2").model_dump(by_alias=True, exclude_unset=True), 8000
+    fields["model"]["path"] = str(folder / "qwen3")  # its head is not tied
+    fields["learner"]["deepspeed"] = {"zero_optimization": {"reduce_bucket_size": bucket}}
+    job = JobSpec.model_validate(fields)
+    engine, recorded = build_engine(job, gang), []
+    zero = engine.engine.optimizer
+    with (
+        mock.patch.object(torch.Tensor, "record_stream", lambda *arguments: recorded.append(arguments)),
+        mock.patch.object(zero, "average_tensor", wraps=zero.average_tensor) as reduce,
+    ):
+        engine.update(samples(job))
+    reserved = {id(tensor) for tensor, stream in recorded if stream is zero.reduction_stream}
+    return [id(call.args[0]) in reserved for call in reduce.call_args_list if call.args[0].numel() > bucket]
+
+
 def planted_fault(folder: Path, gang: Gang) -> str:
     """The error if a module is left on the CPU."""
     job = spec(folder, "zero2")
@@ -220,7 +237,7 @@ def main(device: str, folder: Path, names: list[str]) -> None:
     gang, results = Gang(collective_timeout_seconds=600.0), {}
     cuda_accelerator.pynvml = mock.Mock(**{"nvmlDeviceGetMemoryInfo.side_effect": PermissionError("as on a MIG slice")})
     for name in names:
-        special = {"fault": planted_fault, "traffic": traffic}.get(name)
+        special = {"fault": planted_fault, "traffic": traffic, "oversized": oversized_gradients}.get(name)
         results[name] = special(folder, gang) if special else case(folder, name, gang)
         gc.collect()  # one engine at a time: sharded loading is a switch of the whole process
     if gang.is_leader:

@@ -168,3 +168,8 @@ def test_two_gpus_move_the_planned_bytes(tmp_path: Path) -> None:
         for planned, moved in ((bytes_between_ranks, sent), (bytes_through_host, copied)):
             batches = 0.1 * shape.num_parameters
             assert moved - batches <= planned(spec, shape, **sizes) <= (1 if is_exact else 1.25) * moved, spec.learner
+
+
+@pytest.mark.slow
+def test_a_large_gradient_is_not_freed_while_it_is_being_reduced(tmp_path: Path) -> None:
+    assert set(run("cuda", write_models(tmp_path), ["oversized"], num_ranks=2)["oversized"]) == {True}
