@@ -79,7 +79,7 @@ def test_a_run_of_an_earlier_release_is_resumed_and_finishes(
     after = records(run_dir)
     assert [line["iteration"] for line in after] == list(range(done + 4)), "each iteration stands once"
     assert after[:done] == before[:done]
-    assert {line["accounting"] for line in after[done + 1 :]} == {before[done].get("accounting")}
+    assert {line["accounting"] for line in after[done + 1 :]} == {before[-1].get("accounting")}
     if after[-1]["accounting"] is None:
         assert after[-1]["work"]["prefilled"] == after[-1]["tokens_prompt_pilot"] + after[-1]["tokens_prompt_main"]
     with closing(sqlite3.connect(run_dir / "allocator.sqlite")) as db:
