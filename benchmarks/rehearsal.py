@@ -122,7 +122,7 @@ def rehearse(job: dict[str, Any], folder: Path) -> dict[str, Any]:
     records = run.read_metrics().records
     assert [line.iteration for line in records] == list(range(job["spec"]["algorithm"]["maxIterations"] + 1))
     assert [line.loss for line in records[: len(before)]] == [line.loss for line in before]
-    assert records[-1].step > before[-1].step, "it took no step after the interruption"
+    assert (records[-1].step or 0) > (before[-1].step or 0), "it took no step after the interruption"
     assert not any(line.num_updates_skipped for line in records), "a gradient was not finite"
     _check_export(job["spec"]["model"], run, folder)
     figures = ("step", "grad_norm", "clip_fraction", "parity_mean_abs")
@@ -172,7 +172,8 @@ def _check_weights(model: torch.nn.Module, run: RunDirectory) -> None:
 
 
 def _load(path: str | Path) -> Any:
-    return AutoModelForCausalLM.from_pretrained(path, dtype=torch.bfloat16).float()
+    model: torch.nn.Module = AutoModelForCausalLM.from_pretrained(path, dtype=torch.bfloat16)
+    return model.float()
 
 
 def _flat(model: torch.nn.Module) -> torch.Tensor:
