@@ -2,7 +2,7 @@
 
     python -m benchmarks.studies reverse --parallel 2     # every study whose name begins like this
     python -m benchmarks.studies overlap --records runs/overlap     # repeat one, without the published records
-    python -m benchmarks.studies speedup-small-grpo --variant 'eager:allocation.exploration=0.3'
+    python -m benchmarks.studies overlap --records runs/overlap --variant 'eager:allocation.exploration=0.3'
 
 Learning rates are tuned on other seeds and held-out prompts than those of the results.
 """

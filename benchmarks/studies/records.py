@@ -30,6 +30,8 @@ class Record(BaseModel, extra="forbid"):
     """See `IterationRecord.accounting`."""
     fingerprint: str | None = None
     """See `Study.fingerprint`. None for a run from before release 0.8.0, which commit c27b528d reproduces."""
+    inputs: str | None = None
+    """Identifies the task's data and initial model, which can differ between machines."""
 
     @property
     def accuracy(self) -> float:

@@ -1,5 +1,6 @@
 """Runs the trials that a study lacks, each in a new process. An interruption loses only those that are running."""
 
+import hashlib
 import multiprocessing
 import sys
 from collections.abc import Callable
@@ -23,12 +24,17 @@ def complete(study: Study, file: Path, folder: Path, *, parallel: int = 1, only_
     running: dict[Trial, BaseProcess] = {}
     try:
         while True:
-            progress = Progress(study, read_records(file))
+            progress = Progress(study, records := read_records(file))
             waiting = [t for t in progress.missing if t not in running and (t.split == "tune" or not only_tunes)]
             for trial in waiting[: parallel - len(running)]:
-                _prepare(study, folder / study.task)
+                inputs = _prepare(study, folder / study.task)
+                if any(record.inputs != inputs for record in records.values()):
+                    raise ValueError(
+                        f"the runs in {file} did not start from the data and model in {folder / study.task}; "
+                        "give --records a new folder, to run all designs here"
+                    )
                 print(f"{study.name}: {len(progress.missing)} known runs left; starting {trial}", file=sys.stderr)
-                running[trial] = _start(_run, study, trial, folder, file)
+                running[trial] = _start(_run, study, trial, folder, file, inputs)
             if not running:
                 return progress
             ended = wait([process.sentinel for process in running.values()])  # a run has its own deadlines
@@ -39,17 +45,20 @@ def complete(study: Study, file: Path, folder: Path, *, parallel: int = 1, only_
             process.join()
 
 
-def _prepare(study: Study, task: Path) -> None:
+def _prepare(study: Study, task: Path) -> str:
+    """Prepare the task unless that is done, and return `Record.inputs`."""
     if not (task / "complete").exists():
         task.mkdir(parents=True, exist_ok=True)
         _join(_start(study.prepare, task), f"preparing {task}")
         (task / "complete").touch()
+    files = sorted([*task.glob("*.jsonl"), *task.glob("*/*.safetensors")])
+    return hashlib.sha256(b"".join(map(Path.read_bytes, files))).hexdigest()[:8]
 
 
-def _run(study: Study, trial: Trial, folder: Path, file: Path) -> None:
+def _run(study: Study, trial: Trial, folder: Path, file: Path, inputs: str) -> None:
     from benchmarks.studies.training import run_trial  # reading records needs no torch
 
-    run_trial(study, trial, folder).append_to(file)
+    run_trial(study, trial, folder).model_copy(update={"inputs": inputs}).append_to(file)
 
 
 def _start(function: Callable[..., None], *arguments: Any) -> BaseProcess:

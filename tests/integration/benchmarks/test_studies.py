@@ -151,3 +151,6 @@ def test_a_real_run_continues_from_its_checkpoint_and_is_never_repeated(tmp_path
     assert (longer.curve[:2], longer.accounting) == (first.curve, "shared_prefixes")
     assert min(first.final["greedy"], first.final["pass@2"]) > 0
     assert list(tmp_path.glob("runs/small/*/checkpoints/iteration-000002/predictor-outline*"))
+    (tmp_path / "none/train.jsonl").write_text("{}")
+    with pytest.raises(ValueError, match="did not start from the data and model"):
+        complete(replace(study, seeds=[0, 1]), tmp_path / "records.jsonl", tmp_path)

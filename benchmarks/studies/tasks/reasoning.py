@@ -1,0 +1,103 @@
+"""SmolLM2-135M calculates in steps, as in examples/reasoning.yaml. All runs start from one supervised adapter.
+
+Each seed has its own 160 held-out problems with four samples each. So sampling adds a standard error of at most .02 to
+an evaluation, and the choice of problems averages out over the seeds.
+"""
+
+import importlib
+import random
+import shutil
+from dataclasses import replace
+from itertools import chain, islice, zip_longest
+from pathlib import Path
+
+from benchmarks.job_files import Settings
+from benchmarks.studies.records import write_rows
+from benchmarks.studies.study import Design, Study, Trial, sampling, usual_settings
+
+_MODEL = "HuggingFaceTB/SmolLM2-135M-Instruct"
+_SEEDS = {"tune": range(100, 101), "eval": range(2900, 2906)}
+_POOLS = {"raftpp": 512, "grpo": 192}
+"""Training prompts. gvm_select visits each three times on average with RAFT++, and twice with GRPO's groups of 4."""
+_JOB: Settings = {
+    "model": {"path": "$TASK/warmed", "dtype": "float32", "lora": {"rank": 16, "export": "adapter"}},
+    "dataset": {"idField": "id", "useChatTemplate": False, "maxPromptTokens": 64, "promptTemplate": "Q: {prompt}\nA:"},
+    "reward": {"type": "exact", "pattern": r"(\d+)\D*$", "workers": 1},
+    "algorithm": {"maxIterations": 24, "updatesPerIteration": 1, "replay": {"responsesPerIteration": 0}},
+    "rollout": {"maxResponseTokens": 46, "stop": ["\n"], "engineArgs": {"block-size": 16}},  # counted as on a GPU
+    # The scale of the gradient depends on the design, and only Adam ignores it.
+    "learner": {"adamEpsilon": 1e-15, "maxGradNorm": 1e6, "zeroStage": 0, "microBatchTokens": 1024},
+    "evaluation": {
+        "everyIterations": 6,
+        "datasets": [{"name": "heldout", "path": "$TASK/$SPLIT-$SEED.jsonl", "temperature": 1.0, "samples": 4}],
+    },
+}
+
+
+def _prepare(folder: Path) -> None:
+    _write_problems(folder)
+    _write_warmed_adapter(folder)
+
+
+def _write_problems(folder: Path) -> None:
+    """No problem is in two files, except that all held-out sets share those of one step, of which few exist."""
+    splits = importlib.import_module("examples.reasoning.generate").draw_splits(0, num_train=4096)
+    write_rows(folder / "sft.jsonl", splits["sft"])
+    random.Random(0).shuffle(splits["train"])
+    by_steps = [iter([row for row in splits["train"] if row["prompt"].count(",") == n]) for n in range(1, 6)]
+    in_turns = chain.from_iterable(zip_longest(*by_steps))
+    pool = list(islice(filter(None, in_turns), max(_POOLS.values())))
+    for algorithm, size in _POOLS.items():
+        write_rows(folder / f"train-{algorithm}.jsonl", pool[:size])
+    one_step = [row for row in splits["eval"] if row["prompt"].count(",") == 1]
+    for split, seeds in _SEEDS.items():
+        for seed in range(seeds.start, seeds.start + 12):  # so that seeds can be added later
+            longer = [next(rows) for rows in by_steps[1:] for _ in one_step]
+            write_rows(folder / f"{split}-{seed}.jsonl", one_step + longer)
+
+
+def _write_warmed_adapter(folder: Path) -> None:
+    """The example's supervised steps. A job needs an iteration, so it has one that is too small to change a weight."""
+    from benchmarks.studies.training import train  # reading records needs no torch
+
+    settings = sampling("uniform", 1, 1) | {
+        "model.path": _MODEL,
+        "sft": {"dataset": {"path": "$TASK/sft.jsonl"}, "steps": 12, "batchSize": 16, "learningRate": 5e-4},
+        "learner.maxGradNorm": 1.0,
+        "evaluation": {},
+    }
+    study = replace(STUDIES[0], designs={"sft": Design(settings)})
+    train(study.manifest(Trial("sft", 1e-30, "eval", 0, 1), folder.parent), folder / "sft", study.sampler)
+    shutil.copytree(folder / "sft/checkpoints/final", folder / "warmed", dirs_exist_ok=True)
+
+
+def _study(algorithm: str, widths: tuple[str, ...], policies: dict[str, Design]) -> Study:
+    usual = usual_settings(algorithm)
+    uniform = {name: Design(usual[name]) for name in ("uniform-8", *widths)}
+    return Study(
+        name=f"reasoning-{algorithm}",
+        task="reasoning",
+        prepare=_prepare,
+        job=_JOB | {"algorithm.name": algorithm, "dataset.path": f"$TASK/train-{algorithm}.jsonl"},
+        designs=uniform | policies | {"gvm_select": Design(usual["gvm_select"])},
+        seeds=_SEEDS["eval"],
+        sampler="tree",
+        final={"greedy": {"temperature": 0, "samples": 1}, "pass": {"samples": 8, "passAt": [8]}},
+        tuning_seeds=_SEEDS["tune"],
+        first_rate=2e-4,
+        references=widths,
+        baseline="uniform-8",
+        target="tuned",
+    )
+
+
+_PAPER = sampling("gvm_paper", 8) | {"allocation.schedule": "two_stage", "allocation.gradNorm.source": "current"}
+_PREDICTED = Design(usual_settings("grpo")["gvm_select"], ideas=("free_predictor", "mild_choice"))
+STUDIES = [
+    _study(
+        "raftpp",
+        ("uniform-1", "uniform-2"),
+        {"gvm_paper": Design(_PAPER), "gvm": Design(usual_settings("raftpp")["gvm"])},
+    ),
+    _study("grpo", ("uniform-4", "uniform-2"), {"gvm_select+predicted": _PREDICTED}),
+]
