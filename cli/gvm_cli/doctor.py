@@ -28,7 +28,7 @@ STEPS = (
 _SUBJECTS = {
     "cluster": ("cluster",),
     "model": ("spec.model",),
-    "data": ("spec.dataset", "spec.evaluation", "spec.algorithm.promptsPerIteration"),
+    "data": ("spec.dataset", "spec.sft", "spec.evaluation", "spec.algorithm.promptsPerIteration"),
     "reward": ("spec.reward", "reward.", "spec.code"),
     "environment": ("spec.environment",),
     "volume": ("volume", "spec.storage"),

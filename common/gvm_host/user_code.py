@@ -82,7 +82,7 @@ def with_code(job: GVMTrainingJob) -> GVMTrainingJob:
     os.environ[env.WORKER_PATH] = str(folder)
     if not os.environ.get(env.CODE_DIR):
         return job
-    data = {name: _with_mounted_paths(getattr(spec, name)) for name in ("dataset", "evaluation", "allocation")}
+    data = {name: _with_mounted_paths(getattr(spec, name)) for name in ("dataset", "sft", "evaluation", "allocation")}
     return job.model_copy(update={"spec": spec.model_copy(update=data)})
 
 

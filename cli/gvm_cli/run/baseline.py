@@ -56,6 +56,8 @@ def by_content(spec: JobSpec) -> JobSpec:
     def with_digest(part: Any) -> Any:
         return part.model_copy(update={"path": _digest(part.path)})
 
+    if spec.sft and spec.sft.dataset:
+        spec = spec.model_copy(update={"sft": spec.sft.model_copy(update={"dataset": with_digest(spec.sft.dataset)})})
     evaluation = spec.evaluation.model_copy(update={"datasets": tuple(map(with_digest, spec.evaluation.datasets))})
     return spec.model_copy(
         update={"model": with_digest(spec.model), "dataset": with_digest(spec.dataset), "evaluation": evaluation}

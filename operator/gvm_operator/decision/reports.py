@@ -61,11 +61,11 @@ def result(status: JobStatus, report: Progress | None) -> str:
     if report is not None and report.phase == "Succeeded" and progress.iteration and not progress.step:
         # A learner of an earlier release may end with an unrelated warning instead.
         return report.message if report.message.startswith(UNCHANGED) else UNCHANGED
+    start = progress.sft.accuracy_after if progress.sft else None
+    after_sft = "" if start is None else f" ({start:.3f} after SFT)"
     if report is not None and report.has_stopped_early and report.message:
-        return report.message
-    accuracy = "" if progress.accuracy is None else f", accuracy {progress.accuracy:.3f}"
-    if accuracy and progress.sft and progress.sft.accuracy_after is not None:
-        accuracy += f" ({progress.sft.accuracy_after:.3f} after SFT)"
+        return report.message + after_sft
+    accuracy = "" if progress.accuracy is None else f", accuracy {progress.accuracy:.3f}{after_sft}"
     reward = f", mean reward {progress.eval_reward.text}" if progress.eval_reward else ""
     return f"{counted(progress.iteration, 'iteration')}{accuracy}{reward}"
 

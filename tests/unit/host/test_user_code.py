@@ -30,7 +30,8 @@ def _in_a_project(tmp_path, monkeypatch):
 
 def job(code, data="task/train.jsonl"):
     held_out = [{"name": "a", "path": data}]
-    return validate_job(job_with({"spec/code": code, "spec/dataset/path": data, "spec/evaluation/datasets": held_out}))
+    sets = {"spec/dataset/path": data, "spec/evaluation/datasets": held_out}
+    return validate_job(job_with({"spec/code": code, "spec/sft": {"steps": 1, "dataset": {"path": data}}} | sets))
 
 
 def test_on_one_machine_the_folder_is_used_but_only_by_workers(tmp_path):
@@ -61,7 +62,7 @@ def test_in_a_pod_the_mount_takes_its_place(tmp_path, monkeypatch, path, data, i
     monkeypatch.setenv(env.CODE_DIR, str(tmp_path / "mount"))
     spec = with_code(job({"path": path, "configMap": "task"}, data)).spec
     expected = str(tmp_path / "mount/train.jsonl") if is_mounted else data
-    assert (spec.dataset.path, spec.evaluation.datasets[0].path) == (expected, expected)
+    assert spec.dataset.path == spec.evaluation.datasets[0].path == spec.sft.dataset.path == expected
     assert os.environ[env.WORKER_PATH] == str(tmp_path / "mount")
 
 

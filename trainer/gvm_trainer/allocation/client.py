@@ -4,6 +4,7 @@ It also retries. Every change is identified by (iteration, block, key), so a rep
 """
 
 import errno
+import logging
 import time
 from collections.abc import Awaitable, Sequence
 from types import TracebackType
@@ -19,6 +20,8 @@ from gvm_trainer.allocation.journal import JournalEntry, Route
 from gvm_trainer.process import stopping
 from gvm_trainer.process.readiness import wait_for
 from gvm_trainer.process.termination import InvalidInputError, StorageError
+
+logger = logging.getLogger(__name__)
 
 
 class AllocatorError(RuntimeError):
@@ -77,6 +80,7 @@ class AllocatorClient:
         self.journal: list[JournalEntry] = []
         """The changes since the job was new or restored. Whoever saves a snapshot clears it."""
         self._has_missed_a_report = False
+        self._unknown_keys: set[str] = set()
         self._attempts, self._timeout_seconds = attempts, timeout_seconds
         self._wait = wait_exponential(multiplier=first_wait_seconds, max=15.0)
         self._http = httpx.AsyncClient(
@@ -143,6 +147,10 @@ class AllocatorClient:
         try:
             return wire.Rules.model_validate(await self._change("/rules", request))
         except RefusedError as error:
+            if request.costs and request.costs.prompt_work and self._is_unknown("promptWork", error):
+                self.journal.pop()
+                costs = request.costs.model_copy(update={"prompt_work": None})
+                return await self.rules(request.model_copy(update={"costs": costs}))
             raise InvalidInputError("spec.allocation", error.detail) from error
 
     async def gradients(self, request: wire.GradientsRequest) -> wire.GradientsResponse | None:
@@ -174,7 +182,19 @@ class AllocatorClient:
 
     async def progress(self, progress: wire.Progress) -> None:
         """Report the run's progress."""
-        await self._send("PUT", "/progress", _json(progress))
+        try:
+            await self._send("PUT", "/progress", _json(progress))
+        except RefusedError as error:
+            if progress.sft is None or not self._is_unknown("sft", error):
+                raise
+            await self.progress(progress.model_copy(update={"sft": None}))
+
+    def _is_unknown(self, key: str, error: RefusedError) -> bool:
+        """Whether a request was refused for this key, as allocators before release 0.8.0 do. Warns the first time."""
+        if key in error.detail and key not in self._unknown_keys:
+            self._unknown_keys.add(key)
+            logger.warning("the allocator works without %s, which it refuses; rebuild allocator.image", key)
+        return key in error.detail
 
     async def _report(self, route: Route, request: wire.Mutation) -> Any:
         """Send a change that training does not wait for during a stop, because the journal delivers it later."""

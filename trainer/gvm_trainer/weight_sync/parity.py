@@ -138,7 +138,7 @@ class ParityCheck:
         logger.info("%s, within the tolerance of %s", finding, tolerance)
 
     async def _further_probes(self, suspect: Sequence[Sampled]) -> list[Sampled]:
-        """In the suspect contexts, in case the fault depends on them, and in others, because equal tokens round alike."""
+        """In the suspect contexts, on which the fault may depend, and in others, because equal tokens round alike."""
         server, has_images = suspect[0].origin
         num_tokens = sum(sample.num_tokens for sample in suspect)
         num = min(int((_FEWEST_TOKENS - num_tokens) / min(num_tokens / len(suspect), PROBE_TOKENS)), _MOST_PROBES)
