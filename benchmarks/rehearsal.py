@@ -82,7 +82,7 @@ def small_job(name: str, device: Device, *, dataset: Path = DATASET, model: str 
 
 def _sizes(spec: dict[str, Any], *, scale: int) -> Settings:
     return {
-        "algorithm.maxIterations": 3 * scale,
+        "algorithm.maxIterations": 3 * scale + spec["algorithm"].get("maxStaleness", 0),  # which can delay a stop
         "algorithm.promptsPerIteration": round(3 * scale * GROUP / spec["allocation"]["samplesPerPrompt"]),
         "dataset.maxPromptTokens": 80,
         "rollout.maxResponseTokens": 4,
