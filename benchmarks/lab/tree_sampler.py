@@ -55,7 +55,7 @@ class _Tree:
             self._cache[layer] = torch.empty(self._capacity, 2, num_kv_heads, head_dim)
         cache, outputs = self._cache[layer], []
         cache[self._new] = torch.cat([key, value]).permute(2, 0, 1, 3)
-        grouped = query[0].transpose(0, 1).unflatten(1, (num_kv_heads, -1))
+        grouped = torch.unflatten(query[0].transpose(0, 1), 1, (num_kv_heads, -1))
         for queries, nodes in zip(grouped.split(_AT_A_TIME), self._contexts, strict=True):
             gathered = cache.index_select(0, nodes.clamp(min=0).flatten()).view(*nodes.shape, *cache.shape[1:])
             keys, values = gathered.permute(2, 0, 3, 1, 4)

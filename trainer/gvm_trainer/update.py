@@ -2,7 +2,6 @@
 
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
-from functools import partial
 
 import numpy as np
 
@@ -80,7 +79,9 @@ class Updater:
             suspects.extend(self._parity.suspects(list(scores), list(scores.values())))
             return not suspects
 
-        update = partial(self._collective.call, self._collective.engine.update, samples, position)
+        async def update(gate: UpdateGate) -> UpdateStats:
+            return await self._collective.call(self._collective.engine.update, samples, position, gate)
+
         gate = UpdateGate(should_stop=lambda: may_stop and stopping.is_requested())
         stats = await update(replace(gate, allows_step=agrees_with_servers))
         for suspect in suspects:

@@ -40,7 +40,7 @@ def linear(layer: Any, x: Tensor, weight: Tensor, bias: Tensor | None = None) ->
     elif len(rows) <= _VECTOR_LENGTH // 2 or not _emulates_bfloat16():
         product = layer.cpu_linear(rows, weight, bias)
     else:
-        parts = matrix.split(max(_CONVERTED_WEIGHTS // matrix.shape[1], 1))
+        parts = torch.split(matrix, max(_CONVERTED_WEIGHTS // matrix.shape[1], 1))
         product = torch.cat([_product(rows.float(), part.float()) for part in parts], dim=1)
         product = (product if bias is None else product.add_(bias)).bfloat16()
     return product if positions is None else product.index_select(0, positions)

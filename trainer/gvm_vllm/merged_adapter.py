@@ -44,7 +44,8 @@ def merged(
     left = dict(adapter)
     layers = {renamed(name.replace(_A, ".weight")): name.removesuffix(_A) for name in left if name.endswith(_A)}
     # Some files, such as GPT-2's, leave out the name of the decoder.
-    layers = {f"{layer.partition('.')[2]}.weight": layer for layer in layers.values()} | layers
+    for layer in list(layers.values()):
+        layers.setdefault(f"{layer.partition('.')[2]}.weight", layer)
     for name, weight in base:
         layer = layers.get(renamed(name), "")
         if layer + _A in left:
