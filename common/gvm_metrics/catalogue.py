@@ -374,7 +374,7 @@ LEARNER = (
         "nats",
         "Largest absolute difference of log-probabilities between servers and learner in the latest comparison.",
     ),
-    _job("gvm_parity_tolerance_nats", "gauge", "nats", "Mean difference above which the run fails."),
+    _job("gvm_parity_tolerance_nats", "gauge", "nats", "Mean difference above which the learner fails."),
     # storage.mirror, as of the last iteration.
     _job("gvm_mirror_iteration", "gauge", "iterations", "Newest checkpoint that is complete in the store; 0 if none."),
     _job("gvm_mirror_failing", "gauge", "1", "1 if the last upload failed, otherwise 0."),

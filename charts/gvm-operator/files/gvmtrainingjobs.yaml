@@ -2361,7 +2361,7 @@ spec:
                     default: 4
                   parityTolerance:
                     type: number
-                    description: 'Largest mean difference of log-probabilities per token on any server, in nats; above it the run fails. Unset: in bfloat16 or with an FP8 cache, four times the model''s
+                    description: 'Largest mean difference of log-probabilities per token on any server, in nats; above it the learner fails. Unset: in bfloat16 or with an FP8 cache, four times the model''s
                       measured rounding error and at least 0.1; in float32, 0.01 on GPUs and 0.001 on CPUs.'
                     minimum: 0
                     exclusiveMinimum: true

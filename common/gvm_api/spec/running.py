@@ -34,9 +34,9 @@ class WeightSyncSpec(SpecPart):
     """Sequences per server on which log-probabilities are compared with the learner's, if training does not do it."""
 
     parity_tolerance: Pods[Annotated[float, Field(gt=0)] | None] = None
-    """Largest mean difference of log-probabilities per token on any server, in nats; above it the run fails. Unset:
-    in bfloat16 or with an FP8 cache, four times the model's measured rounding error and at least 0.1; in float32, 0.01
-    on GPUs and 0.001 on CPUs."""
+    """Largest mean difference of log-probabilities per token on any server, in nats; above it the learner fails.
+    Unset: in bfloat16 or with an FP8 cache, four times the model's measured rounding error and at least 0.1; in
+    float32, 0.01 on GPUs and 0.001 on CPUs."""
 
 
 class StorageSpec(SpecPart):
