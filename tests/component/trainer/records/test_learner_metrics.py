@@ -114,7 +114,7 @@ def complete() -> LearnerMetrics:
     measures.set_initial_values(parity_tolerance=0.1, num_dropped=7)
     measures.follow_queues(rollout=lambda: 5.0, verifier=lambda: 2.0)
     measures.synced(seconds=0.3, num_bytes=3_000_000)
-    measures.compared(mean_abs=0.001, max_abs=0.002)
+    measures.compared(mean_abs=0.001, max_abs=0.002, tolerance=0.15)
     measures.set_allocation([6, 1, 1], [0.1, 0.5, 0.9])
     measures.show(IterationRecord(**featured(LINE)))
     measures.show(IterationRecord(**featured(LINE) | LINE))
@@ -151,6 +151,7 @@ def test_gauges_match_the_iteration_record() -> None:
     assert value(measures, "gvm_idle_fraction", role="learner") == 0.7
     assert value(measures, "gvm_rollout_unused_fraction") == 0.6
     assert value(measures, "gvm_parity_mean_abs_nats") == 0.001
+    assert value(measures, "gvm_parity_tolerance_nats") == 0.15
     assert value(measures, "gvm_queue_depth", queue="rollout") == 5
     assert value(measures, "gvm_last_iteration_timestamp_seconds") == 1_795_000_000
     assert value(measures, "gvm_max_iterations") == 100
