@@ -13,6 +13,7 @@ from prometheus_client.parser import text_string_to_metric_families
 
 from gvm_api.iteration import IterationRecord
 from gvm_api.spec import GVMTrainingJob
+from gvm_api.status import SftProgress
 from gvm_metrics.catalogue import DIFFICULTIES, LEARNER
 from gvm_metrics.registry import Registry
 from gvm_trainer.records import prometheus
@@ -115,6 +116,7 @@ def complete() -> LearnerMetrics:
     measures.follow_queues(rollout=lambda: 5.0, verifier=lambda: 2.0)
     measures.synced(seconds=0.3, num_bytes=3_000_000)
     measures.compared(mean_abs=0.001, max_abs=0.002, tolerance=0.15)
+    measures.show_sft(SftProgress(step=1, max_steps=1, loss=0.5, accuracy_before=0.1))
     measures.set_allocation([6, 1, 1], [0.1, 0.5, 0.9])
     measures.show(IterationRecord(**featured(LINE)))
     measures.show(IterationRecord(**featured(LINE) | LINE))
