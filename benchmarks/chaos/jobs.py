@@ -85,6 +85,8 @@ def write_job(folder: Path, schedule: str, *, iterations: int, on_vllm: bool, se
     spec["allocation"] = sections["allocation"]
     if sections["allocation"]["policy"] == "gvm_select" and not on_vllm:
         spec["allocation"] = sections["allocation"] | {"knownRates": {"column": "rate"}}
+    if schedule == "costly_prefill" and not on_vllm:  # groups only save what a prompt does not share with others
+        spec["dataset"]["promptTemplate"] = "{prompt}={prompt}"
     rate = 1e-4 if on_vllm else 1e-3
     spec["learner"] = {"learningRate": rate, "microBatchTokens": 512, "env": _ONE_THREAD} | sections["learner"]
     spec["storage"] = {"checkpointEveryIterations": 2}

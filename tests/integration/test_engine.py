@@ -276,7 +276,8 @@ def test_a_gate_sees_the_logprobs_of_all_ranks_and_can_refuse_the_step(run, case
 
 def test_a_stop_between_micro_batches_leaves_weights_and_optimiser_as_they_were(run):
     saved = list(run[0].glob("**/before-stop/state/*.safetensors"))
-    assert len(saved) >= len(WHOLE)
+    saved = [file for file in saved if not file.parents[2].name.endswith("-100000")]  # these have one micro-batch
+    assert {"zero0-64", "zero2-64", "zero3-64", *LORA} <= {file.parents[2].name for file in saved}
     for file in saved:
         assert file.read_bytes() == Path(str(file).replace("before-stop", "after-stop")).read_bytes()
 
@@ -460,7 +461,7 @@ def test_state_resumes_with_another_rank_count_and_zero_stage(run: tuple[Path, R
 
 
 def test_a_folder_without_a_state_is_refused(run: tuple[Path, Results]) -> None:
-    engine = cast(Engine, SimpleNamespace(engine=None, gang=SimpleNamespace(rank=0)))
+    engine = cast(Engine, SimpleNamespace(engine=None, gang=SimpleNamespace(rank=0), _tuned_reference=None))
     with pytest.raises(ValueError, match=r"nowhere has no state that this version can resume; start a new run"):
         Engine.load_state(engine, str(run[0] / "nowhere"))
 
@@ -472,7 +473,7 @@ def test_a_state_cannot_run_code(tmp_path: Path) -> None:
 
     (tmp_path / "state").mkdir()
     torch.save({"num_updates": Harmful()}, tmp_path / "state/0000.pt")
-    engine = cast(Engine, SimpleNamespace(engine=None, gang=SimpleNamespace(rank=0)))
+    engine = cast(Engine, SimpleNamespace(engine=None, gang=SimpleNamespace(rank=0), _tuned_reference=None))
     with pytest.raises(InvalidInputError, match="has no state that this version can resume"):
         Engine.load_state(engine, str(tmp_path))
     assert not (tmp_path / "harm").exists()

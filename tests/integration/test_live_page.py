@@ -248,7 +248,7 @@ def test_the_distance_from_the_reference_is_drawn_only_if_it_was_measured(run: R
         assert "eference" not in page.locator("#kl-chart").inner_text()
         with (run.folder / "metrics.jsonl").open("a") as file:
             file.write(json.dumps(metrics_line(2) | {"reference_kl": 0.02}) + "\n")
-        expect(page, "#kl-chart", "The reference is the initial model")
+        expect(page, "#kl-chart", "The reference is the model of iteration 0")
 
 
 def test_a_run_that_ends_without_an_update_does_not_promise_a_trained_model(run: Run, open_page: Open) -> None:

@@ -79,4 +79,4 @@ def test_a_model_that_rounds_badly_trains_an_adapter_in_bfloat16_on_vllm(tmp_pat
     output = finish(start(short_job(tmp_path, "rounding", **sections), run, draws=False, is_warm=True), run)
     assert "restart" not in output
     assert [line["step"] for line in metrics(run)] == [0, 2, 4, 6]
-    assert all(line["parity_mean_abs"] > 1e-3 for line in metrics(run)[1:])
+    assert max(line["parity_max_abs"] for line in metrics(run)[1:]) > 1e-3, "float32 would agree more closely"

@@ -4,14 +4,18 @@ import itertools
 import json
 import os
 import shutil
+import subprocess
+import sys
 from contextlib import chdir
 from pathlib import Path
 
 import pytest
 import torch
+import yaml
 from benchmarks.sequences import project
 from benchmarks.sequences.commands import gvm
 from real_runs import check_records, finish, kill_after, metrics, short_job, start
+from warm_python import warm_python
 
 from gvm_api.run_directory import RunDirectory
 from gvm_trainer.process import stopping
@@ -63,18 +67,27 @@ def interrupt(end, *, after_steps):
     return len(json.loads((RUN.checkpoint(0) / "loop.json").read_text())["metricsLine"]["sft"]["losses"])
 
 
-def test_stops_kills_and_a_lost_volume_do_not_change_the_result(whole, tmp_path, monkeypatch):
-    monkeypatch.chdir(tmp_path)
-    write_project({"storage.mirror": {"url": f"file://{tmp_path}/mirror"}})
+def stop_lose_the_volume_and_kill():
+    write_project({"storage.mirror": {"url": f"file://{Path.cwd()}/mirror"}})
     assert interrupt(stopping.request, after_steps=2) == 2
     succeed("export", RUN.path, "early")
     card = Path("early/README.md").read_text()
     assert "2 of 5 steps" in card
     assert "reinforcement" not in card
     shutil.rmtree("runs")
-    with monkeypatch.context() as patch:
+    with pytest.MonkeyPatch.context() as patch:
         patch.setattr(phase, "CHECKPOINT_SECONDS", 0)
         assert interrupt(lambda: os._exit(137), after_steps=2) == 3
+
+
+def test_stops_kills_and_a_lost_volume_do_not_change_the_result(whole, tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    # The lab's learners are forks, in which the mirror's client would hang if another test had started its threads.
+    variables = os.environ | {"PYTHONPATH": os.pathsep.join(sys.path)}
+    subprocess.run([*warm_python(), __file__], env=variables, check=True, timeout=600)
+    job = yaml.safe_load(Path("job.yaml").read_text())
+    del job["spec"]["storage"]["mirror"]
+    Path("job.yaml").write_text(yaml.safe_dump(job))
     assert gvm("run", "job.yaml", kill_at=2).code == 130  # after the last step, before its evaluation is recorded
     succeed("run", "job.yaml", "--set", "algorithm.maxIterations=1")
     succeed("resume", RUN.path, "--set", "algorithm.maxIterations=2")
@@ -163,3 +176,7 @@ def test_two_colocated_ranks_resume_on_real_servers(tmp_path):
     check_records(run_dir, iterations=1)
     assert metrics(run_dir)[1]["reference_kl"] == pytest.approx(0, abs=1e-9)
     assert json.loads((run_dir / "status.json").read_text())["progress"]["sft"]["step"] == 2
+
+
+if __name__ == "__main__":
+    stop_lose_the_volume_and_kill()

@@ -89,11 +89,11 @@ def stop_at(stage, call, *, loses_allocator=True, loses_servers=False, kill_at=N
     (owner, name), calls = STAGES[stage], itertools.count(1)
     method, send = getattr(owner, name), client.AllocatorClient._send_once
 
-    async def interrupted(*arguments):
+    async def interrupted(*arguments, **options):
         if next(calls) == call:
             stopping.request()
             await (asyncio.Event().wait() if loses_servers else asyncio.sleep(0.3))
-        return await method(*arguments)
+        return await method(*arguments, **options)
 
     async def unless_stopped(*arguments):
         if loses_allocator and stopping.is_requested():
