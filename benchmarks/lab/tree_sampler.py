@@ -56,7 +56,7 @@ class _Tree:
         cache, outputs = self._cache[layer], []
         cache[self._new] = torch.cat([key, value]).permute(2, 0, 1, 3)
         grouped = torch.unflatten(query[0].transpose(0, 1), 1, (num_kv_heads, -1))
-        for queries, nodes in zip(grouped.split(_AT_A_TIME), self._contexts, strict=True):
+        for queries, nodes in zip(torch.split(grouped, _AT_A_TIME), self._contexts, strict=True):
             gathered = cache.index_select(0, nodes.clamp(min=0).flatten()).view(*nodes.shape, *cache.shape[1:])
             keys, values = gathered.permute(2, 0, 3, 1, 4)
             outputs.append(scaled_dot_product_attention(queries, keys, values, nodes[:, None, None] >= 0, scale=scale))

@@ -21,8 +21,8 @@ from gvm_vllm.private_names import replace
 
 _FEWEST_WEIGHTS = 2**17
 """For smaller matrices, comparing and transposing cost more than they save."""
-_MOST_TRANSPOSED_ROWS = 256
-_VECTOR_LENGTH = 16
+_MOST_TRANSPOSED_ROWS = 64
+_VECTOR_LENGTH = 8
 """The transposed product is fastest if the number of rows is a multiple of this."""
 _CONVERTED_WEIGHTS = 2**21
 """How many weights are converted to float32 at a time, so that they stay in the cache."""
@@ -37,7 +37,7 @@ def linear(layer: Any, x: Tensor, weight: Tensor, bias: Tensor | None = None) ->
     rows, positions = distinct_rows(x)
     if matrix.dtype == torch.float32:
         product = _product(rows, matrix, bias)
-    elif len(rows) <= _VECTOR_LENGTH // 2 or not _emulates_bfloat16():
+    elif len(rows) <= _VECTOR_LENGTH or not _emulates_bfloat16():
         product = layer.cpu_linear(rows, weight, bias)
     else:
         parts = torch.split(matrix, max(_CONVERTED_WEIGHTS // matrix.shape[1], 1))
@@ -47,11 +47,11 @@ def linear(layer: Any, x: Tensor, weight: Tensor, bias: Tensor | None = None) ->
 
 
 def _product(rows: Tensor, matrix: Tensor, bias: Tensor | None = None) -> Tensor:
-    if len(rows) > _MOST_TRANSPOSED_ROWS or len(rows) < 2:
+    if len(rows) > _MOST_TRANSPOSED_ROWS:
         return torch.nn.functional.linear(rows, matrix, bias)
-    columns = rows.new_zeros(rows.shape[1], len(rows) + -len(rows) % _VECTOR_LENGTH)
-    columns[:, : len(rows)] = rows.T
-    product = (matrix @ columns).T.contiguous()[: len(rows)]
+    padding = -len(rows) % _VECTOR_LENGTH if len(rows) > _VECTOR_LENGTH else 0
+    padded = torch.constant_pad_nd(rows, (0, 0, 0, padding)) if padding else rows
+    product = (matrix @ padded.T).T.contiguous()[: len(rows)]
     return product if bias is None else product.add_(bias)
 
 
@@ -62,12 +62,12 @@ def _emulates_bfloat16() -> bool:
 
 def distinct_rows(x: Tensor) -> tuple[Tensor, Tensor | None]:
     """The distinct rows of `x`, and where each row of `x` is among them; or else `x` itself and None."""
-    bits = x.detach().view(torch.int32 if x.itemsize == 4 else torch.int16).numpy()
-    first_rows: dict[bytes, int] = {}
-    first_equal = [first_rows.setdefault(row.tobytes(), number) for number, row in enumerate(bits)]
-    if len(first_rows) == len(x):
+    if x.shape[1] * x.itemsize % 8:
         return x, None
-    firsts, positions = np.unique(first_equal, return_inverse=True)
+    bits = x.detach().contiguous().view(torch.int64).numpy()
+    _, firsts, positions = np.unique(bits.sum(axis=1), return_index=True, return_inverse=True)
+    if len(firsts) == len(x) or not np.array_equal(bits[firsts[positions]], bits):  # other rows can have the same sum
+        return x, None
     return x.index_select(0, torch.from_numpy(firsts)), torch.from_numpy(positions)
 
 

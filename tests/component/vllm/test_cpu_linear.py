@@ -29,7 +29,7 @@ def test_equal_rows_are_multiplied_once():
 
 def test_rows_with_the_same_numbers_in_another_order_are_not_confused():
     row, weight = torch.randn(256), torch.randn(512, 256)
-    x = torch.stack([row, row.flip(0), row])
+    x = torch.stack([row, row.roll(2), row])
     torch.testing.assert_close(linear(None, x, weight), x @ weight.T, atol=1e-4, rtol=1e-5)
 
 
