@@ -48,7 +48,7 @@ class WorkedRows:
     places: Sequence[tuple[int, int]]
     """For each row, the index of its set and its number there."""
     checksum: str
-    """Of all questions and responses, including held-out ones."""
+    """SHA-256 of all questions and responses, including held-out ones."""
     warnings: Sequence[str]
 
     def __iter__(self) -> Iterator[WorkedRow]:

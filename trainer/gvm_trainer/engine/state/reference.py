@@ -15,7 +15,7 @@ _FOLDER = "reference"
 
 
 class TunedReference:
-    """Those weights of a frozen copy of the policy that the policy trains: its adapter, or all."""
+    """The KL reference's copy of the trained weights: the adapter, or all weights."""
 
     def __init__(self, policy: nn.Module, frozen: nn.Module) -> None:
         self._frozen, module = frozen, getattr(frozen, "module", frozen)  # with ZeRO 3 it is a DeepSpeed engine
