@@ -73,8 +73,10 @@ class _Call:
             self._dispatcher.record_failure(server, _describe(error))
             # If no server accepted the call, one may be starting: this is limited by time, not by attempts.
             is_lost = isinstance(error, httpx.ConnectError | httpx.ConnectTimeout)
-            counts = not is_lost and (self._is_pinned or not self._dispatcher.is_to_blame(server))
-            end = CallEnd(f"rollout server {server.url}: {_describe(error)}", counts=counts)
+            suspect = server.url if not self._is_pinned and self._dispatcher.has_healthy_server() else ""
+            # A broken server is often the first with free places, and would use up the retries of the same samples.
+            counts = not is_lost and not (suspect and server.num_failures > 1)
+            end = CallEnd(f"rollout server {server.url}: {_describe(error)}", counts=counts, suspect=suspect)
         if end is not None:
             yield end
 

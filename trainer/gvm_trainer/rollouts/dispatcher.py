@@ -102,12 +102,9 @@ class Dispatcher:
         self._fleet.record_failure(server, cause)
         self._changed.set()
 
-    def is_to_blame(self, server: Server) -> bool:
-        """Whether a failure says nothing about the samples: the server has failed before, and another one is healthy.
-
-        A broken server is often the first with free places, and would use up the retries of the same samples.
-        """
-        return server.num_failures > 1 and self._fleet.is_healthy()
+    def has_healthy_server(self) -> bool:
+        """Whether any server has not failed since its last answer."""
+        return self._fleet.is_healthy()
 
     def release(self, server: Server, num_samples: int) -> None:
         """Return the places of a call."""

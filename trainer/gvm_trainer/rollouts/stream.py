@@ -41,6 +41,8 @@ class Row:
     """Sort key: the smallest is sent first. It stays the same if the sample is requested again."""
     num_failures: int = field(default=0)
     """Number of calls that accepted the sample but did not draw it."""
+    suspect: str = ""
+    """That of its last `CallEnd`."""
 
     @property
     def is_urgent(self) -> bool:
@@ -59,6 +61,9 @@ class CallEnd:
     cause: str
     counts: bool = True
     """Whether this is a failure of the samples, each of which may have a few. False if the server was lost."""
+    suspect: str = ""
+    """The server, if another one is healthy. A sample's consecutive failures there count as one, because a server that
+    breaks off after a few samples looks healthy in between."""
 
 
 class Call(Protocol):
@@ -211,7 +216,8 @@ class SampleStream:
             self._ask_again(row, end)
 
     def _ask_again(self, row: Row, end: CallEnd) -> None:
-        row.num_failures += end.counts
+        row.num_failures += end.counts and not (end.suspect and end.suspect == row.suspect)
+        row.suspect = end.suspect
         if row.num_failures > self._retries:
             _refuse(row, RolloutError(f"{end.cause} (attempt {row.num_failures}, the last)"))
             return

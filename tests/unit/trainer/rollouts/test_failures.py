@@ -90,17 +90,24 @@ def test_a_server_whose_engine_died_does_not_use_up_the_tries_while_another_draw
     assert_each_once(completions, requests)
 
 
-async def slow(body: dict[str, Any]) -> httpx.Response:
-    await asyncio.sleep(0.3)
-    return await healthy(body)
+@pytest.mark.parametrize("broken", [failing, breaking_after(1)])
+def test_a_broken_server_does_not_use_up_the_tries_while_another_is_busy(broken: Handler) -> None:
+    async def busy(body: dict[str, Any]) -> httpx.Response:
+        await until(lambda: len(servers.bodies["a"]) > 4)
+        return await healthy(body)
 
-
-def test_a_broken_server_does_not_use_up_the_tries_while_another_is_busy() -> None:
-    servers = Servers(a=failing, b=slow)
+    servers = Servers(a=broken, b=busy)
     requests = requests_for("p", 100)
 
     assert_each_once(sample(open_client(servers), requests), requests)
-    assert len(servers.bodies["a"]) > 3, "it always had room, and was tried first"
+
+
+def test_a_sample_that_breaks_every_server_is_given_up() -> None:
+    async def breaking_at_seed_0(body: dict[str, Any]) -> httpx.Response:
+        return await (breaking_after(num_samples(body) - 1) if body["rows"][0][1] == 0 else healthy)(body)
+
+    with pytest.raises(RolloutError, match="attempt 3, the last"):
+        sample(open_client(Servers(a=breaking_at_seed_0, b=breaking_at_seed_0)), requests_for("p", 100))
 
 
 def test_a_server_that_comes_back_serves_again() -> None:
