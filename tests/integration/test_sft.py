@@ -95,8 +95,14 @@ def test_stops_kills_and_a_lost_volume_do_not_change_the_result(whole, tmp_path,
     torch.testing.assert_close(weights, expected_weights, rtol=0, atol=0)
     assert figures == expected_figures
 
+    Path("seen.jsonl").write_text("".join(Path("sft.jsonl").read_text().splitlines(keepends=True)[:3]))
+    seen = "evaluation.datasets=[{name: seen, path: seen.jsonl}]"
+    outcome = succeed("resume", RUN.path, "--set", "algorithm.maxIterations=3", "--set", seen)
+    assert RUN.read_metrics().records[-1].scores["seen"].num_in_training == 3
+    assert "left out" not in outcome.stdout + outcome.stderr
+
     Path("sft.jsonl").write_text(Path("sft.jsonl").read_text().replace('"21"', '"12"'))
-    refusal = gvm("resume", RUN.path, "--set", "algorithm.maxIterations=3")
+    refusal = gvm("resume", RUN.path, "--set", "algorithm.maxIterations=4")
     assert "spec.sft: the examples are not those" in refusal.stderr
 
 

@@ -30,7 +30,7 @@ from gvm_trainer.loop import TrainingLoop
 from gvm_trainer.process.termination import as_invalid_input
 from gvm_trainer.prompts.prompt_set import PromptSet
 from gvm_trainer.prompts.tokenizer import end_of_turn
-from gvm_trainer.records.inputs import complete_inputs, describe_inputs
+from gvm_trainer.records.inputs import complete_inputs, describe_inputs, with_recorded_overlap
 from gvm_trainer.records.prometheus import LearnerMetrics
 from gvm_trainer.records.reporter import Reporter
 from gvm_trainer.records.run_directory import Records
@@ -139,6 +139,8 @@ async def lead(
             warning = await prepare(job, settings.run_dir, checkpoints, startup, inputs)
         if checkpoints.latest() is None:  # a resumed run records its job once the checkpoint has loaded
             records.keep_job(settings.job_file)
+        elif examples:
+            held_out = with_recorded_overlap(held_out, settings.run_dir)
         services = _services(spec, settings, troubles)
         outage_of = partial(startup.outage, has_worked=records.metrics.exists())
 
@@ -265,12 +267,7 @@ async def lead(
             ),
             sft=SftPhase(examples, collective, reporter) if examples else None,
             reporter=reporter,
-            warnings=[
-                *filter(None, [warning]),
-                *warnings,
-                *collective.engine.warnings,
-                *(examples.warnings if examples else ()),
-            ],
+            warnings=[*filter(None, [warning]), *warnings, *collective.engine.warnings],
         )
         async with reporter.reporting():
             for peer in (client, allocator):

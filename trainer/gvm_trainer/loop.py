@@ -166,7 +166,7 @@ class TrainingLoop:
         self.reporter.restart_stopwatch()
         with self.reporter.timed("sync", shown_as="sync" if state.iteration else "first sync"):
             await self.sync(state, version=VERSION_BEFORE_SFT if sft else None)
-        warnings = [*self.warnings, *self.policy_sync.warnings]
+        warnings = [*self.warnings, *self.policy_sync.warnings, *(sft.examples.warnings if sft else ())]
         self.reporter.running([*warnings, *remarks(self.training, self.evaluator.held_out)])
         if sft is not None:
             await sft.run(state, self.evaluator, self.checkpointer)

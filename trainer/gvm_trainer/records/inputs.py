@@ -2,6 +2,7 @@
 
 import os
 from collections.abc import Collection, Iterator, Mapping, Sequence
+from dataclasses import replace
 from pathlib import Path
 
 import numpy as np
@@ -68,6 +69,16 @@ def earlier_training(inputs: RunInputs, evaluation: Mapping[str, PromptSet]) -> 
             yield f"{path} is from a run with other training data, which may include the rows held out for {name}"
         elif trained is not None and (shared := np.isin(prompts.fingerprints, trained).sum()):
             yield f"{shared} of {len(prompts.prompts)} prompts of {name} were in the training set of {path}"
+
+
+def with_recorded_overlap(evaluation: Mapping[str, PromptSet], run_dir: Path) -> dict[str, PromptSet]:
+    """Count what the run has trained on so far, because sft only left out the sets that the run had then."""
+    if (trained := training_fingerprints(RunDirectory(run_dir))) is None:
+        return dict(evaluation)
+    return {
+        name: replace(prompts, num_in_training=int(np.isin(prompts.fingerprints, trained).sum()))
+        for name, prompts in evaluation.items()
+    }
 
 
 def write_inputs(run: RunDirectory, inputs: RunInputs, fingerprints: Sequence[int]) -> None:
