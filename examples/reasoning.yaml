@@ -15,5 +15,5 @@ spec:
   algorithm: {name: raftpp, maxIterations: 24, promptsPerIteration: 128, updatesPerIteration: 1, replay: {responsesPerIteration: 0}}
   allocation: {policy: gvm, cost: total, samplesPerPrompt: 0.5, maxSamples: 16}
   rollout: {maxResponseTokens: 46, stop: ["\n"]}
-  learner: {learningRate: 2.0e-4, adamEpsilon: 1.0e-15}
+  learner: {learningRate: 2.0e-4, adamEpsilon: 1.0e-15, microBatchTokens: 512}
   evaluation: {everyIterations: 24, datasets: [{name: heldout, path: examples/reasoning/eval.jsonl, temperature: 1.0}]}

@@ -95,15 +95,20 @@ def test_stops_kills_and_a_lost_volume_do_not_change_the_result(whole, tmp_path,
     torch.testing.assert_close(weights, expected_weights, rtol=0, atol=0)
     assert figures == expected_figures
 
-    Path("seen.jsonl").write_text("".join(Path("sft.jsonl").read_text().splitlines(keepends=True)[:3]))
-    seen = "evaluation.datasets=[{name: seen, path: seen.jsonl}]"
-    outcome = succeed("resume", RUN.path, "--set", "algorithm.maxIterations=3", "--set", seen)
-    assert RUN.read_metrics().records[-1].scores["seen"].num_in_training == 3
-    assert "left out" not in outcome.stdout + outcome.stderr
-
     Path("sft.jsonl").write_text(Path("sft.jsonl").read_text().replace('"21"', '"12"'))
-    refusal = gvm("resume", RUN.path, "--set", "algorithm.maxIterations=4")
+    refusal = gvm("resume", RUN.path, "--set", "algorithm.maxIterations=3")
     assert "spec.sft: the examples are not those" in refusal.stderr
+
+
+def test_examples_that_join_an_evaluation_set_later_count_as_trained_on(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    write_project({"evaluation.datasets": [{"name": "heldout", "path": "heldout.jsonl"}]})
+    rows = Path("sft.jsonl").read_text().splitlines(keepends=True)
+    Path("heldout.jsonl").write_text(rows[0])
+    succeed("run", "job.yaml", "--set", "algorithm.maxIterations=1")
+    Path("heldout.jsonl").write_text("".join(rows[:4]))
+    succeed("resume", RUN.path, "--set", "algorithm.maxIterations=2")
+    assert [line.scores["heldout"].num_in_training for line in RUN.read_metrics().records] == [0, 0, 3]
 
 
 def test_the_servers_get_the_model_before_and_after_under_different_versions(whole):
