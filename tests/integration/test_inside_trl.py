@@ -95,12 +95,20 @@ def test_a_second_stage_trains_on_the_replaced_rows_through_the_replaced_collato
     assert set(batches[2] + batches[3]) <= {120, 121, 122, 123}
 
 
-@pytest.mark.parametrize(
-    ("name", "value"), [("shuffle_dataset", False), ("_get_train_sampler", lambda rows: rows), ("train_dataset", [])]
-)
-def test_an_attribute_that_cannot_be_honoured_is_refused(name, value, tmp_path) -> None:
-    with pytest.raises(ValueError, match=f"^{name}: .* is not supported"):
-        train(tmp_path, config={"max_steps": 1}, then=lambda trainer: setattr(trainer, name, value))
+def test_a_replaced_data_set_that_cannot_be_chosen_from_is_refused(tmp_path) -> None:
+    with pytest.raises(ValueError, match=r"^train_dataset: list is not supported"):
+        train(tmp_path, config={"max_steps": 1}, then=lambda trainer: setattr(trainer, "train_dataset", []))
+
+
+def test_a_script_that_sets_the_order_trains_as_usual_and_is_warned_once(run, tmp_path, caplog) -> None:
+    def set_sampler(trainer):
+        trainer._get_train_sampler = lambda *_: np.repeat(range(NUM_ROWS), GROUP).tolist()
+
+    batches = train(tmp_path, config={"max_steps": 2, "shuffle_dataset": False}, then=set_sampler)
+
+    assert batches == run[0][:4]
+    named = [record.message.partition(":")[0] for record in caplog.records if record.name.startswith("gvm_trl")]
+    assert named == ["shuffle_dataset", "_get_train_sampler"]
 
 
 def test_a_threshold_that_no_reward_reaches_gets_a_warning(tmp_path, caplog) -> None:

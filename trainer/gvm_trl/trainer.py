@@ -58,6 +58,7 @@ class GVMTrainer(GRPOTrainer):  # type: ignore[misc]  # TRL has no type hints
         self._estimated: tuple[Dataset, int] | None = None
         """The data set and the group size that the selector's estimates belong to."""
         self._chosen: list[int] = []
+        self._warned_of: set[str] = set()
         self._follow_attributes()
 
     def get_train_dataloader(self) -> Any:
@@ -79,7 +80,7 @@ class GVMTrainer(GRPOTrainer):  # type: ignore[misc]  # TRL has no type hints
             self._estimated = dataset, self.num_generations
 
     def _check_attributes(self) -> None:
-        """Refuse what GRPOTrainer would honour, but choosing the prompts rules out."""
+        """Refuse a data set that prompts cannot be chosen from, and warn once about settings for their order."""
         dataset = self.train_dataset
         if not isinstance(dataset, Dataset):
             raise ValueError(f"train_dataset: {type(dataset).__name__} is not supported; give a datasets.Dataset")
@@ -88,11 +89,12 @@ class GVMTrainer(GRPOTrainer):  # type: ignore[misc]  # TRL has no type hints
                 f"train_dataset: has {len(dataset)} rows, but a batch has {self._num_groups} prompts; add rows, or "
                 "lower the batch size"
             )
-        reason = "because gvm_select decides the order of the prompts; remove it, or use GRPOTrainer"
-        if not self.shuffle_dataset:
-            raise ValueError(f"shuffle_dataset: False is not supported, {reason}")
-        if getattr(self._get_train_sampler, "__func__", None) is not GRPOTrainer._get_train_sampler:
-            raise ValueError(f"_get_train_sampler: a sampler of your own is not supported, {reason}")
+        has_own_sampler = getattr(self._get_train_sampler, "__func__", None) is not GRPOTrainer._get_train_sampler
+        orders = {"shuffle_dataset: False": not self.shuffle_dataset, "_get_train_sampler: its order": has_own_sampler}
+        for setting, is_set in orders.items():
+            if is_set and setting not in self._warned_of:
+                self._warned_of.add(setting)
+                logger.warning("%s has no effect, because gvm_select decides the order of the prompts", setting)
 
     def _generate_and_score_completions(self, inputs: list[dict[str, Any]]) -> Any:
         if self.model.training:
