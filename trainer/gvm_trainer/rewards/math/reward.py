@@ -12,6 +12,7 @@ from gvm_trainer.rewards.math import markdown, statements
 from gvm_trainer.rewards.math.answers import expected_answer, readings, single_letter
 from gvm_trainer.rewards.math.calculus import closed_form
 from gvm_trainer.rewards.math.counted_nouns import Question, without_counted_noun
+from gvm_trainer.rewards.math.digits import ascii_digits
 
 if TYPE_CHECKING:
     from gvm_trainer.rewards.pattern import AnswerPattern
@@ -48,7 +49,7 @@ class MathReward(BuiltInReward):
 
     def accepts(self, text: str, reference: str) -> bool:
         """Whether the text gives this answer."""
-        is_equal, expected = self.load(), markdown.plain(expected_answer(reference))
+        is_equal, expected = self.load(), markdown.plain(expected_answer(ascii_digits(reference)))
         if self.ignores_case and (letter := single_letter(expected)):
             return any(replace(self, ignores_case=False).accepts(text, case) for case in (letter, letter.lower()))
         longest = max(_LONGEST_ANSWER, 2 * len(expected))
@@ -66,6 +67,6 @@ class MathReward(BuiltInReward):
 
     def _readings(self, text: str) -> list[str]:
         if self.pattern is None:
-            return readings(thinking.without_tool_calls(text))
-        captured = markdown.plain(self.pattern.find(text) or "").strip()
+            return readings(ascii_digits(thinking.without_tool_calls(text)))
+        captured = markdown.plain(ascii_digits(self.pattern.find(text) or "")).strip()
         return [captured, *statements.without_remark(captured.removesuffix("."))] if captured else []

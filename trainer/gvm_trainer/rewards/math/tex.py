@@ -9,6 +9,8 @@ import re
 import unicodedata
 from typing import Any
 
+from gvm_trainer.rewards.math.digits import ascii_digits
+
 MULTIPLES = {"hundred": 10**2, "thousand": 10**3, "million": 10**6, "billion": 10**9, "trillion": 10**12}
 GREEK = {
     unicodedata.name(letter).split()[-1].lower().replace("lamda", "lambda"): letter
@@ -67,7 +69,7 @@ _SPELLINGS = {
 
 def normalise(text: str) -> str:
     """The text in plain spelling, with single spaces. Raises RecursionError for hundreds of open braces."""
-    text = unicodedata.normalize("NFC", text)
+    text = ascii_digits(unicodedata.normalize("NFC", text))
     for pattern, replacement in _REWRITTEN:
         text = re.sub(pattern, replacement, text)
     return text.strip()
