@@ -51,6 +51,11 @@ def exact_form(rows: Sequence[TaskRow], *, is_told: bool) -> tuple[str, str]:
     return "", "Reply with the answer, and nothing else."
 
 
+def as_fallback(instruction: str) -> str:
+    """The instruction, worded so that it cannot contradict the question."""
+    return instruction if _OTHERWISE in instruction else f"{_OTHERWISE} {instruction[0].lower()}{instruction[1:]}"
+
+
 def with_choice_texts(instruction: str, rows: Sequence[TaskRow]) -> str:
     """The instruction, which also asks for the text of a choice if the answers are such texts, and not letters."""
     are_texts = [row.final in row.choices.values() and row.final not in row.choices for row in rows]

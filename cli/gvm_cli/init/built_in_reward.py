@@ -6,7 +6,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import replace
 
 from gvm_api.spec.reward import Difference
-from gvm_cli.init.answer_form import IN_A_BOX, exact_form, math_form, requested_forms, with_choice_texts
+from gvm_cli.init.answer_form import IN_A_BOX, as_fallback, exact_form, math_form, requested_forms, with_choice_texts
 from gvm_cli.init.correction import correct_reward_plan
 from gvm_cli.init.plan import DataPlan, RewardPlan
 from gvm_trainer.dry_run.task.answer_kinds import AnswerKind
@@ -50,7 +50,9 @@ def built_in_reward(option: str, data: DataPlan, can_be_told: Callable[[str], bo
         examples = ["the answer alone" if form == BARE else f'"{form.around("…")}"' for form in forms]
         notes.append(f"Prompts ask for {' or '.join(examples)}.")
     elif rows:
-        notes.append("No request for a form of the answer was recognised in the prompts.")
+        notes.append("It is unknown which form of the answer the prompts ask for, if any.")
+    if instruction and data.task and data.task.unclear_request:
+        instruction = as_fallback(instruction)
     plan = RewardPlan(type=reward_type, pattern=pattern, instruction=instruction, ignore=ignore, note=why)
     if data.task and not option:
         plan = correct_reward_plan(plan, data.task)

@@ -248,6 +248,18 @@ def test_a_few_programs_among_mathematics_get_a_warning():
             asked("Put your answer in bold.", CITIES),
             "cannot tell which form of the answer the prompts ask for with 'Put",
         ),
+        (asked("Hãy giải thích rồi ghi dòng cuối là Đáp án: tên thành phố.", CITIES), "cannot tell which form"),
+        (asked("Kirjoita viimeiselle riville Vastaus: luku.", NUMBERS), "cannot tell which form"),
+        (simple("พัสดุ # ไปที่ไหน เขียนบรรทัดสุดท้ายว่า คำตอบ: ชื่อเมือง", CITIES), "cannot tell which form"),
+        *(
+            (simple("Translate line #.", [text.replace("@", city) for city in CITIES]), "0 to any other wording")
+            for text in (
+                "Morgen fahren wir mit dem Zug nach @",
+                "พรุ่งนี้เราจะนั่งรถไฟไปที่@",
+                "我们明天坐火车去@",
+                "कल हम ट्रेन से @ जाएंगे",
+            )
+        ),
         (asked("Schreibe die Antwort so: ~Lima~", CITIES), "cannot tell which form"),
         (simple("Is # even? Answer yes or no.", [True, False] * 6), "not among those that the prompt offers"),
         (simple("Which is #?\nA. x\nB. y", [0, 1] * 6), "not among those that the prompt offers"),
@@ -328,6 +340,34 @@ def test_init_corrects_a_reward_that_would_accept_wrong_answers(rows, right, wro
 def test_ordinary_mathematics_is_not_corrected(rows):
     spec, result = new_job(rows)
     assert (spec.reward.type, spec.reward.require_order, result.stderr) == ("math", None, "")
+
+
+@pytest.mark.parametrize(
+    "rows",
+    [
+        asked("Your answer is an integer between 0 and 999.", NUMBERS),
+        asked("Give the answer with two digits after the decimal point.", NUMBERS),
+        asked(r"Note: the answer lies in [0, 999], and is no $\frac{a}{b}$.", NUMBERS),
+        asked("Wähle eine dieser Abteilungen: billing oder shipping oder technical.", TEAMS),
+        simple("Which book is #?", [f"{city} is a Moveable Feast" for city in CITIES]),
+        simple("เมือง # ชื่ออะไร", [f"กรุงเทพมหานคร{letter}" for letter in "กขคงจฉชซญดตถ"]),
+        simple("City #?", ["São Paulo", "New York", "Oslo"]) + simple("City #?", ["Sao Paulo", "new-york", "OSLO."]),
+        simple("Entry #?", ["0.5", "1000", "7"]) + simple("Entry #?", [r"\frac12", "1,000", "3 + 4\n#### 7"]),
+    ],
+)
+def test_good_data_gets_no_warning(rows):
+    assert new_job(rows)[1].stderr == ""
+
+
+def test_the_instruction_does_not_contradict_a_request_that_is_not_understood():
+    spec, _ = new_job(asked("Kirjoita viimeiselle riville Vastaus: kaupunki.", CITIES))
+    assert spec.dataset.system_prompt.startswith("Unless the question asks for another form, reply")
+
+
+def test_a_rare_conflict_between_answers_is_named_without_a_warning():
+    spec, result = new_job(simple("Entry #?", range(1, 41)) + simple("Entry #?", [-1]))
+    assert result.stderr == ""
+    assert "rows 1 and 41 differ in the answer" in next(task_remarks(task_of(spec), spec.reward.resolved_parts))
 
 
 def test_the_items_of_arrays_are_called_alternatives_and_are_no_labels():

@@ -31,11 +31,15 @@ def task_remarks(task: Task, parts: Sequence[RewardPart]) -> Iterator[str]:
     """What is worth knowing about a training set, although it need not be a fault."""
     source, repeats = task.problems.rows.source, task.repeats
     if repeats.num_prompts < repeats.num_rows:
-        yield f"{repeats.num_rows:,} rows of {source} have only {counted(repeats.num_prompts, 'different prompt')}"
+        different = counted(repeats.num_prompts, "different prompt")
+        conflicts = "".join(
+            f"; rows {first} and {later} differ in the answer" for first, later in repeats.conflicts[:1]
+        )
+        yield f"{repeats.num_rows:,} rows of {source} have only {different}{conflicts}"
     if not any(part.needs_answer for part in parts):
         return
     yield from alternatives_remarks(task, parts)
-    written = ["\n".join(row.problem.written) for row in task.rows]
+    written = task.written
     if not any(row.form for row in task.rows):
         yield f"cannot tell which form of the answer the prompts of {source} ask for, if any"
     elif not any(requested_form(text, task.forms) for text in written) and (shared := recurring_sentence(written)):

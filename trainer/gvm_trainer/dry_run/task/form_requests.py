@@ -4,6 +4,7 @@ A prompt asks for a form by showing it: a box, a pair of tags, a label before a 
 contain such things too, so a form only counts if it recurs in many rows, as instructions do.
 """
 
+import os
 import re
 from collections import Counter
 from collections.abc import Collection, Iterator, Sequence
@@ -55,10 +56,10 @@ _ABOUT_FORM = re.compile(
     r"|(?:end|finish|conclude|begin|start)(?: \w+){0,3} with|bold|json|yaml|xml|tags?|brackets|braces|quotes"
     r"|parentheses|backticks|code block)\b"
 )
-_ABOUT_PLACE = re.compile(
-    r"(?i)\b(?:after|inside|within|between|followed by)\b|[<{\[#*`|~@【「『《〈〔]|=>|->|\b[A-Z]{3,}:"
-)
-"""These only describe a form if their sentence also names the answer."""
+_MARKUP = re.compile(r"(?<![\w}^])[<{\[#*`|~@](?![\s\d=-])|[【「『《〈〔]|=>|->")
+"""It only describes a form if its sentence also names the answer."""
+_LONGEST_HEADING = 20
+"""Bytes before a colon, as in "Note: ...". A later colon may be part of a line that the response should have."""
 _ABOUT_RESPONSE = re.compile(r"(?i)\b(?:answer|respon[ds]e?|reply|output|result|your|put|line|write)\b")
 _SHARE_IF_NAMED, _SHARE_OTHERWISE = 0.02, 0.1
 
@@ -90,36 +91,57 @@ def requested_form(prompt: str, recurring: Collection[Form]) -> Form | None:
     return named or next(reversed(forms), BARE if _ALONE.search(prompt) else None)
 
 
-def unclear_request(prompts: Sequence[str], recurring: Collection[Form]) -> str:
-    """A recurring sentence about the form of the response, in prompts that show no form. Empty if there is none."""
-    sentences = Counter(
-        sentence
-        for prompt in prompts
-        if requested_form(prompt, recurring) in (None, BARE)
-        for sentence in _sentences(prompt)
-        if (_ABOUT_FORM.search(sentence) and _ABOUT_RESPONSE.search(sentence))
-        or (
-            _ABOUT_PLACE.search(sentence) and _ANSWER_WORD.search(sentence) and len(re.findall(_ANY_WORD, sentence)) > 3
-        )
-    )
+def unclear_request(prompts: Sequence[str], recurring: Collection[Form], answers: Collection[str]) -> str:
+    """A recurring sentence that may be about the form of the response, in prompts that show none. Otherwise empty."""
+    forms = [requested_form(prompt, recurring) for prompt in prompts]
+    counts = _count_sentences([prompt for prompt, form in zip(prompts, forms, strict=True) if form in (None, BARE)])
     least = min(len(prompts), max(2, _SHARE_OTHERWISE * len(prompts)))
-    return next((sentence for sentence, count in sentences.most_common(1) if count >= least), "")
+    requests = (
+        sentence
+        for sentence, count in counts.most_common()
+        if count >= least
+        and (_describes_form(sentence) or (count > 1 and None in forms and _shows_label(sentence, answers)))
+    )
+    return next(requests, "")
+
+
+def _describes_form(sentence: str) -> bool:
+    if _ABOUT_FORM.search(sentence) and _ABOUT_RESPONSE.search(sentence):
+        return True
+    return bool(_MARKUP.search(sentence) and _ANSWER_WORD.search(sentence)) and len(re.findall(_ANY_WORD, sentence)) > 3
+
+
+def _shows_label(sentence: str, answers: Collection[str]) -> bool:
+    """Whether a statement in any language has a late colon, which does not introduce a list or the possible answers."""
+    parts = re.fullmatch(r"(.+)(?:: |：)([^,，、?？]+)", sentence)
+    if parts is None or len(parts[1].encode(errors="replace")) <= _LONGEST_HEADING:
+        return False
+    return sum(answer.casefold() in parts[2].casefold() for answer in answers if len(answer) > 1) < 2
 
 
 def recurring_sentence(prompts: Sequence[str]) -> str:
     """The longest sentence that most prompts share and that may be an instruction. Empty if there is none."""
-    counts = Counter(
+    shared = [
         sentence
-        for prompt in prompts
-        for sentence in _sentences(prompt)
-        if len(re.findall(_ANY_WORD, sentence)) > 1 and not sentence.endswith(("?", "？"))
-    )
-    shared = [sentence for sentence, count in counts.items() if count > max(1, len(prompts) / 2)]
+        for sentence, count in _count_sentences(prompts).items()
+        if count > max(1, len(prompts) / 2)
+        and len(re.findall(_ANY_WORD, sentence)) > 1
+        and not sentence.endswith(("?", "？"))
+    ]
     return max(sorted(shared), key=len, default="")
 
 
-def _sentences(prompt: str) -> set[str]:
-    return {sentence.strip() for sentence in re.split(r"(?<=[.?!])\s|(?<=[。？！।])|\n", prompt)}
+def _count_sentences(prompts: Sequence[str]) -> Counter[str]:
+    """How many prompts have each sentence. Their common end counts as one, because Thai, say, has no full stops."""
+    counts = Counter(sentence for prompt in prompts for sentence in dict.fromkeys(_sentences(prompt)))
+    end = os.path.commonprefix([prompt.rstrip()[::-1] for prompt in prompts])[::-1]  # noqa: RUF071 (no paths)
+    if end and end[-1] not in ".?!。？！।":
+        counts[_sentences(end)[-1]] = len(prompts)
+    return counts
+
+
+def _sentences(prompt: str) -> list[str]:
+    return [sentence.strip() for sentence in re.split(r"(?<=[.?!؟])\s|(?<=[。？！।])|\n", prompt)]
 
 
 def _shown_forms(prompt: str) -> Iterator[tuple[Form, str]]:

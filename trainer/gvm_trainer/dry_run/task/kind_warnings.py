@@ -6,7 +6,7 @@ from typing import Any
 
 from gvm_api.errors import SpecWarning
 from gvm_api.spec.reward import RewardPart
-from gvm_trainer.dry_run.task.answer_kinds import AnswerKind, are_padded_digits, need_all_items
+from gvm_trainer.dry_run.task.answer_kinds import AnswerKind, are_padded_digits, has_free_wording, need_all_items
 from gvm_trainer.dry_run.task.sample import Task, TaskRow
 from gvm_trainer.prompts.cells import ITEMS
 from gvm_trainer.rewards.built_in import references
@@ -31,6 +31,15 @@ def kind_warnings(part: RewardPart, task: Task) -> Iterator[str]:
             if kind == AnswerKind.LIST
             else "remove such rows, or use a reward of your own (--reward for gvm init)",
         )
+    elif part.type != "math" and not task.labels:
+        worded = [row for row in rows if row.kind == AnswerKind.PLAIN and has_free_wording(row.final, row.text)]
+        if 3 * len(worded) > len(rows):
+            yield SpecWarning(
+                "spec.reward",
+                f"the answer has several words {task.where(worded)} ({worded[0].final!r:.60}), and {part.type} gives 0 "
+                "to any other wording",
+                "if another can be right, use a reward of your own (--reward for gvm init)",
+            )
     words = [row for row in rows if row.kind == AnswerKind.PLAIN and row.final == references(row.problem.answer)[0]]
     if part.type == "math" and 2 * len(words) > len(rows):
         yield SpecWarning(
@@ -44,7 +53,7 @@ def kind_warnings(part: RewardPart, task: Task) -> Iterator[str]:
         fix = "write each list as one text, or use a reward of your own (--reward for gvm init)"
         yield SpecWarning("spec.reward", fault, fix)
     if part.type == "math" and are_padded_digits([row.final for row in rows]):
-        padded = max((row.final for row in rows if row.final.startswith("0")), key=len)
+        padded = max((row.final for row in rows if int(row.final[0]) == 0), key=len)
         yield SpecWarning("spec.reward", f"math ignores the leading zeros of {padded!r:.60}", "use type exact")
     in_json = [row for row in rows if row.kind.is_comparable and _JSON.fullmatch(row.final)]
     if part.type != "math" and 2 * len(in_json) > len(rows):

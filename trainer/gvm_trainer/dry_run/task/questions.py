@@ -6,7 +6,7 @@ from collections.abc import Iterator
 
 from gvm_api.errors import SpecWarning
 from gvm_api.figures.wording import counted
-from gvm_trainer.dry_run.task.form_requests import unclear_request
+from gvm_trainer.dry_run.task.kind_warnings import CHANCE
 from gvm_trainer.dry_run.task.sample import Task, TaskRow
 from gvm_trainer.prompts.cells import folded
 from gvm_trainer.rewards.math.answers import single_letter
@@ -21,9 +21,9 @@ _FEWEST_ROWS = 10
 
 
 def conflict_warnings(task: Task) -> Iterator[str]:
-    """A warning if equal prompts have different answers, so that a part of the question may be missing."""
+    """A warning if equal prompts often have different answers, so that a part of the question may be missing."""
     rows, repeats = task.problems.rows, task.repeats
-    if repeats.conflicts:
+    if len(repeats.conflicts) > CHANCE * repeats.num_rows:
         earlier, later = repeats.conflicts[0]
         yield SpecWarning(
             f"{task.problems.field_name}.promptField",
@@ -46,8 +46,7 @@ def instruction_warnings(task: Task) -> Iterator[str]:
 
 def form_warnings(task: Task) -> Iterator[str]:
     """A warning if the rows, or the job's templates, seem to ask for a form of the answer that is not recognised."""
-    in_rows = unclear_request(["\n".join(row.problem.written) for row in task.rows], task.forms)
-    if request := in_rows or unclear_request([row.text for row in task.rows], task.forms):
+    if request := task.unclear_request:
         yield SpecWarning(
             "spec.reward",
             f"cannot tell which form of the answer the prompts ask for with {request!r:.160}",

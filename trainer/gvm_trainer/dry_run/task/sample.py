@@ -6,8 +6,14 @@ from dataclasses import dataclass
 from functools import cached_property
 from typing import NamedTuple
 
-from gvm_trainer.dry_run.task.answer_kinds import AnswerKind, answer_kind, final_answer, recurring_labels
-from gvm_trainer.dry_run.task.form_requests import recurring_forms, requested_form
+from gvm_trainer.dry_run.task.answer_kinds import (
+    AnswerKind,
+    answer_kind,
+    are_same_answer,
+    final_answer,
+    recurring_labels,
+)
+from gvm_trainer.dry_run.task.form_requests import recurring_forms, requested_form, unclear_request
 from gvm_trainer.dry_run.task.forms import BARE, Form
 from gvm_trainer.prompts.cells import Message
 from gvm_trainer.prompts.problems import Problem, Problems
@@ -15,6 +21,8 @@ from gvm_trainer.prompts.template import apply_template, with_system_prompt
 from gvm_trainer.rewards.math.grammar import split_choice
 
 _NUM_SAMPLED, _MOST_COUNTED = 500, 100_000
+_MOST_COMPARED = 1000
+"""After this many conflicts, answers are only compared as text, which is faster."""
 _END_CHARACTERS = 3000
 """Instructions stand at the start or the end of a long message."""
 _CHOICE = re.compile(r"(?:^|(?<=\s))\(?([A-J])[.):] *(.+?)(?=,? +\(?[B-J][.):]|\s*$)", re.MULTILINE)
@@ -67,6 +75,18 @@ class Task:
         return recurring_forms([_prompt_text(self._messages(problem)) for problem in self._sample])
 
     @cached_property
+    def written(self) -> list[str]:
+        """The text of each of `rows` without the job's templates."""
+        return [_prompt_text([{"role": "user", "content": text} for text in row.problem.written]) for row in self.rows]
+
+    @cached_property
+    def unclear_request(self) -> str:
+        """A sentence of the rows, or else of the job's templates, that may ask for a form that is not recognised."""
+        answers = {row.final for row in self.rows}
+        in_rows = unclear_request(self.written, self.forms, answers)
+        return in_rows or unclear_request([row.text for row in self.rows], self.forms, answers)
+
+    @cached_property
     def repeats(self) -> Repeats:
         """Repeated prompts among the first rows. With images, which would have to be decoded, only a few are read."""
         numbers = self.problems.rows.numbers[: _NUM_SAMPLED if self.problems.images else _MOST_COUNTED]
@@ -76,7 +96,10 @@ class Task:
             answer = hash(str(problem.answer).strip())
             prompt = hash((problem.texts, repr(problem.tools), repr(problem.variables)))
             number, first_answer = first_rows.setdefault(prompt, (problem.number, answer))
-            if answer != first_answer:
+            if answer == first_answer:
+                continue
+            first = self.problems.at(number) if len(conflicts) < _MOST_COMPARED else None
+            if first is None or not are_same_answer(first.answer, problem.answer):
                 conflicts.append((number, problem.number))
         return Repeats(num_rows, len(first_rows), conflicts)
 
@@ -90,7 +113,7 @@ class Task:
         elif form and messages[-1]["role"] == "assistant" and messages[-1]["content"].rstrip().endswith(form.before):
             form = Form("", form.after)  # the response continues that message
         row = TaskRow(problem, messages, text, form, final, answer_kind(problem.answer, " ".join(problem.texts)))
-        if row.kind == AnswerKind.PROSE and final in self._labels:
+        if row.kind == AnswerKind.PROSE and final in self.labels:
             return row._replace(kind=AnswerKind.PLAIN)
         # Only `math` takes both "B" and "Oslo" for "B. Oslo".
         return row._replace(kind=AnswerKind.MATHEMATICS) if split_choice(final[:200])[0] in row.choices else row
@@ -107,7 +130,8 @@ class Task:
         return list(filter(None, map(self.problems.at, numbers[:_NUM_SAMPLED])))
 
     @cached_property
-    def _labels(self) -> list[str]:
+    def labels(self) -> list[str]:
+        """See `recurring_labels`."""
         return recurring_labels([final_answer(problem.answer) for problem in self._sample])
 
     def _messages(self, problem: Problem) -> list[Message]:
