@@ -2,12 +2,15 @@
 
 from collections.abc import Iterator
 
+from gvm_api.cost import ModelSize
+from gvm_api.job_file.recommended import MIN_VISITS, POLICY
 from gvm_api.job_file.training_warnings import allocation_advice
 from gvm_api.rounds import usual_width
 from gvm_api.spec import BUILT_IN, DataSpec, JobSpec, PolicyFacts
+from gvm_cli.model_configuration import configuration_here
 
-MIN_VISITS = 2
-"""With fewer visits per prompt, most choices are among prompts about which nothing is known."""
+_TINY_MODEL = 1_000_000
+"""Parameters up to which policy gvm was measured to work without `cost: total` (benchmarks/results/studies.md)."""
 
 
 def efficiency_advice(spec: JobSpec, *, asks_hub: bool) -> Iterator[str]:
@@ -42,12 +45,17 @@ def repeats_advice(spec: JobSpec, num_prompts: int) -> str:
 
 def _policy_advice(spec: JobSpec, num_prompts: int, *, is_counted: bool) -> Iterator[str]:
     if _predicts_for_raft(spec) and _are_visits_rare(spec, num_prompts):
-        if spec.allocation.cost != "total":
+        if spec.allocation.cost != "total" and not _is_tiny(spec):
             yield "policy gvm suits RAFT on prompts that rarely come back; set allocation.cost: total with it"
     elif _predicts_for_raft(spec) and not is_counted:
         yield f"unless the data has more than {_most_prompts(spec):,.0f} rows, {allocation_advice(spec)}"
     elif advice := allocation_advice(spec):
         yield advice
+
+
+def _is_tiny(spec: JobSpec) -> bool:
+    configuration = configuration_here(spec.model)
+    return bool(configuration and ModelSize.of(configuration).num_parameters <= _TINY_MODEL)
 
 
 def _most_prompts(spec: JobSpec) -> float:
@@ -77,11 +85,8 @@ def _num_visits(spec: JobSpec) -> float:
 
 
 def _fix(spec: JobSpec) -> str:
-    policy = "" if spec.allocation.selects else ", with policy gvm_select"
-    fix = f"if you have known rates from a column or an earlier run, set allocation.knownRates{policy}"
-    if spec.algorithm.family == "raft" and spec.allocation.selects:
-        return f"{fix}; otherwise RAFT may do better with policy gvm, which predicts them (docs/convergence.md)"
-    return fix
+    policy = "" if spec.allocation.selects else f", with policy {POLICY}"
+    return f"if you have known rates from a column or an earlier run, set allocation.knownRates{policy}"
 
 
 def _num_held_out(spec: JobSpec) -> int:

@@ -72,6 +72,7 @@ def init(
     from gvm_cli.init.check import check_new_job
     from gvm_cli.init.data import plan_data
     from gvm_cli.init.reward import check_option, choose_algorithm, choose_reward
+    from gvm_cli.init.token_counts import with_token_counts
     from gvm_cli.init.tokenizer import can_take_instruction, read_tokenizer, takes_system_prompt
 
     try:
@@ -94,7 +95,9 @@ def init(
             plan = replace(plan, template=f"{plan.template} {chosen.instruction}")
             chosen = replace(chosen, instruction="")
         algorithm = choose_algorithm(algorithm, chosen, has_gpus=gpus > 0)
-        text, sizes = sized_job(Recipe(model=policy, data=plan, reward=chosen, algorithm=algorithm, lora=lora), machine)
+        recipe = Recipe(model=policy, data=plan, reward=chosen, algorithm=algorithm, lora=lora)
+        plan = with_token_counts(recipe, tokenizer)
+        text, sizes = sized_job(replace(recipe, data=plan), machine)
         spec = parse_job(text, source="the new job").spec
         findings = list(check_new_job(spec, plan.task, chosen, tokenizer)) if plan.task else []
         replace_file(file, text)
@@ -103,7 +106,7 @@ def init(
     source = "" if plan.lengths else " (not checked)"
     answers = f"answers from {plan.answer!r}" if plan.answer else "no answers"
     typer.echo(f"wrote {file} with questions from column {plan.question!r} and {answers}{source}.")
-    for note in (chosen.note, *plan.notes, *sizes):
+    for note in (chosen.note, *plan.notes, plan.evaluation_note, *sizes):
         typer.echo(printable(note))
     for finding in findings:
         if finding.kind == "shown":

@@ -1,6 +1,7 @@
 """Reads a data set as the learner will, and decides how a new job uses it."""
 
 import math
+import random
 from collections.abc import Collection, Iterator
 from dataclasses import replace
 
@@ -20,6 +21,7 @@ from gvm_trainer.prompts.row_images import RowImages
 from gvm_trainer.prompts.rows import Rows, check_path, open_rows
 
 _NUM_ANSWERS, _NUM_EXAMPLES = 1000, 3
+_NUM_TOKENISED = 1000
 _MAX_HUB_ROWS = 40_000
 """More than an iteration considers."""
 _MAX_IMAGE_ROWS = 500
@@ -95,8 +97,8 @@ def _plan_without_reading(plan: DataPlan, num_held_out: int, cause: ValueError) 
         notes=[
             f"The data set could not be read ({cause}), so it is assumed to be large, and was not searched for images "
             "or known rates.",
-            f"{num_held_out} rows are held out for evaluation.",
         ],
+        evaluation_note=f"{num_held_out} rows are held out for evaluation.",
     )
 
 
@@ -121,35 +123,45 @@ def _with_evaluation(plan: DataPlan, training: Problems, total_rows: int, most: 
 
     `training` may have only the first of its `total_rows`. Rows with the same prompt count as one.
     """
-    prompts = [(hash(problem.texts), sum(map(len, problem.texts))) for problem in training]
-    lengths, num_read = dict(prompts), len(training.rows.rows)
+    prompts = [(hash(problem.texts), (sum(map(len, problem.texts)), problem.number)) for problem in training]
+    different, num_read = dict(prompts), len(training.rows.rows)
     # Rows that were not read are taken to have new prompts too, unless the last ones that were read had none.
-    has_new = len(dict(prompts[: len(prompts) * 3 // 4])) < len(lengths)
+    has_new = len(dict(prompts[: len(prompts) * 3 // 4])) < len(different)
     total_rows = total_rows if has_new else num_read
-    num_different = (num_read - len(prompts) + len(lengths)) * total_rows // num_read
+    num_different = (num_read - len(prompts) + len(different)) * total_rows // num_read
     notes = list(plan.notes)
-    if len(lengths) < len(prompts):
-        different = counted(len(lengths), "different prompt")
-        notes.append(f"{len(prompts):,} rows have only {different}, and the budget counts each of them once.")
+    if len(different) < len(prompts):
+        distinct = counted(len(different), "different prompt")
+        notes.append(f"{len(prompts):,} rows have only {distinct}, and the budget counts each of them once.")
     splits = _other_splits(training) if is_here(training.data) else ()
     for source, num_rows in (*splits, (training, num_different // 10)):
         share_read = num_read / total_rows if source is training else 1.0
         held_out = source.spread(math.ceil(share_read * min(num_rows, most)))
-        kept = lengths.keys() - set(map(hash, held_out))
-        if held_out and 2 * len(kept) >= len(lengths):  # not so if the split repeats the training questions
+        kept = different.keys() - set(map(hash, held_out))
+        if held_out and 2 * len(kept) >= len(different):  # not so if the split repeats the training questions
             split = {} if source is training else {"split": source.data.split}
             rows = counted(len(held_out) if share_read == 1 else min(num_rows, most), "row")
             origin = f" of the split {source.data.split}" if split else ""
-            notes.append(f"Evaluation uses {rows}{origin}, whose questions are not trained on.")
-            plan = replace(plan, evaluation={**split, "holdOut": min(num_rows, most)})
+            plan = replace(
+                plan,
+                evaluation={**split, "holdOut": min(num_rows, most)},
+                evaluation_note=f"Evaluation uses {rows}{origin}, whose questions are not trained on.",
+                held_out=list(filter(None, map(source.at, held_out.values()))),
+            )
             break
     else:
-        source, kept = training, set(lengths)
-        notes.append(
-            "There are too few questions to hold any out, so accuracy is not measured; add spec.evaluation for that."
-        )
-    num_prompts = len(kept) * total_rows // num_read
-    return replace(plan, lengths=sorted(lengths[key] for key in kept), num_prompts=num_prompts, notes=notes), source
+        source, kept = training, set(different)
+        note = "There are too few questions to hold any out, so accuracy is not measured; add spec.evaluation for that."
+        plan = replace(plan, evaluation_note=note)
+    by_length = sorted(different[key] for key in kept)
+    drawn = random.Random(0).sample(by_length, min(len(kept), _NUM_TOKENISED))
+    return replace(
+        plan,
+        lengths=[length for length, _ in by_length],
+        sample=list(filter(None, map(training.at, sorted(number for _, number in drawn)))),
+        num_prompts=len(kept) * total_rows // num_read,
+        notes=notes,
+    ), source
 
 
 def _other_splits(training: Problems) -> Iterator[tuple[Problems, int]]:

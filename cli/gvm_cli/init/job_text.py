@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import Any
 
 from gvm_api import names
-from gvm_api.rounds import GROUP
+from gvm_api.job_file.recommended import group_size
 from gvm_api.spec import JobSpec
 from gvm_cli.init.plan import Fields
 
@@ -102,7 +102,7 @@ def _entry(path: str, fields: Fields) -> Iterator[str]:
 
 def _comment(path: str, fields: Fields) -> str:
     if path == "allocation.policy":
-        width = GROUP if fields["algorithm.name"] == "grpo" else 1
+        width = group_size(fields["algorithm.name"])
         num_samples = fields["algorithm.promptsPerIteration"] * fields["allocation.samplesPerPrompt"]
         num_prompts = max(1, round(num_samples / width))
         rates = ", without knownRates" if "allocation.knownRates" in fields else ""

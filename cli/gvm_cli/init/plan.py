@@ -44,8 +44,15 @@ class DataPlan:
     """A few rows to try the user's function on."""
     evaluation: Mapping[str, str | int] = field(default_factory=dict)
     """The fields in which the evaluation set differs from the training set. Empty: there is none."""
+    evaluation_note: str = ""
     lengths: Sequence[int] = ()
     """Characters of the different training prompts that were read, without the templates, in ascending order."""
+    sample: Sequence["Problem"] = ()
+    held_out: Sequence["Problem"] = ()
+    """A random sample of those prompts, and the prompts of the evaluation."""
+    tokens: Sequence[int] = ()
+    shortest_held_out: int = 0
+    """Tokens of the sample in ascending order, and of the shortest held-out prompt. They need a tokenizer."""
     num_prompts: int = 0
     """Number of training prompts, with repeated rows counted once. Only a lower bound unless `is_counted`."""
     is_counted: bool = False

@@ -1,18 +1,14 @@
 """The fields of a new job that do not depend on its layout: data, reward, algorithm, budget and evaluation. Pure."""
 
-import bisect
 import math
 from dataclasses import dataclass
 
-from gvm_api.rounds import GROUP
-from gvm_cli.init.clipping import max_grad_norm
+from gvm_api.job_file.recommended import CHOSEN_SHARE, group_size, recommended_settings
+from gvm_cli.init.lengths import context_tokens, prompt_limit
 from gvm_cli.init.model import Model
 from gvm_cli.init.plan import DataPlan, Fields, RewardPlan
 from gvm_cli.plan.remedies import LORA_LEARNING_RATE
 
-_CHARACTERS_PER_TOKEN = 2
-"""Low on purpose: prose has about four, but formulas and numbers fewer, and the templates add tokens."""
-_CONSIDERED_PER_CHOSEN = 8
 _MAX_SAMPLES_PER_PROMPT = 100
 """25 passes with groups of four. Published runs of GRPO lose almost nothing by that many (arXiv 2509.25300)."""
 _MIN_SAMPLES_PER_UPDATE = 128
@@ -35,8 +31,10 @@ class Recipe:
 
 def recipe_fields(recipe: Recipe, num_gpus: int) -> Fields:
     """A complete job for CPUs. One for GPUs still needs a layout."""
-    prompt_tokens, response_tokens = _lengths(recipe, num_gpus)
-    reward, budget = recipe.reward, _budget(recipe, num_gpus, prompt_tokens)
+    prompt_tokens, num_prompts = prompt_limit(recipe.model, recipe.data, has_gpus=num_gpus > 0)
+    response_tokens = _response_limit(recipe, num_gpus, prompt_tokens)
+    reward, budget = recipe.reward, _budget(recipe, num_gpus, num_prompts)
+    recommended = recommended_settings(recipe.algorithm, budget["allocation.samplesPerPrompt"])
     rate, lora_rate = (1e-6, LORA_LEARNING_RATE) if num_gpus else (1e-5, 1e-4)
     fields: Fields = {
         "model.path": recipe.model.path,
@@ -51,19 +49,13 @@ def recipe_fields(recipe: Recipe, num_gpus: int) -> Fields:
         "reward.ignore": list(reward.ignore) or None,
         "reward.requireOrder": reward.require_order or None,
         "reward.acceptThreshold": reward.threshold,
-        "algorithm.name": recipe.algorithm,
-        "algorithm.replay": {"responsesPerIteration": 0} if recipe.algorithm == "grpo" else None,
-        "allocation.policy": "gvm_select",
-        "allocation.cost": None if recipe.algorithm == "grpo" else "total",  # RAFT++ chooses its width and replay
-        **budget,
-        "allocation.knownRates": {"column": recipe.data.rates} if recipe.data.rates else None,
-        "allocation.measureVariance": False,
         "rollout.replicas": 1,
         "rollout.maxResponseTokens": response_tokens,
         "learner.learningRate": lora_rate if recipe.lora else rate,
         "learner.warmupSteps": 10 if num_gpus else None,
-        "learner.adamEpsilon": 1e-15,
-        "learner.maxGradNorm": max_grad_norm(budget["allocation.samplesPerPrompt"] / _width(recipe)),
+        **{f"{section}.{name}": value for section, values in recommended.items() for name, value in values.items()},
+        **budget,
+        "allocation.knownRates": {"column": recipe.data.rates} if recipe.data.rates else None,
         "learner.microBatchTokens": max(8192, prompt_tokens + response_tokens),
         **_evaluation(recipe, num_gpus),
         "storage.accessModes": ["ReadWriteOnce"],
@@ -89,37 +81,16 @@ def _prompt(recipe: Recipe) -> Fields:
     }
 
 
-def _lengths(recipe: Recipe, num_gpus: int) -> tuple[int, int]:
-    """The limits of prompts, with room for 95 % of them, and of responses."""
-    lengths, model = recipe.data.lengths, recipe.model
-    context = model.longest_sequence or (32_768 if model.thinks or recipe.data.images else 4096)
-    text = 1 << (lengths[len(lengths) * 95 // 100] // _CHARACTERS_PER_TOKEN).bit_length() if lengths else 0
-    text = min(max(1024 if num_gpus else 256, text), context // 2, 16_384 if num_gpus else 4096)
-    prompt = min(text + recipe.data.images_per_prompt * model.tokens_per_image, context * 7 // 8)
-    on_gpus, on_cpus = (recipe.thinking_tokens, 2048) if model.thinks else (3072, 256)
-    return prompt, min(on_gpus if num_gpus else on_cpus, context - prompt)
+def _response_limit(recipe: Recipe, num_gpus: int, prompt_tokens: int) -> int:
+    on_gpus, on_cpus = (recipe.thinking_tokens, 2048) if recipe.model.thinks else (3072, 256)
+    return min(on_gpus if num_gpus else on_cpus, context_tokens(recipe.model, recipe.data) - prompt_tokens)
 
 
-def num_short_prompts(data: DataPlan, prompt_tokens: int) -> int:
-    """How many of the prompts that were read are safely within this limit."""
-    return bisect.bisect(data.lengths, _CHARACTERS_PER_TOKEN * prompt_tokens)
-
-
-def _width(recipe: Recipe) -> int:
-    """Samples of each chosen prompt."""
-    return GROUP if recipe.algorithm == "grpo" else 1
-
-
-def _budget(recipe: Recipe, num_gpus: int, prompt_tokens: int) -> Fields:
+def _budget(recipe: Recipe, num_gpus: int, num_rows: int) -> Fields:
     """More GPUs get larger batches, which shorten the share of the wait for the longest response."""
-    data, width = recipe.data, _width(recipe)
-    num_rows = data.num_prompts or 2**20
-    if data.lengths:
-        num_rows = num_rows * num_short_prompts(data, prompt_tokens) // len(data.lengths)
+    width = group_size(recipe.algorithm)
     wanted = min(num_gpus, 4) * (512 if recipe.model.thinks else 1024) or 128
-    num_prompts = max(
-        1, min(_CONSIDERED_PER_CHOSEN * wanted // width, num_rows - num_rows // 10)
-    )  # more may be too long
+    num_prompts = max(1, min(int(wanted / CHOSEN_SHARE / width), num_rows - num_rows // 10))  # more may be too long
     per_prompt = min(round(wanted / num_prompts, 3), width / 2)
     num_samples, num_iterations, num_updates = num_prompts * per_prompt, 20, min(4, num_prompts)
     if num_gpus:

@@ -11,9 +11,10 @@ from gvm_cli.init.cpu_sizing import sized_for_cpus
 from gvm_cli.init.grace_period import grace_period
 from gvm_cli.init.job_text import job_text
 from gvm_cli.init.layout import cheapest_layout, node_gibibytes, unsized_layout, with_fields
+from gvm_cli.init.lengths import prompt_limit
 from gvm_cli.init.machine import Machine
 from gvm_cli.init.plan import Fields
-from gvm_cli.init.recipe import Recipe, num_short_prompts, recipe_fields
+from gvm_cli.init.recipe import Recipe, recipe_fields
 from gvm_cli.init.resources import DISK, sized_resources
 from gvm_cli.job_advice import repeats_advice
 from gvm_cli.plan.estimate import estimate
@@ -177,11 +178,11 @@ def _budget_notes(recipe: Recipe, spec: JobSpec, machine: Machine) -> Iterator[s
         f"samples, of up to {spec.rollout.max_response_tokens:,} tokens"
         f"{' because the model thinks' if recipe.model.thinks else ''}. {per_prompt}"
     )
-    limit = spec.dataset.max_prompt_tokens
-    if (num_short := num_short_prompts(data, limit)) < 0.9 * len(data.lengths):
+    limit, num_short = prompt_limit(recipe.model, data, has_gpus=machine.num_gpus > 0)
+    if num_short < 0.9 * data.num_prompts:
         yield (
-            f"{1 - num_short / len(data.lengths):.0%} of the prompts may be longer than maxPromptTokens ({limit:,}), "
-            "and the batch is sized without them. If the run drops fewer, raise promptsPerIteration."
+            f"{1 - num_short / data.num_prompts:.0%} of the prompts may be longer than maxPromptTokens ({limit:,}), "
+            "and the batch is sized without them. gvm validate counts them."
         )
     if advice := repeats_advice(spec, data.num_prompts):
         yield f"Its {advice}."

@@ -2,16 +2,16 @@
 
 from dataclasses import dataclass
 
+from gvm_api.job_file.recommended import CHOSEN_SHARE, MIN_VISITS, POLICY
+from gvm_api.job_file.training_warnings import allocation_advice
 from gvm_api.load import InvalidJobError, validate_job
 from gvm_api.spec import GVMTrainingJob, JobSpec
 from gvm_api.spec.training import MAX_PROMPTS, WITH_BASELINES
 from gvm_api.trial import Forecast, Probe
-from gvm_cli.job_advice import MIN_VISITS, repeats_advice
+from gvm_cli.job_advice import repeats_advice
 
 _WORTH_IT = 1.15
 """With a smaller ceiling, choosing prompts does not pay."""
-_SELECTED = 0.125
-"""Samples per prompt for gvm_select, which does best if it can choose one prompt in eight."""
 
 
 Fields = dict[str, str | float | None]
@@ -27,10 +27,13 @@ class Advice:
 
 
 def advise(job: GVMTrainingJob, probe: Probe) -> Advice:
-    """The design with the lowest forecast cost. What the probe cannot decide is left as the job has it."""
+    """The design with the lowest forecast cost, unless the job has the recommended one. The rest stays as it is."""
     forecast, spec, algorithm = probe.forecast, job.spec, job.spec.algorithm
     if forecast is None:
         return Advice(settings={}, reasons=[_too_few(probe)])
+    if spec.allocation.selects and not allocation_advice(spec):
+        remarks = _remarks(job, {}, probe.num_training_prompts)
+        return Advice(settings={}, reasons=["the job already has the recommended allocation", *remarks])
     if algorithm.needs_groups and algorithm.name not in WITH_BASELINES:
         return Advice(settings={}, reasons=[f"{algorithm.name} needs groups; the savings are those of name: grpo"])
     if algorithm.family == "raft":
@@ -40,10 +43,10 @@ def advise(job: GVMTrainingJob, probe: Probe) -> Advice:
     policy, per_prompt, why = _design(forecast, keeps_groups=keeps_groups, is_raft=algorithm.family == "raft")
     num_samples, reasons = _num_samples(spec, probe), [why]
     if policy != "uniform" and spec.allocation.known_rates is not None:
-        policy, per_prompt = "gvm_select", _SELECTED
+        policy, per_prompt = POLICY, CHOSEN_SHARE
         reasons = ["the known rates find the prompts that are worth a sample"]
     elif policy == "gvm" and num_samples * algorithm.max_iterations >= MIN_VISITS * probe.num_training_prompts:
-        policy, per_prompt = "gvm_select", _SELECTED
+        policy, per_prompt = POLICY, CHOSEN_SHARE
         reasons = ["prompts come back in this run, so their own results find those that are worth a sample"]
     elif policy == "gvm":
         reasons.append(
@@ -72,7 +75,7 @@ def advise(job: GVMTrainingJob, probe: Probe) -> Advice:
         ("algorithm", "maskTruncated", False): has_baseline and algorithm.mask_truncated,
         ("allocation", "cost", "total"): has_baseline or policy != "uniform",
         ("allocation", "schedule", "sequential"): spec.allocation.schedule != "sequential",
-        ("allocation", "knownRates", None): spec.allocation.known_rates is not None and policy != "gvm_select",
+        ("allocation", "knownRates", None): spec.allocation.known_rates is not None and policy != POLICY,
         ("allocation", "parity", "none"): spec.allocation.parity != "none",
         ("allocation", "tokensPerPrompt", None): spec.allocation.tokens_per_prompt is not None,
     }
@@ -86,7 +89,7 @@ def _design(forecast: Forecast, *, keeps_groups: bool, is_raft: bool) -> tuple[s
     """Policy, samples per prompt, and the reason for them."""
     if keeps_groups:
         return "uniform", forecast.width, "groups cost no more than single samples here, so use them"
-    if forecast.realised.low > 1:
+    if forecast.realised.low > 1 and is_raft:
         return "gvm", forecast.share, "predicting the prompts' difficulty finds those that are worth a sample"
     if forecast.breadth.value < 1 and is_raft:
         return "gvm", 0.5, "reading prompts is costly here; a run draws larger groups if that pays"
@@ -94,7 +97,7 @@ def _design(forecast: Forecast, *, keeps_groups: bool, is_raft: bool) -> tuple[s
         return "uniform", 1, "the prompts are too alike for a choice among them to pay"
     if is_raft:
         return "gvm", 0.5, "predictions may improve during training; if they do not, the run turns them off"
-    return "gvm_select", _SELECTED, "choosing prompts could pay, but not by predictions; gvm_select needs none"
+    return POLICY, CHOSEN_SHARE, "choosing prompts could pay, and gvm_select chooses by their results"
 
 
 def _num_samples(spec: JobSpec, probe: Probe) -> float:

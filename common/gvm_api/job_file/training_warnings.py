@@ -4,6 +4,7 @@ import math
 from collections.abc import Iterator
 
 from gvm_api.errors import SpecWarning
+from gvm_api.job_file.recommended import ADAM_EPSILON, CHOSEN_SHARE, POLICY
 from gvm_api.rounds import GROUP, selection_uses_prices
 from gvm_api.spec import JobSpec
 from gvm_api.spec.training import MAX_PROMPTS, WITH_BASELINES
@@ -38,10 +39,10 @@ def allocation_advice(spec: JobSpec) -> str:
             return ""
     elif allocation.policy != "gvm":
         return ""
-    per_prompt = min(width / 8, allocation.samples_per_prompt)
-    advised = allocation.model_copy(update={"policy": "gvm_select", "samples_per_prompt": per_prompt})
+    per_prompt = min(width * CHOSEN_SHARE, allocation.samples_per_prompt)
+    advised = allocation.model_copy(update={"policy": POLICY, "samples_per_prompt": per_prompt})
     cost = " cost: total," if selection_uses_prices(spec.model_copy(update={"allocation": advised})) else ""
-    fields = f"allocation: {{policy: gvm_select,{cost} samplesPerPrompt: {per_prompt:g}}}"
+    fields = f"allocation: {{policy: {POLICY},{cost} samplesPerPrompt: {per_prompt:g}}}"
     num_prompts = min(round(algorithm.prompts_per_iteration * allocation.samples_per_prompt / per_prompt), MAX_PROMPTS)
     if allocation.tokens_per_prompt is None and num_prompts != algorithm.prompts_per_iteration:
         fields += f" and algorithm.promptsPerIteration: {num_prompts}, if the data has that many"
@@ -123,7 +124,7 @@ def _large_epsilon(spec: JobSpec, num_parameters: int | None) -> Iterator[str]:
             "spec.learner.adamEpsilon",
             f"{epsilon:g} is close to this job's gradients, which are estimated at {entry:.0e} for a typical weight, "
             f"so it would make only {entry / (entry + epsilon):.0%} of its step",
-            "set adamEpsilon: 1.0e-15",
+            f"set adamEpsilon: {ADAM_EPSILON:.1e}",
         )
 
 

@@ -162,12 +162,13 @@ def test_validate_says_ok_and_names_the_job() -> None:
 @pytest.mark.parametrize(
     ("changes", "lines"),
     [
-        ("allocation.cost=total", []),
-        ("allocation.cost=generated", ["policy gvm suits RAFT on prompts that rarely come back; set allocation.cost"]),
+        ("allocation.cost=generated", []),
+        ("model.path=org/model allocation.cost=total", []),
+        ("model.path=org/model", ["policy gvm suits RAFT on prompts that rarely come back; set allocation.cost"]),
         ("algorithm.maxIterations=400", ["the recommended settings are allocation: {policy: gvm_select, cost: total"]),
         (
             "allocation.policy=gvm_select allocation.cost=total",
-            [r"0.31 visits each for 8,192 prompts.*knownRates; otherwise RAFT may do better with policy gvm"],
+            [r"0.31 visits each for 8,192 prompts.*knownRates$"],
         ),
         ("dataset.path=org/data", ["unless the data has more than 1,280 rows, the recommended settings are"]),
         ("algorithm.name=grpo", ["the recommended settings are", "too rarely.*knownRates, with policy gvm_select$"]),

@@ -5,10 +5,10 @@ from pathlib import Path
 import pytest
 from drawn_samples import rollout_of
 
+from gvm_api.job_file.recommended import max_grad_norm
 from gvm_api.load import load_job
 from gvm_api.rounds import usual_width
 from gvm_api.spec import JobSpec
-from gvm_cli.init.clipping import max_grad_norm
 from gvm_trainer.estimator.choice import estimator_of
 from gvm_trainer.estimator.weighting import training_samples
 from gvm_trainer.samples import Group, Prompt

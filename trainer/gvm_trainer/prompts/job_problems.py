@@ -173,6 +173,8 @@ def check_number(spec: JobSpec, training: Problems, num_prompts: int, *, num_dro
     max_prompts = math.floor(num_prompts / share)
     if not num_prompts:
         fix = "lower holdOut in spec.evaluation.datasets"
+    elif num_prompts + num_dropped >= wanted * share:
+        fix = f"raise spec.dataset.maxPromptTokens, which is {spec.dataset.max_prompt_tokens}"
     else:
         fix = (
             f"lower it, or set promptsPerIteration to {max_prompts} or less"

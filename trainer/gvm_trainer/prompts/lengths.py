@@ -37,7 +37,7 @@ class Lengths:
         """For each problem, whether its prompt is within the limit. Raises ValueError if one cannot be rendered."""
         fits = [self._surely_fits(problem) for problem in problems]
         doubtful = [at for at, is_sure in enumerate(fits) if not is_sure]
-        for at, length in zip(doubtful, self._measure([problems[at] for at in doubtful]), strict=True):
+        for at, length in zip(doubtful, self.measure([problems[at] for at in doubtful]), strict=True):
             fits[at] = length <= self._limit
             self.shortest = min(self.shortest, length)
         return fits
@@ -64,7 +64,8 @@ class Lengths:
             return math.inf
         return len(self._renderer.token_ids([short])[0]) + _SEAM_TOKENS * len(problem.texts)
 
-    def _measure(self, problems: Sequence[Problem]) -> list[int]:
+    def measure(self, problems: Sequence[Problem]) -> list[int]:
+        """The tokens of each prompt. Of one that is far beyond the limit, only the start is counted."""
         texts = [self._truncate_overlong(self._renderer.text(problem)) for problem in problems]
         return [len(ids) for ids in self._renderer.token_ids(texts)] if texts else []
 

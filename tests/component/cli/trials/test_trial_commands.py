@@ -12,6 +12,7 @@ from rich.console import Console
 from typer.testing import CliRunner
 
 from gvm_api import names
+from gvm_api.job_file.recommended import recommended_settings
 from gvm_api.load import load_job, validate_job
 from gvm_api.trial import Check, Forecast, Interval, Probe, Quantiles, Responses, as_line, read_findings
 from gvm_cli.doctor import STEPS
@@ -223,8 +224,8 @@ PAPER = GROUPS | {"spec/allocation": {"policy": "gvm_paper", "schedule": "two_st
         (GROUPS | {"spec/algorithm/weights": "token_mean"}, probe_of(), ("gvm", 0.25, 2048, False)),
         (GROUPS | {"spec/allocation": {"tokensPerPrompt": 10}}, probe_of(), ("gvm", 0.25, 1280, False)),
         (PAPER, probe_of(), ("gvm", 0.25, 2048, False)),
-        (GRPO, probe_of(), ("gvm", 0.25, 2048, True)),
-        (GRPO | {"spec/algorithm/weights": "token_mean"}, probe_of(), ("gvm", 0.25, 2048, True)),
+        (GRPO, probe_of(), ("gvm_select", 0.125, 4096, True)),
+        (GRPO | {"spec/algorithm/weights": "token_mean"}, probe_of(), ("gvm_select", 0.125, 4096, True)),
         (GRPO, probe_of(ceiling=1.05, realised=0.9), ("uniform", 1, 512, True)),
         (GROUPS, probe_of(breadth=0.98, ceiling=1.05, realised=0.9), ("gvm", 0.5, 1024, False)),
         (GRPO, probe_of(breadth=0.8), ("uniform", 8, 64, False)),
@@ -248,6 +249,13 @@ def test_the_advice_for_every_example_needs_no_further_change(pattern):
     assert len(jobs) > 3
     for probe in (probe_of(), probe_of(ceiling=1.05, realised=0.9), probe_of(breadth=0.8)):
         assert [why for job in jobs for why in advise(job, probe).reasons if "with these settings" in why] == []
+
+
+@pytest.mark.parametrize("algorithm", ["grpo", "raftpp"])
+def test_the_recommended_job_is_not_advised_to_change(algorithm):
+    job = validate_job(job_with({f"spec/{name}": fields for name, fields in recommended_settings(algorithm).items()}))
+    for probe in (probe_of(), probe_of(ceiling=1.05, realised=0.9), probe_of(breadth=0.8)):
+        assert advise(job, probe).settings == {}
 
 
 def test_the_advice_says_what_else_has_to_change():

@@ -1,0 +1,57 @@
+"""Chooses the token limits of a new job, and says how many of its prompts fit. Pure."""
+
+import bisect
+import math
+from collections.abc import Sequence
+from typing import NamedTuple
+
+from gvm_cli.init.model import Model
+from gvm_cli.init.plan import DataPlan
+
+CHARACTERS_PER_TOKEN = 2
+"""Assumed without a tokenizer. Releases up to 0.7.0 always assumed it, and a command must keep its budget, so the
+resulting sizes also stay wherever the tokens confirm that nearly all prompts fit."""
+_PERCENTILE = 95
+
+
+class PromptLimit(NamedTuple):
+    """`maxPromptTokens`, and how many training prompts the budget can count on."""
+
+    tokens: int
+    num_prompts: int
+
+
+def context_tokens(model: Model, data: DataPlan) -> int:
+    """The longest sequence of a prompt and its response."""
+    return model.longest_sequence or (32_768 if model.thinks or data.images else 4096)
+
+
+def longest_prompt(model: Model, data: DataPlan) -> int:
+    """The most tokens that still leave room for a response."""
+    return context_tokens(model, data) * 7 // 8
+
+
+def prompt_limit(model: Model, data: DataPlan, *, has_gpus: bool) -> PromptLimit:
+    """Room for 95 % of the prompts. It only takes more than half of the context if most of them need that."""
+    longest = longest_prompt(model, data)
+    usable = data.tokens[: bisect.bisect(data.tokens, longest)]
+    needed = max(_percentile(usable), data.shortest_held_out)
+    text = 1 << max(needed - 1, _percentile(data.lengths) // CHARACTERS_PER_TOKEN).bit_length()
+    text = min(max(1024 if has_gpus else 256, text), context_tokens(model, data) // 2, 16_384 if has_gpus else 4096)
+    if max(_percentile(usable, 50), data.shortest_held_out) > text:
+        text = needed
+    limit = min(text + data.images_per_prompt * model.tokens_per_image, longest)
+    num_prompts = data.num_prompts or 2**20
+    if not data.lengths:
+        return PromptLimit(limit, num_prompts)
+    characters = CHARACTERS_PER_TOKEN * limit
+    if not data.tokens or (_percentile(data.tokens) <= text and _percentile(data.lengths) <= characters + 1):
+        return PromptLimit(limit, num_prompts * bisect.bisect(data.lengths, characters) // len(data.lengths))
+    num_short = bisect.bisect(data.tokens, text)
+    if len(data.tokens) < num_prompts:  # allow for three standard errors of the sample
+        num_short -= round(3 * math.sqrt(num_short * (1 - num_short / len(data.tokens))))
+    return PromptLimit(limit, max(1, num_prompts * num_short // len(data.tokens)))
+
+
+def _percentile(ascending: Sequence[int], percent: int = _PERCENTILE) -> int:
+    return ascending[len(ascending) * percent // 100] if ascending else 0
