@@ -11,7 +11,7 @@ from gvm_trainer.engine.scoring import score_rollouts
 from gvm_trainer.engine.update_gate import UpdateGate
 from gvm_trainer.engine.update_stats import UpdateStats
 from gvm_trainer.engine.update_watch import UpdateWatch, skipped_message
-from gvm_trainer.estimator.weighting import Estimator, training_samples, unfiltered
+from gvm_trainer.estimator.weighting import Estimator, averaged_groups, training_samples
 from gvm_trainer.extension import Extension, MiniBatch
 from gvm_trainer.process import stopping
 from gvm_trainer.process.stopping import interruptible
@@ -93,7 +93,7 @@ class Updater:
         estimator = self._estimator
         if estimator.old_logprobs == "rollout":
             return groups
-        needed = {sample.key for sample in training_samples(unfiltered(groups, estimator.advantage), estimator)}
+        needed = {sample.key for sample in training_samples(averaged_groups(groups, estimator.advantage), estimator)}
         unscored = [r for group in groups for r in group.rollouts if r.key in needed and r.score is None]
         if not unscored:
             return groups
@@ -105,7 +105,7 @@ class Updater:
         """Divide the prompts among the updates, and give their rollouts advantages and weights."""
         estimator, mini_batches = self._estimator, []
         for indices in np.array_split(np.arange(len(batch.groups)), self._spec.algorithm.updates_per_iteration):
-            groups = unfiltered([batch.groups[i] for i in indices], estimator.advantage)
+            groups = averaged_groups([batch.groups[i] for i in indices], estimator.advantage)
             mini_batches.append(MiniBatch(training_samples(groups, estimator, focus=batch.plan.focus), len(groups)))
         for extension in self._extensions:
             mini_batches = extension.weigh(batch, mini_batches)

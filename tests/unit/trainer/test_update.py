@@ -65,7 +65,7 @@ class Updates:
 
 
 def trained_on(
-    groups: Sequence[Group], stored: Sequence[Group] = (), width: int = 1, updates=None, **algorithm: Any
+    groups: Sequence[Group], stored: Sequence[Group] = (), width: int = 1, updates=None, focus=0.0, **algorithm: Any
 ) -> list[TrainingSample]:
     """The one mini-batch of an iteration."""
     updates = updates or Updates()
@@ -96,7 +96,7 @@ def trained_on(
     updater = Updater(
         spec, estimator, [*fitting, replay], collective=cast(Any, updates), reporter=listener, parity=AsyncMock()
     )
-    plan = PlanFigures(policy="uniform", width=width)
+    plan = PlanFigures(policy="uniform", width=width, focus=focus)
     batch = SampledBatch(iteration=2, policy_version=1, groups=list(groups), plan=plan, sampling_seconds=1.0)
     asyncio.run(updater.run(batch))
     return updates.batches[0] if updates.batches else []
@@ -134,6 +134,12 @@ def test_with_a_fitted_baseline_samples_count_the_same_whether_or_not_they_share
     expected = np.array([8 / 9, -1 / 9, -1 / 9, 8 / 9, 1]) / 50  # the first baseline is 1/9
     assert terms("+--+", 1) == pytest.approx(expected)
     assert terms(["+--+", "", "", ""], 4) == pytest.approx(expected)
+
+
+@pytest.mark.parametrize(("focus", "expected"), [(0, [1, 1]), (0.5, [2**0.25, 0.5**0.5]), (1, [2**0.5, 0.5])])
+def test_the_plans_focus_makes_raft_weigh_hard_prompts_more(focus, expected) -> None:
+    groups = [replace(group(str(rate), "+", filters=False), accept_rate=rate) for rate in (0.0, 0.875)]
+    assert [np.mean(sample.advantages) for sample in trained_on(groups, focus=focus)] == pytest.approx(expected)
 
 
 def test_fully_filtered_mini_batch_causes_no_update() -> None:

@@ -70,7 +70,7 @@ def training_samples(groups: Sequence[Group], estimator: Estimator, *, focus: fl
 
     Args:
         groups: every prompt of the mini-batch, including those without rollouts, except filtered ones (see
-            `unfiltered`).
+            `averaged_groups`).
         estimator: advantage and weights.
         focus: the plan's focus. Above 0, RAFT's advantages are the `accepted_weight` of their prompt.
     """
@@ -108,7 +108,7 @@ def training_samples(groups: Sequence[Group], estimator: Estimator, *, focus: fl
     ]
 
 
-def unfiltered(groups: Sequence[Group], advantage: Advantage) -> list[Group]:
+def averaged_groups(groups: Sequence[Group], advantage: Advantage) -> list[Group]:
     """The groups that an update averages over: all, except that policy dapo_filter drops those with equal results.
 
     If the advantage compares rollouts, the results are their rewards, which can differ although all are accepted or all

@@ -89,8 +89,8 @@ def test_no_key_is_processed_concurrently_or_lost() -> None:
             await asyncio.sleep(0.001)
         for worker in workers:
             worker.cancel()
-        assert await asyncio.gather(*workers, return_exceptions=True) != []
-        assert not any(worker.done() and not worker.cancelled() and worker.exception() for worker in workers)
+        ends = await asyncio.gather(*workers, return_exceptions=True)
+        assert list(map(type, ends)) == [asyncio.CancelledError] * 3, "no worker got a key that another one had"
 
     run(scene())
 

@@ -4,7 +4,6 @@ Pure parts besides: sizes of pilots, what is left for the second stage, what an 
 """
 
 import asyncio
-import inspect
 from collections.abc import Awaitable, Callable
 from dataclasses import replace
 from pathlib import Path
@@ -179,10 +178,22 @@ def test_a_refusal_is_final_and_names_address_status_and_detail(status: int) -> 
     assert len(allocator.requests) == 1
 
 
-def test_by_default_a_restart_of_some_minutes_is_waited_for() -> None:
-    defaults = inspect.signature(AllocatorClient).parameters
-    waits = [min(15.0, defaults["first_wait_seconds"].default * 2**n) for n in range(defaults["attempts"].default - 1)]
-    assert 120 < sum(waits) < 600
+def test_by_default_a_restart_of_some_minutes_is_waited_for(monkeypatch: pytest.MonkeyPatch) -> None:
+    waits = []
+
+    async def note_wait(seconds: float) -> None:
+        waits.append(seconds)
+
+    async def run() -> None:
+        down = httpx.MockTransport(lambda _: httpx.Response(503))
+        async with AllocatorClient("http://allocator", job="j", token="t", timeout_seconds=5, transport=down) as client:
+            await observe(client)
+
+    monkeypatch.setattr(asyncio, "sleep", note_wait)
+    with pytest.raises(AllocatorError, match=r"failed \d+ times"):
+        asyncio.run(run())
+    assert 300 < sum(waits) < 600, "Kubernetes takes five minutes to replace the pod of a lost node"
+    assert (waits[:3], max(waits)) == ([0.25, 0.5, 1.0], 15.0)
 
 
 @pytest.fixture

@@ -10,8 +10,8 @@ from gvm_api.spec import AlgorithmName
 from gvm_trainer.estimator.algorithms import ALGORITHMS
 from gvm_trainer.estimator.weighting import (
     Estimator,
+    averaged_groups,
     training_samples,
-    unfiltered,
 )
 from gvm_trainer.samples import Group, Outcome, Prompt, Rollout, SequenceScore, Stage, TrainingSample
 from gvm_trainer.schedules.two_stage.pilot import Pilot, fixed_pilot_weight
@@ -53,10 +53,10 @@ def test_prompts_with_one_verdict_only_are_left_out_where_that_is_asked_for(
         group("left out", []),
     ]
     estimator = Estimator(advantage=ALGORITHMS[algorithm].advantage, response_length=10)
-    filtered = unfiltered([replace(each, needs_both_verdicts=True) for each in groups], estimator.advantage)
+    filtered = averaged_groups([replace(each, needs_both_verdicts=True) for each in groups], estimator.advantage)
     assert [each.prompt.id for each in filtered] == ["mixed"]
     assert weights(training_samples(filtered, estimator)) == pytest.approx(expected)
-    assert unfiltered(groups, estimator.advantage) == groups
+    assert averaged_groups(groups, estimator.advantage) == groups
     # Without, the solved and the one without a second verdict count for raft, and all five are averaged over.
     assert weights(training_samples(groups, estimator))[0] == pytest.approx(expected[0] / 5)
 
@@ -65,8 +65,8 @@ def test_a_filter_keeps_prompts_with_partial_credit_if_it_is_trained_on() -> Non
     """Their advantages differ, although all are rejected."""
     partial = [replace(sample("rejected", index=at), reward=reward) for at, reward in enumerate((0.1, 0.4))]
     graded = replace(group("partial", partial), needs_both_verdicts=True)
-    assert unfiltered([graded], ALGORITHMS["grpo"].advantage) == [graded]
-    assert unfiltered([graded], ALGORITHMS["raftpp"].advantage) == []
+    assert averaged_groups([graded], ALGORITHMS["grpo"].advantage) == [graded]
+    assert averaged_groups([graded], ALGORITHMS["raftpp"].advantage) == []
 
 
 def test_sequence_mean_divides_each_response_by_its_own_length() -> None:

@@ -9,7 +9,7 @@ import torch
 from drawn_samples import named, plain, rollout_of
 
 from gvm_trainer.estimator.advantages.alone import RawReward
-from gvm_trainer.estimator.weighting import Estimator, training_samples, unfiltered
+from gvm_trainer.estimator.weighting import Estimator, averaged_groups, training_samples
 from gvm_trainer.extensions.baselines.base import MOST_RESPONSES, Baseline, Responses
 from gvm_trainer.extensions.baselines.token import Token, fit_token, squared_errors
 from gvm_trainer.extensions.baselines.weighted import Weighted
@@ -160,7 +160,7 @@ def test_a_regression_that_does_not_converge_falls_back_too() -> None:
 
 def test_a_policy_that_filters_groups_cannot_bias_a_fitted_baseline() -> None:
     groups = [replace(group, needs_both_verdicts=True) for group in groups_of(np.ones(3))]
-    assert unfiltered(groups, RawReward()) == groups
+    assert averaged_groups(groups, RawReward()) == groups
 
 
 def simulated(length: int, seed: int, size: int = 200) -> Responses:
