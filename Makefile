@@ -123,7 +123,7 @@ generate: $(READY) ## write generated files: crds/, the chart's copy and dashboa
 	cp crds/gvmtrainingjobs.yaml charts/gvm-operator/files/gvmtrainingjobs.yaml
 
 docs: $(READY) ## build the documentation as a site in build/site, and check its links
-	NO_MKDOCS_2_WARNING=1 $(BIN)/mkdocs build --strict --quiet
+	NO_MKDOCS_2_WARNING=1 $(BIN)/mkdocs build --strict
 
 bench: $(READY) ## every benchmark, one JSON object each (the operator's where KUBECONFIG names a cluster)
 	for name in data_loading rollout sampling weight_sync adapter observability; do $(BIN)/python -m benchmarks.$$name --json || exit 1; done

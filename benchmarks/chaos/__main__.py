@@ -6,7 +6,7 @@
     python -m benchmarks.chaos --seed 0 --run 7                 # that run again
 
 Results are stored next to that page, so a second call continues where the first one ended. The directory of a run
-with a fault is kept.
+that fails a check is kept.
 """
 
 import argparse

@@ -56,7 +56,7 @@ def tables(records: Sequence[Record]) -> str:
     noun = "faults injected" if has_outages else "signals"
     counts = f"{len(hits)} points in {len(records)} runs (seed {seeds}), {len(blows)} {noun}"
     jobs = ", ".join(f"{num} {job}" for job, num in Counter(record["schedule"] for record in records).items())
-    return f"\n{counts}; runs with a fault: {wrong}.\nRuns by job: {jobs}.\n\n{_table(head, rows)}\n"
+    return f"\n{counts}; runs that failed a check: {wrong}.\nRuns by job: {jobs}.\n\n{_table(head, rows)}\n"
 
 
 def _order(stage: str) -> int:

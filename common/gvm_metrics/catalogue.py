@@ -153,7 +153,7 @@ LEARNER = (
         "gvm_allocation_price",
         "gauge",
         "1",
-        "Smallest expected benefit per unit of cost for which a sample was drawn. 0 for policies without a price, "
+        "Smallest expected benefit per unit of cost for which a sample was drawn. 0 for policies without a threshold, "
         "absent under two_stage.",
     ),
     _job(

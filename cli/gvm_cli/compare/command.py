@@ -37,7 +37,7 @@ def compare(
     cost: Annotated[
         CostName,
         typer.Option(
-            help="tokens: generated tokens. price: prefilled, generated and trained tokens at GPU-like prices. "
+            help="tokens: generated tokens. price: the cost of prefill, generation and training at GPU-like prices. "
             "seconds: time without evaluations and checkpoints."
         ),
     ] = "tokens",

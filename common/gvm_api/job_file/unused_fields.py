@@ -95,7 +95,7 @@ def _allocation(spec: JobSpec) -> Iterator[_UnusedFields]:
         yield unused("exploration", f"with policy {policy}, only with gvm_select and gvm")
     weighs_costs = policy in ("gvm", "gvm_select") or spec.predicts_accept_rates or spec.algorithm.fits_baseline
     if allocation.cost == "total" and not weighs_costs:
-        yield unused("cost", f"with policy {policy}, which has no price and predicts no acceptance rates here")
+        yield unused("cost", f"with policy {policy}, which weighs no costs and predicts no acceptance rates here")
     if not facts.has_group:
         yield unused("groupSize", f"with policy {policy}, which samples no groups")
     if policy == "gvm_paper":

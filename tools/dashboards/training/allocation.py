@@ -49,19 +49,19 @@ def _sizes() -> tuple[panels.Buckets, panels.Lines]:
 
 
 def _priced() -> tuple[panels.Lines, ...]:
-    """Price, skipped prompts and replay."""
+    """Threshold, skipped prompts and replay."""
     return (
         lines(
             Frame(
-                "Price of a sample",
+                "Sampling threshold",
                 "Smallest expected benefit per unit of cost for which a sample is drawn. It is chosen so that the "
                 "budget is met, and rises with the value of the prompts. Normal: no jumps. Among the built-in "
-                "policies, only gvm has a price.",
+                "policies, only gvm has a threshold.",
                 "sci",
-                none="no price",
+                none="no threshold",
                 width=6,
             ),
-            Query(f"{JOB.newest('gvm_allocation_price')} > 0", "price"),
+            Query(f"{JOB.newest('gvm_allocation_price')} > 0", "threshold"),
             is_log=True,
         ),
         lines(

@@ -25,7 +25,7 @@ def _sources() -> tuple[panels.Lines, ...]:
         stacked(
             frame(
                 "Samples by source",
-                "Shares of the last iteration's samples. One price divides them, so a source whose prompts are "
+                "Shares of the last iteration's samples. They share one budget, so a source whose prompts are "
                 "hopeless or solved gets less than its share of the prompts.",
             ),
             Query(JOB.newest("gvm_source_sample_share", "source"), "{{source}}"),
