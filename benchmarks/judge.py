@@ -1,11 +1,13 @@
 """What a slow judge adds to an iteration of 512 samples.
 
-    python -m benchmarks.judge [--policy gvm] [--kind async] [--lab] [--json]
+    python -m benchmarks.judge [--policy gvm] [--kind async|group] [--lab] [--json]
 
 Runs the arithmetic example twice: with its built-in reward, and with a judge that gives the same verdicts after one
 second, at default settings. Both runs draw the same samples, so their iterations are compared in pairs, without the
 first. `slowdown` is (seconds with the judge - one call) / seconds without it: smallest, median, largest. Under gvm a
 prompt's rounds follow one another, and each waits for its verdicts.
+
+`--kind group` measures `scope: group` instead, with a function that answers at once, so nothing is subtracted.
 """
 
 import argparse
@@ -41,6 +43,11 @@ async def async_judge(completion: str, answer: str) -> bool:
     """A judge as a function."""
     await asyncio.sleep(CALL_SECONDS)
     return is_right(completion, answer)
+
+
+def group_judge(completions: list[str], answer: list[object]) -> list[bool]:
+    """A judge of whole groups, which takes no time."""
+    return [is_right(completion, str(right)) for completion, right in zip(completions, answer, strict=True)]
 
 
 class Judge(BaseHTTPRequestHandler):
@@ -87,11 +94,14 @@ def seconds_of(line: IterationRecord) -> float:
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--policy", choices=("uniform", "gvm"), default="uniform")
-    parser.add_argument("--kind", choices=("http", "async"), default="http")
+    parser.add_argument("--kind", choices=("http", "async", "group"), default="http")
     parser.add_argument("--repeats", type=int, default=5)
     parser.add_argument("--lab", action="store_true", help="sample with transformers instead of vLLM")
     parser.add_argument("--json", action="store_true", help="print one JSON object")
     options = parser.parse_args()
+    if (options.kind, options.policy) == ("group", "gvm"):
+        parser.error("--kind group needs --policy uniform, because gvm samples in rounds")
+    call_seconds = 0.0 if options.kind == "group" else CALL_SECONDS
     job, width = read_job(Path("examples/arithmetic.yaml")), {"uniform": 4, "gvm": 0.5}[options.policy]
     job["spec"] |= {
         "evaluation": {},
@@ -106,6 +116,7 @@ def main() -> None:
         job["spec"]["reward"] = {
             "http": {"type": "http", "url": f"http://127.0.0.1:{service.server_port}"},
             "async": {"type": "python", "function": "benchmarks.judge:async_judge"},
+            "group": {"type": "python", "function": "benchmarks.judge:group_judge", "scope": "group"},
         }[options.kind]
         judged = iterations(job, Path(scratch, "judged"), is_lab=options.lab)
         service.shutdown()
@@ -118,7 +129,7 @@ def main() -> None:
         "same_verdicts": [line.accept_rate for line in without] == [line.accept_rate for line in judged],
         "seconds_without": spread(fast),
         "seconds_with": spread(slow),
-        "slowdown": spread([(with_judge - CALL_SECONDS) / plain for with_judge, plain in zip(slow, fast, strict=True)]),
+        "slowdown": spread([(with_judge - call_seconds) / plain for with_judge, plain in zip(slow, fast, strict=True)]),
     }
     tell(result, as_json=options.json)
 

@@ -86,9 +86,8 @@ def score(
             # The learner finds functions there, because it is started with `python -m`. Installed commands do not.
             sys.path.insert(0, str(Path.cwd()))
         with Verifier(spec, job_spec) as verifier:
-            for line in score_lines(
-                read_lines(sys.stdin.buffer), verifier, job_spec.dataset if job_spec else None, _warn
-            ):
+            dataset, stop = (job_spec.dataset, job_spec.rollout.stop) if job_spec else (None, ())
+            for line in score_lines(read_lines(sys.stdin.buffer), verifier, dataset, _warn, stop):
                 typer.echo(line)
     except ValidationError as error:
         for details in error.errors(include_url=False):

@@ -8,6 +8,7 @@ from typing import Any, cast
 import numpy as np
 
 from gvm_trainer.environments.single_turn import SingleTurn
+from gvm_trainer.frame import Frame
 from gvm_trainer.rollouts.messages import Completion, SampleRequest
 from gvm_trainer.samples import Outcome, Prompt, Rollout, TrainingSample
 
@@ -80,8 +81,8 @@ class Names:
 
 
 class _Spelled:
-    def decode(self, prompt: Prompt, token_ids: Sequence[int], *, is_cut_off: bool) -> str:
-        return f"{prompt.id}{token_ids[0]}"
+    def read(self, prompt: Prompt, token_ids: Sequence[int], *, is_cut_off: bool) -> tuple[str, Frame]:
+        return f"{prompt.id}{token_ids[0]}", Frame()
 
 
 @dataclasses.dataclass

@@ -47,7 +47,10 @@ UNIFORM = {"spec/allocation": {"policy": "uniform", "samplesPerPrompt": 1}}
 TAUGHT = {"teacher": {"path": "org/large"}, "rewardWeight": 0}
 SERVED_TEACHER = {"url": "http://teacher:8000", "model": "large", "weight": 2, "clip": 5, "sizeRatio": 4}
 ROLES = ("rollout", "learner", "allocator")
+RANKED = {"type": "python", "function": "a:b", "scope": "group"}
 _BAD_JUDGES = [
+    ({"scope": "group"}, "scope group only works with type python"),
+    (RANKED | {"signature": "verl"}, "scope group passes lists"),
     ({"type": "regex"}, "type regex needs `pattern`"),
     ({"type": "python"}, "type python needs `function`"),
     ({"pattern": "\bx (.+)"}, "pattern contains "),
@@ -146,6 +149,16 @@ BAD: list[tuple[Changes, str, str]] = [
     *(
         ({"spec/reward": {"parts": [judge | {"name": "a"}]}}, "spec.reward.parts[]", words)
         for judge, words in _BAD_JUDGES
+    ),
+    *(
+        ({"spec/reward": reward, "spec/allocation": allocation}, "spec", words)
+        for reward in (RANKED, {"parts": [RANKED | {"name": "a"}]})
+        for allocation, words in (
+            ({"policy": "gvm"}, "may sample a prompt only once or in rounds"),
+            ({"policy": "uniform", "schedule": "two_stage"}, "samples a prompt in two rounds"),
+            ({"policy": "uniform", "samplesPerPrompt": 1}, "leaves a reward with scope group nothing"),
+            ({"policy": "gvm_select"}, "draws one sample per prompt"),
+        )
     ),
     ({"spec/reward": {"type": "exact", "parts": [{"name": "a"}]}}, "spec.reward", "parts replace type"),
     ({"spec/reward": {"acceptBy": "a", "parts": [{"name": "a"}, {"name": "a"}]}}, "spec.reward", "is used twice"),

@@ -16,6 +16,7 @@ from numpy.typing import NDArray
 from gvm_api.iteration import Decision
 from gvm_api.stopping import StoppingRule
 from gvm_api.wire import PriorSource
+from gvm_trainer.frame import NO_FRAME, Frame
 from gvm_trainer.images.placement import ModelInput
 from gvm_trainer.prompt import Prompt as Prompt
 
@@ -103,6 +104,7 @@ class Rollout:
     """See `TokenSequence.starts`."""
     text: _Utf8 = _Utf8()
     """What the reward reads."""
+    frame: Frame = NO_FRAME
     finish_reason: FinishReason
     policy_version: int
     server: str = ""

@@ -43,6 +43,11 @@ class Judge(SpecPart):
     trl_chat: with messages even if the rows are plain text. Unset: the names of its required parameters
     decide."""
 
+    scope: Learning[Literal["response", "group"] | None] = UNSET
+    """What one call of `function` gets. group: all responses to a prompt, in lists as in TRL, so that it can compare
+    them; timeoutSeconds and concurrency then count groups. Unset: one response, and `gvm validate` warns if the
+    function compares responses."""
+
     arguments: Learning[dict[str, Any]] = Field(default_factory=dict)
     """python: further keyword arguments. A function or class that takes just these is called once, and has to return
     the reward function. http: further fields of each request."""
@@ -148,8 +153,8 @@ class RewardSpec(Judge):
 
     skip_special_tokens: Learning[bool] = True
     """Remove the tokenizer's special tokens from a response before it is judged. Set it to false if your answer tag is
-    one of them. The tags around thoughts, such as `<think>`, always stay, and the token that ends a response never
-    does."""
+    one of them. The tags around thoughts, such as `<think>`, always stay, and a special token that ends a response
+    never does."""
 
     require_finished: Learning[bool] = False
     """Reject a response that was cut off at the token limit, in training and in evaluations. It gets the reward 0, or
@@ -184,6 +189,11 @@ class RewardSpec(Judge):
             part.model_copy(update={name: getattr(self, name) for name in inherited if getattr(part, name) is None})
             for part in self.parts or [RewardPart.model_construct(name="reward", **judge_fields)]
         )
+
+    @property
+    def compares_groups(self) -> bool:
+        """Whether the reward or one of its parts has `scope: group`."""
+        return any(judge.scope == "group" for judge in (self, *self.parts))
 
     @property
     def deciding(self) -> RewardPart:

@@ -27,6 +27,7 @@ ELSEWHERE = {
     "reward.function",
     "reward.ignore",
     "reward.requireOrder",
+    "reward.scope",
     "reward.signature",
     *(f"sft.{name}" for name in ("responseField", "steps", "batchSize", "learningRate")),
     *(f"sft.dataset.{name}" for name in ("path", "config", "split", "limit")),

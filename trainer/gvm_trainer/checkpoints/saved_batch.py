@@ -12,6 +12,7 @@ from pydantic import PlainSerializer, PlainValidator, TypeAdapter
 from pydantic.alias_generators import to_snake
 
 from gvm_api.stopping import StoppingRule
+from gvm_trainer.frame import NO_FRAME, Frame
 from gvm_trainer.prompt import Prompt
 from gvm_trainer.samples import EpisodeRecord, Group, PlanFigures, Rollout, SampledBatch
 
@@ -39,6 +40,8 @@ def _write_rollout(rollout: Rollout) -> dict[str, Any]:
     assert rollout.score is None, "rollouts are scored by the iteration that trains on them"
     entries = _entries(rollout)
     del entries["server"]
+    if rollout.frame == NO_FRAME:
+        del entries["frame"]
     if rollout.episode is None:
         del entries["starts"], entries["episode"]
     else:
@@ -79,6 +82,7 @@ def _read_group(saved: dict[str, Any]) -> Group:
 
 
 def _read_rollout(saved: dict[str, Any]) -> Rollout:
+    saved = saved | {"frame": Frame(*saved.get("frame", ()))}
     if "episode" in saved:
         earlier = {"has_failed": saved["message"].startswith("environment: ")}  # before 0.7.0, only the message said so
         saved = saved | {"starts": tuple(saved["starts"]), "episode": EpisodeRecord(**earlier | saved["episode"])}

@@ -14,14 +14,16 @@ from gvm_trainer.dry_run.rewards import try_rewards
 from gvm_trainer.dry_run.sft import try_sft
 from gvm_trainer.dry_run.tokenizer import find_tokenizer
 from gvm_trainer.dry_run.weights import try_weights
+from gvm_trainer.dry_run.writer import Writer
 
 
 async def dry_run(request: Request, say: Callable[[Finding], None]) -> None:
     """Run each check whose prerequisites the earlier checks provide."""
     tokenizer = find_tokenizer(request, say)
     examples = try_prompts(request, tokenizer, say)
-    attempts = await try_episodes(request, tokenizer, examples, say)
-    loaded = await try_rewards(request, attempts, say)
+    writer = Writer(request.spec, tokenizer)
+    attempts = await try_episodes(request, tokenizer, writer, examples, say)
+    loaded = await try_rewards(request, writer, attempts, say)
     if examples and request.spec.sft is not None:
         await try_sft(request, tokenizer, loaded, say)
     try_weights(request, say)

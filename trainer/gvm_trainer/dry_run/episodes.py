@@ -12,6 +12,7 @@ import numpy as np
 from gvm_trainer.dry_run.findings import STEP_SECONDS, Finding, Request, load_failure_finding, not_installed_warning
 from gvm_trainer.dry_run.prompts import Example
 from gvm_trainer.dry_run.rendered import shown_prompt
+from gvm_trainer.dry_run.writer import Writer
 from gvm_trainer.environments.startup import start_workers
 from gvm_trainer.images.placement import ModelInput
 from gvm_trainer.prompt import Prompt
@@ -42,14 +43,15 @@ class Attempt(NamedTuple):
 async def try_episodes(
     request: Request,
     tokenizer: "PreTrainedTokenizerBase | None",
+    writer: Writer,
     examples: Sequence[Example],
     say: Callable[[Finding], None],
 ) -> list[Attempt]:
     """The attempts for the rewards. Tools are loaded but not called. An agent may call anything, so it is not run."""
     environment_spec = request.spec.environment
     if environment_spec is None:
-        return made_up_attempts(examples, tokenizer)
-    played = await _play_episodes(request, tokenizer, examples, say) if request.has_code else None
+        return made_up_attempts(examples, writer)
+    played = await _play_episodes(request, tokenizer, writer, examples, say) if request.has_code else None
     if played is not None:
         return played
     if environment_spec.class_ is not None:
@@ -57,17 +59,17 @@ async def try_episodes(
         return []
     if environment_spec.agent is not None:
         say(Finding("untried", f"episodes of the agent {environment_spec.agent}, which gvm doctor runs"))
-    return made_up_attempts(examples, tokenizer, is_episode=True)
+    return made_up_attempts(examples, writer, is_episode=True)
 
 
 def made_up_attempts(
-    examples: Sequence[Example], tokenizer: "PreTrainedTokenizerBase | None" = None, *, is_episode: bool = False
+    examples: Sequence[Example], writer: Writer | None = None, *, is_episode: bool = False
 ) -> list[Attempt]:
     """Right responses to each example, a wrong one and an evasive one."""
     return [
-        _attempt(example, text, kind, tokenizer, is_episode=is_episode)
+        _attempt(example, text, kind, writer or Writer(), is_episode=is_episode)
         for example in examples
-        for text, kind in _responses(example).items()
+        for text, kind in replies(example).items()
     ]
 
 
@@ -76,7 +78,7 @@ def near_misses(example: Example) -> list[Attempt]:
     text = inside_tags(_answer(example))
     wrong = text[:-1] + ("2" if text.endswith("1") else "1")
     responses = (f"The answer is \\boxed{{{wrong}}}.", wrong)
-    return [_attempt(example, response, "near miss", None, is_episode=False) for response in responses]
+    return [_attempt(example, response, "near miss", Writer(), is_episode=False) for response in responses]
 
 
 def _answer(example: Example) -> str:
@@ -85,7 +87,8 @@ def _answer(example: Example) -> str:
     return first if isinstance(first, str) else json.dumps(first, ensure_ascii=False)
 
 
-def _responses(example: Example) -> dict[str, ResponseKind]:
+def replies(example: Example) -> dict[str, ResponseKind]:
+    """The texts of `made_up_attempts`, without thoughts and stop texts."""
     text = _answer(example)
     responses: dict[str, ResponseKind] = {example.right_response: "in the form"} if example.right_response else {}
     for usual in (f"The answer is \\boxed{{{inside_tags(text)}}}.", text) if text else ("The answer is 42.",):
@@ -96,30 +99,18 @@ def _responses(example: Example) -> dict[str, ResponseKind]:
     return responses
 
 
-def _attempt(
-    example: Example, text: str, kind: ResponseKind, tokenizer: "PreTrainedTokenizerBase | None", *, is_episode: bool
-) -> Attempt:
-    ending = Ending(messages=[{"role": "assistant", "content": text}], transcript=text, reward=None, state=None)
-    return Attempt(example, kind, written_rollout(example.prompt, text, tokenizer), ending if is_episode else None)
-
-
-def written_rollout(prompt: Prompt, text: str, tokenizer: "PreTrainedTokenizerBase | None") -> Rollout:
-    """A response that no model has sampled."""
-    token_ids = list(text.encode()) if tokenizer is None else tokenizer.encode(text, add_special_tokens=False)
-    return Rollout(
-        prompt_id=prompt.id,
-        token_ids=np.array(token_ids, np.int32),
-        logprobs=np.zeros(len(token_ids), np.float32),
-        loss_mask=np.ones(len(token_ids), bool),
-        text=text,
-        finish_reason="stop",
-        policy_version=0,
-    )
+def _attempt(example: Example, reply: str, kind: ResponseKind, writer: Writer, *, is_episode: bool) -> Attempt:
+    """In an episode, stop texts usually end the calls of tools, so the last turn has none."""
+    rollout = writer.reply(example.prompt, reply, stop="" if is_episode else None)
+    messages = [{"role": "assistant", "content": rollout.text}]
+    ending = Ending(messages=messages, transcript=rollout.text, reward=None, state=None)
+    return Attempt(example, kind, rollout, ending if is_episode else None)
 
 
 async def _play_episodes(
     request: Request,
     tokenizer: "PreTrainedTokenizerBase | None",
+    writer: Writer,
     examples: Sequence[Example],
     say: Callable[[Finding], None],
 ) -> list[Attempt] | None:
@@ -148,8 +139,8 @@ async def _play_episodes(
             return None
         say(Finding("step", f"playing episodes of {name}", STEP_SECONDS))
         attempts: list[Attempt] = []
-        for example, response, kind in ((row, *pair) for row in examples for pair in _responses(row).items()):
-            policy = _Script(tokenizer, response, spec.rollout.max_response_tokens)
+        for example, response, kind in ((row, *pair) for row in examples for pair in replies(row).items()):
+            policy = _Script(tokenizer, writer.continuation(example.prompt, response), spec.rollout.max_response_tokens)
             rollout = await environment.rollout(example.prompt, policy, seed=0)
             if policy.read and not attempts:
                 say(shown_prompt(example.where, policy.read, tokenizer))
@@ -204,3 +195,6 @@ class _Endings:
     async def score(self, prompt: Prompt, rollout: Rollout, ending: Ending | None = None) -> Verdict:  # noqa: ARG002
         self.last = ending
         return Verdict(reward=0.0, outcome="rejected")
+
+    async def score_group(self, prompt: Prompt, group: Sequence[tuple[Rollout, Ending | None]]) -> list[Verdict]:
+        return [await self.score(prompt, *member) for member in group]

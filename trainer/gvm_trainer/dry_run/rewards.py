@@ -1,5 +1,6 @@
 """Loads each part of the reward in a worker like those of a run, and has it judge the made-up responses."""
 
+import itertools
 import os
 import re
 from collections.abc import Callable, Iterator, Mapping, Sequence
@@ -10,7 +11,10 @@ from gvm_api.spec import RewardSpec
 from gvm_api.spec.reward import RewardPart
 from gvm_trainer.dry_run.episodes import Attempt
 from gvm_trainer.dry_run.findings import STEP_SECONDS, Finding, Request, load_failure_finding, not_installed_warning
+from gvm_trainer.dry_run.variations import Variations
+from gvm_trainer.dry_run.writer import Writer
 from gvm_trainer.rewards import Verdict, Verifier
+from gvm_trainer.rewards.given_answers import judged_text
 from gvm_trainer.workers.text import Cause
 
 _MOST_TIMEOUTS = 2
@@ -19,7 +23,9 @@ _LONGEST_SHOWN = 50
 Judged = Sequence[tuple[Attempt, Verdict]]
 
 
-async def try_rewards(request: Request, attempts: Sequence[Attempt], say: Callable[[Finding], None]) -> list[str]:
+async def try_rewards(
+    request: Request, writer: Writer, attempts: Sequence[Attempt], say: Callable[[Finding], None]
+) -> list[str]:
     """Say what each part gives for the first row, and where it fails. Returns the names of those that were loaded."""
     reward = request.spec.reward
     judged_by_part: dict[str, Judged] = {}
@@ -41,6 +47,10 @@ async def try_rewards(request: Request, attempts: Sequence[Attempt], say: Callab
             continue
         with verifier:
             judged = await _judge_attempts(verifier, part, part_attempts)
+            if part_attempts and not _is_unreachable(part, judged):
+                example = judged[0][0].example if judged else part_attempts[0].example
+                same_row = [attempt for attempt in part_attempts if attempt.example is example]
+                await Variations(verifier=verifier, part=part, field=field, writer=writer, attempts=same_row).check(say)
         for warning in verifier.warnings:
             say(Finding.of(warning))
         for finding in _failure_findings(field, judged):
@@ -59,7 +69,9 @@ def verdict_findings(reward: RewardSpec, judged_by_part: Mapping[str, Judged]) -
     for at, part in enumerate(reward.resolved_parts):
         judged = judged_by_part.get(part.name, ())
         values[part.name] = {
-            attempt.rollout.text: _value(part, attempt.rollout.text, verdict, with_outcome=not reward.parts)
+            attempt.rollout.text: _value(
+                part, judged_text(attempt.rollout, part), verdict, with_outcome=not reward.parts
+            )
             for attempt, verdict in judged
             if attempt.example is first
         }
@@ -115,17 +127,31 @@ async def _judge_attempts(
     reward: Verifier, part: RewardPart, attempts: Sequence[Attempt]
 ) -> list[tuple[Attempt, Verdict]]:
     judged: list[tuple[Attempt, Verdict]] = []
-    for attempt in attempts:
-        prompt = replace(attempt.example.prompt, rewards=(part.name,))
-        verdict = await reward.score(prompt, attempt.rollout, attempt.ending)
-        decides = (attempt.example.prompt.rewards or reward.spec.deciding_first)[0] == part.name
-        if decides or verdict.cause != Cause("no_value"):  # TRL's "does not apply"
-            judged.append((attempt, verdict))
-        if sum(verdict.outcome == "timeout" for _, verdict in judged) >= _MOST_TIMEOUTS:
+    by_example = (list(group) for _, group in itertools.groupby(attempts, lambda attempt: id(attempt.example)))
+    num_timeouts = 0
+    for group in by_example if part.scope == "group" else ([attempt] for attempt in attempts):
+        prompt = group[0].example.prompt
+        members = [(attempt.rollout, attempt.ending) for attempt in group]
+        verdicts = await reward.score_group(replace(prompt, rewards=(part.name,)), members)
+        decides = (prompt.rewards or reward.spec.deciding_first)[0] == part.name
+        judged += [
+            (attempt, verdict)
+            for attempt, verdict in zip(group, verdicts, strict=True)
+            if decides or verdict.cause != Cause("no_value")  # TRL's "does not apply"
+        ]
+        num_timeouts += verdicts[0].outcome == "timeout"
+        if num_timeouts >= _MOST_TIMEOUTS:
             break
-        if part.type == "http" and verdict.reward is None:  # each failure takes all its retries
+        if part.type == "http" and verdicts[0].reward is None:  # each failure takes all its retries
             break
     return judged
+
+
+def _is_unreachable(part: RewardPart, judged: Judged) -> bool:
+    """Whether further calls would only wait."""
+    return any(
+        verdict.outcome == "timeout" or (part.type == "http" and verdict.reward is None) for _, verdict in judged
+    )
 
 
 def _failure_findings(field: str, judged: Judged) -> Iterator[Finding]:

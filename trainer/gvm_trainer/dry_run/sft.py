@@ -8,15 +8,16 @@ from typing import TYPE_CHECKING
 
 from gvm_api.figures.wording import counted
 from gvm_api.spec import JobSpec
-from gvm_trainer.dry_run.episodes import written_rollout
 from gvm_trainer.dry_run.findings import STEP_SECONDS, Finding, Request
 from gvm_trainer.dry_run.prompts import READING_SECONDS
 from gvm_trainer.dry_run.rendered import shown_prompt
 from gvm_trainer.dry_run.rewards import with_only_part
+from gvm_trainer.dry_run.writer import Writer
 from gvm_trainer.prompt import Prompt
 from gvm_trainer.prompts.file_checks import is_here
 from gvm_trainer.prompts.job_problems import read_problems
 from gvm_trainer.rewards import Verifier
+from gvm_trainer.rewards.stop_texts import through_stop
 from gvm_trainer.samples import Rollout
 from gvm_trainer.sft.rows import WorkedRow, rows_warning, worked_rows
 
@@ -54,6 +55,9 @@ async def try_sft(
         ]
         if not asked or part.name not in loaded:
             continue
+        if part.scope == "group":
+            say(Finding("untried", f"{part.function} on the examples of spec.sft, because it compares a group"))
+            continue
         say(Finding("step", "judging the examples of spec.sft", _JUDGING_SECONDS + STEP_SECONDS))
         with Verifier(with_only_part(spec.reward, at), spec) as reward:
             deadline = time.monotonic() + _JUDGING_SECONDS
@@ -82,8 +86,10 @@ def _untokenised(spec: JobSpec, say: Callable[[Finding], None]) -> tuple[int, It
         say(Finding.of(warning))
     say(Finding("untried", "the lengths of the examples of spec.sft, because there is no tokenizer"))
     num_used = min(len(rows.places), rows.sft.steps * rows.sft.batch_size)
-    used = itertools.islice(rows, num_used)
-    return num_used, ((row, row.prompt, written_rollout(row.prompt, row.response, None)) for row in used)
+    used, writer = itertools.islice(rows, num_used), Writer(spec)
+    return num_used, (
+        (row, row.prompt, writer.verbatim(row.prompt, through_stop(row.response, writer.stops))) for row in used
+    )
 
 
 def _tokenised(
@@ -91,7 +97,6 @@ def _tokenised(
 ) -> tuple[int, Iterator[_Response]]:
     # These need transformers.
     from gvm_trainer.prompts.prompt_set import by_source, prompts_of, rendered_prompt
-    from gvm_trainer.rewards.response_text import ResponseText
     from gvm_trainer.sft.examples import Example, load_examples
 
     training, held_out = prompts_of(read_problems(spec, is_wanted=is_here), tokenizer)
@@ -101,12 +106,11 @@ def _tokenised(
     first = min(examples.used, key=lambda example: example.row.problem.number)
     tokens = (*first.prompt_ids.tolist(), *first.response_ids.tolist())
     say(shown_prompt(f"{first.row.where} with its response", tokens, tokenizer))
-    text = ResponseText(tokenizer, spec.reward)
+    writer = Writer(spec, tokenizer)
 
     def as_sampled(example: Example) -> _Response:
         row = example.row
         prompt = rendered_prompt(row.prompt, row.problem, by_source(training)[row.source].renderer)
-        response = text.decode(prompt, example.response_ids, is_cut_off=False)
-        return row, prompt, written_rollout(prompt, response, tokenizer)
+        return row, prompt, writer.sampled(prompt, example.response_ids.tolist())
 
     return len(examples.used), map(as_sampled, examples.used)

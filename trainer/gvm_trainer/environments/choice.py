@@ -11,6 +11,7 @@ from gvm_api.errors import SpecError
 from gvm_api.spec import JobSpec
 from gvm_trainer.environments.base import Environment
 from gvm_trainer.environments.events import WarnOnce
+from gvm_trainer.environments.groups import Groups
 from gvm_trainer.environments.repetition import Repeater
 from gvm_trainer.environments.single_turn import SingleTurn
 from gvm_trainer.environments.startup import start_workers
@@ -46,7 +47,8 @@ async def open_environment(
     if spec.environment is None:
         if any(part.type == "environment" for part in spec.reward.resolved_parts):
             raise SpecError("spec.reward", "type environment needs spec.environment", "add a class or an agent there")
-        return OpenEnvironment(SingleTurn(text, reward))
+        single_turn = SingleTurn(text, reward)
+        return OpenEnvironment(Groups(single_turn, reward) if spec.reward.compares_groups else single_turn)
     from gvm_trainer.environments.agent_run import AgentRun  # single turns need neither TRL nor a web server
     from gvm_trainer.environments.chat_format import ChatFormat
     from gvm_trainer.environments.endpoint import Endpoint
@@ -73,4 +75,4 @@ async def open_environment(
         warn=WarnOnce(warn),
         repeater=repeater,
     )
-    return OpenEnvironment(episodes, description.checksum)
+    return OpenEnvironment(Groups(episodes, reward) if spec.reward.compares_groups else episodes, description.checksum)

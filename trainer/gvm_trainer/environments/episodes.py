@@ -58,19 +58,25 @@ class Episodes:
 
     async def rollout(self, prompt: Prompt, generate: Generate, *, seed: int) -> Rollout:
         """See `Environment.rollout`."""
+        rollout, ending = await self.attempt(prompt, generate, seed=seed)
+        return rollout if ending is None else with_verdict(rollout, await self.reward.score(prompt, rollout, ending))
+
+    async def attempt(self, prompt: Prompt, generate: Generate, *, seed: int) -> tuple[Rollout, Ending | None]:
+        """See `Attempts.attempt`."""
         play = partial(self._play, prompt, seed)
         played = await (play(generate) if self.repeater is None else self.repeater.play(play, generate))
         rollout, result = played.recorder.rollout(self.text), played.result
         self.warn(played.recorder.events)
         if isinstance(result, Ending):
-            return with_verdict(rollout, await self.reward.score(prompt, rollout, result))
+            return rollout, result
         is_timeout = isinstance(result, CallError) and result.is_timeout
-        return replace(
+        failed = replace(
             rollout,
             outcome="timeout" if is_timeout else "error",
             message=f"environment: {line(str(result))}",
             episode=rollout.episode and replace(rollout.episode, has_failed=True),
         )
+        return failed, None
 
     async def _play(self, prompt: Prompt, seed: int, generate: Generate) -> _PlayedEpisode:
         recorder = Recorder(self.spec, self.chat, prompt, generate, seed)
@@ -79,7 +85,13 @@ class Episodes:
                 reward, state = await self.runner.play(worker, recorder)
         except (CallError, UnrenderableError) as error:
             return _PlayedEpisode(recorder, error)
-        ending = Ending(messages=recorder.messages, transcript=recorder.transcript, reward=reward, state=state)
+        ending = Ending(
+            messages=recorder.messages,
+            transcript=recorder.transcript,
+            reward=reward,
+            state=state,
+            observation="" if self.text.keeps_earlier_texts else recorder.observation,
+        )
         return _PlayedEpisode(recorder, ending)
 
 

@@ -21,6 +21,7 @@ from gvm_trainer.environments.events import Events
 from gvm_trainer.environments.hosted import MAX_CHARACTERS_PER_TOKEN
 from gvm_trainer.environments.tool_calls import converted_arguments, fits_a_tool, looks_like_call
 from gvm_trainer.environments.tool_results import ResultFilter
+from gvm_trainer.frame import NO_FRAME, Frame
 from gvm_trainer.prompt import Prompt
 from gvm_trainer.rewards.response_text import ResponseText
 from gvm_trainer.rollouts.messages import Completion
@@ -58,6 +59,8 @@ class Recorder:
         self._num_calls = self._num_tool_tokens = 0
         self.messages: list[Message] = []
         """All that followed the opening messages."""
+        self.observation = ""
+        """See `Ending.observation`."""
         self.num_turns = 0
         self.has_hit_limit = False
         """Whether a turn was refused."""
@@ -154,12 +157,12 @@ class Recorder:
         has_prompt = bool(self._parts) and tuple(token_ids[:prompt_length]) == self.prompt.token_ids
         skipped = prompt_length if has_prompt and not any(self._parts[0].loss_mask[:prompt_length]) else 0
         starts = np.cumsum([0, *(len(part.token_ids) for part in self._parts)])[:-1] - skipped
-        last_text, is_cut_off, version = "", True, 0
+        last_text, frame, is_cut_off, version = "", NO_FRAME, True, 0
         if self._last is not None:
             context, last, ends_in_text = self._last
             is_cut_off, version = last.finish_reason != "stop", last.policy_version
             before = replace(self.prompt, text=context.text, token_ids=tuple(context.token_ids))
-            last_text = text.decode(before, last.token_ids.tolist(), is_cut_off=ends_in_text)
+            last_text, frame = text.read(before, last.token_ids, is_cut_off=ends_in_text)
         return Rollout(
             prompt_id=self.prompt.id,
             token_ids=np.array(token_ids[skipped:], np.int32),
@@ -169,6 +172,7 @@ class Recorder:
             ),
             starts=tuple(starts[starts >= 0].tolist()),
             text=last_text,
+            frame=Frame(frame.opened, frame.stop),  # functions for TRL get the episode's messages
             finish_reason="length" if is_cut_off or self.has_hit_limit else "stop",
             policy_version=version,
             episode=EpisodeRecord(

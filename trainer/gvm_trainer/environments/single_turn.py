@@ -20,14 +20,21 @@ class SingleTurn:
 
     async def rollout(self, prompt: Prompt, generate: Generate, *, seed: int) -> Rollout:
         """See `Environment.rollout`."""
+        rollout, _ = await self.attempt(prompt, generate, seed=seed)
+        return with_verdict(rollout, await self.reward.score(prompt, rollout))
+
+    async def attempt(self, prompt: Prompt, generate: Generate, *, seed: int) -> tuple[Rollout, None]:
+        """See `Attempts.attempt`."""
         completion = await generate(prompt.token_ids, seed)
+        text, frame = self.text.read(prompt, completion.token_ids, is_cut_off=completion.finish_reason != "stop")
         rollout = Rollout(
             prompt_id=prompt.id,
             token_ids=completion.token_ids,
             logprobs=completion.logprobs,
             loss_mask=np.broadcast_to(True, len(completion.token_ids)),
-            text=self.text.decode(prompt, completion.token_ids, is_cut_off=completion.finish_reason != "stop"),
+            text=text,
+            frame=frame,
             finish_reason=completion.finish_reason,
             policy_version=completion.policy_version,
         )
-        return with_verdict(rollout, await self.reward.score(prompt, rollout))
+        return rollout, None

@@ -43,7 +43,7 @@ class ToolLoop:
 
         row = dict(recorder.prompt.row)
         route = None if None in self._tools else self._route(row.pop(ROUTE_COLUMN, None))
-        observation = await step("reset", "reset", route, row, recorder.seed)
+        recorder.observation = observation = await step("reset", "reset", route, row, recorder.seed)
         (*before, last), prefill = without_prefill(list(recorder.prompt.messages))
         messages: list[Message] = [*before, last | {"content": last["content"] + observation}, *prefill]
         while turn := await recorder.turn(messages, self._tools[route]):

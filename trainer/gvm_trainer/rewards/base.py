@@ -1,5 +1,6 @@
 """The interface of a reward, as environments and the loop see it."""
 
+from collections.abc import Sequence
 from dataclasses import replace
 from typing import Protocol
 
@@ -26,11 +27,16 @@ class Reward(Protocol):
         """Judge one rollout, within a time limit. A failure is a verdict without a reward, not an exception."""
         ...
 
+    async def score_group(self, prompt: Prompt, group: Sequence[tuple[Rollout, Ending | None]]) -> list[Verdict]:
+        """Like `score`, for all rollouts of a prompt. Parts with `scope: group` get them in one call, in this order."""
+        ...
+
 
 def with_verdict(rollout: Rollout, verdict: Verdict) -> Rollout:
     """The rollout with its verdict."""
     return replace(
         rollout,
+        frame=rollout.frame._replace(trl_text=None, trl_message=None),
         reward=verdict.reward,
         outcome=verdict.outcome,
         message=verdict.message,

@@ -2,8 +2,9 @@
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import Any
+from typing import Any, NamedTuple
 
+from gvm_trainer.frame import NO_FRAME, Frame
 from gvm_trainer.rewards.snapshot import ObjectSnapshot
 
 
@@ -19,6 +20,8 @@ class Ending:
     """From the environment's `get_reward`, or what the agent returned."""
     state: ObjectSnapshot | None
     """The object of `environment.class`, if a function may ask for it."""
+    observation: str = ""
+    """What the class's `reset` has added to the question."""
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -33,6 +36,15 @@ class Context:
     policy_version: int = 0
     max_iterations: int = 1
     ending: Ending | None = None
+    frame: Frame = NO_FRAME
 
 
 NO_CONTEXT = Context()
+
+
+class Response(NamedTuple):
+    """What a reward is asked about."""
+
+    completion: str
+    answer: Any
+    context: Context = NO_CONTEXT

@@ -17,13 +17,23 @@ from gvm_trainer.rewards.math.answers import expected_answer, readings
 from gvm_trainer.rewards.pattern import AnswerPattern
 
 if TYPE_CHECKING:  # numpy and the wire formats would slow the start of every reward worker
-    from gvm_trainer.samples import Group
+    from gvm_trainer.samples import Group, Rollout
 
 _DECORATION = " .,:;!*_`\"'“”‘’。"
 _NUMBER = re.compile(r"-?\d{1,3}(?:,\d{3})+(?:\.\d+)?|-?\d+\.\d+")
 _READ_CHARACTERS = 1000
 _QUOTED_CHARACTERS = 40
 _MOST_WORDS = 8  # a longer line is a sentence, such as "There are 3 boxes, so she has 15 coins."
+
+
+def judged_text(rollout: "Rollout", reward: Judge) -> str:
+    """A response with the tag that opened its thoughts. Its stop text stays unless the reward ignores it."""
+    text, stop = rollout.frame.for_built_in(rollout.text), rollout.frame.stop
+    if stop and reward.pattern is not None:
+        keeps_stop = not re.search(reward.pattern.replace("{answer}", ".{1,100}?"), text)
+    else:
+        keeps_stop = not reward.is_built_in or (reward.type == "math" and not stop[:1].isspace())
+    return text + stop if keeps_stop else text
 
 
 def visible_text(response: str, reward: Judge) -> str | None:
@@ -77,7 +87,7 @@ def common_answers(groups: Sequence["Group"], reward: Judge) -> dict[str, Common
         correct_forms = {plain_form(text): text for text in reference_texts(group.prompt.answer)}
         expected += [(text, 1.0) for text in correct_forms.values()]
         for rollout in group.rollouts:
-            answer = given_answer(rollout.text, reward)
+            answer = given_answer(judged_text(rollout, reward), reward)
             stated.append((answer, 1 / len(group.rollouts)))
             are_references += [plain_form(answer) in correct_forms] if rollout.is_accepted else []
     # A user's reward may use the answer column for something else, such as the target of a puzzle.

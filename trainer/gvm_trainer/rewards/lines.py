@@ -1,21 +1,27 @@
 """Judges JSON lines and returns the results as JSON lines, for `gvm score`."""
 
+import itertools
 import json
+import re
 import reprlib
 from collections import deque
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from concurrent.futures import Future
+from functools import partial
 from typing import Any
 
 from gvm_api.limits import parse_json
 from gvm_api.spec import DatasetSpec, RewardSpec
+from gvm_trainer.frame import Frame
 from gvm_trainer.prompts.cells import WrittenFloat, WrittenInt, as_answer, plain, value_of
-from gvm_trainer.rewards.context import Context
+from gvm_trainer.rewards import thinking
+from gvm_trainer.rewards.context import Context, Response
 from gvm_trainer.rewards.diagnosis import thoughts_remark, unknown_words_remark
 from gvm_trainer.rewards.math import reference_remarks
+from gvm_trainer.rewards.stop_texts import final_stop
 from gvm_trainer.rewards.verifier import Verdict, Verifier
 
-_MOST_IN_FLIGHT = 1024  # lines, so that endless input needs limited memory
+_MOST_IN_FLIGHT = 1024  # lines or groups, so that endless input needs limited memory
 _ONE_PER_LINE = 'write one object {"completion": ..., "answer": ...} per line'
 _DECODER = json.JSONDecoder(
     parse_int=WrittenInt, parse_float=WrittenFloat.of, parse_constant=lambda _: None, strict=False
@@ -27,35 +33,73 @@ def score_lines(
     verifier: Verifier,
     dataset: DatasetSpec | None = None,
     warn: Callable[[str], None] = lambda _: None,
+    stop: Sequence[str] = (),
 ) -> Iterator[str]:
     """Score lines {"completion": ..., "answer": ...} into {"reward": ..., "outcome": ...}, in their order.
 
     The other keys are the row, whose columns may have the names of `dataset`. "message", "parts" and "metrics" are only
     included if there are any. Blank lines are skipped. Lines before an invalid one are scored before the error.
-    At the end, `warn` gets what the first lines show about the reward's settings.
+    At the end, `warn` gets what the first lines show about the reward's settings. `stop` is `rollout.stop`.
+
+    With `scope: group`, consecutive lines with the same prompt are a group. One that an invalid line interrupts is not
+    scored.
 
     Raises:
         ValueError: a line is invalid. The message names its number (from 1), the key and the fix.
     """
-    waiting: deque[Future[Verdict]] = deque()
-    first: list[tuple[str, Any, Future[Verdict]]] = []
+    waiting: deque[Future[list[Verdict]]] = deque()
+    first: list[tuple[list[Response], Future[list[Verdict]]]] = []
     try:
-        for number, line in enumerate(lines, start=1):
-            if text := line.lstrip("\ufeff").strip():  # each of several joined files can start with a byte-order mark
-                completion, answer, context = _read(number, text, dataset, needs_answer=verifier.needs_answer)
-                waiting.append(verifier.submit(completion, answer, context))
-                first += [(completion, answer, waiting[-1])] if len(first) < _MOST_IN_FLIGHT else []
+        for group in _groups(lines, verifier, dataset, stop):
+            waiting.append(verifier.submit_group(group))
+            first += [(group, waiting[-1])] if len(first) < _MOST_IN_FLIGHT else []
             if len(waiting) >= _MOST_IN_FLIGHT:
-                yield _as_line(waiting.popleft().result())
+                yield from map(_as_line, waiting.popleft().result())
     except ValueError:
-        yield from (_as_line(future.result()) for future in waiting)
+        yield from (_as_line(verdict) for future in waiting for verdict in future.result())
         raise
-    yield from (_as_line(future.result()) for future in waiting)
-    judged = [(completion, answer) for completion, answer, future in first if future.result().reward is not None]
-    rejected = [(completion, answer) for completion, answer, future in first if future.result().outcome == "rejected"]
+    yield from (_as_line(verdict) for future in waiting for verdict in future.result())
+    if verifier.spec.compares_groups and {len(group) for group, _ in first} == {1}:
+        warn("scope group had nothing to compare; put the responses to a prompt on consecutive lines")
+    results = [pair for group, future in first for pair in zip(group, future.result(), strict=True)]
+    judged = [(text, answer) for (text, answer, _), verdict in results if verdict.reward is not None]
+    rejected = [(text, answer) for (text, answer, _), verdict in results if verdict.outcome == "rejected"]
     unknown_words = unknown_words_remark(rejected, verifier.spec.deciding)
     for remark in filter(None, [*verifier.warnings, *_remarks(judged, verifier.spec), unknown_words]):
         warn(remark)
+
+
+def _groups(
+    lines: Iterable[str], verifier: Verifier, dataset: DatasetSpec | None, stop: Sequence[str]
+) -> Iterator[list[Response]]:
+    numbered = (
+        (number, _read(number, text, dataset, stop, needs_answer=verifier.needs_answer))
+        for number, line in enumerate(lines, start=1)
+        if (text := line.lstrip("\ufeff").strip())  # each of several joined files can start with a byte-order mark
+    )
+    if not verifier.spec.compares_groups:
+        return ([response] for _, response in numbered)
+    groups = itertools.groupby(numbered, partial(_prompt_of, dataset.prompt_template if dataset else ""))
+    return ([response for _, response in group] for _, group in groups)
+
+
+def _prompt_of(template: str, line: tuple[int, Response]) -> object:
+    """The question, and the other columns that the template shows."""
+    number, (_, _, context) = line
+    names = re.findall(r"\{([^{}:]+)[:}]", template)
+    cells = [value_of(dict(context.row), name) for name in names]
+    if not context.question and all(cell is None for cell in cells):
+        raise ValueError(f'line {number}: key "prompt" is missing; add it, because scope group compares lines by it')
+    return context.question, cells
+
+
+def _opened(question: Any) -> str:
+    """The tag of thoughts that a prefill has opened."""
+    match question:
+        case [*_, {"role": "assistant", "content": str(content)}]:
+            return thinking.opening(content, question).by_row
+        case _:
+            return thinking.opened_by(question) if isinstance(question, str) else ""
 
 
 def _remarks(judged: list[tuple[str, Any]], reward: RewardSpec) -> Iterator[str]:
@@ -65,7 +109,7 @@ def _remarks(judged: list[tuple[str, Any]], reward: RewardSpec) -> Iterator[str]
             yield remark
 
 
-def _read(number: int, line: str, dataset: DatasetSpec | None, *, needs_answer: bool) -> tuple[str, Any, Context]:
+def _read(number: int, line: str, dataset: DatasetSpec | None, stop: Sequence[str], *, needs_answer: bool) -> Response:
     try:
         record = parse_json(line, line=number, decoder=_DECODER)
     except json.JSONDecodeError as error:
@@ -89,8 +133,11 @@ def _read(number: int, line: str, dataset: DatasetSpec | None, *, needs_answer: 
     token_ids = plain(record.get("completion_ids") or [])
     if not isinstance(token_ids, list):
         raise ValueError(f'line {number}: key "completion_ids" {_describe_value(token_ids)}; write a list of token IDs')
-    context = Context(question=question if isinstance(question, list) else str(question), row=row, token_ids=token_ids)
-    return str(completion), "" if expected is None else expected, context
+    opened = _opened(question)  # a run's records have the rendered prompt, and its template's tag in the completion
+    frame = Frame("" if completion.startswith(opened) else opened, final_stop(completion, stop))
+    question = question if isinstance(question, list) else str(question)
+    context = Context(question=question, row=row, token_ids=token_ids, frame=frame)
+    return Response(str(completion), "" if expected is None else expected, context)
 
 
 def _first_value(record: dict[str, Any], *columns: str | None) -> Any:

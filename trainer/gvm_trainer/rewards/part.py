@@ -1,14 +1,16 @@
 """One part of a reward, with the workers that compute it."""
 
+import asyncio
 import os
-from collections.abc import Collection
+from collections.abc import Collection, Sequence
 from functools import partial
 from typing import Any
 from urllib.parse import urlsplit
 
 from gvm_api.errors import SpecWarning
 from gvm_api.spec import RewardSpec
-from gvm_trainer.rewards.context import Context
+from gvm_trainer.frame import Frame
+from gvm_trainer.rewards.context import Context, Response
 from gvm_trainer.rewards.python import numeric_answer
 from gvm_trainer.rewards.score import MOST_METRICS, Score, as_score
 from gvm_trainer.rewards.signature import Occasion
@@ -38,6 +40,7 @@ class Part:
         self.warnings: list[str] = []
         self._pending_warnings: dict[Occasion, str] = {}
         self._pool = None
+        self.takes_lists = False
         concurrency = spec.concurrency or max(_CONCURRENCY, reward.workers)
         self._service, self._retries = Service(concurrency=concurrency), spec.retries if spec.type == "http" else 0
         self._services, self._concurrency = services, concurrency
@@ -67,7 +70,7 @@ class Part:
             raise UserCodeError(
                 f"{self._field}.function", f"{self.label} cannot be imported ({error})", "correct it"
             ) from error
-        self._pending_warnings = dict(info.warnings)
+        self._pending_warnings, self.takes_lists = dict(info.warnings), info.takes_lists
         self._warn("always")
         if self._services is not None:
             is_http = self.spec.type == "http"
@@ -77,8 +80,66 @@ class Part:
             self._retries = self.spec.retries if is_http else 1  # an outage may have ended before the probes
         return info
 
-    async def score(self, completion: str, answer: Any, context: Context) -> Score | CallError:
-        """This part's result for one response, or why it has none. Raises OutageError, see `Service.call`."""
+    async def score(self, responses: Sequence[Response], *, together: bool = False) -> list[Score | CallError]:
+        """This part's result for each response to a prompt, or why it has none.
+
+        `together` stands in for `scope: group`. Raises OutageError, see `Service.call`.
+        """
+        for response in responses:
+            self._warn_about(response.answer, response.context)
+        if together or self.spec.scope == "group":
+            return await self._score_together(responses)
+        if len(responses) == 1:  # the usual case needs no further task
+            return [await self._score_alone(*responses[0])]
+        return await asyncio.gather(*(self._score_alone(*response) for response in responses))
+
+    async def close(self) -> None:
+        """End the workers."""
+        await self._service.close()
+        if self._pool is not None:
+            await self._pool.close()
+
+    async def _score_together(self, responses: Sequence[Response]) -> list[Score | CallError]:
+        try:
+            results = await self._call(*responses)
+        except CallError as error:
+            return [error] * len(responses)
+        return [
+            CallError(credentials.redacted(result, credentials.secrets()))
+            if isinstance(result, str)
+            else self._limited(Score(*result))
+            for result in results
+        ]
+
+    async def _score_alone(self, completion: str, answer: Any, context: Context) -> Score | CallError:
+        try:
+            if self._pool is None:
+                if context.ending is None or context.ending.reward is None:
+                    raise CallError(
+                        "got no reward from the environment; define get_reward, or let the agent return one"
+                    )
+                return as_score(context.ending.reward)
+            if self.spec.is_built_in:
+                context = Context(question=context.question, frame=Frame(context.frame.opened, context.frame.stop))
+            return self._limited(Score(*await self._call(completion, answer, context)))
+        except CallError as error:
+            return error
+
+    async def _call(self, *arguments: Any) -> Any:
+        assert self._pool is not None
+        call = partial(self._pool.call, *arguments, seconds=self._seconds)
+        return await self._service.call(call, retries=self._retries)
+
+    def _limited(self, score: Score) -> Score:
+        """The score without the metrics that exceed this part's limit."""
+        for name in score.metrics:
+            if len(self._metric_names) < MOST_METRICS:
+                self._metric_names.add(name)
+        return score._replace(
+            metrics={name: metric for name, metric in score.metrics.items() if name in self._metric_names}
+        )
+
+    def _warn_about(self, answer: Any, context: Context) -> None:
         if numeric_answer(answer, context.row) is not None:
             self._warn("number")
         if context.ending is not None:
@@ -87,30 +148,6 @@ class Part:
             column = occasion.removeprefix("column ")
             if column != occasion and column in context.row and str(context.row[column]) != str(answer):
                 self._warn(occasion)
-        try:
-            if self._pool is None:
-                if context.ending is None or context.ending.reward is None:
-                    raise CallError(
-                        "got no reward from the environment; define get_reward, or let the agent return one"
-                    )
-                return as_score(context.ending.reward)
-            shown = Context(question=context.question) if self.spec.is_built_in else context
-            call = partial(self._pool.call, completion, answer, shown, seconds=self._seconds)
-            score = Score(*await self._service.call(call, retries=self._retries))
-        except CallError as error:
-            return error
-        for name in score.metrics:
-            if len(self._metric_names) < MOST_METRICS:
-                self._metric_names.add(name)
-        return score._replace(
-            metrics={name: metric for name, metric in score.metrics.items() if name in self._metric_names}
-        )
-
-    async def close(self) -> None:
-        """End the workers."""
-        await self._service.close()
-        if self._pool is not None:
-            await self._pool.close()
 
     def _warn(self, occasion: Occasion) -> None:
         if warning := self._pending_warnings.pop(occasion, None):

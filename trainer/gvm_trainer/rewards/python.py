@@ -2,20 +2,19 @@
 
 import asyncio
 import inspect
-import reprlib
-from collections.abc import Coroutine, Mapping
+from collections.abc import Coroutine, Mapping, Sequence
 from contextlib import suppress
-from types import SimpleNamespace
+from dataclasses import replace
 from typing import Any
 
 from gvm_api.errors import SpecError
 from gvm_api.spec.reward import Signature
 from gvm_trainer.rewards import thinking
 from gvm_trainer.rewards.chat_probe import ProbeText
-from gvm_trainer.rewards.context import NO_CONTEXT, Context
-from gvm_trainer.rewards.score import Score, as_metrics, as_score
-from gvm_trainer.rewards.signature import Parameters, is_async
-from gvm_trainer.rewards.snapshot import Restored
+from gvm_trainer.rewards.context import NO_CONTEXT, Context, Response
+from gvm_trainer.rewards.score import Score
+from gvm_trainer.rewards.signature import Convention, Parameters, is_async
+from gvm_trainer.rewards.trl_call import TrlCall
 from gvm_trainer.workers import imports
 from gvm_trainer.workers.text import CallError, Cause, UserCodeError, raised
 
@@ -24,6 +23,7 @@ class PythonReward:
     """Calls a function in the way that `signature` or its parameters ask for. For an async one, await the result.
 
     A class or function that takes just `arguments` is a factory, and what it returns is the reward.
+    `include_thinking` is as in the spec, and `takes_groups` stands for `scope: group`.
 
     Raises:
         ValueError: the path cannot be imported, or it is unclear how to call what it names.
@@ -32,25 +32,33 @@ class PythonReward:
     def __init__(
         self,
         path: str,
-        include_thinking: bool = True,
+        include_thinking: bool | None = None,
         arguments: Mapping[str, Any] | None = None,
         field: str = "reward",
         signature: Signature | None = None,
+        *,
+        takes_groups: bool = False,
     ) -> None:
+        self._takes_groups = takes_groups
         self._path, self._field, self._include_thinking = path, field, include_thinking
         self._function, self._arguments = imports.resolve(path, field=f"{field}.function"), dict(arguments or {})
         self._parameters = Parameters(self._function, self._arguments)
-        convention = self._parameters.convention(signature)
+        convention = self._convention(signature)
         if callable(
             product := self._call_factory(may_be_reward=convention is not None and not inspect.isclass(self._function))
         ):
             self._function, self._arguments, self._parameters = product, {}, Parameters(product)
-            convention = self._parameters.convention(signature)
+            convention = self._convention(signature)
         if convention is None:
             raise self._signature_error(signature)
         self.convention, self.is_async = convention, is_async(self._function)
         self._is_inferred, self._reads_chat, self._is_probed = signature is None, signature == "trl_chat", False
         self.warnings = self._parameters.warnings(convention, field) if self._is_inferred else {}
+
+    def _convention(self, signature: Signature | None) -> Convention | None:
+        if self._takes_groups and signature is None:
+            return self._parameters.group_convention()
+        return self._parameters.convention(signature)
 
     def _call_factory(self, *, may_be_reward: bool) -> Any:
         """What the function returns when called with only `arguments`. None if it is not a factory."""
@@ -84,15 +92,23 @@ class PythonReward:
         steps = self._score(completion, answer, context)
         return steps if self.is_async else _run_without_loop(steps)
 
+    def group(self, responses: Sequence[Response]) -> Any:
+        """Score several completions in one call of a function for TRL. See `TrlCall.scores`."""
+        steps = self._call_trl(responses)
+        return steps if self.is_async else _run_without_loop(steps)
+
     async def _score(self, completion: str, answer: Any, context: Context) -> Any:
         if self.convention.kind == "trl":
-            return await self._call_trl(self._visible_text(completion), context)
+            (score,) = await self._call_trl([Response(completion, answer, context)])
+            if isinstance(score, CallError):
+                raise score
+            return score
         if self.convention.kind == "verl":
             text = completion if context.ending is None else context.ending.transcript
             return await self._await_if_needed(
-                self._call_with_keywords(_verl_keywords(self._visible_text(text), answer, context))
+                self._call_with_keywords(_verl_keywords(self._visible_text(text, context), answer, context))
             )
-        return await self._await_if_needed(self._call_plain(self._visible_text(completion), answer, context))
+        return await self._await_if_needed(self._call_plain(self._visible_text(completion, context), answer, context))
 
     async def _await_if_needed(self, result: Any) -> Any:
         if self.is_async:
@@ -108,44 +124,57 @@ class PythonReward:
         columns = dict(context.row) if self._parameters.takes_any else {}
         return self._function(**columns | keywords | self._arguments)
 
-    async def _call_trl(self, text: str, context: Context) -> Score:
+    async def _call_trl(self, responses: Sequence[Response]) -> list[Score | CallError]:
         """Plain rows reach the function as text, as in TRL, unless it is seen to read them as messages."""
+        responses, context = list(map(self._for_trl, responses)), responses[0].context
         if self._reads_chat or not self._is_inferred or context.ending or not isinstance(context.question, str):
-            return await self._call_trl_once(text, context.question, context, as_chat=self._reads_chat)
+            return await self._call_trl_once(responses, as_chat=self._reads_chat)
         try:
-            score = await self._call_trl_once(text, context.question, context, as_chat=False)
+            scores = await self._call_trl_once(responses, as_chat=False)
         except (TypeError, AttributeError, IndexError):
-            if not await self._probe(text, context):
+            if not await self._probe(responses):
                 raise
         else:
-            may_hide_error = not self._is_probed and (score.value or 0.0) <= 0.0  # it may catch the error
-            if not (await self._probe(text, context) if may_hide_error else self._reads_chat):
-                return score
-        return await self._call_trl_once(text, context.question, context, as_chat=True)
+            has_reward = any(isinstance(score, Score) and (score.value or 0.0) > 0.0 for score in scores)
+            may_hide_error = not (self._is_probed or has_reward)  # it may catch the error
+            if not (await self._probe(responses) if may_hide_error else self._reads_chat):
+                return scores
+        return await self._call_trl_once(responses, as_chat=True)
 
-    async def _probe(self, text: str, context: Context) -> bool:
+    async def _probe(self, responses: Sequence[Response]) -> bool:
         """Whether the function reads messages."""
         self._is_probed = True
-        completion, prompt = ProbeText(text or " "), ProbeText(context.question or " ")
+        prompt = ProbeText(responses[0].context.question or " ")
+        texts = [ProbeText(response.completion or " ") for response in responses]
+        probes = [
+            Response(text, answer, replace(context, question=prompt))
+            for text, (_, answer, context) in zip(texts, responses, strict=True)
+        ]
         with suppress(Exception):  # only what the function does with the texts counts
-            await self._call_trl_once(completion, prompt, context, as_chat=False)
-        self._reads_chat |= completion.is_read_as_chat or prompt.is_read_as_chat
+            await self._call_trl_once(probes, as_chat=False)
+        self._reads_chat |= any(text.is_read_as_chat for text in (prompt, *texts))
         return self._reads_chat
 
-    async def _call_trl_once(self, text: str, prompt: Any, context: Context, *, as_chat: bool) -> Score:
-        if isinstance(prompt, str) and (as_chat or context.ending):
-            prompt = [{"role": "user", "content": prompt}]
-        metrics: dict[str, Any] = {}
-        keywords = _trl_keywords(text, prompt, context, metrics)
-        if missing := self._parameters.required - set(keywords):
+    async def _call_trl_once(self, responses: Sequence[Response], *, as_chat: bool) -> list[Score | CallError]:
+        call = TrlCall(responses, as_chat=as_chat)
+        if missing := self._parameters.required - set(call.keywords):
             raise CallError(
-                f"needs the column {min(missing)!r}, but the row has {', '.join(context.row) or 'none'}",
+                f"needs the column {min(missing)!r}, but the row has {', '.join(responses[0].context.row) or 'none'}",
                 cause=Cause("missing_column", min(missing)),
             )
-        return _score_from_trl(await self._await_if_needed(self._call_with_keywords(keywords)), metrics)
+        return call.scores(await self._await_if_needed(self._call_with_keywords(call.keywords)))
 
-    def _visible_text(self, text: str) -> str:
-        return text if self._include_thinking else thinking.reply(text) or ""
+    def _for_trl(self, response: Response) -> Response:
+        text, answer, context = response
+        frame = context.frame
+        if self._include_thinking is not None:  # the job, and not the tokenizer, says what the content is
+            context = replace(context, frame=frame._replace(trl_message=None))
+        return Response(
+            self._visible_text(text if frame.trl_text is None else frame.trl_text, context), answer, context
+        )
+
+    def _visible_text(self, text: str, context: Context) -> str:
+        return thinking.reply(context.frame.opened + text) or "" if self._include_thinking is False else text
 
     def _call_with_keywords(self, keywords: Mapping[str, Any]) -> Any:
         parameters = self._parameters
@@ -154,6 +183,12 @@ class PythonReward:
 
     def _signature_error(self, signature: Signature | None) -> SpecError:
         name = self._path.partition(":")[2]
+        if self._takes_groups:
+            return SpecError(
+                f"{self._field}.function",
+                f"{self._path!r} takes ({self._parameters}), but scope group passes lists, as TRL does",
+                f"write def {name}(completions, **kwargs), and return a list; or remove scope",
+            )
         arguments_note = f" and is given the arguments ({', '.join(self._arguments)})" if self._arguments else ""
         fault = f"does not fit {self._field}.signature {signature}" if signature else "leaves unclear what it is to get"
         return SpecError(
@@ -194,26 +229,3 @@ def _verl_keywords(text: str, answer: Any, context: Context) -> dict[str, Any]:
         "ground_truth": answer if number is None else number,
         "extra_info": extra_info,
     }
-
-
-def _trl_keywords(text: str, prompt: Any, context: Context, metrics: dict[str, Any]) -> dict[str, Any]:
-    ending = context.ending
-    completion = text if isinstance(prompt, str) else [{"role": "assistant", "content": text}]
-    columns = {name: [value] for name, value in context.row.items() if name not in ("prompt", "completion")}
-    return columns | {
-        "prompts": [prompt],
-        "completions": [ending.messages if ending else completion],
-        "completion_ids": [list(context.token_ids)],
-        "trainer_state": SimpleNamespace(global_step=context.policy_version, max_steps=context.max_iterations),
-        "log_metric": lambda name, value: metrics.update({name: value}),
-        "log_extra": lambda column, values: metrics.update(zip([column], values, strict=False)),
-        **({"environments": [Restored(ending.state) if ending.state else SimpleNamespace()]} if ending else {}),
-    }
-
-
-def _score_from_trl(result: Any, metrics: Mapping[str, Any]) -> Score:
-    values = result.tolist() if hasattr(result, "tolist") else result
-    if not isinstance(values, list | tuple) or len(values) != 1:
-        raise CallError(f"returned {reprlib.repr(result)} for one completion; return a list with one reward for each")
-    score = Score(None) if values[0] is None else as_score(values[0])
-    return Score(score.value, as_metrics({**score.metrics, **metrics}))

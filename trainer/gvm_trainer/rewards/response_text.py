@@ -1,14 +1,17 @@
 """Turns sampled tokens into the text that a reward sees and that the run records."""
 
 from collections.abc import Sequence
-from typing import TYPE_CHECKING
+from importlib.util import find_spec
+from typing import TYPE_CHECKING, Any
 
 import numpy as np
 from tokenizers.decoders import DecodeStream
 
 from gvm_api.spec import RewardSpec
+from gvm_trainer.frame import NO_FRAME, Frame
 from gvm_trainer.prompt import Prompt
 from gvm_trainer.rewards import thinking
+from gvm_trainer.rewards.stop_texts import from_stop
 from gvm_trainer.rewards.token_bytes import TokenBytes
 from gvm_trainer.samples import TokenIds
 
@@ -25,15 +28,28 @@ class ResponseText:
     """Decodes responses as vLLM does, but keeps the tags around thoughts even if they are special tokens.
 
     Other special tokens are removed unless `reward.skip_special_tokens` is false. The token that ended the response is
-    removed, unless it completes one of the texts in `stop`. If the prompt opens the thoughts, the text begins with that
-    tag.
+    removed, unless it completes one of the texts in `stop`. If the chat template opens the thoughts, the text begins
+    with what it has written of them.
+
+    `keeps_earlier_texts` is for a run that a release before 0.8.0 started. All its rewards read the same text, which
+    begins with the bare tag if the prompt ends with one.
 
     Example:
         ResponseText(tokenizer, RewardSpec()).decode(prompt, [19, 2], is_cut_off=False) == "4"
     """
 
-    def __init__(self, tokenizer: "PreTrainedTokenizerBase", reward: RewardSpec, stop: Sequence[str] = ()) -> None:
-        self._tokenizer, self._stop = tokenizer, stop
+    def __init__(
+        self,
+        tokenizer: "PreTrainedTokenizerBase",
+        reward: RewardSpec,
+        stop: Sequence[str] = (),
+        *,
+        keeps_earlier_texts: bool = False,
+    ) -> None:
+        self._tokenizer, self._stop, self.keeps_earlier_texts = tokenizer, stop, keeps_earlier_texts
+        self._has_functions = any(part.type == "python" for part in reward.resolved_parts)
+        has_template = getattr(tokenizer, "response_template", None) is not None
+        self._parses = has_template and reward.skip_special_tokens and find_spec("trl") is not None
         special = {number: token.content for number, token in tokenizer.added_tokens_decoder.items() if token.special}
         tags = {*thinking.TAGS, *thinking.TAGS.values()}
         # Other models use some of these marks otherwise, and users' functions expect gpt-oss's text without them.
@@ -43,17 +59,45 @@ class ResponseText:
         self._removed = {n: text for n, text in special.items() if n not in self._shown}
         self._bytes = TokenBytes.of(tokenizer, self._shown | dict.fromkeys(self._removed, ""))
 
-    def decode(self, prompt: Prompt, token_ids: Sequence[int] | TokenIds, *, is_cut_off: bool) -> str:
-        """The text of a response. Unless it was cut off, its last token is the one that ended it."""
+    def read(self, prompt: Prompt, token_ids: Sequence[int] | TokenIds, *, is_cut_off: bool) -> tuple[str, Frame]:
+        """The text of a response, and its frame. Unless it was cut off, its last token is the one that ended it."""
+        token_ids = np.asarray(token_ids, np.int32)
         written = self._tokens_to_decode(token_ids, is_cut_off)
-        return thinking.opened_by(prompt.text) + (
-            self._decode_from_table(prompt, written) or self._decode(prompt, written)
-        )
+        text = self._decode_from_table(prompt, written) or self._decode(prompt, written)
+        if self.keeps_earlier_texts:
+            return thinking.opened_by(prompt.text) + text, NO_FRAME
+        opening = thinking.opening(prompt.text, prompt.messages)
+        frame = Frame(opening.by_row, from_stop(text, self._stop))
+        if self._has_functions and len(token_ids):
+            as_in_trl = self._decode_alone(written if int(token_ids[-1]) in self._shown else token_ids)
+            frame = frame._replace(
+                trl_text=None if as_in_trl == text else opening.by_template + as_in_trl,
+                trl_message=self._parse(prompt, token_ids) if self._parses and prompt.messages else None,
+            )
+        return opening.by_template + text, frame
+
+    def decode(self, prompt: Prompt, token_ids: Sequence[int] | TokenIds, *, is_cut_off: bool) -> str:
+        """The text that `read` returns."""
+        return self.read(prompt, token_ids, is_cut_off=is_cut_off)[0]
 
     def removed_tokens(self, token_ids: Sequence[int] | TokenIds, *, is_cut_off: bool) -> frozenset[str]:
         """The special tokens inside a response that `decode` leaves out."""
         written = self._tokens_to_decode(token_ids, is_cut_off)
         return frozenset(self._removed[n] for n in written[np.isin(written, list(self._removed))].tolist())
+
+    def _decode_alone(self, token_ids: TokenIds) -> str:
+        """Without the prompt, like TRL. SentencePiece then drops a leading space, and half a character is U+FFFD."""
+        if self._bytes is not None and not self._tokenizer.clean_up_tokenization_spaces:
+            return self._bytes.decode(token_ids)
+        return str(self._tokenizer.decode([number for number in token_ids.tolist() if number not in self._removed]))
+
+    def _parse(self, prompt: Prompt, token_ids: TokenIds) -> dict[str, Any] | None:
+        from trl.chat_template_utils import parse_response  # few tokenizers need it, and importing it takes seconds
+
+        try:
+            return dict(parse_response(self._tokenizer, token_ids.tolist(), prefix=list(map(int, prompt.token_ids))))
+        except (LookupError, AttributeError, RecursionError):  # a malformed tool call is only text
+            return None
 
     def _decode_from_table(self, prompt: Prompt, token_ids: TokenIds) -> str | None:
         """The same as `_decode`. None unless the vocabulary is byte-level, and the response valid UTF-8."""

@@ -28,5 +28,7 @@ def constant_values(values: Sequence[float | None], part: RewardPart) -> str | N
     if len(values) < _FEWEST or len(set(values)) > 1:
         return None
     value = "no value" if values[0] is None else f"the value {values[0]:g}"
-    advice = "; try it with `gvm score --job FILE`. It gets one response at a time, so it cannot compare a group's"
+    advice = "; try it with `gvm score --job FILE`"
+    if part.scope is None:
+        advice += ". It gets one response at a time; if it compares a group's, set scope: group"
     return f"all {len(values)} responses got {value}, which teaches nothing{advice if part.type == 'python' else ''}"

@@ -45,7 +45,9 @@ class HttpReward:
 
     async def __call__(self, completion: str, answer: Any, context: Context) -> Any:
         """Score one completion. Raises CallError if the request fails."""
-        text = completion if thinking.is_included(self._part) else thinking.reply(completion) or ""
+        text = (
+            completion if thinking.is_included(self._part) else thinking.reply(context.frame.opened + completion) or ""
+        )
         fields = {"prompt": context.question, "response": text, "label": answer, "row": context.row}
         episode = {"messages": context.ending.messages} if context.ending else {}
         body = json.dumps(fields | episode | self._part.arguments, default=str).encode()

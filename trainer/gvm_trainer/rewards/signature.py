@@ -121,6 +121,11 @@ class Parameters:
             return trl or positional
         return positional or (verl if "solution_str" in names else None) or self._named_convention()
 
+    def group_convention(self) -> Convention | None:
+        """TRL's convention, which is the only one with lists. None if the function asks for a single response."""
+        is_single = _OF_TRL.isdisjoint(self.names) and self.required and self.binds("", "")
+        return None if is_single else self.convention("trl")
+
     def warnings(self, convention: Convention, field: str) -> dict[Occasion, str]:
         """Where an inferred convention passes other values than f(response, answer), as earlier releases called it."""
         if convention.kind == "trl" or not self.binds("", "") or not (positional := self._positional_convention()):

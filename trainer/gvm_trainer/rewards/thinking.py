@@ -1,6 +1,8 @@
 """Separates the reply of a reasoning model from its thoughts and its tool calls."""
 
 import re
+from collections.abc import Mapping, Sequence
+from typing import Any, NamedTuple
 
 from gvm_api.spec.reward import Judge
 
@@ -28,6 +30,23 @@ _TOOL_CALL = re.compile(
 _FINAL_CHANNEL = re.compile(r"final\b.{0,40}?<\|message\|>(.*?)(?:<\|(?:end|return)\|>|\Z)", re.DOTALL)
 _OPENING = re.compile("|".join(map(re.escape, TAGS)))
 _CLOSING = re.compile("|".join(map(re.escape, TAGS.values())))
+_AT_THE_END = re.compile(rf"(?:{_OPENING.pattern})(?:\s*|\w*\n[^\n<\[◁]*\s*)\Z")
+"""After its tag, a template may name a channel, and write the first words of the thoughts on a new line."""
+_LONGEST_OPENING = 300
+
+
+class Opening(NamedTuple):
+    """The beginning of thoughts that a response goes on with. At most one of the two is not empty."""
+
+    by_template: str = ""
+    """What the chat template has written of them, from the tag on."""
+    by_row: str = ""
+    """Their tag, if it is in a prefill or ends a prompt of plain text."""
+
+    @property
+    def tag(self) -> str:
+        """The tag that has opened them. Empty if none are open."""
+        return _open_tag(self.by_template + self.by_row)
 
 
 def reply(completion: str) -> str | None:
@@ -47,9 +66,27 @@ def without_tool_calls(text: str) -> str:
 
 
 def opened_by(prompt: str) -> str:
-    """The tag with which a chat template opens the thoughts that the response goes on with. "" if there is none."""
+    """The opening tag with which a prompt ends, apart from white space. "" if there is none."""
     text = prompt.rstrip()
     return next((tag for tag in TAGS if text.endswith(tag)), "")
+
+
+def opening(prompt: str, messages: Sequence[Mapping[str, Any]]) -> Opening:
+    """The thoughts that are open after a prompt. `messages` are those that the chat template has rendered, if any."""
+    if not messages:
+        return Opening(by_row=opened_by(prompt))
+    content = messages[-1]["content"].strip()
+    if messages[-1]["role"] == "assistant" and prompt.rstrip().endswith(content):
+        return Opening(by_row=_open_tag(opened_by(prompt.rstrip().removesuffix(content)) + content))
+    if (found := _AT_THE_END.search(prompt, max(0, len(prompt) - _LONGEST_OPENING))) is None:
+        return Opening()
+    before, tag, after = content.rpartition(_open_tag(found[0]))
+    is_in_message = tag and prompt.endswith(before, 0, found.start()) and found[0].startswith(tag + after)
+    return Opening(by_row=opened_by(prompt)) if is_in_message else Opening(by_template=found[0])
+
+
+def _open_tag(text: str) -> str:
+    return found[0] if (found := _OPENING.search(_CLOSING.split(text)[-1])) else ""
 
 
 def is_included(reward: Judge) -> bool:

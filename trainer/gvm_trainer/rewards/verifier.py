@@ -4,15 +4,15 @@ import asyncio
 import math
 import threading
 from array import array
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Coroutine, Mapping, Sequence
 from concurrent.futures import Future
 from dataclasses import dataclass, field, replace
 from functools import partial
-from typing import TYPE_CHECKING, Any, Literal, Self
+from typing import TYPE_CHECKING, Any, Literal, Self, TypeVar
 
 from gvm_api.spec import JobSpec, RewardSpec
 from gvm_trainer.prompt import Prompt
-from gvm_trainer.rewards.context import NO_CONTEXT, Context, Ending
+from gvm_trainer.rewards.context import NO_CONTEXT, Context, Ending, Response
 from gvm_trainer.rewards.part import Part
 from gvm_trainer.rewards.score import Score
 from gvm_trainer.workers import credentials
@@ -22,6 +22,7 @@ from gvm_trainer.workers.text import CallError, Cause
 if TYPE_CHECKING:  # it loads NumPy, which workers do not need
     from gvm_trainer.samples import Rollout
 
+T = TypeVar("T")
 Outcome = Literal["accepted", "rejected", "timeout", "error"]
 
 
@@ -75,7 +76,8 @@ class Verifier:
         self._max_iterations = job.algorithm.max_iterations if job else 1
         self._only_reports = job is not None and not job.algorithm.trains_on_reward
         self._parts: dict[str, Part] = {}
-        self._waiting: set[Future[Verdict]] = set()
+        self._waiting: dict[Future[Any], int] = {}
+        """How many responses each future stands for."""
         # A loop of its own keeps the time limits while the caller's is busy.
         self._loop = asyncio.new_event_loop()
         self._thread = threading.Thread(target=self._loop.run_forever, name="verifier", daemon=True)
@@ -107,12 +109,16 @@ class Verifier:
     @property
     def num_waiting(self) -> int:
         """Number of responses waiting to be judged."""
-        return len(self._waiting)
+        return sum(list(self._waiting.values()))  # a copy, because another thread removes entries
 
     @property
     def warnings(self) -> list[str]:
         """How functions have been called so far, where their authors may have expected other values."""
         return [warning for part in self._parts.values() for warning in part.warnings]
+
+    def takes_lists(self, name: str) -> bool:
+        """Whether this part is a function for TRL."""
+        return self._parts[name].takes_lists
 
     def submit(self, completion: str, answer: Any, context: Context = NO_CONTEXT) -> Future[Verdict]:
         """Queue one completion. The future's result is a verdict, or an OutageError. Cancelling it frees the worker.
@@ -122,18 +128,37 @@ class Verifier:
         Raises:
             RuntimeError: the verifier is closed.
         """
-        if self._loop.is_closed():
-            raise RuntimeError("the verifier is closed")
-        context = replace(context, max_iterations=self._max_iterations)
-        future = asyncio.run_coroutine_threadsafe(self._judge(completion, answer, context), self._loop)
-        self._waiting.add(future)
-        future.add_done_callback(self._waiting.discard)
-        return future
+        return self._queue(partial(self._judge_one, Response(completion, answer, context)), 1)
+
+    def submit_group(self, responses: Sequence[Response], *, together: bool = False) -> Future[list[Verdict]]:
+        """Like `submit`, for all responses to a prompt. `together` treats each part as if it had `scope: group`."""
+        return self._queue(partial(self._judge, responses, together=together), len(responses))
 
     async def score(self, prompt: Prompt, rollout: "Rollout", ending: Ending | None = None) -> Verdict:
         """See `Reward.score`."""
-        if self._only_reports and self.needs_answer and prompt.answer == "":
-            return Verdict(reward=None, outcome=None)
+        (verdict,) = await self.score_group(prompt, [(rollout, ending)])
+        return verdict
+
+    async def score_group(
+        self, prompt: Prompt, group: Sequence[tuple["Rollout", Ending | None]], *, together: bool = False
+    ) -> list[Verdict]:
+        """See `Reward.score_group`, and `submit_group` for `together`."""
+        if not group or (self._only_reports and self.needs_answer and prompt.answer == ""):
+            return [Verdict(reward=None, outcome=None)] * len(group)
+        responses = [self._response(prompt, *member) for member in group]
+        verdicts = await asyncio.wrap_future(self.submit_group(responses, together=together))
+        return [self._if_finished(rollout, verdict) for (rollout, _), verdict in zip(group, verdicts, strict=True)]
+
+    def _queue(self, judge: Callable[[], Coroutine[Any, Any, T]], num_responses: int) -> Future[T]:
+        if self._loop.is_closed():
+            raise RuntimeError("the verifier is closed")
+        future = asyncio.run_coroutine_threadsafe(judge(), self._loop)
+        self._waiting[future] = num_responses
+        future.add_done_callback(self._waiting.pop)
+        return future
+
+    @staticmethod
+    def _response(prompt: Prompt, rollout: "Rollout", ending: Ending | None) -> Response:
         # An episode begins with the context of its first turn, which is no part of the response.
         start = int(rollout.loss_mask.argmax()) if len(rollout.loss_mask) else 0
         context = Context(
@@ -144,8 +169,11 @@ class Verifier:
             token_ids=array("i", rollout.token_ids[start:].astype("intc", copy=False).tobytes()),
             policy_version=rollout.policy_version,
             ending=ending,
+            frame=rollout.frame,
         )
-        verdict = await asyncio.wrap_future(self.submit(rollout.text, prompt.answer, context))
+        return Response(rollout.text, prompt.answer, context)
+
+    def _if_finished(self, rollout: "Rollout", verdict: Verdict) -> Verdict:
         if self.spec.require_finished and rollout.finish_reason != "stop":
             # Where wrong answers get -1, a flat 0 would teach the model never to finish.
             return replace(verdict, reward=min(verdict.reward or 0.0, 0.0), outcome="rejected", message="")
@@ -163,9 +191,19 @@ class Verifier:
     async def _close(self) -> None:
         await asyncio.gather(*(part.close() for part in self._parts.values()))
 
-    async def _judge(self, completion: str, answer: Any, context: Context) -> Verdict:
-        parts = [self._parts[name] for name in context.rewards or self.spec.deciding_first]
-        results = await asyncio.gather(*(part.score(completion, answer, context) for part in parts))
+    async def _judge_one(self, response: Response) -> Verdict:
+        return (await self._judge([response]))[0]
+
+    async def _judge(self, responses: Sequence[Response], *, together: bool = False) -> list[Verdict]:
+        responses = [
+            Response(text, answer, replace(context, max_iterations=self._max_iterations))
+            for text, answer, context in responses
+        ]
+        parts = [self._parts[name] for name in responses[0].context.rewards or self.spec.deciding_first]
+        by_part = await asyncio.gather(*(part.score(responses, together=together) for part in parts))
+        return [self._verdict(parts, results) for results in zip(*by_part, strict=True)]
+
+    def _verdict(self, parts: Sequence[Part], results: Sequence[Score | CallError]) -> Verdict:
         scores = {
             part.spec.name: result for part, result in zip(parts, results, strict=True) if isinstance(result, Score)
         }

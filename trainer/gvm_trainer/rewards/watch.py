@@ -9,7 +9,7 @@ from gvm_api.iteration import Rejection, RejectionCause
 from gvm_api.spec import JobSpec
 from gvm_api.spec.reward import RewardPart
 from gvm_trainer.rewards.diagnosis import has_other_form, rejection_causes
-from gvm_trainer.rewards.given_answers import excerpt, reference_texts
+from gvm_trainer.rewards.given_answers import excerpt, judged_text, reference_texts
 from gvm_trainer.rewards.response_text import ResponseText
 from gvm_trainer.rewards.scale import constant_values, lenient_threshold
 from gvm_trainer.samples import Group, Rollout, SampledBatch
@@ -148,10 +148,11 @@ class RewardWatch:
 
     def _causes(self, group: Group, rollout: Rollout) -> list[RejectionCause]:
         part = self._parts[(group.prompt.rewards or self._reward.deciding_first)[0]]
+        text = judged_text(rollout, part)
         if rollout.finish_reason != "stop":  # what it lacks says nothing, but an answer that it has does
-            return ["other_form"] if has_other_form(rollout.text, group.prompt.answer, part) else []
+            return ["other_form"] if has_other_form(text, group.prompt.answer, part) else []
         removed = () if rollout.episode else self._text.removed_tokens(rollout.token_ids, is_cut_off=False)
-        return list(rejection_causes(rollout.text, group.prompt.answer, part, removed_tokens=removed))
+        return list(rejection_causes(text, group.prompt.answer, part, removed_tokens=removed))
 
     def _unjudged_fault(self, batch: SampledBatch, unjudged: Sequence[Rollout]) -> str | None:
         iteration, rollouts, num_unjudged = batch.iteration, batch.rollouts, len(unjudged)
@@ -178,7 +179,7 @@ class RewardWatch:
         num_errors = sum(rollout.outcome == "error" for rollout in rollouts)
         if num_timeouts > num_errors:
             return "raise reward.timeoutSeconds, or use a faster reward"
-        if self._reward.parts or self._reward.type == "http":
+        if self._reward.parts or self._reward.type == "http" or self._reward.compares_groups:
             return "correct that, and try it on a response with `gvm score --job FILE`"
         if self._reward.type == "environment":
             return "correct the environment"

@@ -1,5 +1,6 @@
 """Loads a part of the reward inside a worker process."""
 
+import re
 import resource
 from collections.abc import Callable, Mapping, Sequence
 from functools import partial
@@ -8,7 +9,7 @@ from typing import Any, NamedTuple
 from gvm_api.errors import SpecError
 from gvm_api.spec.reward import Judge, RewardPart
 from gvm_trainer.rewards import thinking
-from gvm_trainer.rewards.context import Context
+from gvm_trainer.rewards.context import Context, Response
 from gvm_trainer.rewards.exact import ExactReward
 from gvm_trainer.rewards.math import MathReward
 from gvm_trainer.rewards.pattern import AnswerPattern
@@ -17,6 +18,7 @@ from gvm_trainer.rewards.regex import RegexReward
 from gvm_trainer.rewards.score import Score, as_score
 from gvm_trainer.rewards.signature import Occasion
 from gvm_trainer.workers.serve import in_thread
+from gvm_trainer.workers.text import CallError, raised
 
 _MEMORY_BYTES = 4 * 2**30
 """Address space of a built-in reward, so that 9^9^9^9 cannot use up the machine's memory before its time limit. A
@@ -31,10 +33,15 @@ class RewardInfo(NamedTuple):
     warnings: Mapping[Occasion, str] = {}
     columns: Sequence[str] | None = ()
     """See `PythonReward.columns`."""
+    takes_lists: bool = False
 
 
 def load(part: RewardPart, field: str, has_threads: bool) -> tuple[Callable[..., Any], RewardInfo]:
-    """The handler of (completion, answer, context). Imports happen here, outside any response's time limit."""
+    """The handler of (completion, answer, context). Imports happen here, outside any response's time limit.
+
+    For a function that takes lists, the arguments may also be the `Response`s of a group. The result is then a list,
+    with a text in place of each score that is faulty.
+    """
     if part.type == "http":
         from gvm_trainer.rewards.service import HttpReward  # httpx would slow the start of all other workers
 
@@ -46,7 +53,13 @@ def load(part: RewardPart, field: str, has_threads: bool) -> tuple[Callable[...,
         return ask, RewardInfo(needs_answer=False, columns=None)
     reward = build_reward(part, field)
     if isinstance(reward, PythonReward):
-        info = RewardInfo(reward.checksum(), reward.convention.needs_answer, reward.warnings, reward.columns())
+        info = RewardInfo(
+            reward.checksum(),
+            reward.convention.needs_answer,
+            reward.warnings,
+            reward.columns(),
+            reward.convention.kind == "trl",
+        )
         if reward.is_async:
             return partial(_await_function, reward), info
         call = partial(_call_function, reward)
@@ -54,8 +67,7 @@ def load(part: RewardPart, field: str, has_threads: bool) -> tuple[Callable[...,
     resource.setrlimit(resource.RLIMIT_AS, (_MEMORY_BYTES, _MEMORY_BYTES))
     if isinstance(reward, MathReward):
         reward.load()
-        return partial(_call_math, reward), RewardInfo()
-    return (lambda completion, answer, _: as_score(reward(completion, answer))), RewardInfo()
+    return partial(_call_built_in, part, reward), RewardInfo()
 
 
 def build_reward(spec: Judge, field: str = "reward") -> Callable[..., object]:
@@ -77,20 +89,45 @@ def build_reward(spec: Judge, field: str = "reward") -> Callable[..., object]:
         case "regex":
             return RegexReward(spec.pattern, include_thinking=include_thinking)
         case "python":
-            return PythonReward(spec.function or "", include_thinking, spec.arguments, field, spec.signature)
+            return PythonReward(
+                spec.function or "",
+                spec.include_thinking,
+                spec.arguments,
+                field,
+                spec.signature,
+                takes_groups=spec.scope == "group",
+            )
         case _:
             raise SpecError(
                 f"{field}.type", f"{spec.type} is no function of a response and its answer", "use a Verifier"
             )
 
 
-def _call_math(reward: MathReward, completion: str, answer: Any, context: Context) -> Score:
-    return as_score(reward.asked(context.question)(completion, answer))
+def _call_built_in(part: Judge, reward: Callable[..., object], completion: str, answer: Any, context: Context) -> Score:
+    """A stop text spoils no answer, but it may complete one, as </answer> does."""
+    reward, frame = reward.asked(context.question) if isinstance(reward, MathReward) else reward, context.frame
+    text = frame.for_built_in(completion)
+    if part.pattern is None:
+        may_complete = bool(frame.stop.strip())
+    elif part.type == "regex" or not frame.stop:
+        may_complete = bool(frame.stop)
+    else:  # the last match counts, which must not be a further one, such as the A of the stop text "A:"
+        starts = [match.start() for match in re.finditer(part.pattern, text + frame.stop)]
+        may_complete = bool(starts) and not starts[0] < len(text) <= starts[-1]
+    return as_score(reward(text, answer) or (may_complete and reward(text + frame.stop, answer)))
 
 
-def _call_function(reward: PythonReward, completion: str, answer: Any, context: Context) -> Score:
-    return as_score(reward(completion, answer, context))
+def _call_function(reward: PythonReward, *arguments: Any) -> Score | list[Score | str]:
+    if isinstance(arguments[0], Response):
+        return _sendable(reward.group(arguments))
+    return as_score(reward(*arguments))
 
 
-async def _await_function(reward: PythonReward, completion: str, answer: Any, context: Context) -> Score:
-    return as_score(await reward(completion, answer, context))
+async def _await_function(reward: PythonReward, *arguments: Any) -> Score | list[Score | str]:
+    if isinstance(arguments[0], Response):
+        return _sendable(await reward.group(arguments))
+    return as_score(await reward(*arguments))
+
+
+def _sendable(scores: Sequence[Score | CallError]) -> list[Score | str]:
+    return [raised(score) if isinstance(score, CallError) else score for score in scores]

@@ -9,22 +9,20 @@ round after another. Later rounds therefore go before first rounds, and among fi
 the most rounds go first.
 """
 
-import asyncio
 import hashlib
 import math
-from collections.abc import Callable, Coroutine, Iterable, Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
 from itertools import repeat
-from typing import TypeVar
 
 from gvm_api.stopping import StoppingRule
 from gvm_trainer.environments.base import Environment
+from gvm_trainer.environments.groups import Groups
 from gvm_trainer.images.placement import ModelInput
+from gvm_trainer.process.tasks import gather_or_cancel
 from gvm_trainer.rollouts.client import RolloutClient, SampleStream
 from gvm_trainer.rollouts.messages import Completion, SampleRequest, SamplingParams
 from gvm_trainer.samples import Group, Prompt, Rollout, Stage
-
-T = TypeVar("T")
 
 
 async def sample_by_rules(
@@ -65,7 +63,7 @@ async def sample_by_rules(
 
     async with client.stream(sampling) as stream:
         drawn = iter(
-            await _gather_or_cancel(
+            await gather_or_cancel(
                 follow(
                     _Draws(
                         stream=stream,
@@ -107,18 +105,25 @@ class _Draws:
         # A sample that could not be judged counts as drawn and not accepted, so that sampling ends even if the reward
         # fails.
         while more := rule.next_round(len(rollouts), sum(r.is_accepted for r in rollouts)):
-            start = len(rollouts)
-            urgency = math.inf if start else self.expected_size
-            rollouts += tuple(
-                await _gather_or_cancel(self._rollout(index, urgency) for index in range(start, start + more))
-            )
+            rollouts += await self._round(len(rollouts), more)
         return rollouts
 
-    async def _rollout(self, index: int, urgency: float) -> Rollout:
-        generate = _Turns(self.stream, self.max_tokens, urgency)
-        seed = sample_seed(self.seed, self.prompt.id) + index
-        rollout = await self.environment.rollout(self.prompt, generate, seed=seed)
-        return replace(rollout, stage=self.stage, index=index, server=generate.server)
+    async def _round(self, start: int, size: int) -> tuple[Rollout, ...]:
+        policies = [
+            _Turns(self.stream, self.max_tokens, math.inf if start else self.expected_size) for _ in range(size)
+        ]
+        seed = sample_seed(self.seed, self.prompt.id) + start
+        if isinstance(self.environment, Groups):
+            assert not start, "the spec's rules allow scope group only with a single round"
+            drawn = await self.environment.group(self.prompt, policies, seed=seed)
+        else:
+            drawn = await gather_or_cancel(
+                self.environment.rollout(self.prompt, generate, seed=seed + at) for at, generate in enumerate(policies)
+            )
+        return tuple(
+            replace(rollout, stage=self.stage, index=start + at, server=policies[at].server)
+            for at, rollout in enumerate(drawn)
+        )
 
 
 @dataclass(slots=True)
@@ -135,17 +140,6 @@ class _Turns:
         completion = await self.stream.draw(request, urgency=self.urgency)
         self.server, self.urgency = completion.server, math.inf
         return completion
-
-
-async def _gather_or_cancel(coroutines: Iterable[Coroutine[None, None, T]]) -> list[T]:
-    """The results of all tasks. If one fails, its error is raised and the others are cancelled."""
-    tasks = [asyncio.create_task(coroutine) for coroutine in coroutines]
-    try:
-        return await asyncio.gather(*tasks)
-    finally:
-        for task in tasks:
-            task.cancel()
-        await asyncio.gather(*tasks, return_exceptions=True)
 
 
 def sample_seed(*parts: object) -> int:

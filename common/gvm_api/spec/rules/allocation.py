@@ -123,8 +123,44 @@ _SAMPLES_ONCE = (
     & has("allocation.samplesPerPrompt")
     & equals("allocation.samplesPerPrompt", 1.0)
 )
+_SELECTS_SINGLES = equals("allocation.policy", "gvm_select") & (
+    equals("allocation.maxSamples", 1)
+    | (_IS_RAFT | _FITS_BASELINE)
+    & (number("allocation.minSamples") < 2)
+    & ~(has("allocation.samplesPerPrompt") & (number("allocation.samplesPerPrompt") > 1))
+)
+_COMPARES_GROUPS = Expression(
+    lambda spec: spec.reward.compares_groups,
+    "(has(self.reward.scope) && self.reward.scope == 'group' "
+    "|| self.reward.parts.exists(part, has(part.scope) && part.scope == 'group'))",
+)
 
 ACROSS_SECTIONS = (
+    Rule(
+        _COMPARES_GROUPS & ~equals("allocation.policy", *policies_with("has_one_width")),
+        "allocation.policy",
+        "<allocation.policy|gvm (or similar)> may sample a prompt only once or in rounds, but a reward with scope "
+        "group needs whole groups",
+        "set policy: gvm_select or uniform",
+    ),
+    Rule(
+        _COMPARES_GROUPS & _TWO_STAGES,
+        "allocation.schedule",
+        "two_stage samples a prompt in two rounds, but a reward with scope group needs whole groups",
+        "set schedule: sequential",
+    ),
+    Rule(
+        _COMPARES_GROUPS & _SAMPLES_ONCE,
+        "allocation.samplesPerPrompt",
+        "1 leaves a reward with scope group nothing to compare a sample with",
+        "set samplesPerPrompt: 2 or more",
+    ),
+    Rule(
+        _COMPARES_GROUPS & _SELECTS_SINGLES,
+        "allocation.policy",
+        "gvm_select draws one sample per prompt in this job, which leaves a reward with scope group nothing to compare",
+        "set allocation.minSamples: 4, with maxSamples at least as high",
+    ),
     Rule(
         has("algorithm.teacher") & (~equals("allocation.policy", "uniform") | _TWO_STAGES),
         "algorithm.teacher",

@@ -30,6 +30,7 @@ def _is_type(*types: str) -> Expression:
     return has("type") & equals("type", *types)
 
 
+_TAKES_GROUPS = has("scope") & equals("scope", "group")
 JUDGE: tuple[Rule, ...] = (
     *(
         Rule(_is_type(kind) & ~has(field), "type", f"{kind} needs `{field}`", f"add {field}: {example}")
@@ -56,6 +57,18 @@ JUDGE: tuple[Rule, ...] = (
         "function",
         "<function!r> is not a function's name",
         "write package.module:function",
+    ),
+    Rule(
+        _TAKES_GROUPS & ~_is_type("python"),
+        "scope",
+        "group only works with type python",
+        "move it next to a `function`, or remove it",
+    ),
+    Rule(
+        _TAKES_GROUPS & has("signature") & equals("signature", "plain", "verl"),
+        "scope",
+        "group passes lists, but signature <signature|plain or verl> takes one response",
+        "remove signature, and write f(completions, **kwargs) as for TRL",
     ),
     Rule(
         (has("url") | filled("headers")) & ~_is_type("http"),

@@ -50,7 +50,7 @@ def arithmetic() -> PreTrainedTokenizerBase:
 
 
 def prompt_of(*token_ids: int, text: str = "") -> Prompt:
-    return Prompt(id="a", text=text, token_ids=token_ids, answer="4")
+    return Prompt(id="a", text=text, token_ids=token_ids, answer="4", messages=[{"role": "user", "content": "Q"}])
 
 
 def vllm_text(tokenizer: PreTrainedTokenizerBase, prompt: Prompt, token_ids: Sequence[int], stops: bool) -> str:
@@ -111,7 +111,7 @@ def test_a_response_that_opens_with_a_space_keeps_it() -> None:
     ("asked", "written", "seen", "reward"),
     [
         ("Q", r"<think>Perhaps \boxed{4}? No, let me", r"<think>Perhaps \boxed{4}? No, let me", 0.0),
-        ("Q<think>\n", r"Perhaps \boxed{4}?", r"<think>Perhaps \boxed{4}?", 0.0),
+        ("Q<think>\n", r"Perhaps \boxed{4}?", "<think>\nPerhaps \\boxed{4}?", 0.0),
         ("Q<think>", r"2+2=4</think>So \boxed{4}.", r"<think>2+2=4</think>So \boxed{4}.", 1.0),
         ("Q<think>\n\n</think>\n\n", r"\boxed{4}", r"\boxed{4}", 1.0),
     ],
