@@ -389,6 +389,13 @@ spec:
                     - trl
                     - trl_chat
                     - verl
+                  scope:
+                    type: string
+                    description: 'What one call of `function` gets. group: all responses to a prompt, in lists as in TRL, so that it can compare them; timeoutSeconds and concurrency then count groups. Unset:
+                      one response, and `gvm validate` warns if the function compares responses.'
+                    enum:
+                    - response
+                    - group
                   arguments:
                     type: object
                     description: 'python: further keyword arguments. A function or class that takes just these is called once, and has to return the reward function. http: further fields of each request.'
@@ -469,6 +476,13 @@ spec:
                           - trl
                           - trl_chat
                           - verl
+                        scope:
+                          type: string
+                          description: 'What one call of `function` gets. group: all responses to a prompt, in lists as in TRL, so that it can compare them; timeoutSeconds and concurrency then count groups.
+                            Unset: one response, and `gvm validate` warns if the function compares responses.'
+                          enum:
+                          - response
+                          - group
                         arguments:
                           type: object
                           description: 'python: further keyword arguments. A function or class that takes just these is called once, and has to return the reward function. http: further fields of each request.'
@@ -547,6 +561,10 @@ spec:
                         message: 'function is only used by type python; remove it, or set type: python'
                       - rule: '!(has(self.__function__) && !(self.__function__.matches("^[\\p{L}\\p{N}_.]+:[\\p{L}\\p{N}_]+$")))'
                         message: function is not a function's name; write package.module:function
+                      - rule: '!(has(self.scope) && self.scope in [''group''] && !(has(self.type) && self.type in [''python'']))'
+                        message: scope group only works with type python; move it next to a `function`, or remove it
+                      - rule: '!(has(self.scope) && self.scope in [''group''] && has(self.signature) && self.signature in [''plain'', ''verl''])'
+                        message: scope group passes lists, but signature plain or verl takes one response; remove signature, and write f(completions, **kwargs) as for TRL
                       - rule: '!((has(self.url) || has(self.headers) && size(self.headers) > 0) && !(has(self.type) && self.type in [''http'']))'
                         message: 'url and headers are only used by type http; remove them, or set type: http'
                       - rule: '!(has(self.url) && !(self.url.matches("^https?://[^ /@?#]+([/?][^ ]*)?$")))'
@@ -565,7 +583,7 @@ spec:
                   skipSpecialTokens:
                     type: boolean
                     description: Remove the tokenizer's special tokens from a response before it is judged. Set it to false if your answer tag is one of them. The tags around thoughts, such as `<think>`,
-                      always stay, and the token that ends a response never does.
+                      always stay, and a special token that ends a response never does.
                     default: true
                   requireFinished:
                     type: boolean
@@ -613,6 +631,10 @@ spec:
                   message: 'function is only used by type python; remove it, or set type: python'
                 - rule: '!(has(self.__function__) && !(self.__function__.matches("^[\\p{L}\\p{N}_.]+:[\\p{L}\\p{N}_]+$")))'
                   message: function is not a function's name; write package.module:function
+                - rule: '!(has(self.scope) && self.scope in [''group''] && !(has(self.type) && self.type in [''python'']))'
+                  message: scope group only works with type python; move it next to a `function`, or remove it
+                - rule: '!(has(self.scope) && self.scope in [''group''] && has(self.signature) && self.signature in [''plain'', ''verl''])'
+                  message: scope group passes lists, but signature plain or verl takes one response; remove signature, and write f(completions, **kwargs) as for TRL
                 - rule: '!((has(self.url) || has(self.headers) && size(self.headers) > 0) && !(has(self.type) && self.type in [''http'']))'
                   message: 'url and headers are only used by type http; remove them, or set type: http'
                 - rule: '!(has(self.url) && !(self.url.matches("^https?://[^ /@?#]+([/?][^ ]*)?$")))'
@@ -1617,7 +1639,8 @@ spec:
                     default: 1.0
                   stop:
                     type: array
-                    description: Texts that end a response in training and evaluation, e.g. ["</answer>"]. The response keeps the text, up to the end of the token that completes it.
+                    description: Texts that end a response in training and evaluation, e.g. ["</answer>"]. The response keeps the text, up to the end of the token that completes it. Built-in rewards ignore
+                      it, unless the answer needs it.
                     maxItems: 16
                     default: []
                     items:
@@ -2739,6 +2762,19 @@ spec:
               message: algorithm.teacher does not work with images; remove it, or imageField and the fields for it
             - rule: '!(has(self.algorithm.teacher) && has(self.algorithm.teacher.url) && !(self.rollout.temperature in [1.0]))'
               message: algorithm.teacher.url scores at temperature 1, but rollout.temperature is different; set it to 1, or use teacher.path
+            - rule: '!((has(self.reward.scope) && self.reward.scope == ''group'' || self.reward.parts.exists(part, has(part.scope) && part.scope == ''group'')) && !(self.allocation.policy in [''gvm_select'',
+                ''uniform'', ''dapo_filter'', ''greso'']))'
+              message: 'allocation.policy gvm (or similar) may sample a prompt only once or in rounds, but a reward with scope group needs whole groups; set policy: gvm_select or uniform'
+            - rule: '!((has(self.reward.scope) && self.reward.scope == ''group'' || self.reward.parts.exists(part, has(part.scope) && part.scope == ''group'')) && self.allocation.schedule in [''two_stage''])'
+              message: 'allocation.schedule two_stage samples a prompt in two rounds, but a reward with scope group needs whole groups; set schedule: sequential'
+            - rule: '!((has(self.reward.scope) && self.reward.scope == ''group'' || self.reward.parts.exists(part, has(part.scope) && part.scope == ''group'')) && self.allocation.policy in [''gvm_paper'',
+                ''uniform''] && has(self.allocation.samplesPerPrompt) && self.allocation.samplesPerPrompt in [1.0])'
+              message: 'allocation.samplesPerPrompt 1 leaves a reward with scope group nothing to compare a sample with; set samplesPerPrompt: 2 or more'
+            - rule: '!((has(self.reward.scope) && self.reward.scope == ''group'' || self.reward.parts.exists(part, has(part.scope) && part.scope == ''group'')) && self.allocation.policy in [''gvm_select'']
+                && (self.allocation.maxSamples in [1] || (self.algorithm.name in [''raft'', ''raftpp''] || !(self.algorithm.baseline in [''group''])) && double(self.allocation.minSamples) < 2.0 && !(has(self.allocation.samplesPerPrompt)
+                && 1.0 < double(self.allocation.samplesPerPrompt))))'
+              message: 'allocation.policy gvm_select draws one sample per prompt in this job, which leaves a reward with scope group nothing to compare; set allocation.minSamples: 4, with maxSamples at
+                least as high'
             - rule: '!(has(self.algorithm.teacher) && (!(self.allocation.policy in [''uniform'']) || self.allocation.schedule in [''two_stage'']))'
               message: 'algorithm.teacher does not work with allocation.policy other than uniform and schedule two_stage, which choose prompts for the reward; set allocation: {policy: uniform, samplesPerPrompt:
                 8}'
@@ -3191,6 +3227,8 @@ spec:
             == oldSelf.spec.reward.signature))'
           message: 'spec.reward.signature cannot be changed after the job has started; change it back, or set storage.claimRetentionPolicy: Retain and create the job again (gvm resume does this to train
             longer)'
+        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (has(self.spec.reward.scope) == has(oldSelf.spec.reward.scope) && (!has(self.spec.reward.scope) || self.spec.reward.scope == oldSelf.spec.reward.scope))'
+          message: 'spec.reward.scope cannot be changed after the job has started; change it back, or set storage.claimRetentionPolicy: Retain and create the job again (gvm resume does this to train longer)'
         - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (has(self.spec.reward.arguments) == has(oldSelf.spec.reward.arguments) && (!has(self.spec.reward.arguments) || self.spec.reward.arguments
             == oldSelf.spec.reward.arguments))'
           message: 'spec.reward.arguments cannot be changed after the job has started; change it back, or set storage.claimRetentionPolicy: Retain and create the job again (gvm resume does this to train
@@ -3230,6 +3268,10 @@ spec:
             || a.signature == b.signature))))'
           message: 'spec.reward.parts[].signature cannot be changed after the job has started; change it back, or set storage.claimRetentionPolicy: Retain and create the job again (gvm resume does this
             to train longer)'
+        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.reward.parts.all(a, oldSelf.spec.reward.parts.all(b, a.name != b.name || has(a.scope) == has(b.scope) && (!has(a.scope)
+            || a.scope == b.scope))))'
+          message: 'spec.reward.parts[].scope cannot be changed after the job has started; change it back, or set storage.claimRetentionPolicy: Retain and create the job again (gvm resume does this to train
+            longer)'
         - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.reward.parts.all(a, oldSelf.spec.reward.parts.all(b, a.name != b.name || has(a.arguments) == has(b.arguments) && (!has(a.arguments)
             || a.arguments == b.arguments))))'
           message: 'spec.reward.parts[].arguments cannot be changed after the job has started; change it back, or set storage.claimRetentionPolicy: Retain and create the job again (gvm resume does this

@@ -8,7 +8,11 @@ from pathlib import Path
 from typing import Any
 
 ROOT = Path(__file__).parents[2]
-GOOD = [*sorted((ROOT / "examples").glob("*.yaml")), ROOT / "tests/golden/rich.job.yaml"]
+GOOD = [
+    *sorted((ROOT / "examples").glob("*.yaml")),
+    ROOT / "examples/ranking/job.yaml",
+    ROOT / "tests/golden/rich.job.yaml",
+]
 MINIMAL: dict[str, Any] = {
     "apiVersion": "gvm.rlhflow.dev/v1alpha1",
     "kind": "GVMTrainingJob",

@@ -31,6 +31,8 @@ def advise(job: GVMTrainingJob, probe: Probe) -> Advice:
     forecast, spec, algorithm = probe.forecast, job.spec, job.spec.algorithm
     if forecast is None:
         return Advice(settings={}, reasons=[_too_few(probe)])
+    if spec.reward.compares_groups:
+        return Advice(settings={}, reasons=["the reward has scope group, so savings from single samples do not apply"])
     if spec.allocation.selects and not allocation_advice(spec):
         remarks = _remarks(job, {}, probe.num_training_prompts)
         return Advice(settings={}, reasons=["the job already has the recommended allocation", *remarks])

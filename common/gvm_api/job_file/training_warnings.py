@@ -21,7 +21,7 @@ _WIDE_FOR_GSPO = 0.1
 
 def training_warnings(spec: JobSpec, num_parameters: int | None) -> list[str]:
     """The warnings for a job whose model has `num_parameters`, or None if that is unknown."""
-    checks = (_ignored_parts, _wide_bounds, _baseline_cost_warnings, _unpriced_teacher)
+    checks = (_ignored_parts, _groups_of_one, _wide_bounds, _baseline_cost_warnings, _unpriced_teacher)
     return [
         *(warning for check in checks for warning in check(spec)),
         *_large_epsilon(spec, num_parameters),
@@ -33,6 +33,8 @@ def allocation_advice(spec: JobSpec) -> str:
     """The recommended settings, for the same number of samples. Empty if the job has them, or chose another policy."""
     algorithm, allocation = spec.algorithm, spec.allocation
     width = GROUP if algorithm.needs_groups else 1
+    if spec.reward.compares_groups and max(width, allocation.min_samples) == 1:
+        return ""  # a smaller budget would leave single samples
     if allocation.selects:
         width = max(width, allocation.min_samples)
         if allocation.samples_per_prompt < width and (allocation.cost == "total" or not selection_uses_prices(spec)):
@@ -65,6 +67,19 @@ def _ignored_parts(spec: JobSpec) -> Iterator[str]:
         f"only acceptBy ({reward.accept_by}) is trained on, and the other parts are just reported, because {why}",
         f"to train on their weighted sum, set algorithm.{fix}",
     )
+
+
+def _groups_of_one(spec: JobSpec) -> Iterator[str]:
+    comparing = {part.name for part in spec.reward.resolved_parts if part.scope == "group"}
+    for at, data in enumerate(spec.evaluation.datasets):
+        of_source = () if (source := data.source_in(spec.dataset)) is None else spec.dataset.sources[source].rewards
+        asked = data.rewards or of_source or spec.reward.deciding_first
+        if data.samples == 1 and comparing.intersection(asked if spec.evaluation.metric == "reward" else asked[:1]):
+            yield SpecWarning(
+                f"spec.evaluation.datasets[{at}].samples",
+                "1 leaves the reward with scope group nothing to compare, so it gets lists of one response",
+                "raise it, with a temperature above 0, or name only parts without that scope in this set's rewards",
+            )
 
 
 def _wide_bounds(spec: JobSpec) -> Iterator[str]:

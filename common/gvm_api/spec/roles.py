@@ -248,7 +248,7 @@ class RolloutSpec(PodSpec):
         Annotated[tuple[Annotated[str, Field(min_length=1, max_length=256)], ...], Field(max_length=16)]
     ] = ()
     """Texts that end a response in training and evaluation, e.g. ["</answer>"]. The response keeps the text, up to the
-    end of the token that completes it."""
+    end of the token that completes it. Built-in rewards ignore it, unless the answer needs it."""
 
     stop_token_ids: Learning[Annotated[tuple[Annotated[int, Field(ge=0)], ...], Field(max_length=16)]] = ()
     """Tokens that end a response as the model's EOS does: they are trained on, but the reward does not see them."""

@@ -155,7 +155,7 @@ def test_validate_names_the_rows(has_tokenizer):
         "1 example with text after ';', where sampling ends (sft.jsonl: row 5)",
     }
     assert {finding.text for finding in findings if finding.kind == "warning"} == {
-        "2 examples rejected by the reward (sft.jsonl: row 2; sft.jsonl: row 5)",
+        "2 examples rejected by the reward (sft.jsonl: row 2, row 5)",
         "1 example left out because the response is empty (sft.jsonl: row 4)",
         *(by_tokens if has_tokenizer else ()),
     }

@@ -4,7 +4,7 @@ import json
 from pathlib import Path
 
 import pytest
-from job_cases import job_with
+from job_cases import RANKED, job_with
 from typer.testing import CliRunner
 
 from gvm_api.load import InvalidJobError, validate_job
@@ -76,3 +76,24 @@ def test_learners_with_gpus_that_must_share_a_node_get_a_warning(mode, warns):
     learner = {"replicas": 2, "processesPerNode": 8, "resources": {"limits": {"nvidia.com/gpu": 8}}}
     said = validate({"spec/learner": learner, "spec/storage/accessModes": [mode]}).stderr
     assert ("must fit on one node, with 16 GPUs" in said) == warns
+
+
+@pytest.mark.parametrize(
+    ("metric", "fields", "warns"),
+    [
+        ("accuracy", {}, False),
+        ("reward", {}, True),
+        ("reward", {"rewards": ["right"]}, False),
+        ("accuracy", {"rewards": ["rank"]}, True),
+        ("reward", {"samples": 2, "temperature": 1}, False),
+    ],
+)
+def test_an_evaluation_that_gives_a_comparing_reward_single_samples_is_named(metric, fields, warns):
+    result = validate(
+        {
+            "spec/reward": {"parts": [{"name": "right"}, RANKED | {"name": "rank"}], "acceptBy": "right"},
+            "spec/allocation": {"policy": "gvm_select", "minSamples": 2},
+            "spec/evaluation": {"metric": metric, "datasets": [{"name": "test", "path": "org/test", **fields}]},
+        }
+    )
+    assert (result.exit_code, "datasets[0].samples: 1 leaves" in result.stderr) == (0, warns)

@@ -128,9 +128,10 @@ def test_consecutive_lines_with_the_same_prompt_are_a_group(mixed):
 
 
 def test_episodes_are_compared_without_failed_ones_and_share_a_single_worker():
+    parts = [comparing("of_episodes") | {"name": "share"}, {"name": "own", "type": "environment", "weight": 0}]
     spec = spec_with(
         {"class": "comparing:Counter", "concurrency": 1, "maxTurns": 2, "stepTimeoutSeconds": 600},
-        reward=comparing("of_episodes") | {"workers": 1, "requireFinished": True},
+        reward={"parts": parts, "acceptBy": "own", "workers": 1, "requireFinished": True},
         allocation={"policy": "uniform"},
     )
     tokenizer = tokenizer_with()
