@@ -17,7 +17,7 @@ import httpx
 from benchmarks.lab.sampler import Sampler
 from benchmarks.lab.server import SamplerServer
 from torch import Tensor
-from transformers import AutoTokenizer, PreTrainedTokenizerBase
+from transformers import PreTrainedTokenizerBase
 
 from gvm_allocator.app import create_app
 from gvm_allocator.service.store import Store
@@ -32,6 +32,7 @@ from gvm_trainer.engine.gang import Gang
 from gvm_trainer.factory.engine import build_engine
 from gvm_trainer.leader import Peers, Wake, lead
 from gvm_trainer.prompts.prompt_set import load_prompts
+from gvm_trainer.prompts.tokenizer import load_tokenizer
 from gvm_trainer.records.prometheus import LearnerMetrics
 from gvm_trainer.rollouts.client import RolloutClient
 from gvm_trainer.weight_sync.contract import SyncResult, Weights
@@ -80,7 +81,7 @@ def run(job_file: Path, run_dir: Path) -> None:
             "float32; set learner.zeroStage: 2 and model.dtype: float32"
         )
     gang = one_rank(job.spec)
-    tokenizer: PreTrainedTokenizerBase = AutoTokenizer.from_pretrained(job.spec.model.path)
+    tokenizer = load_tokenizer(job.spec.model)
     sampler = Sampler(job.spec.model.path, end=int(tokenizer.eos_token_id))
     run_around(gang, build_engine(job.spec, gang), sampler, job_file, run_dir)
     gang.close()
@@ -116,7 +117,7 @@ def run_around(
         port=0,
         learner_id="lab",
     )
-    tokenizer: PreTrainedTokenizerBase = AutoTokenizer.from_pretrained(job.spec.model.path)
+    tokenizer = load_tokenizer(job.spec.model)
     training, held_out = load_prompts(job.spec, tokenizer)
     with open_collective(gang, engine) as collective:
         peers = partial(_in_this_process, sampler)

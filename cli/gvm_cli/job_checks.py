@@ -10,13 +10,13 @@ from typing import Annotated, Any
 import typer
 
 from gvm_api.cost import ModelSize
-from gvm_api.errors import SpecError, SpecWarning
+from gvm_api.errors import SpecError, SpecWarning, as_error
 from gvm_api.job_file.training_warnings import training_warnings
 from gvm_api.load import InvalidJobError, one_line
 from gvm_api.spec import GVMTrainingJob, JobSpec
 from gvm_api.spec.teacher import TEACHER, blaming_the_teacher
 from gvm_cli.dry_run import dry_run
-from gvm_cli.model_configuration import configuration_here
+from gvm_cli.model_configuration import configuration_here, without_adapter
 from gvm_cli.terminal import printable, progress
 from gvm_host.model_folder import (
     ambiguous_model,
@@ -26,6 +26,7 @@ from gvm_host.model_folder import (
     check_teacher_config,
     is_hub_id,
 )
+from gvm_host.starting_model import check_start, server_differences
 from gvm_host.user_code import code_folder, declare_code, relative_to
 from gvm_operator.children.pods import is_for_one_node, servers_follow_learner
 from gvm_trainer.dry_run.findings import Request, cluster_only_warning, not_installed_warning
@@ -49,6 +50,7 @@ def check_job(
     calls_services: bool = False,
     trains: bool = True,
     recorded_prompts: str = "",
+    is_earlier_run: bool = False,
 ) -> list[str]:
     """Check everything that the job names and this machine has, and return the warnings about it.
 
@@ -60,6 +62,7 @@ def check_job(
         calls_services: whether the dry run asks the rewards of type http.
         trains: false for an evaluation, which needs neither the teacher nor the user's loss and advantage.
         recorded_prompts: the checksum that the training prompts must have, if the job resumes a run.
+        is_earlier_run: whether it resumes one that began before release 0.8.0.
 
     Raises:
         InvalidJobError: the job cannot start.
@@ -80,8 +83,8 @@ def check_job(
                 problems.append(SpecError.wrapping(error))
 
     make(
-        _model,
-        *[_teacher] * trains,
+        partial(_model, is_earlier_run=is_earlier_run),
+        *[partial(_teacher, is_earlier_run=is_earlier_run)] * trains,
         _server_length,
         _chat_template,
         _data,
@@ -98,6 +101,7 @@ def check_job(
             calls_services=calls_services,
             trains=trains,
             recorded_prompts=recorded_prompts,
+            is_earlier_run=is_earlier_run,
         )
         make(partial(_dry_run, request=request))
     elif _data not in failed:
@@ -131,7 +135,7 @@ def warn(warnings: Iterable[str]) -> None:
         typer.echo(f"gvm: warning: {printable(warning)}", err=True)
 
 
-def _model(job: GVMTrainingJob, *, runs_here: bool) -> Iterator[str]:
+def _model(job: GVMTrainingJob, *, runs_here: bool, is_earlier_run: bool) -> Iterator[str]:
     model = job.spec.model
     if not runs_here and (problem := ambiguous_model(job.spec)):
         yield str(problem)
@@ -139,7 +143,11 @@ def _model(job: GVMTrainingJob, *, runs_here: bool) -> Iterator[str]:
         yield cluster_only_warning("spec.model.path", model.path)
         return
     check_folder(model.path)
-    if (configuration := configuration_here(model)) is None:
+    if not is_earlier_run:
+        yield from check_start(model.path)
+    configuration = configuration_here(model)
+    yield from server_differences(job.spec, configuration or {}, without_adapter(model).path)
+    if configuration is None:
         return
     check_positions(job.spec, configuration)
     if not is_hub_id(model.path):
@@ -154,7 +162,7 @@ def _model(job: GVMTrainingJob, *, runs_here: bool) -> Iterator[str]:
         check_model(job.spec)
 
 
-def _teacher(job: GVMTrainingJob, *, runs_here: bool) -> Iterator[str]:
+def _teacher(job: GVMTrainingJob, *, runs_here: bool, is_earlier_run: bool) -> Iterator[str]:
     if (model := job.spec.teacher_model) is None:
         return
     if not runs_here and not is_hub_id(model.path) and not Path(model.path).exists():
@@ -162,6 +170,8 @@ def _teacher(job: GVMTrainingJob, *, runs_here: bool) -> Iterator[str]:
         return
     with blaming_the_teacher():
         check_folder(model.path)
+        for warning in map(as_error, () if is_earlier_run else check_start(model.path, is_teacher=True)):
+            yield SpecWarning(f"{TEACHER}.path", warning.reason, warning.fix)
         if (configuration := configuration_here(model)) is not None:
             check_teacher_config(job.spec, configuration)
         if not is_hub_id(model.path):

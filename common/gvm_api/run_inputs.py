@@ -2,13 +2,14 @@
 
 import hashlib
 from collections.abc import Mapping
+from contextlib import suppress
 from pathlib import Path
-from typing import ClassVar, Self
+from typing import Any, ClassVar, Self
 
 from pydantic import Field, ValidationError
 
 from gvm_api.base import UNSET, Contract
-from gvm_api.run_directory import replace_file
+from gvm_api.run_directory import RunDirectory, replace_file
 from gvm_api.spec.job import POLICY_PATH, TEACHER_PATH
 
 
@@ -41,6 +42,35 @@ class ModelOrigin(_File):
     """`RunInputs.training` of the run."""
     sft: str | None = UNSET
     """`RunInputs.sft` of the run."""
+    is_earlier_run: bool = True
+    """Whether the run began before release 0.8.0, and so keeps its tokens and its reading of a starting adapter."""
+
+
+def is_from_earlier_run(model: Path) -> bool:
+    """`ModelOrigin.is_earlier_run` of a model that a run has written."""
+    with suppress(OSError, ValueError):  # the checkpoint's checksums show the damage
+        return (origin := ModelOrigin.read(model)) is None or origin.is_earlier_run
+    return True
+
+
+def resumes_earlier_run(run: RunDirectory) -> bool:
+    """Whether the directory has checkpoints of a run that began before release 0.8.0."""
+    checkpoints = run.find_checkpoints().values()
+    return bool(checkpoints) and all(is_from_earlier_run(checkpoint / "model") for checkpoint in checkpoints)
+
+
+class PromptFrame(Contract):
+    """What the chat template gets with every question."""
+
+    system: list[dict[str, Any]] = Field(default_factory=list)
+    """The first messages, from the job or the rows."""
+    history: list[dict[str, Any]] = Field(default_factory=list)
+    """The messages between those and the question."""
+    prefill: list[dict[str, Any]] = Field(default_factory=list)
+    tools: list[dict[str, Any]] = Field(default_factory=list)
+    variables: dict[str, Any] = Field(default_factory=dict)
+    varying: list[str] = Field(default_factory=list)
+    """The fields above that differ between rows, and are left empty."""
 
 
 class ModelInput(Contract):
@@ -104,6 +134,8 @@ class RunInputs(_File):
     """Checksum of the training prompts."""
     sft: str | None = UNSET
     """Checksum of the questions and responses for `sft`."""
+    frame: PromptFrame | None = UNSET
+    """None for plain text, images and episodes, and before release 0.8.0."""
     evaluation: dict[str, EvaluationInput] = Field(default_factory=dict)
     """The evaluation sets by name."""
     code: str = ""

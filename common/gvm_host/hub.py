@@ -16,7 +16,7 @@ from gvm_api.errors import SpecError
 from gvm_api.outages import Outage, OutageError, as_transient
 from gvm_api.outages.errors import with_causes
 from gvm_api.outages.policy import FIRST_CONTACT_SECONDS
-from gvm_host.model_folder import ADAPTER_CONFIG, check_model_files
+from gvm_host.model_folder import ADAPTER_CONFIG, VERL_ADAPTER, check_model_files
 
 logger = logging.getLogger(__name__)
 
@@ -93,7 +93,12 @@ def _download(repository: str, revision: str | None, *, with_weights: bool) -> P
             raise
         logger.warning("the hub did not describe %s (%s), so the cached copy is used", repository, type(error).__name__)
         return cached
-    settings, weights = _needed_files([sibling.rfilename for sibling in info.siblings or ()])
+    files = [sibling.rfilename for sibling in info.siblings or ()]
+    if with_weights and f"{VERL_ADAPTER}/{ADAPTER_CONFIG}" in files:
+        logger.warning(
+            "%s/%s is left out; to start from that adapter, download the repository", repository, VERL_ADAPTER
+        )
+    settings, weights = _needed_files(files)
     # Weights come last, so that a folder that has them is complete.
     for names in (settings, settings + weights) if with_weights else (settings,):
         try:

@@ -29,6 +29,8 @@ class _Tensor(NamedTuple):
     file: Path
     start: int
     size: int
+    name: str = ""
+    """Empty for a file without a safetensors header."""
 
 
 def describe_model(model: ModelSpec) -> ModelInput:
@@ -77,6 +79,19 @@ def changed_files(before: Mapping[str, str], now: Mapping[str, str]) -> str:
     return ", ".join(name for name in _SETTINGS if before.get(name) != now.get(name))
 
 
+def tensor_names(file: Path) -> list[str]:
+    """The names in a safetensors file. Empty if it is missing, or has no such header."""
+    return [tensor.name for tensor in _tensors(file) if tensor.name] if file.is_file() else []
+
+
+def tensors_differ(folder: Path, *names: str) -> bool:
+    """Whether a model has tensors with these names and the same size, but with different samples of their bytes."""
+    found = [tensor for file in folder.glob(_WEIGHTS[0]) for tensor in _tensors(file) if tensor.name in names]
+    if len(found) != len(names) or len({tensor.size for tensor in found}) > 1:
+        return False
+    return len({_digest(tensor._replace(description=""), num_blocks=64) for tensor in found}) > 1
+
+
 def _tensors(file: Path) -> list[_Tensor]:
     """The tensors in a file. A file without a safetensors header counts as one tensor."""
     with file.open("rb") as content:
@@ -87,7 +102,7 @@ def _tensors(file: Path) -> list[_Tensor]:
     except ValueError:
         return [_Tensor(file.name, file, 0, file.stat().st_size)]
     return [
-        _Tensor(f"{name} {entry['dtype']} {entry['shape']}", file, 8 + length + start, end - start)
+        _Tensor(f"{name} {entry['dtype']} {entry['shape']}", file, 8 + length + start, end - start, name)
         for name, entry in entries.items()
         for start, end in [entry["data_offsets"]]
     ]

@@ -1,6 +1,7 @@
 """Tells a model's directory from a hub ID, and checks what can be checked without loading the model."""
 
 import json
+import math
 import os
 import re
 from collections.abc import Mapping
@@ -17,16 +18,9 @@ MERGE_BY_HAND = (
     "merge it with AutoPeftModelForCausalLM.from_pretrained(PATH).merge_and_unload().save_pretrained(FOLDER), copy the "
     "tokenizer's files to FOLDER, and give that"
 )
+VERL_ADAPTER = "lora_adapter"
+"""The subfolder in which verl saves an adapter. Its model merger puts the unchanged model around it."""
 
-_LORA_VARIANTS = (
-    "use_dora",
-    "use_qalora",
-    "rank_pattern",
-    "alpha_pattern",
-    "layer_replication",
-    "alora_invocation_tokens",
-)
-"""Options of PEFT with which an adapter is more than the same multiple of B A in each layer."""
 _SHARD = re.compile(r'"([^"/]+\.safetensors)"')
 _FORCES_LENGTH = "VLLM_ALLOW_LONG_MAX_MODEL_LEN"
 _POSITIONS = ("max_position_embeddings", "n_positions")
@@ -80,8 +74,12 @@ def ambiguous_model(spec: JobSpec) -> SpecError | None:
 
 
 def is_adapter(folder: str) -> bool:
-    """Whether a directory contains an adapter, and not a model."""
-    return Path(folder, ADAPTER_CONFIG).is_file() and not Path(folder, "config.json").is_file()
+    """Whether a directory contains an adapter, and not a model. Some trainers save config.json beside an adapter."""
+    path = Path(folder)
+    if not (path / ADAPTER_CONFIG).is_file():
+        return False
+    weights = {file.stem for pattern in ("*.safetensors", "*_model*.bin") for file in path.glob(pattern)}
+    return weights == {"adapter_model"} or not (path / "config.json").is_file()
 
 
 def has_tokenizer(folder: str) -> bool:
@@ -112,29 +110,31 @@ def read_adapter_config(folder: str) -> dict[str, Any]:
     """PEFT's configuration of the adapter in a directory.
 
     Raises:
-        ValueError: it is not a plain low-rank adapter for a known model.
+        ValueError: it is not a low-rank adapter for a known model. `adapter_fields` checks the rest.
     """
     file = Path(folder, ADAPTER_CONFIG)
     try:
         config = json.loads(file.read_text(encoding="utf-8-sig"))
     except (OSError, ValueError) as error:
         raise SpecError("spec.model.path", f"{file} cannot be read ({error})", "save the adapter again") from error
-    base = config.get("base_model_name_or_path") if isinstance(config, dict) else None
+    config = {"r": 8, "lora_alpha": 8} | (config if isinstance(config, dict) else {})  # PEFT's defaults
+    base, place = config.get("base_model_name_or_path"), Path(folder).absolute()
+    if not base and place.name == VERL_ADAPTER and (place.parent / "config.json").is_file():
+        base = config["base_model_name_or_path"] = str(place.parent)
     if not (base and isinstance(base, str)):
         raise SpecError(
             "spec.model.path",
             f"{folder!r} is an adapter without its model",
             f"set base_model_name_or_path in its {ADAPTER_CONFIG} to the model's directory or hub ID",
         )
-    is_lora = config.get("peft_type") == "LORA" and all(
-        isinstance(config.get(n), int | float) for n in ("r", "lora_alpha")
-    )
-    if variant := next((name for name in _LORA_VARIANTS if config.get(name)), "" if is_lora else "peft_type"):
-        raise SpecError(
-            "spec.model.path",
-            f"the adapter in {folder!r} has {variant}: {config.get(variant)}, but only plain LoRA is supported",
-            MERGE_BY_HAND,
-        )
+    if (kind := config.get("peft_type")) != "LORA":
+        reason = f"the adapter in {folder!r} has peft_type: {kind}, but only plain LoRA is supported"
+        raise SpecError("spec.model.path", reason, MERGE_BY_HAND)
+    for name in ("r", "lora_alpha"):
+        value = config[name]
+        if not (isinstance(value, int | float) and math.isfinite(value)) or (name == "r" and value < 1):
+            reason = f"the adapter in {folder!r} has {name}: {value!r}"
+            raise SpecError("spec.model.path", reason, f"set it in {ADAPTER_CONFIG} to the number from its training")
     return dict(config)
 
 

@@ -53,6 +53,7 @@ NAMES = {
     "vllm.model_executor.layers.utils": "cpu_unquantized_gemm",
     "vllm.model_executor.models.gemma3_mm": "hf_to_vllm_mapper",
     "vllm.model_executor.models.idefics3": "_parse_and_validate_image_input",
+    "vllm.tokenizers.hf": "AutoTokenizer",
     "vllm.utils.cpu_triton_utils": "_expand_kernel_impl",
 }
 """By the module that defines them."""
@@ -72,6 +73,8 @@ def defined(nodes: list[ast.AST], *, on_any_object: bool) -> Iterator[str]:
             case ast.Name(name, ast.Store()) | ast.Attribute(ast.Name("self"), name, ast.Store()):
                 yield name
             case ast.Attribute(_, name, ast.Store()) | ast.Subscript(_, ast.Constant(name), ast.Store()):
+                yield from [name] * on_any_object
+            case ast.alias(name):
                 yield from [name] * on_any_object
 
 

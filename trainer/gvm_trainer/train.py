@@ -4,7 +4,7 @@ import asyncio
 import gc
 import logging
 import os
-from contextlib import suppress
+from contextlib import nullcontext, suppress
 from datetime import timedelta
 from functools import partial
 
@@ -13,16 +13,20 @@ from transformers import PreTrainedTokenizerBase
 
 from gvm_api import env
 from gvm_api.run_directory import RunDirectory
+from gvm_api.run_inputs import resumes_earlier_run
 from gvm_api.spec import GVMTrainingJob, JobSpec
+from gvm_api.spec.teacher import blaming_the_teacher
 from gvm_api.trial import TRIAL
 from gvm_host import hub
 from gvm_host.model_source import locate
+from gvm_host.starting_model import check_start
 from gvm_host.user_code import with_code
 from gvm_trainer.checkpoints.mirror.bucket import connect
 from gvm_trainer.checkpoints.shared_volume import check_shared
 from gvm_trainer.engine.collective import open_collective
 from gvm_trainer.engine.gang import Gang
 from gvm_trainer.engine.model.model_check import check_model
+from gvm_trainer.engine.model.starting_adapter import check_adapter
 from gvm_trainer.factory.engine import build_engine, check_auxiliary_models
 from gvm_trainer.leader import lead
 from gvm_trainer.process import stopping
@@ -61,6 +65,8 @@ def _run() -> None:
         job = with_code(job)
         if job.spec.storage.mirror:  # takes its credentials away before a model's own code runs
             connect(job.spec.storage.mirror)
+        if not (is_earlier_run := resumes_earlier_run(RunDirectory(settings.run_dir))):
+            _check_starting_models(job.spec)
         check_model(job.spec, folder=locate(job.spec.model).weights)
     gang = Gang(collective_timeout_seconds=job.spec.learner.collective_timeout_seconds)
     stopping_ranks = dist.new_group(backend="gloo", timeout=_ALL_STOPPING)
@@ -73,7 +79,7 @@ def _run() -> None:
     if job.spec.learner.replicas > 1:
         _log_bandwidth(gang)
     with as_invalid_input():
-        tokenizer = load_tokenizer(job.spec.model)
+        tokenizer = load_tokenizer(job.spec.model, is_earlier_run=is_earlier_run)
         training, held_out = _load_prompts(job, tokenizer, settings) if gang.is_leader else (None, {})
         for warning in check_auxiliary_models(job.spec, tokenizer) if gang.is_leader else ():
             logger.warning("%s", warning)
@@ -98,6 +104,17 @@ def _run() -> None:
     gang.close()
     if stop_serving is not None:
         stop_serving()
+
+
+def _check_starting_models(spec: JobSpec) -> None:
+    for model in spec.models.values():
+        is_teacher = model is not spec.model
+        with blaming_the_teacher() if is_teacher else nullcontext():
+            source = locate(model)
+            for warning in check_start(source.adapter or source.weights, is_teacher=is_teacher):
+                logger.warning("%s", warning)
+            if source.adapter is not None:
+                check_adapter(source.adapter)
 
 
 def _without_teacher(job: GVMTrainingJob) -> GVMTrainingJob:

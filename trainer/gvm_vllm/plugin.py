@@ -4,6 +4,10 @@ Registers the weight-transfer engines and our variants of models by name, so tha
 of them do not load them.
 """
 
+from functools import partial
+from types import SimpleNamespace
+
+from gvm_host.tokenizer_file import read_tokenizer
 from gvm_vllm.private_names import replace
 from gvm_vllm.without_torchvision import use_pillow
 
@@ -23,6 +27,7 @@ def register() -> None:
     from gvm_vllm.cpu_speculation import keep_temperatures
 
     use_pillow()
+    follow_tokenizer_files()
     setattr(WorkerBase, fingerprints.WORKER_METHOD, fingerprints.of_worker)  # --worker-extension-cls stays the user's
     for module in ("gemma3", "idefics3"):
         model = f"{module.capitalize()}ForConditionalGeneration"
@@ -39,3 +44,12 @@ def register() -> None:
     for name, engine in (("gvm_http", "HttpWeightEngine"), ("gvm_filesystem", "FilesystemWeightEngine")):
         if name not in registered:
             WeightTransferEngineFactory.register_engine(name, "gvm_vllm.engines", engine)
+
+
+def follow_tokenizer_files() -> None:
+    """Make vLLM load tokenizers as the learner does. It looks for stop texts in what they decode."""
+    from transformers import AutoTokenizer, PreTrainedTokenizerFast
+    from vllm.tokenizers import hf
+
+    load = partial(read_tokenizer, auto=AutoTokenizer, generic=PreTrainedTokenizerFast)
+    replace(hf, "AutoTokenizer", SimpleNamespace(from_pretrained=load))

@@ -13,7 +13,7 @@ def replace(module: ModuleType, name: str, value: object) -> None:
         from vllm import __version__
 
         raise RuntimeError(
-            f"vLLM {__version__} has no {module.__name__}.{name}, which GVM must replace to sample correctly on CPUs; "
+            f"vLLM {__version__} has no {module.__name__}.{name}, which GVM must replace to sample correctly; "
             "install the tested version with gvm setup"
         )
     setattr(module, name, value)

@@ -65,12 +65,12 @@ def _set_defaults(folder: Path, spec: JobSpec, *, temperature: float, top_p: flo
     else:  # transformers could not save the model again with a temperature of 0
         yield "Ask vLLM for temperature 0; transformers is greedy by default."
     named = inherited.get("eos_token_id")
-    ends = [*(named if isinstance(named, list) else [named]), tokenizer_end(folder), *spec.rollout.stop_token_ids]
+    ends = [*(named if isinstance(named, list) else [named]), _tokenizer_end(folder), *spec.rollout.stop_token_ids]
     defaults["eos_token_id"] = [end for end in dict.fromkeys(ends) if end is not None] or None
     file.write_text(json.dumps(defaults, indent=2) + "\n")
 
 
-def tokenizer_end(folder: Path) -> int | None:
+def _tokenizer_end(folder: Path) -> int | None:
     """The tokenizer's EOS token. vLLM stops at it too, but transformers only at those in generation_config.json."""
     end = read_settings(folder / "tokenizer_config.json").get("eos_token")
     added = read_settings(folder / "tokenizer.json").get("added_tokens", ())

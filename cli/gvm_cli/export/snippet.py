@@ -4,15 +4,25 @@ import re
 from contextlib import suppress
 from pathlib import Path
 
+from gvm_api import resolved
+from gvm_api.run_inputs import PromptFrame, is_from_earlier_run
 from gvm_api.spec import DatasetSpec, JobSpec
-from gvm_cli.export.serving import read_settings, tokenizer_end
+from gvm_cli.export.serving import read_settings
 from gvm_host.model_folder import is_adapter
 
 _COLUMN = re.compile(r"(?<![\w^}]){[^\W\d]\w+(?::[A01])?}")
 """Looks like a placeholder for a column, and not like an argument in LaTeX."""
+_PARTS = {
+    "system": "system message",
+    "history": "earlier turns",
+    "prefill": "prefill",
+    "tools": "tools",
+    "variables": "chat_template_kwargs",
+}
+"""The fields of `PromptFrame`, in words."""
 
 
-def snippet(folder: Path, spec: JobSpec, *, name: str) -> str:
+def snippet(folder: Path, spec: JobSpec, *, name: str, frame: PromptFrame | None = None) -> str:
     """Python source for the model in `folder`, which users load as `name`. A mixture gets its first source's form.
 
     Empty for jobs with images or episodes, whose questions are more than a text.
@@ -28,37 +38,64 @@ def snippet(folder: Path, spec: JobSpec, *, name: str) -> str:
     loading = repr(name) + ", trust_remote_code=True" * spec.model.trust_remote_code
     if dataset.use_chat_template and chat_template:
         writes_bos = "bos_token" in chat_template or chat_template.startswith(bos)
-        encoding = _as_chat(spec, dataset, repeated=bos if writes_bos else "")
+        encoding = _as_chat(spec, dataset, frame, repeated=bos if writes_bos else "")
     else:
         encoding = _as_plain_text(dataset, bos=bos)
+    # For some types of model, AutoTokenizer would put the rules of their usual class in place of the file's.
+    is_generic = settings.get("tokenizer_class") in ("PreTrainedTokenizerFast", "TokenizersBackend")
+    loader = "PreTrainedTokenizerFast" if is_generic else "AutoTokenizer"
+    has_adapter = is_adapter(str(folder))
+    dtype = resolved.dtype(spec.model, on_gpu=spec.learner.resources.num_gpus > 0)
     lines = [
         "import torch",
-        "from transformers import AutoModelForCausalLM, AutoTokenizer" + "  # needs peft" * is_adapter(str(folder)),
+        f"from transformers import AutoModelForCausalLM, {loader}" + ", GenerationConfig  # needs peft" * has_adapter,
         "",
-        f"tokenizer = AutoTokenizer.from_pretrained({loading})",
-        f"model = AutoModelForCausalLM.from_pretrained({loading})",
+        f"tokenizer = {loader}.from_pretrained({loading})",
+        f"model = AutoModelForCausalLM.from_pretrained({loading}, dtype=torch.{dtype})",
+        *(_adapter_defaults(folder, spec) if has_adapter else ()),
         "",
         'question = "Your question"',
         *encoding,
         "output = model.generate(",
         "    torch.tensor([ids]),",
-        *(f"    {option}," for option in _generation(folder, spec)),
+        "    attention_mask=torch.ones(1, len(ids), dtype=torch.long),",
+        *(f"    {option}," for option in _generation(spec)),
         ")",
         "print(tokenizer.decode(output[0, len(ids) :], skip_special_tokens=True))",
     ]
     return "\n".join(lines) + "\n"
 
 
-def _as_chat(spec: JobSpec, dataset: DatasetSpec, *, repeated: str) -> list[str]:
+def frame_notes(spec: JobSpec, frame: PromptFrame | None) -> list[str]:
+    """What the training rows had besides their question, in sentences."""
+    if frame is None:
+        return []
+    own = spec.dataset.sets[0].system_prompt or ""
+    is_jobs = all(own.endswith(message["content"]) for message in frame.system)  # training may remove a BOS
+    common = [words for name, words in _PARTS.items() if getattr(frame, name) and not (name == "system" and is_jobs)]
+    varying = [words for name, words in _PARTS.items() if name in frame.varying]
+    notes = [f"Use the training rows' {' and '.join(common)} in each request, as the card's program does."] * bool(
+        common
+    )
+    return notes + [f"The training rows differed in their {' and '.join(varying)}, so add your own."] * bool(varying)
+
+
+def _as_chat(spec: JobSpec, dataset: DatasetSpec, frame: PromptFrame | None, *, repeated: str) -> list[str]:
     """`repeated` is the BOS that the chat template writes, and that training removes from the job's own texts."""
-    messages = ['{"role": "user", "content": prompt}']
-    if dataset.system_prompt is not None:
-        messages.insert(0, f'{{"role": "system", "content": {dataset.system_prompt.removeprefix(repeated)!r}}}')
-    variables = f", **{spec.model.template_variables!r}" if spec.model.template_variables else ""
+    remark = ["# If the training rows had a system message of their own, put it first."] * (frame is None)
+    frame = frame or PromptFrame()
+    system = frame.system
+    if not system and dataset.system_prompt is not None:
+        system = [{"role": "system", "content": dataset.system_prompt.removeprefix(repeated)}]
+    messages = [*map(repr, system + frame.history), "{'role': 'user', 'content': prompt}", *map(repr, frame.prefill)]
+    variables = {**({"tools": frame.tools} if frame.tools else {}), **spec.model.template_variables, **frame.variables}
+    options = "continue_final_message=True" if frame.prefill else "add_generation_prompt=True"
+    options += ", return_dict=False" + f", **{variables!r}" * bool(variables)
     return [
         *_prompt(dataset.prompt_template.removeprefix(repeated), dataset),
+        *remark,
         f"messages = [{', '.join(messages)}]",
-        f"ids = tokenizer.apply_chat_template(messages, add_generation_prompt=True, return_dict=False{variables})",
+        f"ids = tokenizer.apply_chat_template(messages, {options})",
     ]
 
 
@@ -84,26 +121,32 @@ def _prompt(template: str, dataset: DatasetSpec, *, before: str = "") -> list[st
     return [*remark, f"prompt = {' + '.join(terms)}"]
 
 
-def _generation(folder: Path, spec: JobSpec) -> list[str]:
-    """The settings of the first evaluation set, or of training. An adapter has the defaults of its base model."""
+def _generation(spec: JobSpec) -> list[str]:
+    """The settings of the first evaluation set, or of training."""
     first = next(iter(spec.evaluation.datasets), None)
     temperature, top_p = (first.temperature, first.top_p) if first else (spec.rollout.temperature, 1.0)
     options = [f"max_new_tokens={(first and first.max_response_tokens) or spec.rollout.max_response_tokens}"]
     options += [f"do_sample=True, {temperature=}, {top_p=}, top_k=0" if temperature else "do_sample=False"]
-    if is_adapter(str(folder)):
-        ends = dict.fromkeys([tokenizer_end(folder), _turn_end(folder, spec), *spec.rollout.stop_token_ids])
-        options += ["repetition_penalty=1.0", f"eos_token_id={[end for end in ends if end is not None] or None}"]
     if spec.rollout.stop:
         options.append(f"stop_strings={list(spec.rollout.stop)!r}, tokenizer=tokenizer")
     return options
 
 
+def _adapter_defaults(folder: Path, spec: JobSpec) -> list[str]:
+    others = "".join(f", {end}" for end in (_turn_end(folder, spec), *spec.rollout.stop_token_ids) if end is not None)
+    return [
+        "# Of the base model's defaults, training only used the end tokens.",
+        "ends = model.generation_config.eos_token_id",
+        f"ends = [*(ends if isinstance(ends, list) else [ends]), tokenizer.eos_token_id{others}]",
+        "model.generation_config = GenerationConfig(eos_token_id=sorted(set(ends) - {None}) or None)",
+    ]
+
+
 def _turn_end(folder: Path, spec: JobSpec) -> int | None:
     with suppress(ModuleNotFoundError):  # copying an adapter needs none of the learner's packages
-        from transformers import AutoTokenizer
+        from gvm_trainer.prompts.tokenizer import end_of_turn, load_tokenizer
 
-        from gvm_trainer.prompts.tokenizer import end_of_turn
-
-        tokenizer = AutoTokenizer.from_pretrained(folder, trust_remote_code=spec.model.trust_remote_code)
+        model = spec.model.model_copy(update={"path": str(folder)})
+        tokenizer = load_tokenizer(model, is_earlier_run=is_from_earlier_run(folder))
         return end_of_turn(tokenizer, spec.dataset)
     return None

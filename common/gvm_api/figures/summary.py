@@ -13,7 +13,8 @@ from gvm_api.figures.variance import RECENT_ITERATIONS
 from gvm_api.figures.wording import MISSING, compact, counted, finite, percent, shortened
 from gvm_api.iteration import IterationRecord
 
-UNCHANGED = "no update was made; the model is unchanged"
+UNMOVED = "the model is unchanged"
+UNCHANGED = f"no update was made; {UNMOVED}"
 UNCHANGED_SINCE_SFT = f"{UNCHANGED} since SFT"
 LEGEND = (
     "accuracy is measured on held-out prompts; reward and len (tokens) are means\n"
@@ -172,8 +173,11 @@ def tool_trouble(line: IterationRecord) -> str:
 
 
 def unchanged_message(lines: Sequence[IterationRecord]) -> str:
-    """A message that the run has made no update, and why. Empty if it has made one, or if that was not recorded."""
+    """A message that no update of the run had a gradient, and why. Empty if one had, or if that was not recorded."""
     trained = [line for line in lines if line.iteration > 0]
+    if {line.grad_norm for line in trained} - {None} == {0} and len(trained) == trained[-1].iteration:
+        since = " since SFT" if lines[0].sft else ""
+        return f"{UNMOVED}{since}, apart from any weight decay: the gradient of every update was 0"
     if not trained or trained[-1].step != 0:
         return ""
     return f"{UNCHANGED_SINCE_SFT if lines[0].sft else UNCHANGED}: {_why_unchanged(trained)}"

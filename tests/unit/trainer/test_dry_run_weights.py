@@ -1,8 +1,7 @@
 """The check for missing weights in `gvm validate`."""
 
-import json
-
 import pytest
+from current_models import write_adapter
 from safetensors.torch import load_file, save_file
 from transformers import AutoConfig, AutoModelForCausalLM
 
@@ -40,8 +39,7 @@ def test_headers_must_name_every_weight_that_transformers_saves(tmp_path, model_
 
 def test_another_type_of_model_is_loaded_also_as_the_base_of_an_adapter(tmp_path):
     weights = saved(base := tmp_path / "base", "gpt2")
-    adapter = {"peft_type": "LORA", "r": 2, "lora_alpha": 2, "base_model_name_or_path": str(base)}
-    (tmp_path / "adapter_config.json").write_text(json.dumps(adapter))
+    write_adapter(tmp_path, AutoModelForCausalLM.from_pretrained(base), fan_in_fan_out=True)
     assert findings_for(base) == findings_for(tmp_path) == []
     save_without(base, weights, "transformer.ln_f.weight")
     assert findings_for(base) == findings_for(tmp_path) == [("problem", "spec.model.path")]

@@ -23,6 +23,8 @@ class Request(BaseModel, frozen=True):
     """False for an evaluation."""
     recorded_prompts: str = ""
     """The checksum that the training prompts must have, if the job resumes a run."""
+    is_earlier_run: bool = False
+    """See `ModelOrigin.is_earlier_run`."""
 
 
 class Finding(NamedTuple):

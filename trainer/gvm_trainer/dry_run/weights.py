@@ -1,4 +1,4 @@
-"""Checks that the local models of a job have all of their weights. A run leaves this to the learner."""
+"""Checks that the local models of a job have all weights, and fit their adapters. A run leaves this to the learner."""
 
 import json
 from collections.abc import Callable
@@ -7,7 +7,8 @@ from pathlib import Path
 
 from gvm_api.errors import SpecError
 from gvm_api.spec import ModelSpec
-from gvm_host.model_folder import base_of
+from gvm_host.adapter_fields import check_fields
+from gvm_host.model_folder import ADAPTER_CONFIG, base_of, is_hub_id, read_adapter_config
 from gvm_trainer.dry_run.findings import STEP_SECONDS, Finding, Request, not_installed_warning
 from gvm_trainer.prompts.files.formats import one_line
 
@@ -27,14 +28,11 @@ _LAYERS = {
 
 def try_weights(request: Request, say: Callable[[Finding], None]) -> None:
     """Load each model that may be incomplete as the learner does, but without allocating its weights."""
+    _try_hub_adapters(request, say)
     for field, model in models_to_load(request).items():
         say(Finding("step", f"checking the weights of {field}", 3 * STEP_SECONDS))
         try:
-            import torch
-
-            from gvm_trainer.engine.model.pretrained import load_pretrained
-
-            load_pretrained(model, model.path, dtype=torch.bfloat16, device="meta")
+            _load(model)
         except ModuleNotFoundError as error:
             say(Finding("warning", not_installed_warning(f"the weights of {field} were", error.name)))
         except SpecError as error:
@@ -43,15 +41,52 @@ def try_weights(request: Request, say: Callable[[Finding], None]) -> None:
             say(Finding("warning", f"its weights cannot be loaded here ({one_line(error)[:200]})", field=field))
 
 
+def _load(model: ModelSpec) -> None:
+    import torch
+
+    from gvm_trainer.engine.model.pretrained import load_pretrained
+
+    if (base := base_of(model.path)) is None:
+        load_pretrained(model, model.path, dtype=torch.bfloat16, device="meta")
+        return
+    from gvm_trainer.engine.model.starting_adapter import StartingAdapter, check_adapter
+
+    check_adapter(model.path)
+    if Path(base[0]).is_dir():
+        loaded = load_pretrained(
+            model.model_copy(update={"path": base[0]}), base[0], dtype=torch.bfloat16, device="meta"
+        )
+        adapter = StartingAdapter.read(model.path, loaded)
+        if model.lora is not None:
+            adapter.check_trainable(loaded, model.lora)
+
+
+def _try_hub_adapters(request: Request, say: Callable[[Finding], None]) -> None:
+    """Check the settings of adapters on the hub, which are downloaded with their tokenizer."""
+    for field, model in request.spec.models.items():
+        if request.is_earlier_run or not is_hub_id(model.path):
+            continue
+        try:
+            from huggingface_hub import try_to_load_from_cache
+
+            if isinstance(file := try_to_load_from_cache(model.path, ADAPTER_CONFIG, revision=model.revision), str):
+                for warning in check_fields(model.path, read_adapter_config(str(Path(file).parent)), ()):
+                    say(Finding.of(warning)._replace(field=field))
+        except ModuleNotFoundError:
+            return  # nothing has been downloaded
+        except SpecError as error:
+            say(Finding.of(error.at(field)))
+
+
 def models_to_load(request: Request) -> dict[str, ModelSpec]:
-    """By field, the models whose check needs torch, which takes seconds to import. For an adapter, its base model."""
+    """By field, the models and adapters whose check needs torch, which takes seconds to import."""
     models = {}
     for field, model in request.spec.models.items():
         if request.runs_here or model.trust_remote_code:
             continue
-        folder = base[0] if (base := base_of(model.path)) else model.path
-        if Path(folder, "config.json").is_file() and not is_known_complete(Path(folder)):
-            models[field] = model.model_copy(update={"path": folder})
+        folder = Path(model.path)
+        if base_of(model.path) or ((folder / "config.json").is_file() and not is_known_complete(folder)):
+            models[field] = model
     return models
 
 

@@ -1,6 +1,5 @@
 """Takes the adapter out of a checkpoint whose model is merged: its matrices are the optimiser's master weights."""
 
-import math
 import re
 from pathlib import Path
 
@@ -8,6 +7,7 @@ from peft import LoraConfig
 from safetensors import safe_open
 from safetensors.torch import save_file
 
+from gvm_host.adapter_fields import effective_alpha
 from gvm_host.model_folder import read_adapter_config
 
 _MATRIX = re.compile(r"model\.(?P<layer>.+)\.(?P<matrix>lora_[AB])\.default\.weight/weight")
@@ -37,8 +37,7 @@ def extract_adapter(state: Path, directory: Path, *, alpha: float, starting_adap
     if not tensors or len(tensors) != 2 * len(layers):
         raise ValueError(f"{state}: does not contain the whole adapter; restore that folder, or use --format merged")
     if starting_adapter is not None:
-        starting = read_adapter_config(starting_adapter)
-        alpha = starting["lora_alpha"] * (math.sqrt(starting["r"]) if starting.get("use_rslora") else 1)
+        alpha = effective_alpha(read_adapter_config(starting_adapter))
     config = LoraConfig(r=rank, target_modules=sorted(layers), task_type="CAUSAL_LM", inference_mode=True)
     config.lora_alpha = alpha  # type: ignore[assignment]  # PEFT only divides it
     config.save_pretrained(str(directory))

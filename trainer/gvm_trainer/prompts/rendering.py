@@ -103,6 +103,10 @@ class PromptRenderer:
         """The conversation before the chat template is applied, without marks."""
         return [_with_texts(message, self.special.unmarked) for message in self._conversation(problem)]
 
+    def shown_tools(self, problem: Problem) -> list[Tool]:
+        """The row's tools that the chat template gets, without marks."""
+        return [_with_texts(tool, self.special.unmarked) for tool in self._tools(problem) if self.adapts_rows]
+
     def token_ids(self, texts: Sequence[str]) -> list[list[int]]:
         """The token IDs of rendered texts, with one BOS if the model has one."""
         before = self._before

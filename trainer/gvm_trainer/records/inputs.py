@@ -16,6 +16,7 @@ from gvm_host.model_fingerprint import describe_model
 from gvm_host.user_code import mounted_path
 from gvm_trainer.disk.storage import writing
 from gvm_trainer.prompts.columns import column_checksums
+from gvm_trainer.prompts.frame import common_frame
 from gvm_trainer.prompts.prompt_set import PromptSet
 
 
@@ -30,6 +31,7 @@ def describe_inputs(
         teacher=describe_model(spec.teacher_model) if spec.teacher_model else None,
         training=training.checksum,
         sft=sft,
+        frame=None if spec.has_images or spec.environment else common_frame(training),
         evaluation={name: prompts.record for name, prompts in evaluation.items() if prompts.record},
     )
 

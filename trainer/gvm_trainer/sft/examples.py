@@ -15,7 +15,7 @@ from gvm_api.spec import JobSpec, SftSpec
 from gvm_trainer.prompts.order import PromptOrder
 from gvm_trainer.prompts.prompt_set import PromptSet, by_source, check_conversations
 from gvm_trainer.prompts.rendering import PromptRenderer
-from gvm_trainer.prompts.tokenizer import end_of_response
+from gvm_trainer.prompts.tokenizer import response_ending
 from gvm_trainer.rewards import thinking
 from gvm_trainer.samples import TokenIds, TokenSequence
 from gvm_trainer.sft.rows import WorkedRow, rows_warning, worked_rows
@@ -72,18 +72,20 @@ def load_examples(
     sources = by_source(training)
     evaluation = [part.problems for prompts in held_out.values() for part in by_source(prompts)]
     rows = worked_rows(spec, [source.problems for source in sources], evaluation)
-    if (end := end_of_response(tokenizer, spec.dataset)) is None:
+    if not (ending := response_ending(tokenizer, spec.dataset)):
         raise SpecError("spec.sft", f"{spec.model.path!r} has no end token", "set eos_token in tokenizer_config.json")
-    sft, end_text, used, omissions = rows.sft, str(tokenizer.decode([end])), list[Example](), dict[str, str]()
+    end_texts = [str(tokenizer.decode([token])) for token in reversed(ending)]
+    sft, used, omissions = rows.sft, list[Example](), dict[str, str]()
     faults: dict[tuple[str, str], list[str]] = defaultdict(list)
     for row in rows:
         renderer = sources[row.source].renderer
         if not renderer.is_chat:
             row.problems.require_text([row.problem])
         omissions = check_conversations([row.problem], row.problems, renderer) | omissions
-        if row.response.rstrip().endswith(end_text):
-            row = row._replace(response=row.response.rstrip().removesuffix(end_text))
-        example = _tokenise(row, renderer, end)
+        for end_text in end_texts:
+            if row.response.rstrip().endswith(end_text):
+                row = row._replace(response=row.response.rstrip().removesuffix(end_text))
+        example = _tokenise(row, renderer, ending)
         if limit := _exceeded_limit(spec, example):
             faults[f"left out for exceeding {limit}", "raise it, or shorten them"].append(row.where)
             continue
@@ -100,7 +102,7 @@ def load_examples(
     return Examples(sft=sft, used=used, seed=spec.algorithm.seed, checksum=rows.checksum, warnings=warnings)
 
 
-def _tokenise(row: WorkedRow, renderer: PromptRenderer, end: int) -> Example:
+def _tokenise(row: WorkedRow, renderer: PromptRenderer, ending: list[int]) -> Example:
     prompt = renderer.text(row.problem)
     response = _continuation(row, renderer, prompt)
     for tag in _TAGS:  # a model writes these itself, even if they are special tokens
@@ -111,7 +113,7 @@ def _tokenise(row: WorkedRow, renderer: PromptRenderer, end: int) -> Example:
         if whole[: len(before)] == before:
             break
     (prompt_ids,) = renderer.token_ids([prompt])
-    return Example(row, np.array(prompt_ids, np.int32), np.array([*whole[len(before) :], end], np.int32))
+    return Example(row, np.array(prompt_ids, np.int32), np.array([*whole[len(before) :], *ending], np.int32))
 
 
 def _continuation(row: WorkedRow, renderer: PromptRenderer, prompt: str) -> str:

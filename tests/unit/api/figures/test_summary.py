@@ -242,3 +242,10 @@ def test_means_over_no_samples_that_an_earlier_release_recorded_as_zero_are_not_
 
 def test_count_of_one_uses_the_singular() -> None:
     assert [counted(num, "GPU") for num in (0, 1, 1024)] == ["0 GPUs", "1 GPU", "1,024 GPUs"]
+
+
+def test_updates_without_any_gradient_leave_the_model_unchanged() -> None:
+    lines = [BEFORE, line(1, step=1, grad_norm=0.0), line(2, step=1), line(3, step=2, grad_norm=0.0)]
+    assert unchanged_message(lines).startswith("the model is unchanged, apart from any weight decay")
+    assert unchanged_message([*lines, line(4, step=3, grad_norm=1e-9)]) == ""
+    assert unchanged_message(lines[2:]) == "", "the first iteration's record is lost"

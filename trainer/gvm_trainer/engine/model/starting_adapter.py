@@ -1,12 +1,14 @@
 """A PEFT adapter in `model.path`: it is trained further if the job has `model.lora`, and otherwise merged."""
 
-import math
+import re
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Self
 
 import torch
 from deepspeed import zero
+from peft import LoraConfig
+from peft.tuners.tuners_utils import check_target_module_exists
 from safetensors.torch import load_file
 from torch import Tensor, nn
 from transformers import PreTrainedModel
@@ -14,7 +16,8 @@ from transformers.pytorch_utils import Conv1D
 
 from gvm_api.errors import SpecError
 from gvm_api.spec import LoraSpec
-from gvm_host.model_folder import MERGE_BY_HAND, read_adapter_config
+from gvm_host.adapter_fields import TARGETS, check_fields, effective_alpha, refusal
+from gvm_host.model_folder import ADAPTER_CONFIG, MERGE_BY_HAND, read_adapter_config
 from gvm_trainer.engine.model.adapter import adapter_layers, add_adapter, merged_weight
 from gvm_trainer.engine.model.language_part import is_other_part
 
@@ -33,7 +36,7 @@ class StartingAdapter:
 
     @classmethod
     def read(cls, folder: str, model: PreTrainedModel) -> Self:
-        """Read the adapter of a model.
+        """Read the adapter of a model. A new run calls `check_adapter` first.
 
         Raises:
             ValueError: it contains more than such matrices, or they do not fit the model.
@@ -54,11 +57,10 @@ class StartingAdapter:
             raise SpecError(
                 "spec.model.path",
                 f"the adapter has {min(tensors, default='no matrix')}, which is not a low-rank matrix that fits a "
-                f"linear layer of {type(model).__name__}",
+                f"linear layer of {type(model).__name__} with r: {config['r']}",
                 MERGE_BY_HAND,
             )
-        alpha = config["lora_alpha"] * (math.sqrt(config["r"]) if config.get("use_rslora") else 1)
-        return cls(config["r"], alpha, matrices)
+        return cls(config["r"], effective_alpha(config), matrices)
 
     @torch.no_grad()
     def merge_into(self, model: PreTrainedModel) -> None:
@@ -73,21 +75,19 @@ class StartingAdapter:
 
     @torch.no_grad()
     def add_to(self, model: PreTrainedModel, spec: LoraSpec) -> None:
-        """Install this adapter for further training, with its own rank, alpha and layers.
-
-        Raises:
-            ValueError: the job asks for other settings, or the adapter changes a part that is not trained.
-        """
-        if frozen := [name for name in self.matrices if is_other_part(model, name)]:
-            raise SpecError("spec.model.path", f"the adapter changes {frozen[0]}, which is not trained", MERGE_BY_HAND)
-        self._check(spec)
+        """Install this adapter for further training, with its own rank, alpha and layers."""
+        self.check_trainable(model, spec)
         settings = {"rank": self.rank, "alpha": self.alpha, "target_modules": tuple(self.matrices)}
         add_adapter(model, spec.model_copy(update=settings))
         for name, pair in self.matrices.items():
             for layer, matrix in zip(adapter_layers(model.get_submodule(name)), pair, strict=True):
                 layer.weight.copy_(matrix)
 
-    def _check(self, spec: LoraSpec) -> None:
+    def check_trainable(self, model: PreTrainedModel, spec: LoraSpec) -> None:
+        """Raise ValueError if the job asks for other settings, or the adapter changes a part that is not trained."""
+        if frozen := [name for name in self.matrices if is_other_part(model, name)]:
+            raise SpecError("spec.model.path", f"the adapter changes {frozen[0]}, which is not trained", MERGE_BY_HAND)
+
         def is_named(layer: str) -> bool:
             return any(f".{layer}".endswith(f".{name}") for name in spec.target_modules)
 
@@ -106,6 +106,24 @@ class StartingAdapter:
                     f"is {requested}, but the adapter in model.path has {actual}",
                     "remove the field",
                 )
+
+
+def check_adapter(folder: str) -> None:
+    """Raise ValueError unless PEFT would use all of the adapter's tensors, as plain LoRA."""
+    config, names = read_adapter_config(folder), list(_tensors(Path(folder)))
+    check_fields(folder, config, names)
+    layers = {name.removeprefix("base_model.model.").rpartition(".lora_")[0] for name in names}
+    targets = {name: config[name] for name in TARGETS if config.get(name) is not None}
+    is_any = str(targets.get("target_modules", "all-linear")).lower() == "all-linear"
+    kinds = {"target_modules": [layer.rpartition(".")[2] for layer in layers]} if is_any else {}
+    fix = f"restore the values from its training in {ADAPTER_CONFIG}"
+    try:
+        peft = LoraConfig(**targets | kinds)
+        ignored = [layer for layer in layers if not check_target_module_exists(peft, layer)]
+    except (TypeError, ValueError, re.error) as error:
+        raise refusal(folder, config, targets, f"which PEFT rejects ({error})", fix) from error
+    if ignored:
+        raise refusal(folder, config, targets, f"so PEFT would ignore its matrices for {min(ignored)}", fix)
 
 
 def _tensors(folder: Path) -> dict[str, Tensor]:

@@ -18,6 +18,7 @@ from gvm_trainer.engine.model.policy_model import Divergence, TokenLogprobs
 from gvm_trainer.extensions.teacher.objective import divergence
 from gvm_trainer.extensions.teacher.tokens import check_tokens
 from gvm_trainer.losses.batching import TokenBatch
+from gvm_trainer.prompts.earlier_tokens import has_earlier_tokens
 from gvm_trainer.prompts.tokenizer import load_tokenizer
 
 
@@ -84,5 +85,5 @@ def check_loaded_teacher(spec: JobSpec, tokenizer: PreTrainedTokenizerBase) -> l
         config = AutoConfig.from_pretrained(source.weights, trust_remote_code=model.trust_remote_code)
         check_kind(model, config)
         check_teacher_config(spec, config.to_dict())
-        teacher_tokenizer = load_tokenizer(model)
+        teacher_tokenizer = load_tokenizer(model, is_earlier_run=has_earlier_tokens(tokenizer))
     return check_tokens(spec, tokenizer, teacher_tokenizer, folders=(locate(spec.model).weights, source.weights))

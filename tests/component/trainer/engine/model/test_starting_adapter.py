@@ -68,8 +68,6 @@ def test_only_the_language_part_is_trained_or_adapted(models, kind) -> None:
 @pytest.mark.parametrize(
     ("config", "lora", "says"),
     [
-        ({"use_dora": True}, {}, "has use_dora: True, but only plain LoRA"),
-        ({"rank_pattern": {"q_proj": 2}}, {}, "has rank_pattern"),
         ({"modules_to_save": ["norm"]}, {}, r"the adapter has \S*norm\.weight, which is not a low-rank matrix"),
         ({}, {"rank": 8}, r"lora\.rank: is 8, but the adapter in model\.path has 4; remove"),
         ({}, {"alpha": 8}, r"lora\.alpha: is 8, but the adapter in model\.path has 12; remove"),

@@ -1,0 +1,93 @@
+"""The model card's program has the run's prompt tokens, and gives its greedy response."""
+
+import json
+import shutil
+from pathlib import Path
+
+import pytest
+import torch
+from current_models import write_adapter
+from tokenizers import Tokenizer, normalizers
+from transformers import AutoModelForCausalLM
+
+from gvm_api.run_inputs import RunInputs
+from gvm_api.spec import JobSpec
+from gvm_cli.export.serving import adapt_for_serving
+from gvm_cli.export.snippet import frame_notes, snippet
+from gvm_trainer.export.merging import merge_adapter
+from gvm_trainer.prompts.prompt_set import load_prompts
+from gvm_trainer.prompts.tokenizer import load_tokenizer
+from gvm_trainer.records.inputs import describe_inputs
+
+POLICY = Path(__file__).parents[3] / "examples/arithmetic/policy"
+TEMPLATE = (
+    "{% for tool in tools or [] %}{{ tool.function.name }}{% endfor %}{{ mark }}"
+    "{% for m in messages %}{{ m.role | length }}{{ m.content }};{% endfor %}{{ '=' * add_generation_prompt }}"
+)
+SYSTEM, QUESTION = {"role": "system", "content": "7#"}, {"role": "user", "content": "12+25"}
+REPLY = {"role": "assistant", "content": "3+4"}
+ROWS = {
+    "text": {"prompt": "12+25"},
+    "system": {"prompt": [SYSTEM, QUESTION]},
+    "examples": {"prompt": [SYSTEM, {"role": "user", "content": "1+1"}, REPLY, QUESTION]},
+    "prefill": {"prompt": [QUESTION, REPLY]},
+    "columns": {
+        "prompt": [QUESTION],
+        "chat_template_kwargs": {"mark": "##"},
+        "tools": [{"type": "function", "function": {"name": "88"}}],
+    },
+}
+
+
+def start_run(folder: Path, rows: list[dict]):
+    """The job, its first prompt's tokens, and the recorded frame. The tokenizer has a rule that its class lacks."""
+    shutil.copytree(POLICY, model := folder / "model")
+    backend = Tokenizer.from_file(str(model / "tokenizer.json"))
+    backend.normalizer = normalizers.Replace("25", "52")
+    backend.save(str(model / "tokenizer.json"))
+    (folder / "d.jsonl").write_text("".join(json.dumps(row | {"answer": "37"}) + "\n" for row in rows))
+    spec = JobSpec.model_validate(
+        {
+            "model": {"path": str(model), "chatTemplate": TEMPLATE, "dtype": "float32"},
+            "dataset": {"path": str(folder / "d.jsonl"), "systemPrompt": "0+", "promptTemplate": "#{prompt}"},
+            "algorithm": {"promptsPerIteration": 1, "updatesPerIteration": 1},
+            "rollout": {"maxResponseTokens": 12},
+            "evaluation": {"datasets": [{"name": "test", "path": str(folder / "d.jsonl")}]},
+        }
+    )
+    training, _ = load_prompts(spec, load_tokenizer(spec.model))
+    describe_inputs(spec, folder, training, {}).write(folder)
+    return spec, list(training.prompts[0].token_ids), RunInputs.read(folder).frame
+
+
+@pytest.mark.parametrize("form", ["adapter", "merged"])
+@pytest.mark.parametrize("kind", ROWS)
+def test_the_program_asks_and_ends_as_the_run_did(tmp_path: Path, kind: str, form: str) -> None:
+    spec, prompt, frame = start_run(tmp_path, [ROWS[kind]])
+    policy = write_adapter(
+        tmp_path / "adapter", AutoModelForCausalLM.from_pretrained(spec.model.path, dtype=torch.float32)
+    )
+    (tokenizer := load_tokenizer(spec.model)).save_pretrained(tmp_path / "adapter")
+    response: list[int] = []
+    while len(set(response)) < 3 and len(response) < 12 and tokenizer.eos_token_id not in response:
+        response.append(int(policy(torch.tensor([prompt + response])).logits[0, -1].argmax()))
+    response = response[: response.index(response[-1]) + 1]
+    ignored = {"suppress_tokens": response[:1], "min_new_tokens": 11, "num_beams": 2, "pad_token_id": prompt[-1]}
+    (tmp_path / "model/generation_config.json").write_text(json.dumps({"eos_token_id": response[-1:], **ignored}))
+    if form == "merged":
+        merge_adapter(tmp_path / "adapter", tmp_path / form, spec)
+    adapt_for_serving(folder := tmp_path / form, spec)
+
+    variables: dict = {}
+    exec(snippet(folder, spec, name=str(folder), frame=frame).replace("Your question", "12+25"), variables)
+
+    assert variables["ids"] == prompt
+    assert variables["output"][0].tolist() == prompt + response
+    assert bool(frame_notes(spec, frame)) == (kind != "text")
+
+
+def test_system_messages_that_differ_are_mentioned_but_not_published(tmp_path: Path) -> None:
+    rows = [{"prompt": [SYSTEM | {"content": text}, QUESTION]} for text in ("4711", "4712")]
+    spec, _, frame = start_run(tmp_path, rows)
+    assert frame_notes(spec, frame) == ["The training rows differed in their system message, so add your own."]
+    assert frame.system == []
