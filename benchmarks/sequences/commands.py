@@ -25,7 +25,8 @@ from safetensors.torch import load_file, save_file
 from torch import Tensor
 from typer.testing import CliRunner
 
-from gvm_api.load import InvalidJobError
+from gvm_api import env
+from gvm_api.load import InvalidJobError, load_job
 from gvm_api.run_directory import RunDirectory
 from gvm_api.status import JobStatus
 from gvm_cli.job_checks import STATIC_CHECKS
@@ -81,10 +82,37 @@ def gvm(*arguments: object, kill_at: int | None = None) -> Outcome:
             stdout=result.stdout,
             stderr=result.stderr,
             log="\n".join(lines("warnings")),
-            weights={int(file.stem): load_file(file) for file in seen.glob("*.safetensors")},
+            weights=_seen_weights(seen),
             trained=set(lines("trained")),
             evaluated=set(lines("evaluated")),
         )
+
+
+def learner_pod(job_text: str, run_dir: Path) -> tuple[str, dict[int, Weights]]:
+    """Run a learner as in a cluster. Returns its final message, and the weights that the sampler got by iteration."""
+    with tempfile.TemporaryDirectory(prefix="gvm-seen-") as name:
+        seen = Path(name)
+        (seen / "job.yaml").write_text(job_text)
+        with mock.patch.dict(os.environ, {env.TERMINATION_LOG: str(seen / "result")}):
+            if _run_learner(seen / "job.yaml", run_dir, seen, seen / "log", None):
+                raise RunFailedError((seen / "log").read_text())
+        if (seen / "refusal").exists():
+            return env.INVALID_INPUT + (seen / "refusal").read_text(), _seen_weights(seen)
+        return (seen / "result").read_text(), _seen_weights(seen)
+
+
+def _seen_weights(seen: Path) -> dict[int, Weights]:
+    return {int(file.stem): load_file(file) for file in seen.glob("*.safetensors")}
+
+
+def _run_learner(job_file: Path, run_dir: Path, seen: Path, log: Path, kill_at: int | None) -> int | None:
+    learner = multiprocessing.get_context("fork").Process(target=_learn, args=(job_file, run_dir, seen, log, kill_at))
+    learner.start()
+    learner.join(_SECONDS)
+    if learner.is_alive():
+        learner.kill()
+        raise RunFailedError(f"the learner did not end within {_SECONDS} s")
+    return learner.exitcode
 
 
 def _execute(local: LocalRun, seen: Path, kill_at: int | None) -> JobStatus:
@@ -92,16 +120,11 @@ def _execute(local: LocalRun, seen: Path, kill_at: int | None) -> JobStatus:
     run_directory.write_status(local.run_dir, JobStatus(phase="Running"))
     log = RunDirectory(local.run_dir).log("learner-0")
     log.parent.mkdir(exist_ok=True)
-    learner = multiprocessing.get_context("fork").Process(target=_learn, args=(local, seen, log, kill_at))
-    learner.start()
-    learner.join(_SECONDS)
-    if learner.is_alive():
-        learner.kill()
-        raise RunFailedError(f"the learner did not end within {_SECONDS} s")
-    if learner.exitcode == _KILLED:
+    exit_code = _run_learner(run_directory.job_file(local.run_dir), local.run_dir, seen, log, kill_at)
+    if exit_code == _KILLED:
         raise KeyboardInterrupt
     refusal = seen / "refusal"
-    status = JobStatus(phase="Succeeded" if learner.exitcode == 0 and not refusal.exists() else "Failed")
+    status = JobStatus(phase="Succeeded" if exit_code == 0 and not refusal.exists() else "Failed")
     run_directory.write_status(local.run_dir, status)
     if refusal.exists():
         raise InvalidJobError([refusal.read_text()])
@@ -110,13 +133,13 @@ def _execute(local: LocalRun, seen: Path, kill_at: int | None) -> JobStatus:
     return status
 
 
-def _learn(local: LocalRun, seen: Path, log: Path, kill_at: int | None) -> None:
+def _learn(job_file: Path, run_dir: Path, seen: Path, log: Path, kill_at: int | None) -> None:
     gc.disable()  # a collection would copy all pages of the parent
     sys.stdout = sys.stderr = log.open("w")
     for descriptor in (1, 2):
         os.dup2(sys.stdout.fileno(), descriptor)
     logging.basicConfig(filename=seen / "warnings", level=logging.WARNING, force=True)
-    spec, writes = local.job.spec, itertools.count()
+    spec, writes = load_job(job_file, is_recorded=True).spec, itertools.count()
     os.environ |= {entry["name"]: entry["value"] for entry in spec.learner.env}
 
     def mortal(write: Callable[..., Any]) -> Callable[..., Any]:
@@ -126,9 +149,7 @@ def _learn(local: LocalRun, seen: Path, log: Path, kill_at: int | None) -> None:
         setattr(owner, name, mortal(getattr(owner, name)))
     gang, sampler = one_rank(spec), _Witness(locate(spec.model).weights, seen)
     try:
-        run_around(
-            gang, build_engine(spec, gang), sampler, run_directory.job_file(local.run_dir), local.run_dir.absolute()
-        )
+        run_around(gang, build_engine(spec, gang), sampler, job_file, run_dir.absolute())
     except StoppedError:
         os._exit(_KILLED)
     except InvalidInputError as error:

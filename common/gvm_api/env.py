@@ -45,6 +45,8 @@ SERVER_ERROR = "ServerError: "
 """Start of the final message of a learner that has given up on its servers. Its own node may be healthy."""
 SUCCEEDED = "Succeeded: "
 """Start of the final message of a learner that has finished. Its last `wire.Progress` follows as JSON."""
+STOPPED = "stopped; the run will "
+"""Start of the final message of a learner that was asked to stop. `RunDirectory.resumption` follows."""
 NOT_READY = "NotReady: "
 """Marks the log lines of a learner that waits for its servers. The allocator may not accept its progress yet."""
 

@@ -109,6 +109,21 @@ class SftProgress(Contract):
         return ", ".join([f"step {self.step}/{self.max_steps}", *known])
 
 
+class Resumed(Contract):
+    """The checkpoint from which the learner has resumed."""
+
+    iteration: int
+    """The iteration of that checkpoint."""
+
+    changes: str = ""
+    """The settings for learning that have changed since the run began, and when."""
+
+    @property
+    def text(self) -> str:
+        """For example: resumed after iteration 3; changed after iteration 3: algorithm.name raftpp → grpo."""
+        return f"resumed after iteration {self.iteration}" + f"; changed {self.changes}" * bool(self.changes)
+
+
 class JobProgress(Contract):
     """Training progress."""
 
@@ -132,6 +147,9 @@ class JobProgress(Contract):
 
     sft: SftProgress | None = UNSET
     """Supervised fine-tuning, if the job has any. Its steps do not count towards `step`."""
+
+    resumed: Resumed | None = None
+    """Unset unless the current learner continues from a checkpoint."""
 
     best_iteration: int | None = None
     """The iteration with the best evaluation.metric on the first evaluation set, if storage.keepBest has kept it."""
@@ -160,8 +178,7 @@ class JobProgress(Contract):
 
         Fractions are rounded, because kubectl's table shows every digit.
         """
-        rounded = {name: round(value, 4) if isinstance(value, float) else value for name, value in figures.items()}
-        changed = self.model_copy(update=rounded)
+        changed = self.model_copy(update={name: _rounded(value) for name, value in figures.items()})
         summary = f"{changed.iteration}/{changed.max_iterations}" if changed.max_iterations else ""
         if (sft := changed.sft) is not None and sft.step < sft.max_steps:
             summary = f"sft {sft.step}/{sft.max_steps}"
@@ -169,6 +186,12 @@ class JobProgress(Contract):
         ratio = None if reduction is None else round(1 - reduction, 4)
         best = None if changed.best_iteration is None else "checkpoints/best"
         return changed.model_copy(update={"summary": summary, "variance_ratio": ratio, "best_checkpoint": best})
+
+
+def _rounded(value: Any) -> Any:
+    if isinstance(value, MeanReward):
+        return MeanReward(**{name: _rounded(figure) for name, figure in value})
+    return round(value, 4) if isinstance(value, float) else value
 
 
 class LearnerFailure(Contract):

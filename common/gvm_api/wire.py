@@ -15,7 +15,7 @@ from gvm_api.figures.health.finding import Finding
 from gvm_api.job_file.recorded import upgraded_allocation
 from gvm_api.spec import MAX_PROMPTS, AllocationSpec, Family
 from gvm_api.spec.policies import EstimatorKind, estimator_kind
-from gvm_api.status import MeanReward, SftProgress
+from gvm_api.status import MeanReward, Resumed, SftProgress
 from gvm_api.stopping import StoppingRule
 
 Count = Annotated[int, Field(ge=0, le=2**53)]
@@ -606,6 +606,7 @@ class Progress(Contract):
     accuracy: float | None = None
     eval_reward: MeanReward | None = Field(default=None, exclude_if=lambda reward: reward is None)
     sft: SftProgress | None = Field(default=None, exclude_if=lambda sft: sft is None)
+    resumed: Resumed | None = Field(default=None, exclude_if=lambda resumed: resumed is None)
     best_iteration: Count | None = Field(default=None, exclude_if=lambda iteration: iteration is None)
     """The iteration of checkpoints/best, once there is one."""
 

@@ -11,6 +11,8 @@ from pathlib import Path
 
 from transformers import PreTrainedTokenizerBase
 
+from gvm_api import env
+from gvm_api.continuation import check_continuation
 from gvm_api.figures.best import best_of
 from gvm_api.figures.variance import RECENT_ITERATIONS
 from gvm_api.iteration import IterationRecord
@@ -32,13 +34,13 @@ from gvm_trainer.checkpoints.parts import Part, copy_parts, save_parts
 from gvm_trainer.disk.checksums import Sums
 from gvm_trainer.engine.collective import Collective
 from gvm_trainer.process import stopping
-from gvm_trainer.process.termination import InvalidInputError, as_invalid_input
+from gvm_trainer.process.termination import InvalidInputError, as_invalid_input, leave_stop_message
 from gvm_trainer.prompts.mixture import prompt_order
 from gvm_trainer.prompts.prompt_set import PromptSet, other_prompts
 from gvm_trainer.prompts.tokenizer import end_of_turn
 from gvm_trainer.records.inputs import training_fingerprints, write_inputs
 from gvm_trainer.records.reporter import Reporter
-from gvm_trainer.records.run_directory import Records
+from gvm_trainer.records.run_directory import Records, job_to_run
 from gvm_trainer.records.startup import Startup
 from gvm_trainer.run_state import RunState
 
@@ -52,6 +54,7 @@ async def prepare(
 
     Raises:
         InvalidInputError: the checkpoint is another job's, all checkpoints are damaged, or the mirror is unusable.
+            Or see `check_continuation`.
         OutageError: the mirror is needed, and fails.
     """
     with as_invalid_input():
@@ -68,6 +71,8 @@ async def prepare(
         notes.append(await restore(bucket, job, inputs, run_dir, checkpoints, outage, startup.stage))
     if all_damaged is not None and checkpoints.latest() is None:
         raise all_damaged
+    with as_invalid_input():
+        await asyncio.to_thread(check_continuation, job, RunDirectory(run_dir), inputs)
     return "; ".join(dict.fromkeys(filter(None, notes)))
 
 
@@ -158,7 +163,8 @@ class Checkpointer:
             allocator_fields = {"allocator": earlier.allocator, "allocator_journal": journal}
             await self._start_save(saved.model_copy(update=allocator_fields), write_parts)
             await self.saving.finish()
-        self.reporter.warn(f"stopped; the run will {self._resume_message()}")
+        self.reporter.warn(message := env.STOPPED + self._resume_message())
+        leave_stop_message(message)
         if self.mirror is not None:
             await self.mirror.flush()
             logger.info("%s", self.mirror.state().message or "the mirror is up to date")
@@ -236,7 +242,7 @@ class Checkpointer:
         logger.info("resuming from checkpoint %s", checkpoint)
         saved = await self._load(checkpoint)
         if saved.iteration == 0:
-            self.records.keep_job(self.job_file)
+            self._keep_job(saved.iteration)
             started = self.started - max(saved.elapsed_seconds, self.records.elapsed_seconds())
             return replace(await self._begin_run(), sft=saved.metrics_line.sft, started=started)
         saved_inputs = RunInputs.read(checkpoint) or self.inputs
@@ -265,11 +271,17 @@ class Checkpointer:
         if (best := best_of(state.evaluations, self.spec.evaluation)) and (iteration := best.latest_among(kept)):
             state.choose_best(iteration, self.spec.evaluation)
         await self.prune(state)  # a lower keepLast has to help before the disk is full again
-        self.records.keep_job(self.job_file)
+        self._keep_job(saved.iteration)
         await self.allocator.restore(saved.allocator, saved.allocator_journal)
         await self.allocator.register(self.spec.allocation, self.spec.algorithm.family)
         self._rewind_records(saved)
         return state
+
+    def _keep_job(self, iteration: int) -> None:
+        with as_invalid_input():
+            history = self.records.keep_history(job_to_run(self.job_file, self.run_dir))
+        self.records.keep_job(self.job_file)
+        self.reporter.resumed(iteration, history.switches)
 
     async def _load(self, checkpoint: Path) -> LoopState:
         """Read all of a checkpoint, and write nothing."""

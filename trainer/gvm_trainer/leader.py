@@ -11,8 +11,10 @@ from functools import partial
 from transformers import PreTrainedTokenizerBase
 
 from gvm_api import env
+from gvm_api.continuation import check_continuation
 from gvm_api.cost import Prices, Sharing, prices_of
 from gvm_api.figures.health.judgement import findings
+from gvm_api.run_directory import RunDirectory
 from gvm_api.spec import GVMTrainingJob, JobSpec
 from gvm_api.status import LearnerCondition
 from gvm_api.trial import TRIAL
@@ -138,6 +140,7 @@ async def lead(
                 )
             warning = await prepare(job, settings.run_dir, checkpoints, startup, inputs)
         if checkpoints.latest() is None:  # a resumed run records its job once the checkpoint has loaded
+            records.keep_history(job)
             records.keep_job(settings.job_file)
         elif examples:
             held_out = with_recorded_overlap(held_out, settings.run_dir)
@@ -195,6 +198,8 @@ async def lead(
                 code=reward.checksum + environment_checksum,
                 columns=reward.columns,
             )
+            if inputs.code:  # `prepare` could not know it
+                await asyncio.to_thread(check_continuation, job, RunDirectory(settings.run_dir), inputs)
         known_rates = await _known_rates(spec, checkpoints, reporter)
         with as_invalid_input():
             estimator = build_estimator(spec, prices)

@@ -127,11 +127,11 @@ def sft_remark(groups: Sequence[Group]) -> str:
     """A remark if runs began with supervised fine-tuning, otherwise empty."""
     starts = []
     for group in groups:
-        if (sft := group.runs[0].job.spec.sft) is not None:
+        if (sft := group.runs[0].lines[0].sft) is not None:
             ends = [progress.accuracy_after for run in group.runs if (progress := sft_progress(run.lines[0]))]
             known = [accuracy for accuracy in ends if accuracy is not None]
             reached = f" to accuracy {sum(known) / len(known):.3f}" if known else ""
-            starts.append(f"{group.label}: {counted(sft.steps, 'step')}{reached}")
+            starts.append(f"{group.label}: {counted(sft.step, 'step')}{reached}")
     remark = f"Iteration 0 is the model after SFT ({'; '.join(starts)}). Its gain is not due to the iterations"
     return f"{remark}, and its cost is not counted." if starts else ""
 

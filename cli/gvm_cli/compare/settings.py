@@ -35,12 +35,23 @@ def prompts(run: Run) -> Settings:
 def experiment(run: Run) -> Settings:
     """The allocation and `training`. Runs that agree in these repeat one experiment."""
     settings = changes.settings(run.job.spec)
-    return {key: value for key, affects, value in settings if affects in changes.RESULTS and key != _SEED}
+    last = {key: value for key, affects, value in settings if affects in changes.RESULTS and key != _SEED}
+    return last | _changed_in_mid_run(run)
 
 
 def all_but_seed(run: Run) -> Settings:
     """All settings except the seed, including length and machines."""
-    return {key: value for key, _, value in changes.settings(run.job.spec) if key != _SEED}
+    return {key: value for key, _, value in changes.settings(run.job.spec) if key != _SEED} | _changed_in_mid_run(run)
+
+
+def _changed_in_mid_run(run: Run) -> dict[str, str]:
+    """The course of each such setting, as in "raftpp → grpo after 3", which sets the run apart from unchanged ones."""
+    courses: dict[str, str] = {}
+    for switch in run.switches:
+        for change in switch.changes:
+            key = change.field.removeprefix("spec.")
+            courses[key] = f"{courses.get(key, change.before)} → {change.now} after {switch.after.last_iteration}"
+    return courses
 
 
 def _with_prefixes(settings: Settings, prefixes: tuple[str, ...]) -> Settings:

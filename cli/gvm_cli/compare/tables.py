@@ -67,6 +67,8 @@ def remarks(groups: Sequence[Group], token_tolerance: float) -> list[str]:
             "tokens."
         )
     notes += filter(None, [steps_remark(groups), sft_remark(groups)])
+    runs = [run for group in groups for run in group.runs]
+    notes += [f"The settings of {run.directory} changed {switch.text}." for run in runs for switch in run.switches]
     if conflict := accounting_conflict(groups):
         notes.append(f"Priced tokens are not compared, because {conflict}.")
     baselines = {group.label: group.runs[0].job.spec.algorithm.baseline for group in groups}

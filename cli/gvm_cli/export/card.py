@@ -7,7 +7,7 @@ import re
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 
-from gvm_api import yaml_format
+from gvm_api import resolved, yaml_format
 from gvm_api.figures.evaluations import change, code_change, scores_of, scoring_change, superseded, values_of
 from gvm_api.figures.health.judgement import findings
 from gvm_api.figures.intervals import score_text
@@ -15,12 +15,14 @@ from gvm_api.figures.sft import score_before_sft, sft_summary, start_label
 from gvm_api.figures.summary import UNCHANGED, unchanged_message
 from gvm_api.iteration import METRICS, IterationRecord
 from gvm_api.run_directory import RunDirectory
+from gvm_api.run_history import Switch, changes_text
+from gvm_api.run_inputs import RunInputs
 from gvm_api.run_models import ChosenModel
 from gvm_api.spec import DataSpec, JobSpec
 from gvm_api.spec.teacher import TeacherSpec
 from gvm_cli.export.base import Base
 from gvm_cli.export.writing import Format
-from gvm_host.model_folder import is_hub_id
+from gvm_host.model_folder import is_adapter, is_hub_id, read_adapter_config
 
 
 def model_card(
@@ -34,13 +36,19 @@ def model_card(
     form: Format,
     notes: Sequence[str],
     program: str = "",
+    switches: Sequence[Switch] = (),
 ) -> str:
     """The text of README.md.
 
     `name` is the model's repository or folder, `notes` say how to sample from it, and `program` is its `snippet`.
+    `spec` has the settings that trained the chosen iteration, and `switches` are the changes that led to them.
     """
-    algorithm = spec.algorithm
-    methods = [algorithm.name] * algorithm.trains_on_reward + ["distillation"] * (algorithm.teacher is not None)
+    algorithms = [
+        *(switch.after.job.spec.algorithm for switch in switches if switch.after.last_iteration),
+        spec.algorithm,
+    ]
+    has_teacher = any(algorithm.teacher is not None for algorithm in algorithms)
+    methods = [*dict.fromkeys(a.name for a in algorithms if a.trains_on_reward), *["distillation"] * has_teacher]
     methods = ["sft"] * (spec.sft is not None) + ["reinforcement-learning", *methods] * (chosen.iteration > 0)
     phases = ["supervised fine-tuning (SFT)"] * (spec.sft is not None) + ["reinforcement learning"] * (
         chosen.iteration > 0
@@ -54,15 +62,20 @@ def model_card(
     origin = base.path if base.is_on_hub else Path(base.path).name
     revision = f" (revision {_code(base.revision)})" if base.revision else ""
     kind = "A LoRA adapter for" if form == "adapter" else "A fine-tuned version of"
+    facts = [
+        *_training_facts(spec, _records_until(lines, chosen), chosen),
+        _weights_fact(run, spec, chosen, base),
+        *(f"**Changed {switch.when}:** {_code(changes_text(switch.changes))}" for switch in switches),
+    ]
     parts = [
         f"---\n{yaml_format.dump(metadata)}---",
         f"# {_name(name.rpartition('/')[2])}",
         f"{kind} {_code(origin)}{revision}, trained by {' and then '.join(phases)} with the GVM operator. The "
-        f"licences of that model{', of its teacher' * (spec.algorithm.teacher is not None)} and of the training data "
+        f"licences of that model{', of its teacher' * has_teacher} and of the training data "
         "apply.",
         *(f"> **Warning.** {_escape_markdown(warning)}" for warning in health_warnings(spec, lines, chosen)),
         "## Training",
-        "\n".join(f"- {line}" for line in _training_facts(spec, _records_until(lines, chosen), chosen)),
+        "\n".join(f"- {line}" for line in facts),
         "## Prompts",
         "It was trained on prompts of this form, and may do worse on others.",
         _code_block(yaml_format.dump(_prompts(spec)), "yaml"),
@@ -109,9 +122,23 @@ def _training_facts(spec: JobSpec, lines: Sequence[IterationRecord], chosen: Cho
     if changed := code_change(lines):
         yield f"Earlier iterations trained on other code: {changed}"
     yield f"Learning rate: {spec.learner.learning_rate:g}, {spec.learner.learning_rate_schedule}"
+    yield f"KL coefficient: {spec.algorithm.kl_coefficient:g}"
     yield f"Responses: up to {spec.rollout.max_response_tokens:,} tokens, at temperature {spec.rollout.temperature:g}"
     if spec.environment is not None:
         yield "Episodes: of several turns, with tools or an agent, which are not part of this model"
+
+
+def _weights_fact(run: RunDirectory, spec: JobSpec, chosen: ChosenModel, base: Base) -> str:
+    """What was trained, and in which format. An adapter that the run started from has kept its own rank."""
+    if spec.model.lora is None:
+        trained = "all weights of the language model"
+    elif adapter := str(chosen.model) if is_adapter(str(chosen.model)) else base.adapter:
+        trained = f"a LoRA adapter of rank {read_adapter_config(adapter)['r']}"
+    elif (inputs := RunInputs.read(run.path)) is not None and inputs.model.adapter:
+        trained = "the LoRA adapter that the run started from, at its own rank"
+    else:
+        trained = f"a LoRA adapter of rank {spec.model.lora.rank}"
+    return f"Trained: {trained}, with dtype {resolved.dtype(spec.model, on_gpu=spec.learner.resources.num_gpus > 0)}"
 
 
 def _teacher(teacher: TeacherSpec) -> str:
@@ -149,7 +176,8 @@ def evaluation(
         records = _records_until(lines, chosen) if is_superseded else lines
         scores = scores_of(records, data.name)
         how = "greedy" if not data.temperature else f"avg@{data.samples} at temperature {data.temperature:g}"
-        for metric in METRICS:
+        is_graded = any(score.is_graded for score in scores.values())
+        for metric in METRICS if is_graded else (spec.evaluation.metric,):  # otherwise both are the same figure
             values = values_of(records, data.name, metric)
             if chosen.iteration not in values:
                 continue

@@ -7,7 +7,9 @@ import typer
 
 from gvm_api.outages.policy import OutageError
 from gvm_api.run_directory import RunDirectory
+from gvm_api.run_history import History, without_skipped_sft
 from gvm_api.run_models import ChosenModel, NoSuchModelError, RunModels
+from gvm_api.spec import GVMTrainingJob
 from gvm_cli.export import card, hub, writing
 from gvm_cli.export.base import check_base, find_base
 from gvm_cli.export.serving import adapt_for_serving
@@ -88,6 +90,9 @@ def _write(
     except NoSuchModelError as error:
         raise ValueError(f"{f'--checkpoint {asked}' if asked else location.name}: {error}") from error
     lines = models.saved_lines
+    location.fetch_history()
+    history = History.read(run, job, until=chosen.iteration)
+    job = without_skipped_sft(_as_trained(job, history), lines)
     extracts = _fetch(
         location, run, chosen, form, first=min((line.iteration for line in lines if line.eval), default=0)
     )
@@ -100,7 +105,18 @@ def _write(
         notes = adapt_for_serving(folder, job.spec)
         name = repository or directory.resolve().name
         program = snippet(folder, job.spec, name=name)
-        text = card.model_card(run, job.spec, lines, chosen, base, name=name, form=form, notes=notes, program=program)
+        text = card.model_card(
+            run,
+            job.spec,
+            lines,
+            chosen,
+            base,
+            name=name,
+            form=form,
+            notes=notes,
+            program=program,
+            switches=history.switches,
+        )
         (folder / "README.md").write_text(text, encoding="utf-8")
     warn(card.health_warnings(job.spec, lines, chosen))
     if chosen.role == "latest":
@@ -117,6 +133,19 @@ def _write(
         )
     )
     return description
+
+
+def _as_trained(latest: GVMTrainingJob, history: History) -> GVMTrainingJob:
+    """The job that trained a model, with the current place of its base model, and evaluation sets added since."""
+    spec = history.job.spec
+    sets = {data.name: data for job in (latest, history.job) for data in job.spec.evaluation.datasets}
+    parts = {
+        "model": spec.model.model_copy(update={"path": latest.spec.model.path}),
+        "code": latest.spec.code,
+        "sft": history.jobs[0].spec.sft,
+        "evaluation": latest.spec.evaluation.model_copy(update={"datasets": tuple(sets.values())}),
+    }
+    return latest.model_copy(update={"spec": spec.model_copy(update=parts)})
 
 
 def _fetch(location: Location, run: RunDirectory, chosen: ChosenModel, form: Format, *, first: int) -> bool:

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from gvm_api import names
+from gvm_api import names, run_history
 from gvm_api.run_directory import RunDirectory
 from gvm_api.run_inputs import RunInputs
 from gvm_cli.records.run import Run, read_run
@@ -46,6 +46,12 @@ class Location:
         if self.files is not None and paths:
             self.files.download(self.directory, [str(path.relative_to(self.directory)) for path in paths])
 
+    def fetch_history(self) -> None:
+        """Fetch what `History` is read from."""
+        if self.files is not None:
+            paths = map(Path, self.files.find([run_history.HISTORY, RunDirectory(self.directory).checkpoints.name]))
+            self.fetch([self.directory / path for path in paths if path.name in run_history.FILES])
+
     def list_samples(self, *, of_evaluations: bool = False) -> None:
         """Make all sample files appear in `directory`. Those of a job are empty until they are fetched."""
         if self.files is not None:
@@ -61,6 +67,7 @@ class Location:
         self.fetch([run.metrics, run.path / RunInputs.FILE, *([run.plans] if with_plans else [])])
         if self.files is not None and self.files.status.phase == "Failed" and not run.read_metrics().records:
             raise ValueError(f"{self.name}: has no iteration; {self.files.state}")
+        self.fetch_history()
         return replace(read_run(self.directory), directory=self.name)
 
 

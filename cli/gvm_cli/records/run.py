@@ -10,6 +10,7 @@ from gvm_api.figures.early_stop import has_ended
 from gvm_api.figures.evaluations import values_of
 from gvm_api.iteration import EvaluationScore, IterationRecord, Metric, read_object
 from gvm_api.run_directory import RunDirectory
+from gvm_api.run_history import History, Switch, without_skipped_sft
 from gvm_api.run_inputs import RunInputs
 from gvm_api.spec import GVMTrainingJob
 from gvm_api.status import JobStatus
@@ -57,6 +58,7 @@ class Run:
 
     directory: Path
     job: GVMTrainingJob
+    """The job that trained the last iteration."""
     status: JobStatus | None
     """None if it was not recorded, as in a cluster, where the resource contains it."""
 
@@ -65,6 +67,7 @@ class Run:
     num_unreadable: int
     inputs: RunInputs | None = None
     """None before release 0.6.0."""
+    switches: tuple[Switch, ...] = ()
 
     @property
     def is_whole(self) -> bool:
@@ -113,14 +116,17 @@ def read_run(run_dir: Path) -> Run:
     last = max(by_iteration)
     # Later plans belong to iterations that are unfinished or were undone.
     plans = [read_plan(path) for iteration, path in directory.find_plans().items() if iteration <= last]
+    lines = tuple(by_iteration[iteration] for iteration in sorted(by_iteration))
+    history = History.read(directory, directory.read_job(), until=last)
     return Run(
         directory=run_dir,
-        job=directory.read_job(),
+        job=without_skipped_sft(history.job, lines),
         status=run_directory.read_status(run_dir) if directory.status.exists() else None,
-        lines=tuple(by_iteration[iteration] for iteration in sorted(by_iteration)),
+        lines=lines,
         plans=tuple(plan for plan in plans if plan is not None and plan.prompt_ids),  # an empty one shows nothing
         num_unreadable=metrics.num_unreadable + plans.count(None),
         inputs=RunInputs.read(run_dir),
+        switches=history.switches,
     )
 
 

@@ -88,6 +88,7 @@ def _remarks(run: Run) -> list[str]:
         remarks.append(f"The run failed: {run.status.message or 'see its logs'}.")
     elif run.status.phase not in TERMINAL and not run.is_whole:
         remarks.append(f"The run has not finished ({run.status.phase}); this report shows its progress so far.")
+    remarks += [f"Settings changed {switch.text}." for switch in run.switches]
     if changed := code_change(run.lines):
         remarks.append(f"Training rewards and accept rates begin late, because {changed}.")
     for name in run.evaluation_sets:
@@ -164,6 +165,8 @@ def _reproduction(run: Run) -> list[str]:
         f"{run.job.spec.algorithm.seed}. This report was written by gvm-operator {operator_version()}. Values of "
         "environment variables are hidden."
     )
+    if run.switches:
+        about += " These are the run's last settings. It began with others, so this job alone does not repeat it."
     return [
         paragraph(about),
         preformatted("gvm run job.yaml --new"),

@@ -172,6 +172,8 @@ def _execute(job: GVMTrainingJob, chosen: run_directory.Choice, *, quiet: bool, 
     if not quiet:
         verb, hint = ("resuming", "; use gvm run --new to start a new run") if chosen.resumes else ("starting", "")
         console.print(f"{verb} {job.metadata.name} in {run_dir}{chosen.why}; logs in {files.logs}{hint}")
+        if chosen.resumes and files.find_checkpoints():
+            console.print(f"it will {files.resumption()}")
         console.print(f"live page: {local.page_url}")
     try:
         with display:

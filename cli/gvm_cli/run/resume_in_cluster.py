@@ -12,6 +12,7 @@ from contextlib import closing
 import typer
 
 from gvm_api import names, yaml_format
+from gvm_api.continuation import STOP_AGAIN, length_obstacle
 from gvm_api.errors import SpecError
 from gvm_api.load import InvalidJobError, validate_job, with_overrides
 from gvm_api.spec import KIND, GVMTrainingJob
@@ -19,7 +20,7 @@ from gvm_api.status import TERMINAL, JobStatus
 from gvm_cli.cluster_job import create_job, no_such_job
 from gvm_cli.job_checks import warn
 from gvm_cli.records.run_directory import changes
-from gvm_cli.run.resuming import STOP_AGAIN, check_longer, is_path_of_input, schedule_warnings
+from gvm_cli.run.resuming import is_path_of_input, schedule_warnings
 from gvm_cli.status.view import read_status
 from gvm_cli.terminal import exit_on_problems, printable
 from gvm_operator.children.unknown_keys import refuse_unknown_keys, without_ignored_keys
@@ -49,7 +50,10 @@ def resume(name: str, overrides: list[str] | None, namespace: str | None) -> Non
         typer.echo(f"gvm: {printable(str(error))}", err=True)
         raise typer.Exit(1) from error
     most, place = job.spec.algorithm.max_iterations, f"{name} -n {job.metadata.namespace}"
-    typer.echo(f"{name} continues to iteration {most}; see gvm status {place}")
+    ended = read_status(old)
+    is_known = ended.phase == "Succeeded" and not ended.progress.summary.startswith("?")
+    start = f", after iteration {ended.progress.iteration}" if is_known else ", from its last checkpoint if it has one"
+    typer.echo(f"{name} continues to iteration {most}{start}; see gvm status {place}")
     if _has_own_claim(job):
         typer.echo(f"its claim {names.run_claim(name)} now stays until you delete it")
 
@@ -109,7 +113,8 @@ def _check(job: GVMTrainingJob, before: GVMTrainingJob, status: JobStatus) -> No
             [f"--set: {setting} cannot change while a run continues; create a new job" for setting in changed]
         )
     if status.phase == "Succeeded":
-        check_longer(job.spec, iteration=status.progress.iteration, name=name)
+        if error := length_obstacle(job.spec, iteration=status.progress.iteration, name=name):
+            raise InvalidJobError([error])
         last = status.progress  # it has no score if the learner's last report was lost
         is_scored = last.accuracy is not None or last.eval_reward is not None
         has_stopped = (

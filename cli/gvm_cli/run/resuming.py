@@ -2,8 +2,7 @@
 
 from pathlib import Path
 
-from gvm_api.errors import SpecError
-from gvm_api.figures.early_stop import stop_reason
+from gvm_api.continuation import length_obstacle, obstacle
 from gvm_api.job_file.changes import Change
 from gvm_api.load import InvalidJobError
 from gvm_api.run_directory import RunDirectory
@@ -15,8 +14,6 @@ from gvm_cli.records.run_directory import changes, check_same_job, job_to_resume
 from gvm_host.model_fingerprint import describe_model
 from gvm_host.model_folder import base_of
 from gvm_trainer.engine.learning_rate import learning_rate
-
-STOP_AGAIN = "change it, or remove it with --set evaluation.stop=null"
 
 
 def is_path_of_input(change: Change) -> bool:
@@ -74,23 +71,13 @@ def check_goes_on(spec: JobSpec, run: RunDirectory) -> None:
     Raises:
         InvalidJobError: it has reached maxIterations, or `evaluation.stop` still holds.
     """
-    lines = run.read_metrics().records
-    check_longer(spec, iteration=max(run.find_checkpoints()), name=str(run.path))
-    # Only the learner can tell whether the user's code has been edited, after which the scores no longer count.
-    has_code = (inputs := RunInputs.read(run.path)) is not None and bool(inputs.code)
-    if not has_code and (why := stop_reason(spec, lines)):
-        raise InvalidJobError(
-            [SpecError("spec.evaluation.stop", f"would end {run.path} at once, because {why}", STOP_AGAIN)]
-        )
-
-
-def check_longer(spec: JobSpec, *, iteration: int, name: str) -> None:
-    """Raise InvalidJobError unless the job has more iterations than the run `name` has done."""
-    if (most := spec.algorithm.max_iterations) <= iteration:
-        fix = f"raise it, e.g. with --set algorithm.maxIterations={2 * iteration}"
-        raise InvalidJobError(
-            [SpecError("spec.algorithm.maxIterations", f"is {most}, and {name} has done {iteration}", fix)]
-        )
+    if (inputs := RunInputs.read(run.path)) is not None and inputs.code:
+        # Only the learner can tell whether the user's code has been edited, after which the scores no longer count.
+        error = length_obstacle(spec, iteration=max(run.find_checkpoints()), name=str(run.path))
+    else:
+        error = obstacle(spec, run, None, name=str(run.path))
+    if error is not None:
+        raise InvalidJobError([error])
 
 
 def schedule_warnings(spec: JobSpec, before: JobSpec, *, iteration: int) -> list[str]:

@@ -155,7 +155,8 @@ def _head(job: Manifest, status: JobStatus, now: datetime) -> list[Text]:
     findings = learning.message.splitlines() if learning and learning.status == "False" else []
     warnings = [Text(f"warning: {finding}", style="yellow") for finding in findings]
     sft = [Text(f"SFT {status.progress.sft.text}")] if status.progress.sft else []
-    return [title, *([Text(status.message)] if status.message else []), line, *sft, *warnings, Text()]
+    resumed = [Text(status.progress.resumed.text)] if status.progress.resumed else []
+    return [title, *([Text(status.message)] if status.message else []), line, *sft, *resumed, *warnings, Text()]
 
 
 def _roles(status: JobStatus) -> Table:

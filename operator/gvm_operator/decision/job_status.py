@@ -1,5 +1,6 @@
 """The job's status: phases, conditions, counts and the learner's figures, from what is observed. Pure."""
 
+import re
 from collections.abc import Sequence
 from datetime import UTC, datetime
 from typing import Any
@@ -34,6 +35,7 @@ from gvm_operator.decision.observed import (
     role_of,
     runs,
     stamp,
+    stop_message,
 )
 from gvm_operator.decision.reasons import (
     RESTARTS,
@@ -46,6 +48,7 @@ from gvm_operator.decision.reasons import (
     unreachable_node_trouble,
 )
 
+_RESUMPTION = re.compile(r"the run will (resume after iteration (?P<iteration>\d+)|.+)")
 _FINISHED = "Finished"
 """Reason why a learner is not running: its processes have ended successfully, and its last report is being read."""
 
@@ -114,6 +117,10 @@ def suspended_status(observed: Observed, acceptance: Acceptance, *, waiting: str
     reason, message = ("Queued", waiting) if waiting else ("Suspended", "all pods are gone")
     if remaining:
         reason, message = "Suspending", stopping_message(remaining)
+    progress = observed.status.progress
+    if resumption := _resumption(observed):
+        message += f"; {resumption[0]}"
+        progress = progress.updated(iteration=int(resumption["iteration"] or 0))
     verdicts = [
         _accepted_verdict(acceptance),
         *_not_running_verdicts("Suspended"),
@@ -122,8 +129,23 @@ def suspended_status(observed: Observed, acceptance: Acceptance, *, waiting: str
     phase: Phase = observed.status.phase if remaining else "Suspended"
     counts = _counts(observed, _none_desired(observed))
     return _update_status(
-        observed, verdicts, phase=phase, message=message, **history(observed, observed.attempt), **counts
+        observed,
+        verdicts,
+        phase=phase,
+        message=message,
+        progress=progress,
+        **history(observed, observed.attempt),
+        **counts,
     )
+
+
+def _resumption(observed: Observed) -> re.Match[str] | None:
+    """Where the stopped learner has said that the run resumes. Once its pod is gone, the condition keeps that."""
+    suspended = conditions.find(observed.status.conditions, conditions.SUSPENDED)
+    pods = observed.learners_of(observed.attempt)
+    if (gone := observed.stopped_learner) is not None and not observed.is_inherited(gone):
+        pods.append(gone)
+    return _RESUMPTION.search("\n".join([*map(stop_message, pods), suspended.message if suspended else ""]))
 
 
 def ended_status(observed: Observed, reason: str, message: str) -> JobStatus:
@@ -151,7 +173,9 @@ def ended_status(observed: Observed, reason: str, message: str) -> JobStatus:
 def result(observed: Observed) -> str:
     """The result of a finished run in one line."""
     report = observed.report_of(observed.attempt)
-    return with_warning(reports.result(observed.status, report), report.findings if report else ())
+    return with_warning(
+        reports.result(observed.status, report) + reports.resumption_note(report), report.findings if report else ()
+    )
 
 
 def with_pod_counts(observed: Observed, *, keeps_servers: bool = False) -> JobStatus:
@@ -319,7 +343,7 @@ def _running_verdict(progress: Progress | None, progress_error: str) -> Verdict:
         message = f"{unknown} from the allocator: {progress_error}"
         return Verdict(type=kind, status=True, reason="ProgressUnknown", message=message, is_trouble=True)
     activity = f"iteration {progress.iteration} of {progress.max_iterations}" if progress else ""
-    activity = with_warning(activity, progress.findings if progress else ())
+    activity = with_warning(activity + reports.resumption_note(progress), progress.findings if progress else ())
     return Verdict(type=kind, status=True, reason="Running", message=activity or f"{unknown} from the allocator")
 
 

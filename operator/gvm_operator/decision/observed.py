@@ -44,6 +44,8 @@ class Observed:
     current."""
     progress_error: str = ""
     """Why the allocator cannot be asked any more, so that `progress` may be old."""
+    stopped_learner: Manifest | None = None
+    """A deleted pod with a `stop_message`, unless another learner has started since."""
     uncreated: str = ""
     """Why Kubernetes cannot create the learner's pods. A Job only reports this in its Events."""
     shared: Mapping[Reference, Manifest] = field(default_factory=dict)
@@ -133,6 +135,12 @@ def _last_report(pod: Manifest) -> Progress | None:
         return Progress.model_validate_json(message.removeprefix(env.SUCCEEDED), extra="ignore")
     except ValidationError:  # the kubelet has cut it off
         return None
+
+
+def stop_message(pod: Manifest) -> str:
+    """The final message of a learner that has stopped on request. Empty for any other pod."""
+    message = str((end_of(pod, names.LEARNER) or {}).get("message") or "")
+    return message if message.startswith(env.STOPPED) else ""
 
 
 def read_status(job: Manifest) -> JobStatus:

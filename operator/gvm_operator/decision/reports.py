@@ -41,6 +41,7 @@ def figures(status: JobStatus, report: Progress | None, max_iterations: int | No
         new |= {name: value for name, value in reported.items() if value is not None and math.isfinite(value)}
         new |= {"eval_reward": report.eval_reward} if report.eval_reward else {}
         new |= {"sft": report.sft} if report.sft else {}
+        new["resumed"] = report.resumed
     return status.progress.updated(**new)
 
 
@@ -68,6 +69,14 @@ def result(status: JobStatus, report: Progress | None) -> str:
     accuracy = "" if progress.accuracy is None else f", accuracy {progress.accuracy:.3f}{after_sft}"
     reward = f", mean reward {progress.eval_reward.text}" if progress.eval_reward else ""
     return f"{counted(progress.iteration, 'iteration')}{accuracy}{reward}"
+
+
+def resumption_note(report: Progress | None) -> str:
+    """The end of a status line whose figures are also due to other settings, or wholly to an earlier learner."""
+    if report is None or (resumed := report.resumed) is None:
+        return ""
+    is_idle = report.phase == "Succeeded" and resumed.iteration == report.iteration
+    return f"; {resumed.text}{'; no iteration was left to train' * is_idle}" if is_idle or resumed.changes else ""
 
 
 def _is_final(progress: JobProgress, report: Progress | None) -> bool:

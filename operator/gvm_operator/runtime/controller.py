@@ -13,6 +13,7 @@ from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from typing import Any
 
+from gvm_api import names
 from gvm_api.spec import KIND
 from gvm_api.status import TERMINAL
 from gvm_api.wire import Progress
@@ -22,7 +23,16 @@ from gvm_operator.clients.cluster import CHILD_KINDS, Cluster, ClusterError
 from gvm_operator.clients.progress import ProgressReader
 from gvm_operator.decision import queueing
 from gvm_operator.decision.acceptance import is_managed
-from gvm_operator.decision.observed import Manifest, Observed, Reference, condition_of, read_status
+from gvm_operator.decision.observed import (
+    Manifest,
+    Observed,
+    Reference,
+    condition_of,
+    is_leaving,
+    read_status,
+    runs,
+    stop_message,
+)
 from gvm_operator.decision.reconcile import Operator, desired
 from gvm_operator.runtime import diagnosis
 from gvm_operator.runtime.cache import Cache, JobKey
@@ -83,6 +93,8 @@ class Controller:
         """The latest report of each learner, with the UID of its job, because a new job may have the same name."""
         self._progress_errors: dict[JobKey, tuple[int, str]] = {}
         """How many times in a row progress could not be read, and why."""
+        self._stops: dict[JobKey, Manifest] = {}
+        """The pod of each job's last stopped learner, because it is deleted as soon as it has its final message."""
         self._shared: dict[Reference, Manifest | None] = {}
         """Cluster-wide objects as of the last complete listing. None if an object does not exist."""
         self._failures: dict[JobKey, int] = {}
@@ -110,11 +122,17 @@ class Controller:
 
     def on_object(self, manifest: Manifest) -> None:
         """Called by a watch for an object that was added or changed."""
-        self._wake(self._cache.store(manifest))
+        key = self._cache.store(manifest)
+        if key is not None and runs(manifest, names.LEARNER) and not is_leaving(manifest):
+            self._stops.pop(key, None)
+        self._wake(key)
 
     def on_deletion(self, manifest: Manifest) -> None:
         """Called by a watch for an object that was deleted."""
-        self._wake(self._cache.remove(manifest))
+        key = self._cache.remove(manifest)
+        if key is not None and stop_message(manifest):
+            self._stops[key] = manifest
+        self._wake(key)
 
     @property
     def seconds_since_resync(self) -> float:
@@ -238,6 +256,7 @@ class Controller:
             pods=tuple(child for child in children if child["kind"] == "Pod"),
             progress=self._last_progress(key, job),
             progress_error=self._progress_error(key),
+            stopped_learner=self._stops.get(key),
         )
 
     async def _observe(self, key: JobKey) -> Observed | None:
@@ -327,6 +346,7 @@ class Controller:
         self._queue.forget(key)
         self._metrics.forget(key)
         self._progress.pop(key, None)
+        self._stops.pop(key, None)
         self._progress_errors.pop(key, None)
         self._failures.pop(key, None)
 

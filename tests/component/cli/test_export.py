@@ -48,7 +48,8 @@ def record(accuracies: dict[int, float], **spec: object) -> None:
     job["spec"]["evaluation"]["datasets"] = [{"name": "test", "path": "prompts.jsonl"}]
     for section, fields in spec.items():
         job["spec"][section] |= fields
-    Path("run/job.yaml").write_text(json.dumps(job))
+    for file in Path("run").rglob("job.yaml"):
+        file.write_text(json.dumps(job))
     lines = [{"iteration": at, "eval": {"test": {"accuracy": x, "num_prompts": 20}}} for at, x in accuracies.items()]
     Path("run/metrics.jsonl").write_text("".join(f"{json.dumps(line)}\n" for line in lines))
 
@@ -115,6 +116,23 @@ def test_what_cannot_be_exported_is_refused_and_leaves_nothing(run: None, option
     assert said in result.stderr
 
 
+def test_the_card_has_the_settings_of_the_checkpoint_and_no_sft_that_did_not_happen(run: None) -> None:
+    record({4: 0.5}, algorithm={"klCoefficient": 0.02}, model={"dtype": "auto"})
+    for file in Path("run").rglob("job.yaml"):
+        job = json.loads(file.read_text())
+        job["spec"]["sft"] = {"steps": 3}
+        if file.parent.name == "run":  # as release 0.7.0 left it after a job that trained nothing
+            job["spec"]["algorithm"] |= {"name": "grpo", "klCoefficient": 0.5}
+        file.write_text(json.dumps(job))
+    Path("run/metrics.jsonl").write_text(Path("run/metrics.jsonl").read_text().replace("20", '20, "reward_mean": 0.5'))
+    assert export().exit_code == 0
+    card = Path("out/README.md").read_text()
+    assert all(
+        said in card for said in ("Algorithm: raftpp", "KL coefficient: 0.02", "dtype float32", "accuracy 0.500")
+    )
+    assert not any(word in card.lower() for word in ("grpo", "sft", "mean reward", "changed after"))
+
+
 def test_a_directory_with_files_is_left_alone(run: None) -> None:
     Path("out").mkdir()
     assert export().exit_code == 0
@@ -146,6 +164,7 @@ def test_a_lora_run_gives_the_trained_model_in_either_format(run: None, written:
     result = export("--format", wanted, "--base-model", "moved")
     assert result.exit_code == 0, result.output
     assert "cannot be checked, because releases before 0.6.0 recorded no fingerprint" in result.stderr
+    assert "a LoRA adapter of rank 2" in Path("out/README.md").read_text()
     (file,) = Path("out").glob("*.safetensors")
     assert any("lora_A" in name for name in load_file(file)) == (wanted == "adapter")
     assert torch.allclose(logits("out"), model(TOKENS).logits, atol=1e-5)

@@ -14,6 +14,7 @@ from gvm_api.job_file import changes
 from gvm_api.job_file.recorded import with_recorded_defaults
 from gvm_api.load import InvalidJobError, parse_job
 from gvm_api.run_directory import replace_file
+from gvm_api.run_history import HISTORY
 from gvm_api.run_inputs import RunInputs
 from gvm_api.spec import GVMTrainingJob
 from gvm_api.spec.affects import Affects
@@ -100,12 +101,12 @@ class Identity:
 
 
 def record_identity(run_dir: Path, checkpoint: Path) -> None:
-    """Copy the run's job, inputs and ID into a checkpoint that is being written."""
+    """Copy the run's job, history, inputs and ID into a checkpoint that is being written."""
     if not (run_dir / JOB).exists():
         return
     if not run_id(run_dir):
         replace_file(run_dir / RUN_ID, secrets.token_hex(16))
-    for name in (JOB, RunInputs.FILE, RUN_ID):
+    for name in (JOB, HISTORY, RunInputs.FILE, RUN_ID):
         if (run_dir / name).exists():
             shutil.copyfile(run_dir / name, checkpoint / name)
 

@@ -88,6 +88,12 @@ def report_to_doctor(check: str, finding: str, remedy: str) -> None:
         print(as_line(Check(name=check, found=finding).failed(remedy)), flush=True)
 
 
+def leave_stop_message(message: str) -> None:
+    """In a pod, tell the operator where the run will resume, because the allocator has been stopped too."""
+    if os.environ.get(env.LOG_DIR):
+        _write(message, is_final=False)
+
+
 def _message(error: Exception) -> str:
     text = " ".join(str(error).split())
     if isinstance(error, InvalidInputError):
@@ -103,7 +109,8 @@ def _write(message: str, *, is_final: bool) -> None:
     path = Path(os.environ.get(env.TERMINATION_LOG) or os.devnull)
     try:
         # The rank that fails first knows the reason. The others only notice that it is gone.
-        if is_final or not (path.is_file() and path.stat().st_size):
+        earlier = path.read_text(errors="replace") if path.is_file() else ""
+        if is_final or not earlier or earlier.startswith(env.STOPPED):
             path.write_text(message[:_LONGEST])
     except OSError as error:
         logger.warning("%s cannot be written: %s", path, error)

@@ -30,7 +30,9 @@ from gvm_api.iteration import (
     TokenPrices,
     Work,
 )
-from gvm_api.status import LearnerCondition, MeanReward
+from gvm_api.load import one_line
+from gvm_api.run_history import Switch
+from gvm_api.status import LearnerCondition, MeanReward, Resumed
 from gvm_trainer.allocation.client import AllocatorClient, AllocatorError
 from gvm_trainer.process.pod_files import leave_result
 from gvm_trainer.process.tasks import in_background
@@ -118,6 +120,11 @@ class Reporter:
         self._progress = self._progress.model_copy(update={"phase": "Running"})
         if notes:
             self.warn("; ".join(notes))
+
+    def resumed(self, iteration: int, switches: Sequence[Switch]) -> None:
+        """Report the checkpoint from which the run continues, and the changes of its settings, the latest first."""
+        changes = one_line("; ".join(switch.text for switch in reversed(switches)), 400)
+        self._progress = self._progress.model_copy(update={"resumed": Resumed(iteration=iteration, changes=changes)})
 
     async def succeeded(self) -> None:
         """Report that the run has finished. Failures are ignored."""

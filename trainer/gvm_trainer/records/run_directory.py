@@ -12,11 +12,13 @@ from pathlib import Path
 from typing import Any
 
 from gvm_api import yaml_format
+from gvm_api.continuation import history_to_resume
 from gvm_api.figures.evaluations import SetResults
 from gvm_api.iteration import IterationRecord, with_nulls
 from gvm_api.job_file.recorded import is_of_first_release, with_recorded_defaults
 from gvm_api.load import InvalidJobError, load_job
 from gvm_api.run_directory import RunDirectory
+from gvm_api.run_history import HISTORY, History
 from gvm_api.spec import GVMTrainingJob
 from gvm_trainer.disk.storage import replace_text, writing
 from gvm_trainer.records.sample_rows import evaluation_preview, preview_rows, write_parquet
@@ -60,6 +62,15 @@ class Records:
         with writing(run_dir):
             self.plans.mkdir(parents=True, exist_ok=True)
             self.samples.mkdir(parents=True, exist_ok=True)
+
+    def keep_history(self, job: GVMTrainingJob) -> History:
+        """Record the jobs that trained the last checkpoint, if they differ from this one. Call it before `keep_job`."""
+        history, file = History(job), self._run.path / HISTORY
+        if checkpoints := self._run.find_checkpoints():
+            history = history_to_resume(job, self._run).followed_by(job, after=max(checkpoints))
+        if history.earlier or file.exists():
+            replace_text(file, history.to_json())
+        return history
 
     def keep_job(self, job_file: Path) -> None:
         """Record the job as it runs, see `job_to_run`. A resumed run does so once its checkpoint has been loaded."""

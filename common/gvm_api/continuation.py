@@ -1,0 +1,112 @@
+"""Whether a job has anything to train in a directory that already has a run, for the commands and the learner."""
+
+from collections.abc import Sequence
+
+from gvm_api import names
+from gvm_api.errors import SpecError
+from gvm_api.figures.early_stop import stop_reason
+from gvm_api.iteration import IterationRecord
+from gvm_api.job_file.changes import Change
+from gvm_api.job_file.recorded import with_recorded_defaults
+from gvm_api.load import InvalidJobError, one_line
+from gvm_api.run_directory import RunDirectory
+from gvm_api.run_history import History, changes_text, learning_changes
+from gvm_api.run_inputs import RunInputs
+from gvm_api.run_models import RunModels
+from gvm_api.spec import GVMTrainingJob, JobSpec
+
+STOP_AGAIN = "change it, or remove it with --set evaluation.stop=null"
+
+
+def length_obstacle(spec: JobSpec, *, iteration: int, name: str) -> SpecError | None:
+    """An error unless the job has more iterations than the run `name` has done."""
+    if (most := spec.algorithm.max_iterations) > iteration:
+        return None
+    fix = f"raise it, e.g. with --set algorithm.maxIterations={2 * iteration}"
+    return SpecError("spec.algorithm.maxIterations", f"is {most}, and {name} has done {iteration}", fix)
+
+
+def obstacle(spec: JobSpec, run: RunDirectory, inputs: RunInputs | None, *, name: str) -> SpecError | None:
+    """Why the job would train nothing after the run's last checkpoint. None if it would, or may.
+
+    `inputs` are the job's, as far as they are known. Scores on an evaluation set that has changed stop no run.
+    """
+    iteration = max(run.find_checkpoints(), default=0)
+    if (error := length_obstacle(spec, iteration=iteration, name=name)) or spec.evaluation.stop is None:
+        return error
+    lines = [line for line in RunModels(run, spec).saved_lines if line.iteration <= iteration]
+    if (why := stop_reason(spec, lines)) and _has_current_score(spec, lines, inputs):
+        return SpecError("spec.evaluation.stop", f"would end {name} at once, because {why}", STOP_AGAIN)
+    return None
+
+
+def _has_current_score(spec: JobSpec, lines: Sequence[IterationRecord], inputs: RunInputs | None) -> bool:
+    if spec.evaluates_after(lines[-1].iteration) and not lines[-1].scores:  # the learner makes up for it first
+        return False
+    name = spec.evaluation.datasets[0].name
+    score = next(line.scores[name] for line in reversed(lines) if name in line.scores)
+    data = inputs.evaluation.get(name) if inputs else None
+    return data is None or score.fingerprint in (None, data.fingerprint)
+
+
+def history_to_resume(job: GVMTrainingJob, run: RunDirectory) -> History:
+    """The history of the run's last checkpoint. Raises like `History.read`."""
+    try:
+        recorded = run.read_job()
+    except InvalidJobError:  # the checkpoints have their own copies; before release 0.5.0, the job is taken as it is
+        recorded = job
+    return History.read(run, recorded, until=max(run.find_checkpoints()))
+
+
+def check_continuation(job: GVMTrainingJob, run: RunDirectory, inputs: RunInputs) -> None:
+    """Refuse a job that would pass off the result of other settings as its own, because it has nothing left to train.
+
+    What depends on the user's code is only decided once `inputs` has its checksum.
+
+    Raises:
+        SpecError: the message names the differences and the ways on.
+    """
+    checkpoints = run.find_checkpoints()
+    if not checkpoints or (end := obstacle(job.spec, run, inputs, name="the existing run")) is None:
+        return
+    iteration = max(checkpoints)
+    before, has_stopped = (
+        RunInputs.read(checkpoints[iteration]) or inputs,
+        job.spec.algorithm.max_iterations > iteration,
+    )
+    if has_stopped and inputs.code_warnings(before):  # the scores that stopped the run may no longer count
+        return
+    trained = history_to_resume(job, run).job
+    changes = learning_changes(trained.spec, with_recorded_defaults(job, trained).spec)
+    changes = [change for change in changes if before is inputs or not _has_same_weights(change, before, inputs)]
+    # Files can also change under a job that only has to write its final model.
+    edited = _edited_inputs(before, inputs) if RunModels(run, trained.spec).has_finished else []
+    if not (differences := ", ".join(filter(None, [changes_text(changes), *edited]))):
+        return
+    fix = f"to start anew, {_ways_to_start_anew(job, run)}"
+    if before.training == inputs.training and not any(c.field.startswith("spec.model.lora") for c in changes):
+        longer = "remove evaluation.stop" if has_stopped else f"raise algorithm.maxIterations above {iteration}"
+        fix += f"; to continue that run with the new settings, {longer}"
+    reason = f"{end.reason}, so nothing would be trained with what has changed ({one_line(differences, 300)})"
+    raise SpecError(end.field, reason, fix)
+
+
+def _has_same_weights(change: Change, before: RunInputs, now: RunInputs) -> bool:
+    old, new = before.models.get(change.field), now.models.get(change.field)
+    return old is not None and new is not None and old.has_weights_of(new)
+
+
+def _edited_inputs(before: RunInputs, now: RunInputs) -> list[str]:
+    has_other_model = not (before.model.has_weights_of(now.model) or (before.model.is_pinned and now.model.is_pinned))
+    has_other_code = bool(now.code and now.code_warnings(before))
+    return ["the weights of model.path"] * has_other_model + [
+        "the code of the reward or the environment"
+    ] * has_other_code
+
+
+def _ways_to_start_anew(job: GVMTrainingJob, run: RunDirectory) -> str:
+    name, storage = job.metadata.name, job.spec.storage
+    is_shared = storage.existing_claim or storage.volume
+    place = f"the folder {name} on its volume" if is_shared else f"its claim {names.run_claim(name)}"
+    ways = "use gvm run --new" if run.status.exists() else f"give the job another name, or delete the job and {place}"
+    return ways + ", and choose another storage.mirror.url" * (storage.mirror is not None)
