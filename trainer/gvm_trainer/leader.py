@@ -181,7 +181,8 @@ async def lead(
         )
         if warning:
             reporter.warn(warning)
-        text = ResponseText(tokenizer, spec.reward, spec.rollout.stop)
+        # Only a run that began before release 0.8.0 has the earlier accounting.
+        text = ResponseText(tokenizer, spec.reward, spec.rollout.stop, keeps_earlier_texts=prices.sharing is None)
         with as_invalid_input():
             async with startup.reporting(allocator):
                 environment, environment_checksum = await when_available(
