@@ -114,10 +114,11 @@ def read_adapter_config(folder: str) -> dict[str, Any]:
     """
     file = Path(folder, ADAPTER_CONFIG)
     try:
-        config = json.loads(file.read_text(encoding="utf-8-sig"))
+        saved = json.loads(file.read_text(encoding="utf-8-sig"))
     except (OSError, ValueError) as error:
         raise SpecError("spec.model.path", f"{file} cannot be read ({error})", "save the adapter again") from error
-    config = {"r": 8, "lora_alpha": 8} | (config if isinstance(config, dict) else {})  # PEFT's defaults
+    config: dict[str, Any] = {"r": 8, "lora_alpha": 8}  # PEFT's defaults
+    config.update(saved if isinstance(saved, dict) else {})
     base, place = config.get("base_model_name_or_path"), Path(folder).absolute()
     if not base and place.name == VERL_ADAPTER and (place.parent / "config.json").is_file():
         base = config["base_model_name_or_path"] = str(place.parent)
@@ -135,7 +136,7 @@ def read_adapter_config(folder: str) -> dict[str, Any]:
         if not (isinstance(value, int | float) and math.isfinite(value)) or (name == "r" and value < 1):
             reason = f"the adapter in {folder!r} has {name}: {value!r}"
             raise SpecError("spec.model.path", reason, f"set it in {ADAPTER_CONFIG} to the number from its training")
-    return dict(config)
+    return config
 
 
 def check_model_files(folder: str) -> None:

@@ -14,14 +14,16 @@ from transformers import PreTrainedTokenizerBase
 from gvm_api import env
 from gvm_api.continuation import check_continuation
 from gvm_api.figures.best import best_of
+from gvm_api.figures.summary import UNMOVED
 from gvm_api.figures.variance import RECENT_ITERATIONS
 from gvm_api.iteration import IterationRecord
 from gvm_api.run_directory import RunDirectory
-from gvm_api.run_inputs import ModelOrigin, RunInputs
+from gvm_api.run_inputs import ModelOrigin, RunInputs, is_from_earlier_run
 from gvm_api.run_models import RunModels
 from gvm_api.spec import GVMTrainingJob, JobSpec
 from gvm_api.status import LearnerCondition
 from gvm_api.wire import Snapshot
+from gvm_host.model_fingerprint import weights_fingerprint
 from gvm_trainer.allocation.client import AllocatorClient
 from gvm_trainer.checkpoints import Checkpoints, LoopState, model_files, write_final
 from gvm_trainer.checkpoints.background import BackgroundSave
@@ -35,9 +37,10 @@ from gvm_trainer.disk.checksums import Sums
 from gvm_trainer.engine.collective import Collective
 from gvm_trainer.process import stopping
 from gvm_trainer.process.termination import InvalidInputError, as_invalid_input, leave_stop_message
+from gvm_trainer.prompts.earlier_tokens import has_earlier_tokens
 from gvm_trainer.prompts.mixture import prompt_order
 from gvm_trainer.prompts.prompt_set import PromptSet, other_prompts
-from gvm_trainer.prompts.tokenizer import end_of_turn
+from gvm_trainer.prompts.tokenizer import end_of_turn, load_tokenizer
 from gvm_trainer.records.inputs import training_fingerprints, write_inputs
 from gvm_trainer.records.reporter import Reporter
 from gvm_trainer.records.run_directory import Records, job_to_run
@@ -220,6 +223,9 @@ class Checkpointer:
         """
         await self.saving.finish()
         await self.collective.in_worker(partial(write_final, self.run_dir, partial(self._write_model, iteration)))
+        final = await asyncio.to_thread(weights_fingerprint, RunDirectory(self.run_dir).final_model)
+        if self.collective.engine.num_updates and final == (self.inputs.model.adapter or self.inputs.model.weights):
+            self.reporter.warn(f"{UNMOVED}: no update has moved its weights; check spec.learner.learningRate")
         if self.mirror is not None:
             self.reporter.stage("uploading")
             await self.mirror.finish()
@@ -286,7 +292,8 @@ class Checkpointer:
     async def _load(self, checkpoint: Path) -> LoopState:
         """Read all of a checkpoint, and write nothing."""
         saved = await asyncio.to_thread(self.checkpoints.load, checkpoint)
-        if self.training.is_adaptable and saved.adapts_rows != self.training.adapts_rows:
+        has_other_rows = self.training.is_adaptable and saved.adapts_rows != self.training.adapts_rows
+        if has_other_rows or (self.mirror is not None and await asyncio.to_thread(self._has_other_tokens, checkpoint)):
             # It was restored from a mirror after the prompts were loaded. The next attempt finds it in time.
             raise RuntimeError("the run began with another release; the learner restarts with the prompts that it had")
         # Release 0.1.0 recorded no checksum.
@@ -298,6 +305,12 @@ class Checkpointer:
         for part in self.parts:
             await asyncio.to_thread(part.load, checkpoint)
         return saved
+
+    def _has_other_tokens(self, checkpoint: Path) -> bool:
+        if (is_earlier_run := is_from_earlier_run(checkpoint / "model")) == has_earlier_tokens(self.tokenizer):
+            return False
+        both = self.tokenizer, load_tokenizer(self.spec.model, is_earlier_run=is_earlier_run)
+        return len({(type(tokenizer), end_of_turn(tokenizer, self.spec.dataset)) for tokenizer in both}) > 1
 
     def _rewind_records(self, saved: LoopState) -> None:
         self.records.rewind_to(saved.metrics_line)
@@ -323,6 +336,7 @@ class Checkpointer:
             base_weights=self.inputs.model.weights,
             training=self.inputs.training,
             sft=self.inputs.sft,
+            is_earlier_run=has_earlier_tokens(self.tokenizer),
         )
         origin.write(directory)
         self.tokenizer.save_pretrained(directory)

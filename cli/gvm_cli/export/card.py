@@ -12,7 +12,7 @@ from gvm_api.figures.evaluations import change, code_change, scores_of, scoring_
 from gvm_api.figures.health.judgement import findings
 from gvm_api.figures.intervals import score_text
 from gvm_api.figures.sft import score_before_sft, sft_summary, start_label
-from gvm_api.figures.summary import UNCHANGED, unchanged_message
+from gvm_api.figures.summary import unchanged_message
 from gvm_api.iteration import METRICS, IterationRecord
 from gvm_api.run_directory import RunDirectory
 from gvm_api.run_history import Switch, changes_text
@@ -91,9 +91,8 @@ def model_card(
 def health_warnings(spec: JobSpec, lines: Sequence[IterationRecord], chosen: ChosenModel) -> list[str]:
     """The findings that the run had when it wrote the chosen model."""
     until = _records_until(lines, chosen)
-    unchanged = (
-        [f"{UNCHANGED.capitalize()}{' since SFT' * (spec.sft is not None)}."] if unchanged_message(until) else []
-    )
+    verdict = unchanged_message(until).partition(":")[0]
+    unchanged = [f"{verdict[0].upper()}{verdict[1:]}."] if verdict else []
     return [*unchanged, *(finding.public_text for finding in findings(spec, until))]
 
 

@@ -8,12 +8,13 @@ import typer
 from gvm_api.outages.policy import OutageError
 from gvm_api.run_directory import RunDirectory
 from gvm_api.run_history import History, without_skipped_sft
+from gvm_api.run_inputs import RunInputs
 from gvm_api.run_models import ChosenModel, NoSuchModelError, RunModels
 from gvm_api.spec import GVMTrainingJob
 from gvm_cli.export import card, hub, writing
 from gvm_cli.export.base import check_base, find_base
 from gvm_cli.export.serving import adapt_for_serving
-from gvm_cli.export.snippet import snippet
+from gvm_cli.export.snippet import frame_notes, snippet
 from gvm_cli.export.writing import Format
 from gvm_cli.job_checks import warn
 from gvm_cli.packages import missing_package
@@ -100,11 +101,12 @@ def _write(
     base = find_base(run, job.spec, chosen, base_model=base_model, extracts=extracts)
     if extracts or is_adapter(str(chosen.model)):
         warn(check_base(run, chosen, base, merges=form == "merged"))
+    frame = inputs.frame if (inputs := RunInputs.read(run.path)) else None
     with writing.new_folder(directory) as folder:
         writing.write_model(chosen, folder, job.spec, base, form=form)
-        notes = adapt_for_serving(folder, job.spec)
+        notes = [*adapt_for_serving(folder, job.spec), *frame_notes(job.spec, frame)]
         name = repository or directory.resolve().name
-        program = snippet(folder, job.spec, name=name)
+        program = snippet(folder, job.spec, name=name, frame=frame)
         text = card.model_card(
             run,
             job.spec,

@@ -11,6 +11,7 @@ from gvm_api.figures.summary import unchanged_message
 from gvm_api.job_file.recorded import is_of_first_release
 from gvm_api.load import InvalidJobError
 from gvm_api.run_directory import RunDirectory
+from gvm_api.run_inputs import resumes_earlier_run
 from gvm_api.spec import GVMTrainingJob
 from gvm_api.spec.mirror import MirrorSpec
 from gvm_cli.job_argument import JobFile, Overrides, read_here
@@ -100,7 +101,13 @@ def run_job(
     checked = without_known_rates(job) if files.find_checkpoints() else job
     with exit_on_problems():
         prompts = recorded_prompts(job, files)
-    remarks = check_job(checked, runs_here=True, static=static or keeps_prompts, recorded_prompts=prompts)
+    remarks = check_job(
+        checked,
+        runs_here=True,
+        static=static or keeps_prompts,
+        recorded_prompts=prompts,
+        is_earlier_run=resumes_earlier_run(files),
+    )
     exit_unless_installed(job.spec, has_gpus=bool(visible_gpus()))
     if not chosen.resumes:
         _check_mirror(job, beside=chosen.path)

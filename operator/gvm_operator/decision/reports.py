@@ -3,7 +3,7 @@
 import math
 from typing import Any
 
-from gvm_api.figures.summary import UNCHANGED
+from gvm_api.figures.summary import UNCHANGED, UNMOVED
 from gvm_api.figures.wording import counted, percent
 from gvm_api.load import one_line
 from gvm_api.status import JobProgress, JobStatus
@@ -62,6 +62,8 @@ def result(status: JobStatus, report: Progress | None) -> str:
     if report is not None and report.phase == "Succeeded" and progress.iteration and not progress.step:
         # A learner of an earlier release may end with an unrelated warning instead.
         return report.message if report.message.startswith(UNCHANGED) else UNCHANGED
+    if report is not None and report.message.startswith(UNMOVED):
+        return report.message
     start = progress.sft.accuracy_after if progress.sft else None
     after_sft = "" if start is None else f" ({start:.3f} after SFT)"
     if report is not None and report.has_stopped_early and report.message:

@@ -68,6 +68,7 @@ def said(role, content):
     ("template", "prompt", "response", "tokens"),
     [
         (None, "q", " 7", "Ġ7 <eos>"),
+        (chat("{{ m.content }}</think>"), "q", "7", "7 </think> <turn>"),
         (None, "q ", 7, "7 <eos>"),
         (None, "q", "7<eos>\n", "7 <eos>"),
         (None, "q", "<eos>7", "< e o s > 7 <eos>"),

@@ -133,9 +133,7 @@ class Reporter:
         self._trackers.has_succeeded = True
         if self._conclusion:
             self._progress = self._progress.model_copy(update={"message": self._conclusion})
-        if not self._progress.step and (
-            message := unchanged_message(self._records.newest(self._progress.iteration + 1))
-        ):
+        if message := unchanged_message(self._records.newest(self._progress.iteration + 1)):
             self.warn(message)
         last = self._progress.model_copy(
             update={"phase": "Succeeded", "stage": "", "best_iteration": self._best_iteration()}
