@@ -58,8 +58,7 @@ _ABOUT_FORM = re.compile(
 )
 _MARKUP = re.compile(r"(?<![\w}^])[<{\[#*`|~@](?![\s\d=-])|[【「『《〈〔]|=>|->")
 """It only describes a form if its sentence also names the answer."""
-_LONGEST_HEADING = 20
-"""Bytes before a colon, as in "Note: ...". A later colon may be part of a line that the response should have."""
+_FEW_WORDS_IN_BYTES = 20
 _ABOUT_RESPONSE = re.compile(r"(?i)\b(?:answer|respon[ds]e?|reply|output|result|your|put|line|write)\b")
 _SHARE_IF_NAMED, _SHARE_OTHERWISE = 0.02, 0.1
 
@@ -114,7 +113,7 @@ def _describes_form(sentence: str) -> bool:
 def _shows_label(sentence: str, answers: Collection[str]) -> bool:
     """Whether a statement in any language has a late colon, which does not introduce a list or the possible answers."""
     parts = re.fullmatch(r"(.+)(?:: |：)([^,，、?？]+)", sentence)
-    if parts is None or len(parts[1].encode(errors="replace")) <= _LONGEST_HEADING:
+    if parts is None or not _is_long(parts[1]):
         return False
     return sum(answer.casefold() in parts[2].casefold() for answer in answers if len(answer) > 1) < 2
 
@@ -135,9 +134,15 @@ def _count_sentences(prompts: Sequence[str]) -> Counter[str]:
     """How many prompts have each sentence. Their common end counts as one, because Thai, say, has no full stops."""
     counts = Counter(sentence for prompt in prompts for sentence in dict.fromkeys(_sentences(prompt)))
     end = os.path.commonprefix([prompt.rstrip()[::-1] for prompt in prompts])[::-1]  # noqa: RUF071 (no paths)
-    if end and end[-1] not in ".?!。？！।":
-        counts[_sentences(end)[-1]] = len(prompts)
+    last = _sentences(end)[-1]
+    if _is_long(last) and last[-1] not in ".?!":
+        counts[last] = len(prompts)
     return counts
+
+
+def _is_long(text: str) -> bool:
+    """Whether it is more than a heading such as "Note". Bytes are more alike across scripts than characters."""
+    return len(text.encode(errors="replace")) > _FEW_WORDS_IN_BYTES
 
 
 def _sentences(prompt: str) -> list[str]:
