@@ -13,7 +13,7 @@ from gvm_trainer.estimator.choice import estimator_of
 from gvm_trainer.estimator.weighting import training_samples
 from gvm_trainer.samples import Group, Prompt
 
-EXAMPLES = sorted((Path(__file__).parents[3] / "examples").glob("*.yaml"))
+EXAMPLES = sorted((Path(__file__).parents[4] / "examples").glob("*.yaml"))
 
 
 @pytest.mark.parametrize(("num_considered", "lengths"), [(16, (2, 8, 12, 18)), (5, (40, 40, 30, 10))])
