@@ -129,8 +129,9 @@ def test_a_run_is_shown_and_a_new_iteration_appears_by_itself(run: Run, open_pag
         ]
         assert page.locator("#numbers dt").all_inner_texts() == names
         expect(page, "#speed-numbers", "40K")
-        for chart in ("accuracy", "acceptance", "variance", "sizes", "histogram", "stages", "loss", "length"):
+        for chart in ("accuracy", "reward", "variance", "sizes", "histogram", "stages", "loss", "length"):
             playwright_api.expect(page.locator(f"#{chart}-plot .main-svg").first).to_be_visible()
+        assert page.locator("#acceptance-chart").is_hidden(), "it would repeat the reward"
         assert page.locator("#idle-chart").is_hidden(), "this run's learner did not record it"
         run.append(3, 4)
         expect(page, "#numbers", "60.0 %")
@@ -450,7 +451,7 @@ def test_every_chart_has_an_accessible_label_axis_titles_and_a_table(run: Run, o
         page = open_page()
         expect(page, "#detail", "accepted")
         charts = [chart for chart in page.locator("figure.chart").all() if chart.is_visible()]
-        assert len(charts) == 16
+        assert len(charts) == 15
         for chart in charts:
             label = chart.locator(".plot").get_attribute("aria-label")
             title = chart.locator("h3").inner_text()

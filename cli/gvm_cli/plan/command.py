@@ -175,8 +175,8 @@ def _plan_on_cpus(spec: JobSpec, shape: ModelShape, sequence_tokens: int, *, as_
             f"{shape.num_parameters:,} parameters.",
             soft_wrap=False,
         )
-        print_table(console, "peak memory", tables.cpu_table(estimated.memory, room.memory))
-        print_table(console, "disk space", tables.cpu_table(estimated.disk, room.disk))
+        print_table(console, "peak memory", tables.cpu_table(estimated.memory, {"this machine's total": room.memory}))
+        print_table(console, "disk space", tables.cpu_table(estimated.disk, {"free in this folder": room.disk}))
         console.print(
             f"These are estimates for sequences of {sequence_tokens:,} tokens. Shorter ones need less memory; give "
             "their lengths with --prompt-tokens and --response-tokens. Not counted: the data, saved samples, the "

@@ -143,9 +143,9 @@ def as_object(
     }
 
 
-def cpu_table(parts: Mapping[str, int], available: int) -> Table:
-    """A row for each part of the memory or the disk space of a job without GPUs."""
-    sizes = {**parts, "all": sum(parts.values()), "available here": available}
+def cpu_table(parts: Mapping[str, int], room: Mapping[str, int]) -> Table:
+    """A row for each part of the memory or the disk space of a job without GPUs, and for the machine's room."""
+    sizes = {**parts, "all": sum(parts.values()), **room}
     return [("part", "GB"), *((name, f"{size / GB:.2f}") for name, size in sizes.items())]
 
 

@@ -3,6 +3,7 @@
 import math
 from collections.abc import Sequence
 
+from gvm_api.figures.derived import accept_rate_repeats_reward
 from gvm_api.figures.evaluations import code_change, since_code_change
 from gvm_api.figures.stages import STAGES, other_seconds, stage_name
 from gvm_api.figures.variance import variance_basis, variance_ratio
@@ -62,18 +63,25 @@ def cost_table(run: Run) -> Table:
     lines, last = run.trained, run.lines[-1]
     if not lines:
         return []
-    rates = [line.accept_rate for line in since_code_change(run.lines) if line.accept_rate is not None]
-    span = "first with the reward's current code" if code_change(run.lines) else "first"
     return [
         ("iterations", f"{len(lines):,}", f"of {run.job.spec.algorithm.max_iterations:,}"),
         ("optimiser steps", "not recorded" if last.step is None else f"{last.step:,}", ""),
         ("wall time", duration(or_nan(last.elapsed_seconds)), "including repeated iterations"),
         *(row for role in _IDLE for row in _machines(run, role)),
-        ("accept rate", f"{rates[0]:.1%} to {rates[-1]:.1%}" if rates else "not measured", f"{span}, last iteration"),
+        *_accept_rate(run),
         _variance(lines, "predicted"),
         _variance(lines, "realised"),
         _signal(lines),
     ]
+
+
+def _accept_rate(run: Run) -> Table:
+    """No row if it would only repeat the reward."""
+    judged = [line for line in since_code_change(run.lines) if line.accept_rate is not None]
+    if all(map(accept_rate_repeats_reward, judged)):
+        return []
+    span = "first with the reward's current code" if code_change(run.lines) else "first"
+    return [("accept rate", f"{judged[0].accept_rate:.1%} to {judged[-1].accept_rate:.1%}", f"{span}, last iteration")]
 
 
 def problem_table(run: Run) -> Table:

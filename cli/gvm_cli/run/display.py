@@ -176,13 +176,13 @@ class Display:
                 self._print(f"  no longer true: {finding.summary}")
 
     def _describe_position(self, status: JobStatus, progress: LearnerProgress | None) -> str:
-        """The current iteration and its stage, e.g. iteration 3/20 sampling 45 %."""
+        """The current iteration and its stage, e.g. iteration 3/20 sampling 45 % done."""
         if status.phase == "Starting" and (progress is None or progress.stage in ("", "resuming", "first sync")):
             log = RunDirectory(self.run_dir).log(f"{names.LEARNER}-0")
             return startup_step(progress, log, is_colocated=self.spec is not None and self.spec.rollout.colocate)
         if progress is None or not progress.max_iterations or not progress.stage:
             return status.phase.lower()
-        fraction = "" if progress.stage_fraction is None else f" {100 * progress.stage_fraction:.0f} %"
+        fraction = "" if progress.stage_fraction is None else f" {100 * progress.stage_fraction:.0f} % done"
         stage = stage_name(progress.stage) + fraction
         if progress.sft is not None and not self._seen:
             return f"SFT {progress.sft.text}" if progress.stage == "sft" else f"SFT step {progress.sft.step}: {stage}"

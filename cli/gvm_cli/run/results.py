@@ -26,18 +26,25 @@ _WARNING_COLUMNS = 100
 
 
 def closing_rows(
-    run: RunDirectory, job: GVMTrainingJob, lines: Sequence[IterationRecord], *, report: str, peak_memory_bytes: int
+    run: RunDirectory,
+    job: GVMTrainingJob,
+    lines: Sequence[IterationRecord],
+    *,
+    report: str,
+    peak_memory_bytes: int,
+    num_restarts: int = 0,
 ) -> dict[str, str]:
     """What a run has achieved, what it took, and where its models are. What was not measured has no row."""
     trained = [line for line in lines if line.iteration > 0]
     read = [f"gvm samples {run.path} --eval"] if run.find_evaluations() else []
+    restarts = [f"{counted(num_restarts, 'restart')} of the learner"] if num_restarts else []
     rows = {
         "SFT": sft_summary(lines).replace(", ", "\n"),
         **_held_out_rows(run, job.spec, lines),
         "warning": "\n".join(finding.text for finding in findings(job.spec, lines)),
         **baseline_facts(job, lines),
         **(_training_rows(trained, has_one_reward=not code_change(lines)) if trained else {}),
-        "time, memory": "\n".join([*_time(trained), f"peak memory {peak_memory_bytes / 2**30:.1f} GiB"]),
+        "time, memory": "\n".join([*_time(trained), *restarts, f"peak memory {peak_memory_bytes / 2**30:.1f} GiB"]),
         "checkpoint": str(run.final_model),
         "best checkpoint": _best(run, job.spec, lines),
         "report": report,

@@ -119,6 +119,7 @@ CHARTS = (
         caption="Training samples that the reward accepted as correct.",
         unit="share",
         scale="whole",
+        only_if="derived.values.accept_rate_differs",
         series=(Series("accept_rate", "samples accepted"),),
     ),
     Chart(
@@ -304,7 +305,7 @@ CHARTS = (
         "met.",
         unit="benefit / cost",
         needs="has_price",
-        series=(Series("price", "price", needs_nonzero=True),),
+        series=(Series("price", "threshold", needs_nonzero=True),),
     ),
     Chart(
         section="allocation",
@@ -385,6 +386,7 @@ CHARTS = (
         caption="Averaged over the updates. It does not have to fall, because each iteration has new samples.",
         unit="loss",
         scale="free",
+        only_if="derived.values.has_loss",
         series=(Series("loss", "loss"),),
     ),
     Chart(

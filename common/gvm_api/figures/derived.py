@@ -10,6 +10,8 @@ from gvm_api.figures.stages import other_seconds
 from gvm_api.figures.variance import VARIANCES, variance_ratio
 from gvm_api.iteration import IterationRecord, VarianceKind
 
+_ROUNDING_NOISE = 1e-7
+
 
 class Derived(Contract):
     """Figures that follow from a line of metrics.jsonl and those before it."""
@@ -44,6 +46,8 @@ def chart_values(line: IterationRecord) -> dict[str, float | None]:
         "variance_ratio": variance_ratio([line], "realised"),
         "other_seconds": other_seconds(line),
         "num_graded_sets": sum(score.is_graded for score in line.scores.values()),
+        "accept_rate_differs": float(line.accept_rate is not None and not accept_rate_repeats_reward(line)),
+        "has_loss": float(line.loss is not None and not is_loss_noise(line)),
     }
 
 
@@ -64,6 +68,17 @@ def has_moved_since_sampling(line: IterationRecord) -> bool:
     """
     is_scored_by_learner = line.work is not None and line.work.scored > 0
     return line.step is None or line.step > line.iteration or (bool(line.staleness) and not is_scored_by_learner)
+
+
+def accept_rate_repeats_reward(line: IterationRecord) -> bool:
+    """Whether the accepted share is the mean reward, as it is if all rewards are 0 or 1."""
+    rate, reward = line.accept_rate, line.reward_mean
+    return rate is not None and reward is not None and abs(rate - reward) < _ROUNDING_NOISE
+
+
+def is_loss_noise(line: IterationRecord) -> bool:
+    """Whether the loss is 0 but for rounding, as it is if the advantages cancel and all importance ratios are 1."""
+    return line.loss is not None and abs(line.loss) < _ROUNDING_NOISE
 
 
 def _count_groups(line: IterationRecord) -> tuple[float, int] | None:

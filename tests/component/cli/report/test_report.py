@@ -150,7 +150,6 @@ TODAY = {
 }
 """What lines have besides, since the first version."""
 PLOTS = [
-    "accept_rate",
     "accuracy_by_iteration",
     "accuracy_by_tokens",
     "budget_by_difficulty",
@@ -518,7 +517,7 @@ def test_the_cost_counts_gpu_hours_where_the_job_asks_for_gpus(tmp_path: Path, r
     assert rows["GPU-hours, learner"] == ("6.00", "4 GPUs during the whole run")
     assert rows["idle, rollout"][0] == "50%"
     assert rows["wall time"] == ("1 h 30 min", "including repeated iterations")
-    assert rows["accept rate"][0] == "10.0% to 20.0%"
+    assert "accept rate" not in rows, "it equals the reward"
     assert rows["variance ratio, realised"] == ("0.80", "last 2 iterations")
 
 

@@ -5,7 +5,7 @@ from typing import get_args, get_origin
 
 import pytest
 
-from gvm_api.figures.charts import ACCURACY, CHARTS, HELD_OUT_REWARD, PLAN_CHARTS
+from gvm_api.figures.charts import ACCURACY, CHARTS, PLAN_CHARTS
 from gvm_api.figures.curves import ChartData
 from gvm_api.figures.derived import chart_values
 from gvm_api.figures.stages import STAGES
@@ -38,8 +38,16 @@ def test_every_series_is_a_number_of_the_record() -> None:
     derived = {f"derived.values.{name}" for name in chart_values(IterationRecord(iteration=1))}
     derived |= {f"derived.varianceRatios.{kind}" for kind in VARIANCES}
     derived |= {f"seconds.{stage}" for stage in STAGES}
-    assert HELD_OUT_REWARD.only_if in derived
+    assert {chart.only_if for chart in CHARTS if chart.only_if} <= derived
     assert {series.key for chart in CHARTS for series in chart.series} - {*numbers(IterationRecord), *derived} == set()
+
+
+@pytest.mark.parametrize("chart", ["accept_rate", "loss"])
+def test_a_chart_is_left_out_if_it_only_repeats_the_reward_or_shows_rounding_noise(chart) -> None:
+    idle = {"accept_rate": 0.25, "reward_mean": 0.25, "loss": 4e-9}
+    assert not curves(chart, idle, {}, idle)
+    (curve,) = curves(chart, idle, {"accept_rate": 0.0, "reward_mean": 0.3, "loss": 2e-5}).values()
+    assert curve.y[0] == idle[chart]
 
 
 def test_wildcard_series_draws_one_curve_per_name_with_gaps_for_missing_values() -> None:

@@ -11,11 +11,17 @@ from gvm_api.iteration import EvaluationScore, IterationRecord
 from gvm_cli.run import results
 
 
-def rows_of(run, lines=None):
+def rows_of(run, lines=None, **facts):
     if lines is not None:
         run.metrics.write_text("".join(f"{line.to_json()}\n" for line in lines))
     records = run.read_metrics().records
-    return results.closing_rows(run, run.read_job(), records, report="report.html", peak_memory_bytes=2**30)
+    return results.closing_rows(run, run.read_job(), records, report="report.html", peak_memory_bytes=2**30, **facts)
+
+
+def test_it_counts_the_restarts(tmp_path):
+    assert (
+        "\n2 restarts of the learner\n" in rows_of(write_graded_run(tmp_path, [0, 1]), num_restarts=2)["time, memory"]
+    )
 
 
 def test_it_has_ten_rows_at_most_however_many_sets_there_are(tmp_path, monkeypatch):

@@ -255,10 +255,10 @@ def test_log_or_dumb_terminal_gets_a_progress_line_after_30_silent_seconds(
         clock.now += 31.0
         display.show(JobStatus(phase="Starting"), None)
     texts = [text.rstrip() for text in out.getvalue().splitlines()]
-    assert texts[0] == "before training: evaluation 45 %  accuracy 0.500  accepted 0.25  samples/s 0.3"
+    assert texts[0] == "before training: evaluation 45 % done  accuracy 0.500  accepted 0.25  samples/s 0.3"
     assert [text[:15] for text in texts[1:4]] == ["before training", "iteration  1/20", "iteration  2/20"]
     facts = "left 0:02:43  accuracy 0.500  accepted 0.25"  # 18 iterations of 10.75 s, less 30 s
-    assert texts[4] == f"iteration 3/20 sampling 45 %  {facts}  samples/s 412"
+    assert texts[4] == f"iteration 3/20 sampling 45 % done  {facts}  samples/s 412"
     assert texts[5].startswith("starting, step 1 of 3")
     assert not re.search(r"[^\x20-\x7e\n–]", out.getvalue())
 
@@ -283,7 +283,7 @@ def test_wait_for_a_server_is_reported_at_its_start_periodically_and_at_its_end(
             display.show(status, progress)
     first, reminder, last = out.getvalue().splitlines()
     assert first == "sampling is waiting for http://10.0.0.7:8000: Connection refused"
-    assert reminder.startswith("iteration 3/20 sampling 45 %  waiting for http://10.0.0.7:8000 (33 s)")
+    assert reminder.startswith("iteration 3/20 sampling 45 % done  waiting for http://10.0.0.7:8000 (33 s)")
     assert last == "sampling continues after 44 s"
 
 
@@ -296,7 +296,7 @@ def test_json_mode_prints_progress_to_the_console_unless_quiet(
         with Display(console=to, run_dir=tmp_path, as_json=True, quiet=quiet, clock=clock) as display:
             clock.now += 31.0
             display.show(JobStatus(phase="Running"), RUNNING)
-        assert out.getvalue().startswith("iteration 3/20 sampling 45 %") is not quiet
+        assert out.getvalue().startswith("iteration 3/20 sampling 45 % done") is not quiet
     assert capsys.readouterr().out == ""
 
 
