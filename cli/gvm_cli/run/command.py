@@ -184,7 +184,8 @@ def _execute(job: GVMTrainingJob, chosen: run_directory.Choice, *, quiet: bool, 
         console.print(f"live page: {local.page_url}")
     try:
         with display:
-            display.show(local.execute(), None)
+            status = local.execute()
+            display.show(status, None)
     except RunFailedError as error:
         typer.echo(f"gvm: {printable(str(error))}", err=True)
         raise typer.Exit(1) from error
@@ -192,7 +193,14 @@ def _execute(job: GVMTrainingJob, chosen: run_directory.Choice, *, quiet: bool, 
         typer.echo(f"gvm: {interrupted_message(files)}", err=True)
         raise typer.Exit(130) from error
     lines = files.read_metrics().records
-    rows = closing_rows(files, job, lines, report=_write_report(run_dir), peak_memory_bytes=local.peak_memory_bytes)
+    rows = closing_rows(
+        files,
+        job,
+        lines,
+        report=_write_report(run_dir),
+        peak_memory_bytes=local.peak_memory_bytes,
+        num_restarts=status.restarts,
+    )
     console.print(closing_table(rows))
     if unchanged := unchanged_message(lines):
         console.print(unchanged, style="yellow", soft_wrap=False)

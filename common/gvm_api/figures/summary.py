@@ -4,7 +4,7 @@ from collections.abc import Iterable, Sequence
 from operator import attrgetter
 
 from gvm_api.figures.decisions import changed_decisions, decision_text
-from gvm_api.figures.derived import gradient_share, has_moved_since_sampling
+from gvm_api.figures.derived import accept_rate_repeats_reward, gradient_share, has_moved_since_sampling, is_loss_noise
 from gvm_api.figures.intervals import score_text
 from gvm_api.figures.sft import sft_summary, start_label
 from gvm_api.figures.spending import PARTS, spending
@@ -33,7 +33,7 @@ def summary_line(line: IterationRecord, max_iterations: int, *, width: int | Non
 
     Example:
         iteration  4/20  accuracy 0.807  reward 0.677  len   48  gradient  44 %   6.1 s  entropy 0.033
-          KL to old policy 0.005  accepted 0.677  loss -0.395  19.2k tokens     91 samples/s  (sampling 2.9)
+          KL to old policy 0.005  19.2k tokens     91 samples/s  loss -0.395  (sampling 2.9)
     """
     accuracy, length = next(iter(_accuracies(line).values()), None), finite(line.response_tokens_mean)
     seconds = f"{_seconds(finite(line.stage_seconds('total'))):>6}"
@@ -51,12 +51,16 @@ def summary_line(line: IterationRecord, max_iterations: int, *, width: int | Non
         ),  # 0 if not measured
         f"entropy {_format_to_width(line.entropy, 5)}",
         *([f"KL to old policy {_format_to_width(line.kl, 5)}"] if has_moved_since_sampling(line) else []),
-        f"accepted {_format_padded(finite(line.accept_rate), '.3f', 5)}",
-        f"loss {_format_to_width(line.loss, 6, sign='+')}",
         f"{compact(_generated_tokens(line)):>5} tokens",
         f"{compact(finite(line.samples_per_second)):>5} samples/s",
     ]
-    if not line.iteration:
+    if not accept_rate_repeats_reward(line):
+        columns.append(f"accepted {_format_padded(finite(line.accept_rate), '.3f', 5)}")
+    if not is_loss_noise(line):
+        columns.append(f"loss {_format_to_width(line.loss, 6, sign='+')}")
+    if not line.iteration and not line.eval:
+        columns = ["start".ljust(len(columns[0])), seconds]
+    elif not line.iteration:
         columns = [start_label([line]).ljust(len(columns[0])), columns[1], seconds]
     if stages := list(largest_stages([line]).items())[:_NUM_STAGES]:
         columns.append(f"({', '.join(f'{name} {seconds:.1f}' for name, seconds in stages)})")

@@ -45,7 +45,7 @@ def test_a_line_leads_with_accuracy_reward_length_and_the_groups_with_a_gradient
     groups = {"num_sampled": 16, "num_with_gradient": 7, "zero_gradient_fraction": 9 / 16}
     assert summary_line(line(4, eval={"held-out": {"accuracy": 0.8071}}, **groups), 20) == (
         "iteration  4/20  accuracy 0.807  reward 0.400  len   48  gradient  44 %   8.0 s  entropy 0.033  "
-        "KL to old policy 0.005  accepted 0.250  loss -0.500  19.1k tokens    412 samples/s  "
+        "KL to old policy 0.005  19.1k tokens    412 samples/s  accepted 0.250  loss -0.500  "
         "(training 4.0, sampling 2.5, pilot sampling 1.0)"
     )
     assert summary_line(BEFORE, 20) == "before training  accuracy 0.125   1.0 s  (weight sync 0.2)"
@@ -53,7 +53,7 @@ def test_a_line_leads_with_accuracy_reward_length_and_the_groups_with_a_gradient
     assert "KL" not in summary_line(line(4, step=4, kl=2e-10), 20), "with one update it is rounding noise"
 
 
-@pytest.mark.parametrize("value", [0.0, 3e-5, -0.396, 9.9996, -123.456, 99_999.7])
+@pytest.mark.parametrize("value", [0.5, 3e-5, -0.396, 9.9996, -123.456, 99_999.7])
 def test_eighty_columns_hold_the_main_figures_whatever_the_values(value: float) -> None:
     record = line(4, reward_mean=value, teacher_kl=value, loss=value, entropy=11.9, response_tokens_mean=abs(value))
     text = summary_line(record, 20, width=80)
@@ -63,6 +63,12 @@ def test_eighty_columns_hold_the_main_figures_whatever_the_values(value: float) 
         summary_line(record, 20).split("loss ")[1][:6],
     ):
         assert float(figure) == pytest.approx(value, rel=0.02)
+
+
+def test_a_line_has_no_repeated_figure_no_noise_and_no_evaluation_that_was_not_made() -> None:
+    assert "412 samples/s  (training" in summary_line(line(4, reward_mean=0.25, loss=4e-9), 20)
+    assert "reward 0.000" in summary_line(line(4, reward_mean=0.0), 20)
+    assert summary_line(BEFORE.model_copy(update={"eval": {}}), 20) == "start             1.0 s  (weight sync 0.2)"
 
 
 def test_a_narrower_line_loses_whole_columns_from_its_end() -> None:

@@ -186,7 +186,7 @@ def test_the_time_left_does_not_count_iterations_from_before_a_run_was_resumed(t
 
 
 @pytest.mark.parametrize(
-    ("terminal", "width", "end"), [(True, 60, "len    –"), (True, 155, "-0.500"), (False, 300, "old policy –")]
+    ("terminal", "width", "end"), [(True, 60, "len    –"), (True, 155, "412 samples/s"), (False, 300, "old policy –")]
 )
 def test_a_line_has_the_columns_that_fit_the_terminal_or_a_log_and_its_warnings_stay_whole(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, terminal: bool, width: int, end: str
