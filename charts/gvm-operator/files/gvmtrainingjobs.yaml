@@ -990,8 +990,8 @@ spec:
                         type: integer
                         description: 'Stored responses to train on in each iteration, at most one for each prompt without a new accepted response. 0 turns replay off. Unset: with policy gvm_select, gvm
                           or one of your own, twice the number of new samples, at most promptsPerIteration; but 0 with other policies, loss gspo or your own advantage. With allocation.cost total, the run
-                          itself chooses how many to replay. Stored responses cost no sampling, so with replay a small sampling budget teaches as much as a large one. Without it the model forgets prompts
-                          that gvm no longer samples because they are solved.'
+                          itself chooses how many to replay. Replay costs training but no sampling, and keeps a model from forgetting solved prompts that are no longer sampled. The recommended job turns
+                          it off.'
                         minimum: 0
                       maxAge:
                         type: integer
@@ -2995,6 +2995,18 @@ spec:
                     required:
                     - step
                     - maxSteps
+                  resumed:
+                    type: object
+                    description: Unset unless the current learner continues from a checkpoint.
+                    properties:
+                      iteration:
+                        type: integer
+                        description: The iteration of that checkpoint.
+                      changes:
+                        type: string
+                        description: The settings for learning that have changed since the run began, and when.
+                    required:
+                    - iteration
                   bestIteration:
                     type: integer
                     description: The iteration with the best evaluation.metric on the first evaluation set, if storage.keepBest has kept it.

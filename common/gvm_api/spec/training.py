@@ -25,8 +25,8 @@ class ReplaySpec(SpecPart):
     turns replay off. Unset: with policy gvm_select, gvm or one of your own, twice the number of new samples, at most
     promptsPerIteration; but 0 with other policies, loss gspo or your own advantage. With allocation.cost total, the
     run itself chooses how many to replay.
-    Stored responses cost no sampling, so with replay a small sampling budget teaches as much as a large one. Without it
-    the model forgets prompts that gvm no longer samples because they are solved."""
+    Replay costs training but no sampling, and keeps a model from forgetting solved prompts that are no longer sampled.
+    The recommended job turns it off."""
 
     max_age: Positive = 32
     """Iterations after which a stored response is discarded."""

@@ -3,6 +3,7 @@
 `make docs` checks links.
 """
 
+import json
 import re
 from pathlib import Path
 from typing import Any
@@ -11,8 +12,12 @@ import pytest
 import yaml
 from tools.command_reference import reference
 
+from gvm_api.cost import ModelSize
+from gvm_api.job_file.recommended import POLICY, recommended_settings
+from gvm_api.job_file.training_warnings import allocation_advice, training_warnings
 from gvm_api.job_file.unused_fields import unused_fields
 from gvm_api.load import load_with_warnings, validate_job
+from gvm_cli.job_advice import efficiency_advice
 from gvm_cli.main import COMMANDS, load
 
 ROOT = Path(__file__).parents[3]
@@ -41,12 +46,47 @@ def merged(below: Any, over: Any) -> Any:
     return below | {key: merged(below.get(key), value) for key, value in over.items()}
 
 
-@pytest.mark.parametrize("job", shown_jobs())
-def test_a_job_that_a_page_shows_is_valid_and_sets_nothing_without_effect(job: dict[str, Any]) -> None:
+def completed(job: dict[str, Any]) -> Any:
     whole = merged(MINIMAL, job)
     if "sources" in job["spec"].get("dataset", {}):  # they take the place of the minimal job's path
         whole["spec"]["dataset"] = job["spec"]["dataset"]
+    return whole
+
+
+@pytest.mark.parametrize("job", shown_jobs())
+def test_a_job_that_a_page_shows_is_valid_and_sets_nothing_without_effect(job: dict[str, Any]) -> None:
+    whole = completed(job)
     assert unused_fields(validate_job(whole).spec, whole["spec"]) == []
+
+
+@pytest.mark.parametrize("job", [job for job in shown_jobs() if not job.id.startswith("CHANGELOG")])
+def test_a_job_that_a_page_shows_draws_no_advice_or_training_warning(job: dict[str, Any]) -> None:
+    """A snippet that names no policy is a change to the recommended job. Baselines keep another trainer's settings."""
+    policy = job["spec"].get("allocation", {}).get("policy")
+    spec = validate_job(completed(job if policy else merged({"spec": recommended_settings()}, job))).spec
+    assert policy == "uniform" or (allocation_advice(spec), training_warnings(spec, 7_000_000_000)) == ("", [])
+
+
+@pytest.mark.parametrize("job", [job for job in shown_jobs() if job.id.startswith("docs")])
+def test_a_snippet_with_the_recommended_policy_has_all_recommended_settings(job: dict[str, Any]) -> None:
+    spec = job["spec"]
+    assert spec.get("allocation", {}).get("policy") != POLICY or merged(spec, recommended_settings()) == spec
+
+
+@pytest.mark.parametrize(
+    "path",
+    sorted([*ROOT.glob("examples/*.yaml"), *ROOT.glob("examples/*/job.yaml")]),
+    ids=lambda path: str(path.relative_to(ROOT)),
+)
+def test_an_example_draws_no_advice_or_training_warning(path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.chdir(ROOT)
+    spec = load_with_warnings(path)[0].spec
+    if (config := Path(spec.model.path, "config.json")).exists():
+        num_parameters = ModelSize.of(json.loads(config.read_text())).num_parameters
+    else:
+        size = re.search(r"([\d.]+)([MB])", spec.model.path)
+        num_parameters = size and round(float(size[1]) * {"M": 1e6, "B": 1e9}[size[2]])
+    assert [*efficiency_advice(spec, asks_hub=False), *training_warnings(spec, num_parameters)] == []
 
 
 def test_the_readme_shows_a_part_of_an_example() -> None:
