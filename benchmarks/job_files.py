@@ -23,6 +23,12 @@ def _parse(text: str) -> dict[str, Any]:
     return job
 
 
+def without_cluster_settings(spec: dict[str, Any]) -> dict[str, Any]:
+    """An example's spec without storage and resources, which are no part of a study's design."""
+    kept = {name: section for name, section in spec.items() if name not in ("storage", "allocator")}
+    return {name: {key: value for key, value in part.items() if key != "resources"} for name, part in kept.items()}
+
+
 def parse_settings(texts: Sequence[str]) -> Settings:
     """Read settings such as "allocation.maxSamples=4", whose values are YAML.
 

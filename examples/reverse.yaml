@@ -13,6 +13,8 @@ spec:
   reward: {type: exact}
   algorithm: {name: grpo, maxIterations: 48, promptsPerIteration: 128, updatesPerIteration: 1, replay: {responsesPerIteration: 0}}
   allocation: {policy: gvm_select, samplesPerPrompt: 0.5, measureVariance: false}   # 16 of the 128 prompts get four samples
-  rollout: {maxResponseTokens: 8, stop: ["\n"]}
-  learner: {learningRate: 2.0e-4, adamEpsilon: 1.0e-15}
+  rollout: {maxResponseTokens: 8, stop: ["\n"], resources: {requests: {cpu: 500m, memory: 4Gi}, limits: {memory: 6Gi}}}
+  learner: {learningRate: 2.0e-4, adamEpsilon: 1.0e-15, resources: {requests: {cpu: 500m, memory: 3Gi}, limits: {memory: 6Gi}}}
+  allocator: {resources: {requests: {cpu: 100m, memory: 256Mi}, limits: {memory: 1Gi}}}
   evaluation: {everyIterations: 24, datasets: [{name: heldout, path: examples/reverse/eval.jsonl, temperature: 1.0, samples: 2}]}
+  storage: {accessModes: [ReadWriteOnce], size: 5Gi, claimRetentionPolicy: Retain}   # like resources, only for a cluster

@@ -63,6 +63,8 @@ jobDefaults:
   volumeMounts: []
   # For the claims of the run directory and of gvm upload. Empty: the cluster's default.
   storageClassName: ""
+  # For the same claims, e.g. [ReadWriteOnce]. Empty: ReadWriteMany.
+  accessModes: []
 
 # Namespaces whose jobs the operator runs. They must exist. Empty: the release's own, unless rbac.clusterWide is set.
 # Prefer another: in the release's own, jobs that could reach the operator's account or token key are rejected.

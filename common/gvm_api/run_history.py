@@ -17,6 +17,7 @@ from gvm_api.iteration import IterationRecord
 from gvm_api.job_file.changes import ON_RESUME, Change, differences
 from gvm_api.load import InvalidJobError, load_job, one_line, validate_job
 from gvm_api.run_directory import RunDirectory
+from gvm_api.run_inputs import RunInputs
 from gvm_api.spec import GVMTrainingJob, JobSpec
 from gvm_api.spec.affects import Affects
 from gvm_api.spec.job import TEACHER_PATH
@@ -163,8 +164,10 @@ def _values_text(change: Change) -> str:
     return " " + " → ".join("unset" if value is None else one_line(str(value), 60) for value in values)
 
 
-def without_skipped_sft(job: GVMTrainingJob, lines: Sequence[IterationRecord]) -> GVMTrainingJob:
+def without_skipped_sft(job: GVMTrainingJob, run: RunDirectory, lines: Sequence[IterationRecord]) -> GVMTrainingJob:
     """The job without `sft` unless the records show its steps. A learner before release 0.8.0 skips that section."""
     if job.spec.sft is None or (lines and lines[0].sft and lines[0].sft.step):
+        return job
+    if lines and lines[0].iteration and (inputs := RunInputs.read(run.path)) and inputs.sft:  # the first line is lost
         return job
     return job.model_copy(update={"spec": job.spec.model_copy(update={"sft": None})})

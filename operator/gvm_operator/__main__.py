@@ -17,7 +17,7 @@ from gvm_operator.decision.reconcile import Operator
 from gvm_operator.runtime import handlers
 from gvm_operator.runtime.controller import Controller
 from gvm_operator.runtime.metrics import Metrics
-from gvm_operator.settings import Settings, describe_settings, read_settings
+from gvm_operator.settings import Settings, describe_settings, read_settings_to_serve
 
 _EXIT_SECONDS = 10.0
 
@@ -31,13 +31,15 @@ def main() -> None:
         formatter_class=argparse.RawDescriptionHelpFormatter,
     ).parse_args()
     try:
-        settings = read_settings()
+        settings, defaults_problem = read_settings_to_serve()
         key = read_key(settings.token_key_file)
         api = cluster.connect()
     except ValueError as error:
         print(f"gvm-operator: {error}", file=sys.stderr)
         raise SystemExit(2) from error
     _log(settings)
+    if defaults_problem:
+        logging.getLogger(__name__).error("new jobs wait until jobDefaults are valid: %s", defaults_problem)
     metrics = Metrics()
     start_http_server(settings.metrics_port, registry=metrics.registry)
     jobs = cluster.Cluster(api, namespaces=settings.watch_namespaces, on_request=metrics.count_request)
@@ -55,6 +57,7 @@ def main() -> None:
             sets_user_id=settings.set_user_id,
             lost_node_seconds=settings.lost_node_seconds,
             job_defaults=settings.job_defaults,
+            job_defaults_problem=defaults_problem,
         ),
         token_key=key,
         progress=ProgressReader(settings.allocator_url),

@@ -181,6 +181,16 @@ def describe_settings() -> str:
     )
 
 
+def read_settings_to_serve(environment: Mapping[str, str] = os.environ) -> tuple[Settings, str]:
+    """`read_settings`, but invalid jobDefaults are left out, and their problem is returned: running jobs need none."""
+    variable = f"{PREFIX}JOB_DEFAULTS"
+    without_defaults = read_settings({**environment, variable: ""})
+    try:
+        return read_settings(environment), ""
+    except ValueError as error:
+        return without_defaults, str(error).removeprefix(f"{variable}: ")
+
+
 def read_settings(environment: Mapping[str, str] = os.environ) -> Settings:
     """Read the settings from the environment. Empty variables are ignored.
 

@@ -6,14 +6,14 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 
 import numpy as np
-from benchmarks.job_files import read_job
+from benchmarks.job_files import read_job, without_cluster_settings
 from benchmarks.studies.records import write_rows
 from benchmarks.studies.study import NUM_SAMPLES, Design, Study, usual_settings
 
 _NUM_ITERATIONS, _NUM_HELD_OUT = 32, 100
 _NUM_KNOWN = 8
 """Results per prompt behind a known rate."""
-_JOB = read_job(Path(__file__).parents[3] / "examples/reverse.yaml")["spec"] | {
+_JOB = without_cluster_settings(read_job(Path(__file__).parents[3] / "examples/reverse.yaml")["spec"]) | {
     "model.lora.export": "adapter",
     "dataset.path": "$TASK/train.jsonl",
     "dataset.idField": "id",

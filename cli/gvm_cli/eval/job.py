@@ -82,7 +82,7 @@ def with_model(job: GVMTrainingJob, path: str, *, volume_of: str | None = None) 
             *mounts,
             {"name": "run", "mountPath": RUN_DIR, "readOnly": True},
         ]
-        if is_for_one_node(job):
+        if is_for_one_node(job) or "accessModes" not in spec["storage"]:  # jobDefaults may have chosen ReadWriteOnce
             _prefer_node_of(volume_of, spec.setdefault("learner", {}))
         may_be_adapter = job.spec.model.lora is not None and path.startswith(RUN_DIR)
         needs_upload = may_be_adapter and has_model_in_code(job.spec) and not job.spec.rollout.colocate

@@ -93,7 +93,7 @@ def _write(
     lines = models.saved_lines
     location.fetch_history()
     history = History.read(run, job, until=chosen.iteration)
-    job = without_skipped_sft(_as_trained(job, history), lines)
+    job = without_skipped_sft(_as_trained(job, history), run, lines)
     extracts = _fetch(
         location, run, chosen, form, first=min((line.iteration for line in lines if line.eval), default=0)
     )

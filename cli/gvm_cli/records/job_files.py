@@ -10,6 +10,7 @@ import os
 import select
 import shutil
 import subprocess
+import sys
 import tarfile
 import tempfile
 from collections.abc import Callable, Iterator, Sequence
@@ -30,8 +31,9 @@ from gvm_api.spec import GVMTrainingJob
 from gvm_api.status import JobStatus
 from gvm_cli.records import reader_pod, sender
 from gvm_cli.records.kubectl import ANSWER_SECONDS as _ANSWER_SECONDS
-from gvm_cli.records.kubectl import ClusterFilesError, Kubectl, cause, is_running
+from gvm_cli.records.kubectl import ClusterFilesError, Kubectl, PlacementError, cause, is_running
 from gvm_cli.records.run_directory import write_status
+from gvm_cli.terminal import printable
 from gvm_operator.children.labels import JOB_LABEL, ROLE_LABEL
 from gvm_operator.children.site import RUN_DIR, Images
 
@@ -232,13 +234,30 @@ class JobFiles:
                 "that of the allocator"
             )
         self._is_reader = True
-        pod = partial(reader_pod.manifest, job, images, owner=self._owner)
         try:
-            return self._kubectl.start(lambda sets: pod(sets_user_id=sets), f"reads the volume of job {self.name}")
+            if name := self._try_reader(job, images, otherwise="with the operator's current jobDefaults"):
+                return name
+            today, anywhere = reader_pod.fallbacks(self.job, job, self._kubectl)
+            name = self._try_reader(today, images, otherwise="on any node that can mount the volume")
+            return name or self._try_reader(anywhere, images)
         except ClusterFilesError as error:
             if self._status.phase != "Failed":
                 raise
             raise ClusterFilesError(f"{error}; as for the job, {self.state}") from error  # often the same cause
+
+    def _try_reader(self, job: GVMTrainingJob, images: Images, *, otherwise: str = "") -> str:
+        """The name of a running reader. Empty if it cannot be placed, and `otherwise` says what is tried next."""
+        pod, purpose = (
+            partial(reader_pod.manifest, job, images, owner=self._owner),
+            f"reads the volume of job {self.name}",
+        )
+        try:
+            return self._kubectl.start(lambda sets: pod(sets_user_id=sets), purpose, has_fallback=bool(otherwise))
+        except PlacementError as error:
+            if not otherwise:
+                raise
+            sys.stderr.write(f"gvm: {printable(str(error))}; trying {otherwise}\n")
+            return ""
 
 
 class _TimeoutPipe(RawIOBase):

@@ -38,6 +38,10 @@ class ClusterFilesError(RuntimeError):
     """Files in a cluster cannot be read or written. The message says why."""
 
 
+class PlacementError(ClusterFilesError):
+    """A pod asks for nodes, an account or a volume that the cluster does not offer."""
+
+
 class Kubectl:
     """One namespace, for the duration of a `with` block, after which its temporary objects are deleted.
 
@@ -92,18 +96,23 @@ class Kubectl:
         options = ["--container", names.ALLOCATOR, *(["--stdin"] if reads_input else [])]
         return [*self._command, "exec", pod, *options, "--", "python", "-c", source, *arguments]
 
-    def start(self, manifest: Callable[[bool], Manifest], purpose: str) -> str:
-        """Start a temporary pod, and return its name. `manifest` is told whether it may set a user ID."""
+    def start(self, manifest: Callable[[bool], Manifest], purpose: str, *, has_fallback: bool = False) -> str:
+        """Start a temporary pod, and return its name. `manifest` is told whether it may set a user ID.
+
+        With `has_fallback`, a pod that cannot be placed is given up after a few seconds, with a `PlacementError`.
+        """
         try:
             name = self._create_temporary("pod", manifest(True))
         except ClusterFilesError as error:
+            if re.search(r"serviceaccount \S+ not found|no PriorityClass", str(error)):
+                raise PlacementError(str(error)) from error
             if "security context constraint" not in str(error):
                 raise
             name = self._create_temporary("pod", manifest(False))  # OpenShift assigns the user itself
-        self._wait_for(name, f"the pod that {purpose}")
+        self._wait_for(name, f"the pod that {purpose}", has_fallback=has_fallback)
         return name
 
-    def _wait_for(self, name: str, description: str) -> None:
+    def _wait_for(self, name: str, description: str, *, has_fallback: bool) -> None:
         """Return when the pod runs. If that takes long, say on standard error what it waits for."""
         begun, reported = time.monotonic(), ""
         while not is_running(pod := json.loads(self.call("get", "pod", name, "-o", "json"))):
@@ -114,6 +123,10 @@ class Kubectl:
             why = one_line(f"{reason}: {message}" if message else reason, 1000)
             has_ended = pod["status"].get("phase") in ("Succeeded", "Failed")
             is_lasting = re.search(r"persistentvolumeclaim \S+ (not found|is being deleted)", message)
+            is_misplaced = reason == "Unschedulable" or re.search(r"MountVolume.* not found", message)
+            if has_fallback and is_misplaced and (is_slow or is_lasting) and not _lacks_run_claim(pod, message):
+                self._delete("pod", name)
+                raise PlacementError(f"{description} did not start ({why})")
             if has_ended or is_lasting or reason in (*_FATAL_REASONS, claims.UNSUPPORTED) or waited > _START_SECONDS:
                 raise ClusterFilesError(f"{description} did not start ({why})")
             if is_slow and why != reported:
@@ -182,6 +195,13 @@ def _obstacle(pod: Manifest) -> tuple[str, str]:
     conditions = [condition for condition in status.get("conditions") or () if condition["status"] == "False"]
     with_reason: dict[str, str] = next((part for part in (*states, *conditions, status) if part.get("reason")), {})
     return with_reason.get("reason", status.get("phase", "Pending")), with_reason.get("message", "")
+
+
+def _lacks_run_claim(pod: Manifest, message: str) -> bool:
+    """Whether the scheduler complains about the very claim that the pod is to read."""
+    volumes = [volume for volume in pod.get("spec", {}).get("volumes", ()) if volume["name"] != "run"]
+    named = re.search(r'persistentvolumeclaim "([^"]+)"', message)
+    return named is not None and named[1] not in claims.claim_names({"spec": {"volumes": volumes}})
 
 
 def cause(errors: str) -> str:

@@ -19,10 +19,12 @@ from gvm_operator.children.defaults import recorded_in
 from gvm_operator.children.labels import READER_ANNOTATION, ROLE_LABEL, labels
 from gvm_operator.children.pods import Manifest, pod_template
 from gvm_operator.children.site import RUN_DIR, Images, cluster_site
+from gvm_operator.decision.acceptance import INVALID_JOB_DEFAULTS
 
 IMAGE = "GVM_READER_IMAGE"
 """The environment variable that chooses the image."""
 
+_PLACEMENT = ("nodeSelector", "affinity", "nodeName")
 _LIFE_SECONDS = 6 * 3600
 """After this time a pod that nobody has deleted ends by itself."""
 
@@ -46,7 +48,8 @@ def as_operator_would_run(job: GVMTrainingJob, kubectl: Kubectl) -> tuple[GVMTra
     """A job that need not exist in the cluster with the operator's defaults, and its allocator's image.
 
     Raises:
-        ClusterFilesError: neither the caller's environment, nor the job, nor an operator names the image.
+        ClusterFilesError: neither the caller's environment, nor the job, nor an operator names the image. Or the
+            operator's defaults are invalid.
     """
     if image := os.environ.get(IMAGE):
         return job, Images(allocator=image)
@@ -56,6 +59,9 @@ def as_operator_would_run(job: GVMTrainingJob, kubectl: Kubectl) -> tuple[GVMTra
         if not job.spec.allocator.image:
             raise
         answer = None  # with its own image, it needs neither the operator nor access to jobs
+    for condition in answer["status"].get("conditions", ()) if answer else ():
+        if condition["reason"] == INVALID_JOB_DEFAULTS and condition.get("message"):
+            raise ClusterFilesError(f"the operator's defaults are invalid: {condition['message'].partition(': ')[2]}")
     images = Images(allocator=job.spec.allocator.image) if job.spec.allocator.image else images_of(answer or {})
     if images is None:
         raise ClusterFilesError(
@@ -63,6 +69,31 @@ def as_operator_would_run(job: GVMTrainingJob, kubectl: Kubectl) -> tuple[GVMTra
             "that of the allocator"
         )
     return (with_defaults_of(answer["metadata"]["name"], job, kubectl) if answer else job), images
+
+
+def fallbacks(job: GVMTrainingJob, tried: GVMTrainingJob, kubectl: Kubectl) -> tuple[GVMTrainingJob, GVMTrainingJob]:
+    """For a reader that cannot be placed as in `tried`: the job with today's defaults, and only with tolerations.
+
+    A claim leads the scheduler to a node that can mount it. Another volume may need the job's own choice of nodes.
+    """
+    if not job.spec.storage.volume:
+        template = job.spec.allocator.pod_template
+        pod = {key: value for key, value in template.get("spec", {}).items() if key not in _PLACEMENT}
+        job = _with_allocator(
+            job, node_selector={}, affinity={}, priority_class_name=None, pod_template=template | {"spec": pod}
+        )
+    today = job = _with_allocator(job, tolerations=tried.spec.allocator.tolerations)
+    try:
+        if answer := kubectl.operator_defaults():
+            today = with_defaults_of(answer["metadata"]["name"], job, kubectl)
+    except ClusterFilesError as error:
+        sys.stderr.write(f"gvm: continuing without the operator's jobDefaults: {one_line(str(error))}\n")
+    return today, _with_allocator(job, tolerations=today.spec.allocator.tolerations)
+
+
+def _with_allocator(job: GVMTrainingJob, **fields: object) -> GVMTrainingJob:
+    allocator = job.spec.allocator.model_copy(update=fields)
+    return job.model_copy(update={"spec": job.spec.model_copy(update={"allocator": allocator})})
 
 
 def with_defaults_of(name: str, job: GVMTrainingJob, kubectl: Kubectl) -> GVMTrainingJob:

@@ -120,7 +120,7 @@ def read_run(run_dir: Path) -> Run:
     history = History.read(directory, directory.read_job(), until=last)
     return Run(
         directory=run_dir,
-        job=without_skipped_sft(history.job, lines),
+        job=without_skipped_sft(history.job, directory, lines),
         status=run_directory.read_status(run_dir) if directory.status.exists() else None,
         lines=lines,
         plans=tuple(plan for plan in plans if plan is not None and plan.prompt_ids),  # an empty one shows nothing

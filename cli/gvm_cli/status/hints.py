@@ -35,6 +35,7 @@ _HINTS = {
     "ImmutableField": "do as the message says; docs/operations.md lists what can be changed, and when",
     "OperatorNamespace": "kubectl delete gvmjob -n {namespace} {name}, then apply it without the field that the "
     "message names, or in another namespace that the operator serves",
+    "InvalidJobDefaults": "ask the operator's administrator to correct jobDefaults; the job then starts by itself",
     "InvalidQueue": "correct the label: kubectl label gvmjob -n {namespace} {name} --overwrite …",
     "FailedCreate": "scale back, or change spec.{role} as the message says ({how}), or ask for more quota: "
     "kubectl describe quota -n {namespace}",
@@ -43,8 +44,8 @@ _HINTS = {
     "ImagePullBackOff": _IMAGE,
     "InvalidImageName": _IMAGE,
     "ErrImageNeverPull": f"the image is not on the node, and imagePullPolicy is Never; {_IMAGE}",
-    "Unschedulable": "add or free nodes, lower spec.{role}.resources, or check nodeSelector, tolerations and affinity: "
-    + _DESCRIBE,
+    "Unschedulable": "add or free nodes, lower spec.{role}.resources, or check nodeSelector, tolerations and affinity, "
+    "also in the operator's jobDefaults (suspend and resume the job to apply a change): " + _DESCRIBE,
     "CrashLoopBackOff": f"see why it fails: {_LOGS}",
     "Restarting": f"see why it failed: {_LOGS}",
     "JobSuspended": "a queue has taken the learner's Job for a job of its own; see docs/scheduling.md",

@@ -24,8 +24,8 @@ RESULTS = (Affects.LIMITS, Affects.SCORING, Affects.INPUTS, Affects.LEARNING)
 
 SUSPEND_FIRST = "cannot be changed while the job runs; set suspend: true first"
 NEVER = (
-    "cannot be changed after the job has started; change it back, or set storage.claimRetentionPolicy: Retain and "
-    "create the job again (gvm resume does this to train longer)"
+    "cannot be changed after the job has started; change it back, use another name, or delete the job and its claim. "
+    "To train on, set storage.claimRetentionPolicy: Retain and create the job again with iterations left"
 )
 
 

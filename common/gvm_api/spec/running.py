@@ -58,7 +58,8 @@ class StorageSpec(SpecPart):
         default=("ReadWriteMany",), min_length=1, max_length=2
     )
     """Access modes of the claim. With ReadWriteOnce alone, allocator and learner run on the same node. Set it for an
-    existing claim too. ReadWriteOncePod is read as ReadWriteOnce."""
+    existing claim too. ReadWriteOncePod is read as ReadWriteOnce. Unset: those of a retained claim or of the
+    operator's jobDefaults, or else ReadWriteMany."""
 
     claim_retention_policy: Nothing[Literal["Delete", "Retain"]] = "Delete"
     """What happens to the created claim when the job is deleted. Delete: it is deleted, with all checkpoints. Retain:

@@ -1,8 +1,9 @@
 """The settings that an administrator gives all jobs, and how they are merged under a job's own. Pure."""
 
 import copy
+import re
 from collections.abc import Callable, Sequence
-from typing import Any, Self
+from typing import Any, Literal, Self
 
 from pydantic import Field, ValidationError, model_validator
 
@@ -33,10 +34,11 @@ class JobDefaults(Contract):
     volumes: tuple[Manifest, ...] = ()
     volume_mounts: tuple[Manifest, ...] = ()
     storage_class_name: str = ""
+    access_modes: tuple[Literal["ReadWriteOnce", "ReadWriteMany"], ...] = Field(default=(), max_length=2)
 
     @model_validator(mode="after")
     def _is_valid_in_a_job(self) -> Self:
-        for_pods = self.model_dump(mode="json", exclude={"service_account_name", "storage_class_name"})
+        for_pods = self.model_dump(mode="json", exclude={"service_account_name", "storage_class_name", "access_modes"})
         try:
             PodSpec.model_validate(for_pods)
         except ValidationError as error:
@@ -52,7 +54,7 @@ class JobDefaults(Contract):
     def applied_to(self, job: GVMTrainingJob) -> GVMTrainingJob:
         """The job with these defaults wherever it has no setting of its own."""
         sections = {role: self._applied_to_role(role, job.spec) for role in names.ROLES}
-        storage = job.spec.storage
+        storage = with_access_modes(job, self.access_modes).spec.storage
         if self.storage_class_name and storage.storage_class_name is None:
             storage = storage.model_copy(update={"storage_class_name": self.storage_class_name})
         return job.model_copy(update={"spec": job.spec.model_copy(update={**sections, "storage": storage})})
@@ -66,7 +68,7 @@ class JobDefaults(Contract):
         merged = {
             "tolerations": _merge_entries(self.tolerations, role.tolerations, _taint),
             "node_selector": {**self.node_selector, **role.node_selector},
-            "env": _merge_entries(self.env, role.env),
+            "env": _merge_env(self.env, role.env),
             "env_from": (*self.env_from, *role.env_from),  # the last source of a variable wins
             "volumes": _merge_entries(volumes, role.volumes),
             "volume_mounts": _merge_entries(mounts, role.volume_mounts),
@@ -86,6 +88,35 @@ class JobDefaults(Contract):
             if container.get("name") == container_name and _are_objects(container.get("envFrom")):
                 container["envFrom"] = [*self.env_from, *container["envFrom"]]
         return {**template, "spec": pod} if pod else template
+
+
+def with_access_modes(job: GVMTrainingJob, modes: Sequence[str]) -> GVMTrainingJob:
+    """The job with these access modes, unless it has chosen its own or needs no claim."""
+    storage = job.spec.storage
+    if not modes or storage.volume or "access_modes" in storage.model_fields_set:
+        return job
+    storage = storage.model_copy(update={"access_modes": tuple(dict.fromkeys(modes))})
+    return job.model_copy(update={"spec": job.spec.model_copy(update={"storage": storage})})
+
+
+def _merge_env(defaults: Entries, own: Entries) -> Entries:
+    """A job's variable takes the place of the default, because Kubernetes only expands $(NAME) of earlier ones."""
+    default_names = {entry["name"] for entry in defaults}
+    if not any(entry["name"] in default_names for entry in own):
+        return (*defaults, *own)
+    pending, merged = list(_merge_entries(defaults, own)), []
+
+    def place(name: str) -> None:
+        entries = [entry for entry in pending if entry["name"] == name]
+        pending[:] = [entry for entry in pending if entry["name"] != name]
+        for entry in entries:
+            for needed in re.findall(r"\$\(([^)]+)\)", entry.get("value") or ""):
+                place(needed)
+            merged.append(entry)
+
+    for entry in (*defaults, *own):
+        place(entry["name"])
+    return tuple(merged)
 
 
 def _are_objects(value: Any) -> bool:

@@ -14,14 +14,17 @@ from gvm_api.job_file import changes, recorded
 from gvm_api.load import InvalidJobError, job_warnings, one_line, parse_job, validate_job
 from gvm_api.spec import OPERATOR, GVMTrainingJob
 from gvm_api.spec.affects import Affects
+from gvm_operator.children.defaults import with_access_modes
 from gvm_operator.children.site import JOB_FILE_NAME
 from gvm_operator.children.unknown_keys import UnknownKey, unknown_keys
+from gvm_operator.decision import kept_claim
 from gvm_operator.decision.observed import Manifest, Observed
 
 VALID = "the spec is valid"
 """The message of a job that is accepted. Its warnings follow, if there are any."""
 INVALID_SPEC = "InvalidSpec"
 IMMUTABLE_FIELD = "ImmutableField"
+INVALID_JOB_DEFAULTS = "InvalidJobDefaults"
 OPERATOR_NAMESPACE = "OperatorNamespace"
 
 _LAST_APPLIED = "kubectl.kubernetes.io/last-applied-configuration"
@@ -42,7 +45,7 @@ def is_managed(job: Manifest) -> bool:
     return ((job.get("spec") or {}).get("managedBy") or OPERATOR) == OPERATOR
 
 
-def accept(observed: Observed) -> Acceptance:
+def accept(observed: Observed, default_access_modes: tuple[str, ...] = ()) -> Acceptance:
     """Check the job's spec against the models, and against the one with which it was started."""
     started = _started_job(observed)
     metadata = {key: value for key, value in observed.job["metadata"].items() if key != "managedFields"}
@@ -59,13 +62,15 @@ def accept(observed: Observed) -> Acceptance:
             started = started.model_copy(update={"spec": changes.with_live_changes(started.spec, wanted.spec)})
         message = one_line("; ".join(str(key.error) for key in refused), 1000)
         return Acceptance(job=started, reason=INVALID_SPEC, message=message)
+    modes = started.spec.storage.access_modes if started else kept_claim.access_modes(observed, wanted)
+    wanted = with_access_modes(wanted, modes or default_access_modes)
     if started is None:
-        return _accept_with_warnings(wanted, manifest)
+        return _accept_with_warnings(observed, wanted, manifest)
     wanted = recorded.with_recorded_defaults(wanted, started)
     allowed = changes.WHILE_SUSPENDED if wanted.spec.suspend or not observed.pod_controllers else Affects.NOTHING
     worst = max(changes.differences(started.spec, wanted.spec), key=lambda change: change.affects, default=None)
     if worst is None or worst.affects <= allowed:
-        return _accept_with_warnings(wanted, manifest)
+        return _accept_with_warnings(observed, wanted, manifest)
     effective = wanted.model_copy(update={"spec": changes.with_live_changes(started.spec, wanted.spec)})
     refusal = changes.NEVER if worst.affects > changes.WHILE_SUSPENDED else changes.SUSPEND_FIRST
     return Acceptance(job=effective, reason=IMMUTABLE_FIELD, message=one_line(f"{worst.field}: {refusal}", 1000))
@@ -86,8 +91,8 @@ def _is_suspended(spec: Manifest) -> bool:
     return any(isinstance(part, dict) and part.get("suspend") is True for part in (spec, spec.get("runPolicy")))
 
 
-def _accept_with_warnings(job: GVMTrainingJob, manifest: Manifest) -> Acceptance:
-    warnings: list[str] = [key.warning for key in unknown_keys(job)]
+def _accept_with_warnings(observed: Observed, job: GVMTrainingJob, manifest: Manifest) -> Acceptance:
+    warnings = [*kept_claim.unapplied_settings(observed, job), *(key.warning for key in unknown_keys(job))]
     warnings += job_warnings(job, manifest, written=_last_applied(manifest))
     return Acceptance(job=job, message=one_line(f"{VALID}, but {'. '.join(warnings)}", 1000) if warnings else VALID)
 

@@ -5,22 +5,40 @@ nodes or credentials than its servers have, or than its queue has admitted.
 """
 
 from gvm_api import names
+from gvm_api.load import one_line
 from gvm_api.spec import GVMTrainingJob
-from gvm_api.status import TERMINAL
+from gvm_api.status import TERMINAL, JobStatus
 from gvm_operator.children.defaults import JobDefaults, config_map, recorded_in
+from gvm_operator.decision.acceptance import INVALID_JOB_DEFAULTS, Acceptance
 from gvm_operator.decision.actions import Action, Create, Patch
 from gvm_operator.decision.adoption import owner_reference
 from gvm_operator.decision.observed import Manifest, Observed, is_leaving
 
 
-def in_effect(observed: Observed, current: JobDefaults) -> JobDefaults:
-    """The recorded defaults of a job that runs or has ended, and otherwise the operator's `current` ones."""
-    if _is_open_to_changes(observed):
+def in_effect(observed: Observed, current: JobDefaults, *, are_valid: bool) -> JobDefaults:
+    """The operator's `current` defaults, or the recorded ones if these are invalid, or the job runs or has ended."""
+    if are_valid and _is_open_to_changes(observed):
         return current
     try:
         return recorded_in(_record(observed))
     except ValueError:  # edited by hand; `record_actions` repairs it
         return current
+
+
+def refusal(observed: Observed, problem: str) -> Acceptance | None:
+    """Why a job that has never started has to wait, if the operator's defaults have a problem."""
+    if not problem or observed.status.start_time or observed.pod_controllers:
+        return None
+    message = f"the job starts once the operator's chart has valid jobDefaults: {problem}"
+    return Acceptance(job=None, reason=INVALID_JOB_DEFAULTS, message=one_line(message, 1000))
+
+
+def with_outdated_note(status: JobStatus) -> JobStatus:
+    """Tell a job that does not get going that the operator has other defaults by now."""
+    if status.phase not in ("Pending", "Starting"):
+        return status
+    note = "the operator's jobDefaults have changed, so suspend and resume the job to apply them"
+    return status.model_copy(update={"message": f"{status.message}; {note}"})
 
 
 def record_actions(observed: Observed, job: GVMTrainingJob, defaults: JobDefaults) -> list[Action]:

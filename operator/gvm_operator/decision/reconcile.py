@@ -21,7 +21,7 @@ from gvm_operator.children.network import Neighbours
 from gvm_operator.children.pods import followers
 from gvm_operator.children.site import JOB_FILE_NAME, Images, cluster_site
 from gvm_operator.children.workload import KUEUE_WORKLOAD
-from gvm_operator.decision import adoption, failures, job_defaults, job_status, nodes, queueing
+from gvm_operator.decision import adoption, failures, job_defaults, job_status, kept_claim, nodes, queueing
 from gvm_operator.decision.acceptance import OPERATOR_NAMESPACE, Acceptance, accept, job_in
 from gvm_operator.decision.actions import Action, Create, Delete, DeleteJob, Patch
 from gvm_operator.decision.deadlines import deadlines
@@ -58,6 +58,8 @@ class Operator:
     lost_node_seconds: int = 300
     """How long to wait for a node that does not respond before its pods are force-deleted. 0: for ever."""
     job_defaults: JobDefaults = field(default_factory=JobDefaults)
+    job_defaults_problem: str = ""
+    """Why the chart's jobDefaults cannot be used. Jobs that have started go on with theirs, and new ones wait."""
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -77,16 +79,23 @@ def desired(observed: Observed, *, operator: Operator, token: str) -> ReconcileR
         operator: images, network and queues.
         token: bearer token between the job's pods.
     """
-    acceptance = accept(observed)
-    operator = replace(operator, job_defaults=job_defaults.in_effect(observed, operator.job_defaults))
+    current, are_valid = operator.job_defaults, not operator.job_defaults_problem
+    operator = replace(operator, job_defaults=job_defaults.in_effect(observed, current, are_valid=are_valid))
+    acceptance = accept(observed, operator.job_defaults.access_modes)
     decision = _decide(observed, acceptance, operator, token)
     retention = _retention(observed, acceptance.job, operator) if acceptance.job is not None else []
     removals, next_removal = nodes.removals(observed, operator.lost_node_seconds)
-    status, job = with_health(observed, decision.status), acceptance.job
+    status, job = decision.status, acceptance.job
+    is_over = status.phase in TERMINAL or is_leaving(observed.job)
+    recording: list[Action] = []
+    if job is not None and not is_over and are_valid:
+        recording = job_defaults.record_actions(observed, job, operator.job_defaults)
+        recording += _reader_update(observed, job, operator)
+        if operator.job_defaults != current and not job.spec.suspend:
+            status = job_defaults.with_outdated_note(status)
+    status = with_health(observed, status)
     if job is not None and job.spec.suspend and not status.allocator_image:  # `gvm upload` asks for it in this way
         status = status.model_copy(update=_for_readers(job, operator.images))
-    is_over = status.phase in TERMINAL or is_leaving(observed.job)
-    recording = [] if job is None or is_over else job_defaults.record_actions(observed, job, operator.job_defaults)
     return ReconcileResult(
         actions=(*retention, *adoption.adoptions(observed), *removals, *recording, *decision.actions),
         status=status,
@@ -101,9 +110,26 @@ def _retention(observed: Observed, job: GVMTrainingJob, operator: Operator) -> l
     """
     if (owners := _owners_after_retaining(observed, job)) is None:
         return []
-    annotations = manifests.reader_annotation(operator.job_defaults.applied_to(job), cluster_site(job, operator.images))
+    annotations = _reader_annotation(job, operator)
     metadata = {"ownerReferences": owners or None, "labels": {INSTANCE_LABEL: None}, "annotations": annotations}
     return [Patch(kind="PersistentVolumeClaim", name=names.run_claim(job.metadata.name), change={"metadata": metadata})]
+
+
+def _reader_update(observed: Observed, job: GVMTrainingJob, operator: Operator) -> list[Action]:
+    """Keep a retained claim's note on how to mount it current. Placement only changes while the job has no pods."""
+    claim = kept_claim.claim_of(observed, job)
+    if claim is None or claim["metadata"].get("ownerReferences") or observed.status.phase == "Running":
+        return []
+    annotations = _reader_annotation(job, operator)
+    if annotations.items() <= claim["metadata"].get("annotations", {}).items():
+        return []
+    return [
+        Patch(kind=claim["kind"], name=claim["metadata"]["name"], change={"metadata": {"annotations": annotations}})
+    ]
+
+
+def _reader_annotation(job: GVMTrainingJob, operator: Operator) -> dict[str, str]:
+    return manifests.reader_annotation(operator.job_defaults.applied_to(job), cluster_site(job, operator.images))
 
 
 def _owners_after_retaining(observed: Observed, job: GVMTrainingJob) -> list[Manifest] | None:
@@ -128,6 +154,8 @@ def _decide(observed: Observed, acceptance: Acceptance, operator: Operator, toke
             return _refuse(observed, acceptance)
         if message := objection(operator.job_defaults.applied_to(acceptance.job), operator.credentials):
             return _refuse(observed, Acceptance(job=None, reason=OPERATOR_NAMESPACE, message=message))
+    if acceptance.job is not None and (held := job_defaults.refusal(observed, operator.job_defaults_problem)):
+        return _refuse(observed, held)
     if operator.requires_queue and (unqueued := queueing.refusal_without_queue(observed)) is not None:
         return _refuse(observed, unqueued)
     problem = queueing.problem(observed, serves_queues=operator.serves_queues)

@@ -9,7 +9,7 @@ from typing import Any
 
 from gvm_api import names
 from gvm_api.spec import KIND
-from gvm_operator.children.labels import JOB_LABEL, MANAGED_BY, UID_LABEL
+from gvm_operator.children.labels import JOB_LABEL, MANAGED_BY, READER_ANNOTATION, UID_LABEL
 from gvm_operator.decision.observed import attempt_of, job_uid_in
 
 Manifest = dict[str, Any]
@@ -21,6 +21,7 @@ _ObjectKey = tuple[str, str]
 _SPEC_KEPT = {
     "Deployment": ("replicas",),
     "Job": ("completions", "suspend", "activeDeadlineSeconds"),
+    "PersistentVolumeClaim": ("accessModes", "resources", "storageClassName"),
     "Pod": ("nodeName",),
     "Workload": ("priorityClassRef", "priority"),
 }
@@ -162,6 +163,8 @@ def _version(manifest: Manifest) -> int:
 def _trim_manifest(manifest: Manifest) -> Manifest:
     kind = manifest["kind"]
     metadata = {key: value for key, value in manifest["metadata"].items() if key not in _METADATA_DROPPED}
+    if reader := (manifest["metadata"].get("annotations") or {}).get(READER_ANNOTATION):
+        metadata["annotations"] = {READER_ANNOTATION: reader}
     full_spec = manifest.get("spec") or {}
     spec = {key: full_spec[key] for key in _SPEC_KEPT.get(kind, ()) if key in full_spec}
     if kind == "Deployment" and "template" in full_spec:  # of which only images and affinity matter

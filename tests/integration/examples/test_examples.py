@@ -17,8 +17,8 @@ from gvm_cli.main import app
 ROOT = Path(__file__).parents[3]
 EXAMPLES = [*sorted((ROOT / "examples").glob("*.yaml")), *sorted((ROOT / "examples/paper").glob("*/*.yaml"))]
 NAMES = [path.relative_to(ROOT / "examples").with_suffix("").as_posix() for path in EXAMPLES]
-FOR_CLUSTERS = [path for path in EXAMPLES if path.stem not in ("reasoning", "reverse")]
-"""These two are for `gvm run`, and leave out what only a cluster needs."""
+FOR_CLUSTERS = [path for path in EXAMPLES if path.stem != "reasoning"]
+"""That one is for `gvm run`, and leaves out what only a cluster needs."""
 
 
 def spec_of(name: str) -> JobSpec:

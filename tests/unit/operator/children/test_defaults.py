@@ -54,6 +54,17 @@ def test_all_pods_and_the_claim_get_the_defaults_but_not_the_job_file(render):
     assert children["a-job"] == render({"jobDefaults": None})["a-job"]
 
 
+def test_an_overridden_variable_comes_before_those_that_refer_to_it_and_after_those_that_it_needs(render):
+    defaults = [{"name": "ROOT", "value": "/cache"}, {"name": "HF_HOME", "value": "$(ROOT)"}]
+    own = [
+        {"name": "DISK", "value": "/d"},
+        {"name": "ROOT", "value": "$(DISK)"},
+        {"name": "MINE", "value": "$(HF_HOME)"},
+    ]
+    pod, _ = pod_and_variables(render({"jobDefaults": {"env": defaults}}, allocator={"env": own})["a-allocator"])
+    assert pod["containers"][0]["env"][-4:] == [*own[:2], defaults[1], own[2]]
+
+
 def test_the_settings_of_a_job_win(render):
     learner = {
         "tolerations": [{"key": "gpu", "value": "h100"}],

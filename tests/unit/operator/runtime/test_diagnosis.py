@@ -108,3 +108,23 @@ def test_an_operator_that_may_not_read_nodes_still_names_the_node(cluster, opera
     cluster.fault = forbid_nodes
     operator.run(1)
     assert cluster.status()["message"] == "0/1 learner pods are running, starting on node n1"
+
+
+@pytest.mark.parametrize(
+    ("cause", "field", "value"),
+    [
+        ("NodePath only supports ReadWriteOnce", "accessModes", ["ReadWriteOnce"]),
+        ('storageclass.storage.k8s.io "fsat" not found', "storageClassName", "fast"),
+    ],
+)
+def test_the_remedy_for_unsupported_storage_gives_a_claim_that_fits(cluster, operator, make_job, cause, field, value):
+    wait_for_claim(cluster, operator, make_job, "ProvisioningFailed", cause)
+    operator.run(40)
+    for advice in (f"set spec.storage.{field}", "delete this claim and any job that uses it"):
+        assert advice in cluster.status()["message"]
+    cluster.delete("PersistentVolumeClaim", "default", "a-run")
+    cluster.delete("GVMTrainingJob", "default", "a")
+    cluster.stuck.clear()
+    cluster.step(2)
+    start(cluster, operator, make_job, storage={field: value})
+    assert cluster.get("PersistentVolumeClaim", "default", "a-run")["spec"][field] == value

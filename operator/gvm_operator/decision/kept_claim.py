@@ -1,0 +1,52 @@
+"""What a job gets from a claim that exists already, whatever its `storage` asks for. Pure."""
+
+import re
+from collections.abc import Iterator
+
+from gvm_api import names
+from gvm_api.errors import SpecWarning
+from gvm_api.spec import GVMTrainingJob
+from gvm_operator.decision.observed import Manifest, Observed, is_leaving
+
+_UNITS = {unit: 1000.0**power for power, unit in enumerate([*"num", "", *"kMGTPE"], -3)}
+_UNITS |= {f"{unit}i": 1024.0**power for power, unit in enumerate("KMGTPE", 1)}
+
+
+def claim_of(observed: Observed, job: GVMTrainingJob) -> Manifest | None:
+    """The claim that was created for a job of this name, if it exists and this job uses it."""
+    claim, storage = observed.child("PersistentVolumeClaim", names.run_claim(job.metadata.name)), job.spec.storage
+    return None if claim is None or is_leaving(claim) or storage.existing_claim or storage.volume else claim
+
+
+def access_modes(observed: Observed, job: GVMTrainingJob) -> list[str]:
+    """Those of the job's claim, as far as a job can name them. Empty if it has none yet."""
+    modes = (claim_of(observed, job) or {}).get("spec", {}).get("accessModes", ())
+    return [mode for mode in modes if mode in ("ReadWriteOnce", "ReadWriteMany")]
+
+
+def unapplied_settings(observed: Observed, job: GVMTrainingJob) -> Iterator[str]:
+    """A warning for each field of `storage` that the claim does not follow."""
+    if (claim := claim_of(observed, job)) is None:
+        return
+    storage, spec, name = job.spec.storage, claim.get("spec", {}), claim["metadata"]["name"]
+
+    def warning(field: str, wanted: str, actual: str, fix: str = "for a new claim, give the job another name") -> str:
+        return SpecWarning(f"spec.storage.{field}", f"{wanted} was not applied, because claim {name} has {actual}", fix)
+
+    size = spec.get("resources", {}).get("requests", {}).get("storage", storage.size)
+    # A claim that has grown since its job was created was enlarged on purpose.
+    is_older = claim["metadata"].get("creationTimestamp", "") < observed.job["metadata"].get("creationTimestamp", "")
+    if _num_bytes(size) < _num_bytes(storage.size):
+        yield warning("size", storage.size, size, f"raise its request with kubectl edit pvc {name}")
+    elif is_older and _num_bytes(size) > _num_bytes(storage.size):
+        yield warning("size", storage.size, size)
+    if storage.storage_class_name and storage.storage_class_name != spec.get("storageClassName"):
+        yield warning("storageClassName", storage.storage_class_name, spec.get("storageClassName") or "none")
+    if (modes := spec.get("accessModes")) and not set(storage.access_modes) <= set(modes):
+        yield warning("accessModes", ", ".join(storage.access_modes), ", ".join(modes))
+
+
+def _num_bytes(quantity: str) -> float:
+    """The API server rewrites quantities, such as 1024Gi to 1Ti."""
+    number = re.sub("[A-Za-z]+$", "", quantity)
+    return round(float(number) * _UNITS[quantity.removeprefix(number)], 0)

@@ -1,0 +1,98 @@
+"""Jobs that follow another on its claim, and clusters whose defaults or nodes change in between."""
+
+import json
+
+import pytest
+
+from gvm_api import env
+from gvm_cli.records import kubectl
+from gvm_cli.records.job_files import JobFiles
+
+CLAIM = "PersistentVolumeClaim"
+
+
+def container(name, state):
+    return [{"name": name, "image": "x", "imageID": "", "ready": False, "restartCount": 0, "state": state}]
+
+
+def test_defaults_choose_access_modes_and_invalid_ones_only_hold_new_jobs(bench, start_operator):
+    valid = '{"accessModes": ["ReadWriteOnce"]}'
+    operator = start_operator(JOB_DEFAULTS=valid)
+    bench.apply("a")
+    bench.run_all("a")
+    operator.stop()
+
+    operator = start_operator(JOB_DEFAULTS='{"volumes": [{"name": "c", "persistentVolumeclaim": {}}]}')
+    bench.apply("b", spec={"storage": {"accessModes": ["ReadWriteMany"]}})
+    assert "persistentVolumeclaim" in bench.until_condition("b", "Accepted", reason="InvalidJobDefaults")["message"]
+    bench.end_learner("a", exit_code=0, message=env.SUCCEEDED + '{"phase": "Succeeded"}')
+    bench.until_phase("a", "Succeeded")
+    assert not bench.children("b")
+    operator.stop()
+
+    start_operator(JOB_DEFAULTS=valid)
+    bench.until_condition("b", "Accepted", status="True")
+    modes = [bench.cluster.get(CLAIM, bench.namespace, f"{name}-run")["spec"]["accessModes"] for name in "ab"]
+    assert modes == [["ReadWriteOnce"], ["ReadWriteMany"]]
+    bench.patch("b", {"storage": {"accessModes": None}})  # as kubectl replace does to a job of an earlier release
+    assert bench.is_refused("b", {"storage": {"accessModes": ["ReadWriteOnce"]}}, naming="use another name")
+
+
+def test_the_status_says_where_a_run_resumes_and_what_its_claim_lacks(bench, operator, wait):
+    bench.apply("a", spec={"storage": {"claimRetentionPolicy": "Retain"}})
+    bench.run_all("a")
+    (pod,) = bench.live_pods("a", "learner")
+    bench.hold(name := pod["metadata"]["name"])
+    bench.patch("a", {"suspend": True})
+    wait(lambda: "deletionTimestamp" in bench.cluster.get("Pod", bench.namespace, name)["metadata"])
+    end = {"exitCode": 1, "message": f"{env.STOPPED}resume after iteration 4"}
+    bench.set_pod(pod, phase="Failed", containerStatuses=container("learner", {"terminated": end}))
+    bench.release(name)
+    wait(lambda: bench.status("a")["message"] == "all pods are gone; the run will resume after iteration 4")
+    assert bench.status("a")["progress"]["iteration"] == 4
+
+    bench.kubectl("delete", "gvmjob", "a")
+    wait(lambda: bench.children("a") == [f"{CLAIM}/a-run"])
+    bench.apply("a", spec={"storage": {"size": "500Gi"}})
+    assert (
+        "500Gi was not applied, because claim a-run has 100Gi"
+        in bench.until_condition("a", "Accepted", status="True")["message"]
+    )
+    bench.wait_for_pods("a", "learner", 1)
+    resumed = {"iteration": 4, "changes": "after iteration 4: algorithm.name raftpp → grpo"}
+    result = {"phase": "Succeeded", "iteration": 6, "step": 6, "resumed": resumed, "evalReward": {"mean": 8 / 65}}
+    bench.end_learner("a", exit_code=0, message=env.SUCCEEDED + json.dumps(result))
+    progress = bench.until_phase("a", "Succeeded")["progress"]
+    assert (progress["resumed"], progress["evalReward"]) == (resumed, {"mean": 0.1231})
+
+
+@pytest.mark.parametrize(
+    ("outdated", "pool"),
+    [({"nodeSelector": {"pool": "old"}}, {"pool": "new"}), ({"serviceAccountName": "gone"}, None)],
+    ids=["today's pool", "any node"],
+)
+def test_a_reader_starts_after_the_defaults_have_changed(bench, start_operator, wait, monkeypatch, outdated, pool):
+    operator = start_operator(JOB_DEFAULTS=json.dumps(outdated))
+    bench.apply("a", spec={"storage": {"existingClaim": "elsewhere"}, "runPolicy": {"startupDeadlineSeconds": 1}})
+    bench.until_phase("a", "Failed")
+    operator.stop()
+    start_operator(JOB_DEFAULTS='{"nodeSelector": {"pool": "new"}}')
+
+    def answer(call, *arguments, **options):
+        """The scheduler's and the kubelet's part: only a pod that selects `pool` runs."""
+        output = real_call(call, *arguments, **options)
+        if arguments[:2] != ("get", "pod"):
+            return output
+        pod = json.loads(output)
+        pod["status"] = {"conditions": [{"status": "False", "reason": "Unschedulable", "message": "no node matches"}]}
+        if pod["spec"].get("nodeSelector") == pool:
+            pod["status"] = {"containerStatuses": container("allocator", {"running": {}})}
+        return json.dumps(pod)
+
+    real_call = kubectl.Kubectl.call
+    monkeypatch.setattr(kubectl.Kubectl, "call", answer)
+    monkeypatch.setattr(kubectl, "_QUIET_SECONDS", 0)
+    with JobFiles("a", bench.namespace) as files:
+        reader = bench.cluster.get("Pod", bench.namespace, files._start_reader())
+        assert reader["spec"].get("nodeSelector") == pool
+    wait(lambda: bench.kubectl("get", "gvmjobs,pods", "-o", "name").count("\n") == 1, what="only the job is left")

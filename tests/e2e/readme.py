@@ -1,0 +1,88 @@
+"""The README's job, shortened, on storage that only offers ReadWriteOnce, and a second experiment on its claim.
+
+Its data comes from the images. Its model is uploaded, because the pods may not reach the hub.
+"""
+
+import json
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+
+import yaml
+from harness import NAMESPACE, ROOT, START_SECONDS, Manifest, apply, gvm, has_ended, kubectl, run, status, step, until
+from huggingface_hub import snapshot_download
+
+NAME, ITERATIONS, SFT_STEPS = "reasoning", 2, 2
+ONLY_READ_WRITE_ONCE = f"""
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata: {{name: {NAMESPACE}}}
+spec:
+  matchConstraints:
+    namespaceSelector: {{matchLabels: {{kubernetes.io/metadata.name: {NAMESPACE}}}}}
+    resourceRules: [{{apiGroups: [""], apiVersions: [v1], operations: [CREATE], resources: [persistentvolumeclaims]}}]
+  validations:
+  - expression: "!object.metadata.name.startsWith('{NAME}-') || object.spec.accessModes == ['ReadWriteOnce']"
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata: {{name: {NAMESPACE}}}
+spec: {{policyName: {NAMESPACE}, validationActions: [Deny]}}
+"""
+
+
+def readme(report: Manifest, folder: Path) -> None:
+    """One apply trains within the job's own memory, and the model outlives the job and its corrected successor."""
+    job = shortened(folder)
+    with like_kind(), step("the README's job", report):
+        (folder / "job.yaml").write_text(yaml.safe_dump(job))
+        gvm("upload", "job.yaml", folder=folder)
+        final = run_and_delete(job, folder)
+        assert (final["phase"], final["restarts"]) == ("Succeeded", 0), final
+        assert (final["progress"]["iteration"], final["progress"]["sft"]["step"]) == (ITERATIONS, SFT_STEPS), final
+    rate = job["spec"]["learner"]["learningRate"]
+    with step("a changed job on its claim", report):
+        job["spec"]["learner"]["learningRate"] = rate / 2
+        final = run_and_delete(job, folder)
+        assert (final["phase"], f"its claim {NAME}-run" in final["message"]) == ("Failed", True), final
+    gvm("export", NAME, "model", folder=folder)
+    card = (folder / "model/README.md").read_text()
+    assert (f"Learning rate: {rate:g}," in card, "- SFT: " in card) == (True, True), card
+    kubectl("delete", "pvc", f"{NAME}-run", f"{NAME}-model", "--timeout=120s")
+
+
+def shortened(folder: Path) -> Manifest:
+    """The example with its own storage and memory. Its model is downloaded into `folder`."""
+    job: Manifest = yaml.safe_load((ROOT / f"examples/{NAME}.yaml").read_text())
+    spec, patterns = job["spec"], ["*.json", "*.txt", "*.safetensors"]
+    snapshot_download(spec["model"]["path"], local_dir=folder / "task/policy", allow_patterns=patterns)
+    spec["model"]["path"] = "task/policy"
+    spec["code"] = {"path": "task", "volume": {"persistentVolumeClaim": {"claimName": f"{NAME}-model"}}}
+    spec["sft"]["steps"], spec["algorithm"]["maxIterations"] = SFT_STEPS, ITERATIONS
+    spec["evaluation"]["datasets"][0]["limit"] = 16
+    for role in ("rollout", "learner", "allocator"):  # the namespace's default is a whole core each
+        spec.setdefault(role, {}).setdefault("resources", {}).setdefault("requests", {})["cpu"] = "100m"
+    return job
+
+
+@contextmanager
+def like_kind() -> Iterator[None]:
+    """Limit the default class to ReadWriteOnce for this job's claims. The other scenarios need ReadWriteMany."""
+    spec = {"accessModes": ["ReadWriteMany"], "resources": {"requests": {"storage": "1Gi"}}}
+    claim = {"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": f"{NAME}-shared"}, "spec": spec}
+    create = ("kubectl", "create", "-n", NAMESPACE, "--dry-run=server", "-f", "-")
+    run("kubectl", "apply", "-f", "-", stdin=ONLY_READ_WRITE_ONCE)
+    try:
+        until(lambda: not run(*create, stdin=json.dumps(claim), check=False), 60, "ReadWriteMany to be refused")
+        yield
+    finally:
+        run("kubectl", "delete", "-f", "-", stdin=ONLY_READ_WRITE_ONCE)
+
+
+def run_and_delete(job: Manifest, folder: Path) -> Manifest:
+    """The job's final status."""
+    apply(job, folder)
+    until(lambda: has_ended(NAME), 2 * START_SECONDS, "the end")
+    final = status(NAME)
+    kubectl("delete", "gvmjob", NAME, "--cascade=foreground", "--timeout=120s")
+    return final
