@@ -10,8 +10,9 @@ from gvm_cli.init.answer_form import IN_A_BOX, as_fallback, exact_form, math_for
 from gvm_cli.init.correction import correct_reward_plan
 from gvm_cli.init.plan import DataPlan, RewardPlan
 from gvm_trainer.dry_run.task.answer_kinds import AnswerKind
+from gvm_trainer.dry_run.task.form_requests import recurring_sentence
 from gvm_trainer.dry_run.task.forms import BARE
-from gvm_trainer.dry_run.task.sample import TaskRow
+from gvm_trainer.dry_run.task.sample import Task, TaskRow
 from gvm_trainer.prompts.cells import ITEMS
 from gvm_trainer.rewards.built_in import references
 from gvm_trainer.rewards.exact import comparable, expected_texts
@@ -51,9 +52,12 @@ def built_in_reward(option: str, data: DataPlan, can_be_told: Callable[[str], bo
         notes.append(f"Prompts ask for {' or '.join(examples)}.")
     elif rows:
         notes.append("It is unknown which form of the answer the prompts ask for, if any.")
-    if instruction and data.task and data.task.unclear_request:
+    unread = _unread_sentence(data.task) if data.task and instruction and reward_type == "exact" else ""
+    if unread or (instruction and data.task and data.task.unclear_request):
         instruction = as_fallback(instruction)
-    plan = RewardPlan(type=reward_type, pattern=pattern, instruction=instruction, ignore=ignore, note=why)
+    plan = RewardPlan(
+        type=reward_type, pattern=pattern, instruction=instruction, ignore=ignore, unread_sentence=unread, note=why
+    )
     if data.task and not option:
         plan = correct_reward_plan(plan, data.task)
     if instruction:
@@ -65,6 +69,16 @@ def built_in_reward(option: str, data: DataPlan, can_be_told: Callable[[str], bo
     notes.insert(0, f"The reward is {plan.type}{plan.note}.")
     are_objects = bool(rows) and all(isinstance(row.problem.answer, dict) for row in rows)
     return replace(plan, accepts=not are_objects, note=" ".join([*notes, *[_OTHERWISE] * (not option)]))
+
+
+def _unread_sentence(task: Task) -> str:
+    """A sentence that most questions share, unless their form is known, is a label, or has a warning already."""
+    is_settled = task.labels or task.unclear_request or requested_forms(task.rows)
+    return "" if is_settled else recurring_sentence([_question(row) for row in task.rows])
+
+
+def _question(row: TaskRow) -> str:
+    return "\n".join(message["content"] for message in row.messages if message["role"] == "user")
 
 
 def _justified_type(rows: Sequence[TaskRow], column: str) -> tuple[str, str]:

@@ -4,6 +4,7 @@ from collections.abc import Iterator
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
+from gvm_api.errors import SpecWarning
 from gvm_api.spec import JobSpec
 from gvm_api.spec.reward import RewardPart
 from gvm_cli.init.plan import RewardPlan
@@ -37,6 +38,9 @@ def check_new_job(
     yield from verdict_findings(spec.reward, {part.name: _judge_in_process(example, part) if usable else judged})
     yield from (Finding("shown", remark) for remark in alternatives_remarks(task, [part]))
     yield from map(Finding.of, task_warnings(task, [part]))
+    if sentence := reward.unread_sentence:
+        doubt = f"cannot tell which form of the answer the prompts ask for, if any, with {sentence!r:.160}"
+        yield Finding.of(SpecWarning("spec.reward", doubt, "if it asks for one, set reward.pattern"))
 
 
 def _prompt_findings(

@@ -73,6 +73,8 @@ class RewardPlan:
     """`acceptThreshold`, if its default would accept wrong responses."""
     instruction: str = ""
     """Tells the model how to answer."""
+    unread_sentence: str = ""
+    """A sentence of most rows that might ask for another form than the instruction, which the reward would reject."""
     is_graded: bool = False
     """Whether it gave values other than 0 and 1."""
     accepts: bool | None = True

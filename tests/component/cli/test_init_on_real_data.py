@@ -248,9 +248,6 @@ def test_a_few_programs_among_mathematics_get_a_warning():
             asked("Put your answer in bold.", CITIES),
             "cannot tell which form of the answer the prompts ask for with 'Put",
         ),
-        (asked("Hãy giải thích rồi ghi dòng cuối là Đáp án: tên thành phố.", CITIES), "cannot tell which form"),
-        (asked("Kirjoita viimeiselle riville Vastaus: luku.", NUMBERS), "cannot tell which form"),
-        (simple("พัสดุ # ไปที่ไหน เขียนบรรทัดสุดท้ายว่า คำตอบ: ชื่อเมือง", CITIES), "cannot tell which form"),
         *(
             (simple("Translate line #.", [text.replace("@", city) for city in CITIES]), "0 to any other wording")
             for text in (
@@ -359,8 +356,17 @@ def test_good_data_gets_no_warning(rows):
     assert new_job(rows)[1].stderr == ""
 
 
-def test_the_instruction_does_not_contradict_a_request_that_is_not_understood():
-    spec, _ = new_job(asked("Kirjoita viimeiselle riville Vastaus: kaupunki.", CITIES))
+@pytest.mark.parametrize(
+    "rows",
+    [
+        asked("Hãy giải thích rồi ghi dòng cuối là Đáp án: tên thành phố.", CITIES),
+        asked("Kirjoita kaupunki viimeiselle riville sulkuihin.", CITIES),
+        simple("พัสดุ # ไปที่ไหน เขียนบรรทัดสุดท้ายว่า คำตอบ: ชื่อเมือง", CITIES),
+    ],
+)
+def test_a_request_that_is_not_understood_is_quoted_and_not_contradicted(rows):
+    spec, result = new_job(rows)
+    assert "cannot tell which form" in result.stderr
     assert spec.dataset.system_prompt.startswith("Unless the question asks for another form, reply")
 
 

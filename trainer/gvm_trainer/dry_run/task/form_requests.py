@@ -58,7 +58,8 @@ _ABOUT_FORM = re.compile(
 )
 _MARKUP = re.compile(r"(?<![\w}^])[<{\[#*`|~@](?![\s\d=-])|[【「『《〈〔]|=>|->")
 """It only describes a form if its sentence also names the answer."""
-_FEW_WORDS_IN_BYTES = 20
+_WITHOUT_FULL_STOPS = re.compile(r"[\u0e00-\u0eff]{7}")
+"""A few words of Thai or Lao."""
 _ABOUT_RESPONSE = re.compile(r"(?i)\b(?:answer|respon[ds]e?|reply|output|result|your|put|line|write)\b")
 _SHARE_IF_NAMED, _SHARE_OTHERWISE = 0.02, 0.1
 
@@ -90,32 +91,17 @@ def requested_form(prompt: str, recurring: Collection[Form]) -> Form | None:
     return named or next(reversed(forms), BARE if _ALONE.search(prompt) else None)
 
 
-def unclear_request(prompts: Sequence[str], recurring: Collection[Form], answers: Collection[str]) -> str:
+def unclear_request(prompts: Sequence[str], recurring: Collection[Form]) -> str:
     """A recurring sentence that may be about the form of the response, in prompts that show none. Otherwise empty."""
-    forms = [requested_form(prompt, recurring) for prompt in prompts]
-    counts = _count_sentences([prompt for prompt, form in zip(prompts, forms, strict=True) if form in (None, BARE)])
+    counts = _count_sentences([prompt for prompt in prompts if requested_form(prompt, recurring) in (None, BARE)])
     least = min(len(prompts), max(2, _SHARE_OTHERWISE * len(prompts)))
-    requests = (
-        sentence
-        for sentence, count in counts.most_common()
-        if count >= least
-        and (_describes_form(sentence) or (count > 1 and None in forms and _shows_label(sentence, answers)))
-    )
-    return next(requests, "")
+    return next((text for text, count in counts.most_common() if count >= least and _describes_form(text)), "")
 
 
 def _describes_form(sentence: str) -> bool:
     if _ABOUT_FORM.search(sentence) and _ABOUT_RESPONSE.search(sentence):
         return True
     return bool(_MARKUP.search(sentence) and _ANSWER_WORD.search(sentence)) and len(re.findall(_ANY_WORD, sentence)) > 3
-
-
-def _shows_label(sentence: str, answers: Collection[str]) -> bool:
-    """Whether a statement in any language has a late colon, which does not introduce a list or the possible answers."""
-    parts = re.fullmatch(r"(.+)(?:: |：)([^,，、?？]+)", sentence)
-    if parts is None or not _is_long(parts[1]):
-        return False
-    return sum(answer.casefold() in parts[2].casefold() for answer in answers if len(answer) > 1) < 2
 
 
 def recurring_sentence(prompts: Sequence[str]) -> str:
@@ -131,18 +117,13 @@ def recurring_sentence(prompts: Sequence[str]) -> str:
 
 
 def _count_sentences(prompts: Sequence[str]) -> Counter[str]:
-    """How many prompts have each sentence. Their common end counts as one, because Thai, say, has no full stops."""
+    """How many prompts have each sentence. In a script without full stops, their common end counts as one."""
     counts = Counter(sentence for prompt in prompts for sentence in dict.fromkeys(_sentences(prompt)))
     end = os.path.commonprefix([prompt.rstrip()[::-1] for prompt in prompts])[::-1]  # noqa: RUF071 (no paths)
     last = _sentences(end)[-1]
-    if _is_long(last) and last[-1] not in ".?!":
+    if _WITHOUT_FULL_STOPS.search(last):
         counts[last] = len(prompts)
     return counts
-
-
-def _is_long(text: str) -> bool:
-    """Whether it is more than a heading such as "Note". Bytes are more alike across scripts than characters."""
-    return len(text.encode(errors="replace")) > _FEW_WORDS_IN_BYTES
 
 
 def _sentences(prompt: str) -> list[str]:

@@ -82,9 +82,8 @@ class Task:
     @cached_property
     def unclear_request(self) -> str:
         """A sentence of the rows, or else of the job's templates, that may ask for a form that is not recognised."""
-        answers = {row.final for row in self.rows}
-        in_rows = unclear_request(self.written, self.forms, answers)
-        return in_rows or unclear_request([row.text for row in self.rows], self.forms, answers)
+        in_rows = unclear_request(self.written, self.forms)
+        return in_rows or unclear_request([row.text for row in self.rows], self.forms)
 
     @cached_property
     def repeats(self) -> Repeats:
