@@ -35,6 +35,7 @@ USER = {"role": "user", "content": "3+4? Use <think>"}
 STOPS = ["</answer>", "\nQ:"]
 FINISHED = [f"Add.\n</think>\n7{END}", f" It is 7 , é ≤ .\n{END}", f"<think>a</think><|im_start|>7{END}", END]
 FINISHED += ["<answer>7</answer>", "7\nQ:", "7;"]  # the last as with rollout.stopTokenIds
+FINISHED += [f"<|channel|>final<|message|>7{END}"]
 CUT_OFF = "Add ≤"
 
 
@@ -80,13 +81,14 @@ FORMS = {
     },
     "SentencePiece text": Form("3+4=", tokenizer=sentence_piece),
     "SentencePiece chat": Form([USER], tokenizer=sentence_piece),
+    "channels": Form([USER], tokenizer=lambda text: tokenizer_with(text, ("<|channel|>", "<|message|>", END))),
     "response template": Form([USER], "qwen3", tokenizer=lambda name: add_response_schema(tokenizer_with(name))),
 }
 
 
 @pytest.fixture(scope="module")
 def reward(tmp_path_factory):
-    """A reward whose parts write down their calls: one for each scope."""
+    """A reward whose functions write down their calls: one for each scope."""
     folder = tmp_path_factory.mktemp("spy")
     (folder / "trl_spy.py").write_text(SPY)
     function = {"type": "python", "function": "trl_spy:spy", "signature": "trl"}
@@ -94,7 +96,14 @@ def reward(tmp_path_factory):
         function | {"name": scope, "scope": scope, "arguments": {"file": str(folder / scope)}}
         for scope in ("response", "group")
     ]
-    spec = RewardSpec.model_validate({"parts": parts, "acceptBy": "response", "workers": 1, "timeoutSeconds": 600})
+    spec = RewardSpec.model_validate(
+        {
+            "parts": [*parts, {"name": "right", "type": "exact"}],
+            "acceptBy": "response",
+            "workers": 1,
+            "timeoutSeconds": 600,
+        }
+    )
     with pytest.MonkeyPatch.context() as patch:
         patch.syspath_prepend(folder)
         with Verifier(spec) as verifier:
@@ -143,7 +152,7 @@ async def our_calls(folder, tokenizer, row, sampled, reward):
             policy_version=0,
         )
 
-    files = [Path(part.arguments["file"]) for part in spec.reward.parts]
+    files = [Path(part.arguments["file"]) for part in spec.reward.parts if part.function]
     for file in files:
         file.write_text("")
     (prompt,), text = load_prompts(spec, tokenizer)[0].prompts, ResponseText(tokenizer, spec.reward, STOPS)

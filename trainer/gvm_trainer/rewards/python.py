@@ -169,9 +169,9 @@ class PythonReward:
         frame = context.frame
         if self._include_thinking is not None:  # the job, and not the tokenizer, says what the content is
             context = replace(context, frame=frame._replace(trl_message=None))
-        return Response(
-            self._visible_text(text if frame.trl_text is None else frame.trl_text, context), answer, context
-        )
+        if frame.trl_text is None or self._include_thinking is False:
+            return Response(self._visible_text(text, context), answer, context)
+        return Response(frame.trl_text, answer, context)
 
     def _visible_text(self, text: str, context: Context) -> str:
         return thinking.reply(context.frame.opened + text) or "" if self._include_thinking is False else text

@@ -57,6 +57,9 @@ class ResponseText:
             tags.update(thinking.CHANNEL_MARKS)
         self._shown = {n: text for n, text in special.items() if text in tags or not reward.skip_special_tokens}
         self._removed = {n: text for n, text in special.items() if n not in self._shown}
+        self._channel_marks = [
+            n for n, text in self._shown.items() if text in thinking.CHANNEL_MARKS and reward.skip_special_tokens
+        ]
         self._bytes = TokenBytes.of(tokenizer, self._shown | dict.fromkeys(self._removed, ""))
 
     def read(self, prompt: Prompt, token_ids: Sequence[int] | TokenIds, *, is_cut_off: bool) -> tuple[str, Frame]:
@@ -72,7 +75,7 @@ class ResponseText:
             as_in_trl = self._decode_alone(written if int(token_ids[-1]) in self._shown else token_ids)
             frame = frame._replace(
                 trl_text=None if as_in_trl == text else opening.by_template + as_in_trl,
-                trl_message=self._parse(prompt, token_ids) if self._parses and prompt.messages else None,
+                trl_message=self._parse(prompt, token_ids) if self._parses else None,
             )
         return opening.by_template + text, frame
 
@@ -87,11 +90,15 @@ class ResponseText:
 
     def _decode_alone(self, token_ids: TokenIds) -> str:
         """Without the prompt, like TRL. SentencePiece then drops a leading space, and half a character is U+FFFD."""
+        if self._channel_marks:  # they are only shown for the sake of another part
+            token_ids = token_ids[~np.isin(token_ids, self._channel_marks)]
         if self._bytes is not None and not self._tokenizer.clean_up_tokenization_spaces:
             return self._bytes.decode(token_ids)
         return str(self._tokenizer.decode([number for number in token_ids.tolist() if number not in self._removed]))
 
     def _parse(self, prompt: Prompt, token_ids: TokenIds) -> dict[str, Any] | None:
+        if not prompt.messages or prompt.messages[-1]["role"] == "assistant":  # the message would include a prefill
+            return None
         from trl.chat_template_utils import parse_response  # few tokenizers need it, and importing it takes seconds
 
         try:
