@@ -3,19 +3,21 @@ which a half fails while the other is at work.
 """
 
 import asyncio
+import shutil
 from collections.abc import Callable, Coroutine, Sequence
 from contextlib import nullcontext
 from functools import partial
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any, cast
-from unittest.mock import MagicMock
+from unittest.mock import AsyncMock, MagicMock
 
 import pytest
 from drawn_samples import rollout_of
 
 from gvm_api.iteration import EvaluationScore, Synced
-from gvm_api.spec import JobSpec
+from gvm_api.spec import JobSpec, ModelSpec
+from gvm_host.model_fingerprint import describe_model
 from gvm_trainer.checkpointing import Checkpointer
 from gvm_trainer.loop import TrainingLoop
 from gvm_trainer.process.termination import InvalidInputError
@@ -218,3 +220,18 @@ def test_a_run_whose_data_changed_is_not_resumed(checksum: str, num_prompts: int
     }
     with pytest.raises(InvalidInputError, match=r"^spec\.dataset\.path: the prompts of 'd' are not those with which"):
         asyncio.run(Checkpointer(**parts).restore())
+
+
+@pytest.mark.parametrize(("final", "is_unchanged"), [("arithmetic", True), ("sorting", False)])
+def test_a_run_that_ends_with_its_initial_weights_says_so(tmp_path: Path, final: str, is_unchanged: bool) -> None:
+    examples, warnings = Path(__file__).parents[3] / "examples", []
+    shutil.copytree(examples / final / "policy", tmp_path / "checkpoints/final")
+    parts = dict.fromkeys(Checkpointer.__dataclass_fields__) | {
+        "run_dir": tmp_path,
+        "inputs": SimpleNamespace(model=describe_model(ModelSpec(path=str(examples / "arithmetic/policy")))),
+        "saving": AsyncMock(),
+        "collective": AsyncMock(engine=SimpleNamespace(num_updates=2)),
+        "reporter": SimpleNamespace(warn=warnings.append),
+    }
+    asyncio.run(Checkpointer(**parts).save_final(1))
+    assert [warning.partition(":")[0] for warning in warnings] == ["the model is unchanged"] * is_unchanged

@@ -12,7 +12,7 @@ from gvm_api.spec import LoraSpec, ModelSpec
 from gvm_host.model_source import locate
 from gvm_trainer.engine.model.adapter import add_adapter, weights
 from gvm_trainer.engine.model.pretrained import load_pretrained
-from gvm_trainer.engine.model.starting_adapter import StartingAdapter
+from gvm_trainer.engine.model.starting_adapter import StartingAdapter, check_adapter
 
 POLICY = str(Path(__file__).parents[5] / "examples/arithmetic/policy")
 IDS = torch.tensor([[3, 4, 5, 6, 7]])
@@ -46,6 +46,7 @@ def test_the_policy_starts_as_peft_s_model(tmp_path: Path, models, kind, config,
     model = load(locate(ModelSpec(path=str(tmp_path))).weights)
     before = model(IDS).logits
 
+    check_adapter(str(tmp_path))
     adapter = StartingAdapter.read(str(tmp_path), model)
     adapter.merge_into(model) if lora is None else adapter.add_to(model, lora)
 
