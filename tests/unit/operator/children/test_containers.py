@@ -8,6 +8,7 @@ from typing import Any
 import pytest
 from cluster_in_memory import new_job
 
+from gvm_api import env
 from gvm_api.load import validate_job
 from gvm_api.spec import GVMTrainingJob
 from gvm_operator.children import containers
@@ -50,6 +51,28 @@ def test_a_server_runs_our_launcher_or_in_an_earlier_image_vllm(monkeypatch, has
     exec(command[2], {})
 
     assert (command[:2], started) == (["python", "-c"], [module])
+
+
+@pytest.mark.parametrize(
+    "spec",
+    [
+        {"sft": {"steps": 1, "learningRate": 1e-4}},
+        {"reward": {"type": "python", "function": "m:f", "scope": "group"}, "allocation": {"policy": "uniform"}},
+    ],
+)
+def test_a_learner_image_that_would_ignore_a_field_refuses_the_job(monkeypatch, tmp_path, spec) -> None:
+    job, started = job_with(**spec), []
+    program = containers.learner(job, site_of(job))["command"][2]
+    monkeypatch.setenv(env.TERMINATION_LOG, str(tmp_path / "message"))
+    monkeypatch.setattr(runpy, "run_module", lambda name, **_: started.append(name))
+
+    exec(program, {})
+    monkeypatch.setattr(importlib.util, "find_spec", lambda _: None)
+    with pytest.raises(SystemExit):
+        exec(program, {})
+
+    assert started == ["gvm_trainer.launch"]
+    assert (tmp_path / "message").read_text().startswith(f"{env.INVALID_INPUT}spec.learner.image")
 
 
 def test_the_site_s_image_serves_unless_the_role_names_its_own() -> None:
