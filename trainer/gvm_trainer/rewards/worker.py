@@ -104,17 +104,27 @@ def build_reward(spec: Judge, field: str = "reward") -> Callable[..., object]:
 
 
 def _call_built_in(part: Judge, reward: Callable[..., object], completion: str, answer: Any, context: Context) -> Score:
-    """A stop text spoils no answer, but it may complete one, as </answer> does."""
     reward, frame = reward.asked(context.question) if isinstance(reward, MathReward) else reward, context.frame
-    text = frame.for_built_in(completion)
-    if part.pattern is None:
-        may_complete = bool(frame.stop.strip())
-    elif part.type == "regex" or not frame.stop:
-        may_complete = bool(frame.stop)
-    else:  # the last match counts, which must not be a further one, such as the A of the stop text "A:"
-        starts = [match.start() for match in re.finditer(part.pattern, text + frame.stop)]
-        may_complete = bool(starts) and not starts[0] < len(text) <= starts[-1]
-    return as_score(reward(text, answer) or (may_complete and reward(text + frame.stop, answer)))
+    texts = _texts_to_judge(part, frame.for_built_in(completion), frame.stop)
+    return as_score(any(reward(text, answer) for text in texts))
+
+
+def _texts_to_judge(part: Judge, text: str, stop: str) -> list[str]:
+    """A stop text spoils no answer, but it may complete one, as </answer> does."""
+    if not (stop if part.pattern else stop.strip()):
+        return [text]
+    if part.pattern is None or part.type == "regex":
+        return [text, text + stop]
+    without_stop, with_stop = (_last_start(part.pattern, each) for each in (text, text + stop))
+    if with_stop <= without_stop:
+        return [text, text + stop]
+    # The later answer counts, unless all of it is in the stop text, like the A of "A:".
+    return [text] if without_stop >= 0 and with_stop >= len(text) else [text + stop]
+
+
+def _last_start(pattern: str, text: str) -> int:
+    """Where the last match begins, after any white space. -1 without a match."""
+    return max((match.end() - len(match[0].lstrip()) for match in re.finditer(pattern, text)), default=-1)
 
 
 def _call_function(reward: PythonReward, *arguments: Any) -> Score | list[Score | str]:
