@@ -44,9 +44,9 @@ def prompt_limit(model: Model, data: DataPlan, *, has_gpus: bool) -> PromptLimit
     num_prompts = data.num_prompts or 2**20
     if not data.lengths:
         return PromptLimit(limit, num_prompts)
-    characters = CHARACTERS_PER_TOKEN * limit
-    if not data.tokens or (_percentile(data.tokens) <= text and _percentile(data.lengths) <= characters + 1):
-        return PromptLimit(limit, num_prompts * bisect.bisect(data.lengths, characters) // len(data.lengths))
+    num_by_characters = bisect.bisect(data.lengths, CHARACTERS_PER_TOKEN * limit)
+    if not data.tokens or (num_by_characters and _percentile(data.tokens) <= text):
+        return PromptLimit(limit, num_prompts * num_by_characters // len(data.lengths))
     num_short = bisect.bisect(data.tokens, text)
     if len(data.tokens) < num_prompts:  # allow for three standard errors of the sample
         num_short -= round(3 * math.sqrt(num_short * (1 - num_short / len(data.tokens))))

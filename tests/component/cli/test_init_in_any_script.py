@@ -84,3 +84,8 @@ def test_prompts_that_fitted_keep_the_limit_and_budget_of_release_0_7(folder):
     init(folder, ["a" * 600] * 58 + ["a" * 1100] * 2)
     spec = load_job(folder / "job.yaml").spec
     assert (spec.dataset.max_prompt_tokens, spec.algorithm.prompts_per_iteration) == (512, 47)
+
+
+def test_prompts_that_release_0_7_took_for_too_long_do_not_raise_the_budget(folder):
+    init(folder, ["a" * 100] * 20 + ["a" * (CONTEXT + 200)] * 40)
+    assert load_job(folder / "job.yaml").spec.algorithm.prompts_per_iteration <= 20
