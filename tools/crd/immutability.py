@@ -42,18 +42,19 @@ def rules(job: Schema) -> Iterator[Validation]:
     effects = _coarsest(dict(fields()))
     for section in dict.fromkeys(path.rpartition(".")[0] for path in effects if "[]" not in path):
         if _is_optional(job, section):
-            yield _after_the_start(f"has(self.{section}) == has(oldSelf.{section})", section, changes.NEVER)
+            yield _after_the_start(f"has(self.{section}) == has(oldSelf.{section})", section, changes.START_ANEW)
     for path, affects in effects.items():
         same = _same(job, path)
         if affects > changes.WHILE_SUSPENDED:
-            yield _after_the_start(same, path, changes.NEVER)
+            # With the long message in every rule, the definition would be too large for kubectl apply.
+            yield _after_the_start(same, path, changes.START_ANEW if affects > changes.ON_RESUME else changes.NEVER)
         elif affects > Affects.NOTHING:
             yield _while_running(same, path)
     servers = "spec.rollout.replicas"
     yield _while_running(f"!self.spec.rollout.colocate || {_same(job, servers)}", f"{servers} with colocate")
     # Lists identified by name are compared without their order, but the first data set has a special role.
     order = ".spec.evaluation.datasets.map(d, d.name)"
-    yield _after_the_start(f"self{order} == oldSelf{order}", "spec.evaluation.datasets", changes.NEVER)
+    yield _after_the_start(f"self{order} == oldSelf{order}", "spec.evaluation.datasets", changes.START_ANEW)
 
 
 def _coarsest(effects: dict[str, Affects]) -> dict[str, Affects]:

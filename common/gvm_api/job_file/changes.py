@@ -23,9 +23,11 @@ RESULTS = (Affects.LIMITS, Affects.SCORING, Affects.INPUTS, Affects.LEARNING)
 """Runs that differ in such a field are different experiments."""
 
 SUSPEND_FIRST = "cannot be changed while the job runs; set suspend: true first"
+START_ANEW = (
+    "cannot be changed after the job has started; change it back, use another name, or delete the job and its claim"
+)
 NEVER = (
-    "cannot be changed after the job has started; change it back, use another name, or delete the job and its claim. "
-    "To train on, set storage.claimRetentionPolicy: Retain and create the job again with iterations left"
+    f"{START_ANEW}. To train on, set storage.claimRetentionPolicy: Retain and create the job again with iterations left"
 )
 
 
