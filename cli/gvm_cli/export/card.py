@@ -71,8 +71,7 @@ def model_card(
         f"---\n{yaml_format.dump(metadata)}---",
         f"# {_name(name.rpartition('/')[2])}",
         f"{kind} {_code(origin)}{revision}, trained by {' and then '.join(phases)} with the GVM operator. The "
-        f"licences of that model{', of its teacher' * has_teacher} and of the training data "
-        "apply.",
+        f"licences of that model{', of its teacher' * has_teacher} and of the training data apply.",
         *(f"> **Warning.** {_escape_markdown(warning)}" for warning in health_warnings(spec, lines, chosen)),
         "## Training",
         "\n".join(f"- {line}" for line in facts),

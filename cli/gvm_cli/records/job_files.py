@@ -247,10 +247,8 @@ class JobFiles:
 
     def _try_reader(self, job: GVMTrainingJob, images: Images, *, otherwise: str = "") -> str:
         """The name of a running reader. Empty if it cannot be placed, and `otherwise` says what is tried next."""
-        pod, purpose = (
-            partial(reader_pod.manifest, job, images, owner=self._owner),
-            f"reads the volume of job {self.name}",
-        )
+        pod = partial(reader_pod.manifest, job, images, owner=self._owner)
+        purpose = f"reads the volume of job {self.name}"
         try:
             return self._kubectl.start(lambda sets: pod(sets_user_id=sets), purpose, has_fallback=bool(otherwise))
         except PlacementError as error:
