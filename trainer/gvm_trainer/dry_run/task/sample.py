@@ -90,7 +90,7 @@ class Task:
         """Repeated prompts among the first rows. With images, which would have to be decoded, only a few are read."""
         numbers = self.problems.rows.numbers[: _NUM_SAMPLED if self.problems.images else _MOST_COUNTED]
         first_rows: dict[int, tuple[int, int]] = {}
-        num_rows, conflicts = 0, []
+        num_rows, conflicts = 0, list[tuple[int, int]]()
         for num_rows, problem in enumerate(filter(None, map(self.problems.at, numbers)), start=1):  # noqa: B007
             answer = hash(str(problem.answer).strip())
             prompt = hash((problem.texts, repr(problem.tools), repr(problem.variables)))
