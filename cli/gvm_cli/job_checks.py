@@ -62,7 +62,7 @@ def check_job(
         calls_services: whether the dry run asks the rewards of type http.
         trains: false for an evaluation, which needs neither the teacher nor the user's loss and advantage.
         recorded_prompts: the checksum that the training prompts must have, if the job resumes a run.
-        is_earlier_run: whether it resumes one that began before release 0.8.0.
+        is_earlier_run: whether it resumes or evaluates one that began before release 0.8.0.
 
     Raises:
         InvalidJobError: the job cannot start.
@@ -144,7 +144,7 @@ def _model(job: GVMTrainingJob, *, runs_here: bool, is_earlier_run: bool) -> Ite
         return
     check_folder(model.path)
     if not is_earlier_run:
-        yield from check_start(model.path)
+        yield from _start(job, model.path, runs_here=runs_here)
     configuration = configuration_here(model)
     yield from server_differences(job.spec, configuration or {}, without_adapter(model).path)
     if configuration is None:
@@ -162,6 +162,16 @@ def _model(job: GVMTrainingJob, *, runs_here: bool, is_earlier_run: bool) -> Ite
         check_model(job.spec)
 
 
+def _start(job: GVMTrainingJob, path: str, *, runs_here: bool, is_teacher: bool = False) -> list[str]:
+    """Only the learner reads the mirror, so it decides whether an earlier release's run continues from there."""
+    try:
+        return check_start(path, is_teacher=is_teacher)
+    except SpecError as error:
+        if not (runs_here and job.spec.storage.mirror):
+            raise
+        return [SpecWarning(error.field, f"{error.reason} (only a run from before 0.8.0 can continue)", error.fix)]
+
+
 def _teacher(job: GVMTrainingJob, *, runs_here: bool, is_earlier_run: bool) -> Iterator[str]:
     if (model := job.spec.teacher_model) is None:
         return
@@ -170,7 +180,8 @@ def _teacher(job: GVMTrainingJob, *, runs_here: bool, is_earlier_run: bool) -> I
         return
     with blaming_the_teacher():
         check_folder(model.path)
-        for warning in map(as_error, () if is_earlier_run else check_start(model.path, is_teacher=True)):
+        warnings = [] if is_earlier_run else _start(job, model.path, runs_here=runs_here, is_teacher=True)
+        for warning in map(as_error, warnings):
             yield SpecWarning(f"{TEACHER}.path", warning.reason, warning.fix)
         if (configuration := configuration_here(model)) is not None:
             check_teacher_config(job.spec, configuration)

@@ -53,6 +53,16 @@ def is_from_earlier_run(model: Path) -> bool:
     return True
 
 
+def is_earlier_result(path: str) -> bool:
+    """Whether any model is known to come from a run that began before release 0.8.0. It is evaluated as in that run."""
+    model = Path(path)
+    is_result = (model / ModelOrigin.FILE).is_file() or any(
+        folder.name == "checkpoints" and RunDirectory(folder.parent).job.is_file()
+        for folder in model.absolute().parents[:2]
+    )
+    return is_result and is_from_earlier_run(model)
+
+
 def resumes_earlier_run(run: RunDirectory) -> bool:
     """Whether the directory has checkpoints of a run that began before release 0.8.0."""
     checkpoints = run.find_checkpoints().values()

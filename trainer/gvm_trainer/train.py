@@ -12,8 +12,10 @@ import torch.distributed as dist
 from transformers import PreTrainedTokenizerBase
 
 from gvm_api import env
+from gvm_api.errors import SpecError
+from gvm_api.outages import Outage
 from gvm_api.run_directory import RunDirectory
-from gvm_api.run_inputs import resumes_earlier_run
+from gvm_api.run_inputs import is_earlier_result, resumes_earlier_run
 from gvm_api.spec import GVMTrainingJob, JobSpec
 from gvm_api.spec.teacher import blaming_the_teacher
 from gvm_api.trial import TRIAL
@@ -22,6 +24,7 @@ from gvm_host.model_source import locate
 from gvm_host.starting_model import check_start
 from gvm_host.user_code import with_code
 from gvm_trainer.checkpoints.mirror.bucket import connect
+from gvm_trainer.checkpoints.mirror.restoring import holds_earlier_run
 from gvm_trainer.checkpoints.shared_volume import check_shared
 from gvm_trainer.engine.collective import open_collective
 from gvm_trainer.engine.gang import Gang
@@ -65,8 +68,7 @@ def _run() -> None:
         job = with_code(job)
         if job.spec.storage.mirror:  # takes its credentials away before a model's own code runs
             connect(job.spec.storage.mirror)
-        if not (is_earlier_run := resumes_earlier_run(RunDirectory(settings.run_dir))):
-            _check_starting_models(job.spec)
+        is_earlier_run = check_unless_earlier_run(job.spec, RunDirectory(settings.run_dir))
         check_model(job.spec, folder=locate(job.spec.model).weights)
     gang = Gang(collective_timeout_seconds=job.spec.learner.collective_timeout_seconds)
     stopping_ranks = dist.new_group(backend="gloo", timeout=_ALL_STOPPING)
@@ -104,6 +106,20 @@ def _run() -> None:
     gang.close()
     if stop_serving is not None:
         stop_serving()
+
+
+def check_unless_earlier_run(spec: JobSpec, run: RunDirectory) -> bool:
+    """Check the starting models, or return True for a run that began before release 0.8.0, which keeps its own."""
+    if resumes_earlier_run(run) or (os.environ.get(TRIAL) == "eval" and is_earlier_result(spec.model.path)):
+        return True
+    try:
+        _check_starting_models(spec)
+    except SpecError:
+        outage = Outage("the mirror", deadline_seconds=spec.run_policy.outage_seconds)
+        if spec.storage.mirror and asyncio.run(holds_earlier_run(connect(spec.storage.mirror), outage)):
+            return True
+        raise
+    return False
 
 
 def _check_starting_models(spec: JobSpec) -> None:

@@ -63,8 +63,9 @@ def _load(model: ModelSpec) -> None:
 
 def _try_hub_adapters(request: Request, say: Callable[[Finding], None]) -> None:
     """Check the settings of adapters on the hub, which are downloaded with their tokenizer."""
+    may_be_earlier_run = request.is_earlier_run or (request.runs_here and request.spec.storage.mirror)
     for field, model in request.spec.models.items():
-        if request.is_earlier_run or not is_hub_id(model.path):
+        if may_be_earlier_run or not is_hub_id(model.path):
             continue
         try:
             from huggingface_hub import try_to_load_from_cache

@@ -4,12 +4,13 @@ import asyncio
 import logging
 import secrets
 from collections.abc import Mapping
+from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 
 from gvm_api.outages import Outage, OutageError
 from gvm_api.run_directory import RunDirectory
-from gvm_api.run_inputs import RunInputs
+from gvm_api.run_inputs import ModelOrigin, RunInputs
 from gvm_api.spec import GVMTrainingJob
 from gvm_trainer.checkpoints import Checkpoints, LoopState
 from gvm_trainer.checkpoints.identity import JOB, RUN_ID, Identity, run_id
@@ -60,9 +61,7 @@ async def restore(
             if error.is_lasting and not attempts.has_access:
                 if may_go_on:
                     return f"{error}; {unread}"
-                raise InvalidInputError(
-                    "spec.storage.mirror", error.cause, "check the url, and the credentials in learner.envFrom"
-                ) from None
+                raise _no_access(error) from None
             try:
                 await asyncio.sleep(outage.failed(error.cause, error.transient))
             except OutageError as end:
@@ -72,6 +71,35 @@ async def restore(
         else:
             outage.worked()
             return warning
+
+
+async def holds_earlier_run(bucket: Bucket, outage: Outage) -> bool:
+    """Whether the mirror has a checkpoint of a run that began before release 0.8.0.
+
+    Raises:
+        InvalidInputError: the store refuses.
+        OutageError: it fails until the deadline.
+    """
+    while True:
+        try:
+            sizes = await bucket.sizes()
+            for iteration in reversed(layout.complete_checkpoints(sizes)):
+                if (key := f"checkpoints/iteration-{iteration:06}/model/{ModelOrigin.FILE}") not in sizes:
+                    return True
+                with suppress(ValueError):  # `restore` reports the damage
+                    return ModelOrigin.model_validate_json(await bucket.read(key), extra="ignore").is_earlier_run
+        except MirrorError as error:
+            if error.is_lasting:
+                raise _no_access(error) from None
+            await asyncio.sleep(outage.failed(error.cause, error.transient))
+        else:
+            return False
+
+
+def _no_access(error: MirrorError) -> InvalidInputError:
+    return InvalidInputError(
+        "spec.storage.mirror", error.cause, "check the url, and the credentials in learner.envFrom"
+    )
 
 
 @dataclass(slots=True)
