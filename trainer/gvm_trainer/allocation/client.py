@@ -185,9 +185,10 @@ class AllocatorClient:
         try:
             await self._send("PUT", "/progress", _json(progress))
         except RefusedError as error:
-            if progress.sft is None or not self._is_unknown("sft", error):
+            unknown = [key for key in ("sft", "resumed") if getattr(progress, key) and self._is_unknown(key, error)]
+            if not unknown:
                 raise
-            await self.progress(progress.model_copy(update={"sft": None}))
+            await self.progress(progress.model_copy(update=dict.fromkeys(unknown)))
 
     def _is_unknown(self, key: str, error: RefusedError) -> bool:
         """Whether a request was refused for this key, as allocators before release 0.8.0 do. Warns the first time."""

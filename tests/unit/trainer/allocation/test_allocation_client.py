@@ -432,7 +432,7 @@ def test_keys_that_an_earlier_allocator_refuses_are_left_out_of_requests_and_jou
     accepted = []
 
     def answer(request):
-        if unknown := [key for key in ("promptWork", "sft") if key in request.content.decode()]:
+        if unknown := [key for key in ("promptWork", "sft", "resumed") if key in request.content.decode()]:
             return httpx.Response(422, json={"detail": f"{unknown[0]}: unknown field"})
         accepted.append(request.content.decode())
         return httpx.Response(200, json={})
@@ -443,7 +443,8 @@ def test_keys_that_an_earlier_allocator_refuses_are_left_out_of_requests_and_jou
     client = AllocatorClient("http://a", job="j", token="t", timeout_seconds=1, transport=httpx.MockTransport(answer))
     for iteration in (1, 2):
         asyncio.run(client.rules(wire.RulesRequest.model_construct(iteration=iteration, costs=costs)))
-    asyncio.run(client.progress(wire.Progress.model_construct(sft=wire.SftProgress.model_construct())))
-    assert len(accepted) == 3
+    for sft in (wire.SftProgress.model_construct(), None):
+        asyncio.run(client.progress(wire.Progress.model_construct(sft=sft, resumed=wire.Resumed(iteration=3))))
+    assert len(accepted) == 4
     assert [entry.body for entry in client.journal] == accepted[:2]
-    assert caplog.text.count("rebuild allocator.image") == 2
+    assert caplog.text.count("rebuild allocator.image") == 3
