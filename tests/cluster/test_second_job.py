@@ -76,7 +76,8 @@ def test_a_reader_starts_after_the_defaults_have_changed(bench, start_operator, 
     bench.apply("a", spec={"storage": {"existingClaim": "elsewhere"}, "runPolicy": {"startupDeadlineSeconds": 1}})
     bench.until_phase("a", "Failed")
     operator.stop()
-    start_operator(JOB_DEFAULTS='{"nodeSelector": {"pool": "new"}}')
+    bench.kubectl("create", "serviceaccount", "trainer")
+    start_operator(JOB_DEFAULTS='{"nodeSelector": {"pool": "new"}, "serviceAccountName": "trainer"}')
 
     def answer(call, *arguments, **options):
         """The scheduler's and the kubelet's part: only a pod that selects `pool` runs."""
@@ -94,5 +95,5 @@ def test_a_reader_starts_after_the_defaults_have_changed(bench, start_operator, 
     monkeypatch.setattr(kubectl, "_QUIET_SECONDS", 0)
     with JobFiles("a", bench.namespace) as files:
         reader = bench.cluster.get("Pod", bench.namespace, files._start_reader())
-        assert reader["spec"].get("nodeSelector") == pool
+        assert (reader["spec"].get("nodeSelector"), reader["spec"]["serviceAccountName"]) == (pool, "trainer")
     wait(lambda: bench.kubectl("get", "gvmjobs,pods", "-o", "name").count("\n") == 1, what="only the job is left")

@@ -72,9 +72,10 @@ def as_operator_would_run(job: GVMTrainingJob, kubectl: Kubectl) -> tuple[GVMTra
 
 
 def fallbacks(job: GVMTrainingJob, tried: GVMTrainingJob, kubectl: Kubectl) -> tuple[GVMTrainingJob, GVMTrainingJob]:
-    """For a reader that cannot be placed as in `tried`: the job with today's defaults, and only with tolerations.
+    """For a reader that cannot be placed as in `tried`: the job with today's defaults, and the job for any node.
 
     A claim leads the scheduler to a node that can mount it. Another volume may need the job's own choice of nodes.
+    Both have today's tolerations and service account, which the image or the volume may need.
     """
     if not job.spec.storage.volume:
         template = job.spec.allocator.pod_template
@@ -88,7 +89,8 @@ def fallbacks(job: GVMTrainingJob, tried: GVMTrainingJob, kubectl: Kubectl) -> t
             today = with_defaults_of(answer["metadata"]["name"], job, kubectl)
     except ClusterFilesError as error:
         sys.stderr.write(f"gvm: continuing without the operator's jobDefaults: {one_line(str(error))}\n")
-    return today, _with_allocator(job, tolerations=today.spec.allocator.tolerations)
+    current = today.spec.allocator
+    return today, _with_allocator(job, tolerations=current.tolerations, pod_template=current.pod_template)
 
 
 def _with_allocator(job: GVMTrainingJob, **fields: object) -> GVMTrainingJob:
