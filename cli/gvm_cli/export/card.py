@@ -63,6 +63,7 @@ def model_card(
     revision = f" (revision {_code(base.revision)})" if base.revision else ""
     kind = "A LoRA adapter for" if form == "adapter" else "A fine-tuned version of"
     facts = [
+        *_starting_adapter(run),
         *_training_facts(spec, _records_until(lines, chosen), chosen),
         _weights_fact(run, spec, chosen, base),
         *(f"**Changed {switch.when}:** {_code(changes_text(switch.changes))}" for switch in switches),
@@ -124,6 +125,12 @@ def _training_facts(spec: JobSpec, lines: Sequence[IterationRecord], chosen: Cho
     yield f"Responses: up to {spec.rollout.max_response_tokens:,} tokens, at temperature {spec.rollout.temperature:g}"
     if spec.environment is not None:
         yield "Episodes: of several turns, with tools or an agent, which are not part of this model"
+
+
+def _starting_adapter(run: RunDirectory) -> Iterator[str]:
+    if (inputs := RunInputs.read(run.path)) is not None and (model := inputs.initial_model).adapter:
+        name = model.path if model.is_pinned else Path(model.path).name
+        yield f"Started from the adapter {_code(name)}, whose licence also applies"
 
 
 def _weights_fact(run: RunDirectory, spec: JobSpec, chosen: ChosenModel, base: Base) -> str:

@@ -17,7 +17,7 @@ from gvm_trainer.dry_run.task import Task, task_warnings
 from gvm_trainer.dry_run.task.answers import judgeable_rows
 from gvm_trainer.dry_run.task.kind_warnings import alternatives_remarks
 from gvm_trainer.dry_run.task.sample import TaskRow
-from gvm_trainer.rewards import Verdict
+from gvm_trainer.rewards import Verdict, thinking
 from gvm_trainer.rewards.score import as_number
 from gvm_trainer.rewards.worker import build_reward
 
@@ -62,6 +62,10 @@ def _prompt_findings(
         return
     token_ids = renderer.prompt_tokens(row.problem, text)
     yield shown_prompt(where, token_ids, tokenizer)
+    if tag := thinking.opened_by(renderer.special.unmarked(text)):
+        yield Finding(
+            "shown", f"The prompt opens the thoughts, so these responses are what follows {thinking.TAGS[tag]}."
+        )
     prompt = replace(problems.prompt(row.problem, source=""), text=renderer.special.unmarked(text), token_ids=token_ids)
     yield from map(Finding.of, lost_text(problems, [(row.problem, prompt)], tokenizer))
 

@@ -19,7 +19,7 @@ from gvm_cli.init.sizing import sized_job
 from gvm_cli.job_checks import warn
 from gvm_cli.plan.gpus import DEFAULT_GPU, GPUS
 from gvm_cli.terminal import printable
-from gvm_host.model_folder import is_hub_id
+from gvm_host.model_folder import is_adapter, is_hub_id
 
 
 def init(
@@ -108,6 +108,8 @@ def init(
     typer.echo(f"wrote {file} with questions from column {plan.question!r} and {answers}{source}.")
     for note in (chosen.note, *plan.notes, plan.evaluation_note, *sizes):
         typer.echo(printable(note))
+    if is_adapter(model) and spec.model.lora is None:
+        typer.echo("The adapter in --model is merged, and all weights are trained. Add --lora to train it further.")
     for finding in findings:
         if finding.kind == "shown":
             typer.echo(printable(finding.text))

@@ -13,7 +13,7 @@ from safetensors.torch import load_file, save_file
 from transformers import AutoModelForCausalLM
 
 from gvm_api.load import InvalidJobError
-from gvm_api.spec import GVMTrainingJob, LoraSpec, ModelSpec
+from gvm_api.spec import GVMTrainingJob, JobSpec, LoraSpec, ModelSpec
 from gvm_cli.job_checks import check_job
 from gvm_host import adapter_fields
 from gvm_host.model_source import locate
@@ -74,6 +74,14 @@ def copy(adapter: Path, folder: Path, **settings: object) -> Path:
     shutil.copytree(adapter, folder, dirs_exist_ok=True)
     edit(folder / "adapter_config.json", **settings)
     return folder
+
+
+@pytest.mark.parametrize(("alpha", "fields"), [(3, []), (5, ["spec.model.lora.alpha"])])
+def test_the_alpha_of_a_job_is_compared_with_that_in_the_file(tmp_path: Path, plain: Path, alpha, fields) -> None:
+    model = {"path": str(copy(plain, tmp_path, use_rslora=True, lora_alpha=3)), "lora": {"alpha": alpha}}
+    spec, found = JobSpec.model_validate({"model": model, "dataset": {"path": "org/data"}}), []
+    try_weights(Request(spec=spec, runs_here=False, has_code=True, calls_services=False), found.append)
+    assert [each.field for each in found if each.kind != "step"] == fields
 
 
 def test_every_field_of_peft_has_a_known_meaning() -> None:

@@ -36,7 +36,7 @@ def try_weights(request: Request, say: Callable[[Finding], None]) -> None:
         except ModuleNotFoundError as error:
             say(Finding("warning", not_installed_warning(f"the weights of {field} were", error.name)))
         except SpecError as error:
-            say(Finding.of(error.at(field)))
+            say(Finding.of(error if error.field.startswith("spec.model.lora") else error.at(field)))
         except Exception as error:  # noqa: BLE001 - each format has its own errors, and the learner's image may differ
             say(Finding("warning", f"its weights cannot be loaded here ({one_line(error)[:200]})", field=field))
 

@@ -30,5 +30,5 @@ def constant_values(values: Sequence[float | None], part: RewardPart) -> str | N
     value = "no value" if values[0] is None else f"the value {values[0]:g}"
     advice = "; try it with `gvm score --job FILE`"
     if part.scope is None:
-        advice += ". It gets one response at a time; if it compares a group's, set scope: group"
+        advice += f", and if {part.function} compares responses, set scope: group"
     return f"all {len(values)} responses got {value}, which teaches nothing{advice if part.type == 'python' else ''}"

@@ -31,6 +31,8 @@ class StartingAdapter:
 
     rank: int
     alpha: float
+    saved_alpha: float
+    """As in the file. With rsLoRA, it differs from `alpha`."""
     matrices: dict[str, tuple[Tensor, Tensor]]
     """A [r, in] and B [out, r], by the layer's name in the model."""
 
@@ -60,7 +62,7 @@ class StartingAdapter:
                 f"linear layer of {type(model).__name__} with r: {config['r']}",
                 MERGE_BY_HAND,
             )
-        return cls(config["r"], effective_alpha(config), matrices)
+        return cls(config["r"], effective_alpha(config), config["lora_alpha"], matrices)
 
     @torch.no_grad()
     def merge_into(self, model: PreTrainedModel) -> None:
@@ -97,7 +99,7 @@ class StartingAdapter:
         }
         for field, requested, actual, agrees in (
             ("rank", spec.rank, self.rank, spec.rank in (self.rank, LoraSpec().rank)),
-            ("alpha", spec.alpha, self.alpha, spec.alpha in (self.alpha, LoraSpec().alpha)),
+            ("alpha", spec.alpha, self.saved_alpha, spec.alpha in (self.alpha, self.saved_alpha, LoraSpec().alpha)),
             ("targetModules", list(spec.target_modules), kinds, has_layers or not spec.target_modules),
         ):
             if not agrees:
