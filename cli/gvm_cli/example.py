@@ -23,8 +23,7 @@ EXAMPLES = {
     "word-problems": "SmolLM2-135M, downloaded from the Hugging Face hub, learns word problems",
 }
 """The examples that run on one machine. pyproject.toml lists their files for the wheel."""
-_SERVER_LIMITS = re.compile(r"(\n  rollout:\n(?:    .*\n)*?    resources: .*limits: \{)(.*)")
-_SERVER_IN_ONE_LINE = re.compile(r"(\n  rollout: \{)(.*)")
+_SERVER_LIMITS = re.compile(r"(\n  rollout:(?: \{.*|\n(?:    .*\n)*?    )resources: .*limits: \{)(.*)")
 _WHY_A_GPU = "  # the installed vLLM only runs on GPUs"
 
 
@@ -70,7 +69,6 @@ def example_files(name: str, *, on_a_gpu: bool) -> dict[Path, bytes]:
     job = job.replace(f"examples/{name}.yaml", f"{name}.yaml").replace("the repository's root", "this folder")
     if on_a_gpu:
         job = _SERVER_LIMITS.sub(r"\1nvidia.com/gpu: 1, \2" + _WHY_A_GPU, job)
-        job = _SERVER_IN_ONE_LINE.sub(r"\1resources: {limits: {nvidia.com/gpu: 1}}, \2" + _WHY_A_GPU, job)
     files = {"examples" / source.relative_to(folder): source.read_bytes() for source in sources}
     return files | {Path(f"{name}.yaml"): job.encode()}
 

@@ -1,11 +1,13 @@
 """Every field declares what it affects, and all who compare two jobs agree."""
 
+from datetime import UTC, datetime
 from types import SimpleNamespace
 
 import pytest
 from job_cases import STARTED, job_with
 from tools.crd.immutability import fields
 
+from gvm_api import names
 from gvm_api.job_file.changes import differences
 from gvm_api.load import validate_job, with_overrides
 from gvm_api.spec import LearnerSpec
@@ -16,6 +18,7 @@ from gvm_cli.run import baseline
 from gvm_operator.children.manifests import job_file
 from gvm_operator.children.site import JOB_FILE_NAME
 from gvm_operator.decision.acceptance import accept
+from gvm_operator.decision.observed import Observed
 from gvm_trainer.checkpoints.identity import Identity
 
 JUDGE = {"name": "judge", "type": "http", "url": "http://judge:8000/score"}
@@ -31,8 +34,9 @@ BEFORE = job_with(
 
 
 def accepted(manifest):
-    config = {"data": {JOB_FILE_NAME: job_file(validate_job(BEFORE))}}
-    return accept(SimpleNamespace(job=manifest, child=lambda *_: config, pod_controllers=["learner"]))
+    metadata = {"name": names.config(manifest["metadata"]["name"])}
+    config = {"kind": "ConfigMap", "metadata": metadata, "data": {JOB_FILE_NAME: job_file(validate_job(BEFORE))}}
+    return accept(Observed(job=manifest, now=datetime.now(UTC), children=(config, {"kind": "Deployment"})))
 
 
 def test_every_field_declares_what_it_affects():
@@ -75,4 +79,5 @@ def test_commands_learner_operator_and_crd_agree_about_a_change(api_server, chan
     assert api_server.admit(running, BEFORE)
     assert (accepted(running).reason, accepted(running).job.spec) == ("ImmutableField", before.spec)
     assert (not baseline.differences(before.spec, now.spec)) == is_same_experiment
-    assert (experiment(SimpleNamespace(job=before)) == experiment(SimpleNamespace(job=now))) == is_same_experiment
+    first, second = (experiment(SimpleNamespace(job=job, switches=())) for job in (before, now))
+    assert (first == second) == is_same_experiment
