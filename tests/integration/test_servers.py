@@ -277,18 +277,22 @@ def test_a_server_as_a_teacher_gives_the_logprobs_of_transformers(servers: Serve
     rollouts = [rollout_of("rejected", token_ids=tokens) for tokens in ((7, 8, 9, 20, EOS), (EOS,))]
     samples = [TrainingSample.of(PROMPT, rollout, advantage=0.0, weight=1.0) for rollout in rollouts]
     for sample in asyncio.run(
-        taught(teacher_job(servers.filesystem), AutoTokenizer.from_pretrained(servers.path), samples)
+        taught(teacher_job(servers.filesystem), PreTrainedTokenizerFast.from_pretrained(servers.path), samples)
     ):
         expected = score(model, (*PROMPT.token_ids, *sample.response_token_ids.tolist()))[len(PROMPT.token_ids) - 1 :]
         assert sample.teacher_logprobs == pytest.approx(expected, abs=1e-4)
 
 
 def test_a_server_that_does_not_suit_the_policy_is_refused_as_a_teacher(servers: Servers) -> None:
-    same, longer = (AutoTokenizer.from_pretrained(servers.path) for _ in range(2))
+    same, longer = (PreTrainedTokenizerFast.from_pretrained(servers.path) for _ in range(2))
     longer.add_tokens(["<think>"])
     for spec, tokenizer, says in (
         (teacher_job(servers.http), longer, f"another vocabulary than the policy: token {len(same)} is '' for the"),
-        (teacher_job(servers.http), AutoTokenizer.from_pretrained(servers.path, eos_token="#"), "not end a response"),
+        (
+            teacher_job(servers.http),
+            PreTrainedTokenizerFast.from_pretrained(servers.path, eos_token="#"),
+            "not end a response",
+        ),
         (teacher_job(servers.http, model="large"), same, "teacher.model: is large, but the server has policy"),
         (teacher_job(servers.http, max_response_tokens=248), same, "takes 256 tokens, but .* needs 257"),
     ):
