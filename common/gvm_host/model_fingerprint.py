@@ -87,10 +87,10 @@ def tensor_names(file: Path) -> list[str]:
 def tensors_differ(folder: Path, *names: str) -> bool:
     """Whether a model has tensors with these names and the same size, but with different samples of their bytes."""
     files = filter(Path.is_file, folder.glob(_WEIGHTS[0]))
-    found = [tensor for file in files for tensor in _tensors(file) if tensor.name in names]
-    if len(found) != len(names) or len({tensor.size for tensor in found}) > 1:
+    tensors = [tensor for file in files for tensor in _tensors(file) if tensor.name in names]
+    if len(tensors) != len(names) or len({tensor.size for tensor in tensors}) > 1:
         return False
-    return len({_digest(tensor._replace(description=""), num_blocks=64) for tensor in found}) > 1
+    return len({_digest(tensor._replace(description=""), num_blocks=64) for tensor in tensors}) > 1
 
 
 def _tensors(file: Path) -> list[_Tensor]:

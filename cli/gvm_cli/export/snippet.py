@@ -70,8 +70,8 @@ def frame_notes(spec: JobSpec, frame: PromptFrame | None) -> list[str]:
     """What the training rows had besides their question, in sentences."""
     if frame is None:
         return []
-    own = spec.dataset.sets[0].system_prompt or ""
-    is_jobs = all(own.endswith(message["content"]) for message in frame.system)  # training may remove a BOS
+    system_prompt = spec.dataset.sets[0].system_prompt or ""
+    is_jobs = all(system_prompt.endswith(message["content"]) for message in frame.system)  # a BOS may be missing
     common = [words for name, words in _PARTS.items() if getattr(frame, name) and not (name == "system" and is_jobs)]
     varying = [words for name, words in _PARTS.items() if name in frame.varying]
     notes = [f"Use the training rows' {' and '.join(common)} in each request, as the card's program does."] * bool(

@@ -19,7 +19,7 @@ def claim_of(observed: Observed, job: GVMTrainingJob) -> Manifest | None:
 
 
 def access_modes(observed: Observed, job: GVMTrainingJob) -> list[str]:
-    """Those of the job's claim, as far as a job can name them. Empty if it has none yet."""
+    """The access modes of the job's claim, without those that a job cannot ask for. Empty if it has none yet."""
     modes = (claim_of(observed, job) or {}).get("spec", {}).get("accessModes", ())
     return [mode for mode in modes if mode in ("ReadWriteOnce", "ReadWriteMany")]
 
