@@ -2552,6 +2552,8 @@ spec:
                 description: Where checkpoints, samples and metrics are kept.
                 default:
                   size: 100Gi
+                  accessModes:
+                  - ReadWriteMany
                   claimRetentionPolicy: Delete
                   volume: {}
                   checkpointEveryIterations: 5
@@ -2576,10 +2578,12 @@ spec:
                     maxLength: 253
                   accessModes:
                     type: array
-                    description: 'Access modes of the claim. With ReadWriteOnce alone, allocator and learner run on the same node. Set it for an existing claim too. ReadWriteOncePod is read as ReadWriteOnce.
-                      Unset: those of a retained claim or of the operator''s jobDefaults, or else ReadWriteMany.'
+                    description: Access modes of the claim. With ReadWriteOnce alone, allocator and learner run on the same node. Set it for an existing claim too. ReadWriteOncePod is read as ReadWriteOnce.
+                      The chart's jobDefaults can change the default.
                     minItems: 1
                     maxItems: 3
+                    default:
+                    - ReadWriteMany
                     items:
                       type: string
                       enum:

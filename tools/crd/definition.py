@@ -78,8 +78,6 @@ def schema() -> Schema:
     }
     # Helm and Flux take a resource without a status for ready, but wait for one whose generation was not observed.
     at(job, "status")["default"] = {"observedGeneration": -1}
-    # The operator must see whether a job has chosen them, because its jobDefaults apply otherwise.
-    del at(job, "spec.storage.accessModes")["default"], at(job, "spec.storage")["default"]["accessModes"]
     _admit_earlier_releases(job)
     for path, path_rules in rules(job).items():
         at(job, path)["x-kubernetes-validations"] = [rule._asdict() for rule in path_rules]

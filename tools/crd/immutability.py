@@ -78,7 +78,7 @@ def _same(job: Schema, path: str) -> str:
 def _equal(job: Schema, path: str, *parents: str) -> str:
     name = path.rpartition(".")[2]
     new, old = (f"{parent}.{'__function__' if name == 'function' else name}" for parent in parents)
-    if path == "spec.storage.accessModes":  # earlier definitions filled it in, and kubectl replace removes it again
+    if path == "spec.storage.accessModes":  # the chart removes its default if there are jobDefaults.accessModes
         return " == ".join(f"(has({modes}) ? {modes} : ['ReadWriteMany'])" for modes in (new, old))
     same = f"{new} == {old}"
     return f"has({new}) == has({old}) && (!has({new}) || {same})" if _is_optional(job, path) else same

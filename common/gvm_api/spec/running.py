@@ -58,8 +58,7 @@ class StorageSpec(SpecPart):
         default=("ReadWriteMany",), min_length=1, max_length=2
     )
     """Access modes of the claim. With ReadWriteOnce alone, allocator and learner run on the same node. Set it for an
-    existing claim too. ReadWriteOncePod is read as ReadWriteOnce. Unset: those of a retained claim or of the
-    operator's jobDefaults, or else ReadWriteMany."""
+    existing claim too. ReadWriteOncePod is read as ReadWriteOnce. The chart's jobDefaults can change the default."""
 
     claim_retention_policy: Nothing[Literal["Delete", "Retain"]] = "Delete"
     """What happens to the created claim when the job is deleted. Delete: it is deleted, with all checkpoints. Retain:

@@ -54,7 +54,7 @@ class JobDefaults(Contract):
     def applied_to(self, job: GVMTrainingJob) -> GVMTrainingJob:
         """The job with these defaults wherever it has no setting of its own."""
         sections = {role: self._applied_to_role(role, job.spec) for role in names.ROLES}
-        storage = with_access_modes(job, self.access_modes).spec.storage
+        storage = with_default_access_modes(job, self.access_modes).spec.storage
         if self.storage_class_name and storage.storage_class_name is None:
             storage = storage.model_copy(update={"storage_class_name": self.storage_class_name})
         return job.model_copy(update={"spec": job.spec.model_copy(update={**sections, "storage": storage})})
@@ -90,12 +90,17 @@ class JobDefaults(Contract):
         return {**template, "spec": pod} if pod else template
 
 
-def with_access_modes(job: GVMTrainingJob, modes: Sequence[str]) -> GVMTrainingJob:
+def with_default_access_modes(job: GVMTrainingJob, modes: Sequence[str]) -> GVMTrainingJob:
     """The job with these access modes, unless it has chosen its own or needs no claim."""
     storage = job.spec.storage
     if not modes or storage.volume or "access_modes" in storage.model_fields_set:
         return job
-    storage = storage.model_copy(update={"access_modes": tuple(dict.fromkeys(modes))})
+    return with_access_modes(job, modes)
+
+
+def with_access_modes(job: GVMTrainingJob, modes: Sequence[str]) -> GVMTrainingJob:
+    """The job with these access modes."""
+    storage = job.spec.storage.model_copy(update={"access_modes": tuple(dict.fromkeys(modes))})
     return job.model_copy(update={"spec": job.spec.model_copy(update={"storage": storage})})
 
 

@@ -9,7 +9,7 @@ from typing import Any
 from gvm_api import names, yaml_format
 from gvm_api.spec import API_VERSION, KIND, GVMTrainingJob, PodSpec
 from gvm_operator.children import colocation, containers, network
-from gvm_operator.children.defaults import JobDefaults, with_access_modes
+from gvm_operator.children.defaults import JobDefaults, with_default_access_modes
 from gvm_operator.children.labels import ATTEMPT_LABEL, INSTANCE_LABEL, READER_ANNOTATION, ROLE_LABEL, labels, metadata
 from gvm_operator.children.pods import pod_template
 from gvm_operator.children.site import JOB_FILE_NAME, PORT, RENDEZVOUS_PORT, WEIGHTS_PORT, Site
@@ -42,7 +42,7 @@ def children(
         neighbours: who may connect to the pods. If None, no NetworkPolicies are created.
         defaults: the administrator's settings. The job file, which is compared with the job, only gets access modes.
     """
-    config = _config(with_access_modes(job, defaults.access_modes if defaults else ()))
+    config = _config(with_default_access_modes(job, defaults.access_modes if defaults else ()))
     job = defaults.applied_to(job) if defaults else job
     policies = network.policies(job, neighbours) if neighbours is not None else []
     objects = [

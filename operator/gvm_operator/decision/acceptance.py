@@ -14,7 +14,7 @@ from gvm_api.job_file import changes, recorded
 from gvm_api.load import InvalidJobError, job_warnings, one_line, parse_job, validate_job
 from gvm_api.spec import OPERATOR, GVMTrainingJob
 from gvm_api.spec.affects import Affects
-from gvm_operator.children.defaults import with_access_modes
+from gvm_operator.children.defaults import with_access_modes, with_default_access_modes
 from gvm_operator.children.site import JOB_FILE_NAME
 from gvm_operator.children.unknown_keys import UnknownKey, unknown_keys
 from gvm_operator.decision import kept_claim
@@ -62,10 +62,11 @@ def accept(observed: Observed, default_access_modes: tuple[str, ...] = ()) -> Ac
             started = started.model_copy(update={"spec": changes.with_live_changes(started.spec, wanted.spec)})
         message = one_line("; ".join(str(key.error) for key in refused), 1000)
         return Acceptance(job=started, reason=INVALID_SPEC, message=message)
-    modes = started.spec.storage.access_modes if started else kept_claim.access_modes(observed, wanted)
-    wanted = with_access_modes(wanted, modes or default_access_modes)
     if started is None:
+        wanted = with_default_access_modes(wanted, kept_claim.access_modes(observed, wanted) or default_access_modes)
         return _accept_with_warnings(observed, wanted, manifest)
+    if wanted.spec.storage.access_modes == ("ReadWriteMany",):  # also filled in once jobDefaults no longer have any
+        wanted = with_access_modes(wanted, started.spec.storage.access_modes)
     wanted = recorded.with_recorded_defaults(wanted, started)
     allowed = changes.WHILE_SUSPENDED if wanted.spec.suspend or not observed.pod_controllers else Affects.NOTHING
     worst = max(changes.differences(started.spec, wanted.spec), key=lambda change: change.affects, default=None)

@@ -129,6 +129,13 @@ def test_defaults_match_the_models_and_status_defaults_only_mark_a_new_job() -> 
     }
 
 
+def test_every_default_of_the_models_is_filled_in_because_programs_read_them_from_a_job() -> None:
+    def defaults(spec):
+        return {path: node["default"] for path, node in nodes(spec, "spec") if "default" in node}
+
+    assert defaults(schema()["properties"]["spec"]) == defaults(structural(JobSpec.model_json_schema()))
+
+
 def test_bounds_and_int_or_string_values_use_kubernetes_syntax() -> None:
     properties = structural(JobSpec.model_json_schema())["properties"]
     assert properties["learner"]["properties"]["learningRate"]["minimum"] == 0
