@@ -1,7 +1,9 @@
-"""A faster sampler for a pretrained model with an adapter: it computes each prefix once."""
+"""A faster sampler for a pretrained model. It computes each prefix once, and several tokens per pass if it has drafts.
 
-from collections.abc import Iterable, Sequence
-from itertools import islice
+A draft only says which prefixes to compute ahead. It never changes what is drawn.
+"""
+
+from collections.abc import Callable, Iterable, Sequence
 from typing import Any
 
 import numpy as np
@@ -15,52 +17,79 @@ from transformers import AttentionInterface
 from transformers.integrations.sdpa_attention import sdpa_attention_forward
 
 Prefix = tuple[int, ...]
-_AT_A_TIME = 64
-"""Tokens whose keys and values are gathered together, and sequences that are scored together."""
+_CAPACITY = 1 << 16
+"""Tokens in a tree. Memory is only used as it fills."""
+_PASS_TOKENS = 384
+_COMMON = 1024
+"""Tokenizers number their most common tokens first, so most draws need the probabilities of only this many."""
 
 
 class _Tree:
-    """The keys and values of all prefixes so far, for up to `capacity` tokens."""
+    """The keys, values and final hidden states of all prefixes so far."""
 
-    def __init__(self, model: Any, capacity: int) -> None:
-        self._model, self._capacity = model, capacity
+    def __init__(self, model: Any) -> None:
+        self._model, self._hidden = model, torch.empty(_CAPACITY, model.config.hidden_size)
         self._paths: dict[Prefix, list[int]] = {(): []}
-        self._hidden = torch.empty(capacity, model.config.hidden_size)
         self._cache: dict[int, Tensor] = {}
 
-    def logits(self, prefixes: Sequence[Prefix]) -> tuple[Tensor, list[int]]:
-        """The logits after the distinct prefixes, and the row of each prefix in them."""
-        new, first = [], len(self._paths) - 1
-        for prefix in prefixes:
-            known = next(end for end in range(len(prefix), -1, -1) if prefix[:end] in self._paths)
-            for end in range(known + 1, len(prefix) + 1):
-                self._paths[prefix[:end]] = [*self._paths[prefix[: end - 1]], len(self._paths) - 1]
-                new.append(prefix[:end])
-        if new:
-            paths = [torch.tensor(self._paths[prefix]) for prefix in new]
-            self._new = slice(first, first + len(new))
-            self._contexts = [
-                pad_sequence(paths[at : at + _AT_A_TIME], True, -1) for at in range(0, len(new), _AT_A_TIME)
-            ]
-            ids, positions = torch.tensor([(prefix[-1], len(prefix) - 1) for prefix in new]).T[:, None]
-            output = self._model.model(ids, position_ids=positions, use_cache=False, tree=self)
-            self._hidden[self._new] = output.last_hidden_state[0]
-        nodes, rows = np.unique([self._paths[prefix][-1] for prefix in prefixes], return_inverse=True)
-        return self._model.lm_head(self._hidden[nodes]), rows.tolist()
+    def clear(self) -> None:
+        """Forget all prefixes."""
+        self._paths = {(): []}
+
+    def add(self, sequences: Sequence[Prefix]) -> None:
+        """Compute those of their prefixes that are new."""
+        if len(self._paths) + sum(len(sequence) for sequence in sequences if sequence not in self._paths) > _CAPACITY:
+            self.clear()
+        branches: list[tuple[Prefix, int]] = []
+        for sequence in sorted(sequences, key=len):
+            known = next(end for end in range(len(sequence), -1, -1) if sequence[:end] in self._paths)
+            for end in range(known + 1, len(sequence) + 1):
+                self._paths[sequence[:end]] = [*self._paths[sequence[: end - 1]], len(self._paths) - 1]
+            branches += [(sequence, known)] * (known < len(sequence))
+            if sum(len(tokens) - start for tokens, start in branches) >= _PASS_TOKENS:
+                self._compute(branches)
+                branches = []
+        if branches:
+            self._compute(branches)
+
+    def logits(self, prefixes: Sequence[Prefix]) -> Tensor:
+        """The logits after each prefix."""
+        self.add(prefixes)
+        logits: Tensor = self._model.lm_head(self._hidden[[self._paths[prefix][-1] for prefix in prefixes]])
+        return logits
+
+    def _compute(self, branches: Sequence[tuple[Prefix, int]]) -> None:
+        """One pass over the latest nodes, which are the tokens of each sequence from a position on."""
+        paths = [torch.tensor(self._paths[tokens]) for tokens, _ in branches]
+        new = [path[start:] for path, (_, start) in zip(paths, branches, strict=True)]
+        keys, queries = pad_sequence(paths, True, _CAPACITY), pad_sequence(new, True, _CAPACITY)
+        first, last = int(new[0][0]), int(new[-1][-1])
+        self._new, self._keys, self._queries = (
+            slice(first, last + 1),
+            keys.clamp(max=last),
+            queries.clamp(max=last) - first,
+        )
+        self._mask = (keys[:, None, :] <= queries[:, :, None])[:, None]  # nodes are numbered upwards along a path
+        self._outputs = (queries.flatten() <= last).nonzero()[:, 0]
+        inputs = [(tokens[at], at) for tokens, start in branches for at in range(start, len(tokens))]
+        ids, positions = torch.tensor(inputs).T[:, None]
+        output = self._model.model(ids, position_ids=positions, use_cache=False, tree=self)
+        self._hidden[self._new] = output.last_hidden_state[0]
 
     def attend(self, layer: int, query: Tensor, key: Tensor, value: Tensor, scale: float) -> Tensor:
         """Each new token attends to its own path. From [1, heads, tokens, d] to [1, tokens, heads, d]."""
-        _, num_kv_heads, _, head_dim = key.shape
         if layer not in self._cache:
-            self._cache[layer] = torch.empty(self._capacity, 2, num_kv_heads, head_dim)
-        cache, outputs = self._cache[layer], []
-        cache[self._new] = torch.cat([key, value]).permute(2, 0, 1, 3)
-        grouped = torch.unflatten(query[0].transpose(0, 1), 1, (num_kv_heads, -1))
-        for queries, nodes in zip(torch.split(grouped, _AT_A_TIME), self._contexts, strict=True):
-            gathered = cache.index_select(0, nodes.clamp(min=0).flatten()).view(*nodes.shape, *cache.shape[1:])
-            keys, values = gathered.permute(2, 0, 3, 1, 4)
-            outputs.append(scaled_dot_product_attention(queries, keys, values, nodes[:, None, None] >= 0, scale=scale))
-        return torch.cat(outputs).flatten(1, 2)[None]
+            self._cache[layer] = torch.empty(_CAPACITY, 2, key.shape[1], key.shape[3])
+        self._cache[layer][self._new] = torch.cat([key, value]).permute(2, 0, 1, 3)
+        keys, values = _rows(self._cache[layer], self._keys).permute(2, 0, 3, 1, 4)
+        queries = _rows(query[0].transpose(0, 1), self._queries).transpose(1, 2)
+        padded = scaled_dot_product_attention(queries, keys, values, self._mask, scale=scale, enable_gqa=True)
+        return _rows(padded.transpose(1, 2).flatten(0, 1), self._outputs)[None]
+
+
+def _rows(tensor: Tensor, indices: Tensor) -> Tensor:
+    """`tensor[indices]`, but faster."""
+    return tensor.index_select(0, indices.flatten()).view(*indices.shape, *tensor.shape[1:])
 
 
 def _attention(module: Any, *tensors: Any, tree: _Tree | None = None, **options: Any) -> tuple[Tensor, None]:
@@ -70,74 +99,71 @@ def _attention(module: Any, *tensors: Any, tree: _Tree | None = None, **options:
     return tree.attend(module.layer_idx, query, key, value, options["scaling"]), None
 
 
-class _Linear(torch.nn.Module):
-    """A frozen layer in oneDNN's layout, which is up to twice as fast for few tokens, and its adapter."""
-
-    def __init__(self, layer: torch.nn.Linear) -> None:
-        super().__init__()
-        self._packed, self._bias = torch.ops.mkldnn._reorder_linear_weight(layer.weight.data, 32), layer.bias
-        self.adapter: dict[str, Tensor] = {}
-
-    def forward(self, x: Tensor) -> Tensor:
-        """x (W + B A)ᵀ + b"""
-        rows = x.flatten(0, -2)
-        product: Tensor = torch.ops.mkldnn._linear_pointwise(rows, self._packed, self._bias, "none", [], "")
-        if self.adapter:
-            product.addmm_(rows @ self.adapter["lora_A"].T, self.adapter["lora_B"].T)
-        return product.view(*x.shape[:-1], -1)
-
-
 class TreeSampler(Sampler):
-    """Samples from a model with full attention and an adapter, until one of the tokens `ends`."""
+    """Samples from a model with full attention, until one of the tokens `ends`. `draft` guesses the next tokens."""
 
-    def __init__(self, path: str, ends: set[int]) -> None:
+    def __init__(self, path: str, ends: set[int], draft: Callable[[Prefix], Sequence[int]] = lambda _: ()) -> None:
         super().__init__(path, end=min(ends))
-        self._ends = ends
         AttentionInterface.register("lab_tree", _attention)
         self.model.set_attn_implementation("lab_tree")
-        for name, module in list(self.model.named_modules()):
-            if isinstance(module, torch.nn.Linear):
-                self.model.set_submodule(name, _Linear(module))
+        self._ends, self._draft, self._tree = ends, draft, _Tree(self.model)
+        self._common_logprobs: dict[float, dict[Prefix, np.ndarray]] = {}
+        """By temperature and prefix."""
 
     def load(self, weights: Iterable[tuple[str, Tensor]], version: int) -> int:
-        """Take the matrices of an adapter as policy `version`. Returns their size in bytes."""
-        matrices = dict(weights)
-        for name, matrix in matrices.items():
-            layer, _, kind = name.rpartition(".")
-            self.model.get_submodule(layer).adapter[kind] = matrix
-        self.version = version
-        return sum(matrix.nbytes for matrix in matrices.values())
+        """See `Sampler.load`."""
+        self._tree.clear()
+        self._common_logprobs.clear()
+        return super().load(weights, version)
 
     @torch.inference_mode()
     def draw(self, rows: Sequence[Row], *, max_tokens: int, temperature: float) -> list[Response]:
         """See `Sampler.draw`."""
-        numbers = torch.from_numpy(np.stack([np.random.default_rng(row.seed).random(max_tokens) for row in rows]))
+        known = self._common_logprobs.setdefault(temperature or 1.0, {})
+        numbers = [np.random.default_rng(row.seed).random(max_tokens) for row in rows]
         responses = [Response([], [], is_finished=False) for _ in rows]
-        tree, going = _Tree(self.model, sum(len(row.prompt) + max_tokens for row in rows)), list(range(len(rows)))
-        for step in range(max_tokens):
-            logits, places = tree.logits([(*rows[at].prompt, *responses[at].token_ids) for at in going])
-            logprobs = (logits / (temperature or 1.0)).log_softmax(-1)
-            for at, place in zip(going, places, strict=True):
-                token = int(drawn(logits[place, None], temperature, numbers[at, step, None]))
-                responses[at].token_ids.append(token)
-                responses[at].logprobs.append(float(logprobs[place, token]))
-                responses[at] = responses[at]._replace(is_finished=token in self._ends)
-            if not (going := [at for at in going if not responses[at].is_finished]):
-                break
-        return responses
+        while True:
+            waiting: dict[Prefix, None] = {}
+            for row, row_numbers, (tokens, logprobs, _) in zip(rows, numbers, responses, strict=True):
+                while len(tokens) < max_tokens and self._ends.isdisjoint(tokens[-1:]):
+                    if (prefix := (*row.prompt, *tokens)) not in known:
+                        waiting[prefix] = None
+                        break
+                    token, logprob = self._next(prefix, known[prefix], temperature, row_numbers[len(tokens)])
+                    tokens.append(token)
+                    logprobs.append(logprob)
+            if not waiting:
+                return [r._replace(is_finished=r.token_ids[-1] in self._ends) for r in responses]
+            drafted = {prefix: (*prefix, *self._draft(prefix)) for prefix in waiting}
+            self._tree.add(list(drafted.values()))
+            new = [whole[:end] for prefix, whole in drafted.items() for end in range(len(prefix), len(whole) + 1)]
+            for start in range(0, len(new), _PASS_TOKENS):
+                logits = self._tree.logits(part := new[start : start + _PASS_TOKENS])
+                for prefix, row_logits in zip(part, logits, strict=True):
+                    known[prefix] = (row_logits / (temperature or 1.0)).log_softmax(-1)[:_COMMON].double().numpy()
+
+    def _next(
+        self, prefix: Prefix, common_logprobs: np.ndarray, temperature: float, number: float
+    ) -> tuple[int, float]:
+        """The token that `drawn` gives, and its log-probability."""
+        common = np.exp(common_logprobs)
+        token = int(common.cumsum().searchsorted(number, "right") if temperature else common.argmax())
+        if token < len(common) and (temperature or common[token] > 1 - common.sum()):
+            return token, float(common_logprobs[token])
+        logits = self._tree.logits([prefix])
+        token = int(drawn(logits, temperature, torch.tensor([number])))
+        return token, float((logits / (temperature or 1.0)).log_softmax(-1)[0, token])
 
     @torch.inference_mode()
     def probabilities(self, pairs: Sequence[tuple[Prefix, Prefix]]) -> list[float]:
         """For each prompt and response, the probability at temperature 1 of that response and then any end token."""
         results: list[float] = []
-        ends = sorted(self._ends)
-        for start in range(0, len(pairs), _AT_A_TIME):
-            part = pairs[start : start + _AT_A_TIME]
-            tree = _Tree(self.model, sum(len(p + r) for p, r in part))
-            logits, places = tree.logits([p + r[:end] for p, r in part for end in range(len(r) + 1)])
-            logprobs, rows = logits.log_softmax(-1), iter(places)
-            for _, response in part:
-                *before_tokens, before_end = islice(rows, len(response) + 1)
-                total = logprobs[before_tokens, list(response)].sum() + logprobs[before_end, ends].logsumexp(0)
-                results.append(float(total.exp()))
+        for start in range(0, len(pairs), 64):
+            part = pairs[start : start + 64]
+            self._tree.add([prompt + response for prompt, response in part])
+            logits = self._tree.logits([p + r[:end] for p, r in part for end in range(len(r) + 1)])
+            by_pair = torch.split(logits.log_softmax(-1), [len(response) + 1 for _, response in part])
+            for (_, response), logprobs in zip(part, by_pair, strict=True):
+                ending = logprobs[-1, sorted(self._ends)].logsumexp(0)
+                results.append(float((logprobs[range(len(response)), list(response)].sum() + ending).exp()))
         return results

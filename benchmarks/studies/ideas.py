@@ -2,9 +2,8 @@
 
 from collections.abc import Sequence
 from dataclasses import dataclass
-from functools import partial
+from functools import partial, wraps
 from pathlib import Path
-from types import ModuleType
 from typing import Any
 from unittest import mock
 
@@ -14,22 +13,26 @@ from benchmarks.lab import run as lab
 from gvm_allocator.allocation.select import policy as gvm_select
 from gvm_api.iteration import Decision
 from gvm_api.load import load_job
+from gvm_trainer import update
 from gvm_trainer.allocation import focus
 from gvm_trainer.allocation.known_rates import KnownRates
+from gvm_trainer.engine.engine import Engine
 from gvm_trainer.extensions.predictor.cost_aware import CostAwarePredictor
 from gvm_trainer.factory import training
 from gvm_trainer.prompt import Prompt
+from gvm_trainer.records.work import training_work
 from gvm_trainer.rollout_logs import key_of
-from gvm_trainer.samples import SampledBatch
+from gvm_trainer.samples import SampledBatch, TokenSequence
 from gvm_trainer.schedules.sequential import SamplingSettings, Sequential
+from gvm_trainer.schedules.two_stage.schedule import TwoStage
 
 _PREDICTION_SAMPLES = 8.0
 """The results that a prediction is passed off as. The allocator fits how far to trust them."""
 
 
-def patch(module: ModuleType, name: str, replacement: object) -> None:
+def patch(owner: object, name: str, replacement: object) -> None:
     """Replace a name for good. Raises AttributeError if the product no longer has it."""
-    mock.patch.object(module, name, replacement).start()
+    mock.patch.object(owner, name, replacement).start()
 
 
 def full_focus() -> None:
@@ -50,6 +53,25 @@ def mild_choice() -> None:
 def without_rules() -> None:
     """The spec's rules are skipped, such as that a teacher needs uniform sampling."""
     patch(lab, "load_job", partial(load_job, is_recorded=True))
+
+
+def pilot_norms_only() -> None:
+    """gvm_paper measures, and pays for, only the gradient norms that its plan needs: of distinct pilot responses."""
+    score = Engine.score
+
+    def score_distinct(engine: Engine, sequences: Sequence[TokenSequence], *arguments: Any) -> Any:
+        keys = [(*sequence.prompt_token_ids, None, *sequence.response_token_ids) for sequence in sequences]
+        distinct = dict(zip(keys, sequences, strict=True))
+        scores, sums = score(engine, list(distinct.values()), *arguments)
+        by_key = dict(zip(distinct, scores, strict=True))
+        return [by_key[k]._replace(num_computed=0) if k in keys[:at] else by_key[k] for at, k in enumerate(keys)], sums
+
+    async def unmeasured(_: TwoStage, batch: SampledBatch) -> SampledBatch:
+        return batch
+
+    patch(Engine, "score", wraps(score)(score_distinct))
+    patch(TwoStage, "_measure", unmeasured)
+    patch(update, "training_work", lambda *arguments, **_: training_work(*arguments, measures_grad_norms=False))
 
 
 def free_predictor() -> None:

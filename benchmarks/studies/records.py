@@ -14,14 +14,15 @@ from gvm_cli.records.curves import FloatArray
 PUBLISHED = Path(__file__).parents[1] / "results/studies"
 MEASURES = ("iterations", "samples", "cost")
 """What a run has spent. Samples include pilots, and cost is at GPU-like prices. Evaluations do not count."""
+Point = tuple[int, int | None, int | None, float]
+"""`MEASURES` and the accuracy at an evaluation. None was not recorded."""
 
 
 class Record(BaseModel, extra="forbid"):
     """A finished trial."""
 
     trial: Trial
-    curve: list[tuple[int, int | None, int | None, float]]
-    """`MEASURES` and the accuracy at each evaluation. None was not recorded."""
+    curve: list[Point]
     final: dict[str, float] = {}
     """Further results at the end, such as greedy and pass@8."""
     cpu_seconds: float | None = None

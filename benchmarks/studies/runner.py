@@ -58,7 +58,9 @@ def _prepare(study: Study, task: Path) -> str:
 def _run(study: Study, trial: Trial, folder: Path, file: Path, inputs: str) -> None:
     from benchmarks.studies.training import run_trial  # reading records needs no torch
 
-    run_trial(study, trial, folder).model_copy(update={"inputs": inputs}).append_to(file)
+    starts = {(other.split, other.seed): record.curve[0] for other, record in read_records(file).items()}
+    start = starts.get(("eval", trial.seed)) if study.has_common_start and trial.split == "eval" else None
+    run_trial(study, trial, folder, start).model_copy(update={"inputs": inputs}).append_to(file)
 
 
 def _start(function: Callable[..., None], *arguments: Any) -> BaseProcess:

@@ -55,6 +55,10 @@ class Study:
     seeds: Sequence[int]
     sampler: Literal["lab", "tree", "vllm"] = "lab"
     """tree is the lab's faster sampler for adapters. vllm uses `gvm run`, where ideas and `final` have no effect."""
+    draft: Callable[[str], str] | None = None
+    """Guesses how a prompt and the start of a response go on, which makes the tree sampler faster."""
+    has_common_start: bool = False
+    """Whether all designs evaluate the same model before training, so that one run of each seed can do it."""
     final: Mapping[str, Settings] = field(default_factory=dict)
     """Further evaluations at the job's maxIterations, by name, as changes to its first held-out set."""
 

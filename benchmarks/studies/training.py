@@ -5,7 +5,7 @@ import shutil
 import subprocess
 import sys
 import time
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
@@ -16,7 +16,7 @@ from benchmarks.lab import run as lab
 from benchmarks.lab.tree_sampler import TreeSampler
 from benchmarks.pretrained.task import end_tokens
 from benchmarks.studies import ideas
-from benchmarks.studies.records import Record
+from benchmarks.studies.records import Point, Record
 from benchmarks.studies.study import Study, Trial
 from transformers import AutoTokenizer
 
@@ -30,8 +30,8 @@ from gvm_trainer.factory.engine import build_engine
 from gvm_trainer.loop import TrainingLoop
 
 
-def run_trial(study: Study, trial: Trial, folder: Path) -> Record:
-    """Train, from the checkpoint of a shorter trial if this one continues it."""
+def run_trial(study: Study, trial: Trial, folder: Path, start: Point | None = None) -> Record:
+    """Train, from the checkpoint of a shorter trial if this one continues it. `start` replaces the first evaluation."""
     fingerprint, usual = study.fingerprint(trial.design), study.iterations(trial.design)
     run_dir = folder / "runs" / study.name / "-".join(map(str, (*trial[:-1], fingerprint)))
     if trial.iterations == usual and run_dir.exists():
@@ -43,7 +43,10 @@ def run_trial(study: Study, trial: Trial, folder: Path) -> Record:
     scores: dict[str, EvaluationScore] = {}
     if study.final and (trial.split, trial.iterations) == ("eval", usual):
         _evaluate_at_the_end(study.final, scores)
-    train(study.manifest(trial, folder), run_dir, study.sampler)
+    manifest = study.manifest(trial, folder)
+    if start:
+        manifest["spec"]["evaluation"]["beforeTraining"] = False
+    train(manifest, run_dir, study)
     lines = list(map(IterationRecord.model_validate_json, (run_dir / "metrics.jsonl").read_text().splitlines()))
     if study.target is None or trial.split == "tune":
         shutil.rmtree(run_dir)
@@ -52,9 +55,10 @@ def run_trial(study: Study, trial: Trial, folder: Path) -> Record:
         final |= {f"pass@{k}": rate for k, rate in (score.pass_at or {}).items()}
         final |= {name: score.accuracy} if position and not score.pass_at else {}
     final["entropy"] = lines[-1].entropy
+    curve = [_point(line) for line in lines if line.scores]
     return Record(
         trial=trial,
-        curve=[_point(line) for line in lines if line.scores],
+        curve=[start, *curve] if start and curve[0][0] else curve,
         final={name: round(value, 4) for name, value in final.items() if value is not None},
         cpu_seconds=None if study.sampler == "vllm" else round(time.process_time(), 1),
         accounting=lines[-1].accounting,
@@ -62,25 +66,31 @@ def run_trial(study: Study, trial: Trial, folder: Path) -> Record:
     )
 
 
-def train(manifest: Mapping[str, Any], run_dir: Path, sampler: str) -> None:
+def train(manifest: Mapping[str, Any], run_dir: Path, study: Study) -> None:
     """Run or resume a job, see `Study.sampler`. The lab uses one core."""
     torch.set_num_threads(1)
     gc.freeze()  # or collections would keep visiting the objects of all imported libraries
     gc.set_threshold(50_000)
     run_dir.mkdir(parents=True, exist_ok=True)
     (job := Path(f"{run_dir}.yaml")).write_text(yaml_format.dump(dict(manifest)))
-    if sampler == "vllm":
+    if study.sampler == "vllm":
         subprocess.run([sys.executable, "-m", "gvm_cli", "run", "--quiet", job, "--run-dir", run_dir], check=True)
-    elif sampler == "lab":
+    elif study.sampler == "lab":
         lab.run(job, run_dir)
     else:
         spec = load_job(job).spec
-        gang, ends = lab.one_rank(spec), end_tokens(AutoTokenizer.from_pretrained(spec.model.path), spec.rollout.stop)
-        lab.run_around(gang, build_engine(spec, gang), TreeSampler(locate(spec.model).weights, ends), job, run_dir)
+        gang, tokenizer = lab.one_rank(spec), AutoTokenizer.from_pretrained(spec.model.path)
+
+        def draft(prefix: Sequence[int]) -> list[int]:
+            text = study.draft(str(tokenizer.decode(list(prefix)))) if study.draft else ""
+            return tokenizer.encode(text, add_special_tokens=False)
+
+        sampler = TreeSampler(locate(spec.model).weights, end_tokens(tokenizer, spec.rollout.stop), draft)
+        lab.run_around(gang, build_engine(spec, gang), sampler, job, run_dir)
         gang.close()
 
 
-def _point(line: IterationRecord) -> tuple[int, int | None, int | None, float]:
+def _point(line: IterationRecord) -> Point:
     accuracy, cost = next(iter(line.scores.values())).accuracy, line.cost_total.total if line.cost_total else 0
     assert accuracy is not None, "a study's job has a reward"
     return line.iteration, line.samples_total or 0, round(cost), round(accuracy, 4)

@@ -6,6 +6,7 @@ an evaluation, and the choice of problems averages out over the seeds.
 
 import importlib
 import random
+import re
 import shutil
 from dataclasses import replace
 from itertools import chain, islice, zip_longest
@@ -17,18 +18,18 @@ from benchmarks.studies.study import Design, Study, Trial, sampling, usual_setti
 
 _MODEL = "HuggingFaceTB/SmolLM2-135M-Instruct"
 _SEEDS = {"tune": range(100, 101), "eval": range(2900, 2906)}
+_ITERATIONS = {"raftpp": 16, "grpo": 24}
 _POOLS = {"raftpp": 512, "grpo": 192}
-"""Training prompts. gvm_select visits each three times on average with RAFT++, and twice with GRPO's groups of 4."""
+"""Training prompts. On average, gvm_select visits each twice."""
 _JOB: Settings = {
     "model": {"path": "$TASK/warmed", "dtype": "float32", "lora": {"rank": 16, "export": "adapter"}},
     "dataset": {"idField": "id", "useChatTemplate": False, "maxPromptTokens": 64, "promptTemplate": "Q: {prompt}\nA:"},
     "reward": {"type": "exact", "pattern": r"(\d+)\D*$", "workers": 1},
-    "algorithm": {"maxIterations": 24, "updatesPerIteration": 1, "replay": {"responsesPerIteration": 0}},
+    "algorithm": {"updatesPerIteration": 1, "replay": {"responsesPerIteration": 0}},
     "rollout": {"maxResponseTokens": 46, "stop": ["\n"], "engineArgs": {"block-size": 16}},  # counted as on a GPU
     # The scale of the gradient depends on the design, and only Adam ignores it.
     "learner": {"adamEpsilon": 1e-15, "maxGradNorm": 1e6, "zeroStage": 0, "microBatchTokens": 1024},
     "evaluation": {
-        "everyIterations": 6,
         "datasets": [{"name": "heldout", "path": "$TASK/$SPLIT-$SEED.jsonl", "temperature": 1.0, "samples": 4}],
     },
 }
@@ -67,8 +68,21 @@ def _write_warmed_adapter(folder: Path) -> None:
         "evaluation": {},
     }
     study = replace(STUDIES[0], designs={"sft": Design(settings)})
-    train(study.manifest(Trial("sft", 1e-30, "eval", 0, 1), folder.parent), folder / "sft", study.sampler)
+    train(study.manifest(Trial("sft", 1e-30, "eval", 0, 1), folder.parent), folder / "sft", study)
     shutil.copytree(folder / "sft/checkpoints/final", folder / "warmed", dirs_exist_ok=True)
+
+
+def _next_equation(text: str) -> str:
+    """The rest of the current equation, if the model calculates correctly from what it has written."""
+    prompt, _, response = text.partition("A:")
+    *finished, begun = response.split(",")
+    steps = re.findall(r"(add|subtract) (\d)", prompt)[len(finished) :]
+    if not steps or not (values := re.findall(r"\d+", finished[-1] if finished else prompt.partition(",")[0])):
+        return ""
+    value, change = int(values[-1]), int(steps[0][1]) * (1 if steps[0][0] == "add" else -1)
+    if written := re.match(r" (\d+)([+-]\d)", begun):
+        value, change = map(int, written.groups())
+    return f" {value}{change:+d}={value + change}{',' * (len(steps) > 1)}"[len(begun) :]
 
 
 def _study(algorithm: str, widths: tuple[str, ...], policies: dict[str, Design]) -> Study:
@@ -78,10 +92,18 @@ def _study(algorithm: str, widths: tuple[str, ...], policies: dict[str, Design])
         name=f"reasoning-{algorithm}",
         task="reasoning",
         prepare=_prepare,
-        job=_JOB | {"algorithm.name": algorithm, "dataset.path": f"$TASK/train-{algorithm}.jsonl"},
+        job=_JOB
+        | {
+            "algorithm.name": algorithm,
+            "algorithm.maxIterations": _ITERATIONS[algorithm],
+            "evaluation.everyIterations": _ITERATIONS[algorithm] // 4,
+            "dataset.path": f"$TASK/train-{algorithm}.jsonl",
+        },
         designs=uniform | policies | {"gvm_select": Design(usual["gvm_select"])},
         seeds=_SEEDS["eval"],
         sampler="tree",
+        draft=_next_equation,
+        has_common_start=True,
         final={"greedy": {"temperature": 0, "samples": 1}, "pass": {"samples": 8, "passAt": [8]}},
         tuning_seeds=_SEEDS["tune"],
         first_rate=2e-4,
@@ -91,13 +113,23 @@ def _study(algorithm: str, widths: tuple[str, ...], policies: dict[str, Design])
     )
 
 
-_PAPER = sampling("gvm_paper", 8) | {"allocation.schedule": "two_stage", "allocation.gradNorm.source": "current"}
+_PAPER = Design(
+    sampling("gvm_paper", 8)
+    | {
+        "allocation.schedule": "two_stage",
+        "allocation.parity": "reference",
+        "allocation.pilotSamples": 8,
+        "algorithm.weights": "token_mean",
+    },
+    ideas=("pilot_norms_only",),
+)
+"""As in the authors' code: a pilot of 8 that is not trained on, then 8 more on average, and the mean over tokens."""
 _PREDICTED = Design(usual_settings("grpo")["gvm_select"], ideas=("free_predictor", "mild_choice"))
 STUDIES = [
     _study(
         "raftpp",
         ("uniform-1", "uniform-2"),
-        {"gvm_paper": Design(_PAPER), "gvm": Design(usual_settings("raftpp")["gvm"])},
+        {"gvm_paper": _PAPER, "gvm": Design(usual_settings("raftpp")["gvm"])},
     ),
     _study("grpo", ("uniform-4", "uniform-2"), {"gvm_select+predicted": _PREDICTED}),
 ]

@@ -136,7 +136,11 @@ def test_a_real_run_continues_from_its_checkpoint_and_is_never_repeated(tmp_path
         task="none",
         prepare=os.listdir,
         job=read_job(ROOT / "examples/arithmetic.yaml")["spec"] | job,
-        designs={"idea": Design(sampling("gvm_select", 0.25, 8), 1e-5, ("free_predictor", "mild_choice"))},
+        designs={
+            "idea": Design(sampling("gvm_select", 0.25, 8), 1e-5, ("free_predictor", "mild_choice")),
+            "paper": replace(STUDIES["reasoning-raftpp"].designs["gvm_paper"], learning_rate=1e-5),
+        },
+        has_common_start=True,
         seeds=[0],
         references=["idea"],
         final={"greedy": {"temperature": 0}, "pass": {"samples": 2, "passAt": [2]}},
@@ -146,8 +150,12 @@ def test_a_real_run_continues_from_its_checkpoint_and_is_never_repeated(tmp_path
     for _ in range(2):
         progress = complete(study, tmp_path / "records.jsonl", tmp_path)
     (first,), (longer,) = progress.runs["idea"], progress.longest["idea"]
-    assert len((tmp_path / "records.jsonl").read_text().splitlines()) == 2
+    assert len((tmp_path / "records.jsonl").read_text().splitlines()) == 4
     assert [point[:2] for point in longer.curve] == [(0, 0), (1, 8), (2, 16)]
+    (paper,) = progress.longest["paper"]
+    assert [point[:2] for point in paper.curve] == [(0, 0), (1, 128), (2, 256)], "its pilots count"
+    assert paper.curve[0] == first.curve[0]
+    assert len(list(tmp_path.glob("runs/small/*/evaluations/000000.json"))) == 1
     assert (longer.curve[:2], longer.accounting) == (first.curve, "shared_prefixes")
     assert min(first.final["greedy"], first.final["pass@2"]) > 0
     assert list(tmp_path.glob("runs/small/*/checkpoints/iteration-000002/predictor-outline*"))

@@ -23,9 +23,16 @@ def test_the_probability_of_a_response_is_summed_over_all_end_tokens():
 
 
 @pytest.mark.parametrize("temperature", [0, 1.5])
-def test_it_draws_the_responses_of_the_plain_sampler(temperature):
+@pytest.mark.parametrize(("draft", "num_common", "capacity"), [((), 1024, 9000), ((5, 6), 6, 2000)])
+def test_it_draws_the_responses_of_the_plain_sampler(temperature, draft, num_common, capacity, monkeypatch):
+    monkeypatch.setattr("benchmarks.lab.tree_sampler._COMMON", num_common)
+    monkeypatch.setattr("benchmarks.lab.tree_sampler._CAPACITY", capacity)
     rows = [Row((3, 4, *[5 + seed % 9] * (seed % 20)), seed) for seed in range(70)]
-    tree, plain = TreeSampler(POLICY, {1}), Sampler(POLICY, end=1)
+    tree, plain = TreeSampler(POLICY, {1}, lambda _: draft), Sampler(POLICY, end=1)
+    tree.draw(rows, max_tokens=2, temperature=temperature)  # new weights must make it forget these
+    weights = [(name, 0.9 * weight) for name, weight in plain.model.named_parameters()]
+    for sampler in (tree, plain):
+        sampler.load(weights, 1)
     drawn = (sampler.draw(rows, max_tokens=6, temperature=temperature) for sampler in (tree, plain))
     for ours, theirs in zip(*drawn, strict=True):
         assert (ours.token_ids, ours.is_finished) == (theirs.token_ids, theirs.is_finished)
