@@ -10,6 +10,8 @@ from benchmarks.studies.study import Study, Trial
 
 _LONGEST = 4
 """A design continues towards the target for up to this many times its usual iterations."""
+_TIE = 0.01
+"""Runs that may continue get half the best rate if that loses less accuracy than this: long runs need lower rates."""
 
 
 class Tuned(NamedTuple):
@@ -43,7 +45,7 @@ class Progress:
             self.reference = max(study.references, key=lambda name: self.tuned[name].accuracy)
         if study.target == "tuned":
             assert study.baseline is not None, "a target is for speed-ups"
-            self.target = round(self.tuned[study.baseline].accuracy, 2)
+            self.target = round(fmean(self.tuned[name].accuracy for name in (study.baseline, self.reference)), 2)
         for name in study.designs:
             if name in (self.reference, study.baseline) or name not in study.references:
                 self._evaluate(name)
@@ -58,13 +60,15 @@ class Progress:
             tried = [Tuned(r, fmean(record.accuracy for record in runs[r])) for r in rates]
             best = max(tried, key=lambda tuned: tuned.accuracy)
             if best.learning_rate == rate:
-                return best
+                is_tie = self.study.target is not None and best.accuracy - tried[1].accuracy < _TIE
+                return tried[1] if is_tie else best
             rate = best.learning_rate
 
     def _evaluate(self, name: str) -> None:
         """All seeds continue together, because a run that stopped at its own lucky evaluation would look faster."""
         design, usual = self.study.designs[name], self.study.iterations(name)
-        rate, seeds = design.learning_rate or self.tuned[name].learning_rate, self.study.seeds[: design.num_seeds]
+        rate, seeds = design.learning_rate or name, self.study.seeds[: design.num_seeds]
+        rate = self.tuned[rate].learning_rate if isinstance(rate, str) else rate
         for iterations in range(usual, _LONGEST * usual + 1, usual):
             if not (runs := self._look_up([Trial(name, rate, "eval", seed, iterations) for seed in seeds])):
                 return

@@ -32,8 +32,8 @@ class Design:
     """A row of a study's table."""
 
     settings: Settings
-    learning_rate: float | None = None
-    """If it is None, the runner tunes it."""
+    learning_rate: float | str | None = None
+    """If it is None, the runner tunes it. A name stands for the tuned rate of that design."""
     ideas: Sequence[str] = ()
     """Functions in `ideas`, which change the product's code in the run's process."""
     num_seeds: int | None = None
@@ -70,8 +70,9 @@ class Study:
     baseline: str | None = None
     """The design over which speed-ups are measured. They need a constant learning rate."""
     target: float | Literal["tuned"] | None = None
-    """The accuracy for speed-ups; tuned is the baseline's in tuning. A design whose mean falls short of it continues,
-    for up to four times the iterations. None is the baseline's own final accuracy, and no design continues."""
+    """The accuracy for speed-ups; tuned is halfway between the baseline's and the reference's in tuning. A design whose
+    mean falls short of it continues, for up to four times the iterations. None is the baseline's own final accuracy,
+    and no design continues."""
 
     def iterations(self, design: str) -> int:
         """The length of a design's runs, unless they continue towards the target."""

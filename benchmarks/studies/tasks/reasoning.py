@@ -1,7 +1,8 @@
 """SmolLM2-135M calculates in steps, as in examples/reasoning.yaml. All runs start from one supervised adapter.
 
 Each seed has its own 160 held-out problems with four samples each. So sampling adds a standard error of at most .02 to
-an evaluation, and the choice of problems averages out over the seeds.
+an evaluation, and the choice of problems averages out over the seeds. Only the uniform widths are tuned. A policy gets
+the learning rate of the width that is closest to its own, so tuning cannot favour it.
 """
 
 import importlib
@@ -76,7 +77,8 @@ def _next_equation(text: str) -> str:
     """The rest of the current equation, if the model calculates correctly from what it has written."""
     prompt, _, response = text.partition("A:")
     *finished, begun = response.split(",")
-    steps = re.findall(r"(add|subtract) (\d)", prompt)[len(finished) :]
+    steps = re.findall(r"(add|subtract) (\d)", prompt)
+    steps = steps[len(finished) :] or steps[-1:]  # the model may add steps of its own
     if not steps or not (values := re.findall(r"\d+", finished[-1] if finished else prompt.partition(",")[0])):
         return ""
     value, change = int(values[-1]), int(steps[0][1]) * (1 if steps[0][0] == "add" else -1)
@@ -99,7 +101,7 @@ def _study(algorithm: str, widths: tuple[str, ...], policies: dict[str, Design])
             "evaluation.everyIterations": _ITERATIONS[algorithm] // 4,
             "dataset.path": f"$TASK/train-{algorithm}.jsonl",
         },
-        designs=uniform | policies | {"gvm_select": Design(usual["gvm_select"])},
+        designs=uniform | policies | {"gvm_select": Design(usual["gvm_select"], widths[0])},
         seeds=_SEEDS["eval"],
         sampler="tree",
         draft=_next_equation,
@@ -121,15 +123,16 @@ _PAPER = Design(
         "allocation.pilotSamples": 8,
         "algorithm.weights": "token_mean",
     },
+    learning_rate="uniform-8",
     ideas=("pilot_norms_only",),
 )
 """As in the authors' code: a pilot of 8 that is not trained on, then 8 more on average, and the mean over tokens."""
-_PREDICTED = Design(usual_settings("grpo")["gvm_select"], ideas=("free_predictor", "mild_choice"))
+_PREDICTED = Design(usual_settings("grpo")["gvm_select"], "uniform-4", ideas=("free_predictor", "mild_choice"))
 STUDIES = [
     _study(
         "raftpp",
         ("uniform-1", "uniform-2"),
-        {"gvm_paper": _PAPER, "gvm": Design(usual_settings("raftpp")["gvm"])},
+        {"gvm_paper": _PAPER, "gvm": Design(usual_settings("raftpp")["gvm"], "uniform-1")},
     ),
     _study("grpo", ("uniform-4", "uniform-2"), {"gvm_select+predicted": _PREDICTED}),
 ]

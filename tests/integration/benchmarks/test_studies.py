@@ -67,7 +67,7 @@ def finished(baseline_pace, target):
         task="",
         prepare=os.listdir,
         job={"algorithm.maxIterations": 10},
-        designs=dict.fromkeys(paces, Design({})),
+        designs=dict.fromkeys(paces, Design({})) | {"ours": Design({}, "narrow")},
         seeds=(0, 1),
         references=("narrow", "wide"),
         baseline="base",
@@ -83,16 +83,16 @@ def finished(baseline_pace, target):
 
 
 @pytest.mark.parametrize(
-    ("pace", "target", "iterations", "cells"),
+    ("pace", "rate", "target", "iterations", "cells"),
     [
-        (0.01, "tuned", 10, "| 3.0 (3.0 to 3.0) | 1.5 (1.5 to 1.5) |"),
-        (0.01, 0.25, 30, "| 3.0 (3.0 to 3.0) | 1.5 (1.5 to 1.5) |"),
-        (0.001, 0.28, 40, "| over 4.2 (over 4.2 to over 4.2) | over 2.1 "),
+        (0.01, 1e-3, "tuned", 20, "| 3.0 (3.0 to 3.0) | 1.5 (1.5 to 1.5) |"),
+        (0.01, 1e-3, 0.25, 30, "| 3.0 (3.0 to 3.0) | 1.5 (1.5 to 1.5) |"),
+        (0.001, 5e-4, 0.28, 40, "| over 4.2 (over 4.2 to over 4.2) | over 2.1 "),  # its two best rates tie
     ],
 )
-def test_the_baseline_continues_until_the_target_or_gives_a_lower_bound(pace, target, iterations, cells):
+def test_the_baseline_continues_until_the_target_or_gives_a_lower_bound(pace, rate, target, iterations, cells):
     progress = Progress(*finished(pace, target))
-    assert {tuned.learning_rate for tuned in progress.tuned.values()} == {1e-3}
+    assert [runs[0].trial.learning_rate for runs in progress.runs.values()] == [rate, 1e-3, 1e-3]
     assert list(progress.runs) == ["base", "wide", "ours"]
     assert [progress.longest[name][0].trial.iterations for name in ("base", "ours")] == [iterations, 10]
     assert cells in table(progress)
@@ -101,7 +101,9 @@ def test_the_baseline_continues_until_the_target_or_gives_a_lower_bound(pace, ta
 def test_records_of_other_settings_or_another_accounting_are_not_mixed_in():
     study, records = finished(0.01, None)
     with pytest.raises(ValueError, match="design 'ours' was recorded with other settings"):
-        Progress(replace(study, designs=study.designs | {"ours": Design({"allocation.maxSamples": 2})}), records)
+        Progress(
+            replace(study, designs=study.designs | {"ours": Design({"allocation.maxSamples": 2}, "narrow")}), records
+        )
     for trial in records:
         records[trial].accounting = "shared_prefixes" if trial.design == "ours" else None
     assert table(Progress(study, records)).endswith("| not comparable |")
