@@ -83,7 +83,7 @@ def train(manifest: Mapping[str, Any], run_dir: Path, study: Study) -> None:
 
         def draft(prefix: Sequence[int]) -> list[int]:
             text = study.draft(str(tokenizer.decode(list(prefix)))) if study.draft else ""
-            return tokenizer.encode(text, add_special_tokens=False)
+            return list(tokenizer.encode(text, add_special_tokens=False))
 
         sampler = TreeSampler(locate(spec.model).weights, end_tokens(tokenizer, spec.rollout.stop), draft)
         lab.run_around(gang, build_engine(spec, gang), sampler, job, run_dir)
