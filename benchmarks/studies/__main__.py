@@ -68,8 +68,10 @@ def _draw(progress: Progress, names: Sequence[str], file: Path) -> None:
         raise ValueError(f"--picture: {min(unknown)!r} has no results; choose from {', '.join(progress.longest)}")
     if len({run.accounting for name in names for run in progress.longest[name]}) > 1:
         raise ValueError("--picture: these designs' costs were counted differently; repeat them with other --records")
-    curves = {name: curves_of(progress.longest[name])[..., [0, 2, 3]] for name in names}
-    draw(curves, ("iteration", "cost, in generated tokens"), file, progress.target)
+    curves = {
+        name.replace("uniform-", "groups of "): curves_of(progress.longest[name])[..., [0, 2, 3]] for name in names
+    }
+    draw(curves, ("iteration", "cost of sampling and training, in generated tokens"), file, progress.target)
 
 
 def _run(study: Study, options: argparse.Namespace) -> None:

@@ -74,7 +74,8 @@ class Progress:
                 return
             self.runs.setdefault(name, runs)
             self.longest[name] = runs
-            if self.target is None or accuracy_reached(curves_of(runs)) >= self.target:
+            may_end = name != self.study.baseline or iterations >= self.study.baseline_iterations
+            if self.target is None or (may_end and accuracy_reached(curves_of(runs)) >= self.target):
                 return
 
     def _look_up(self, trials: Sequence[Trial]) -> list[Record]:

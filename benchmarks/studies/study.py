@@ -73,6 +73,8 @@ class Study:
     """The accuracy for speed-ups; tuned is halfway between the baseline's and the reference's in tuning. A design whose
     mean falls short of it continues, for up to four times the iterations. None is the baseline's own final accuracy,
     and no design continues."""
+    baseline_iterations: int = 0
+    """With a target, the baseline continues at least this far, to show what it reaches at the cost of the others."""
 
     def iterations(self, design: str) -> int:
         """The length of a design's runs, unless they continue towards the target."""

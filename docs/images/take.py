@@ -1,4 +1,4 @@
-"""Takes the pictures of a run: `python docs/images/take.py RUN_DIR` writes live-page.png, report.png and accuracy.png.
+"""Takes the pictures of a run: `python docs/images/take.py RUN_DIR` writes live-page.png and report.png.
 
 The published ones are from `gvm run examples/reverse.yaml --set evaluation.everyIterations=8`.
 
@@ -41,7 +41,6 @@ def main() -> int:
         take(browser, url, Path(__file__).with_name("live-page.png"))
         take_report(browser, Path(sys.argv[1]) / "report.html", Path(__file__).with_name("report.png"))
         browser.close()
-    shutil.copy(Path(sys.argv[1], "plots/accuracy_by_iteration.png"), Path(__file__).with_name("accuracy.png"))
     return 0
 
 

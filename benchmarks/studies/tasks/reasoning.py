@@ -101,7 +101,7 @@ def _study(algorithm: str, widths: tuple[str, ...], policies: dict[str, Design])
             "evaluation.everyIterations": _ITERATIONS[algorithm] // 4,
             "dataset.path": f"$TASK/train-{algorithm}.jsonl",
         },
-        designs=uniform | policies | {"gvm_select": Design(usual["gvm_select"], widths[0])},
+        designs=uniform | policies,
         seeds=_SEEDS["eval"],
         sampler="tree",
         draft=_next_equation,
@@ -112,6 +112,7 @@ def _study(algorithm: str, widths: tuple[str, ...], policies: dict[str, Design])
         references=widths,
         baseline="uniform-8",
         target="tuned",
+        baseline_iterations=32 if algorithm == "raftpp" else 0,
     )
 
 
@@ -127,12 +128,14 @@ _PAPER = Design(
     ideas=("pilot_norms_only",),
 )
 """As in the authors' code: a pilot of 8 that is not trained on, then 8 more on average, and the mean over tokens."""
-_PREDICTED = Design(usual_settings("grpo")["gvm_select"], "uniform-4", ideas=("free_predictor", "mild_choice"))
+_GVM, _SELECT = (Design(usual_settings("raftpp")[name], "uniform-1") for name in ("gvm", "gvm_select"))
+_SELECT_GROUPS = Design(usual_settings("grpo")["gvm_select"], "uniform-4")
+_PREDICTED = replace(_SELECT_GROUPS, ideas=("free_predictor", "mild_choice"))
 STUDIES = [
-    _study(
-        "raftpp",
-        ("uniform-1", "uniform-2"),
-        {"gvm_paper": _PAPER, "gvm": Design(usual_settings("raftpp")["gvm"], "uniform-1")},
+    _study("raftpp", ("uniform-1", "uniform-2"), {"gvm": _GVM}),
+    replace(
+        _study("raftpp", ("uniform-1", "uniform-2"), {"gvm_paper": _PAPER, "gvm_select": _SELECT}),
+        name="reasoning-policies",
     ),
-    _study("grpo", ("uniform-4", "uniform-2"), {"gvm_select+predicted": _PREDICTED}),
+    _study("grpo", ("uniform-4", "uniform-2"), {"gvm_select+predicted": _PREDICTED, "gvm_select": _SELECT_GROUPS}),
 ]

@@ -43,7 +43,8 @@ def unapplied_settings(observed: Observed, job: GVMTrainingJob) -> Iterator[str]
     if storage.storage_class_name and storage.storage_class_name != spec.get("storageClassName"):
         yield warning("storageClassName", storage.storage_class_name, spec.get("storageClassName") or "none")
     if (modes := spec.get("accessModes")) and not set(storage.access_modes) <= set(modes):
-        yield warning("accessModes", ", ".join(storage.access_modes), ", ".join(modes))
+        fix = "create the job again with those, so that its pods can attach the claim, or under another name"
+        yield warning("accessModes", ", ".join(storage.access_modes), ", ".join(modes), fix)
 
 
 def _num_bytes(quantity: str) -> float:

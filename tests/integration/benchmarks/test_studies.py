@@ -98,6 +98,12 @@ def test_the_baseline_continues_until_the_target_or_gives_a_lower_bound(pace, ra
     assert cells in table(progress)
 
 
+def test_only_the_baseline_continues_beyond_the_target():
+    study, records = finished(0.01, 0.05)
+    missing = Progress(replace(study, baseline_iterations=20), records).missing
+    assert {(trial.design, trial.iterations) for trial in missing} == {("base", 20)}
+
+
 def test_records_of_other_settings_or_another_accounting_are_not_mixed_in():
     study, records = finished(0.01, None)
     with pytest.raises(ValueError, match="design 'ours' was recorded with other settings"):
@@ -140,7 +146,7 @@ def test_a_real_run_continues_from_its_checkpoint_and_is_never_repeated(tmp_path
         job=read_job(ROOT / "examples/arithmetic.yaml")["spec"] | job,
         designs={
             "idea": Design(sampling("gvm_select", 0.25, 8), 1e-5, ("free_predictor", "mild_choice")),
-            "paper": replace(STUDIES["reasoning-raftpp"].designs["gvm_paper"], learning_rate=1e-5),
+            "paper": replace(STUDIES["reasoning-policies"].designs["gvm_paper"], learning_rate=1e-5),
         },
         has_common_start=True,
         seeds=[0],

@@ -60,11 +60,14 @@ def test_a_job_that_a_page_shows_is_valid_and_sets_nothing_without_effect(job: d
 
 
 @pytest.mark.parametrize("job", [job for job in shown_jobs() if not job.id.startswith("CHANGELOG")])
-def test_a_job_that_a_page_shows_draws_no_advice_or_training_warning(job: dict[str, Any]) -> None:
+def test_a_job_that_a_page_shows_draws_no_advice_or_training_warning(job: dict[str, Any], monkeypatch) -> None:
     """A snippet that names no policy is a change to the recommended job. Baselines keep another trainer's settings."""
     policy = job["spec"].get("allocation", {}).get("policy")
     spec = validate_job(completed(job if policy else merged({"spec": recommended_settings()}, job))).spec
-    assert policy == "uniform" or (allocation_advice(spec), training_warnings(spec, 7_000_000_000)) == ("", [])
+    monkeypatch.chdir(ROOT)
+    has_data = Path(spec.dataset.path).is_file()  # gvm validate then advises by the number of its rows
+    advice = "".join(efficiency_advice(spec, asks_hub=False)) if has_data else allocation_advice(spec)
+    assert policy == "uniform" or (advice, training_warnings(spec, 7_000_000_000)) == ("", [])
 
 
 @pytest.mark.parametrize("job", [job for job in shown_jobs() if job.id.startswith("docs")])

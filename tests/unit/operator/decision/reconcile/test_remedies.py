@@ -157,9 +157,13 @@ def test_a_kept_claim_that_is_too_small(cluster, operator):
     create_again(cluster, storage={"size": "1Gi", "storageClassName": "fast", "accessModes": ["ReadWriteMany"]})
     for value in ("1Gi", "fast", "ReadWriteMany"):
         says(operator, f"{value} was not applied")
-    create_again(cluster, storage={"size": "1024Gi"})
+    says(operator, "has ReadWriteOnce; create the job again with those")
+    create_again(cluster, storage={"size": "1024Gi", "accessModes": ["ReadWriteOnce"]})
     says(operator, "1024Gi was not applied, because claim a-run has 100Gi; raise its request")
     cluster.patch(*CLAIM, {"spec": {"resources": {"requests": {"storage": "1Ti"}}}})
+    runs(operator)
+    assert "podAffinity" in pod_of(cluster)["affinity"]
+    create_again(cluster, storage={"size": "1Ti"})  # the modes stay unset only with jobDefaults.accessModes
     runs(operator)
     assert "podAffinity" in pod_of(cluster)["affinity"], "a job without access modes has those of its claim"
 
