@@ -55,7 +55,8 @@ def _with_variants(study: Study, variants: Sequence[str]) -> Study:
         if name in study.designs or not re.fullmatch(r"[\w+-]+", name):
             raise ValueError(f"--variant {variant!r}: needs a new name first, as in mine:allocation.maxSamples=4")
         design = Design(last.settings | parse_settings(settings.split(";")), ideas=last.ideas)
-        study = replace(study, designs={**study.designs, name: design})
+        # A variant may change the model or the evaluation.
+        study = replace(study, designs={**study.designs, name: design}, has_common_start=False)
         trial = Trial(name, study.first_rate, "eval", 0, study.iterations(name))
         GVMTrainingJob.model_validate(study.manifest(trial, Path()))
     return study

@@ -104,6 +104,11 @@ def test_only_the_baseline_continues_beyond_the_target():
     assert {(trial.design, trial.iterations) for trial in missing} == {("base", 20)}
 
 
+def test_a_variant_evaluates_its_own_initial_model():
+    (study,) = chosen_studies(new_parser().parse_args(["reasoning-raftpp", "--variant", "mine:model.path=other"]))
+    assert (STUDIES[study.name].has_common_start, study.has_common_start) == (True, False)
+
+
 def test_records_of_other_settings_or_another_accounting_are_not_mixed_in():
     study, records = finished(0.01, None)
     with pytest.raises(ValueError, match="design 'ours' was recorded with other settings"):
