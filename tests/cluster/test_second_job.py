@@ -7,7 +7,7 @@ from rendered_chart import objects, the
 
 from gvm_api import env
 from gvm_api.spec import API_VERSION, KIND
-from gvm_cli.records import kubectl
+from gvm_cli.records import kubectl, reader_pod
 from gvm_cli.records.job_files import JobFiles
 
 CLAIM = "PersistentVolumeClaim"
@@ -133,3 +133,11 @@ def test_a_reader_starts_after_the_defaults_have_changed(bench, start_operator, 
         reader = bench.cluster.get("Pod", bench.namespace, files._start_reader())
         assert (reader["spec"].get("nodeSelector"), reader["spec"]["serviceAccountName"]) == (pool, "trainer")
     wait(lambda: bench.kubectl("get", "gvmjobs,pods", "-o", "name").count("\n") == 1, what="only the job is left")
+
+
+def test_a_reader_of_a_folder_on_a_node_never_leaves_the_default_nodes(bench, start_operator):
+    start_operator(JOB_DEFAULTS='{"nodeSelector": {"disk": "runs"}}')
+    bench.apply("a", spec={"storage": {"volume": {"hostPath": {"path": "/data"}}}, "suspend": True})
+    with JobFiles("a", bench.namespace) as files:
+        readers = reader_pod.fallbacks(files.job, files.job, files._kubectl)
+    assert [reader.spec.allocator.node_selector.get("disk") for reader in readers] == ["runs", "runs"]

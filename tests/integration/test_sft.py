@@ -95,6 +95,11 @@ def test_stops_kills_and_a_lost_volume_do_not_change_the_result(whole, tmp_path,
     torch.testing.assert_close(weights, expected_weights, rtol=0, atol=0)
     assert figures == expected_figures
 
+    for change in ("steps=6", "batchSize=2", "learningRate=0.1"):
+        refusal = gvm("resume", RUN.path, "--set", f"sft.{change}", "--set", "algorithm.maxIterations=3")
+        assert refusal.code
+        assert f"spec.sft.{change.partition('=')[0]}" in refusal.stderr
+
     Path("sft.jsonl").write_text(Path("sft.jsonl").read_text().replace('"21"', '"12"'))
     refusal = gvm("resume", RUN.path, "--set", "algorithm.maxIterations=3")
     assert "spec.sft: the examples are not those" in refusal.stderr

@@ -74,8 +74,9 @@ def as_operator_would_run(job: GVMTrainingJob, kubectl: Kubectl) -> tuple[GVMTra
 def fallbacks(job: GVMTrainingJob, tried: GVMTrainingJob, kubectl: Kubectl) -> tuple[GVMTrainingJob, GVMTrainingJob]:
     """For a reader that cannot be placed as in `tried`: the job with today's defaults, and the job for any node.
 
-    A claim leads the scheduler to a node that can mount it. Another volume may need the job's own choice of nodes.
-    Both have today's tolerations and service account, which the image or the volume may need.
+    A claim leads the scheduler to a node that can mount it. Another volume, such as a hostPath, may hold other files on
+    other nodes, so its choice of nodes stays. Both have today's tolerations and service account, which the image or the
+    volume may need.
     """
     if not job.spec.storage.volume:
         template = job.spec.allocator.pod_template
@@ -89,6 +90,8 @@ def fallbacks(job: GVMTrainingJob, tried: GVMTrainingJob, kubectl: Kubectl) -> t
             today = with_defaults_of(answer["metadata"]["name"], job, kubectl)
     except ClusterFilesError as error:
         sys.stderr.write(f"gvm: continuing without the operator's jobDefaults: {one_line(str(error))}\n")
+    if job.spec.storage.volume:
+        return today, today
     current = today.spec.allocator
     return today, _with_allocator(job, tolerations=current.tolerations, pod_template=current.pod_template)
 

@@ -4,6 +4,7 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from gvm_api.figures.best import best_of
+from gvm_api.figures.evaluations import values_of
 from gvm_api.figures.wording import counted
 from gvm_api.iteration import IterationRecord
 from gvm_api.run_directory import RunDirectory
@@ -36,9 +37,11 @@ def recorded_stop_message(spec: JobSpec, lines: Sequence[IterationRecord]) -> st
     # Releases before 0.6.0, whose scores have no fingerprint, only kept the first model of a tie.
     saved = {line.iteration for line in lines if any(score.fingerprint for score in line.scores.values())}
     model = RunDirectory(Path()).checkpoint(best.latest_among(saved) or best.iterations[0]) / "model"
+    name = spec.evaluation.datasets[0].name
+    after_sft = values_of(lines, name, spec.evaluation.metric).get(0) if spec.sft else None
     return (
         f"stopped early after iteration {lines[-1].iteration}, because {reason}; the best model is {model}, with "
-        f"{best.value:.3f} on {spec.evaluation.datasets[0].name}"
+        f"{best.value:.3f} on {name}{'' if after_sft is None else f' (SFT alone: {after_sft:.3f})'}"
     )
 
 

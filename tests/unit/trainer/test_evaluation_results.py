@@ -33,12 +33,13 @@ def test_pass_at_k_is_a_mean_over_prompts_and_only_there_on_request():
     assert score(groups, samples=2).pass_at is None
 
 
-def first_stop(accuracies, **stop):
+def first_stop(accuracies, sft=None, **stop):
     """The message of a run with an evaluation before it and after every second iteration."""
     spec = JobSpec.model_validate(
         {
             "model": {"path": "m"},
             "dataset": {"path": "d"},
+            "sft": sft,
             "algorithm": {"maxIterations": 2 * len(accuracies) - 2},
             "evaluation": {"everyIterations": 2, "datasets": [{"name": "test", "path": "t"}], "stop": stop},
         }
@@ -50,6 +51,10 @@ def first_stop(accuracies, **stop):
         if message := recorded_stop_message(spec, lines):
             return message
     return ""
+
+
+def test_a_stop_says_what_the_supervised_steps_had_reached():
+    assert first_stop([0.6, 0.51, 0.7], {"steps": 1}, atAccuracy=0.5).endswith("0.510 on test (SFT alone: 0.600)")
 
 
 def test_a_run_stops_at_the_first_evaluation_that_reaches_the_accuracy():

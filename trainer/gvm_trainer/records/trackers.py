@@ -185,6 +185,8 @@ def flat_figures(line: IterationRecord) -> dict[str, float]:
         {"train/loss": 0.5, "eval/heldout/accuracy": 0.9}
     """
     recorded = line.model_dump(exclude_unset=True, exclude={"iteration", "time"})
+    if line.sft and line.sft.losses:
+        recorded["sft"]["loss"] = line.sft.losses[-1]
     grouped = {key if isinstance(value, dict) else f"train/{key}": value for key, value in recorded.items()}
     return {key: float(value) for key, value in _leaves(grouped, "/") if isinstance(value, int | float)}
 

@@ -181,6 +181,11 @@ def test_a_sink_that_is_not_installed_is_named_with_the_extra_that_has_it(
         open_trackers(job(name), tmp_path)
 
 
+def test_the_last_supervised_loss_is_logged():
+    line = IterationRecord(iteration=0, sft={"max_steps": 2, "num_examples": 8, "losses": [2.0, 0.5]})
+    assert flat_figures(line)["sft/loss"] == 0.5
+
+
 def test_nested_figures_are_named_by_their_path() -> None:
     figures = flat_figures(IterationRecord(**featured(LINE)))
     expected = {

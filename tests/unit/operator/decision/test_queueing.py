@@ -289,10 +289,16 @@ def test_a_priority_class_counts_by_its_value_when_the_job_is_queued(cluster, op
     run(cluster, operator)
 
 
-def test_a_priority_class_that_is_not_there_is_named(cluster, queue) -> None:
+@pytest.mark.parametrize("created", ["urgent", "other"])
+def test_a_missing_priority_class_is_named_and_can_be_created_or_replaced(cluster, operator, kueue, queue, created):
     queue({PRIORITY: "urgent"})
     assert cluster.condition("Accepted")["reason"] == "InvalidQueue"
     assert "there is no WorkloadPriorityClass 'urgent'" in cluster.status()["message"]
+    kueue.make("WorkloadPriorityClass", created, value=900)
+    cluster.patch("GVMTrainingJob", "default", "a", {"metadata": {"labels": {PRIORITY: created}}})
+    operator.run(3)
+    kueue.admit()
+    run(cluster, operator)
 
 
 def test_where_a_queue_is_required_a_job_stops_before_it_gives_up_its_quota(cluster, make_operator, kueue, queue):

@@ -152,6 +152,14 @@ def test_a_learner_that_hangs(cluster, operator):
     assert hanging not in cluster.active_pods("learner")
 
 
+def test_a_token_key_that_has_changed(cluster, operator, monkeypatch):
+    start(cluster, operator, new_job)
+    monkeypatch.setattr(operator, "decide", lambda: desired(operator.observed(), operator=operator.settings, token="b"))
+    suspend_and_resume(operator)
+    runs(operator)
+    assert cluster.get("Secret", "default", "a-allocator-token")["stringData"] == {"token": "b"}
+
+
 def test_a_kept_claim_that_is_too_small(cluster, operator):
     start(cluster, operator, new_job, storage=RETAIN | {"accessModes": ["ReadWriteOnce"]})
     create_again(cluster, storage={"size": "1Gi", "storageClassName": "fast", "accessModes": ["ReadWriteMany"]})
