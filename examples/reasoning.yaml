@@ -12,10 +12,10 @@ spec:
     promptTemplate: "Q: {prompt}\nA:"
   reward: {type: exact, pattern: '(\d+)\D*$'}   # only the last number counts
   sft: {dataset: {path: examples/reasoning/sft.jsonl}, steps: 12, batchSize: 16, learningRate: 5.0e-4}
-  algorithm: {name: raftpp, maxIterations: 24, promptsPerIteration: 128, updatesPerIteration: 1, replay: {responsesPerIteration: 0}}
-  allocation: {policy: gvm, cost: total, samplesPerPrompt: 0.5, maxSamples: 16}
+  algorithm: {name: raftpp, maxIterations: 16, promptsPerIteration: 512, updatesPerIteration: 1, replay: {responsesPerIteration: 0}}
+  allocation: {policy: gvm_select, cost: total, samplesPerPrompt: 0.125, measureVariance: false}   # 64 of 512 prompts
   rollout: {maxResponseTokens: 46, stop: ["\n"], resources: {requests: {cpu: 500m, memory: 4Gi}, limits: {memory: 6Gi}}}
-  learner: {learningRate: 2.0e-4, adamEpsilon: 1.0e-15, microBatchTokens: 512, resources: {requests: {cpu: 500m, memory: 4Gi}, limits: {memory: 6Gi}}}
+  learner: {learningRate: 1.0e-4, adamEpsilon: 1.0e-15, microBatchTokens: 512, resources: {requests: {cpu: 500m, memory: 4Gi}, limits: {memory: 6Gi}}}
   allocator: {resources: {requests: {cpu: 100m, memory: 256Mi}, limits: {memory: 1Gi}}}
-  evaluation: {everyIterations: 24, datasets: [{name: heldout, path: examples/reasoning/eval.jsonl, temperature: 1.0}]}
+  evaluation: {everyIterations: 16, datasets: [{name: heldout, path: examples/reasoning/eval.jsonl, temperature: 1.0}]}
   storage: {accessModes: [ReadWriteOnce], size: 5Gi, claimRetentionPolicy: Retain}   # like resources, only for a cluster

@@ -41,11 +41,11 @@ def full_focus() -> None:
 
 
 def mild_choice() -> None:
-    """gvm_select chooses half as sharply, because predicted rates can concentrate it on one kind of prompt."""
+    """gvm_select has its mildest power at any focus, because predictions can concentrate it on one kind of prompt."""
     probabilities = gvm_select.probabilities
 
     def mildly(*arguments: Any, sharpness: float, least: float) -> Any:
-        return probabilities(*arguments, sharpness=sharpness / 2, least=least)
+        return probabilities(*arguments, sharpness=min(sharpness, 2.0), least=least)
 
     patch(gvm_select, "probabilities", mildly)
 

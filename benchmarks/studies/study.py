@@ -38,6 +38,8 @@ class Design:
     """Functions in `ideas`, which change the product's code in the run's process."""
     num_seeds: int | None = None
     """Limits the design to the study's first seeds."""
+    extends: str | None = None
+    """The design that an idea has to beat. The table also gives its lead over that one."""
 
 
 @dataclass(frozen=True, kw_only=True)

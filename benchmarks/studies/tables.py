@@ -38,11 +38,12 @@ def _row(progress: Progress, name: str) -> dict[str, str]:
         "accuracy": f"{accuracies.mean():.3f}",
         "worst seed": f"{accuracies.min():.2f}",
     }
-    if name != progress.reference and (reference := progress.runs.get(progress.reference)):
-        ours, theirs = np.array([(a.accuracy, b.accuracy) for a, b in zip(runs, reference, strict=False)]).T
-        lead = difference_interval(100 * ours, 100 * theirs, is_paired=True)
-        low, high = lead.mean - lead.half, lead.mean + lead.half
-        row[f"lead over {progress.reference}"] = f"{lead.mean:+.1f} ({low:+.1f} to {high:+.1f})"
+    for other in filter(None, (progress.reference, progress.study.designs[name].extends)):
+        if name != other and (reference := progress.runs.get(other)):
+            ours, theirs = np.array([(a.accuracy, b.accuracy) for a, b in zip(runs, reference, strict=False)]).T
+            lead = difference_interval(100 * ours, 100 * theirs, is_paired=True)
+            low, high = lead.mean - lead.half, lead.mean + lead.half
+            row[f"lead over {other}"] = f"{lead.mean:+.1f} ({low:+.1f} to {high:+.1f})"
     for figure in runs[0].final:
         if all(figure in run.final for run in runs):
             row[figure] = f"{fmean(run.final[figure] for run in runs):.3f}"

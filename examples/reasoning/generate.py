@@ -13,7 +13,7 @@ sys.path.append(str(Path(__file__).parents[1]))  # for prompt_files.py
 from prompt_files import Row, draw_prompts, rows_of, write_prompt_files
 
 NUM_STEPS = range(1, 6)
-NUM_EVAL, NUM_SFT, NUM_TRAIN = 160, 192, 1024
+NUM_EVAL, NUM_SFT, NUM_TRAIN = 160, 192, 512
 _SUBTRACTIONS = 0.35
 
 

@@ -112,7 +112,7 @@ def _study(algorithm: str, widths: tuple[str, ...], policies: dict[str, Design])
         references=widths,
         baseline="uniform-8",
         target="tuned",
-        baseline_iterations=32 if algorithm == "raftpp" else 0,
+        baseline_iterations=48 if algorithm == "raftpp" else 0,
     )
 
 
@@ -130,12 +130,8 @@ _PAPER = Design(
 """As in the authors' code: a pilot of 8 that is not trained on, then 8 more on average, and the mean over tokens."""
 _GVM, _SELECT = (Design(usual_settings("raftpp")[name], "uniform-1") for name in ("gvm", "gvm_select"))
 _SELECT_GROUPS = Design(usual_settings("grpo")["gvm_select"], "uniform-4")
-_PREDICTED = replace(_SELECT_GROUPS, ideas=("free_predictor", "mild_choice"))
+_PREDICTED = replace(_SELECT_GROUPS, ideas=("free_predictor", "mild_choice"), extends="gvm_select")
 STUDIES = [
-    _study("raftpp", ("uniform-1", "uniform-2"), {"gvm": _GVM}),
-    replace(
-        _study("raftpp", ("uniform-1", "uniform-2"), {"gvm_paper": _PAPER, "gvm_select": _SELECT}),
-        name="reasoning-policies",
-    ),
-    _study("grpo", ("uniform-4", "uniform-2"), {"gvm_select+predicted": _PREDICTED, "gvm_select": _SELECT_GROUPS}),
+    _study("raftpp", ("uniform-1", "uniform-2"), {"gvm_paper": _PAPER, "gvm": _GVM, "gvm_select": _SELECT}),
+    _study("grpo", ("uniform-4", "uniform-2"), {"gvm_select": _SELECT_GROUPS, "gvm_select+predicted": _PREDICTED}),
 ]

@@ -98,6 +98,13 @@ def test_the_baseline_continues_until_the_target_or_gives_a_lower_bound(pace, ra
     assert cells in table(progress)
 
 
+def test_an_idea_is_also_compared_with_the_design_that_it_extends():
+    study, records = finished(0.01, None)
+    study = replace(study, designs=study.designs | {"ours": Design({}, "narrow", extends="base")})
+    heading, *_, ours = (line.split(" | ") for line in table(Progress(study, records)).splitlines())
+    assert [ours[heading.index(f"lead over {name}")][:5] for name in ("wide", "base")] == ["+15.0", "+20.0"]
+
+
 def test_only_the_baseline_continues_beyond_the_target():
     study, records = finished(0.01, 0.05)
     missing = Progress(replace(study, baseline_iterations=20), records).missing
@@ -151,7 +158,7 @@ def test_a_real_run_continues_from_its_checkpoint_and_is_never_repeated(tmp_path
         job=read_job(ROOT / "examples/arithmetic.yaml")["spec"] | job,
         designs={
             "idea": Design(sampling("gvm_select", 0.25, 8), 1e-5, ("free_predictor", "mild_choice")),
-            "paper": replace(STUDIES["reasoning-policies"].designs["gvm_paper"], learning_rate=1e-5),
+            "paper": replace(STUDIES["reasoning-raftpp"].designs["gvm_paper"], learning_rate=1e-5),
         },
         has_common_start=True,
         seeds=[0],
