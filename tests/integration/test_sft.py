@@ -145,6 +145,16 @@ def test_every_display_counts_changes_from_the_result_of_sft(whole, monkeypatch)
     assert f"a: 5 steps to accuracy {after:.3f}" in " ".join(compared.split())
 
 
+def test_the_result_of_sft_is_kept_and_named_when_the_run_stops(whole, tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    write_project({"storage.keepLast": 1, "evaluation.stop": {"atAccuracy": 0.001}})
+    succeed("run", "job.yaml")
+    assert f"(SFT alone: {RUN.read_metrics().records[0].scores['heldout'].accuracy:.3f})" in RUN.status.read_text()
+    succeed("export", RUN.path, "model", "--checkpoint", "0")
+    assert list(RUN.find_checkpoints()) == [0, 1]
+    assert project.are_equal(project.read_weights(Path("model")), whole[1].weights[0])
+
+
 def test_eval_takes_no_steps_and_knows_the_examples_as_trained_on(whole, monkeypatch):
     monkeypatch.chdir(whole[0])
     outcome = succeed("eval", RUN.path, "--model", "checkpoints/final", "--dataset", "sft.jsonl")

@@ -180,6 +180,8 @@ class TrainingLoop:
             scores = await self.evaluator.run(0) if self.spec.evaluation.before_training else {}
             state.first_score = next(iter(scores.values()), None)
             line = IterationRecord.of(iteration=0, step=0, eval=scores, **({"sft": state.sft} if state.sft else {}))
+            if scores:
+                state.note_scores(scores, self.spec.evaluation)
             self.reporter.write(self.reporter.with_times(line, state), [])
         elif self.evaluator.is_overdue(state):
             scores = await self.evaluator.run(state.iteration)

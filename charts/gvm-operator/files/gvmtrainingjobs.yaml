@@ -2528,7 +2528,7 @@ spec:
                     properties:
                       atAccuracy:
                         type: number
-                        description: Stop at the first evaluation with at least this accuracy, between 0 and 1.
+                        description: Stop at the first evaluation with at least this accuracy, between 0 and 1. Iteration 0 does not count.
                         maximum: 1
                         minimum: 0
                         exclusiveMinimum: true
@@ -2619,7 +2619,7 @@ spec:
                     default: 2
                   keepBest:
                     type: boolean
-                    description: Also keep the checkpoint with the highest evaluation.metric on the first evaluation set.
+                    description: Also keep the checkpoint with the highest evaluation.metric on the first evaluation set, and that of sft.
                     default: true
                   saveSamples:
                     type: boolean

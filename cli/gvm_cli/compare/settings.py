@@ -113,7 +113,7 @@ def _short(key: str, keys: Sequence[str]) -> str:
     """The last part of a path, if that says enough."""
     last = key.rpartition(".")[2]
     is_vague = last in ("name", "path", "type") or sum(other.endswith(f".{last}") for other in keys) > 1
-    return key if is_vague else last
+    return key if is_vague or key.startswith("sft.") else last
 
 
 def value_text(value: object) -> str:

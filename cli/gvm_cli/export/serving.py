@@ -17,7 +17,7 @@ def adapt_for_serving(folder: Path, spec: JobSpec) -> list[str]:
     first = next(iter(spec.evaluation.datasets), None)
     temperature, top_p = (first.temperature, first.top_p) if first else (spec.rollout.temperature, 1.0)
     sampling = f"temperature {temperature:g} and top_p {top_p:g}, without top_k or penalties"
-    notes = [f"It was {'evaluated' if first else 'trained'} with {sampling}."]
+    notes = [f"Its run {'evaluated' if first else 'trained'} with {sampling}."]
     if is_adapter(str(folder)):
         notes.append("Set these in each request, because an adapter gets the defaults of its base model.")
         notes += ["Give the processor the job's processorKwargs."] if spec.model.processor_kwargs else []

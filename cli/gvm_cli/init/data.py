@@ -189,7 +189,7 @@ def _notes_on_columns(training: Problems, *, is_compared: bool, not_text: Collec
     if unused := [name for name in training.rows.columns if name not in taken | {data.prompt_field, data.answer_field}]:
         yield (
             f"The model does not see these columns: {', '.join(unused)}. If one is part of the question, add it to "
-            "promptTemplate in braces."
+            "promptTemplate in braces. Worked solutions belong in sft.responseField."
         )
     if training.first_object and is_compared:
         yield "The answers are objects, which only a reward of your own can judge; give --reward module:function."

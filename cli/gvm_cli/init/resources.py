@@ -78,9 +78,7 @@ def resources(spec: JobSpec, requested: tuple[int, int], *, usual: tuple[int, in
 
 def _volume_gibibytes(spec: JobSpec, shape: ModelShape) -> int:
     """The kept checkpoints, one that is being written, the final model, the samples, and a tenth more."""
-    size = (spec.storage.keep_last + spec.storage.keep_best + 1) * checkpoint_bytes(
-        spec, shape, value_bytes=VALUE_BYTES
-    )
+    size = spec.max_checkpoints * checkpoint_bytes(spec, shape, value_bytes=VALUE_BYTES)
     size += model_bytes(spec, shape, value_bytes=VALUE_BYTES)
     num_samples = (
         spec.algorithm.max_iterations * spec.algorithm.prompts_per_iteration * spec.allocation.samples_per_prompt

@@ -70,7 +70,7 @@ def estimate_on_cpus(spec: JobSpec, shape: ModelShape, sequence_tokens: int | No
     num_written = math.ceil(spec.algorithm.max_iterations / storage.checkpoint_every_iterations) + (
         spec.sft is not None
     )
-    num_kept = min(num_written, storage.keep_last + storage.keep_best + 1)  # one more while the newest is written
+    num_kept = min(num_written, spec.max_checkpoints)
     disk = {
         "checkpoints": num_kept * checkpoint_bytes(spec, shape, value_bytes=value_bytes),
         "final model": model_bytes(spec, shape, value_bytes=value_bytes),

@@ -98,7 +98,7 @@ def _storage(shape: ModelShape, spec: JobSpec) -> str:
         spec.storage,
         checkpoint_bytes(spec, shape, value_bytes=resolved.value_bytes(spec.model, on_gpu=True)),
     )
-    most = storage.keep_last + storage.keep_best + 1  # the oldest is deleted when the newest is complete
+    most = spec.max_checkpoints
     text = f"A checkpoint takes {_gigabytes(bytes_each)} GB, and up to {most} exist at once."
     if storage.existing_claim is not None or storage.volume or parse_quantity(storage.size) >= most * bytes_each:
         return text

@@ -60,7 +60,7 @@ def choose(base: Path, *, job: GVMTrainingJob, fresh: bool, is_named: bool = Fal
         if is_named and 1 in numbers_of_job and _first_unfinished([base]) and not changes(job, job_to_resume(base)):
             return Choice(path=base, resumes=True, why=", which was interrupted")
         left = _first_unfinished([_numbered_path(base, n) for n in reversed(numbers_of_job)])
-        remark = f" (to train it further, use --resume --run-dir {newest})"
+        remark = f" (to train it further with its own settings: gvm resume {newest} --set algorithm.maxIterations=N)"
         remark += f" (to resume {left}, which did not succeed, use --run-dir {left})" if left else ""
         return Choice(path=beside, resumes=False, why=f", next to {newest}, which succeeded{remark}")
     if not _has_trained(newest) and (changed := changes(job, job_to_resume(newest))):
@@ -192,7 +192,7 @@ def check_same_job(
         SpecError(
             change.field,
             one_line(f"{change.now!r} differs from {change.before!r} in {run_dir}, which would be resumed", 300),
-            "change it back, or start anew with gvm run --new",
+            "change it back, or start anew with gvm run FILE --new",
         )
         for change in changes(job, recorded)
         if not is_moved(change)

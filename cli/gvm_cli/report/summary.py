@@ -45,7 +45,9 @@ _MOST_EVALUATIONS = 24
 def headline(run: Run, compared: Compared = NONE) -> str:
     """What the iterations achieved, and then what `sft` had achieved before them."""
     sft = sft_summary(run.lines)
-    return _achievement(run, compared) + f" Supervised fine-tuning (SFT) came first: {sft}." * bool(sft)
+    return _achievement(
+        run, compared
+    ) + f" Supervised fine-tuning (SFT) came first, and is part of that time: {sft}." * bool(sft)
 
 
 def _achievement(run: Run, compared: Compared) -> str:
@@ -163,7 +165,7 @@ def accuracy_table(run: Run, compared: Compared = NONE) -> Table:
     table: Table = [
         (
             "set",
-            f"after iteration {start:,}" if start else "before",
+            f"after iteration {start:,}" if start else "after SFT" if run.lines[0].sft else "before",
             "after",
             "change",
             "best",

@@ -236,7 +236,7 @@ def _format_to_width(value: float | None, width: int, *, sign: str = "") -> str:
     """A number with as many decimals as fit, up to three: 0.395, 12.25, -0.25. A tiny value has an exponent: 4e-05."""
     if (value := finite(value)) is None:
         return MISSING.ljust(width)
-    fitting = (text for digits in (3, 2, 1, 0) if len(text := f"{value:{sign}.{digits}f}") <= width)
+    fitting = (text for digits in (3, 2, 1, 0) if len(text := f"{value:{sign}z.{digits}f}") <= width)
     with_exponent = f"{value:{sign}.0e}"
     is_tiny = 0 < abs(value) < 1e-3 and len(with_exponent) <= width
     return (with_exponent if is_tiny else next(fitting, with_exponent)).ljust(width)

@@ -199,7 +199,7 @@ def _algorithm(spec: JobSpec) -> Iterator[_UnusedFields]:
         no_set = ("without an evaluation set", "add one to evaluation.datasets")
         yield _UnusedFields("evaluation", "everyIterations", *no_set)
         yield _UnusedFields("evaluation", "beforeTraining", *no_set)
-        yield _UnusedFields("storage", "keepBest" if spec.storage.keep_best else "", *no_set)
+        yield _UnusedFields("storage", "keepBest" if spec.storage.keep_best and not spec.sft else "", *no_set)
     for index, data in enumerate(spec.evaluation.datasets):
         if data.temperature == 0:
             yield _UnusedFields(f"evaluation.datasets.{index}", "topP", "at temperature 0", "set a temperature above 0")

@@ -209,7 +209,7 @@ class StopSpec(SpecPart):
     rules = STOP
 
     at_accuracy: Fraction | None = None
-    """Stop at the first evaluation with at least this accuracy, between 0 and 1."""
+    """Stop at the first evaluation with at least this accuracy, between 0 and 1. Iteration 0 does not count."""
 
     at_reward: float | None = UNSET
     """Stop at the first evaluation with at least this mean reward. Needs evaluation.metric reward."""

@@ -110,6 +110,11 @@ class JobSpec(SpecPart):
         responses = [training_limit, *(data.max_response_tokens or training_limit for data in self.evaluation.datasets)]
         return self.dataset.max_prompt_tokens + max(responses)
 
+    @property
+    def max_checkpoints(self) -> int:
+        """Checkpoints that exist at once: the kept ones, and one more while the newest is written."""
+        return self.storage.keep_last + self.storage.keep_best * (1 if self.sft is None else 2) + 1
+
     def evaluates_after(self, iteration: int) -> bool:
         """Whether the evaluation sets, if there are any, are due after this iteration."""
         return iteration % self.evaluation.every_iterations == 0 or iteration == self.algorithm.max_iterations

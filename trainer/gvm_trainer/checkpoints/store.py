@@ -231,7 +231,7 @@ class Checkpoints:
 
     def kept(self, iterations: Sequence[int]) -> set[int]:
         """The iterations whose checkpoints the job wants to keep. `iterations` must be ascending."""
-        best = {self.best, self.former_best} if self.keep_best else set()
+        best = {0, self.best, self.former_best} if self.keep_best else set()  # 0 is the result of sft
         return {*iterations[-self.keep_last :], *(iteration for iteration in iterations if iteration in best)}
 
     @asynccontextmanager

@@ -119,11 +119,11 @@ async def _server_facts(url: str) -> machines.ServerFacts:
 
 def needed_bytes(spec: JobSpec, engine: Engine) -> int:
     """Bytes of the checkpoints that can exist at once, each with a model and the optimiser, and of the final model."""
-    (total, trained), storage, lora = _num_parameters(engine), spec.storage, spec.model.lora
+    (total, trained), lora = _num_parameters(engine), spec.model.lora
     value_bytes = 2 if engine.is_bfloat16 else 4
     state = (12 + value_bytes * spec.saves_reference) * trained
     model = value_bytes * (trained if lora is not None and lora.export == "adapter" else total)
-    return (storage.keep_last + storage.keep_best + 1) * (model + state) + model
+    return spec.max_checkpoints * (model + state) + model
 
 
 def volume(run_dir: Path, needed: int) -> Check:

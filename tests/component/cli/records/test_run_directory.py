@@ -72,14 +72,15 @@ def test_reason_for_resuming_or_starting_a_new_run_is_reported(tmp_path: Path) -
     run_directory.write_status(base, JobStatus(phase="Failed"))
     assert why(base) == ", which failed"
     run_directory.write_status(base, JobStatus(phase="Succeeded"))
-    assert why(base) == f", next to {base}, which succeeded (to train it further, use --resume --run-dir {base})"
+    advice = f"to train it further with its own settings: gvm resume {base} --set algorithm.maxIterations=N"
+    assert why(base) == f", next to {base}, which succeeded ({advice})"
 
 
 def test_an_older_run_that_was_interrupted_is_named_and_resumed_by_its_directory(tmp_path: Path) -> None:
     base = tmp_path / "a"
     make_run(base, "Running")
     make_run(tmp_path / "a-2", "Succeeded")
-    assert why(base).endswith(f"--resume --run-dir {tmp_path / 'a-2'})"), "nothing to resume"
+    assert why(base).endswith(f"{tmp_path / 'a-2'} --set algorithm.maxIterations=N)"), "nothing to resume"
     (base / "checkpoints" / "iteration-000001").mkdir(parents=True)
     assert why(base).endswith(f"(to resume {base}, which did not succeed, use --run-dir {base})")
     assert run_directory.choose(base, job=job_with(), fresh=False, is_named=True).resumes
@@ -291,7 +292,7 @@ def test_a_resumed_job_may_change_nothing_else_and_each_change_is_named(tmp_path
     )
     with pytest.raises(InvalidJobError) as raised:
         run_directory.check_same_job(other, tmp_path / "a")
-    fix = f"in {tmp_path / 'a'}, which would be resumed; change it back, or start anew with gvm run --new"
+    fix = f"in {tmp_path / 'a'}, which would be resumed; change it back, or start anew with gvm run FILE --new"
     assert raised.value.problems == [
         f"spec.algorithm.name: 'grpo' differs from 'raftpp' {fix}",
         f"spec.learner.deepspeed.fp16.enabled: True differs from None {fix}",
