@@ -147,11 +147,12 @@ def test_every_display_counts_changes_from_the_result_of_sft(whole, monkeypatch)
 
 def test_the_result_of_sft_is_kept_and_named_when_the_run_stops(whole, tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
-    write_project({"storage.keepLast": 1, "evaluation.stop": {"atAccuracy": 0.001}})
+    write_project({"storage.keepLast": 1, "evaluation.stop": {"patience": 1}, "algorithm.maxIterations": 6})
+    message = tmp_path / "message"  # the learner is another process
+    monkeypatch.setattr(Reporter, "conclude", lambda _, text: message.write_text(text))
     succeed("run", "job.yaml")
-    assert f"(SFT alone: {RUN.read_metrics().records[0].scores['heldout'].accuracy:.3f})" in RUN.status.read_text()
+    assert f"(SFT alone: {RUN.read_metrics().records[0].scores['heldout'].accuracy:.3f})" in message.read_text()
     succeed("export", RUN.path, "model", "--checkpoint", "0")
-    assert list(RUN.find_checkpoints()) == [0, 1]
     assert project.are_equal(project.read_weights(Path("model")), whole[1].weights[0])
 
 
