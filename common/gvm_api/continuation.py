@@ -108,5 +108,7 @@ def _ways_to_start_anew(job: GVMTrainingJob, run: RunDirectory) -> str:
     name, storage = job.metadata.name, job.spec.storage
     is_shared = storage.existing_claim or storage.volume
     place = f"the folder {name} on its volume" if is_shared else f"its claim {names.run_claim(name)}"
-    ways = "use gvm run --new" if run.status.exists() else f"give the job another name, or delete the job and {place}"
+    ways = (
+        "use gvm run FILE --new" if run.status.exists() else f"give the job another name, or delete the job and {place}"
+    )
     return ways + ", and choose another storage.mirror.url" * (storage.mirror is not None)

@@ -110,7 +110,7 @@ def read_run(run_dir: Path) -> Run:
     directory = open_run(run_dir)
     metrics = directory.read_metrics()
     if not metrics.records:
-        raise ValueError(f"{run_dir}: has no iteration yet (metrics.jsonl); wait for the first one, or resume the run")
+        raise ValueError(f"{run_dir}: has no iteration yet (metrics.jsonl); wait, see its logs, or resume it")
     # If an iteration was repeated after a restart, its last record counts.
     by_iteration = {line.iteration: line for line in metrics.records}
     last = max(by_iteration)

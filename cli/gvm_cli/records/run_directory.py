@@ -117,7 +117,7 @@ def _check_readable(base: Path, job_names: Mapping[int, str | None], *, after: i
         raise InvalidJobError(
             [
                 f"{file}: {fault}, so it is unclear whether the run there can be resumed; "
-                "copy the run's own job file to this place to resume it, or start anew with gvm run --new"
+                "copy the run's own job file to this place to resume it, or start anew with gvm run FILE --new"
             ]
         )
 
@@ -207,7 +207,7 @@ def job_to_resume(run_dir: Path) -> GVMTrainingJob:
     try:
         return RunDirectory(run_dir).read_job()
     except InvalidJobError as error:
-        fix = "it cannot be resumed; start anew with gvm run --new"
+        fix = "it cannot be resumed; start anew with gvm run FILE --new"
         raise InvalidJobError([f"{problem}; {fix}" for problem in error.problems]) from error
 
 

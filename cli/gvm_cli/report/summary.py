@@ -45,9 +45,8 @@ _MOST_EVALUATIONS = 24
 def headline(run: Run, compared: Compared = NONE) -> str:
     """What the iterations achieved, and then what `sft` had achieved before them."""
     sft = sft_summary(run.lines)
-    return _achievement(
-        run, compared
-    ) + f" Supervised fine-tuning (SFT) came first, and is part of that time: {sft}." * bool(sft)
+    remark = f" Supervised fine-tuning (SFT) came first, and is part of that time: {sft}." if sft else ""
+    return _achievement(run, compared) + remark
 
 
 def _achievement(run: Run, compared: Compared) -> str:

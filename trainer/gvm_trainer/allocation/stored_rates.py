@@ -40,7 +40,7 @@ class StoredRates:
         if checkpoint is None or ((checkpoint / _RATES).exists() and _checksum(rates) == _checksum(_read(checkpoint))):
             return cls(rates)
         raise ValueError(
-            f"{_OTHER_RATES}; change it back, or start anew with gvm run --new, or as a job with another name"
+            f"{_OTHER_RATES}; change it back, or start anew with gvm run FILE --new, or as a job with another name"
         )
 
     def save(self, directory: Path) -> None:

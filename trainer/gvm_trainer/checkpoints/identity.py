@@ -127,7 +127,7 @@ def check_identity(job: GVMTrainingJob, inputs: RunInputs, run_dir: Path, checkp
     if not checkpoint_run_id and not _is_readable(identity.job_text):
         return ""  # such a run continues with the job as it is now
     warning = identity.check(
-        job, field="spec.storage", fix="start anew with gvm run --new, or as a job with another name"
+        job, field="spec.storage", fix="start anew with gvm run FILE --new, or as a job with another name"
     )
     if not identity.is_same_run:
         replace_file(run_dir / RUN_ID, checkpoint_run_id)

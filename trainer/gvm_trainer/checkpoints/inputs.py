@@ -34,7 +34,7 @@ def check_inputs(spec: JobSpec, before: RunInputs, now: RunInputs) -> list[str]:
     if before.sft != now.sft:
         raise ValueError(
             "spec.sft: the examples are not those with which this run started; restore them, or start anew with "
-            "gvm run --new, or as a job with another name"
+            "gvm run FILE --new, or as a job with another name"
         )
     warnings = []
     reads_base = spec.model.lora is not None or spec.algorithm.kl_coefficient > 0 or spec.has_images
@@ -42,8 +42,8 @@ def check_inputs(spec: JobSpec, before: RunInputs, now: RunInputs) -> list[str]:
         fault = f"{field}: {path!r} has other weights than when the run started"
         if field != POLICY_PATH or reads_base:
             raise ValueError(
-                f"{fault}; restore that model, set this field to a copy of it, or start anew with gvm run --new, or "
-                "as a job with another name"
+                f"{fault}; restore that model, set this field to a copy of it, or start anew with gvm run FILE --new, "
+                "or as a job with another name"
             )
         warnings.append(f"{fault}; the run continues with the weights of its checkpoint")
     for field, (old, new) in _models(before, now).items():

@@ -118,7 +118,7 @@ class Checkpoints:
             raise InvalidInputError(
                 "",
                 f"{self.root.absolute()}: {'; '.join(faults)}, and there is no intact one to resume from",
-                "restore one from a copy, or start anew with gvm run --new",
+                "restore one from a copy, or start anew with gvm run FILE --new",
             )
 
     def set_damaged_aside(self, on_progress: Callable[[float], None] = lambda _: None) -> str:

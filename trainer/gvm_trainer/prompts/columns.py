@@ -36,6 +36,6 @@ def column_checksums(
             "spec.dataset.path",
             f"the column {changed[0]!r} of {spec.dataset.paths!r}, which the reward or the environment "
             f"{'may read' if read is None else 'reads'}, has changed since this run started",
-            "restore it, or start anew with gvm run --new, or as a job with another name",
+            "restore it, or start anew with gvm run FILE --new, or as a job with another name",
         )
     return checksums

@@ -103,7 +103,7 @@ def other_prompts(spec: JobSpec) -> SpecError:
     return SpecError(
         "spec.dataset.path",
         f"the prompts of {spec.dataset.paths!r} are not those with which this run started",
-        "restore them, or start anew with gvm run --new, or as a job with another name",
+        "restore them, or start anew with gvm run FILE --new, or as a job with another name",
     )
 
 

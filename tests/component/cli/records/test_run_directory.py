@@ -152,7 +152,7 @@ def test_a_broken_job_file_is_named_and_does_not_hinder_a_new_run(tmp_path: Path
     directory = tmp_path / "a-2"
     assert raised.value.problems == [
         f"{directory}/job.yaml: is not a job file, so it is unclear whether the run there can be resumed; "
-        "copy the run's own job file to this place to resume it, or start anew with gvm run --new"
+        "copy the run's own job file to this place to resume it, or start anew with gvm run FILE --new"
     ]
     assert chosen(tmp_path / "a", job="a", fresh=True) == (tmp_path / "a-3", False)
     make_run(tmp_path / "a-3", "Suspended")
@@ -177,7 +177,7 @@ def test_a_job_file_of_another_version_is_named_with_what_to_do(tmp_path: Path) 
         run_directory.check_same_job(job_with(), tmp_path / "a")
     (problem,) = raised.value.problems
     assert problem.startswith(f"{file}: spec.formerly: unknown field")
-    assert problem.endswith("; it cannot be resumed; start anew with gvm run --new")
+    assert problem.endswith("; it cannot be resumed; start anew with gvm run FILE --new")
 
 
 def test_a_broken_status_is_named(tmp_path: Path) -> None:
