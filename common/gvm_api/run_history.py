@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import Any, NamedTuple, Self
 
 from gvm_api.iteration import IterationRecord
-from gvm_api.job_file.changes import ON_RESUME, Change, differences
+from gvm_api.job_file.changes import ON_RESUME, Change, as_in_job, differences
 from gvm_api.load import InvalidJobError, load_job, one_line, validate_job
 from gvm_api.run_directory import RunDirectory
 from gvm_api.run_inputs import RunInputs
@@ -161,7 +161,7 @@ def _values_text(change: Change) -> str:
     values = (change.before, change.now)
     if ".arguments" in change.field or not all(map(is_public, values)):
         return ""
-    return " " + " → ".join("unset" if value is None else one_line(str(value), 60) for value in values)
+    return " " + " → ".join(one_line(as_in_job(value, quotes=False), 60) for value in values)
 
 
 def without_skipped_sft(job: GVMTrainingJob, run: RunDirectory, lines: Sequence[IterationRecord]) -> GVMTrainingJob:

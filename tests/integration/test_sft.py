@@ -73,6 +73,7 @@ def stop_lose_the_volume_and_kill():
     succeed("export", RUN.path, "early")
     card = Path("early/README.md").read_text()
     assert "2 of 5 steps" in card
+    assert "before the first iteration" in card
     assert "reinforcement" not in card
     shutil.rmtree("runs")
     with pytest.MonkeyPatch.context() as patch:

@@ -50,7 +50,8 @@ def _changed_in_mid_run(run: Run) -> dict[str, str]:
     for switch in run.switches:
         for change in switch.changes:
             key = change.field.removeprefix("spec.")
-            courses[key] = f"{courses.get(key, change.before)} → {change.now} after {switch.after.last_iteration}"
+            before, now = (changes.as_in_job(value, quotes=False) for value in (change.before, change.now))
+            courses[key] = f"{courses.get(key, before)} → {now} after {switch.after.last_iteration}"
     return courses
 
 

@@ -102,7 +102,8 @@ def _records_until(lines: Sequence[IterationRecord], chosen: ChosenModel) -> lis
 
 def _training_facts(spec: JobSpec, lines: Sequence[IterationRecord], chosen: ChosenModel) -> Iterator[str]:
     role = f"the {chosen.role} checkpoint, " if chosen.role else ""
-    yield f"Checkpoint: {role}after iteration {chosen.iteration} of {spec.algorithm.max_iterations}"
+    when = f"after iteration {chosen.iteration}" if chosen.iteration else "before the first iteration"
+    yield f"Checkpoint: {role}{when} of {spec.algorithm.max_iterations}"
     if (sft := spec.sft) is not None:
         data = ", ".join(map(_data, [sft.dataset] if sft.dataset else spec.dataset.sets))
         facts = [data, f"learning rate {sft.learning_rate:g}", sft_summary(lines, with_scores=False)]

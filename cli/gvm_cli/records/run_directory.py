@@ -14,7 +14,7 @@ from pydantic import ValidationError
 from gvm_api import yaml_format
 from gvm_api.errors import SpecError
 from gvm_api.iteration import IterationRecord
-from gvm_api.job_file.changes import ON_RESUME, Change, differences
+from gvm_api.job_file.changes import ON_RESUME, Change, as_in_job, differences
 from gvm_api.job_file.recorded import with_recorded_defaults
 from gvm_api.load import InvalidJobError, one_line
 from gvm_api.run_directory import RunDirectory, replace_file
@@ -191,7 +191,8 @@ def check_same_job(
     problems = [
         SpecError(
             change.field,
-            one_line(f"{change.now!r} differs from {change.before!r} in {run_dir}, which would be resumed", 300),
+            " differs from ".join(one_line(as_in_job(value), 140) for value in (change.now, change.before))
+            + f" in {run_dir}, which would be resumed",
             "change it back, or start anew with gvm run FILE --new",
         )
         for change in changes(job, recorded)

@@ -1,5 +1,6 @@
 """The comparison of two jobs, by what each field declares that it affects."""
 
+import json
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from types import NoneType
@@ -44,9 +45,14 @@ class Change:
     @property
     def values(self) -> str:
         """Both values for a message, as in "0, not 7"."""
-        return ", not ".join(
-            "unset" if value is None else one_line(repr(value), 100) for value in (self.before, self.now)
-        )
+        return ", not ".join(one_line(as_in_job(value), 100) for value in (self.before, self.now))
+
+
+def as_in_job(value: Any, *, quotes: bool = True) -> str:
+    """A value of a `Change` as job files spell it, for a message."""
+    if isinstance(value, str):
+        return repr(value) if quotes else value
+    return "unset" if value is None else json.dumps(value, ensure_ascii=False)
 
 
 def differences(before: JobSpec, now: JobSpec) -> list[Change]:

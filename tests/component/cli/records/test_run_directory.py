@@ -295,7 +295,7 @@ def test_a_resumed_job_may_change_nothing_else_and_each_change_is_named(tmp_path
     fix = f"in {tmp_path / 'a'}, which would be resumed; change it back, or start anew with gvm run FILE --new"
     assert raised.value.problems == [
         f"spec.algorithm.name: 'grpo' differs from 'raftpp' {fix}",
-        f"spec.learner.deepspeed.fp16.enabled: True differs from None {fix}",
+        f"spec.learner.deepspeed.fp16.enabled: true differs from unset {fix}",
         f"spec.rollout.maxResponseTokens: 9 differs from 3072 {fix}",
     ]
 
