@@ -25,8 +25,8 @@ from benchmarks.chaos.warm import fork_python_modules
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--points", type=int, help="total number of points; default 100, with --vllm 10")
-    parser.add_argument("--runs", type=int, help="total number of runs; default 50 with --outages")
+    parser.add_argument("--points", type=int, help="total points of the chosen jobs; default 100, with --vllm 10")
+    parser.add_argument("--runs", type=int, help="total runs of the chosen jobs; default 50 with --outages")
     parser.add_argument("--seed", type=int, default=0)
     parser.add_argument("--run", type=int, help="only repeat this run, and replace its stored result")
     parser.add_argument("--schedules", nargs="+", choices=SCHEDULES, default=SCHEDULES, help="jobs; default all")

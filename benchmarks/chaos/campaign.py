@@ -45,10 +45,11 @@ class Campaign:
         return [json.loads(line) for line in self.log.read_text().splitlines()] if self.log.exists() else []
 
     def go_on(self, num_points: float, num_runs: float) -> Iterator[Record]:
-        """Run until this many points have been hit in total, or there are this many runs."""
+        """Run until the jobs in `schedules` have this many points or runs, including those of earlier calls."""
         for number in itertools.count():
             done = self.records()
-            if sum(len(record["hits"]) for record in done) >= num_points or len(done) >= num_runs:
+            hits = [len(record["hits"]) for record in done if record["schedule"] in self.schedules]
+            if sum(hits) >= num_points or len(hits) >= num_runs:
                 return
             if (self.seed, number) in [(record["seed"], record["run"]) for record in done]:
                 continue

@@ -9,11 +9,14 @@ import numpy as np
 import yaml
 from safetensors.numpy import save_file
 
+from gvm_api.job_file.recommended import recommended_settings
+
 Spec = dict[str, Any]
 
 _EXAMPLE = Path("examples/arithmetic").absolute()
 _NUM_TOKENS, _WIDTH = 18, 16
 _ONE_THREAD = [{"name": "OMP_NUM_THREADS", "value": "1"}]  # several threads would add in any order
+_RECOMMENDED = recommended_settings()
 
 _SCHEDULES: dict[str, Spec] = {
     # Schedule sequential, with replay, predicted rates and gradient sketches. Two ranks share the optimiser.
@@ -59,14 +62,9 @@ _SCHEDULES: dict[str, Spec] = {
     },
     # As in the GPU examples: GRPO with gvm_select and known rates, and the servers sample while the learner trains.
     "recommended": {
-        "algorithm": {
-            "name": "grpo",
-            "promptsPerIteration": 96,
-            "maxStaleness": 1,
-            "replay": {"responsesPerIteration": 0},
-        },
-        "allocation": {"policy": "gvm_select", "samplesPerPrompt": 0.5, "measureVariance": False},
-        "learner": {"zeroStage": 0},
+        "algorithm": _RECOMMENDED["algorithm"] | {"promptsPerIteration": 96, "maxStaleness": 1},
+        "allocation": _RECOMMENDED["allocation"],
+        "learner": _RECOMMENDED["learner"] | {"zeroStage": 0},
     },
 }
 SCHEDULES = tuple(_SCHEDULES)

@@ -33,7 +33,7 @@ def short_example() -> Manifest:
 def with_small_requests(job: Manifest) -> Manifest:
     """The job, changed so that several fit on a node with two cores."""
     for role in ("rollout", "learner"):
-        job["spec"][role]["resources"]["requests"]["cpu"] = "200m"
+        job["spec"][role]["resources"]["requests"]["cpu"] = "150m"
     return job
 
 
