@@ -11,7 +11,7 @@ from benchmarks.studies.study import Study, Trial
 _LONGEST = 4
 """A design continues towards the target for up to this many times its usual iterations."""
 _TIE = 0.01
-"""Runs that may continue get half the best rate if that loses less accuracy than this: long runs need lower rates."""
+"""Accuracies in tuning tie if they are closer than this."""
 
 
 class Tuned(NamedTuple):
@@ -37,12 +37,15 @@ class Progress:
         self.longest: dict[str, list[Record]] = {}
         """The same runs, as far as they have continued."""
         untuned = [name for name, design in study.designs.items() if design.learning_rate is None]
-        self.tuned = {name: best for name in untuned if (best := self._tune(name))}
+        self.tuned: dict[str, Tuned] = {}
+        for names in [untuned] if study.shares_rate else [[name] for name in untuned]:
+            self.tuned |= self._tune(names)
         self.reference, self.target = study.references[0], None if isinstance(study.target, str) else study.target
         if self.missing:
             return
         if len(study.references) > 1:
-            self.reference = max(study.references, key=lambda name: self.tuned[name].accuracy)
+            best = max(self.tuned[name].accuracy for name in study.references)
+            self.reference = next(name for name in study.references if best - self.tuned[name].accuracy < _TIE)
         if study.target == "tuned":
             assert study.baseline is not None, "a target is for speed-ups"
             self.target = round(fmean(self.tuned[name].accuracy for name in (study.baseline, self.reference)), 2)
@@ -50,19 +53,24 @@ class Progress:
             if name in (self.reference, study.baseline) or name not in study.references:
                 self._evaluate(name)
 
-    def _tune(self, name: str) -> Tuned | None:
-        rate, seeds, iterations = self.study.first_rate, self.study.tuning_seeds, self.study.iterations(name)
+    def _tune(self, names: Sequence[str]) -> dict[str, Tuned]:
+        """One rate for these designs. Empty while trials are missing."""
+        rate = self.study.first_rate
         while True:
-            rates = (rate, rate / 2, rate * 2)
-            runs = {r: self._look_up([Trial(name, r, "tune", seed, iterations) for seed in seeds]) for r in rates}
-            if not all(runs.values()):
-                return None
-            tried = [Tuned(r, fmean(record.accuracy for record in runs[r])) for r in rates]
-            best = max(tried, key=lambda tuned: tuned.accuracy)
-            if best.learning_rate == rate:
-                is_tie = self.study.target is not None and best.accuracy - tried[1].accuracy < _TIE
-                return tried[1] if is_tie else best
-            rate = best.learning_rate
+            runs = {r: {name: self._tuning_runs(name, r) for name in names} for r in (rate, rate / 2, rate * 2)}
+            if not all(all(by_design.values()) for by_design in runs.values()):
+                return {}
+            means = {r: fmean(run.accuracy for name in names for run in runs[r][name]) for r in runs}
+            if (best := max(means, key=means.__getitem__)) == rate:
+                break
+            rate = best
+        if self.study.target is not None and means[rate] - means[rate / 2] < _TIE:
+            rate /= 2  # the runs may continue, and long ones need lower rates
+        return {name: Tuned(rate, fmean(run.accuracy for run in runs[rate][name])) for name in names}
+
+    def _tuning_runs(self, name: str, rate: float) -> list[Record]:
+        iterations = self.study.iterations(name)
+        return self._look_up([Trial(name, rate, "tune", seed, iterations) for seed in self.study.tuning_seeds])
 
     def _evaluate(self, name: str) -> None:
         """All seeds continue together, because a run that stopped at its own lucky evaluation would look faster."""

@@ -67,8 +67,10 @@ class Study:
     tuning_seeds: Sequence[int] = (100, 101)
     first_rate: float = 2.5e-4
     """Tuning halves or doubles it until neither raises the final accuracy."""
+    shares_rate: bool = False
+    """Whether the tuned designs all get the rate that is best on average, because single runs are too noisy."""
     references: Sequence[str]
-    """Accuracies are compared with one of these designs: the best in tuning. The others are only tuned."""
+    """Accuracies are compared with the best of these in tuning, or the first in a tie. The others are only tuned."""
     baseline: str | None = None
     """The design over which speed-ups are measured. They need a constant learning rate."""
     target: float | Literal["tuned"] | None = None

@@ -109,6 +109,7 @@ def _study(algorithm: str, widths: tuple[str, ...], policies: dict[str, Design])
         final={"greedy": {"temperature": 0, "samples": 1}, "pass": {"samples": 8, "passAt": [8]}},
         tuning_seeds=_SEEDS["tune"],
         first_rate=2e-4,
+        shares_rate=algorithm == "grpo",
         references=widths,
         baseline="uniform-8",
         target="tuned",

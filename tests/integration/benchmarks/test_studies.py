@@ -105,6 +105,24 @@ def test_an_idea_is_also_compared_with_the_design_that_it_extends():
     assert [ours[heading.index(f"lead over {name}")][:5] for name in ("wide", "base")] == ["+15.0", "+20.0"]
 
 
+def test_one_lucky_design_does_not_decide_a_shared_rate():
+    study, records = finished(0.01, None)
+    for trial, record in records.items():
+        if trial[:3] == ("wide", 5e-4, "tune"):
+            record.curve[-1] = (10, 10, 10_000, 0.16)
+    assert Progress(study, records).tuned["wide"] == (5e-4, 0.16)
+    shared = Progress(replace(study, shares_rate=True), records).tuned
+    assert shared == {"base": (1e-3, 0.1), "narrow": (1e-3, 0.1), "wide": (1e-3, 0.15)}
+
+
+@pytest.mark.parametrize(("accuracy", "reference"), [(0.135, "wide"), (0.145, "narrow")])
+def test_the_first_reference_wins_a_tie(accuracy, reference):
+    study, records = finished(0.01, None)
+    for seed in study.tuning_seeds:
+        records[Trial("narrow", 1e-3, "tune", seed, 10)].curve[-1] = (10, 10, 10_000, accuracy)
+    assert Progress(study, records).reference == reference
+
+
 def test_only_the_baseline_continues_beyond_the_target():
     study, records = finished(0.01, 0.05)
     missing = Progress(replace(study, baseline_iterations=20), records).missing
