@@ -65,6 +65,7 @@ CHARTS = (
         "sample must be accepted. It falls once most prompts are solved or hopeless.",
         unit="share of the sampled groups",
         scale="whole",
+        only_if="derived.values.gradient_share_differs",
         series=(Series("derived.values.gradient_share", "with a gradient"),),
     ),
     Chart(

@@ -47,6 +47,7 @@ def chart_values(line: IterationRecord) -> dict[str, float | None]:
         "other_seconds": other_seconds(line),
         "num_graded_sets": sum(score.is_graded for score in line.scores.values()),
         "accept_rate_differs": float(line.accept_rate is not None and not accept_rate_repeats_reward(line)),
+        "gradient_share_differs": float(line.iteration > 0 and not gradient_share_repeats_reward(line)),
         "has_loss": float(line.loss is not None and not is_loss_noise(line)),
     }
 
@@ -74,6 +75,14 @@ def accept_rate_repeats_reward(line: IterationRecord) -> bool:
     """Whether the accepted share is the mean reward, as it is if all rewards are 0 or 1."""
     rate, reward = line.accept_rate, line.reward_mean
     return rate is not None and reward is not None and abs(rate - reward) < _ROUNDING_NOISE
+
+
+def gradient_share_repeats_reward(line: IterationRecord) -> bool:
+    """Whether each group is one sample, which gives a gradient if its reward is 1, as under RAFT."""
+    share, reward = gradient_share([line]), line.reward_mean
+    if share is None or reward is None or line.num_samples != line.num_sampled:
+        return False
+    return abs(share - reward) < _ROUNDING_NOISE
 
 
 def is_loss_noise(line: IterationRecord) -> bool:

@@ -46,8 +46,9 @@ function numbers(state) {
   if (!lines.length) return results;
   const since = codeChange(state);
   const rewarded = lines.filter((line) => line.iteration >= since);
+  const gradient = trainingNumber(lines, "Groups with a gradient", derivedValue("gradient_share"), "of those sampled in the last iteration", percent);
   const cards = [
-    trainingNumber(lines, "Groups with a gradient", derivedValue("gradient_share"), "of those sampled in the last iteration", percent),
+    ...(lines.some(derivedValue("gradient_share_differs")) ? [gradient] : []),
     trainingNumber(rewarded, "Reward", key("reward_mean"), "mean of the last iteration"),
     trainingNumber(lines, "Response length", key("response_tokens_mean"), "tokens"),
     trainingNumber(lines, "Entropy", key("entropy"), "nats per token"),

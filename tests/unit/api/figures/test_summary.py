@@ -6,6 +6,7 @@ from typing import Any
 
 import pytest
 
+from gvm_api.figures.derived import chart_values
 from gvm_api.figures.summary import accept_rate, remarks, summary_line, unchanged_message
 from gvm_api.figures.variance import variance_basis, variance_ratio, variance_saved, variance_verdict
 from gvm_api.figures.wording import counted, percent
@@ -69,6 +70,14 @@ def test_a_line_has_no_repeated_figure_no_noise_and_no_evaluation_that_was_not_m
     assert "412 samples/s  (training" in summary_line(line(4, reward_mean=0.25, loss=4e-9), 20)
     assert "reward 0.000" in summary_line(line(4, reward_mean=0.0), 20)
     assert summary_line(BEFORE.model_copy(update={"eval": {}}), 20) == "start             1.0 s  (weight sync 0.2)"
+
+
+@pytest.mark.parametrize(("num_samples", "reward", "is_shown"), [(16, 0.25, False), (64, 0.25, True), (16, 0.3, True)])
+def test_the_share_with_a_gradient_is_left_out_only_if_single_samples_make_it_the_reward(num_samples, reward, is_shown):
+    groups = {"num_sampled": 16, "num_with_gradient": 4, "zero_gradient_fraction": 0.75}
+    record = line(4, num_samples_main=num_samples, reward_mean=reward, **groups)
+    assert ("gradient  25 %" in summary_line(record, 20)) == is_shown
+    assert chart_values(record)["gradient_share_differs"] == is_shown
 
 
 def test_a_narrower_line_loses_whole_columns_from_its_end() -> None:
