@@ -47,7 +47,7 @@ def chart_values(line: IterationRecord) -> dict[str, float | None]:
         "other_seconds": other_seconds(line),
         "num_graded_sets": sum(score.is_graded for score in line.scores.values()),
         "accept_rate_differs": float(line.accept_rate is not None and not accept_rate_repeats_reward(line)),
-        "gradient_share_differs": float(line.iteration > 0 and not gradient_share_repeats_reward(line)),
+        "gradient_share_differs": float(line.iteration > 0 and not _gradient_share_repeats_reward(line)),
         "has_loss": float(line.loss is not None and not is_loss_noise(line)),
     }
 
@@ -77,7 +77,7 @@ def accept_rate_repeats_reward(line: IterationRecord) -> bool:
     return rate is not None and reward is not None and abs(rate - reward) < _ROUNDING_NOISE
 
 
-def gradient_share_repeats_reward(line: IterationRecord) -> bool:
+def _gradient_share_repeats_reward(line: IterationRecord) -> bool:
     """Whether each group is one sample, which gives a gradient if its reward is 1, as under RAFT."""
     share, reward = gradient_share([line]), line.reward_mean
     if share is None or reward is None or line.num_samples != line.num_sampled:

@@ -4,13 +4,7 @@ from collections.abc import Iterable, Sequence
 from operator import attrgetter
 
 from gvm_api.figures.decisions import changed_decisions, decision_text
-from gvm_api.figures.derived import (
-    accept_rate_repeats_reward,
-    gradient_share,
-    gradient_share_repeats_reward,
-    has_moved_since_sampling,
-    is_loss_noise,
-)
+from gvm_api.figures.derived import accept_rate_repeats_reward, gradient_share, has_moved_since_sampling, is_loss_noise
 from gvm_api.figures.intervals import score_text
 from gvm_api.figures.sft import sft_summary, start_label
 from gvm_api.figures.spending import PARTS, spending
@@ -25,7 +19,7 @@ UNCHANGED_SINCE_SFT = f"{UNCHANGED} since SFT"
 LEGEND = (
     "accuracy is measured on held-out prompts; reward and len (tokens) are means\n"
     "over the training samples, and entropy only over those that were trained on;\n"
-    "gradient: share of sampled groups that gave one, unless that is the reward"
+    "gradient: share of sampled groups that gave one"
 )
 _BEFORE = "before training"
 _NUM_STAGES = 3
@@ -44,14 +38,13 @@ def summary_line(line: IterationRecord, max_iterations: int, *, width: int | Non
     accuracy, length = next(iter(_accuracies(line).values()), None), finite(line.response_tokens_mean)
     seconds = f"{_seconds(finite(line.stage_seconds('total'))):>6}"
     with_gradient = finite(gradient_share([line]))
-    gradient = f"gradient {MISSING if with_gradient is None else f'{100 * with_gradient:.0f} %':>5}"
     columns = [
         f"iteration {line.iteration:>{len(str(max_iterations))}}/{max_iterations}".ljust(len(_BEFORE)),
         f"accuracy {_format_padded(accuracy, '.3f', 5)}",
         f"reward {_format_to_width(line.reward_mean, 5)}",
         f"len {MISSING if length is None else _length(length):>4}",
         *([f"KL to teacher {_format_to_width(line.teacher_kl, 5)}"] if line.teacher_kl is not None else []),
-        *([] if gradient_share_repeats_reward(line) else [gradient]),
+        f"gradient {MISSING if with_gradient is None else f'{100 * with_gradient:.0f} %':>5}",
         seconds,
         *(
             [f"KL to reference {_format_to_width(line.reference_kl, 5)}"] if line.reference_kl else []

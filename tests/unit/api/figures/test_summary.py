@@ -73,10 +73,10 @@ def test_a_line_has_no_repeated_figure_no_noise_and_no_evaluation_that_was_not_m
 
 
 @pytest.mark.parametrize(("num_samples", "reward", "is_shown"), [(16, 0.25, False), (64, 0.25, True), (16, 0.3, True)])
-def test_the_share_with_a_gradient_is_left_out_only_if_single_samples_make_it_the_reward(num_samples, reward, is_shown):
+def test_the_share_with_a_gradient_has_no_chart_if_single_samples_make_it_the_reward(num_samples, reward, is_shown):
     groups = {"num_sampled": 16, "num_with_gradient": 4, "zero_gradient_fraction": 0.75}
     record = line(4, num_samples_main=num_samples, reward_mean=reward, **groups)
-    assert ("gradient  25 %" in summary_line(record, 20)) == is_shown
+    assert "gradient  25 %" in summary_line(record, 20), "widths vary by iteration, and columns must not move"
     assert chart_values(record)["gradient_share_differs"] == is_shown
 
 
