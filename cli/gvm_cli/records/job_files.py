@@ -4,21 +4,18 @@ They are read in the job's allocator while there is one, and otherwise in a pod 
 kubectl does all communication, with the caller's permissions.
 """
 
-import inspect
 import json
 import os
-import select
 import shutil
-import subprocess
 import sys
 import tarfile
 import tempfile
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
 from functools import cached_property, partial
 from io import RawIOBase
 from pathlib import Path, PurePosixPath
-from typing import IO, Any, Self
+from typing import Any, Self
 
 from pydantic import ValidationError
 
@@ -29,18 +26,15 @@ from gvm_api.run_inputs import ModelOrigin, RunInputs
 from gvm_api.run_models import RunModels
 from gvm_api.spec import GVMTrainingJob
 from gvm_api.status import JobStatus
-from gvm_cli.records import reader_pod, sender
-from gvm_cli.records.kubectl import ANSWER_SECONDS as _ANSWER_SECONDS
-from gvm_cli.records.kubectl import ClusterFilesError, Kubectl, PlacementError, cause, is_running
+from gvm_cli.records import pod_program, reader_pod, sender
+from gvm_cli.records.kubectl import ANSWER_SECONDS, ClusterFilesError, Kubectl, PlacementError, is_running
+from gvm_cli.records.pod_program import OnRead
 from gvm_cli.records.run_directory import write_status
 from gvm_cli.terminal import printable
 from gvm_operator.children.labels import JOB_LABEL, ROLE_LABEL
 from gvm_operator.children.site import RUN_DIR, Images
 
 __all__ = ["ClusterFilesError", "JobFiles", "NoSuchJobError"]
-
-_OnRead = Callable[[int], None]
-"""Gets the number of bytes that have been read so far."""
 
 
 class NoSuchJobError(ClusterFilesError):
@@ -169,7 +163,7 @@ class JobFiles:
             self.download(copy.path, [f"checkpoints/{name}/loop.json" for name in unrecorded])
 
     def _transfer(
-        self, action: str, paths: Sequence[str], destination: Path | None, on_read: _OnRead = lambda _: None
+        self, action: str, paths: Sequence[str], destination: Path | None, on_read: OnRead = lambda _: None
     ) -> dict[str, int]:
         if outside := [path for path in paths if not _is_inside(path)]:
             raise ClusterFilesError(f"{outside[0]!r} is not in the run directory; give a path such as metrics.jsonl")
@@ -182,25 +176,18 @@ class JobFiles:
         self._pod = ""  # the job has ended in the meantime, or its allocator was replaced
         return self._transfer(action, paths, destination, on_read)
 
-    def _receive(self, action: str, paths: Sequence[str], destination: Path | None, on_read: _OnRead) -> dict[str, int]:
-        command = self._kubectl.python(self._pod, inspect.getsource(sender), action, f"{RUN_DIR}/{self.name}", *paths)
-        with (
-            tempfile.TemporaryFile() as errors,
-            subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=errors) as process,
-        ):
-            assert process.stdout is not None
+    def _receive(self, action: str, paths: Sequence[str], destination: Path | None, on_read: OnRead) -> dict[str, int]:
+        arguments = (action, f"{RUN_DIR}/{self.name}", *paths)
+        with pod_program.running(
+            self._kubectl, self._pod, sender, *arguments, silence_seconds=ANSWER_SECONDS, on_read=on_read
+        ) as program:
             try:
-                return _unpack(_TimeoutPipe(process.stdout, on_read), destination)
+                return _unpack(program, destination)
             except (tarfile.TarError, TimeoutError) as error:
-                with suppress(subprocess.TimeoutExpired):
-                    process.wait(5)  # for its error message
-                errors.seek(0)
-                why = cause(errors.read().decode(errors="replace")) or f"the transfer broke off ({error})"
+                why = program.failure(error)
                 raise ClusterFilesError(f"cannot read the files of job {self.name} in {self._pod}: {why}") from error
             except OSError as error:
                 raise ClusterFilesError(f"{destination}: cannot be written ({error.strerror})") from error
-            finally:
-                process.kill()
 
     def _allocator(self) -> str:
         """The name of the job's running allocator pod, or nothing."""
@@ -256,21 +243,6 @@ class JobFiles:
                 raise
             sys.stderr.write(f"gvm: {printable(str(error))}; trying {otherwise}\n")
             return ""
-
-
-class _TimeoutPipe(RawIOBase):
-    """A pipe that raises TimeoutError if nothing arrives for too long. A large file may take as long as it needs."""
-
-    def __init__(self, pipe: IO[bytes], on_read: _OnRead = lambda _: None) -> None:
-        self._descriptor, self._on_read, self._num_read = pipe.fileno(), on_read, 0
-
-    def read(self, size: int = -1, /) -> bytes:
-        if not select.select([self._descriptor], [], [], _ANSWER_SECONDS)[0]:
-            raise TimeoutError(f"nothing arrived for {_ANSWER_SECONDS:g} s")
-        block = os.read(self._descriptor, size)
-        self._num_read += len(block)
-        self._on_read(self._num_read)
-        return block
 
 
 def _unpack(stream: RawIOBase, destination: Path | None) -> dict[str, int]:

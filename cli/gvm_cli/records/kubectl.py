@@ -91,11 +91,6 @@ class Kubectl:
         """Create an object that stays."""
         self.call("create", "--filename", "-", stdin=json.dumps(manifest))
 
-    def python(self, pod: str, source: str, *arguments: str, reads_input: bool = False) -> list[str]:
-        """The command that runs a program in an allocator's pod, or in one that was made from its template."""
-        options = ["--container", names.ALLOCATOR, *(["--stdin"] if reads_input else [])]
-        return [*self._command, "exec", pod, *options, "--", "python", "-c", source, *arguments]
-
     def start(self, manifest: Callable[[bool], Manifest], purpose: str, *, has_fallback: bool = False) -> str:
         """Start a temporary pod, and return its name. `manifest` is told whether it may set a user ID.
 

@@ -3,15 +3,10 @@
 Like rsync, it skips files whose size and time are unchanged, so an upload that was interrupted continues.
 """
 
-import inspect
 import json
 import math
-import os
-import select
-import subprocess
-import tempfile
 from collections.abc import Callable, Iterable
-from contextlib import ExitStack, suppress
+from contextlib import ExitStack
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
@@ -20,8 +15,8 @@ from gvm_api import names
 from gvm_api.errors import SpecError
 from gvm_api.figures.wording import counted
 from gvm_api.spec import GVMTrainingJob
-from gvm_cli.records import reader_pod
-from gvm_cli.records.kubectl import ANSWER_SECONDS, ClusterFilesError, Kubectl, cause
+from gvm_cli.records import pod_program, reader_pod
+from gvm_cli.records.kubectl import ANSWER_SECONDS, ClusterFilesError, Kubectl
 from gvm_cli.upload import receiver
 from gvm_cli.upload.folder import files_in, stream
 from gvm_cli.upload.waiting_job import suspended_during_upload
@@ -149,37 +144,14 @@ def _claim(job: GVMTrainingJob, name: str, size: str) -> dict[str, Any]:
 
 def _run(kubectl: Kubectl, pod: str, action: str, blocks: Iterable[bytes]) -> dict[str, Any]:
     """Run `receiver` on this input, and return its answer."""
-    command = kubectl.python(pod, inspect.getsource(receiver), action, RUN_DIR, reads_input=action == "receive")
-    with (
-        tempfile.TemporaryFile() as output,
-        tempfile.TemporaryFile() as errors,
-        subprocess.Popen(command, stdin=subprocess.PIPE, stdout=output, stderr=errors, bufsize=0) as process,
-    ):
-        assert process.stdin is not None
-        why = "the transfer broke off"
+    with pod_program.running(kubectl, pod, receiver, action, RUN_DIR, silence_seconds=_SILENCE_SECONDS) as program:
+        line = bytearray()
         try:
-            with suppress(BrokenPipeError), process.stdin:  # its errors then say why
-                _write(process.stdin.fileno(), blocks)
-            process.wait(_SILENCE_SECONDS)
-        except (TimeoutError, subprocess.TimeoutExpired):
-            why = f"the pod did not respond for {_SILENCE_SECONDS:g} s"
-        finally:
-            process.kill()
-        output.seek(0)
-        errors.seek(0)
-        try:
-            answer: dict[str, Any] = json.load(output)
-        except ValueError as error:
-            why = cause(errors.read().decode(errors="replace")) or why
+            program.send(blocks)
+            while not line.endswith(b"\n") and (block := program.read()):
+                line += block
+            answer: dict[str, Any] = json.loads(line)
+        except (TimeoutError, json.JSONDecodeError) as error:
+            why = program.failure(error)
             raise ClusterFilesError(f"the upload failed ({why}); repeating it skips the files that arrived") from error
     return answer
-
-
-def _write(pipe: int, blocks: Iterable[bytes]) -> None:
-    os.set_blocking(pipe, False)
-    for block in blocks:
-        left = memoryview(block)
-        while left:
-            if not select.select([], [pipe], [], _SILENCE_SECONDS)[1]:
-                raise TimeoutError
-            left = left[os.write(pipe, left) :]

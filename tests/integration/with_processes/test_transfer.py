@@ -40,9 +40,8 @@ elif verb == "get":
     print(path.read_text() if path.exists() else "")
 else:
     _, *program = [word.replace("/gvm/run", str(folder / "volume")) for word in words[words.index("--") + 1 :]]
-    given = sys.stdin.buffer.read() if "--stdin" in words else b""
-    if (folder / "cut").exists():
-        given = given[: int((folder / "cut").read_text())]
+    cut = folder / "cut"
+    given = sys.stdin.buffer.read(int(cut.read_text())) if cut.exists() and "receive" in words else None
     sys.exit(subprocess.run([sys.executable, "-IS", *program], input=given).returncode)
 """
 JOB = new_job("sums", code={"path": "task", "volume": {"persistentVolumeClaim": {"claimName": "task"}}})

@@ -21,7 +21,7 @@ from gvm_cli.records import job_files, sender
 from gvm_cli.records.job_files import ClusterFilesError, JobFiles, NoSuchJobError
 
 KUBECTL = """#!{python} -IS
-import json, pathlib, subprocess, sys
+import json, pathlib, subprocess, sys, time
 folder = pathlib.Path({folder!r})
 state = json.loads((folder / "state.json").read_text())
 words = [word for word in sys.argv[1:] if not word.startswith("--namespace")]
@@ -49,8 +49,18 @@ elif words[0] == "exec":
         (folder / "ended").touch()
         sys.exit("error: unable to upgrade connection: container not found")
     _, *program = [word.replace("/gvm/run", str(folder / "volume")) for word in words[words.index("--") + 1 :]]
-    output = subprocess.run([sys.executable, "-IS", *program], stdout=subprocess.PIPE, check=True).stdout
-    sys.stdout.buffer.write(output[: state.get("cut")])
+    stdin = None if "--stdin" in words else subprocess.DEVNULL
+    process = subprocess.Popen([sys.executable, "-IS", *program], stdin=stdin, stdout=subprocess.PIPE)
+    if state.get("is_slow"):
+        process.stdout.peek()
+        time.sleep(1)
+        if process.poll() is not None:
+            sys.exit("error: error reading from error stream: connection reset by peer")
+    left = state.get("cut", 2**40)
+    while block := process.stdout.read1(min(left, 2**16)):
+        left -= sys.stdout.buffer.write(block)
+        sys.stdout.flush()
+    process.kill()
 """
 
 
@@ -189,11 +199,16 @@ def test_a_checkpoint_that_is_pruned_while_it_is_sent_is_not_complete(cluster, m
     assert sender.LIST.encode() not in capfdbinary.readouterr().out
 
 
-def test_stalled_stream_times_out(monkeypatch):
-    monkeypatch.setattr(job_files, "_ANSWER_SECONDS", 0.01)
-    reading, writing = os.pipe()
-    with os.fdopen(reading, "rb") as pipe, os.fdopen(writing, "wb"), pytest.raises(TimeoutError):
-        job_files._unpack(job_files._TimeoutPipe(pipe), None)
+def test_a_slow_connection_delivers_the_end_although_it_would_close_with_the_sender(cluster):
+    cluster.set(allocator=True, is_slow=True)
+    assert download("job.yaml") == ["job.yaml"]
+
+
+def test_stalled_stream_times_out(cluster, monkeypatch):
+    monkeypatch.setattr(job_files, "ANSWER_SECONDS", 0.01)
+    cluster.set(allocator=True, is_slow=True, cut=0)
+    with pytest.raises(ClusterFilesError, match=r"the pod did not respond for 0\.01 s"):
+        download("job.yaml")
 
 
 @pytest.mark.parametrize(("name", "kind"), [("../out", tarfile.REGTYPE), ("link", tarfile.SYMTYPE)])
