@@ -7,6 +7,7 @@ import json
 import os
 import re
 import shutil
+import time
 from pathlib import Path
 
 import yaml
@@ -27,6 +28,7 @@ from harness import (
 )
 
 import gvm_client
+from gvm_cli.records.job_files import JobFiles
 
 NAME = "tutorial"
 FIRST, RESUMED = 3, 5
@@ -107,3 +109,9 @@ def download(folder: Path, earlier: list[Manifest]) -> None:
     assert weights["first"] != weights["model"] == weights["by-client"]
     assert (folder / "model/config.json").exists()
     assert gvm("samples", NAME)
+    with JobFiles(NAME, NAMESPACE) as files:  # a slow connection: the pod has sent everything long before it arrives
+        begun = time.monotonic()
+        files.download(
+            folder, ["checkpoints/final"], lambda done, _: time.sleep(max(0, begun + done / 1e5 - time.monotonic()))
+        )
+    assert (folder / "checkpoints/final/model.safetensors").read_bytes() == weights["model"]
