@@ -109,12 +109,14 @@ def _after_failure(observed: Observed, job: GVMTrainingJob, failure: LearnerFail
     remaining += [pod for pod in others if is_active(pod) and node_of(pod) == failure.node]
     message = f"{failure.message}; {stopping_message(remaining) if remaining else RESTARTS}"
     waiting = Gang(state="wait", attempt=attempt, reason=failure.reason, message=message, stopped_roles=stopped_roles)
+    num_failures = attempt - history(observed, attempt)["disruptions"]
+    is_last = not failure.disruption and num_failures >= job.spec.run_policy.backoff_limit
     if condition.get("type") == "FailureTarget":
-        return waiting
+        has_next_step = remaining or not (is_last or failure.reason in FATAL)
+        return waiting if has_next_step else replace(waiting, message=failure.message)
     if failure.reason in FATAL:
         return Gang(state="failed", attempt=attempt, reason=failure.reason, message=failure.message)
-    num_failures = attempt - history(observed, attempt)["disruptions"]
-    if not failure.disruption and num_failures >= job.spec.run_policy.backoff_limit:
+    if is_last:
         last = f"{failure.message} (restarts: {num_failures}, runPolicy.backoffLimit)"
         return Gang(state="failed", attempt=attempt, reason="BackoffLimitExceeded", message=last)
     failed_at = time_of(condition.get("lastTransitionTime") or failure.time) or observed.now

@@ -83,6 +83,16 @@ def test_a_gang_whose_pods_are_still_stopping_is_not_replaced_yet(make_job, make
     assert read(make_job, failed, pods=(make_pod(attempt=0, phase="Failed"),)).state == "run"
 
 
+@pytest.mark.parametrize(
+    ("attempt", "message", "restarts"),
+    [(0, "no memory", True), (3, "no memory", False), (0, "InvalidInput: no", False)],
+)
+def test_a_restart_is_only_announced_if_it_follows(make_job, make_pod, attempt, message, restarts) -> None:
+    pod = make_pod(attempt=attempt, phase="Failed", terminated={"exitCode": 1, "reason": "Error", "message": message})
+    failing, failed = (read(make_job, learner_job(attempt, kind), pods=(pod,)) for kind in ("FailureTarget", "Failed"))
+    assert ("the learner restarts" in failing.message) == (failed.state != "failed") == restarts
+
+
 def test_failure_reason_comes_from_the_pod_if_there_is_one(make_job, make_pod) -> None:
     learner_gang = read(make_job, learner_job(0, "Failed"), pods=(make_pod(phase="Failed", terminated=KILLED),))
     assert (learner_gang.reason, learner_gang.message) == (
