@@ -87,6 +87,9 @@ def check_continuation(job: GVMTrainingJob, run: RunDirectory, inputs: RunInputs
     if before.training == inputs.training and not any(c.field.startswith("spec.model.lora") for c in changes):
         longer = "remove evaluation.stop" if has_stopped else f"raise algorithm.maxIterations above {iteration}"
         fix += f"; to continue that run with the new settings, {longer}"
+        if not run.status.exists():  # in a cluster, where kubectl cannot change these fields of the failed job
+            setting = "evaluation.stop=null" if has_stopped else f"algorithm.maxIterations={2 * iteration}"
+            fix += f": gvm resume {job.metadata.name} -n {job.metadata.namespace} --set {setting}"
     reason = f"{end.reason}, so nothing would be trained with what has changed ({one_line(differences, 300)})"
     raise SpecError(end.field, reason, fix)
 

@@ -127,6 +127,7 @@ class User:
             card = (folder / "README.md").read_text()
             assert (f"Algorithm: {algorithm}," in card, f"Learning rate: {rate}," in card) == (True, True), card
             assert card.count("**Changed after") == sum(at < iteration for at in switches), card
+            assert ("These are the last ones" in card) == ("**Changed after" in card), card
 
 
 @pytest.mark.slow
@@ -146,7 +147,7 @@ def test_a_corrected_job_on_a_finished_run_fails_and_the_ways_on_work():
     user.apply_again({RATE: 0.01})
     refusal = user.finish()
     assert "(learner.learningRate 0.03 → 0.01)" in refusal
-    assert "raise algorithm.maxIterations above 1" in refusal
+    assert "raise algorithm.maxIterations above 1: gvm resume a -n default --set algorithm.maxIterations=2" in refusal
     user.apply_again({LENGTH: 2})
     assert "resumed after iteration 1; changed after iteration 1: learner.learningRate 0.03 → 0.01" in user.finish()
     user.export()
@@ -162,7 +163,7 @@ def test_a_run_that_stopped_early_is_only_continued_by_a_job_that_will_train():
     user.apply()
     assert sorted(user.run_learner()[1]) == [0, 1]
     user.apply_again({RATE: 0.01})
-    assert user.run_learner()[0]["message"].endswith("remove evaluation.stop")
+    assert user.run_learner()[0]["message"].endswith("gvm resume a -n default --set evaluation.stop=null")
     user.apply_again({"reward.pattern": "{answer}.*"})  # the earlier score no longer counts
     assert sorted(user.run_learner()[1]) == [1, 2]
     del user.spec["evaluation"]["stop"]

@@ -75,6 +75,7 @@ def model_card(
         f"licences of that model{', of its teacher' * has_teacher} and of the training data apply.",
         *(f"> **Warning.** {_escape_markdown(warning)}" for warning in health_warnings(spec, lines, chosen)),
         "## Training",
+        *(["The settings changed during training. These are the last ones, then the changes."] if switches else []),
         "\n".join(f"- {line}" for line in facts),
         "## Prompts",
         "It was trained on prompts of this form, and may do worse on others.",

@@ -72,7 +72,7 @@ def _facts(run: Run) -> str:
         f"algorithm {spec.algorithm.name}",
         f"allocation {spec.allocation.policy}",
         f"seed {spec.algorithm.seed}",
-        f"started {run.status.start_time}" if run.status and run.status.start_time else "",
+        f"job started {run.status.start_time}" if run.status and run.status.start_time else "",
     ]
     return " · ".join(fact for fact in facts if fact)
 

@@ -37,7 +37,8 @@ def unapplied_settings(observed: Observed, job: GVMTrainingJob) -> Iterator[str]
     # A claim that has grown since its job was created was enlarged on purpose.
     is_older = claim["metadata"].get("creationTimestamp", "") < observed.job["metadata"].get("creationTimestamp", "")
     if _num_bytes(size) < _num_bytes(storage.size):
-        yield warning("size", storage.size, size, f"raise its request with kubectl edit pvc {name}")
+        fix = f"raise its request with kubectl edit pvc {name} if its class allows expansion, or use another job name"
+        yield warning("size", storage.size, size, fix)
     elif is_older and _num_bytes(size) > _num_bytes(storage.size):
         yield warning("size", storage.size, size)
     if storage.storage_class_name and storage.storage_class_name != spec.get("storageClassName"):
