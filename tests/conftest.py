@@ -33,6 +33,8 @@ pytest.register_assert_rewrite("real_runs")
 # Several tests run at a time, and processes of theirs. With more threads than cores, OpenMP's would mostly spin while
 # they wait for each other.
 os.environ.setdefault("OMP_NUM_THREADS", "1")
+# Kubernetes, kubectl and Helm are written in Go, and with their small heaps they would often collect garbage.
+os.environ.setdefault("GOGC", "400")
 # A dry run starts processes and asks the hub. Tests that are about it use the fixture `dry_runs`.
 os.environ["GVM_STATIC_CHECKS"] = "1"
 

@@ -1,6 +1,6 @@
 """The learner's CUDA code on a pretended GPU, see `pretend_cuda`: DeepSpeed's CUDA accelerator, NCCL, flash attention.
 
-Two cases on one rank are quick. The slow test takes all of them on two ranks, and compares with one rank on the CPU.
+Some cases run on one rank. The slow test takes all of them on two ranks, and compares with one rank on the CPU.
 """
 
 import os

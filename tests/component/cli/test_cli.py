@@ -319,7 +319,7 @@ def test_a_run_that_fails_is_exit_1_and_the_same_command_resumes_it(tmp_path: Pa
         ((), "runs/a", resumed),
         (("--new",), "runs/a-2", "starting a in runs/a-2, next to runs/a (--new); logs in runs/a-2/logs"),
     ):
-        done = run_gvm("run", "job.yaml", *options, cwd=tmp_path)
+        done = run_gvm("run", "job.yaml", *options, cwd=tmp_path, gvm=WITHOUT_DRAWING)
         assert done.returncode == 1
         started, page, loading, *_ = done.stdout.splitlines()
         assert started == line
@@ -364,7 +364,7 @@ def test_quiet_prints_the_table_only(tmp_path: Path) -> None:
         f"pathlib.Path(os.environ['GVM_RUN_DIR'], 'metrics.jsonl').write_text({line!r} + '\\n')\n"
         "time.sleep(1.5)\n",
     )
-    done = run_gvm("run", "job.yaml", "--quiet", cwd=tmp_path)
+    done = run_gvm("run", "job.yaml", "--quiet", cwd=tmp_path, gvm=WITHOUT_DRAWING)
     assert (done.returncode, done.stderr) == (0, "")
     assert "starting" not in done.stdout
     assert "live page" not in done.stdout
@@ -408,7 +408,7 @@ def test_a_run_whose_report_cannot_be_written_has_succeeded_all_the_same(tmp_pat
 
 def test_a_failed_run_s_log_is_quoted_without_its_control_characters(tmp_path: Path) -> None:
     fake_job(tmp_path, "import sys; print('50% \\x1b[2Jdone'); sys.exit(1)")
-    done = run_gvm("run", "job.yaml", cwd=tmp_path)
+    done = run_gvm("run", "job.yaml", cwd=tmp_path, gvm=WITHOUT_DRAWING)
     assert done.returncode == 1
     assert done.stderr.splitlines()[1] == "50% \\x1b[2Jdone"
 
