@@ -62,8 +62,7 @@ class PodProgram(RawIOBase):
         with suppress(subprocess.TimeoutExpired):
             self._process.wait(5)
         self._errors.seek(0)
-        otherwise = str(error) if isinstance(error, TimeoutError) else "the transfer broke off"
-        return cause(self._errors.read().decode(errors="replace")) or otherwise
+        return cause(self._errors.read().decode(errors="replace")) or f"the transfer broke off: {error}"
 
     def _wait(self, readable: list[int], writable: list[int]) -> None:
         if not any(select.select(readable, writable, [], self._silence_seconds)):

@@ -148,10 +148,12 @@ def _run(kubectl: Kubectl, pod: str, action: str, blocks: Iterable[bytes]) -> di
         line = bytearray()
         try:
             program.send(blocks)
-            while not line.endswith(b"\n") and (block := program.read()):
+            while not line.endswith(b"\n"):
+                if not (block := program.read()):
+                    raise EOFError("the pod's answer is incomplete")
                 line += block
-            answer: dict[str, Any] = json.loads(line)
-        except (TimeoutError, json.JSONDecodeError) as error:
+            answer: dict[str, Any] = json.loads(line.decode(errors="replace"))
+        except (TimeoutError, EOFError, json.JSONDecodeError) as error:
             why = program.failure(error)
             raise ClusterFilesError(f"the upload failed ({why}); repeating it skips the files that arrived") from error
     return answer
