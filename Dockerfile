@@ -9,7 +9,7 @@ ARG CUDA_BASE=nvidia/cuda:13.0.2-devel-ubuntu24.04
 ARG TORCH_REQUIREMENTS=requirements/torch.txt
 ARG TRAINER_REQUIREMENTS=requirements/trainer.txt
 ARG ROLLOUT_REQUIREMENTS=requirements/rollout.txt
-ARG VERSION=0.8.0
+ARG VERSION=0.9.0
 
 
 FROM ${BASE_IMAGE} AS wheel

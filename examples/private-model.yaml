@@ -32,7 +32,7 @@ spec:
     measureVariance: false                  # saves time; gvm_select does not use it
   rollout:
     replicas: 1
-    image: registry.example.com/gvm-cuda:0.8.0
+    image: registry.example.com/gvm-cuda:0.9.0
     imagePullSecrets:
     - name: images
     resources:
@@ -49,7 +49,7 @@ spec:
     warmupSteps: 10
     adamEpsilon: 1.0e-15
     maxGradNorm: 0.031                      # corresponds to 1 in TRL and verl
-    image: registry.example.com/gvm-cuda:0.8.0
+    image: registry.example.com/gvm-cuda:0.9.0
     imagePullSecrets:
     - name: images
     resources:

@@ -500,7 +500,7 @@ spec:
     spec:
       containers:
       - name: allocator
-        image: gvm-allocator:0.8.0
+        image: gvm-allocator:0.9.0
         command:
         - python
         - -m
@@ -626,7 +626,7 @@ spec:
     spec:
       containers:
       - name: vllm
-        image: gvm-rollout:0.8.0
+        image: gvm-rollout:0.9.0
         command:
         - python
         - -c
@@ -787,7 +787,7 @@ spec:
     spec:
       containers:
       - name: learner
-        image: gvm-trainer:0.8.0
+        image: gvm-trainer:0.9.0
         command:
         - python
         - -m
