@@ -32,7 +32,7 @@ def fields(model: type[BaseModel] = JobSpec, path: str = "spec") -> Iterator[tup
         if affects := declared_effect(field):
             yield f"{path}.{field.alias}", affects
         elif section := section_of(field):
-            yield from fields(section, f"{path}.{field.alias}{'[]' * (field.default == ())}")
+            yield from fields(section, f"{path}.{field.alias}{'[]' if field.default == () else ''}")
         else:
             raise TypeError(f"{path}.{field.alias} does not declare what it affects; see gvm_api.spec.affects")
 
@@ -69,7 +69,8 @@ def _same(job: Schema, path: str) -> str:
     parent, _, name = path.rpartition(".")
     new, old = (f"{root}.{parent.removesuffix('[]')}" for root in ("self", "oldSelf"))
     if not parent.endswith("[]"):
-        return f"!has({new}) || !has({old}) || " * _is_optional(job, parent) + _equal(job, path, new, old)
+        same = _equal(job, path, new, old)
+        return f"!has({new}) || !has({old}) || {same}" if _is_optional(job, parent) else same
     if name == "name":
         return f"{new}.map(e, e.name) == {old}.map(e, e.name)"
     return f"{new}.all(a, {old}.all(b, a.name != b.name || {_equal(job, path, 'a', 'b')}))"
@@ -94,4 +95,5 @@ def _while_running(holds: str, path: str) -> Validation:
 
 
 def _after_the_start(holds: str, path: str, message: str) -> Validation:
-    return Validation(f"!has(oldSelf.status) || !has(oldSelf.status.startTime) || ({holds})", f"{path} {message}")
+    # The status has a default, so every stored job has one.
+    return Validation(f"!has(oldSelf.status.startTime) || ({holds})", f"{path} {message}")

@@ -1,5 +1,6 @@
 """The CEL with which the API server validates a job, generated from the rules of the models."""
 
+import re
 from collections.abc import Iterator, Mapping
 from typing import Any
 
@@ -11,6 +12,8 @@ from gvm_api.spec import JobSpec
 from tools.crd import immutability
 from tools.crd.immutability import Validation
 from tools.crd.structural import Schema
+
+_TEXT_OR_OPERATOR = re.compile(r"""'(?:[^'\\]|\\.)*'|"(?:[^"\\]|\\.)*"| ?(?P<operator>\|\||&&|[=!<>]=|[?:,]) """)
 
 
 def rules(job: Schema) -> dict[str, list[Validation]]:
@@ -24,7 +27,14 @@ def rules(job: Schema) -> dict[str, list[Validation]]:
             error = error.at(f"{section}.{error.field}".lstrip("."))
         message = f"{error.field or path.rpartition('.')[2]} {error.reason}; {error.fix}"
         by_path.setdefault(place, []).append(Validation(holds, message))
-    return by_path
+    return {
+        path: [each._replace(rule=compact(each.rule)) for each in path_rules] for path, path_rules in by_path.items()
+    }
+
+
+def compact(expression: str) -> str:
+    """The same CEL without spaces around its operators, because kubectl apply limits the size of a definition."""
+    return _TEXT_OR_OPERATOR.sub(lambda match: match["operator"] or match[0], expression)
 
 
 def declared_rules(model: type[SpecPart] = JobSpec, path: str = "spec") -> Iterator[tuple[str, Rule]]:
@@ -32,7 +42,7 @@ def declared_rules(model: type[SpecPart] = JobSpec, path: str = "spec") -> Itera
     yield from ((path, rule) for rule in model.rules)
     for field in model.model_fields.values():
         if (section := section_of(field)) and issubclass(section, SpecPart):
-            yield from declared_rules(section, f"{path}.{field.alias}{'[]' * (field.default == ())}")
+            yield from declared_rules(section, f"{path}.{field.alias}{'[]' if field.default == () else ''}")
 
 
 def _are_defaults(place: str, defaults: Mapping[str, Any]) -> Iterator[str]:

@@ -163,7 +163,7 @@ spec:
                         - adapter
                         default: merged
                     x-kubernetes-validations:
-                    - rule: '!(self.serving in [''adapter''] && 512.0 < double(self.rank))'
+                    - rule: '!(self.serving in [''adapter'']&&512.0 < double(self.rank))'
                       message: 'rank is more than the 512 that vLLM supports with serving adapter; lower it, or set serving: merged'
                 required:
                 - path
@@ -285,11 +285,11 @@ spec:
                       - name
                       - path
                       x-kubernetes-validations:
-                      - rule: '!(has(self.promptTemplate) && !(self.promptTemplate.matches("[{][^{}]+[}]")))'
+                      - rule: '!(has(self.promptTemplate)&&!(self.promptTemplate.matches("[{][^{}]+[}]")))'
                         message: promptTemplate contains no column; write {prompt} where the question should go
-                      - rule: '!(has(self.systemPrompt) && self.systemPrompt.matches("[\\x00-\\x08\\x0b\\x0c\\x0e-\\x1f]"))'
+                      - rule: '!(has(self.systemPrompt)&&self.systemPrompt.matches("[\\x00-\\x08\\x0b\\x0c\\x0e-\\x1f]"))'
                         message: systemPrompt contains the control character of an escape; use single quotes for text with \
-                      - rule: '!(has(self.promptTemplate) && self.promptTemplate.matches("[\\x00-\\x08\\x0b\\x0c\\x0e-\\x1f]"))'
+                      - rule: '!(has(self.promptTemplate)&&self.promptTemplate.matches("[\\x00-\\x08\\x0b\\x0c\\x0e-\\x1f]"))'
                         message: promptTemplate contains the control character of an escape; use single quotes for text with \
                     x-kubernetes-list-type: atomic
                   systemPrompt:
@@ -332,17 +332,17 @@ spec:
                       maxLength: 253
                     x-kubernetes-list-type: atomic
                 x-kubernetes-validations:
-                - rule: '!(has(self.promptTemplate) && !(self.promptTemplate.matches("[{][^{}]+[}]")))'
+                - rule: '!(has(self.promptTemplate)&&!(self.promptTemplate.matches("[{][^{}]+[}]")))'
                   message: promptTemplate contains no column; write {prompt} where the question should go
-                - rule: '!(has(self.systemPrompt) && self.systemPrompt.matches("[\\x00-\\x08\\x0b\\x0c\\x0e-\\x1f]"))'
+                - rule: '!(has(self.systemPrompt)&&self.systemPrompt.matches("[\\x00-\\x08\\x0b\\x0c\\x0e-\\x1f]"))'
                   message: systemPrompt contains the control character of an escape; use single quotes for text with \
-                - rule: '!(has(self.promptTemplate) && self.promptTemplate.matches("[\\x00-\\x08\\x0b\\x0c\\x0e-\\x1f]"))'
+                - rule: '!(has(self.promptTemplate)&&self.promptTemplate.matches("[\\x00-\\x08\\x0b\\x0c\\x0e-\\x1f]"))'
                   message: promptTemplate contains the control character of an escape; use single quotes for text with \
-                - rule: '!(!(has(self.path) && size(self.path) > 0) && !(has(self.sources) && size(self.sources) > 0))'
+                - rule: '!(!(has(self.path)&&size(self.path) > 0)&&!(has(self.sources)&&size(self.sources) > 0))'
                   message: path is missing; add it, or sources
-                - rule: '!(has(self.path) && size(self.path) > 0 && has(self.sources) && size(self.sources) > 0)'
+                - rule: '!(has(self.path)&&size(self.path) > 0&&has(self.sources)&&size(self.sources) > 0)'
                   message: path is not used next to sources; remove it, or make it one of them
-                - rule: '!(!self.sources.all(a, self.sources.exists_one(b, a.name == b.name)))'
+                - rule: '!(!self.sources.all(a,self.sources.exists_one(b,a.name==b.name)))'
                   message: sources name is used twice; give each source a different name
               reward:
                 type: object
@@ -549,29 +549,29 @@ spec:
                       required:
                       - name
                       x-kubernetes-validations:
-                      - rule: '!(has(self.type) && self.type in [''regex''] && !(has(self.pattern)))'
+                      - rule: '!(has(self.type)&&self.type in [''regex'']&&!(has(self.pattern)))'
                         message: 'type regex needs `pattern`; add pattern: ''...{answer}...'''
-                      - rule: '!(has(self.type) && self.type in [''python''] && !(has(self.__function__)))'
+                      - rule: '!(has(self.type)&&self.type in [''python'']&&!(has(self.__function__)))'
                         message: 'type python needs `function`; add function: package.module:function'
-                      - rule: '!(has(self.type) && self.type in [''http''] && !(has(self.url)))'
+                      - rule: '!(has(self.type)&&self.type in [''http'']&&!(has(self.url)))'
                         message: 'type http needs `url`; add url: http://judge:8000/score'
-                      - rule: '!(has(self.pattern) && has(self.type) && self.type in [''python'', ''http'', ''environment''])'
+                      - rule: '!(has(self.pattern)&&has(self.type)&&self.type in [''python'',''http'',''environment''])'
                         message: pattern is not used by type python, http or environment; remove it
-                      - rule: '!(has(self.__function__) && !(has(self.type) && self.type in [''python'']))'
+                      - rule: '!(has(self.__function__)&&!(has(self.type)&&self.type in [''python'']))'
                         message: 'function is only used by type python; remove it, or set type: python'
-                      - rule: '!(has(self.__function__) && !(self.__function__.matches("^[\\p{L}\\p{N}_.]+:[\\p{L}\\p{N}_]+$")))'
+                      - rule: '!(has(self.__function__)&&!(self.__function__.matches("^[\\p{L}\\p{N}_.]+:[\\p{L}\\p{N}_]+$")))'
                         message: function is not a function's name; write package.module:function
-                      - rule: '!(has(self.scope) && self.scope in [''group''] && !(has(self.type) && self.type in [''python'']))'
+                      - rule: '!(has(self.scope)&&self.scope in [''group'']&&!(has(self.type)&&self.type in [''python'']))'
                         message: scope group only works with type python; move it next to a `function`, or remove it
-                      - rule: '!(has(self.scope) && self.scope in [''group''] && has(self.signature) && self.signature in [''plain'', ''verl''])'
+                      - rule: '!(has(self.scope)&&self.scope in [''group'']&&has(self.signature)&&self.signature in [''plain'',''verl''])'
                         message: scope group passes lists, but signature plain or verl takes one response; remove signature, and write f(completions, **kwargs) as for TRL
-                      - rule: '!((has(self.url) || has(self.headers) && size(self.headers) > 0) && !(has(self.type) && self.type in [''http'']))'
+                      - rule: '!((has(self.url)||has(self.headers)&&size(self.headers) > 0)&&!(has(self.type)&&self.type in [''http'']))'
                         message: 'url and headers are only used by type http; remove them, or set type: http'
-                      - rule: '!(has(self.url) && !(self.url.matches("^https?://[^ /@?#]+([/?][^ ]*)?$")))'
+                      - rule: '!(has(self.url)&&!(self.url.matches("^https?://[^ /@?#]+([/?][^ ]*)?$")))'
                         message: url is not an address, or has a password; write http://HOST:PORT/PATH, with keys in headers
-                      - rule: '!(has(self.headers) && !(self.headers.all(name, self.headers[name].matches(''[$][{][A-Za-z_][A-Za-z0-9_]*[}]''))))'
+                      - rule: '!(has(self.headers)&&!(self.headers.all(name,self.headers[name].matches(''[$][{][A-Za-z_][A-Za-z0-9_]*[}]''))))'
                         message: 'headers need a variable in each value, because a job is no place for keys; write Authorization: ''Bearer ${JUDGE_KEY}'', and set JUDGE_KEY in learner.env'
-                      - rule: '!(has(self.pattern) && self.pattern.matches("[\\x00-\\x08\\x0b\\x0c\\x0e-\\x1f]"))'
+                      - rule: '!(has(self.pattern)&&self.pattern.matches("[\\x00-\\x08\\x0b\\x0c\\x0e-\\x1f]"))'
                         message: pattern contains the control character of an escape; use single quotes for text with \
                     x-kubernetes-list-type: atomic
                   acceptBy:
@@ -619,39 +619,39 @@ spec:
                     minimum: 0.25
                     default: 4.0
                 x-kubernetes-validations:
-                - rule: '!(has(self.type) && self.type in [''regex''] && !(has(self.pattern)))'
+                - rule: '!(has(self.type)&&self.type in [''regex'']&&!(has(self.pattern)))'
                   message: 'type regex needs `pattern`; add pattern: ''...{answer}...'''
-                - rule: '!(has(self.type) && self.type in [''python''] && !(has(self.__function__)))'
+                - rule: '!(has(self.type)&&self.type in [''python'']&&!(has(self.__function__)))'
                   message: 'type python needs `function`; add function: package.module:function'
-                - rule: '!(has(self.type) && self.type in [''http''] && !(has(self.url)))'
+                - rule: '!(has(self.type)&&self.type in [''http'']&&!(has(self.url)))'
                   message: 'type http needs `url`; add url: http://judge:8000/score'
-                - rule: '!(has(self.pattern) && has(self.type) && self.type in [''python'', ''http'', ''environment''])'
+                - rule: '!(has(self.pattern)&&has(self.type)&&self.type in [''python'',''http'',''environment''])'
                   message: pattern is not used by type python, http or environment; remove it
-                - rule: '!(has(self.__function__) && !(has(self.type) && self.type in [''python'']))'
+                - rule: '!(has(self.__function__)&&!(has(self.type)&&self.type in [''python'']))'
                   message: 'function is only used by type python; remove it, or set type: python'
-                - rule: '!(has(self.__function__) && !(self.__function__.matches("^[\\p{L}\\p{N}_.]+:[\\p{L}\\p{N}_]+$")))'
+                - rule: '!(has(self.__function__)&&!(self.__function__.matches("^[\\p{L}\\p{N}_.]+:[\\p{L}\\p{N}_]+$")))'
                   message: function is not a function's name; write package.module:function
-                - rule: '!(has(self.scope) && self.scope in [''group''] && !(has(self.type) && self.type in [''python'']))'
+                - rule: '!(has(self.scope)&&self.scope in [''group'']&&!(has(self.type)&&self.type in [''python'']))'
                   message: scope group only works with type python; move it next to a `function`, or remove it
-                - rule: '!(has(self.scope) && self.scope in [''group''] && has(self.signature) && self.signature in [''plain'', ''verl''])'
+                - rule: '!(has(self.scope)&&self.scope in [''group'']&&has(self.signature)&&self.signature in [''plain'',''verl''])'
                   message: scope group passes lists, but signature plain or verl takes one response; remove signature, and write f(completions, **kwargs) as for TRL
-                - rule: '!((has(self.url) || has(self.headers) && size(self.headers) > 0) && !(has(self.type) && self.type in [''http'']))'
+                - rule: '!((has(self.url)||has(self.headers)&&size(self.headers) > 0)&&!(has(self.type)&&self.type in [''http'']))'
                   message: 'url and headers are only used by type http; remove them, or set type: http'
-                - rule: '!(has(self.url) && !(self.url.matches("^https?://[^ /@?#]+([/?][^ ]*)?$")))'
+                - rule: '!(has(self.url)&&!(self.url.matches("^https?://[^ /@?#]+([/?][^ ]*)?$")))'
                   message: url is not an address, or has a password; write http://HOST:PORT/PATH, with keys in headers
-                - rule: '!(has(self.headers) && !(self.headers.all(name, self.headers[name].matches(''[$][{][A-Za-z_][A-Za-z0-9_]*[}]''))))'
+                - rule: '!(has(self.headers)&&!(self.headers.all(name,self.headers[name].matches(''[$][{][A-Za-z_][A-Za-z0-9_]*[}]''))))'
                   message: 'headers need a variable in each value, because a job is no place for keys; write Authorization: ''Bearer ${JUDGE_KEY}'', and set JUDGE_KEY in learner.env'
-                - rule: '!(has(self.pattern) && self.pattern.matches("[\\x00-\\x08\\x0b\\x0c\\x0e-\\x1f]"))'
+                - rule: '!(has(self.pattern)&&self.pattern.matches("[\\x00-\\x08\\x0b\\x0c\\x0e-\\x1f]"))'
                   message: pattern contains the control character of an escape; use single quotes for text with \
-                - rule: '!(has(self.parts) && size(self.parts) > 0 && (!(self.type in [''math'']) || has(self.pattern)))'
+                - rule: '!(has(self.parts)&&size(self.parts) > 0&&(!(self.type in [''math''])||has(self.pattern)))'
                   message: parts replace type and its settings; move them into a part
-                - rule: '!(!self.parts.all(a, self.parts.exists_one(b, a.name == b.name)))'
+                - rule: '!(!self.parts.all(a,self.parts.exists_one(b,a.name==b.name)))'
                   message: parts name is used twice; give each part a different name
-                - rule: '!(size(self.parts) > 1 && !(has(self.acceptBy)))'
+                - rule: '!(size(self.parts) > 1&&!(has(self.acceptBy)))'
                   message: 'parts need acceptBy, the part that says if an answer is right; add acceptBy: NAME'
-                - rule: '!(has(self.acceptBy) && !(has(self.parts) && size(self.parts) > 0))'
+                - rule: '!(has(self.acceptBy)&&!(has(self.parts)&&size(self.parts) > 0))'
                   message: acceptBy is not the name of a part; remove it
-                - rule: '!(has(self.acceptBy) && has(self.parts) && size(self.parts) > 0 && !(self.parts.exists(part, part.name == self.acceptBy)))'
+                - rule: '!(has(self.acceptBy)&&has(self.parts)&&size(self.parts) > 0&&!(self.parts.exists(part,part.name==self.acceptBy)))'
                   message: acceptBy is not the name of a part; write one of their names
               code:
                 type: object
@@ -678,7 +678,7 @@ spec:
                       type: object
                       x-kubernetes-preserve-unknown-fields: true
                 x-kubernetes-validations:
-                - rule: '!(has(self.configMap) && has(self.volume) && size(self.volume) > 0)'
+                - rule: '!(has(self.configMap)&&has(self.volume)&&size(self.volume) > 0)'
                   message: configMap cannot be combined with volume; remove one of them
               environment:
                 type: object
@@ -731,9 +731,9 @@ spec:
                     minimum: 0.25
                     default: 4.0
                 x-kubernetes-validations:
-                - rule: '!(!(has(self.agent)) && !((has(self.class) || has(self.tools) && size(self.tools) > 0)))'
+                - rule: '!(!(has(self.agent))&&!((has(self.class)||has(self.tools)&&size(self.tools) > 0)))'
                   message: 'environment needs `tools`, `class` or `agent`; add tools: [package.module:function]'
-                - rule: '!(has(self.agent) && (has(self.class) || has(self.tools) && size(self.tools) > 0))'
+                - rule: '!(has(self.agent)&&(has(self.class)||has(self.tools)&&size(self.tools) > 0))'
                   message: agent calls its own tools; remove `tools` and `class`, or `agent`
               sft:
                 type: object
@@ -935,9 +935,9 @@ spec:
                         minimum: 0
                         exclusiveMinimum: true
                     x-kubernetes-validations:
-                    - rule: '!(!((has(self.path)) != (has(self.url))))'
+                    - rule: '!(!((has(self.path))!=(has(self.url))))'
                       message: 'path or url is needed, and not both; write path: org/name, or url: http://HOST:PORT'
-                    - rule: '!(has(self.url) && !(self.url.matches("^https?://[^ /@?#]+([/?][^ ]*)?$")))'
+                    - rule: '!(has(self.url)&&!(self.url.matches("^https?://[^ /@?#]+([/?][^ ]*)?$")))'
                       message: url is not an address, or has a password; write http://HOST:PORT, with a key in TEACHER_API_KEY
                   rewardWeight:
                     type: number
@@ -1028,37 +1028,37 @@ spec:
                 x-kubernetes-validations:
                 - rule: '!(double(self.promptsPerIteration) < double(self.updatesPerIteration))'
                   message: updatesPerIteration exceeds promptsPerIteration; lower it, so that every update gets at least one prompt
-                - rule: '!(0.0 < double(self.importanceCap) && double(self.importanceCap) < 1.0)'
+                - rule: '!(0.0 < double(self.importanceCap)&&double(self.importanceCap) < 1.0)'
                   message: importanceCap below 1 would reduce the weight of every token; set it to 1 or more, or to 0 to turn it off
-                - rule: '!(0.0 < double(self.maxStaleness) && !(0.0 < double(self.importanceCap)) && (self.name in [''raft''] || self.oldLogprobs in [''learner'']))'
+                - rule: '!(0.0 < double(self.maxStaleness)&&!(0.0 < double(self.importanceCap))&&(self.name in [''raft'']||self.oldLogprobs in [''learner'']))'
                   message: 'maxStaleness above 0 trains on samples from an older policy, which nothing corrects for with importanceCap 0 and name raft or oldLogprobs learner; set importanceCap: 2'
-                - rule: '!(!(self.loss in [''clip'', ''gspo'', ''cispo'']) && !(self.loss.matches("^[\\p{L}\\p{N}_.]+:[\\p{L}\\p{N}_]+$")))'
+                - rule: '!(!(self.loss in [''clip'',''gspo'',''cispo''])&&!(self.loss.matches("^[\\p{L}\\p{N}_.]+:[\\p{L}\\p{N}_]+$")))'
                   message: loss is not a function's name; write clip, gspo, cispo or package.module:function
-                - rule: '!(has(self.advantage) && !(self.advantage.matches("^[\\p{L}\\p{N}_.]+:[\\p{L}\\p{N}_]+$")))'
+                - rule: '!(has(self.advantage)&&!(self.advantage.matches("^[\\p{L}\\p{N}_.]+:[\\p{L}\\p{N}_]+$")))'
                   message: advantage is not a function's name; write package.module:function
-                - rule: '!(self.loss in [''gspo'', ''cispo''] && self.name in [''raft''])'
+                - rule: '!(self.loss in [''gspo'',''cispo'']&&self.name in [''raft''])'
                   message: 'loss gspo or cispo limits an importance ratio, but name raft has none; set name: raftpp, or remove loss'
-                - rule: '!(self.loss in [''gspo''] && self.oldLogprobs in [''rollout''])'
+                - rule: '!(self.loss in [''gspo'']&&self.oldLogprobs in [''rollout''])'
                   message: 'loss gspo does not work with oldLogprobs rollout, because the difference between server and learner would fill its narrow bounds; set oldLogprobs: learner'
-                - rule: '!(!(self.baseline in [''group'']) && !(self.name in [''grpo'', ''dr_grpo'', ''rloo'']))'
+                - rule: '!(!(self.baseline in [''group''])&&!(self.name in [''grpo'',''dr_grpo'',''rloo'']))'
                   message: 'baseline weighted or token is for grpo, dr_grpo, rloo, not for name raft, raftpp or maxrl; set name: grpo, or remove baseline'
-                - rule: '!(!(self.baseline in [''group'']) && !(self.weights in [''prompt_mean'']))'
+                - rule: '!(!(self.baseline in [''group''])&&!(self.weights in [''prompt_mean'']))'
                   message: 'baseline weighted or token is biased with weights sequence_mean or token_mean, because a baseline does not cancel out if a response''s weight depends on its length; set weights:
                     prompt_mean, or baseline: group'
-                - rule: '!(!(self.baseline in [''group'']) && self.loss in [''gspo''])'
+                - rule: '!(!(self.baseline in [''group''])&&self.loss in [''gspo''])'
                   message: 'baseline weighted or token is biased with loss gspo, because a baseline does not cancel out if a response''s weight depends on its length; set loss: clip, or baseline: group'
-                - rule: '!(!(self.baseline in [''group'']) && self.maskTruncated)'
+                - rule: '!(!(self.baseline in [''group''])&&self.maskTruncated)'
                   message: 'baseline weighted or token is biased with maskTruncated true, because a baseline does not cancel out if a response''s weight depends on its length; set maskTruncated: false,
                     or baseline: group'
-                - rule: '!(!(has(self.teacher)) && has(self.rewardWeight) && !(self.rewardWeight in [1.0]))'
+                - rule: '!(!(has(self.teacher))&&has(self.rewardWeight)&&!(self.rewardWeight in [1.0]))'
                   message: rewardWeight needs a teacher; add teacher, or remove it
-                - rule: '!(has(self.teacher) && self.name in [''raft'', ''raftpp''] && !(has(self.rewardWeight) && self.rewardWeight in [0.0]))'
+                - rule: '!(has(self.teacher)&&self.name in [''raft'',''raftpp'']&&!(has(self.rewardWeight)&&self.rewardWeight in [0.0]))'
                   message: 'teacher scores all responses, but name raft or raftpp only trains on accepted ones; set name: grpo, or rewardWeight: 0'
-                - rule: '!(has(self.teacher) && !(self.baseline in [''group'']))'
+                - rule: '!(has(self.teacher)&&!(self.baseline in [''group'']))'
                   message: teacher does not work with baseline weighted or token; remove baseline
-                - rule: '!(has(self.teacher) && has(self.replay.responsesPerIteration) && 0.0 < double(self.replay.responsesPerIteration))'
+                - rule: '!(has(self.teacher)&&has(self.replay.responsesPerIteration)&&0.0 < double(self.replay.responsesPerIteration))'
                   message: teacher scores the policy's new responses, but replay.responsesPerIteration is above 0; remove that
-                - rule: '!(has(self.advantage) && (self.name in [''raft'', ''raftpp''] || !(self.baseline in [''group''])))'
+                - rule: '!(has(self.advantage)&&(self.name in [''raft'',''raftpp'']||!(self.baseline in [''group''])))'
                   message: 'advantage compares all samples of a prompt, which raft, raftpp and fitted baselines do not; set name: grpo, and remove baseline'
               allocation:
                 type: object
@@ -1253,7 +1253,7 @@ spec:
                         maximum: 4096
                         default: 8
                     x-kubernetes-validations:
-                    - rule: '!(!((has(self.column)) != (has(self.path))))'
+                    - rule: '!(!((has(self.column))!=(has(self.path))))'
                       message: 'knownRates needs exactly one of column and path; write e.g. column: pass_rate'
                   discount:
                     type: number
@@ -1320,40 +1320,38 @@ spec:
                     - reference
                     default: none
                 x-kubernetes-validations:
-                - rule: '!(!(has(self.tokensPerPrompt)) && !(self.parity in [''reference'']) && double(self.maxSamples) < (has(self.samplesPerPrompt) ? self.samplesPerPrompt : self.policy == ''gvm_select''
-                    ? 0.25 : self.policy == ''gvm'' ? 0.5 : 8.0))'
+                - rule: '!(!(has(self.tokensPerPrompt))&&!(self.parity in [''reference''])&&double(self.maxSamples) < (has(self.samplesPerPrompt)?self.samplesPerPrompt:self.policy==''gvm_select''?0.25:self.policy==''gvm''?0.5:8.0))'
                   message: samplesPerPrompt exceeds maxSamples; raise maxSamples
-                - rule: '!(has(self.tokensPerPrompt) && self.policy in [''gvm_select'', ''gvm_paper'', ''uniform'', ''cures'', ''bernoulli'', ''knapsack''])'
+                - rule: '!(has(self.tokensPerPrompt)&&self.policy in [''gvm_select'',''gvm_paper'',''uniform'',''cures'',''bernoulli'',''knapsack''])'
                   message: 'tokensPerPrompt does not work with policy gvm_select, gvm_paper, uniform, cures, bernoulli, knapsack, which counts samples; remove it, or set policy: gvm'
-                - rule: '!((has(self.samplesPerPrompt) ? self.samplesPerPrompt : self.policy == ''gvm_select'' ? 0.25 : self.policy == ''gvm'' ? 0.5 : 8.0) != double(int((has(self.samplesPerPrompt) ? self.samplesPerPrompt
-                    : self.policy == ''gvm_select'' ? 0.25 : self.policy == ''gvm'' ? 0.5 : 8.0))) && self.policy in [''gvm_paper'', ''uniform''])'
+                - rule: '!((has(self.samplesPerPrompt)?self.samplesPerPrompt:self.policy==''gvm_select''?0.25:self.policy==''gvm''?0.5:8.0)!=double(int((has(self.samplesPerPrompt)?self.samplesPerPrompt:self.policy==''gvm_select''?0.25:self.policy==''gvm''?0.5:8.0)))&&self.policy
+                    in [''gvm_paper'',''uniform''])'
                   message: 'samplesPerPrompt is not a whole number, which policy gvm_paper or uniform needs; round it, or set policy: gvm_select'
-                - rule: '!(self.schedule in [''two_stage''] && !(self.policy in [''gvm_paper'', ''uniform'']))'
+                - rule: '!(self.schedule in [''two_stage'']&&!(self.policy in [''gvm_paper'',''uniform'']))'
                   message: 'policy other than gvm_paper or uniform does not support schedule two_stage; set schedule: sequential, or policy: gvm_paper'
-                - rule: '!(self.schedule in [''sequential''] && self.policy in [''gvm_paper''])'
+                - rule: '!(self.schedule in [''sequential'']&&self.policy in [''gvm_paper''])'
                   message: 'policy gvm_paper does not support schedule sequential; set schedule: two_stage'
-                - rule: '!(has(self.knownRates) && !(self.policy in [''gvm_select'']))'
+                - rule: '!(has(self.knownRates)&&!(self.policy in [''gvm_select'']))'
                   message: 'knownRates does not work with policy other than gvm_select; set policy: gvm_select'
-                - rule: '!((self.policy in [''gvm_select''] || self.policy in [''gvm_paper''] && !(self.parity in [''reference''])) && double(self.maxSamples) < double(self.minSamples))'
+                - rule: '!((self.policy in [''gvm_select'']||self.policy in [''gvm_paper'']&&!(self.parity in [''reference'']))&&double(self.maxSamples) < double(self.minSamples))'
                   message: maxSamples is less than minSamples; raise it
-                - rule: '!(self.policy in [''dapo_filter'', ''greso'', ''cures'', ''bernoulli'', ''knapsack'', ''pilot_commit''] && double(self.maxSamples) < double(self.groupSize))'
+                - rule: '!(self.policy in [''dapo_filter'',''greso'',''cures'',''bernoulli'',''knapsack'',''pilot_commit'']&&double(self.maxSamples) < double(self.groupSize))'
                   message: groupSize exceeds maxSamples; lower it, or raise maxSamples
-                - rule: '!(self.policy in [''dapo_filter'', ''greso'', ''pilot_commit''] && !(has(self.tokensPerPrompt)) && double(self.groupSize) < (has(self.samplesPerPrompt) ? self.samplesPerPrompt :
-                    self.policy == ''gvm_select'' ? 0.25 : self.policy == ''gvm'' ? 0.5 : 8.0))'
+                - rule: '!(self.policy in [''dapo_filter'',''greso'',''pilot_commit'']&&!(has(self.tokensPerPrompt))&&double(self.groupSize) < (has(self.samplesPerPrompt)?self.samplesPerPrompt:self.policy==''gvm_select''?0.25:self.policy==''gvm''?0.5:8.0))'
                   message: groupSize is the most that policy dapo_filter, greso or pilot_commit samples from one prompt, but less than samplesPerPrompt; raise groupSize, or lower samplesPerPrompt
-                - rule: '!(self.policy in [''pilot_commit''] && !(1.0 < double(self.pilotSamples) && double(self.pilotSamples) < double(self.groupSize)))'
+                - rule: '!(self.policy in [''pilot_commit'']&&!(1.0 < double(self.pilotSamples)&&double(self.pilotSamples) < double(self.groupSize)))'
                   message: pilotSamples does not work with policy pilot_commit and groupSize as it is; set it to at least 2, and less than groupSize
-                - rule: '!(self.policy in [''gvm_paper''] && !(self.parity in [''reference'']) && (has(self.samplesPerPrompt) ? self.samplesPerPrompt : self.policy == ''gvm_select'' ? 0.25 : self.policy
-                    == ''gvm'' ? 0.5 : 8.0) < double(self.pilotSamples) + double(self.minSamples))'
+                - rule: '!(self.policy in [''gvm_paper'']&&!(self.parity in [''reference''])&&(has(self.samplesPerPrompt)?self.samplesPerPrompt:self.policy==''gvm_select''?0.25:self.policy==''gvm''?0.5:8.0)
+                    < double(self.pilotSamples) + double(self.minSamples))'
                   message: pilotSamples and minSamples exceed samplesPerPrompt, which includes both; lower them or raise samplesPerPrompt
-                - rule: '!(self.policy in [''gvm_paper''] && !(self.parity in [''reference'']) && (has(self.samplesPerPrompt) ? self.samplesPerPrompt : self.policy == ''gvm_select'' ? 0.25 : self.policy
-                    == ''gvm'' ? 0.5 : 8.0) < double(self.revisitPilotSamples) + double(self.minSamples))'
+                - rule: '!(self.policy in [''gvm_paper'']&&!(self.parity in [''reference''])&&(has(self.samplesPerPrompt)?self.samplesPerPrompt:self.policy==''gvm_select''?0.25:self.policy==''gvm''?0.5:8.0)
+                    < double(self.revisitPilotSamples) + double(self.minSamples))'
                   message: revisitPilotSamples and minSamples exceed samplesPerPrompt, which includes both; lower them or raise samplesPerPrompt
-                - rule: '!(self.policy in [''gvm_paper''] && !(self.parity in [''reference'']) && 0.0 < double(self.pilotSamples) + double(self.revisitPilotSamples) && self.pilotReuse in [''pooled''] &&
-                    self.gradNorm.source in [''current''])'
+                - rule: '!(self.policy in [''gvm_paper'']&&!(self.parity in [''reference''])&&0.0 < double(self.pilotSamples) + double(self.revisitPilotSamples)&&self.pilotReuse in [''pooled'']&&self.gradNorm.source
+                    in [''current''])'
                   message: 'pilotReuse pooled is biased with gradNorm.source current (n depends on the pooled gradients); set gradNorm.source: lagged or pilotReuse: fixed'
-                - rule: '!(self.policy in [''gvm_paper''] && !(self.parity in [''reference'']) && 0.0 < double(self.pilotSamples) + double(self.revisitPilotSamples) && self.pilotReuse in [''fixed''] &&
-                    self.minSamples in [0])'
+                - rule: '!(self.policy in [''gvm_paper'']&&!(self.parity in [''reference''])&&0.0 < double(self.pilotSamples) + double(self.revisitPilotSamples)&&self.pilotReuse in [''fixed'']&&self.minSamples
+                    in [0])'
                   message: 'pilotReuse fixed needs minSamples of at least 1, not 0; set minSamples: 1'
               rollout:
                 type: object
@@ -1463,11 +1461,10 @@ spec:
                           - name
                         x-kubernetes-list-type: atomic
                     x-kubernetes-validations:
-                    - rule: '!(self.limits.exists(k, (k.endsWith(''.com/gpu'') || k.startsWith(''nvidia.com/mig-'') || k in [''nvidia.com/gpu.shared'', ''gpu.intel.com/i915'', ''gpu.intel.com/xe'', ''habana.ai/gaudi'',
-                        ''volcano.sh/vgpu-number'']) && !string(self.limits[k]).matches(''^[0-9]+$'')))'
+                    - rule: '!(self.limits.exists(k,(k.endsWith(''.com/gpu'')||k.startsWith(''nvidia.com/mig-'')||k in [''nvidia.com/gpu.shared'',''gpu.intel.com/i915'',''gpu.intel.com/xe'',''habana.ai/gaudi'',''volcano.sh/vgpu-number''])&&!string(self.limits[k]).matches(''^[0-9]+$'')))'
                       message: limits entry is not a whole number of GPUs; write e.g. 1
-                    - rule: '!(self.requests.exists(k, (k.endsWith(''.com/gpu'') || k.startsWith(''nvidia.com/mig-'') || k in [''nvidia.com/gpu.shared'', ''gpu.intel.com/i915'', ''gpu.intel.com/xe'', ''habana.ai/gaudi'',
-                        ''volcano.sh/vgpu-number'']) && !(k in self.limits && string(self.requests[k]) == string(self.limits[k]))))'
+                    - rule: '!(self.requests.exists(k,(k.endsWith(''.com/gpu'')||k.startsWith(''nvidia.com/mig-'')||k in [''nvidia.com/gpu.shared'',''gpu.intel.com/i915'',''gpu.intel.com/xe'',''habana.ai/gaudi'',''volcano.sh/vgpu-number''])&&!(k
+                        in self.limits&&string(self.requests[k])==string(self.limits[k]))))'
                       message: requests entry for GPUs differs from limits; set GPUs in limits only
                   env:
                     type: array
@@ -1688,9 +1685,9 @@ spec:
                     default: {}
                     x-kubernetes-preserve-unknown-fields: true
                 x-kubernetes-validations:
-                - rule: '!(self.env.exists(e, e.name.startsWith(''GVM_'')))'
+                - rule: '!(self.env.exists(e,e.name.startsWith(''GVM_'')))'
                   message: env GVM_* is set by the operator; remove it
-                - rule: '!(self.volumes.exists(v, v.name in [''run'', ''job'', ''shm'', ''tmp'']))'
+                - rule: '!(self.volumes.exists(v,v.name in [''run'',''job'',''shm'',''tmp'']))'
                   message: volumes name (run, job, shm, tmp) is already used; choose another name for the volume
                 - rule: '!(!(self.topP in [1.0]))'
                   message: 'topP other than 1 would sample from a different distribution than the one being trained; set topP: 1'
@@ -1809,11 +1806,10 @@ spec:
                           - name
                         x-kubernetes-list-type: atomic
                     x-kubernetes-validations:
-                    - rule: '!(self.limits.exists(k, (k.endsWith(''.com/gpu'') || k.startsWith(''nvidia.com/mig-'') || k in [''nvidia.com/gpu.shared'', ''gpu.intel.com/i915'', ''gpu.intel.com/xe'', ''habana.ai/gaudi'',
-                        ''volcano.sh/vgpu-number'']) && !string(self.limits[k]).matches(''^[0-9]+$'')))'
+                    - rule: '!(self.limits.exists(k,(k.endsWith(''.com/gpu'')||k.startsWith(''nvidia.com/mig-'')||k in [''nvidia.com/gpu.shared'',''gpu.intel.com/i915'',''gpu.intel.com/xe'',''habana.ai/gaudi'',''volcano.sh/vgpu-number''])&&!string(self.limits[k]).matches(''^[0-9]+$'')))'
                       message: limits entry is not a whole number of GPUs; write e.g. 1
-                    - rule: '!(self.requests.exists(k, (k.endsWith(''.com/gpu'') || k.startsWith(''nvidia.com/mig-'') || k in [''nvidia.com/gpu.shared'', ''gpu.intel.com/i915'', ''gpu.intel.com/xe'', ''habana.ai/gaudi'',
-                        ''volcano.sh/vgpu-number'']) && !(k in self.limits && string(self.requests[k]) == string(self.limits[k]))))'
+                    - rule: '!(self.requests.exists(k,(k.endsWith(''.com/gpu'')||k.startsWith(''nvidia.com/mig-'')||k in [''nvidia.com/gpu.shared'',''gpu.intel.com/i915'',''gpu.intel.com/xe'',''habana.ai/gaudi'',''volcano.sh/vgpu-number''])&&!(k
+                        in self.limits&&string(self.requests[k])==string(self.limits[k]))))'
                       message: requests entry for GPUs differs from limits; set GPUs in limits only
                   env:
                     type: array
@@ -2086,9 +2082,9 @@ spec:
                       - mlflow
                     x-kubernetes-list-type: set
                 x-kubernetes-validations:
-                - rule: '!(self.env.exists(e, e.name.startsWith(''GVM_'')))'
+                - rule: '!(self.env.exists(e,e.name.startsWith(''GVM_'')))'
                   message: env GVM_* is set by the operator; remove it
-                - rule: '!(self.volumes.exists(v, v.name in [''run'', ''job'', ''shm'', ''tmp'']))'
+                - rule: '!(self.volumes.exists(v,v.name in [''run'',''job'',''shm'',''tmp'']))'
                   message: volumes name (run, job, shm, tmp) is already used; choose another name for the volume
               allocator:
                 type: object
@@ -2187,11 +2183,10 @@ spec:
                           - name
                         x-kubernetes-list-type: atomic
                     x-kubernetes-validations:
-                    - rule: '!(self.limits.exists(k, (k.endsWith(''.com/gpu'') || k.startsWith(''nvidia.com/mig-'') || k in [''nvidia.com/gpu.shared'', ''gpu.intel.com/i915'', ''gpu.intel.com/xe'', ''habana.ai/gaudi'',
-                        ''volcano.sh/vgpu-number'']) && !string(self.limits[k]).matches(''^[0-9]+$'')))'
+                    - rule: '!(self.limits.exists(k,(k.endsWith(''.com/gpu'')||k.startsWith(''nvidia.com/mig-'')||k in [''nvidia.com/gpu.shared'',''gpu.intel.com/i915'',''gpu.intel.com/xe'',''habana.ai/gaudi'',''volcano.sh/vgpu-number''])&&!string(self.limits[k]).matches(''^[0-9]+$'')))'
                       message: limits entry is not a whole number of GPUs; write e.g. 1
-                    - rule: '!(self.requests.exists(k, (k.endsWith(''.com/gpu'') || k.startsWith(''nvidia.com/mig-'') || k in [''nvidia.com/gpu.shared'', ''gpu.intel.com/i915'', ''gpu.intel.com/xe'', ''habana.ai/gaudi'',
-                        ''volcano.sh/vgpu-number'']) && !(k in self.limits && string(self.requests[k]) == string(self.limits[k]))))'
+                    - rule: '!(self.requests.exists(k,(k.endsWith(''.com/gpu'')||k.startsWith(''nvidia.com/mig-'')||k in [''nvidia.com/gpu.shared'',''gpu.intel.com/i915'',''gpu.intel.com/xe'',''habana.ai/gaudi'',''volcano.sh/vgpu-number''])&&!(k
+                        in self.limits&&string(self.requests[k])==string(self.limits[k]))))'
                       message: requests entry for GPUs differs from limits; set GPUs in limits only
                   env:
                     type: array
@@ -2341,9 +2336,9 @@ spec:
                     exclusiveMinimum: true
                     default: 60.0
                 x-kubernetes-validations:
-                - rule: '!(self.env.exists(e, e.name.startsWith(''GVM_'')))'
+                - rule: '!(self.env.exists(e,e.name.startsWith(''GVM_'')))'
                   message: env GVM_* is set by the operator; remove it
-                - rule: '!(self.volumes.exists(v, v.name in [''run'', ''job'', ''shm'', ''tmp'']))'
+                - rule: '!(self.volumes.exists(v,v.name in [''run'',''job'',''shm'',''tmp'']))'
                   message: volumes name (run, job, shm, tmp) is already used; choose another name for the volume
               weightSync:
                 type: object
@@ -2508,9 +2503,9 @@ spec:
                       - path
                       - name
                       x-kubernetes-validations:
-                      - rule: '!(has(self.samples) && 1.0 < double(self.samples) && !(has(self.temperature) && 0.0 < double(self.temperature)))'
+                      - rule: '!(has(self.samples)&&1.0 < double(self.samples)&&!(has(self.temperature)&&0.0 < double(self.temperature)))'
                         message: 'samples at temperature 0 would all be the same; set a temperature above 0, or samples: 1'
-                      - rule: '!(has(self.passAt) && self.passAt.exists(k, k > (has(self.samples) ? self.samples : 1)))'
+                      - rule: '!(has(self.passAt)&&self.passAt.exists(k,k > (has(self.samples)?self.samples:1)))'
                         message: passAt is more than samples; raise samples to that or more
                     x-kubernetes-list-type: map
                     x-kubernetes-list-map-keys:
@@ -2540,12 +2535,12 @@ spec:
                         description: Stop after this many evaluations in a row without an improvement of evaluation.metric.
                         minimum: 1
                     x-kubernetes-validations:
-                    - rule: '!(!(((has(self.atAccuracy) || has(self.atReward)) || has(self.patience))))'
+                    - rule: '!(!(((has(self.atAccuracy)||has(self.atReward))||has(self.patience))))'
                       message: stop needs atAccuracy, atReward or patience; add one of them
                 x-kubernetes-validations:
-                - rule: '!(has(self.stop) && !(has(self.datasets) && size(self.datasets) > 0))'
+                - rule: '!(has(self.stop)&&!(has(self.datasets)&&size(self.datasets) > 0))'
                   message: stop needs an accuracy; add a set to datasets
-                - rule: '!(has(self.stop) && (has(self.metric) && self.metric in [''reward''] && has(self.stop.atAccuracy) || !(has(self.metric) && self.metric in [''reward'']) && has(self.stop.atReward)))'
+                - rule: '!(has(self.stop)&&(has(self.metric)&&self.metric in [''reward'']&&has(self.stop.atAccuracy)||!(has(self.metric)&&self.metric in [''reward''])&&has(self.stop.atReward)))'
                   message: 'stop has a target for another metric; use atAccuracy with metric: accuracy, and atReward with metric: reward'
               storage:
                 type: object
@@ -2649,9 +2644,9 @@ spec:
                     required:
                     - url
                 x-kubernetes-validations:
-                - rule: '!(has(self.existingClaim) && has(self.volume) && size(self.volume) > 0)'
+                - rule: '!(has(self.existingClaim)&&has(self.volume)&&size(self.volume) > 0)'
                   message: existingClaim cannot be combined with volume; remove one of them
-                - rule: '!(self.volume.exists(k, k in [''emptyDir'', ''ephemeral'']))'
+                - rule: '!(self.volume.exists(k,k in [''emptyDir'',''ephemeral'']))'
                   message: volume belongs to a single pod and ends with it, but the job's pods share the run directory; use a claim, nfs or hostPath
               runPolicy:
                 type: object
@@ -2738,151 +2733,126 @@ spec:
             - model
             - dataset
             x-kubernetes-validations:
-            - rule: '!(self.dataset.sources.exists(s, has(s.rewards) && !s.rewards.all(name, self.reward.parts.exists(entry, entry.name == name))))'
+            - rule: '!(self.dataset.sources.exists(s,has(s.rewards)&&!s.rewards.all(name,self.reward.parts.exists(entry,entry.name==name))))'
               message: dataset.sources.rewards is not one of reward.parts, or is repeated; write names from there
-            - rule: '!(self.evaluation.datasets.exists(s, has(s.rewards) && !s.rewards.all(name, self.reward.parts.exists(entry, entry.name == name))))'
+            - rule: '!(self.evaluation.datasets.exists(s,has(s.rewards)&&!s.rewards.all(name,self.reward.parts.exists(entry,entry.name==name))))'
               message: evaluation.datasets.rewards is not one of reward.parts, or is repeated; write names from there
-            - rule: '!(self.evaluation.datasets.exists(s, has(s.source) && !self.dataset.sources.exists(entry, entry.name == s.source)))'
+            - rule: '!(self.evaluation.datasets.exists(s,has(s.source)&&!self.dataset.sources.exists(entry,entry.name==s.source)))'
               message: evaluation.datasets.source is not one of dataset.sources; write names from there
-            - rule: '!(has(self.evaluation.stop) && !(self.storage.keepBest))'
+            - rule: '!(has(self.evaluation.stop)&&!(self.storage.keepBest))'
               message: 'evaluation.stop names the best checkpoint, which is not kept; set storage.keepBest: true'
-            - rule: '!(has(self.environment) && (has(self.dataset.imageField) && self.dataset.imageField != '''' || self.dataset.sources.exists(s, has(s.imageField) && s.imageField != '''') || self.evaluation.datasets.exists(d,
-                has(d.imageField) && d.imageField != '''') || has(self.dataset.maxImagePixels) || has(self.dataset.imageHosts) && size(self.dataset.imageHosts) > 0))'
+            - rule: '!(has(self.environment)&&(has(self.dataset.imageField)&&self.dataset.imageField!=''''||self.dataset.sources.exists(s,has(s.imageField)&&s.imageField!='''')||self.evaluation.datasets.exists(d,has(d.imageField)&&d.imageField!='''')||has(self.dataset.maxImagePixels)||has(self.dataset.imageHosts)&&size(self.dataset.imageHosts)
+                > 0))'
               message: environment does not work with images; remove it, or imageField and the fields for it
-            - rule: '!(has(self.sft) && (has(self.dataset.imageField) && self.dataset.imageField != '''' || self.dataset.sources.exists(s, has(s.imageField) && s.imageField != '''') || self.evaluation.datasets.exists(d,
-                has(d.imageField) && d.imageField != '''') || has(self.dataset.maxImagePixels) || has(self.dataset.imageHosts) && size(self.dataset.imageHosts) > 0))'
+            - rule: '!(has(self.sft)&&(has(self.dataset.imageField)&&self.dataset.imageField!=''''||self.dataset.sources.exists(s,has(s.imageField)&&s.imageField!='''')||self.evaluation.datasets.exists(d,has(d.imageField)&&d.imageField!='''')||has(self.dataset.maxImagePixels)||has(self.dataset.imageHosts)&&size(self.dataset.imageHosts)
+                > 0))'
               message: sft does not work with images; remove it, or imageField and the fields for it
-            - rule: '!(has(self.sft) && has(self.sft.dataset) && has(self.sft.dataset.imageField) && size(self.sft.dataset.imageField) > 0)'
+            - rule: '!(has(self.sft)&&has(self.sft.dataset)&&has(self.sft.dataset.imageField)&&size(self.sft.dataset.imageField) > 0)'
               message: sft does not work with images; remove imageField
-            - rule: '!(has(self.sft) && has(self.environment))'
+            - rule: '!(has(self.sft)&&has(self.environment))'
               message: sft learns single responses, so it does not work with environment; remove one of them
-            - rule: '!(has(self.sft) && has(self.sft.dataset) && self.dataset.sources.exists(s, has(s.systemPrompt) || has(s.promptTemplate) || has(s.rewards) && size(s.rewards) > 0))'
+            - rule: '!(has(self.sft)&&has(self.sft.dataset)&&self.dataset.sources.exists(s,has(s.systemPrompt)||has(s.promptTemplate)||has(s.rewards)&&size(s.rewards) > 0))'
               message: sft.dataset does not work with dataset.sources that have their own templates or rewards; remove it, and give the sources a column of responses
-            - rule: '!(has(self.algorithm.teacher) && (has(self.dataset.imageField) && self.dataset.imageField != '''' || self.dataset.sources.exists(s, has(s.imageField) && s.imageField != '''') || self.evaluation.datasets.exists(d,
-                has(d.imageField) && d.imageField != '''') || has(self.dataset.maxImagePixels) || has(self.dataset.imageHosts) && size(self.dataset.imageHosts) > 0))'
+            - rule: '!(has(self.algorithm.teacher)&&(has(self.dataset.imageField)&&self.dataset.imageField!=''''||self.dataset.sources.exists(s,has(s.imageField)&&s.imageField!='''')||self.evaluation.datasets.exists(d,has(d.imageField)&&d.imageField!='''')||has(self.dataset.maxImagePixels)||has(self.dataset.imageHosts)&&size(self.dataset.imageHosts)
+                > 0))'
               message: algorithm.teacher does not work with images; remove it, or imageField and the fields for it
-            - rule: '!(has(self.algorithm.teacher) && has(self.algorithm.teacher.url) && !(self.rollout.temperature in [1.0]))'
+            - rule: '!(has(self.algorithm.teacher)&&has(self.algorithm.teacher.url)&&!(self.rollout.temperature in [1.0]))'
               message: algorithm.teacher.url scores at temperature 1, but rollout.temperature is different; set it to 1, or use teacher.path
-            - rule: '!((has(self.reward.scope) && self.reward.scope == ''group'' || self.reward.parts.exists(part, has(part.scope) && part.scope == ''group'')) && !(self.allocation.policy in [''gvm_select'',
-                ''uniform'', ''dapo_filter'', ''greso'']))'
+            - rule: '!((has(self.reward.scope)&&self.reward.scope==''group''||self.reward.parts.exists(part,has(part.scope)&&part.scope==''group''))&&!(self.allocation.policy in [''gvm_select'',''uniform'',''dapo_filter'',''greso'']))'
               message: 'allocation.policy gvm (or similar) may sample a prompt only once or in rounds, but a reward with scope group needs whole groups; set policy: gvm_select or uniform'
-            - rule: '!((has(self.reward.scope) && self.reward.scope == ''group'' || self.reward.parts.exists(part, has(part.scope) && part.scope == ''group'')) && self.allocation.schedule in [''two_stage''])'
+            - rule: '!((has(self.reward.scope)&&self.reward.scope==''group''||self.reward.parts.exists(part,has(part.scope)&&part.scope==''group''))&&self.allocation.schedule in [''two_stage''])'
               message: 'allocation.schedule two_stage samples a prompt in two rounds, but a reward with scope group needs whole groups; set schedule: sequential'
-            - rule: '!((has(self.reward.scope) && self.reward.scope == ''group'' || self.reward.parts.exists(part, has(part.scope) && part.scope == ''group'')) && self.allocation.policy in [''gvm_paper'',
-                ''uniform''] && has(self.allocation.samplesPerPrompt) && self.allocation.samplesPerPrompt in [1.0])'
+            - rule: '!((has(self.reward.scope)&&self.reward.scope==''group''||self.reward.parts.exists(part,has(part.scope)&&part.scope==''group''))&&self.allocation.policy in [''gvm_paper'',''uniform'']&&has(self.allocation.samplesPerPrompt)&&self.allocation.samplesPerPrompt
+                in [1.0])'
               message: 'allocation.samplesPerPrompt 1 leaves a reward with scope group nothing to compare a sample with; set samplesPerPrompt: 2 or more'
-            - rule: '!((has(self.reward.scope) && self.reward.scope == ''group'' || self.reward.parts.exists(part, has(part.scope) && part.scope == ''group'')) && self.allocation.policy in [''gvm_select'']
-                && (self.allocation.maxSamples in [1] || (self.algorithm.name in [''raft'', ''raftpp''] || !(self.algorithm.baseline in [''group''])) && double(self.allocation.minSamples) < 2.0 && !(has(self.allocation.samplesPerPrompt)
-                && 1.0 < double(self.allocation.samplesPerPrompt))))'
+            - rule: '!((has(self.reward.scope)&&self.reward.scope==''group''||self.reward.parts.exists(part,has(part.scope)&&part.scope==''group''))&&self.allocation.policy in [''gvm_select'']&&(self.allocation.maxSamples
+                in [1]||(self.algorithm.name in [''raft'',''raftpp'']||!(self.algorithm.baseline in [''group'']))&&double(self.allocation.minSamples) < 2.0&&!(has(self.allocation.samplesPerPrompt)&&1.0
+                < double(self.allocation.samplesPerPrompt))))'
               message: 'allocation.policy gvm_select draws one sample per prompt in this job, which leaves a reward with scope group nothing to compare; set allocation.minSamples: 4, with maxSamples at
                 least as high'
-            - rule: '!(has(self.algorithm.teacher) && (!(self.allocation.policy in [''uniform'']) || self.allocation.schedule in [''two_stage'']))'
+            - rule: '!(has(self.algorithm.teacher)&&(!(self.allocation.policy in [''uniform''])||self.allocation.schedule in [''two_stage'']))'
               message: 'algorithm.teacher does not work with allocation.policy other than uniform and schedule two_stage, which choose prompts for the reward; set allocation: {policy: uniform, samplesPerPrompt:
                 8}'
-            - rule: '!(has(self.algorithm.advantage) && (!(self.allocation.policy in [''gvm_select'', ''uniform'', ''dapo_filter'', ''greso'', ''cures'', ''bernoulli'', ''knapsack'']) || self.allocation.schedule
+            - rule: '!(has(self.algorithm.advantage)&&(!(self.allocation.policy in [''gvm_select'',''uniform'',''dapo_filter'',''greso'',''cures'',''bernoulli'',''knapsack''])||self.allocation.schedule
                 in [''two_stage'']))'
               message: 'algorithm.advantage is biased with allocation.policy gvm (or similar) and schedule two_stage, under which a prompt''s results decide its number of samples; set policy: gvm_select
                 or uniform, with schedule: sequential'
-            - rule: '!(self.allocation.parity in [''reference''] && self.allocation.pilotSamples in [0])'
+            - rule: '!(self.allocation.parity in [''reference'']&&self.allocation.pilotSamples in [0])'
               message: 'allocation.parity reference needs a pilot; set allocation.pilotSamples: 8'
-            - rule: '!(self.allocation.policy in [''gvm''] && !(((self.algorithm.name in [''raft'', ''raftpp''] || !(self.algorithm.baseline in [''group''])) || has(self.algorithm.rewardWeight) && self.algorithm.rewardWeight
-                in [0.0])) && double(self.allocation.maxSamples) < 4.0) || (self.allocation.policy == ''gvm'' && self.algorithm.name in [''raft'', ''raftpp'', ''grpo''] && (!has(self.allocation.samplesPerPrompt)
-                || self.allocation.samplesPerPrompt == double(int(self.allocation.samplesPerPrompt))) && !has(self.model.responseTemplate) && !has(self.model.processorKwargs) && !has(self.model.lora) &&
-                self.algorithm.baseline == ''group'' && !has(self.algorithm.partialCredit) && self.algorithm.maskTruncated == false && self.algorithm.loss == ''clip'' && !has(self.algorithm.advantage) &&
-                !has(self.algorithm.teacher) && !has(self.algorithm.rewardWeight) && self.algorithm.cispoCap == 5.0 && !has(self.algorithm.maskMismatchAbove) && self.algorithm.replay.maxAge == 32 && self.algorithm.importanceCap
-                == 2.0 && self.algorithm.maxStaleness == 0 && self.allocation.schedule == ''sequential'' && !has(self.allocation.tokensPerPrompt) && self.allocation.cost == ''generated'' && !has(self.allocation.prices)
-                && self.allocation.groupSize == 8 && self.allocation.exploration == 0.1 && !has(self.allocation.knownRates) && !has(self.allocation.discountPer) && self.allocation.memory == 2.0 && self.allocation.prior.source
-                == ''predicted'')'
+            - rule: '!(self.allocation.policy in [''gvm'']&&!(((self.algorithm.name in [''raft'',''raftpp'']||!(self.algorithm.baseline in [''group'']))||has(self.algorithm.rewardWeight)&&self.algorithm.rewardWeight
+                in [0.0]))&&double(self.allocation.maxSamples) < 4.0)||(self.allocation.policy==''gvm''&&self.algorithm.name in [''raft'',''raftpp'',''grpo'']&&(!has(self.allocation.samplesPerPrompt)||self.allocation.samplesPerPrompt==double(int(self.allocation.samplesPerPrompt)))&&!has(self.model.responseTemplate)&&!has(self.model.processorKwargs)&&!has(self.model.lora)&&self.algorithm.baseline==''group''&&!has(self.algorithm.partialCredit)&&self.algorithm.maskTruncated==false&&self.algorithm.loss==''clip''&&!has(self.algorithm.advantage)&&!has(self.algorithm.teacher)&&!has(self.algorithm.rewardWeight)&&self.algorithm.cispoCap==5.0&&!has(self.algorithm.maskMismatchAbove)&&self.algorithm.replay.maxAge==32&&self.algorithm.importanceCap==2.0&&self.algorithm.maxStaleness==0&&self.allocation.schedule==''sequential''&&!has(self.allocation.tokensPerPrompt)&&self.allocation.cost==''generated''&&!has(self.allocation.prices)&&self.allocation.groupSize==8&&self.allocation.exploration==0.1&&!has(self.allocation.knownRates)&&!has(self.allocation.discountPer)&&self.allocation.memory==2.0&&self.allocation.prior.source==''predicted'')'
               message: 'allocation.maxSamples is too low: this algorithm compares samples of the same prompt and starts with 4; raise it to 4 or more'
-            - rule: '!(self.allocation.policy in [''gvm_select''] && !(((self.algorithm.name in [''raft'', ''raftpp''] || !(self.algorithm.baseline in [''group''])) || has(self.algorithm.rewardWeight) &&
-                self.algorithm.rewardWeight in [0.0])) && self.allocation.maxSamples in [1])'
+            - rule: '!(self.allocation.policy in [''gvm_select'']&&!(((self.algorithm.name in [''raft'',''raftpp'']||!(self.algorithm.baseline in [''group'']))||has(self.algorithm.rewardWeight)&&self.algorithm.rewardWeight
+                in [0.0]))&&self.allocation.maxSamples in [1])'
               message: allocation.maxSamples 1 leaves this algorithm nothing to compare a sample with; raise it to 4
-            - rule: '!(self.allocation.policy in [''first_accept''] && !(self.algorithm.name in [''raft'', ''raftpp'']))'
+            - rule: '!(self.allocation.policy in [''first_accept'']&&!(self.algorithm.name in [''raft'',''raftpp'']))'
               message: 'allocation.policy first_accept does not work with this algorithm: after a first round with equal results, all further samples would have weight 0; set allocation.policy: gvm_select,
                 or algorithm.name: raftpp'
-            - rule: '!(self.allocation.policy in [''cures'', ''bernoulli'', ''knapsack''] && self.algorithm.name in [''raft'', ''raftpp''])'
+            - rule: '!(self.allocation.policy in [''cures'',''bernoulli'',''knapsack'']&&self.algorithm.name in [''raft'',''raftpp''])'
               message: 'allocation.policy cures or bernoulli or knapsack does not work with this algorithm: it is designed for algorithms that compare accepted with rejected samples; set allocation.policy:
                 gvm_select, or algorithm.name: grpo'
-            - rule: '!(self.algorithm.weights in [''token_mean''] && !(self.allocation.policy in [''gvm_select'', ''uniform'', ''dapo_filter'', ''greso'', ''cures'', ''bernoulli'', ''knapsack'']) && !(self.allocation.schedule
-                in [''two_stage''])) || (self.allocation.policy == ''gvm'' && self.algorithm.name in [''raft'', ''raftpp'', ''grpo''] && (!has(self.allocation.samplesPerPrompt) || self.allocation.samplesPerPrompt
-                == double(int(self.allocation.samplesPerPrompt))) && !has(self.model.responseTemplate) && !has(self.model.processorKwargs) && !has(self.model.lora) && self.algorithm.baseline == ''group''
-                && !has(self.algorithm.partialCredit) && self.algorithm.maskTruncated == false && self.algorithm.loss == ''clip'' && !has(self.algorithm.advantage) && !has(self.algorithm.teacher) && !has(self.algorithm.rewardWeight)
-                && self.algorithm.cispoCap == 5.0 && !has(self.algorithm.maskMismatchAbove) && self.algorithm.replay.maxAge == 32 && self.algorithm.importanceCap == 2.0 && self.algorithm.maxStaleness ==
-                0 && self.allocation.schedule == ''sequential'' && !has(self.allocation.tokensPerPrompt) && self.allocation.cost == ''generated'' && !has(self.allocation.prices) && self.allocation.groupSize
-                == 8 && self.allocation.exploration == 0.1 && !has(self.allocation.knownRates) && !has(self.allocation.discountPer) && self.allocation.memory == 2.0 && self.allocation.prior.source == ''predicted'')'
+            - rule: '!(self.algorithm.weights in [''token_mean'']&&!(self.allocation.policy in [''gvm_select'',''uniform'',''dapo_filter'',''greso'',''cures'',''bernoulli'',''knapsack''])&&!(self.allocation.schedule
+                in [''two_stage'']))||(self.allocation.policy==''gvm''&&self.algorithm.name in [''raft'',''raftpp'',''grpo'']&&(!has(self.allocation.samplesPerPrompt)||self.allocation.samplesPerPrompt==double(int(self.allocation.samplesPerPrompt)))&&!has(self.model.responseTemplate)&&!has(self.model.processorKwargs)&&!has(self.model.lora)&&self.algorithm.baseline==''group''&&!has(self.algorithm.partialCredit)&&self.algorithm.maskTruncated==false&&self.algorithm.loss==''clip''&&!has(self.algorithm.advantage)&&!has(self.algorithm.teacher)&&!has(self.algorithm.rewardWeight)&&self.algorithm.cispoCap==5.0&&!has(self.algorithm.maskMismatchAbove)&&self.algorithm.replay.maxAge==32&&self.algorithm.importanceCap==2.0&&self.algorithm.maxStaleness==0&&self.allocation.schedule==''sequential''&&!has(self.allocation.tokensPerPrompt)&&self.allocation.cost==''generated''&&!has(self.allocation.prices)&&self.allocation.groupSize==8&&self.allocation.exploration==0.1&&!has(self.allocation.knownRates)&&!has(self.allocation.discountPer)&&self.allocation.memory==2.0&&self.allocation.prior.source==''predicted'')'
               message: 'algorithm.weights token_mean is biased under policy gvm (or similar), whose sample sizes can depend on the results; set weights: prompt_mean, or allocation.policy: uniform'
-            - rule: '!(self.allocation.policy in [''gvm_paper'', ''uniform''] && has(self.allocation.samplesPerPrompt) && self.allocation.samplesPerPrompt in [1.0] && !(((self.algorithm.name in [''raft'',
-                ''raftpp''] || !(self.algorithm.baseline in [''group''])) || has(self.algorithm.rewardWeight) && self.algorithm.rewardWeight in [0.0])) && !(has(self.algorithm.advantage)) && !(has(self.algorithm.teacher)))'
+            - rule: '!(self.allocation.policy in [''gvm_paper'',''uniform'']&&has(self.allocation.samplesPerPrompt)&&self.allocation.samplesPerPrompt in [1.0]&&!(((self.algorithm.name in [''raft'',''raftpp'']||!(self.algorithm.baseline
+                in [''group'']))||has(self.algorithm.rewardWeight)&&self.algorithm.rewardWeight in [0.0]))&&!(has(self.algorithm.advantage))&&!(has(self.algorithm.teacher)))'
               message: 'allocation.samplesPerPrompt 1 leaves this algorithm nothing to compare a sample with, so nothing would be learned; set samplesPerPrompt: 2 or more, algorithm.baseline: weighted,
                 or algorithm.name: raftpp'
-            - rule: '!(self.allocation.policy in [''gvm_paper'', ''uniform''] && has(self.allocation.samplesPerPrompt) && self.allocation.samplesPerPrompt in [1.0] && !(((self.algorithm.name in [''raft'',
-                ''raftpp''] || !(self.algorithm.baseline in [''group''])) || has(self.algorithm.rewardWeight) && self.algorithm.rewardWeight in [0.0])) && !(has(self.algorithm.advantage)) && has(self.algorithm.teacher))'
+            - rule: '!(self.allocation.policy in [''gvm_paper'',''uniform'']&&has(self.allocation.samplesPerPrompt)&&self.allocation.samplesPerPrompt in [1.0]&&!(((self.algorithm.name in [''raft'',''raftpp'']||!(self.algorithm.baseline
+                in [''group'']))||has(self.algorithm.rewardWeight)&&self.algorithm.rewardWeight in [0.0]))&&!(has(self.algorithm.advantage))&&has(self.algorithm.teacher))'
               message: 'allocation.samplesPerPrompt 1 leaves this algorithm nothing to compare a sample with, so only the teacher would count; set samplesPerPrompt: 2 or more, or algorithm.rewardWeight:
                 0'
-            - rule: '!(0.0 < double(self.algorithm.maxStaleness) && self.allocation.schedule in [''two_stage''])'
+            - rule: '!(0.0 < double(self.algorithm.maxStaleness)&&self.allocation.schedule in [''two_stage''])'
               message: 'algorithm.maxStaleness above 0 draws samples while the learner trains, but allocation.schedule two_stage needs the learner''s gradient norms between its stages; set maxStaleness:
                 0, or schedule: sequential with a policy that supports it'
-            - rule: '!(self.allocation.pilotReuse in [''fixed''] && self.algorithm.weights in [''token_mean''])'
+            - rule: '!(self.allocation.pilotReuse in [''fixed'']&&self.algorithm.weights in [''token_mean''])'
               message: 'allocation.pilotReuse fixed does not work with algorithm.weights token_mean; set weights: prompt_mean or pilotReuse: discard'
-            - rule: '!(self.allocation.pilotReuse in [''fixed''] && self.allocation.policy in [''gvm_paper''] && !((self.algorithm.name in [''raft'', ''raftpp''] || self.allocation.parity in [''reference'']))
-                && double(self.allocation.minSamples) < 2.0)'
+            - rule: '!(self.allocation.pilotReuse in [''fixed'']&&self.allocation.policy in [''gvm_paper'']&&!((self.algorithm.name in [''raft'',''raftpp'']||self.allocation.parity in [''reference'']))&&double(self.allocation.minSamples)
+                < 2.0)'
               message: 'allocation.minSamples is too low for pilotReuse fixed, because this algorithm compares the samples of each stage; set minSamples: 2'
-            - rule: '!(!(self.algorithm.baseline in [''group'']) && self.allocation.schedule in [''two_stage''])'
+            - rule: '!(!(self.algorithm.baseline in [''group''])&&self.allocation.schedule in [''two_stage''])'
               message: 'algorithm.baseline weighted or token is biased with allocation.schedule two_stage, where the pilot''s own results decide its estimates and sizes; set schedule: sequential with policy
                 gvm_select or uniform, or baseline: group'
-            - rule: '!(!(self.algorithm.baseline in [''group'']) && self.allocation.policy in [''dapo_filter''])'
+            - rule: '!(!(self.algorithm.baseline in [''group''])&&self.allocation.policy in [''dapo_filter''])'
               message: 'algorithm.baseline weighted or token is biased with allocation.policy dapo_filter, which drops samples because of their results; set policy: gvm_select or uniform, or baseline: group'
-            - rule: '!(self.allocation.gradNorm.parameters in [''adapter''] && !(has(self.model.lora)))'
+            - rule: '!(self.allocation.gradNorm.parameters in [''adapter'']&&!(has(self.model.lora)))'
               message: 'allocation.gradNorm.parameters adapter needs model.lora; add lora: {}, or set parameters: embeddings'
             - rule: '!(double(self.learner.microBatchTokens) < double(self.dataset.maxPromptTokens) + double(self.rollout.maxResponseTokens))'
               message: learner.microBatchTokens is less than the longest sequence (dataset.maxPromptTokens + rollout.maxResponseTokens = N); raise it to N
-            - rule: '!(self.weightSync.backend in [''nccl''] && double(self.rollout.resources.limits.filter(k, (k.endsWith(''.com/gpu'') || k.startsWith(''nvidia.com/mig-'') || k in [''nvidia.com/gpu.shared'',
-                ''gpu.intel.com/i915'', ''gpu.intel.com/xe'', ''habana.ai/gaudi'', ''volcano.sh/vgpu-number'']) && string(self.rollout.resources.limits[k]).matches(''^[0-9]+$'')).map(k, int(self.rollout.resources.limits[k])).sum()
+            - rule: '!(self.weightSync.backend in [''nccl'']&&double(self.rollout.resources.limits.filter(k,(k.endsWith(''.com/gpu'')||k.startsWith(''nvidia.com/mig-'')||k in [''nvidia.com/gpu.shared'',''gpu.intel.com/i915'',''gpu.intel.com/xe'',''habana.ai/gaudi'',''volcano.sh/vgpu-number''])&&string(self.rollout.resources.limits[k]).matches(''^[0-9]+$'')).map(k,int(self.rollout.resources.limits[k])).sum()
                 + size(self.rollout.resources.claims)) < 1.0)'
               message: 'weightSync.backend nccl needs GPUs for both servers and learner; set rollout.resources.limits {nvidia.com/gpu: 1} or weightSync.backend: http'
-            - rule: '!(self.weightSync.backend in [''nccl''] && double(self.learner.resources.limits.filter(k, (k.endsWith(''.com/gpu'') || k.startsWith(''nvidia.com/mig-'') || k in [''nvidia.com/gpu.shared'',
-                ''gpu.intel.com/i915'', ''gpu.intel.com/xe'', ''habana.ai/gaudi'', ''volcano.sh/vgpu-number'']) && string(self.learner.resources.limits[k]).matches(''^[0-9]+$'')).map(k, int(self.learner.resources.limits[k])).sum()
+            - rule: '!(self.weightSync.backend in [''nccl'']&&double(self.learner.resources.limits.filter(k,(k.endsWith(''.com/gpu'')||k.startsWith(''nvidia.com/mig-'')||k in [''nvidia.com/gpu.shared'',''gpu.intel.com/i915'',''gpu.intel.com/xe'',''habana.ai/gaudi'',''volcano.sh/vgpu-number''])&&string(self.learner.resources.limits[k]).matches(''^[0-9]+$'')).map(k,int(self.learner.resources.limits[k])).sum()
                 + size(self.learner.resources.claims)) < 1.0)'
               message: 'weightSync.backend nccl needs GPUs for both servers and learner; set learner.resources.limits {nvidia.com/gpu: 1} or weightSync.backend: http'
-            - rule: '!(0.0 < double(self.learner.resources.limits.filter(k, (k.endsWith(''.com/gpu'') || k.startsWith(''nvidia.com/mig-'') || k in [''nvidia.com/gpu.shared'', ''gpu.intel.com/i915'', ''gpu.intel.com/xe'',
-                ''habana.ai/gaudi'', ''volcano.sh/vgpu-number'']) && string(self.learner.resources.limits[k]).matches(''^[0-9]+$'')).map(k, int(self.learner.resources.limits[k])).sum() + size(self.learner.resources.claims))
-                && (double(self.learner.resources.limits.filter(k, (k.endsWith(''.com/gpu'') || k.startsWith(''nvidia.com/mig-'') || k in [''nvidia.com/gpu.shared'', ''gpu.intel.com/i915'', ''gpu.intel.com/xe'',
-                ''habana.ai/gaudi'', ''volcano.sh/vgpu-number'']) && string(self.learner.resources.limits[k]).matches(''^[0-9]+$'')).map(k, int(self.learner.resources.limits[k])).sum() + size(self.learner.resources.claims)))
-                != (double(self.learner.processesPerNode)))'
+            - rule: '!(0.0 < double(self.learner.resources.limits.filter(k,(k.endsWith(''.com/gpu'')||k.startsWith(''nvidia.com/mig-'')||k in [''nvidia.com/gpu.shared'',''gpu.intel.com/i915'',''gpu.intel.com/xe'',''habana.ai/gaudi'',''volcano.sh/vgpu-number''])&&string(self.learner.resources.limits[k]).matches(''^[0-9]+$'')).map(k,int(self.learner.resources.limits[k])).sum()
+                + size(self.learner.resources.claims))&&(double(self.learner.resources.limits.filter(k,(k.endsWith(''.com/gpu'')||k.startsWith(''nvidia.com/mig-'')||k in [''nvidia.com/gpu.shared'',''gpu.intel.com/i915'',''gpu.intel.com/xe'',''habana.ai/gaudi'',''volcano.sh/vgpu-number''])&&string(self.learner.resources.limits[k]).matches(''^[0-9]+$'')).map(k,int(self.learner.resources.limits[k])).sum()
+                + size(self.learner.resources.claims)))!=(double(self.learner.processesPerNode)))'
               message: 'learner.processesPerNode does not match the GPUs in learner.resources; run one process per GPU: set processesPerNode: their number'
-            - rule: '!(has(self.learner.offloadActivations) && self.learner.offloadActivations && !(self.learner.gradientCheckpointing))'
+            - rule: '!(has(self.learner.offloadActivations)&&self.learner.offloadActivations&&!(self.learner.gradientCheckpointing))'
               message: 'learner.offloadActivations true needs learner.gradientCheckpointing, whose saved inputs it moves; set gradientCheckpointing: true'
-            - rule: '!(self.learner.offload in [''all''] && !(self.learner.zeroStage in [3]))'
+            - rule: '!(self.learner.offload in [''all'']&&!(self.learner.zeroStage in [3]))'
               message: 'learner.offload all needs learner.zeroStage 3, not a lower one; set zeroStage: 3 or offload: optimizer'
-            - rule: '!(self.rollout.colocate && (1.0 < double(self.learner.replicas) || ((double(self.rollout.replicas)) * (double(self.rollout.resources.limits.filter(k, (k.endsWith(''.com/gpu'') || k.startsWith(''nvidia.com/mig-'')
-                || k in [''nvidia.com/gpu.shared'', ''gpu.intel.com/i915'', ''gpu.intel.com/xe'', ''habana.ai/gaudi'', ''volcano.sh/vgpu-number'']) && string(self.rollout.resources.limits[k]).matches(''^[0-9]+$'')).map(k,
-                int(self.rollout.resources.limits[k])).sum() + size(self.rollout.resources.claims)))) != (double(self.learner.resources.limits.filter(k, (k.endsWith(''.com/gpu'') || k.startsWith(''nvidia.com/mig-'')
-                || k in [''nvidia.com/gpu.shared'', ''gpu.intel.com/i915'', ''gpu.intel.com/xe'', ''habana.ai/gaudi'', ''volcano.sh/vgpu-number'']) && string(self.learner.resources.limits[k]).matches(''^[0-9]+$'')).map(k,
-                int(self.learner.resources.limits[k])).sum() + size(self.learner.resources.claims)))))'
+            - rule: '!(self.rollout.colocate&&(1.0 < double(self.learner.replicas)||((double(self.rollout.replicas)) * (double(self.rollout.resources.limits.filter(k,(k.endsWith(''.com/gpu'')||k.startsWith(''nvidia.com/mig-'')||k
+                in [''nvidia.com/gpu.shared'',''gpu.intel.com/i915'',''gpu.intel.com/xe'',''habana.ai/gaudi'',''volcano.sh/vgpu-number''])&&string(self.rollout.resources.limits[k]).matches(''^[0-9]+$'')).map(k,int(self.rollout.resources.limits[k])).sum()
+                + size(self.rollout.resources.claims))))!=(double(self.learner.resources.limits.filter(k,(k.endsWith(''.com/gpu'')||k.startsWith(''nvidia.com/mig-'')||k in [''nvidia.com/gpu.shared'',''gpu.intel.com/i915'',''gpu.intel.com/xe'',''habana.ai/gaudi'',''volcano.sh/vgpu-number''])&&string(self.learner.resources.limits[k]).matches(''^[0-9]+$'')).map(k,int(self.learner.resources.limits[k])).sum()
+                + size(self.learner.resources.claims)))))'
               message: "rollout.colocate needs the same number of GPUs for all servers together (replicas \xD7 limit) and for the learner (its limit), on one node, not several; set replicas and resources.limits\
                 \ to match, or colocate: false"
-            - rule: '!(self.rollout.colocate && !(self.learner.zeroStage in [1, 2]))'
+            - rule: '!(self.rollout.colocate&&!(self.learner.zeroStage in [1,2]))'
               message: 'rollout.colocate works only with learner.zeroStage 1 or 2, not 0 or 3, because DeepSpeed must move the learner''s memory; set zeroStage: 2, or colocate: false'
-            - rule: '!(self.rollout.colocate && (self.weightSync.backend in [''nccl''] || 0.0 < double(self.algorithm.maxStaleness)))'
+            - rule: '!(self.rollout.colocate&&(self.weightSync.backend in [''nccl'']||0.0 < double(self.algorithm.maxStaleness)))'
               message: 'rollout.colocate lets only servers or learner use the GPUs at a time, but weightSync.backend nccl and algorithm.maxStaleness need both; set backend: http and maxStaleness: 0, or
                 colocate: false'
-            - rule: '!(has(self.model.lora) && self.model.lora.serving in [''adapter''] && self.weightSync.backend in [''nccl''])'
+            - rule: '!(has(self.model.lora)&&self.model.lora.serving in [''adapter'']&&self.weightSync.backend in [''nccl''])'
               message: 'model.lora.serving adapter does not work with weightSync.backend nccl, which sends merged weights; set backend: http, or serving: merged'
-            - rule: '!(has(self.model.lora) && self.model.lora.serving in [''adapter''] && self.model.dtype in [''float32''] && 0.0 < double(self.rollout.resources.limits.filter(k, (k.endsWith(''.com/gpu'')
-                || k.startsWith(''nvidia.com/mig-'') || k in [''nvidia.com/gpu.shared'', ''gpu.intel.com/i915'', ''gpu.intel.com/xe'', ''habana.ai/gaudi'', ''volcano.sh/vgpu-number'']) && string(self.rollout.resources.limits[k]).matches(''^[0-9]+$'')).map(k,
-                int(self.rollout.resources.limits[k])).sum() + size(self.rollout.resources.claims)))'
+            - rule: '!(has(self.model.lora)&&self.model.lora.serving in [''adapter'']&&self.model.dtype in [''float32'']&&0.0 < double(self.rollout.resources.limits.filter(k,(k.endsWith(''.com/gpu'')||k.startsWith(''nvidia.com/mig-'')||k
+                in [''nvidia.com/gpu.shared'',''gpu.intel.com/i915'',''gpu.intel.com/xe'',''habana.ai/gaudi'',''volcano.sh/vgpu-number''])&&string(self.rollout.resources.limits[k]).matches(''^[0-9]+$'')).map(k,int(self.rollout.resources.limits[k])).sum()
+                + size(self.rollout.resources.claims)))'
               message: 'model.lora.serving adapter does not work with model.dtype float32 on GPUs, because vLLM has no kernels for it; set dtype: bfloat16, or serving: merged'
-            - rule: '!(has(self.storage.mirror) && self.learner.env.exists(e, e.name in [''AWS_SECRET_ACCESS_KEY'', ''AWS_SESSION_TOKEN'', ''AWS_TOKEN'', ''AWS_CONTAINER_AUTHORIZATION_TOKEN'', ''GOOGLE_SERVICE_ACCOUNT_KEY'',
-                ''GOOGLE_BEARER_TOKEN'', ''AZURE_STORAGE_ACCOUNT_KEY'', ''AZURE_STORAGE_ACCESS_KEY'', ''AZURE_STORAGE_MASTER_KEY'', ''AZURE_STORAGE_SAS_KEY'', ''AZURE_STORAGE_SAS_TOKEN'', ''AZURE_STORAGE_TOKEN'',
-                ''AZURE_CLIENT_SECRET'', ''AZURE_STORAGE_CLIENT_SECRET'', ''AZURE_STORAGE_CONNECTION_STRING''] && has(e.value) && e.value != ''''))'
+            - rule: '!(has(self.storage.mirror)&&self.learner.env.exists(e,e.name in [''AWS_SECRET_ACCESS_KEY'',''AWS_SESSION_TOKEN'',''AWS_TOKEN'',''AWS_CONTAINER_AUTHORIZATION_TOKEN'',''GOOGLE_SERVICE_ACCOUNT_KEY'',''GOOGLE_BEARER_TOKEN'',''AZURE_STORAGE_ACCOUNT_KEY'',''AZURE_STORAGE_ACCESS_KEY'',''AZURE_STORAGE_MASTER_KEY'',''AZURE_STORAGE_SAS_KEY'',''AZURE_STORAGE_SAS_TOKEN'',''AZURE_STORAGE_TOKEN'',''AZURE_CLIENT_SECRET'',''AZURE_STORAGE_CLIENT_SECRET'',''AZURE_STORAGE_CONNECTION_STRING'']&&has(e.value)&&e.value!=''''))'
               message: learner.env gives the value of a store's key, which would be recorded and uploaded with the job; use valueFrom or envFrom with a Secret, and export it for `gvm run`
-            - rule: '!(self.allocation.parity in [''reference''] && !(self.allocation.policy in [''gvm_paper''])) || (self.allocation.policy == ''gvm'' && self.algorithm.name in [''raft'', ''raftpp'', ''grpo'']
-                && (!has(self.allocation.samplesPerPrompt) || self.allocation.samplesPerPrompt == double(int(self.allocation.samplesPerPrompt))) && !has(self.model.responseTemplate) && !has(self.model.processorKwargs)
-                && !has(self.model.lora) && self.algorithm.baseline == ''group'' && !has(self.algorithm.partialCredit) && self.algorithm.maskTruncated == false && self.algorithm.loss == ''clip'' && !has(self.algorithm.advantage)
-                && !has(self.algorithm.teacher) && !has(self.algorithm.rewardWeight) && self.algorithm.cispoCap == 5.0 && !has(self.algorithm.maskMismatchAbove) && self.algorithm.replay.maxAge == 32 &&
-                self.algorithm.importanceCap == 2.0 && self.algorithm.maxStaleness == 0 && self.allocation.schedule == ''sequential'' && !has(self.allocation.tokensPerPrompt) && self.allocation.cost ==
-                ''generated'' && !has(self.allocation.prices) && self.allocation.groupSize == 8 && self.allocation.exploration == 0.1 && !has(self.allocation.knownRates) && !has(self.allocation.discountPer)
-                && self.allocation.memory == 2.0 && self.allocation.prior.source == ''predicted'')'
+            - rule: '!(self.allocation.parity in [''reference'']&&!(self.allocation.policy in [''gvm_paper'']))||(self.allocation.policy==''gvm''&&self.algorithm.name in [''raft'',''raftpp'',''grpo'']&&(!has(self.allocation.samplesPerPrompt)||self.allocation.samplesPerPrompt==double(int(self.allocation.samplesPerPrompt)))&&!has(self.model.responseTemplate)&&!has(self.model.processorKwargs)&&!has(self.model.lora)&&self.algorithm.baseline==''group''&&!has(self.algorithm.partialCredit)&&self.algorithm.maskTruncated==false&&self.algorithm.loss==''clip''&&!has(self.algorithm.advantage)&&!has(self.algorithm.teacher)&&!has(self.algorithm.rewardWeight)&&self.algorithm.cispoCap==5.0&&!has(self.algorithm.maskMismatchAbove)&&self.algorithm.replay.maxAge==32&&self.algorithm.importanceCap==2.0&&self.algorithm.maxStaleness==0&&self.allocation.schedule==''sequential''&&!has(self.allocation.tokensPerPrompt)&&self.allocation.cost==''generated''&&!has(self.allocation.prices)&&self.allocation.groupSize==8&&self.allocation.exploration==0.1&&!has(self.allocation.knownRates)&&!has(self.allocation.discountPer)&&self.allocation.memory==2.0&&self.allocation.prior.source==''predicted'')'
               message: 'allocation.parity reference needs policy gvm_paper, not another one; set policy: gvm_paper'
           status:
             type: object
@@ -3216,442 +3186,377 @@ spec:
             default:
               observedGeneration: -1
         x-kubernetes-validations:
-        - rule: size(self.metadata.name) <= 36 && self.metadata.name.matches('^[a-z]([-a-z0-9]*[a-z0-9])?$')
+        - rule: size(self.metadata.name)<=36&&self.metadata.name.matches('^[a-z]([-a-z0-9]*[a-z0-9])?$')
           message: metadata.name is not valid; use at most 36 lower-case letters, digits and '-', starting with a letter
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (has(self.spec.environment) == has(oldSelf.spec.environment))'
+        - rule: '!has(oldSelf.status.startTime)||(has(self.spec.environment)==has(oldSelf.spec.environment))'
           message: spec.environment cannot be changed after the job has started; change it back, use another name, or delete the job and its claim
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (has(self.spec.algorithm.teacher) == has(oldSelf.spec.algorithm.teacher))'
+        - rule: '!has(oldSelf.status.startTime)||(has(self.spec.algorithm.teacher)==has(oldSelf.spec.algorithm.teacher))'
           message: spec.algorithm.teacher cannot be changed after the job has started; change it back, use another name, or delete the job and its claim
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.model == oldSelf.spec.model)'
+        - rule: '!has(oldSelf.status.startTime)||(self.spec.model==oldSelf.spec.model)'
           message: spec.model cannot be changed after the job has started; change it back, use another name, or delete the job and its claim
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.dataset == oldSelf.spec.dataset)'
+        - rule: '!has(oldSelf.status.startTime)||(self.spec.dataset==oldSelf.spec.dataset)'
           message: spec.dataset cannot be changed after the job has started; change it back, use another name, or delete the job and its claim
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.reward.type == oldSelf.spec.reward.type)'
+        - rule: '!has(oldSelf.status.startTime)||(self.spec.reward.type==oldSelf.spec.reward.type)'
           message: spec.reward.type cannot be changed after the job has started; change it back, use another name, or delete the job and its claim
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (has(self.spec.reward.pattern) == has(oldSelf.spec.reward.pattern) && (!has(self.spec.reward.pattern) || self.spec.reward.pattern
-            == oldSelf.spec.reward.pattern))'
+        - rule: '!has(oldSelf.status.startTime)||(has(self.spec.reward.pattern)==has(oldSelf.spec.reward.pattern)&&(!has(self.spec.reward.pattern)||self.spec.reward.pattern==oldSelf.spec.reward.pattern))'
           message: spec.reward.pattern cannot be changed after the job has started; change it back, use another name, or delete the job and its claim
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (has(self.spec.reward.__function__) == has(oldSelf.spec.reward.__function__) && (!has(self.spec.reward.__function__) || self.spec.reward.__function__
-            == oldSelf.spec.reward.__function__))'
+        - rule: '!has(oldSelf.status.startTime)||(has(self.spec.reward.__function__)==has(oldSelf.spec.reward.__function__)&&(!has(self.spec.reward.__function__)||self.spec.reward.__function__==oldSelf.spec.reward.__function__))'
           message: spec.reward.function cannot be changed after the job has started; change it back, use another name, or delete the job and its claim
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (has(self.spec.reward.signature) == has(oldSelf.spec.reward.signature) && (!has(self.spec.reward.signature) || self.spec.reward.signature
-            == oldSelf.spec.reward.signature))'
+        - rule: '!has(oldSelf.status.startTime)||(has(self.spec.reward.signature)==has(oldSelf.spec.reward.signature)&&(!has(self.spec.reward.signature)||self.spec.reward.signature==oldSelf.spec.reward.signature))'
           message: spec.reward.signature cannot be changed after the job has started; change it back, use another name, or delete the job and its claim
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (has(self.spec.reward.scope) == has(oldSelf.spec.reward.scope) && (!has(self.spec.reward.scope) || self.spec.reward.scope == oldSelf.spec.reward.scope))'
+        - rule: '!has(oldSelf.status.startTime)||(has(self.spec.reward.scope)==has(oldSelf.spec.reward.scope)&&(!has(self.spec.reward.scope)||self.spec.reward.scope==oldSelf.spec.reward.scope))'
           message: spec.reward.scope cannot be changed after the job has started; change it back, use another name, or delete the job and its claim
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (has(self.spec.reward.arguments) == has(oldSelf.spec.reward.arguments) && (!has(self.spec.reward.arguments) || self.spec.reward.arguments
-            == oldSelf.spec.reward.arguments))'
+        - rule: '!has(oldSelf.status.startTime)||(has(self.spec.reward.arguments)==has(oldSelf.spec.reward.arguments)&&(!has(self.spec.reward.arguments)||self.spec.reward.arguments==oldSelf.spec.reward.arguments))'
           message: spec.reward.arguments cannot be changed after the job has started; change it back, use another name, or delete the job and its claim
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || has(self.spec.reward.url) == has(oldSelf.spec.reward.url) && (!has(self.spec.reward.url)
-            || self.spec.reward.url == oldSelf.spec.reward.url))'
+        - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||has(self.spec.reward.url)==has(oldSelf.spec.reward.url)&&(!has(self.spec.reward.url)||self.spec.reward.url==oldSelf.spec.reward.url))'
           message: 'spec.reward.url cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || has(self.spec.reward.headers) == has(oldSelf.spec.reward.headers) && (!has(self.spec.reward.headers)
-            || self.spec.reward.headers == oldSelf.spec.reward.headers))'
+        - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||has(self.spec.reward.headers)==has(oldSelf.spec.reward.headers)&&(!has(self.spec.reward.headers)||self.spec.reward.headers==oldSelf.spec.reward.headers))'
           message: 'spec.reward.headers cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || self.spec.reward.retries == oldSelf.spec.reward.retries)'
+        - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||self.spec.reward.retries==oldSelf.spec.reward.retries)'
           message: 'spec.reward.retries cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (has(self.spec.reward.includeThinking) == has(oldSelf.spec.reward.includeThinking) && (!has(self.spec.reward.includeThinking) ||
-            self.spec.reward.includeThinking == oldSelf.spec.reward.includeThinking))'
+        - rule: '!has(oldSelf.status.startTime)||(has(self.spec.reward.includeThinking)==has(oldSelf.spec.reward.includeThinking)&&(!has(self.spec.reward.includeThinking)||self.spec.reward.includeThinking==oldSelf.spec.reward.includeThinking))'
           message: spec.reward.includeThinking cannot be changed after the job has started; change it back, use another name, or delete the job and its claim
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (has(self.spec.reward.requireOrder) == has(oldSelf.spec.reward.requireOrder) && (!has(self.spec.reward.requireOrder) || self.spec.reward.requireOrder
-            == oldSelf.spec.reward.requireOrder))'
+        - rule: '!has(oldSelf.status.startTime)||(has(self.spec.reward.requireOrder)==has(oldSelf.spec.reward.requireOrder)&&(!has(self.spec.reward.requireOrder)||self.spec.reward.requireOrder==oldSelf.spec.reward.requireOrder))'
           message: spec.reward.requireOrder cannot be changed after the job has started; change it back, use another name, or delete the job and its claim
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (has(self.spec.reward.ignore) == has(oldSelf.spec.reward.ignore) && (!has(self.spec.reward.ignore) || self.spec.reward.ignore ==
-            oldSelf.spec.reward.ignore))'
+        - rule: '!has(oldSelf.status.startTime)||(has(self.spec.reward.ignore)==has(oldSelf.spec.reward.ignore)&&(!has(self.spec.reward.ignore)||self.spec.reward.ignore==oldSelf.spec.reward.ignore))'
           message: spec.reward.ignore cannot be changed after the job has started; change it back, use another name, or delete the job and its claim
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.reward.parts.all(a, oldSelf.spec.reward.parts.all(b, a.name != b.name || has(a.type) == has(b.type) && (!has(a.type)
-            || a.type == b.type))))'
+        - rule: '!has(oldSelf.status.startTime)||(self.spec.reward.parts.all(a,oldSelf.spec.reward.parts.all(b,a.name!=b.name||has(a.type)==has(b.type)&&(!has(a.type)||a.type==b.type))))'
           message: spec.reward.parts[].type cannot be changed after the job has started; change it back, use another name, or delete the job and its claim
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.reward.parts.all(a, oldSelf.spec.reward.parts.all(b, a.name != b.name || has(a.pattern) == has(b.pattern) && (!has(a.pattern)
-            || a.pattern == b.pattern))))'
+        - rule: '!has(oldSelf.status.startTime)||(self.spec.reward.parts.all(a,oldSelf.spec.reward.parts.all(b,a.name!=b.name||has(a.pattern)==has(b.pattern)&&(!has(a.pattern)||a.pattern==b.pattern))))'
           message: spec.reward.parts[].pattern cannot be changed after the job has started; change it back, use another name, or delete the job and its claim
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.reward.parts.all(a, oldSelf.spec.reward.parts.all(b, a.name != b.name || has(a.__function__) == has(b.__function__)
-            && (!has(a.__function__) || a.__function__ == b.__function__))))'
+        - rule: '!has(oldSelf.status.startTime)||(self.spec.reward.parts.all(a,oldSelf.spec.reward.parts.all(b,a.name!=b.name||has(a.__function__)==has(b.__function__)&&(!has(a.__function__)||a.__function__==b.__function__))))'
           message: spec.reward.parts[].function cannot be changed after the job has started; change it back, use another name, or delete the job and its claim
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.reward.parts.all(a, oldSelf.spec.reward.parts.all(b, a.name != b.name || has(a.signature) == has(b.signature) && (!has(a.signature)
-            || a.signature == b.signature))))'
+        - rule: '!has(oldSelf.status.startTime)||(self.spec.reward.parts.all(a,oldSelf.spec.reward.parts.all(b,a.name!=b.name||has(a.signature)==has(b.signature)&&(!has(a.signature)||a.signature==b.signature))))'
           message: spec.reward.parts[].signature cannot be changed after the job has started; change it back, use another name, or delete the job and its claim
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.reward.parts.all(a, oldSelf.spec.reward.parts.all(b, a.name != b.name || has(a.scope) == has(b.scope) && (!has(a.scope)
-            || a.scope == b.scope))))'
+        - rule: '!has(oldSelf.status.startTime)||(self.spec.reward.parts.all(a,oldSelf.spec.reward.parts.all(b,a.name!=b.name||has(a.scope)==has(b.scope)&&(!has(a.scope)||a.scope==b.scope))))'
           message: spec.reward.parts[].scope cannot be changed after the job has started; change it back, use another name, or delete the job and its claim
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.reward.parts.all(a, oldSelf.spec.reward.parts.all(b, a.name != b.name || has(a.arguments) == has(b.arguments) && (!has(a.arguments)
-            || a.arguments == b.arguments))))'
+        - rule: '!has(oldSelf.status.startTime)||(self.spec.reward.parts.all(a,oldSelf.spec.reward.parts.all(b,a.name!=b.name||has(a.arguments)==has(b.arguments)&&(!has(a.arguments)||a.arguments==b.arguments))))'
           message: spec.reward.parts[].arguments cannot be changed after the job has started; change it back, use another name, or delete the job and its claim
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || self.spec.reward.parts.all(a, oldSelf.spec.reward.parts.all(b, a.name != b.name ||
-            has(a.url) == has(b.url) && (!has(a.url) || a.url == b.url))))'
+        - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||self.spec.reward.parts.all(a,oldSelf.spec.reward.parts.all(b,a.name!=b.name||has(a.url)==has(b.url)&&(!has(a.url)||a.url==b.url))))'
           message: 'spec.reward.parts[].url cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || self.spec.reward.parts.all(a, oldSelf.spec.reward.parts.all(b, a.name != b.name ||
-            has(a.headers) == has(b.headers) && (!has(a.headers) || a.headers == b.headers))))'
+        - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||self.spec.reward.parts.all(a,oldSelf.spec.reward.parts.all(b,a.name!=b.name||has(a.headers)==has(b.headers)&&(!has(a.headers)||a.headers==b.headers))))'
           message: 'spec.reward.parts[].headers cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || self.spec.reward.parts.all(a, oldSelf.spec.reward.parts.all(b, a.name != b.name ||
-            has(a.retries) == has(b.retries) && (!has(a.retries) || a.retries == b.retries))))'
+        - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||self.spec.reward.parts.all(a,oldSelf.spec.reward.parts.all(b,a.name!=b.name||has(a.retries)==has(b.retries)&&(!has(a.retries)||a.retries==b.retries))))'
           message: 'spec.reward.parts[].retries cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.reward.parts.all(a, oldSelf.spec.reward.parts.all(b, a.name != b.name || has(a.includeThinking) == has(b.includeThinking)
-            && (!has(a.includeThinking) || a.includeThinking == b.includeThinking))))'
+        - rule: '!has(oldSelf.status.startTime)||(self.spec.reward.parts.all(a,oldSelf.spec.reward.parts.all(b,a.name!=b.name||has(a.includeThinking)==has(b.includeThinking)&&(!has(a.includeThinking)||a.includeThinking==b.includeThinking))))'
           message: spec.reward.parts[].includeThinking cannot be changed after the job has started; change it back, use another name, or delete the job and its claim
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.reward.parts.all(a, oldSelf.spec.reward.parts.all(b, a.name != b.name || has(a.requireOrder) == has(b.requireOrder)
-            && (!has(a.requireOrder) || a.requireOrder == b.requireOrder))))'
+        - rule: '!has(oldSelf.status.startTime)||(self.spec.reward.parts.all(a,oldSelf.spec.reward.parts.all(b,a.name!=b.name||has(a.requireOrder)==has(b.requireOrder)&&(!has(a.requireOrder)||a.requireOrder==b.requireOrder))))'
           message: spec.reward.parts[].requireOrder cannot be changed after the job has started; change it back, use another name, or delete the job and its claim
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.reward.parts.all(a, oldSelf.spec.reward.parts.all(b, a.name != b.name || has(a.ignore) == has(b.ignore) && (!has(a.ignore)
-            || a.ignore == b.ignore))))'
+        - rule: '!has(oldSelf.status.startTime)||(self.spec.reward.parts.all(a,oldSelf.spec.reward.parts.all(b,a.name!=b.name||has(a.ignore)==has(b.ignore)&&(!has(a.ignore)||a.ignore==b.ignore))))'
           message: spec.reward.parts[].ignore cannot be changed after the job has started; change it back, use another name, or delete the job and its claim
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.reward.parts.map(e, e.name) == oldSelf.spec.reward.parts.map(e, e.name))'
+        - rule: '!has(oldSelf.status.startTime)||(self.spec.reward.parts.map(e,e.name)==oldSelf.spec.reward.parts.map(e,e.name))'
           message: spec.reward.parts[].name cannot be changed after the job has started; change it back, use another name, or delete the job and its claim
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.reward.parts.all(a, oldSelf.spec.reward.parts.all(b, a.name != b.name || has(a.weight) == has(b.weight) && (!has(a.weight)
-            || a.weight == b.weight))))'
+        - rule: '!has(oldSelf.status.startTime)||(self.spec.reward.parts.all(a,oldSelf.spec.reward.parts.all(b,a.name!=b.name||has(a.weight)==has(b.weight)&&(!has(a.weight)||a.weight==b.weight))))'
           message: spec.reward.parts[].weight cannot be changed after the job has started; change it back, use another name, or delete the job and its claim
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.reward.parts.all(a, oldSelf.spec.reward.parts.all(b, a.name != b.name || has(a.acceptThreshold) == has(b.acceptThreshold)
-            && (!has(a.acceptThreshold) || a.acceptThreshold == b.acceptThreshold))))'
+        - rule: '!has(oldSelf.status.startTime)||(self.spec.reward.parts.all(a,oldSelf.spec.reward.parts.all(b,a.name!=b.name||has(a.acceptThreshold)==has(b.acceptThreshold)&&(!has(a.acceptThreshold)||a.acceptThreshold==b.acceptThreshold))))'
           message: spec.reward.parts[].acceptThreshold cannot be changed after the job has started; change it back, use another name, or delete the job and its claim
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || self.spec.reward.parts.all(a, oldSelf.spec.reward.parts.all(b, a.name != b.name ||
-            has(a.timeoutSeconds) == has(b.timeoutSeconds) && (!has(a.timeoutSeconds) || a.timeoutSeconds == b.timeoutSeconds))))'
+        - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||self.spec.reward.parts.all(a,oldSelf.spec.reward.parts.all(b,a.name!=b.name||has(a.timeoutSeconds)==has(b.timeoutSeconds)&&(!has(a.timeoutSeconds)||a.timeoutSeconds==b.timeoutSeconds))))'
           message: 'spec.reward.parts[].timeoutSeconds cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || self.spec.reward.parts.all(a, oldSelf.spec.reward.parts.all(b, a.name != b.name ||
-            has(a.concurrency) == has(b.concurrency) && (!has(a.concurrency) || a.concurrency == b.concurrency))))'
+        - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||self.spec.reward.parts.all(a,oldSelf.spec.reward.parts.all(b,a.name!=b.name||has(a.concurrency)==has(b.concurrency)&&(!has(a.concurrency)||a.concurrency==b.concurrency))))'
           message: 'spec.reward.parts[].concurrency cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (has(self.spec.reward.acceptBy) == has(oldSelf.spec.reward.acceptBy) && (!has(self.spec.reward.acceptBy) || self.spec.reward.acceptBy
-            == oldSelf.spec.reward.acceptBy))'
+        - rule: '!has(oldSelf.status.startTime)||(has(self.spec.reward.acceptBy)==has(oldSelf.spec.reward.acceptBy)&&(!has(self.spec.reward.acceptBy)||self.spec.reward.acceptBy==oldSelf.spec.reward.acceptBy))'
           message: spec.reward.acceptBy cannot be changed after the job has started; change it back, use another name, or delete the job and its claim
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.reward.skipSpecialTokens == oldSelf.spec.reward.skipSpecialTokens)'
+        - rule: '!has(oldSelf.status.startTime)||(self.spec.reward.skipSpecialTokens==oldSelf.spec.reward.skipSpecialTokens)'
           message: spec.reward.skipSpecialTokens cannot be changed after the job has started; change it back, use another name, or delete the job and its claim
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.reward.requireFinished == oldSelf.spec.reward.requireFinished)'
+        - rule: '!has(oldSelf.status.startTime)||(self.spec.reward.requireFinished==oldSelf.spec.reward.requireFinished)'
           message: spec.reward.requireFinished cannot be changed after the job has started; change it back, use another name, or delete the job and its claim
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.reward.acceptThreshold == oldSelf.spec.reward.acceptThreshold)'
+        - rule: '!has(oldSelf.status.startTime)||(self.spec.reward.acceptThreshold==oldSelf.spec.reward.acceptThreshold)'
           message: spec.reward.acceptThreshold cannot be changed after the job has started; change it back, use another name, or delete the job and its claim
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || self.spec.reward.timeoutSeconds == oldSelf.spec.reward.timeoutSeconds)'
+        - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||self.spec.reward.timeoutSeconds==oldSelf.spec.reward.timeoutSeconds)'
           message: 'spec.reward.timeoutSeconds cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || self.spec.reward.workers == oldSelf.spec.reward.workers)'
+        - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||self.spec.reward.workers==oldSelf.spec.reward.workers)'
           message: 'spec.reward.workers cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || has(self.spec.reward.concurrency) == has(oldSelf.spec.reward.concurrency) && (!has(self.spec.reward.concurrency)
-            || self.spec.reward.concurrency == oldSelf.spec.reward.concurrency))'
+        - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||has(self.spec.reward.concurrency)==has(oldSelf.spec.reward.concurrency)&&(!has(self.spec.reward.concurrency)||self.spec.reward.concurrency==oldSelf.spec.reward.concurrency))'
           message: 'spec.reward.concurrency cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || self.spec.reward.workerMemoryGib == oldSelf.spec.reward.workerMemoryGib)'
+        - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||self.spec.reward.workerMemoryGib==oldSelf.spec.reward.workerMemoryGib)'
           message: 'spec.reward.workerMemoryGib cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || has(self.spec.code) == has(oldSelf.spec.code) && (!has(self.spec.code) || self.spec.code
-            == oldSelf.spec.code))'
+        - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||has(self.spec.code)==has(oldSelf.spec.code)&&(!has(self.spec.code)||self.spec.code==oldSelf.spec.code))'
           message: 'spec.code cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (!has(self.spec.environment) || !has(oldSelf.spec.environment) || self.spec.environment.tools == oldSelf.spec.environment.tools)'
+        - rule: '!has(oldSelf.status.startTime)||(!has(self.spec.environment)||!has(oldSelf.spec.environment)||self.spec.environment.tools==oldSelf.spec.environment.tools)'
           message: spec.environment.tools cannot be changed after the job has started; change it back, use another name, or delete the job and its claim
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (!has(self.spec.environment) || !has(oldSelf.spec.environment) || has(self.spec.environment.class) == has(oldSelf.spec.environment.class)
-            && (!has(self.spec.environment.class) || self.spec.environment.class == oldSelf.spec.environment.class))'
+        - rule: '!has(oldSelf.status.startTime)||(!has(self.spec.environment)||!has(oldSelf.spec.environment)||has(self.spec.environment.class)==has(oldSelf.spec.environment.class)&&(!has(self.spec.environment.class)||self.spec.environment.class==oldSelf.spec.environment.class))'
           message: spec.environment.class cannot be changed after the job has started; change it back, use another name, or delete the job and its claim
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (!has(self.spec.environment) || !has(oldSelf.spec.environment) || has(self.spec.environment.agent) == has(oldSelf.spec.environment.agent)
-            && (!has(self.spec.environment.agent) || self.spec.environment.agent == oldSelf.spec.environment.agent))'
+        - rule: '!has(oldSelf.status.startTime)||(!has(self.spec.environment)||!has(oldSelf.spec.environment)||has(self.spec.environment.agent)==has(oldSelf.spec.environment.agent)&&(!has(self.spec.environment.agent)||self.spec.environment.agent==oldSelf.spec.environment.agent))'
           message: spec.environment.agent cannot be changed after the job has started; change it back, use another name, or delete the job and its claim
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (!has(self.spec.environment) || !has(oldSelf.spec.environment) || self.spec.environment.maxTurns == oldSelf.spec.environment.maxTurns)'
+        - rule: '!has(oldSelf.status.startTime)||(!has(self.spec.environment)||!has(oldSelf.spec.environment)||self.spec.environment.maxTurns==oldSelf.spec.environment.maxTurns)'
           message: spec.environment.maxTurns cannot be changed after the job has started; change it back, use another name, or delete the job and its claim
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || !has(self.spec.environment) || !has(oldSelf.spec.environment) || self.spec.environment.stepTimeoutSeconds
-            == oldSelf.spec.environment.stepTimeoutSeconds)'
+        - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||!has(self.spec.environment)||!has(oldSelf.spec.environment)||self.spec.environment.stepTimeoutSeconds==oldSelf.spec.environment.stepTimeoutSeconds)'
           message: 'spec.environment.stepTimeoutSeconds cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (!has(self.spec.environment) || !has(oldSelf.spec.environment) || self.spec.environment.maxToolResultTokens == oldSelf.spec.environment.maxToolResultTokens)'
+        - rule: '!has(oldSelf.status.startTime)||(!has(self.spec.environment)||!has(oldSelf.spec.environment)||self.spec.environment.maxToolResultTokens==oldSelf.spec.environment.maxToolResultTokens)'
           message: spec.environment.maxToolResultTokens cannot be changed after the job has started; change it back, use another name, or delete the job and its claim
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || !has(self.spec.environment) || !has(oldSelf.spec.environment) || has(self.spec.environment.concurrency)
-            == has(oldSelf.spec.environment.concurrency) && (!has(self.spec.environment.concurrency) || self.spec.environment.concurrency == oldSelf.spec.environment.concurrency))'
+        - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||!has(self.spec.environment)||!has(oldSelf.spec.environment)||has(self.spec.environment.concurrency)==has(oldSelf.spec.environment.concurrency)&&(!has(self.spec.environment.concurrency)||self.spec.environment.concurrency==oldSelf.spec.environment.concurrency))'
           message: 'spec.environment.concurrency cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || !has(self.spec.environment) || !has(oldSelf.spec.environment) || self.spec.environment.workerMemoryGib
-            == oldSelf.spec.environment.workerMemoryGib)'
+        - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||!has(self.spec.environment)||!has(oldSelf.spec.environment)||self.spec.environment.workerMemoryGib==oldSelf.spec.environment.workerMemoryGib)'
           message: 'spec.environment.workerMemoryGib cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (has(self.spec.sft) == has(oldSelf.spec.sft) && (!has(self.spec.sft) || self.spec.sft == oldSelf.spec.sft))'
+        - rule: '!has(oldSelf.status.startTime)||(has(self.spec.sft)==has(oldSelf.spec.sft)&&(!has(self.spec.sft)||self.spec.sft==oldSelf.spec.sft))'
           message: spec.sft cannot be changed after the job has started; change it back, use another name, or delete the job and its claim
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.algorithm.name == oldSelf.spec.algorithm.name)'
+        - rule: '!has(oldSelf.status.startTime)||(self.spec.algorithm.name==oldSelf.spec.algorithm.name)'
           message: spec.algorithm.name cannot be changed after the job has started; change it back, use another name, or delete the job and its claim
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.algorithm.baseline == oldSelf.spec.algorithm.baseline)'
+        - rule: '!has(oldSelf.status.startTime)||(self.spec.algorithm.baseline==oldSelf.spec.algorithm.baseline)'
           message: spec.algorithm.baseline cannot be changed after the job has started; change it back, use another name, or delete the job and its claim
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (has(self.spec.algorithm.partialCredit) == has(oldSelf.spec.algorithm.partialCredit) && (!has(self.spec.algorithm.partialCredit)
-            || self.spec.algorithm.partialCredit == oldSelf.spec.algorithm.partialCredit))'
+        - rule: '!has(oldSelf.status.startTime)||(has(self.spec.algorithm.partialCredit)==has(oldSelf.spec.algorithm.partialCredit)&&(!has(self.spec.algorithm.partialCredit)||self.spec.algorithm.partialCredit==oldSelf.spec.algorithm.partialCredit))'
           message: spec.algorithm.partialCredit cannot be changed after the job has started; change it back, use another name, or delete the job and its claim
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.algorithm.maxIterations == oldSelf.spec.algorithm.maxIterations)'
+        - rule: '!has(oldSelf.status.startTime)||(self.spec.algorithm.maxIterations==oldSelf.spec.algorithm.maxIterations)'
           message: 'spec.algorithm.maxIterations cannot be changed after the job has started; change it back, use another name, or delete the job and its claim. To train on, set storage.claimRetentionPolicy:
             Retain and create the job again with iterations left'
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.algorithm.promptsPerIteration == oldSelf.spec.algorithm.promptsPerIteration)'
+        - rule: '!has(oldSelf.status.startTime)||(self.spec.algorithm.promptsPerIteration==oldSelf.spec.algorithm.promptsPerIteration)'
           message: spec.algorithm.promptsPerIteration cannot be changed after the job has started; change it back, use another name, or delete the job and its claim
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.algorithm.updatesPerIteration == oldSelf.spec.algorithm.updatesPerIteration)'
+        - rule: '!has(oldSelf.status.startTime)||(self.spec.algorithm.updatesPerIteration==oldSelf.spec.algorithm.updatesPerIteration)'
           message: spec.algorithm.updatesPerIteration cannot be changed after the job has started; change it back, use another name, or delete the job and its claim
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.algorithm.weights == oldSelf.spec.algorithm.weights)'
+        - rule: '!has(oldSelf.status.startTime)||(self.spec.algorithm.weights==oldSelf.spec.algorithm.weights)'
           message: spec.algorithm.weights cannot be changed after the job has started; change it back, use another name, or delete the job and its claim
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.algorithm.maskTruncated == oldSelf.spec.algorithm.maskTruncated)'
+        - rule: '!has(oldSelf.status.startTime)||(self.spec.algorithm.maskTruncated==oldSelf.spec.algorithm.maskTruncated)'
           message: spec.algorithm.maskTruncated cannot be changed after the job has started; change it back, use another name, or delete the job and its claim
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.algorithm.loss == oldSelf.spec.algorithm.loss)'
+        - rule: '!has(oldSelf.status.startTime)||(self.spec.algorithm.loss==oldSelf.spec.algorithm.loss)'
           message: spec.algorithm.loss cannot be changed after the job has started; change it back, use another name, or delete the job and its claim
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (has(self.spec.algorithm.advantage) == has(oldSelf.spec.algorithm.advantage) && (!has(self.spec.algorithm.advantage) || self.spec.algorithm.advantage
-            == oldSelf.spec.algorithm.advantage))'
+        - rule: '!has(oldSelf.status.startTime)||(has(self.spec.algorithm.advantage)==has(oldSelf.spec.algorithm.advantage)&&(!has(self.spec.algorithm.advantage)||self.spec.algorithm.advantage==oldSelf.spec.algorithm.advantage))'
           message: spec.algorithm.advantage cannot be changed after the job has started; change it back, use another name, or delete the job and its claim
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (!has(self.spec.algorithm.teacher) || !has(oldSelf.spec.algorithm.teacher) || has(self.spec.algorithm.teacher.path) == has(oldSelf.spec.algorithm.teacher.path)
-            && (!has(self.spec.algorithm.teacher.path) || self.spec.algorithm.teacher.path == oldSelf.spec.algorithm.teacher.path))'
+        - rule: '!has(oldSelf.status.startTime)||(!has(self.spec.algorithm.teacher)||!has(oldSelf.spec.algorithm.teacher)||has(self.spec.algorithm.teacher.path)==has(oldSelf.spec.algorithm.teacher.path)&&(!has(self.spec.algorithm.teacher.path)||self.spec.algorithm.teacher.path==oldSelf.spec.algorithm.teacher.path))'
           message: spec.algorithm.teacher.path cannot be changed after the job has started; change it back, use another name, or delete the job and its claim
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (!has(self.spec.algorithm.teacher) || !has(oldSelf.spec.algorithm.teacher) || has(self.spec.algorithm.teacher.revision) == has(oldSelf.spec.algorithm.teacher.revision)
-            && (!has(self.spec.algorithm.teacher.revision) || self.spec.algorithm.teacher.revision == oldSelf.spec.algorithm.teacher.revision))'
+        - rule: '!has(oldSelf.status.startTime)||(!has(self.spec.algorithm.teacher)||!has(oldSelf.spec.algorithm.teacher)||has(self.spec.algorithm.teacher.revision)==has(oldSelf.spec.algorithm.teacher.revision)&&(!has(self.spec.algorithm.teacher.revision)||self.spec.algorithm.teacher.revision==oldSelf.spec.algorithm.teacher.revision))'
           message: spec.algorithm.teacher.revision cannot be changed after the job has started; change it back, use another name, or delete the job and its claim
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || !has(self.spec.algorithm.teacher) || !has(oldSelf.spec.algorithm.teacher) || has(self.spec.algorithm.teacher.url)
-            == has(oldSelf.spec.algorithm.teacher.url) && (!has(self.spec.algorithm.teacher.url) || self.spec.algorithm.teacher.url == oldSelf.spec.algorithm.teacher.url))'
+        - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||!has(self.spec.algorithm.teacher)||!has(oldSelf.spec.algorithm.teacher)||has(self.spec.algorithm.teacher.url)==has(oldSelf.spec.algorithm.teacher.url)&&(!has(self.spec.algorithm.teacher.url)||self.spec.algorithm.teacher.url==oldSelf.spec.algorithm.teacher.url))'
           message: 'spec.algorithm.teacher.url cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (!has(self.spec.algorithm.teacher) || !has(oldSelf.spec.algorithm.teacher) || has(self.spec.algorithm.teacher.model) == has(oldSelf.spec.algorithm.teacher.model)
-            && (!has(self.spec.algorithm.teacher.model) || self.spec.algorithm.teacher.model == oldSelf.spec.algorithm.teacher.model))'
+        - rule: '!has(oldSelf.status.startTime)||(!has(self.spec.algorithm.teacher)||!has(oldSelf.spec.algorithm.teacher)||has(self.spec.algorithm.teacher.model)==has(oldSelf.spec.algorithm.teacher.model)&&(!has(self.spec.algorithm.teacher.model)||self.spec.algorithm.teacher.model==oldSelf.spec.algorithm.teacher.model))'
           message: spec.algorithm.teacher.model cannot be changed after the job has started; change it back, use another name, or delete the job and its claim
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (!has(self.spec.algorithm.teacher) || !has(oldSelf.spec.algorithm.teacher) || self.spec.algorithm.teacher.weight == oldSelf.spec.algorithm.teacher.weight)'
+        - rule: '!has(oldSelf.status.startTime)||(!has(self.spec.algorithm.teacher)||!has(oldSelf.spec.algorithm.teacher)||self.spec.algorithm.teacher.weight==oldSelf.spec.algorithm.teacher.weight)'
           message: spec.algorithm.teacher.weight cannot be changed after the job has started; change it back, use another name, or delete the job and its claim
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (!has(self.spec.algorithm.teacher) || !has(oldSelf.spec.algorithm.teacher) || self.spec.algorithm.teacher.clip == oldSelf.spec.algorithm.teacher.clip)'
+        - rule: '!has(oldSelf.status.startTime)||(!has(self.spec.algorithm.teacher)||!has(oldSelf.spec.algorithm.teacher)||self.spec.algorithm.teacher.clip==oldSelf.spec.algorithm.teacher.clip)'
           message: spec.algorithm.teacher.clip cannot be changed after the job has started; change it back, use another name, or delete the job and its claim
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || !has(self.spec.algorithm.teacher) || !has(oldSelf.spec.algorithm.teacher) || has(self.spec.algorithm.teacher.sizeRatio)
-            == has(oldSelf.spec.algorithm.teacher.sizeRatio) && (!has(self.spec.algorithm.teacher.sizeRatio) || self.spec.algorithm.teacher.sizeRatio == oldSelf.spec.algorithm.teacher.sizeRatio))'
+        - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||!has(self.spec.algorithm.teacher)||!has(oldSelf.spec.algorithm.teacher)||has(self.spec.algorithm.teacher.sizeRatio)==has(oldSelf.spec.algorithm.teacher.sizeRatio)&&(!has(self.spec.algorithm.teacher.sizeRatio)||self.spec.algorithm.teacher.sizeRatio==oldSelf.spec.algorithm.teacher.sizeRatio))'
           message: 'spec.algorithm.teacher.sizeRatio cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (has(self.spec.algorithm.rewardWeight) == has(oldSelf.spec.algorithm.rewardWeight) && (!has(self.spec.algorithm.rewardWeight) ||
-            self.spec.algorithm.rewardWeight == oldSelf.spec.algorithm.rewardWeight))'
+        - rule: '!has(oldSelf.status.startTime)||(has(self.spec.algorithm.rewardWeight)==has(oldSelf.spec.algorithm.rewardWeight)&&(!has(self.spec.algorithm.rewardWeight)||self.spec.algorithm.rewardWeight==oldSelf.spec.algorithm.rewardWeight))'
           message: spec.algorithm.rewardWeight cannot be changed after the job has started; change it back, use another name, or delete the job and its claim
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.algorithm.clipLow == oldSelf.spec.algorithm.clipLow)'
+        - rule: '!has(oldSelf.status.startTime)||(self.spec.algorithm.clipLow==oldSelf.spec.algorithm.clipLow)'
           message: spec.algorithm.clipLow cannot be changed after the job has started; change it back, use another name, or delete the job and its claim
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.algorithm.clipHigh == oldSelf.spec.algorithm.clipHigh)'
+        - rule: '!has(oldSelf.status.startTime)||(self.spec.algorithm.clipHigh==oldSelf.spec.algorithm.clipHigh)'
           message: spec.algorithm.clipHigh cannot be changed after the job has started; change it back, use another name, or delete the job and its claim
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.algorithm.dualClip == oldSelf.spec.algorithm.dualClip)'
+        - rule: '!has(oldSelf.status.startTime)||(self.spec.algorithm.dualClip==oldSelf.spec.algorithm.dualClip)'
           message: spec.algorithm.dualClip cannot be changed after the job has started; change it back, use another name, or delete the job and its claim
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.algorithm.cispoCap == oldSelf.spec.algorithm.cispoCap)'
+        - rule: '!has(oldSelf.status.startTime)||(self.spec.algorithm.cispoCap==oldSelf.spec.algorithm.cispoCap)'
           message: spec.algorithm.cispoCap cannot be changed after the job has started; change it back, use another name, or delete the job and its claim
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (has(self.spec.algorithm.maskMismatchAbove) == has(oldSelf.spec.algorithm.maskMismatchAbove) && (!has(self.spec.algorithm.maskMismatchAbove)
-            || self.spec.algorithm.maskMismatchAbove == oldSelf.spec.algorithm.maskMismatchAbove))'
+        - rule: '!has(oldSelf.status.startTime)||(has(self.spec.algorithm.maskMismatchAbove)==has(oldSelf.spec.algorithm.maskMismatchAbove)&&(!has(self.spec.algorithm.maskMismatchAbove)||self.spec.algorithm.maskMismatchAbove==oldSelf.spec.algorithm.maskMismatchAbove))'
           message: spec.algorithm.maskMismatchAbove cannot be changed after the job has started; change it back, use another name, or delete the job and its claim
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.algorithm.klCoefficient == oldSelf.spec.algorithm.klCoefficient)'
+        - rule: '!has(oldSelf.status.startTime)||(self.spec.algorithm.klCoefficient==oldSelf.spec.algorithm.klCoefficient)'
           message: spec.algorithm.klCoefficient cannot be changed after the job has started; change it back, use another name, or delete the job and its claim
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.algorithm.replay == oldSelf.spec.algorithm.replay)'
+        - rule: '!has(oldSelf.status.startTime)||(self.spec.algorithm.replay==oldSelf.spec.algorithm.replay)'
           message: spec.algorithm.replay cannot be changed after the job has started; change it back, use another name, or delete the job and its claim
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.algorithm.oldLogprobs == oldSelf.spec.algorithm.oldLogprobs)'
+        - rule: '!has(oldSelf.status.startTime)||(self.spec.algorithm.oldLogprobs==oldSelf.spec.algorithm.oldLogprobs)'
           message: spec.algorithm.oldLogprobs cannot be changed after the job has started; change it back, use another name, or delete the job and its claim
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.algorithm.importanceCap == oldSelf.spec.algorithm.importanceCap)'
+        - rule: '!has(oldSelf.status.startTime)||(self.spec.algorithm.importanceCap==oldSelf.spec.algorithm.importanceCap)'
           message: spec.algorithm.importanceCap cannot be changed after the job has started; change it back, use another name, or delete the job and its claim
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.algorithm.maxStaleness == oldSelf.spec.algorithm.maxStaleness)'
+        - rule: '!has(oldSelf.status.startTime)||(self.spec.algorithm.maxStaleness==oldSelf.spec.algorithm.maxStaleness)'
           message: spec.algorithm.maxStaleness cannot be changed after the job has started; change it back, use another name, or delete the job and its claim
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.algorithm.seed == oldSelf.spec.algorithm.seed)'
+        - rule: '!has(oldSelf.status.startTime)||(self.spec.algorithm.seed==oldSelf.spec.algorithm.seed)'
           message: spec.algorithm.seed cannot be changed after the job has started; change it back, use another name, or delete the job and its claim
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.allocation == oldSelf.spec.allocation)'
+        - rule: '!has(oldSelf.status.startTime)||(self.spec.allocation==oldSelf.spec.allocation)'
           message: spec.allocation cannot be changed after the job has started; change it back, use another name, or delete the job and its claim
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || has(self.spec.rollout.image) == has(oldSelf.spec.rollout.image) && (!has(self.spec.rollout.image)
-            || self.spec.rollout.image == oldSelf.spec.rollout.image))'
+        - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||has(self.spec.rollout.image)==has(oldSelf.spec.rollout.image)&&(!has(self.spec.rollout.image)||self.spec.rollout.image==oldSelf.spec.rollout.image))'
           message: 'spec.rollout.image cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || has(self.spec.rollout.imagePullPolicy) == has(oldSelf.spec.rollout.imagePullPolicy)
-            && (!has(self.spec.rollout.imagePullPolicy) || self.spec.rollout.imagePullPolicy == oldSelf.spec.rollout.imagePullPolicy))'
+        - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||has(self.spec.rollout.imagePullPolicy)==has(oldSelf.spec.rollout.imagePullPolicy)&&(!has(self.spec.rollout.imagePullPolicy)||self.spec.rollout.imagePullPolicy==oldSelf.spec.rollout.imagePullPolicy))'
           message: 'spec.rollout.imagePullPolicy cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || self.spec.rollout.imagePullSecrets == oldSelf.spec.rollout.imagePullSecrets)'
+        - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||self.spec.rollout.imagePullSecrets==oldSelf.spec.rollout.imagePullSecrets)'
           message: 'spec.rollout.imagePullSecrets cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || self.spec.rollout.resources == oldSelf.spec.rollout.resources)'
+        - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||self.spec.rollout.resources==oldSelf.spec.rollout.resources)'
           message: 'spec.rollout.resources cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || self.spec.rollout.env == oldSelf.spec.rollout.env)'
+        - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||self.spec.rollout.env==oldSelf.spec.rollout.env)'
           message: 'spec.rollout.env cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || self.spec.rollout.envFrom == oldSelf.spec.rollout.envFrom)'
+        - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||self.spec.rollout.envFrom==oldSelf.spec.rollout.envFrom)'
           message: 'spec.rollout.envFrom cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || self.spec.rollout.nodeSelector == oldSelf.spec.rollout.nodeSelector)'
+        - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||self.spec.rollout.nodeSelector==oldSelf.spec.rollout.nodeSelector)'
           message: 'spec.rollout.nodeSelector cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || self.spec.rollout.tolerations == oldSelf.spec.rollout.tolerations)'
+        - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||self.spec.rollout.tolerations==oldSelf.spec.rollout.tolerations)'
           message: 'spec.rollout.tolerations cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || self.spec.rollout.affinity == oldSelf.spec.rollout.affinity)'
+        - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||self.spec.rollout.affinity==oldSelf.spec.rollout.affinity)'
           message: 'spec.rollout.affinity cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || self.spec.rollout.volumes == oldSelf.spec.rollout.volumes)'
+        - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||self.spec.rollout.volumes==oldSelf.spec.rollout.volumes)'
           message: 'spec.rollout.volumes cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || self.spec.rollout.volumeMounts == oldSelf.spec.rollout.volumeMounts)'
+        - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||self.spec.rollout.volumeMounts==oldSelf.spec.rollout.volumeMounts)'
           message: 'spec.rollout.volumeMounts cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || self.spec.rollout.securityContext == oldSelf.spec.rollout.securityContext)'
+        - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||self.spec.rollout.securityContext==oldSelf.spec.rollout.securityContext)'
           message: 'spec.rollout.securityContext cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || has(self.spec.rollout.priorityClassName) == has(oldSelf.spec.rollout.priorityClassName)
-            && (!has(self.spec.rollout.priorityClassName) || self.spec.rollout.priorityClassName == oldSelf.spec.rollout.priorityClassName))'
+        - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||has(self.spec.rollout.priorityClassName)==has(oldSelf.spec.rollout.priorityClassName)&&(!has(self.spec.rollout.priorityClassName)||self.spec.rollout.priorityClassName==oldSelf.spec.rollout.priorityClassName))'
           message: 'spec.rollout.priorityClassName cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || has(self.spec.rollout.schedulerName) == has(oldSelf.spec.rollout.schedulerName) &&
-            (!has(self.spec.rollout.schedulerName) || self.spec.rollout.schedulerName == oldSelf.spec.rollout.schedulerName))'
+        - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||has(self.spec.rollout.schedulerName)==has(oldSelf.spec.rollout.schedulerName)&&(!has(self.spec.rollout.schedulerName)||self.spec.rollout.schedulerName==oldSelf.spec.rollout.schedulerName))'
           message: 'spec.rollout.schedulerName cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || has(self.spec.rollout.maxUnavailable) == has(oldSelf.spec.rollout.maxUnavailable)
-            && (!has(self.spec.rollout.maxUnavailable) || self.spec.rollout.maxUnavailable == oldSelf.spec.rollout.maxUnavailable))'
+        - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||has(self.spec.rollout.maxUnavailable)==has(oldSelf.spec.rollout.maxUnavailable)&&(!has(self.spec.rollout.maxUnavailable)||self.spec.rollout.maxUnavailable==oldSelf.spec.rollout.maxUnavailable))'
           message: 'spec.rollout.maxUnavailable cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || self.spec.rollout.podTemplate == oldSelf.spec.rollout.podTemplate)'
+        - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||self.spec.rollout.podTemplate==oldSelf.spec.rollout.podTemplate)'
           message: 'spec.rollout.podTemplate cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.rollout.colocate == oldSelf.spec.rollout.colocate)'
+        - rule: '!has(oldSelf.status.startTime)||(self.spec.rollout.colocate==oldSelf.spec.rollout.colocate)'
           message: 'spec.rollout.colocate cannot be changed after the job has started; change it back, use another name, or delete the job and its claim. To train on, set storage.claimRetentionPolicy: Retain
             and create the job again with iterations left'
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.rollout.maxResponseTokens == oldSelf.spec.rollout.maxResponseTokens)'
+        - rule: '!has(oldSelf.status.startTime)||(self.spec.rollout.maxResponseTokens==oldSelf.spec.rollout.maxResponseTokens)'
           message: spec.rollout.maxResponseTokens cannot be changed after the job has started; change it back, use another name, or delete the job and its claim
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.rollout.temperature == oldSelf.spec.rollout.temperature)'
+        - rule: '!has(oldSelf.status.startTime)||(self.spec.rollout.temperature==oldSelf.spec.rollout.temperature)'
           message: spec.rollout.temperature cannot be changed after the job has started; change it back, use another name, or delete the job and its claim
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.rollout.topP == oldSelf.spec.rollout.topP)'
+        - rule: '!has(oldSelf.status.startTime)||(self.spec.rollout.topP==oldSelf.spec.rollout.topP)'
           message: spec.rollout.topP cannot be changed after the job has started; change it back, use another name, or delete the job and its claim
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.rollout.stop == oldSelf.spec.rollout.stop)'
+        - rule: '!has(oldSelf.status.startTime)||(self.spec.rollout.stop==oldSelf.spec.rollout.stop)'
           message: spec.rollout.stop cannot be changed after the job has started; change it back, use another name, or delete the job and its claim
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.rollout.stopTokenIds == oldSelf.spec.rollout.stopTokenIds)'
+        - rule: '!has(oldSelf.status.startTime)||(self.spec.rollout.stopTokenIds==oldSelf.spec.rollout.stopTokenIds)'
           message: spec.rollout.stopTokenIds cannot be changed after the job has started; change it back, use another name, or delete the job and its claim
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || self.spec.rollout.concurrency == oldSelf.spec.rollout.concurrency)'
+        - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||self.spec.rollout.concurrency==oldSelf.spec.rollout.concurrency)'
           message: 'spec.rollout.concurrency cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || self.spec.rollout.requestTimeoutSeconds == oldSelf.spec.rollout.requestTimeoutSeconds)'
+        - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||self.spec.rollout.requestTimeoutSeconds==oldSelf.spec.rollout.requestTimeoutSeconds)'
           message: 'spec.rollout.requestTimeoutSeconds cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || self.spec.rollout.requestRetries == oldSelf.spec.rollout.requestRetries)'
+        - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||self.spec.rollout.requestRetries==oldSelf.spec.rollout.requestRetries)'
           message: 'spec.rollout.requestRetries cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || self.spec.rollout.sharedMemory == oldSelf.spec.rollout.sharedMemory)'
+        - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||self.spec.rollout.sharedMemory==oldSelf.spec.rollout.sharedMemory)'
           message: 'spec.rollout.sharedMemory cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || self.spec.rollout.engineArgs == oldSelf.spec.rollout.engineArgs)'
+        - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||self.spec.rollout.engineArgs==oldSelf.spec.rollout.engineArgs)'
           message: 'spec.rollout.engineArgs cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || has(self.spec.learner.image) == has(oldSelf.spec.learner.image) && (!has(self.spec.learner.image)
-            || self.spec.learner.image == oldSelf.spec.learner.image))'
+        - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||has(self.spec.learner.image)==has(oldSelf.spec.learner.image)&&(!has(self.spec.learner.image)||self.spec.learner.image==oldSelf.spec.learner.image))'
           message: 'spec.learner.image cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || has(self.spec.learner.imagePullPolicy) == has(oldSelf.spec.learner.imagePullPolicy)
-            && (!has(self.spec.learner.imagePullPolicy) || self.spec.learner.imagePullPolicy == oldSelf.spec.learner.imagePullPolicy))'
+        - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||has(self.spec.learner.imagePullPolicy)==has(oldSelf.spec.learner.imagePullPolicy)&&(!has(self.spec.learner.imagePullPolicy)||self.spec.learner.imagePullPolicy==oldSelf.spec.learner.imagePullPolicy))'
           message: 'spec.learner.imagePullPolicy cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || self.spec.learner.imagePullSecrets == oldSelf.spec.learner.imagePullSecrets)'
+        - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||self.spec.learner.imagePullSecrets==oldSelf.spec.learner.imagePullSecrets)'
           message: 'spec.learner.imagePullSecrets cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || self.spec.learner.resources == oldSelf.spec.learner.resources)'
+        - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||self.spec.learner.resources==oldSelf.spec.learner.resources)'
           message: 'spec.learner.resources cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || self.spec.learner.env == oldSelf.spec.learner.env)'
+        - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||self.spec.learner.env==oldSelf.spec.learner.env)'
           message: 'spec.learner.env cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || self.spec.learner.envFrom == oldSelf.spec.learner.envFrom)'
+        - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||self.spec.learner.envFrom==oldSelf.spec.learner.envFrom)'
           message: 'spec.learner.envFrom cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || self.spec.learner.nodeSelector == oldSelf.spec.learner.nodeSelector)'
+        - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||self.spec.learner.nodeSelector==oldSelf.spec.learner.nodeSelector)'
           message: 'spec.learner.nodeSelector cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || self.spec.learner.tolerations == oldSelf.spec.learner.tolerations)'
+        - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||self.spec.learner.tolerations==oldSelf.spec.learner.tolerations)'
           message: 'spec.learner.tolerations cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || self.spec.learner.affinity == oldSelf.spec.learner.affinity)'
+        - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||self.spec.learner.affinity==oldSelf.spec.learner.affinity)'
           message: 'spec.learner.affinity cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || self.spec.learner.volumes == oldSelf.spec.learner.volumes)'
+        - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||self.spec.learner.volumes==oldSelf.spec.learner.volumes)'
           message: 'spec.learner.volumes cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || self.spec.learner.volumeMounts == oldSelf.spec.learner.volumeMounts)'
+        - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||self.spec.learner.volumeMounts==oldSelf.spec.learner.volumeMounts)'
           message: 'spec.learner.volumeMounts cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || self.spec.learner.securityContext == oldSelf.spec.learner.securityContext)'
+        - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||self.spec.learner.securityContext==oldSelf.spec.learner.securityContext)'
           message: 'spec.learner.securityContext cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || has(self.spec.learner.priorityClassName) == has(oldSelf.spec.learner.priorityClassName)
-            && (!has(self.spec.learner.priorityClassName) || self.spec.learner.priorityClassName == oldSelf.spec.learner.priorityClassName))'
+        - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||has(self.spec.learner.priorityClassName)==has(oldSelf.spec.learner.priorityClassName)&&(!has(self.spec.learner.priorityClassName)||self.spec.learner.priorityClassName==oldSelf.spec.learner.priorityClassName))'
           message: 'spec.learner.priorityClassName cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || has(self.spec.learner.schedulerName) == has(oldSelf.spec.learner.schedulerName) &&
-            (!has(self.spec.learner.schedulerName) || self.spec.learner.schedulerName == oldSelf.spec.learner.schedulerName))'
+        - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||has(self.spec.learner.schedulerName)==has(oldSelf.spec.learner.schedulerName)&&(!has(self.spec.learner.schedulerName)||self.spec.learner.schedulerName==oldSelf.spec.learner.schedulerName))'
           message: 'spec.learner.schedulerName cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || has(self.spec.learner.maxUnavailable) == has(oldSelf.spec.learner.maxUnavailable)
-            && (!has(self.spec.learner.maxUnavailable) || self.spec.learner.maxUnavailable == oldSelf.spec.learner.maxUnavailable))'
+        - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||has(self.spec.learner.maxUnavailable)==has(oldSelf.spec.learner.maxUnavailable)&&(!has(self.spec.learner.maxUnavailable)||self.spec.learner.maxUnavailable==oldSelf.spec.learner.maxUnavailable))'
           message: 'spec.learner.maxUnavailable cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || self.spec.learner.podTemplate == oldSelf.spec.learner.podTemplate)'
+        - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||self.spec.learner.podTemplate==oldSelf.spec.learner.podTemplate)'
           message: 'spec.learner.podTemplate cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || self.spec.learner.replicas == oldSelf.spec.learner.replicas)'
+        - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||self.spec.learner.replicas==oldSelf.spec.learner.replicas)'
           message: 'spec.learner.replicas cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || self.spec.learner.processesPerNode == oldSelf.spec.learner.processesPerNode)'
+        - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||self.spec.learner.processesPerNode==oldSelf.spec.learner.processesPerNode)'
           message: 'spec.learner.processesPerNode cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || self.spec.learner.zeroStage == oldSelf.spec.learner.zeroStage)'
+        - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||self.spec.learner.zeroStage==oldSelf.spec.learner.zeroStage)'
           message: 'spec.learner.zeroStage cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.learner.learningRate == oldSelf.spec.learner.learningRate)'
+        - rule: '!has(oldSelf.status.startTime)||(self.spec.learner.learningRate==oldSelf.spec.learner.learningRate)'
           message: spec.learner.learningRate cannot be changed after the job has started; change it back, use another name, or delete the job and its claim
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.learner.warmupSteps == oldSelf.spec.learner.warmupSteps)'
+        - rule: '!has(oldSelf.status.startTime)||(self.spec.learner.warmupSteps==oldSelf.spec.learner.warmupSteps)'
           message: spec.learner.warmupSteps cannot be changed after the job has started; change it back, use another name, or delete the job and its claim
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.learner.learningRateSchedule == oldSelf.spec.learner.learningRateSchedule)'
+        - rule: '!has(oldSelf.status.startTime)||(self.spec.learner.learningRateSchedule==oldSelf.spec.learner.learningRateSchedule)'
           message: spec.learner.learningRateSchedule cannot be changed after the job has started; change it back, use another name, or delete the job and its claim
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.learner.weightDecay == oldSelf.spec.learner.weightDecay)'
+        - rule: '!has(oldSelf.status.startTime)||(self.spec.learner.weightDecay==oldSelf.spec.learner.weightDecay)'
           message: spec.learner.weightDecay cannot be changed after the job has started; change it back, use another name, or delete the job and its claim
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.learner.adamBetas == oldSelf.spec.learner.adamBetas)'
+        - rule: '!has(oldSelf.status.startTime)||(self.spec.learner.adamBetas==oldSelf.spec.learner.adamBetas)'
           message: spec.learner.adamBetas cannot be changed after the job has started; change it back, use another name, or delete the job and its claim
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.learner.adamEpsilon == oldSelf.spec.learner.adamEpsilon)'
+        - rule: '!has(oldSelf.status.startTime)||(self.spec.learner.adamEpsilon==oldSelf.spec.learner.adamEpsilon)'
           message: spec.learner.adamEpsilon cannot be changed after the job has started; change it back, use another name, or delete the job and its claim
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.learner.maxGradNorm == oldSelf.spec.learner.maxGradNorm)'
+        - rule: '!has(oldSelf.status.startTime)||(self.spec.learner.maxGradNorm==oldSelf.spec.learner.maxGradNorm)'
           message: spec.learner.maxGradNorm cannot be changed after the job has started; change it back, use another name, or delete the job and its claim
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || self.spec.learner.microBatchTokens == oldSelf.spec.learner.microBatchTokens)'
+        - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||self.spec.learner.microBatchTokens==oldSelf.spec.learner.microBatchTokens)'
           message: 'spec.learner.microBatchTokens cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || self.spec.learner.gradientCheckpointing == oldSelf.spec.learner.gradientCheckpointing)'
+        - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||self.spec.learner.gradientCheckpointing==oldSelf.spec.learner.gradientCheckpointing)'
           message: 'spec.learner.gradientCheckpointing cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || has(self.spec.learner.offloadActivations) == has(oldSelf.spec.learner.offloadActivations)
-            && (!has(self.spec.learner.offloadActivations) || self.spec.learner.offloadActivations == oldSelf.spec.learner.offloadActivations))'
+        - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||has(self.spec.learner.offloadActivations)==has(oldSelf.spec.learner.offloadActivations)&&(!has(self.spec.learner.offloadActivations)||self.spec.learner.offloadActivations==oldSelf.spec.learner.offloadActivations))'
           message: 'spec.learner.offloadActivations cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || has(self.spec.learner.reduceOncePerUpdate) == has(oldSelf.spec.learner.reduceOncePerUpdate)
-            && (!has(self.spec.learner.reduceOncePerUpdate) || self.spec.learner.reduceOncePerUpdate == oldSelf.spec.learner.reduceOncePerUpdate))'
+        - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||has(self.spec.learner.reduceOncePerUpdate)==has(oldSelf.spec.learner.reduceOncePerUpdate)&&(!has(self.spec.learner.reduceOncePerUpdate)||self.spec.learner.reduceOncePerUpdate==oldSelf.spec.learner.reduceOncePerUpdate))'
           message: 'spec.learner.reduceOncePerUpdate cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || self.spec.learner.offload == oldSelf.spec.learner.offload)'
+        - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||self.spec.learner.offload==oldSelf.spec.learner.offload)'
           message: 'spec.learner.offload cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.learner.deepspeed == oldSelf.spec.learner.deepspeed)'
+        - rule: '!has(oldSelf.status.startTime)||(self.spec.learner.deepspeed==oldSelf.spec.learner.deepspeed)'
           message: spec.learner.deepspeed cannot be changed after the job has started; change it back, use another name, or delete the job and its claim
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || self.spec.learner.sharedMemory == oldSelf.spec.learner.sharedMemory)'
+        - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||self.spec.learner.sharedMemory==oldSelf.spec.learner.sharedMemory)'
           message: 'spec.learner.sharedMemory cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || self.spec.learner.collectiveTimeoutSeconds == oldSelf.spec.learner.collectiveTimeoutSeconds)'
+        - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||self.spec.learner.collectiveTimeoutSeconds==oldSelf.spec.learner.collectiveTimeoutSeconds)'
           message: 'spec.learner.collectiveTimeoutSeconds cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || self.spec.learner.reportTo == oldSelf.spec.learner.reportTo)'
+        - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||self.spec.learner.reportTo==oldSelf.spec.learner.reportTo)'
           message: 'spec.learner.reportTo cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || has(self.spec.allocator.image) == has(oldSelf.spec.allocator.image) && (!has(self.spec.allocator.image)
-            || self.spec.allocator.image == oldSelf.spec.allocator.image))'
+        - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||has(self.spec.allocator.image)==has(oldSelf.spec.allocator.image)&&(!has(self.spec.allocator.image)||self.spec.allocator.image==oldSelf.spec.allocator.image))'
           message: 'spec.allocator.image cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || has(self.spec.allocator.imagePullPolicy) == has(oldSelf.spec.allocator.imagePullPolicy)
-            && (!has(self.spec.allocator.imagePullPolicy) || self.spec.allocator.imagePullPolicy == oldSelf.spec.allocator.imagePullPolicy))'
+        - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||has(self.spec.allocator.imagePullPolicy)==has(oldSelf.spec.allocator.imagePullPolicy)&&(!has(self.spec.allocator.imagePullPolicy)||self.spec.allocator.imagePullPolicy==oldSelf.spec.allocator.imagePullPolicy))'
           message: 'spec.allocator.imagePullPolicy cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || self.spec.allocator.imagePullSecrets == oldSelf.spec.allocator.imagePullSecrets)'
+        - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||self.spec.allocator.imagePullSecrets==oldSelf.spec.allocator.imagePullSecrets)'
           message: 'spec.allocator.imagePullSecrets cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || self.spec.allocator.resources == oldSelf.spec.allocator.resources)'
+        - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||self.spec.allocator.resources==oldSelf.spec.allocator.resources)'
           message: 'spec.allocator.resources cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || self.spec.allocator.env == oldSelf.spec.allocator.env)'
+        - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||self.spec.allocator.env==oldSelf.spec.allocator.env)'
           message: 'spec.allocator.env cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || self.spec.allocator.envFrom == oldSelf.spec.allocator.envFrom)'
+        - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||self.spec.allocator.envFrom==oldSelf.spec.allocator.envFrom)'
           message: 'spec.allocator.envFrom cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || self.spec.allocator.nodeSelector == oldSelf.spec.allocator.nodeSelector)'
+        - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||self.spec.allocator.nodeSelector==oldSelf.spec.allocator.nodeSelector)'
           message: 'spec.allocator.nodeSelector cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || self.spec.allocator.tolerations == oldSelf.spec.allocator.tolerations)'
+        - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||self.spec.allocator.tolerations==oldSelf.spec.allocator.tolerations)'
           message: 'spec.allocator.tolerations cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || self.spec.allocator.affinity == oldSelf.spec.allocator.affinity)'
+        - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||self.spec.allocator.affinity==oldSelf.spec.allocator.affinity)'
           message: 'spec.allocator.affinity cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || self.spec.allocator.volumes == oldSelf.spec.allocator.volumes)'
+        - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||self.spec.allocator.volumes==oldSelf.spec.allocator.volumes)'
           message: 'spec.allocator.volumes cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || self.spec.allocator.volumeMounts == oldSelf.spec.allocator.volumeMounts)'
+        - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||self.spec.allocator.volumeMounts==oldSelf.spec.allocator.volumeMounts)'
           message: 'spec.allocator.volumeMounts cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || self.spec.allocator.securityContext == oldSelf.spec.allocator.securityContext)'
+        - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||self.spec.allocator.securityContext==oldSelf.spec.allocator.securityContext)'
           message: 'spec.allocator.securityContext cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || has(self.spec.allocator.priorityClassName) == has(oldSelf.spec.allocator.priorityClassName)
-            && (!has(self.spec.allocator.priorityClassName) || self.spec.allocator.priorityClassName == oldSelf.spec.allocator.priorityClassName))'
+        - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||has(self.spec.allocator.priorityClassName)==has(oldSelf.spec.allocator.priorityClassName)&&(!has(self.spec.allocator.priorityClassName)||self.spec.allocator.priorityClassName==oldSelf.spec.allocator.priorityClassName))'
           message: 'spec.allocator.priorityClassName cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || has(self.spec.allocator.schedulerName) == has(oldSelf.spec.allocator.schedulerName)
-            && (!has(self.spec.allocator.schedulerName) || self.spec.allocator.schedulerName == oldSelf.spec.allocator.schedulerName))'
+        - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||has(self.spec.allocator.schedulerName)==has(oldSelf.spec.allocator.schedulerName)&&(!has(self.spec.allocator.schedulerName)||self.spec.allocator.schedulerName==oldSelf.spec.allocator.schedulerName))'
           message: 'spec.allocator.schedulerName cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || has(self.spec.allocator.maxUnavailable) == has(oldSelf.spec.allocator.maxUnavailable)
-            && (!has(self.spec.allocator.maxUnavailable) || self.spec.allocator.maxUnavailable == oldSelf.spec.allocator.maxUnavailable))'
+        - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||has(self.spec.allocator.maxUnavailable)==has(oldSelf.spec.allocator.maxUnavailable)&&(!has(self.spec.allocator.maxUnavailable)||self.spec.allocator.maxUnavailable==oldSelf.spec.allocator.maxUnavailable))'
           message: 'spec.allocator.maxUnavailable cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || self.spec.allocator.podTemplate == oldSelf.spec.allocator.podTemplate)'
+        - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||self.spec.allocator.podTemplate==oldSelf.spec.allocator.podTemplate)'
           message: 'spec.allocator.podTemplate cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || self.spec.allocator.requestTimeoutSeconds == oldSelf.spec.allocator.requestTimeoutSeconds)'
+        - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||self.spec.allocator.requestTimeoutSeconds==oldSelf.spec.allocator.requestTimeoutSeconds)'
           message: 'spec.allocator.requestTimeoutSeconds cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || self.spec.weightSync.backend == oldSelf.spec.weightSync.backend)'
+        - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||self.spec.weightSync.backend==oldSelf.spec.weightSync.backend)'
           message: 'spec.weightSync.backend cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || self.spec.weightSync.medium == oldSelf.spec.weightSync.medium)'
+        - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||self.spec.weightSync.medium==oldSelf.spec.weightSync.medium)'
           message: 'spec.weightSync.medium cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || self.spec.weightSync.timeoutSeconds == oldSelf.spec.weightSync.timeoutSeconds)'
+        - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||self.spec.weightSync.timeoutSeconds==oldSelf.spec.weightSync.timeoutSeconds)'
           message: 'spec.weightSync.timeoutSeconds cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || self.spec.weightSync.paritySamples == oldSelf.spec.weightSync.paritySamples)'
+        - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||self.spec.weightSync.paritySamples==oldSelf.spec.weightSync.paritySamples)'
           message: 'spec.weightSync.paritySamples cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || has(self.spec.weightSync.parityTolerance) == has(oldSelf.spec.weightSync.parityTolerance)
-            && (!has(self.spec.weightSync.parityTolerance) || self.spec.weightSync.parityTolerance == oldSelf.spec.weightSync.parityTolerance))'
+        - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||has(self.spec.weightSync.parityTolerance)==has(oldSelf.spec.weightSync.parityTolerance)&&(!has(self.spec.weightSync.parityTolerance)||self.spec.weightSync.parityTolerance==oldSelf.spec.weightSync.parityTolerance))'
           message: 'spec.weightSync.parityTolerance cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.evaluation == oldSelf.spec.evaluation)'
+        - rule: '!has(oldSelf.status.startTime)||(self.spec.evaluation==oldSelf.spec.evaluation)'
           message: 'spec.evaluation cannot be changed after the job has started; change it back, use another name, or delete the job and its claim. To train on, set storage.claimRetentionPolicy: Retain
             and create the job again with iterations left'
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (has(self.spec.storage.existingClaim) == has(oldSelf.spec.storage.existingClaim) && (!has(self.spec.storage.existingClaim) || self.spec.storage.existingClaim
-            == oldSelf.spec.storage.existingClaim))'
+        - rule: '!has(oldSelf.status.startTime)||(has(self.spec.storage.existingClaim)==has(oldSelf.spec.storage.existingClaim)&&(!has(self.spec.storage.existingClaim)||self.spec.storage.existingClaim==oldSelf.spec.storage.existingClaim))'
           message: 'spec.storage.existingClaim cannot be changed after the job has started; change it back, use another name, or delete the job and its claim. To train on, set storage.claimRetentionPolicy:
             Retain and create the job again with iterations left'
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.storage.size == oldSelf.spec.storage.size)'
+        - rule: '!has(oldSelf.status.startTime)||(self.spec.storage.size==oldSelf.spec.storage.size)'
           message: 'spec.storage.size cannot be changed after the job has started; change it back, use another name, or delete the job and its claim. To train on, set storage.claimRetentionPolicy: Retain
             and create the job again with iterations left'
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (has(self.spec.storage.storageClassName) == has(oldSelf.spec.storage.storageClassName) && (!has(self.spec.storage.storageClassName)
-            || self.spec.storage.storageClassName == oldSelf.spec.storage.storageClassName))'
+        - rule: '!has(oldSelf.status.startTime)||(has(self.spec.storage.storageClassName)==has(oldSelf.spec.storage.storageClassName)&&(!has(self.spec.storage.storageClassName)||self.spec.storage.storageClassName==oldSelf.spec.storage.storageClassName))'
           message: 'spec.storage.storageClassName cannot be changed after the job has started; change it back, use another name, or delete the job and its claim. To train on, set storage.claimRetentionPolicy:
             Retain and create the job again with iterations left'
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || ((has(self.spec.storage.accessModes) ? self.spec.storage.accessModes : [''ReadWriteMany'']) == (has(oldSelf.spec.storage.accessModes)
-            ? oldSelf.spec.storage.accessModes : [''ReadWriteMany'']))'
+        - rule: '!has(oldSelf.status.startTime)||((has(self.spec.storage.accessModes)?self.spec.storage.accessModes:[''ReadWriteMany''])==(has(oldSelf.spec.storage.accessModes)?oldSelf.spec.storage.accessModes:[''ReadWriteMany'']))'
           message: 'spec.storage.accessModes cannot be changed after the job has started; change it back, use another name, or delete the job and its claim. To train on, set storage.claimRetentionPolicy:
             Retain and create the job again with iterations left'
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.storage.volume == oldSelf.spec.storage.volume)'
+        - rule: '!has(oldSelf.status.startTime)||(self.spec.storage.volume==oldSelf.spec.storage.volume)'
           message: 'spec.storage.volume cannot be changed after the job has started; change it back, use another name, or delete the job and its claim. To train on, set storage.claimRetentionPolicy: Retain
             and create the job again with iterations left'
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.storage.checkpointEveryIterations == oldSelf.spec.storage.checkpointEveryIterations)'
+        - rule: '!has(oldSelf.status.startTime)||(self.spec.storage.checkpointEveryIterations==oldSelf.spec.storage.checkpointEveryIterations)'
           message: 'spec.storage.checkpointEveryIterations cannot be changed after the job has started; change it back, use another name, or delete the job and its claim. To train on, set storage.claimRetentionPolicy:
             Retain and create the job again with iterations left'
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || self.spec.storage.keepLast == oldSelf.spec.storage.keepLast)'
+        - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||self.spec.storage.keepLast==oldSelf.spec.storage.keepLast)'
           message: 'spec.storage.keepLast cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.storage.keepBest == oldSelf.spec.storage.keepBest)'
+        - rule: '!has(oldSelf.status.startTime)||(self.spec.storage.keepBest==oldSelf.spec.storage.keepBest)'
           message: 'spec.storage.keepBest cannot be changed after the job has started; change it back, use another name, or delete the job and its claim. To train on, set storage.claimRetentionPolicy: Retain
             and create the job again with iterations left'
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.storage.saveSamples == oldSelf.spec.storage.saveSamples)'
+        - rule: '!has(oldSelf.status.startTime)||(self.spec.storage.saveSamples==oldSelf.spec.storage.saveSamples)'
           message: 'spec.storage.saveSamples cannot be changed after the job has started; change it back, use another name, or delete the job and its claim. To train on, set storage.claimRetentionPolicy:
             Retain and create the job again with iterations left'
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || has(self.spec.storage.mirror) == has(oldSelf.spec.storage.mirror) && (!has(self.spec.storage.mirror)
-            || self.spec.storage.mirror == oldSelf.spec.storage.mirror))'
+        - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||has(self.spec.storage.mirror)==has(oldSelf.spec.storage.mirror)&&(!has(self.spec.storage.mirror)||self.spec.storage.mirror==oldSelf.spec.storage.mirror))'
           message: 'spec.storage.mirror cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || has(self.spec.commonMetadata) == has(oldSelf.spec.commonMetadata) && (!has(self.spec.commonMetadata)
-            || self.spec.commonMetadata == oldSelf.spec.commonMetadata))'
+        - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||has(self.spec.commonMetadata)==has(oldSelf.spec.commonMetadata)&&(!has(self.spec.commonMetadata)||self.spec.commonMetadata==oldSelf.spec.commonMetadata))'
           message: 'spec.commonMetadata cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (has(self.spec.managedBy) == has(oldSelf.spec.managedBy) && (!has(self.spec.managedBy) || self.spec.managedBy == oldSelf.spec.managedBy))'
+        - rule: '!has(oldSelf.status.startTime)||(has(self.spec.managedBy)==has(oldSelf.spec.managedBy)&&(!has(self.spec.managedBy)||self.spec.managedBy==oldSelf.spec.managedBy))'
           message: 'spec.managedBy cannot be changed after the job has started; change it back, use another name, or delete the job and its claim. To train on, set storage.claimRetentionPolicy: Retain and
             create the job again with iterations left'
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || !self.spec.rollout.colocate || self.spec.rollout.replicas == oldSelf.spec.rollout.replicas)'
+        - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||!self.spec.rollout.colocate||self.spec.rollout.replicas==oldSelf.spec.rollout.replicas)'
           message: 'spec.rollout.replicas with colocate cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.evaluation.datasets.map(d, d.name) == oldSelf.spec.evaluation.datasets.map(d, d.name))'
+        - rule: '!has(oldSelf.status.startTime)||(self.spec.evaluation.datasets.map(d,d.name)==oldSelf.spec.evaluation.datasets.map(d,d.name))'
           message: spec.evaluation.datasets cannot be changed after the job has started; change it back, use another name, or delete the job and its claim

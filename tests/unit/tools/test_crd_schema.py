@@ -7,6 +7,7 @@ from pathlib import Path
 from typing import Any
 
 from tools.crd.definition import definition
+from tools.crd.rules import compact
 from tools.crd.structural import structural
 
 from gvm_api import yaml_format
@@ -150,3 +151,8 @@ def test_bounds_and_int_or_string_values_use_kubernetes_syntax() -> None:
     assert not re.search(amount["pattern"], "16 GB")
     assert properties["rollout"]["properties"]["podTemplate"]["x-kubernetes-preserve-unknown-fields"] is True
     assert properties["learner"]["properties"]["zeroStage"]["enum"] == [0, 1, 2, 3]
+
+
+def test_rules_lose_their_spaces_except_inside_texts() -> None:
+    rule = "!has(self.a) || self.a in ['x, y', 'it\\'s == so'] && (self.b >= 1 ? self.c != \"a || b\" : false)"
+    assert compact(rule) == "!has(self.a)||self.a in ['x, y','it\\'s == so']&&(self.b>=1?self.c!=\"a || b\":false)"
