@@ -35,6 +35,7 @@ from gvm_api import wire
 from gvm_api.cost import GPU_LIKE
 from gvm_api.iteration import IterationRecord
 from gvm_api.load import load_job
+from gvm_api.progress import Progress
 from gvm_cli.records.run_directory import read_metrics
 from gvm_cli.run.ports import free_ports
 from gvm_metrics.registry import Registry
@@ -180,7 +181,7 @@ def allocator_side(run_dir: Path, folder: Path, costs: Costs, *, repeats: int = 
     job = load_job(run_dir / "job.yaml")
     name = job.metadata.name
     headers = {"Authorization": f"Bearer {TOKEN}"}
-    progress = wire.Progress(phase="Running", stage="main", stage_fraction=0.5, iteration=1, max_iterations=2)
+    progress = Progress(phase="Running", stage="main", stage_fraction=0.5, iteration=1, max_iterations=2)
     with served(folder) as address, httpx.Client(headers=headers, timeout=30.0, trust_env=False) as http:
         allocation = wire.RegisterJob(allocation=job.spec.allocation).model_dump_json()
         http.put(f"{address}/v1/jobs/{name}", content=allocation).raise_for_status()

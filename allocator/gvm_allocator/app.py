@@ -27,9 +27,8 @@ from gvm_allocator.service.request_times import RequestTimes
 from gvm_allocator.service.store import FullError, Store
 from gvm_api.base import Contract
 from gvm_api.load import describe_problem
+from gvm_api.progress import NOT_REGISTERED, REASON_HEADER, Progress
 from gvm_api.wire import (
-    NOT_REGISTERED,
-    REASON_HEADER,
     GradientsRequest,
     GradientsResponse,
     LedgerTotals,
@@ -39,7 +38,6 @@ from gvm_api.wire import (
     PlanRequest,
     PosteriorRequest,
     PosteriorResponse,
-    Progress,
     PromptPosterior,
     RegisterJob,
     Rules,

@@ -16,8 +16,8 @@ import torch
 from benchmarks.sequences import project
 from benchmarks.sequences.commands import gvm
 
+from gvm_api.progress import Waiting
 from gvm_api.run_directory import RunDirectory
-from gvm_api.wire import Waiting
 from gvm_trainer.allocation import client
 from gvm_trainer.checkpointing import Checkpointer
 from gvm_trainer.evaluation import Evaluator

@@ -11,8 +11,8 @@ from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from typing import Any
 
+from gvm_api.progress import Progress
 from gvm_api.spec import API_VERSION, KIND
-from gvm_api.wire import Progress
 from gvm_operator.children.labels import ROLE_LABEL
 from gvm_operator.children.network import Neighbours
 from gvm_operator.children.site import Images

@@ -2,7 +2,7 @@
 
 from typing import Any
 
-from gvm_api.wire import Progress
+from gvm_api.progress import Progress
 from gvm_operator.decision.actions import describe
 
 ALL_KINDS = ("ConfigMap", "Deployment", "Job", "NetworkPolicy", "PersistentVolumeClaim", "Secret", "Service")

@@ -12,7 +12,7 @@ from gvm_allocator.live.views import EvaluationsView, JobList, PlanView, RunFact
 from gvm_allocator.service.bearer import Bearer
 from gvm_allocator.service.jobs import Jobs, NotFoundError
 from gvm_api.figures.traits import policy_traits
-from gvm_api.wire import Progress
+from gvm_api.progress import Progress
 
 _NOTHING = Excerpt(
     lines=(),

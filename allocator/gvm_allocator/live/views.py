@@ -4,11 +4,11 @@ from typing import Any
 
 from pydantic import Field
 
-from gvm_api.base import Contract
+from gvm_api.base import Contract, Count
 from gvm_api.figures.derived import Derived
 from gvm_api.figures.histogram import SizeBin
 from gvm_api.figures.traits import Trait
-from gvm_api.wire import Count, Progress
+from gvm_api.progress import Progress
 
 
 class JobList(Contract):

@@ -11,9 +11,10 @@ from gvm_allocator.allocation.estimates.rows import COLUMNS, RETIRED_COLUMNS
 from gvm_allocator.allocation.posterior import Posterior
 from gvm_allocator.service.ledger import Entry, Identity, Kind, Ledger
 from gvm_allocator.service.state import JobState
+from gvm_api.base import Count
 from gvm_api.load import describe_problem
 from gvm_api.spec import Family
-from gvm_api.wire import Count, LedgerTotals, PromptId, Snapshot
+from gvm_api.wire import LedgerTotals, PromptId, Snapshot
 
 _Number = Annotated[float, Field(allow_inf_nan=False)]
 """Also used for counts, which are exact up to 2^53 and must not be larger."""

@@ -17,11 +17,11 @@ from gvm_api.figures.summary import LEGEND, iteration_warnings, remarks, summary
 from gvm_api.figures.variance import RECENT_ITERATIONS
 from gvm_api.figures.wording import compact, counted
 from gvm_api.iteration import IterationRecord
+from gvm_api.progress import Progress as LearnerProgress
+from gvm_api.progress import Waiting
 from gvm_api.run_directory import RunDirectory
 from gvm_api.spec import JobSpec
 from gvm_api.status import JobStatus
-from gvm_api.wire import Progress as LearnerProgress
-from gvm_api.wire import Waiting
 from gvm_cli.records.figures import duration
 from gvm_cli.run.startup import startup_step
 from gvm_cli.terminal import printable

@@ -25,11 +25,11 @@ from gvm_api.figures.summary import unchanged_message
 from gvm_api.figures.wording import counted
 from gvm_api.grace_period import stop_seconds
 from gvm_api.load import InvalidJobError
+from gvm_api.progress import Progress
 from gvm_api.run_directory import RunDirectory
 from gvm_api.spec import GVMTrainingJob
 from gvm_api.status import JobProgress, JobStatus, RoleStatus
 from gvm_api.tokens import read_token
-from gvm_api.wire import Progress
 from gvm_cli import local_gpus
 from gvm_cli.records import run_directory
 from gvm_cli.run import gpus, ports, processes, temporary

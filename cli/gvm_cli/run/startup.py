@@ -4,7 +4,7 @@ import os
 from pathlib import Path
 
 from gvm_api.env import NOT_READY
-from gvm_api.wire import Progress
+from gvm_api.progress import Progress
 
 _SYNC = "sending the weights to vLLM"
 _TAIL_BYTES = 1024

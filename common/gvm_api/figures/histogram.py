@@ -3,8 +3,7 @@
 from collections import Counter
 from collections.abc import Sequence
 
-from gvm_api.base import Contract
-from gvm_api.wire import Count
+from gvm_api.base import Contract, Count
 
 _MOST_BINS = 48
 

@@ -6,7 +6,7 @@ import httpx
 from pydantic import ValidationError
 
 from gvm_api.load import one_line
-from gvm_api.wire import NOT_REGISTERED, REASON_HEADER, Progress
+from gvm_api.progress import NOT_REGISTERED, REASON_HEADER, Progress
 
 _TIMEOUT_SECONDS = 3.0
 _MAX_CONCURRENT_READS = 32

@@ -8,9 +8,9 @@ from typing import Any
 from gvm_api import names
 from gvm_api.figures.health.finding import with_warning
 from gvm_api.load import one_line
+from gvm_api.progress import Progress
 from gvm_api.spec import GVMTrainingJob
 from gvm_api.status import TERMINAL, JobStatus, Phase, RoleStatus
-from gvm_api.wire import Progress
 from gvm_operator.children.labels import JOB_LABEL, ROLE_LABEL
 from gvm_operator.children.pods import is_for_one_node, servers_follow_learner
 from gvm_operator.decision import claims, conditions, nodes, reports

@@ -8,8 +8,8 @@ from typing import Any, NamedTuple
 from pydantic import ValidationError
 
 from gvm_api import env, names
+from gvm_api.progress import Progress
 from gvm_api.status import JobStatus
-from gvm_api.wire import Progress
 from gvm_operator.children.labels import ATTEMPT_LABEL, ROLE_LABEL, UID_LABEL
 
 Manifest = dict[str, Any]

@@ -6,8 +6,8 @@ from typing import Any
 from gvm_api.figures.summary import UNCHANGED, UNMOVED
 from gvm_api.figures.wording import counted, percent
 from gvm_api.load import one_line
+from gvm_api.progress import Progress
 from gvm_api.status import JobProgress, JobStatus
-from gvm_api.wire import Progress
 from gvm_operator.decision import conditions
 from gvm_operator.decision.conditions import Verdict
 

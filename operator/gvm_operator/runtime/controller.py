@@ -14,9 +14,9 @@ from datetime import UTC, datetime, timedelta
 from typing import Any
 
 from gvm_api import names
+from gvm_api.progress import Progress
 from gvm_api.spec import KIND
 from gvm_api.status import TERMINAL
-from gvm_api.wire import Progress
 from gvm_operator.children.tokens import token
 from gvm_operator.children.workload import KUEUE_WORKLOAD
 from gvm_operator.clients.cluster import CHILD_KINDS, Cluster, ClusterError

@@ -15,9 +15,9 @@ from gvm_allocator.live.run_record import RunRecord
 from gvm_api.figures.before_and_after import before_and_after
 from gvm_api.figures.health.judgement import findings
 from gvm_api.iteration import IterationRecord
+from gvm_api.progress import Progress
 from gvm_api.run_directory import RunDirectory
 from gvm_api.status import JobStatus
-from gvm_api.wire import Progress
 from gvm_cli.export import card
 from gvm_cli.records.run import read_run
 from gvm_cli.report import page

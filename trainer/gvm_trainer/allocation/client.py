@@ -15,6 +15,7 @@ from tenacity import AsyncRetrying, retry_if_exception_type, stop_after_attempt,
 
 from gvm_api import wire
 from gvm_api.base import Contract
+from gvm_api.progress import Progress
 from gvm_api.spec import AllocationSpec, Family
 from gvm_trainer.allocation.journal import JournalEntry, Route
 from gvm_trainer.process import stopping
@@ -180,7 +181,7 @@ class AllocatorClient:
         await self._send("DELETE", "")
         self.journal = []
 
-    async def progress(self, progress: wire.Progress) -> None:
+    async def progress(self, progress: Progress) -> None:
         """Report the run's progress."""
         try:
             await self._send("PUT", "/progress", _json(progress))

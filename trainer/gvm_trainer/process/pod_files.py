@@ -9,7 +9,7 @@ from pathlib import Path
 
 from gvm_api import env
 from gvm_api.load import one_line
-from gvm_api.wire import Progress
+from gvm_api.progress import Progress
 
 logger = logging.getLogger(__name__)
 

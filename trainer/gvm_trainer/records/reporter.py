@@ -11,7 +11,7 @@ from collections import deque
 from collections.abc import AsyncIterator, Callable, Iterator, Mapping, Sequence
 from contextlib import asynccontextmanager, contextmanager, suppress
 
-from gvm_api import names, wire
+from gvm_api import names
 from gvm_api.cost import Prices
 from gvm_api.figures.health.finding import Finding
 from gvm_api.figures.health.judgement import relevant_records
@@ -31,6 +31,7 @@ from gvm_api.iteration import (
     Work,
 )
 from gvm_api.load import one_line
+from gvm_api.progress import Progress
 from gvm_api.run_history import Switch
 from gvm_api.status import LearnerCondition, MeanReward, Resumed
 from gvm_trainer.allocation.client import AllocatorClient, AllocatorError
@@ -80,7 +81,7 @@ class Reporter:
     ) -> None:
         self._allocator, self._client = allocator, client
         self._records, self._metrics, self._trackers = records, metrics, trackers
-        self._progress = wire.Progress(phase="Starting", learner_id=learner_id, max_iterations=max_iterations)
+        self._progress = Progress(phase="Starting", learner_id=learner_id, max_iterations=max_iterations)
         self._recent: deque[IterationRecord] = deque(maxlen=RECENT_ITERATIONS)
         self._judge = judge
         self._relevant: list[IterationRecord] = []

@@ -9,8 +9,9 @@ from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager, suppress
 from typing import TypeVar
 
-from gvm_api import env, wire
+from gvm_api import env
 from gvm_api.outages import Outage
+from gvm_api.progress import Progress
 from gvm_api.run_directory import RunDirectory
 from gvm_api.spec import GVMTrainingJob
 from gvm_api.status import LearnerCondition
@@ -30,7 +31,7 @@ class Startup:
 
     def __init__(self, job: GVMTrainingJob, learner_id: str = "") -> None:
         self._job, self._has_reported = job, False
-        self.progress = wire.Progress(
+        self.progress = Progress(
             phase="Starting", learner_id=learner_id, max_iterations=job.spec.algorithm.max_iterations
         )
 

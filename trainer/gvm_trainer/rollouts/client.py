@@ -10,7 +10,7 @@ from typing import Self
 
 import httpx
 
-from gvm_api.wire import Waiting
+from gvm_api.progress import Waiting
 from gvm_trainer.process.readiness import wait_for
 from gvm_trainer.rollouts import samples_api
 from gvm_trainer.rollouts.call import Route

@@ -8,7 +8,7 @@ from contextlib import AbstractAsyncContextManager, suppress
 
 import httpx
 
-from gvm_api.wire import Waiting
+from gvm_api.progress import Waiting
 from gvm_trainer.rollouts import samples_api
 from gvm_trainer.rollouts.cache_room import CacheRoom
 from gvm_trainer.rollouts.messages import Completion, NotDrawn, UnusableAnswerError

@@ -14,9 +14,9 @@ import pytest
 from local_runs import ALLOCATOR, ATTEMPT, FOREVER, job_of, log, manifest, run_of
 
 from gvm_api.load import InvalidJobError, validate_job
+from gvm_api.progress import Progress, Waiting
 from gvm_api.status import JobProgress, JobStatus, MeanReward
 from gvm_api.tokens import read_token
-from gvm_api.wire import Progress, Waiting
 from gvm_cli.records import run_directory
 from gvm_cli.run.local import LocalRun, RunFailedError
 

@@ -14,6 +14,7 @@ from gvm_allocator.app import create_app
 from gvm_allocator.service.store import Store
 from gvm_api import wire
 from gvm_api.base import Contract
+from gvm_api.progress import Progress
 
 ALLOCATION = {
     "policy": "gvm",
@@ -77,7 +78,7 @@ BODIES: list[tuple[str, str, type[Contract], dict[str, Any]]] = [
     (
         "PUT",
         "/progress",
-        wire.Progress,
+        Progress,
         {
             "phase": "Running",
             "stage": "train",

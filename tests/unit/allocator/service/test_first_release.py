@@ -14,7 +14,7 @@ from earlier_releases import FIRST, unpack
 
 from gvm_allocator.app import create_app
 from gvm_allocator.service.store import Store
-from gvm_api.wire import Progress
+from gvm_api.progress import Progress
 
 
 def as_before(now: Any, before: Any) -> Any:

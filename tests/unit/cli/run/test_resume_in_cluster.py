@@ -10,7 +10,7 @@ from job_lives import start
 from typer.testing import CliRunner
 
 from gvm_api import env
-from gvm_api.wire import Progress
+from gvm_api.progress import Progress
 from gvm_cli.main import app
 from gvm_cli.run import resume_in_cluster
 

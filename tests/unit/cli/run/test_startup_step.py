@@ -1,6 +1,6 @@
 """A learner that has reported on its images is not yet sending weights."""
 
-from gvm_api.wire import Progress
+from gvm_api.progress import Progress
 from gvm_cli.run.startup import startup_step
 
 

@@ -16,7 +16,7 @@ from typing import Any
 
 import pytest
 
-from gvm_api.wire import Progress
+from gvm_api.progress import Progress
 from gvm_operator.clients.progress import ProgressReader
 
 

@@ -16,8 +16,8 @@ import pytest
 
 from gvm_api.figures.summary import UNCHANGED
 from gvm_api.load import validate_job
+from gvm_api.progress import Progress, Waiting
 from gvm_api.status import JobProgress, JobStatus, RoleStatus
-from gvm_api.wire import Progress, Waiting
 from gvm_operator.decision import conditions, events, job_status, reports
 from gvm_operator.decision.acceptance import Acceptance
 from gvm_operator.decision.actions import Delete, Refusal

@@ -11,7 +11,7 @@ from typing import Any
 
 import pytest
 
-from gvm_api.wire import Progress
+from gvm_api.progress import Progress
 from gvm_operator.decision.actions import describe
 
 QUEUE, PRIORITY = "kueue.x-k8s.io/queue-name", "kueue.x-k8s.io/priority-class"

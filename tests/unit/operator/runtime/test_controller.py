@@ -19,8 +19,8 @@ from typing import Any
 
 import pytest
 
+from gvm_api.progress import Progress
 from gvm_api.spec import KIND
-from gvm_api.wire import Progress
 from gvm_operator.children.network import Neighbours
 from gvm_operator.children.site import Images
 from gvm_operator.children.tokens import token

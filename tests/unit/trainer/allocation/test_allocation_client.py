@@ -17,7 +17,9 @@ from fastapi import FastAPI, Request, Response
 from gvm_allocator.app import create_app
 from gvm_allocator.service.store import Store
 from gvm_api import wire
+from gvm_api.progress import Progress
 from gvm_api.spec import AllocationSpec
+from gvm_api.status import Resumed, SftProgress
 from gvm_trainer.allocation.client import AllocatorClient, AllocatorError
 from gvm_trainer.process.termination import StorageError
 from gvm_trainer.samples import Group, Outcome, Prompt, Rollout, SequenceScore, Stage
@@ -225,7 +227,7 @@ def test_a_whole_iteration_with_the_real_allocator(real_app: FastAPI) -> None:
         known = await client.posterior(["b", "a", "never-seen"])
         assert list(known) == ["a"]
         assert (known["a"].accepted, known["a"].rejected, known["a"].num_visits) == (2.0, 2.0, 1)
-        await client.progress(wire.Progress(phase="Running", iteration=1, max_iterations=9))
+        await client.progress(Progress(phase="Running", iteration=1, max_iterations=9))
 
     with_client(real_app, iteration)
 
@@ -443,8 +445,8 @@ def test_keys_that_an_earlier_allocator_refuses_are_left_out_of_requests_and_jou
     client = AllocatorClient("http://a", job="j", token="t", timeout_seconds=1, transport=httpx.MockTransport(answer))
     for iteration in (1, 2):
         asyncio.run(client.rules(wire.RulesRequest.model_construct(iteration=iteration, costs=costs)))
-    for sft in (wire.SftProgress.model_construct(), None):
-        asyncio.run(client.progress(wire.Progress.model_construct(sft=sft, resumed=wire.Resumed(iteration=3))))
+    for sft in (SftProgress.model_construct(), None):
+        asyncio.run(client.progress(Progress.model_construct(sft=sft, resumed=Resumed(iteration=3))))
     assert len(accepted) == 4
     assert [entry.body for entry in client.journal] == accepted[:2]
     assert caplog.text.count("rebuild allocator.image") == 3

@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 from job_lives import WORKING, fail_gang, start
 
-from gvm_api.wire import Progress
+from gvm_api.progress import Progress
 
 
 def test_a_job_that_does_not_come_up_fails_at_its_startup_deadline_and_says_why(

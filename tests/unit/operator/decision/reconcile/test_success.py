@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 from job_lives import DONE, WORKING, start
 
-from gvm_api.wire import Progress, Waiting
+from gvm_api.progress import Progress, Waiting
 
 
 def test_a_run_goes_through_its_phases_to_success_and_frees_its_servers(cluster, operator, make_job) -> None:
