@@ -9,7 +9,7 @@ import os
 import time
 from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import AsyncExitStack
+from contextlib import AsyncExitStack, nullcontext
 from functools import partial
 from pathlib import Path
 
@@ -23,9 +23,11 @@ from gvm_allocator.app import create_app
 from gvm_allocator.service.store import Store
 from gvm_api import env
 from gvm_api.load import load_job
+from gvm_api.outages import Outage
 from gvm_api.spec import GVMTrainingJob, JobSpec
 from gvm_cli.run.ports import free_ports
 from gvm_trainer.allocation.client import AllocatorClient
+from gvm_trainer.checkpoints.conventions import find_conventions
 from gvm_trainer.engine.collective import open_collective
 from gvm_trainer.engine.engine import Engine
 from gvm_trainer.engine.gang import Gang
@@ -117,19 +119,23 @@ def run_around(
         port=0,
         learner_id="lab",
     )
-    tokenizer = load_tokenizer(job.spec.model)
-    training, held_out = load_prompts(job.spec, tokenizer)
+    outage = Outage("the mirror", deadline_seconds=job.spec.run_policy.outage_seconds)
+    conventions = find_conventions(job.spec, run_dir, partial(nullcontext, outage))
+    tokenizer = load_tokenizer(job.spec.model, conventions)
+    training, held_out = load_prompts(job.spec, tokenizer, adapts_rows=conventions.adapts_rows)
     with open_collective(gang, engine) as collective:
-        peers = partial(_in_this_process, sampler)
-        asyncio.run(lead(job, settings, collective, LearnerMetrics(job), tokenizer, training, held_out, peers))
+        peers = partial(_in_this_process, sampler, tokenizer)
+        metrics = LearnerMetrics(job)
+        asyncio.run(lead(job, settings, collective, metrics, tokenizer, training, held_out, conventions, peers))
 
 
 async def _in_this_process(
     sampler: Sampler,
+    tokenizer: PreTrainedTokenizerBase,
     stack: AsyncExitStack,
     job: GVMTrainingJob,
     settings: env.LearnerEnv,
-    tokenizer: PreTrainedTokenizerBase,
+    turn_end: int | None,
     wake: Wake,
 ) -> Peers:
     """The sampler in place of the servers, and the allocator's routes without a port."""
@@ -146,7 +152,7 @@ async def _in_this_process(
             concurrency=100_000 if is_here else spec.rollout.concurrency,  # waiting samples are drawn together
             timeout_seconds=spec.rollout.request_timeout_seconds,
             retries=0 if is_here else spec.rollout.request_retries,
-            stop_token_ids=spec.rollout.stop_token_ids,
+            stop_token_ids=(*spec.rollout.stop_token_ids, *(() if turn_end is None else (turn_end,))),
             stop_strings=spec.rollout.stop,
             before_use=wake,
             transport=httpx.ASGITransport(SamplerServer(sampler, worker, tokenizer).app) if is_here else None,

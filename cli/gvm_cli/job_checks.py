@@ -13,6 +13,7 @@ from gvm_api.cost import ModelSize
 from gvm_api.errors import SpecError, SpecWarning, as_error
 from gvm_api.job_file.training_warnings import training_warnings
 from gvm_api.load import InvalidJobError, one_line
+from gvm_api.run_conventions import CURRENT, RunConventions
 from gvm_api.spec import GVMTrainingJob, JobSpec
 from gvm_api.spec.teacher import TEACHER, blaming_the_teacher
 from gvm_cli.dry_run import dry_run
@@ -50,7 +51,7 @@ def check_job(
     calls_services: bool = False,
     trains: bool = True,
     recorded_prompts: str = "",
-    is_earlier_run: bool = False,
+    conventions: RunConventions = CURRENT,
 ) -> list[str]:
     """Check everything that the job names and this machine has, and return the warnings about it.
 
@@ -62,7 +63,7 @@ def check_job(
         calls_services: whether the dry run asks the rewards of type http.
         trains: false for an evaluation, which needs neither the teacher nor the user's loss and advantage.
         recorded_prompts: the checksum that the training prompts must have, if the job resumes a run.
-        is_earlier_run: whether it resumes or evaluates one that began before release 0.8.0.
+        conventions: those of the run that it resumes or evaluates.
 
     Raises:
         InvalidJobError: the job cannot start.
@@ -83,8 +84,8 @@ def check_job(
                 problems.append(SpecError.wrapping(error))
 
     make(
-        partial(_model, is_earlier_run=is_earlier_run),
-        *[partial(_teacher, is_earlier_run=is_earlier_run)] * trains,
+        partial(_model, conventions=conventions),
+        *[partial(_teacher, conventions=conventions)] * trains,
         _server_length,
         _chat_template,
         _data,
@@ -101,7 +102,7 @@ def check_job(
             calls_services=calls_services,
             trains=trains,
             recorded_prompts=recorded_prompts,
-            is_earlier_run=is_earlier_run,
+            conventions=conventions,
         )
         make(partial(_dry_run, request=request))
     elif _data not in failed:
@@ -135,7 +136,7 @@ def warn(warnings: Iterable[str]) -> None:
         typer.echo(f"gvm: warning: {printable(warning)}", err=True)
 
 
-def _model(job: GVMTrainingJob, *, runs_here: bool, is_earlier_run: bool) -> Iterator[str]:
+def _model(job: GVMTrainingJob, *, runs_here: bool, conventions: RunConventions) -> Iterator[str]:
     model = job.spec.model
     if not runs_here and (problem := ambiguous_model(job.spec)):
         yield str(problem)
@@ -143,7 +144,7 @@ def _model(job: GVMTrainingJob, *, runs_here: bool, is_earlier_run: bool) -> Ite
         yield cluster_only_warning("spec.model.path", model.path)
         return
     check_folder(model.path)
-    if not is_earlier_run:
+    if conventions.checks_starting_models:
         yield from _start(job, model.path, runs_here=runs_here)
     configuration = configuration_here(model)
     yield from server_differences(job.spec, configuration or {}, without_adapter(model).path)
@@ -172,7 +173,7 @@ def _start(job: GVMTrainingJob, path: str, *, runs_here: bool, is_teacher: bool 
         return [SpecWarning(error.field, f"{error.reason} (only a run from before 0.8.0 can continue)", error.fix)]
 
 
-def _teacher(job: GVMTrainingJob, *, runs_here: bool, is_earlier_run: bool) -> Iterator[str]:
+def _teacher(job: GVMTrainingJob, *, runs_here: bool, conventions: RunConventions) -> Iterator[str]:
     if (model := job.spec.teacher_model) is None:
         return
     if not runs_here and not is_hub_id(model.path) and not Path(model.path).exists():
@@ -180,9 +181,9 @@ def _teacher(job: GVMTrainingJob, *, runs_here: bool, is_earlier_run: bool) -> I
         return
     with blaming_the_teacher():
         check_folder(model.path)
-        warnings = [] if is_earlier_run else _start(job, model.path, runs_here=runs_here, is_teacher=True)
-        for warning in map(as_error, warnings):
-            yield SpecWarning(f"{TEACHER}.path", warning.reason, warning.fix)
+        if conventions.checks_starting_models:
+            for warning in map(as_error, _start(job, model.path, runs_here=runs_here, is_teacher=True)):
+                yield SpecWarning(f"{TEACHER}.path", warning.reason, warning.fix)
         if (configuration := configuration_here(model)) is not None:
             check_teacher_config(job.spec, configuration)
         if not is_hub_id(model.path):

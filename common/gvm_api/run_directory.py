@@ -4,7 +4,6 @@ docs/run-directory.md describes the formats. What the files mean is left to thos
 """
 
 import contextlib
-import json
 import os
 import re
 from collections.abc import Iterator
@@ -133,13 +132,6 @@ class RunDirectory:
         if newest == 0:
             return "resume after the last saved step of SFT"
         return "start from the beginning" if newest is None else f"resume after iteration {newest}"
-
-    def adapts_rows(self) -> bool:
-        """Whether rows are adapted to the chat template. Runs that began up to release 0.4.0 keep their prompts."""
-        for checkpoint in reversed(self.find_checkpoints().values()):
-            with contextlib.suppress(OSError, ValueError, AttributeError):  # damage is reported when it is loaded
-                return bool(json.loads((checkpoint / "loop.json").read_bytes()).get("adaptsRows"))
-        return True
 
     def read_metrics(self, *, needs_newline: bool = False) -> Metrics:
         """The records so far, or none without a file. With `needs_newline`, a last line without one is left out."""

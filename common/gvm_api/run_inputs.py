@@ -1,6 +1,7 @@
 """What a run records about the content of its inputs, so that later commands need not derive it again."""
 
 import hashlib
+import json
 from collections.abc import Mapping
 from contextlib import suppress
 from pathlib import Path
@@ -9,6 +10,7 @@ from typing import Any, ClassVar, Self
 from pydantic import Field, ValidationError
 
 from gvm_api.base import UNSET, Contract
+from gvm_api.run_conventions import CURRENT, RunConventions
 from gvm_api.run_directory import RunDirectory, replace_file
 from gvm_api.spec.job import POLICY_PATH, TEACHER_PATH
 
@@ -43,30 +45,61 @@ class ModelOrigin(_File):
     sft: str | None = UNSET
     """`RunInputs.sft` of the run."""
     is_earlier_run: bool = True
-    """Whether the run began before release 0.8.0, and so keeps its tokens and its reading of a starting adapter."""
+    """What release 0.8.0 records and reads instead of `conventions`: whether the run began before that release."""
+    conventions: RunConventions | None = UNSET
+    """None before release 0.9.0."""
 
 
-def is_from_earlier_run(model: Path) -> bool:
-    """`ModelOrigin.is_earlier_run` of a model that a run has written."""
+def conventions_of_checkpoint(loop_state: bytes, origin: bytes | None) -> RunConventions:
+    """The conventions that a checkpoint shows, given its loop.json and the `ModelOrigin` of its model, if it has one.
+
+    Raises:
+        ValueError: one of the files is damaged.
+    """
+    model = None if origin is None else ModelOrigin.model_validate_json(origin, extra="ignore")
+    if model is not None and model.conventions is not None:
+        return model.conventions
+    if not isinstance(state := json.loads(loop_state), dict):
+        raise ValueError("loop.json contains no object")
+    has_new_model = model is not None and not model.is_earlier_run
+    # Release 0.8.0 could replace a restored run's tokenizer by an equal one, but kept its accounting and reward texts.
+    line = state.get("metricsLine", {})
+    has_new_records = line.get("iteration") == 0 or line.get("accounting") is not None
+    return RunConventions(
+        adapts_rows=bool(state.get("adaptsRows")),
+        follows_tokenizer_file=has_new_model,
+        checks_starting_models=has_new_model,
+        frames_reward_texts=has_new_records,
+        counts_shared_prefixes=has_new_records,
+    )
+
+
+def conventions_of_run(run: RunDirectory) -> RunConventions | None:
+    """The conventions of the newest checkpoint that has readable ones. None if there is no such checkpoint."""
+    for checkpoint in reversed(run.find_checkpoints().values()):
+        origin = checkpoint / "model" / ModelOrigin.FILE
+        with suppress(OSError, ValueError):  # the checkpoint's checksums show the damage
+            loop_state = (checkpoint / "loop.json").read_bytes()
+            return conventions_of_checkpoint(loop_state, origin.read_bytes() if origin.exists() else None)
+    return None
+
+
+def conventions_of_result(model: Path) -> RunConventions:
+    """The conventions with which a run's model is evaluated and exported: it keeps its tokens and its adapter."""
     with suppress(OSError, ValueError):  # the checkpoint's checksums show the damage
-        return (origin := ModelOrigin.read(model)) is None or origin.is_earlier_run
-    return True
+        if (origin := ModelOrigin.read(model)) is not None and not origin.is_earlier_run:
+            return CURRENT
+    return CURRENT.model_copy(update={"follows_tokenizer_file": False, "checks_starting_models": False})
 
 
-def is_earlier_result(path: str) -> bool:
-    """Whether any model is known to come from a run that began before release 0.8.0. It is evaluated as in that run."""
+def conventions_of_model(path: str) -> RunConventions:
+    """`conventions_of_result` for a model that is known to come from a run, and otherwise the current ones."""
     model = Path(path)
     is_result = (model / ModelOrigin.FILE).is_file() or any(
         folder.name == "checkpoints" and RunDirectory(folder.parent).job.is_file()
         for folder in model.absolute().parents[:2]
     )
-    return is_result and is_from_earlier_run(model)
-
-
-def resumes_earlier_run(run: RunDirectory) -> bool:
-    """Whether the directory has checkpoints of a run that began before release 0.8.0."""
-    checkpoints = run.find_checkpoints().values()
-    return bool(checkpoints) and all(is_from_earlier_run(checkpoint / "model") for checkpoint in checkpoints)
+    return conventions_of_result(model) if is_result else CURRENT
 
 
 class PromptFrame(Contract):

@@ -17,8 +17,9 @@ from gvm_api.figures.best import best_of
 from gvm_api.figures.summary import UNMOVED
 from gvm_api.figures.variance import RECENT_ITERATIONS
 from gvm_api.iteration import IterationRecord
+from gvm_api.run_conventions import RunConventions
 from gvm_api.run_directory import RunDirectory
-from gvm_api.run_inputs import ModelOrigin, RunInputs, is_from_earlier_run
+from gvm_api.run_inputs import ModelOrigin, RunInputs
 from gvm_api.run_models import RunModels
 from gvm_api.spec import GVMTrainingJob, JobSpec
 from gvm_api.status import LearnerCondition
@@ -37,10 +38,9 @@ from gvm_trainer.disk.checksums import Sums
 from gvm_trainer.engine.collective import Collective
 from gvm_trainer.process import stopping
 from gvm_trainer.process.termination import InvalidInputError, as_invalid_input, leave_stop_message
-from gvm_trainer.prompts.earlier_tokens import has_earlier_tokens
 from gvm_trainer.prompts.mixture import prompt_order
 from gvm_trainer.prompts.prompt_set import PromptSet, other_prompts
-from gvm_trainer.prompts.tokenizer import end_of_turn, load_tokenizer
+from gvm_trainer.prompts.tokenizer import end_of_turn
 from gvm_trainer.records.inputs import training_fingerprints, write_inputs
 from gvm_trainer.records.reporter import Reporter
 from gvm_trainer.records.run_directory import Records, job_to_run
@@ -106,6 +106,7 @@ class Checkpointer:
     tokenizer: PreTrainedTokenizerBase
     training: PromptSet
     inputs: RunInputs
+    conventions: RunConventions
     mirror: Uploader | None
     parts: Sequence[Part]
     """All that the run has learned, besides the policy and the allocator's estimates."""
@@ -195,7 +196,6 @@ class Checkpointer:
             former_best_iteration=state.former_best_iteration,
             prompt_order=dict(state.order.state()),
             data_checksum=self.training.checksum,
-            adapts_rows=self.training.adapts_rows,
             metrics_line=line,
             allocator=allocator,
             ahead=state.ahead,
@@ -292,10 +292,6 @@ class Checkpointer:
     async def _load(self, checkpoint: Path) -> LoopState:
         """Read all of a checkpoint, and write nothing."""
         saved = await asyncio.to_thread(self.checkpoints.load, checkpoint)
-        has_other_rows = self.training.is_adaptable and saved.adapts_rows != self.training.adapts_rows
-        if has_other_rows or (self.mirror is not None and await asyncio.to_thread(self._has_other_tokens, checkpoint)):
-            # It was restored from a mirror after the prompts were loaded. The next attempt finds it in time.
-            raise RuntimeError("the run began with another release; the learner restarts with the prompts that it had")
         # Release 0.1.0 recorded no checksum.
         is_shorter = saved.prompt_order["num_prompts"] > len(self.training.prompts)
         if is_shorter or not self.training.continues(saved.data_checksum, is_earlier_release=saved.format < 2):
@@ -305,12 +301,6 @@ class Checkpointer:
         for part in self.parts:
             await asyncio.to_thread(part.load, checkpoint)
         return saved
-
-    def _has_other_tokens(self, checkpoint: Path) -> bool:
-        if (is_earlier_run := is_from_earlier_run(checkpoint / "model")) == has_earlier_tokens(self.tokenizer):
-            return False
-        both = self.tokenizer, load_tokenizer(self.spec.model, is_earlier_run=is_earlier_run)
-        return len({(type(tokenizer), end_of_turn(tokenizer, self.spec.dataset)) for tokenizer in both}) > 1
 
     def _rewind_records(self, saved: LoopState) -> None:
         self.records.rewind_to(saved.metrics_line)
@@ -336,9 +326,10 @@ class Checkpointer:
             base_weights=self.inputs.model.weights,
             training=self.inputs.training,
             sft=self.inputs.sft,
-            is_earlier_run=has_earlier_tokens(self.tokenizer),
+            is_earlier_run=not self.conventions.follows_tokenizer_file,
+            conventions=self.conventions,
         )
         origin.write(directory)
         self.tokenizer.save_pretrained(directory)
-        model_files.complete(directory, turn_end=end_of_turn(self.tokenizer, self.spec.dataset))
+        model_files.complete(directory, turn_end=end_of_turn(self.tokenizer, self.spec.dataset, self.conventions))
         model_files.set_processor(directory, self.spec.model.processor_kwargs or {})

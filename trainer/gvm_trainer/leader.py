@@ -14,6 +14,7 @@ from gvm_api import env
 from gvm_api.continuation import check_continuation
 from gvm_api.cost import Prices, Sharing, prices_of
 from gvm_api.figures.health.judgement import findings
+from gvm_api.run_conventions import RunConventions
 from gvm_api.run_directory import RunDirectory
 from gvm_api.spec import GVMTrainingJob, JobSpec
 from gvm_api.status import LearnerCondition
@@ -69,17 +70,16 @@ class Peers:
 Wake = Callable[[], Awaitable[None]] | None
 """Wakes the servers, if they share their GPUs with the learner."""
 
-Connect = Callable[[AsyncExitStack, GVMTrainingJob, env.LearnerEnv, PreTrainedTokenizerBase, Wake], Awaitable[Peers]]
-"""Connects to the services for as long as the stack is open."""
+Connect = Callable[[AsyncExitStack, GVMTrainingJob, env.LearnerEnv, int | None, Wake], Awaitable[Peers]]
+"""Connects to the services for as long as the stack is open. The number is the result of `end_of_turn`."""
 
 
 async def connect_to_peers(
-    stack: AsyncExitStack, job: GVMTrainingJob, settings: env.LearnerEnv, tokenizer: PreTrainedTokenizerBase, wake: Wake
+    stack: AsyncExitStack, job: GVMTrainingJob, settings: env.LearnerEnv, turn_end: int | None, wake: Wake
 ) -> Peers:
     """Connect to the servers and the allocator at the addresses in the environment."""
     spec = job.spec
     sync = weight_sync(spec.weight_sync, settings)
-    turn_end = end_of_turn(tokenizer, spec.dataset)
     stack.callback(sync.close)
     client = await stack.enter_async_context(
         RolloutClient(
@@ -115,6 +115,7 @@ async def lead(
     tokenizer: PreTrainedTokenizerBase,
     training: PromptSet,
     held_out: dict[str, PromptSet],
+    conventions: RunConventions,
     connect: Connect = connect_to_peers,
 ) -> None:
     """Rank 0: connect to the servers and the allocator, and run the loop."""
@@ -128,7 +129,7 @@ async def lead(
         turns = Turns(collective, settings.rollout_urls, timeout_seconds=spec.weight_sync.timeout_seconds)
         collective, wake = with_gpu_turns(collective, turns), turns.servers
     async with AsyncExitStack() as stack:
-        peers = await connect(stack, job, settings, tokenizer, wake)
+        peers = await connect(stack, job, settings, end_of_turn(tokenizer, spec.dataset, conventions), wake)
         async with startup.reporting(peers.allocator):
             with as_invalid_input():
                 outage = startup.outage(hub.HUB, has_worked=checkpoints.latest() is not None)
@@ -164,7 +165,7 @@ async def lead(
         )
         measures.set_initial_values(parity_tolerance=parity.tolerance, num_dropped=training.num_dropped)
         measures.follow_queues(rollout=lambda: client.num_waiting, verifier=lambda: reward.num_waiting)
-        prices = await _prices(spec, collective, checkpoints)
+        prices = _prices(spec, collective, conventions)
         reporter = Reporter(
             max_iterations=spec.algorithm.max_iterations,
             learner_id=settings.learner_id,
@@ -181,8 +182,9 @@ async def lead(
         )
         if warning:
             reporter.warn(warning)
-        # Only a run that began before release 0.8.0 has the earlier accounting.
-        text = ResponseText(tokenizer, spec.reward, spec.rollout.stop, keeps_earlier_texts=prices.sharing is None)
+        text = ResponseText(
+            tokenizer, spec.reward, spec.rollout.stop, keeps_earlier_texts=not conventions.frames_reward_texts
+        )
         with as_invalid_input():
             async with startup.reporting(allocator):
                 environment, environment_checksum = await when_available(
@@ -255,6 +257,7 @@ async def lead(
                 run_dir=settings.run_dir,
                 checkpoints=checkpoints,
                 inputs=inputs,
+                conventions=conventions,
                 mirror=mirror,
                 records=records,
                 reporter=reporter,
@@ -291,14 +294,12 @@ def _services(spec: JobSpec, settings: env.LearnerEnv, troubles: dict[LearnerCon
     return Services(settings.run_dir, deadline_seconds=spec.run_policy.outage_seconds, troubles=troubles)
 
 
-async def _prices(spec: JobSpec, collective: Collective, checkpoints: Checkpoints) -> Prices:
+def _prices(spec: JobSpec, collective: Collective, conventions: RunConventions) -> Prices:
     """The job's prices. A resumed run keeps its accounting, on which its totals and its decisions rest."""
     config = collective.engine.policy.model.config.to_dict()
     prices = prices_of(spec, config)
-    if (checkpoint := checkpoints.latest()) is not None:
-        line = (await asyncio.to_thread(checkpoints.load, checkpoint)).metrics_line
-        if line.iteration and line.accounting is None:
-            return prices
+    if not conventions.counts_shared_prefixes:
+        return prices
     return replace(prices, sharing=Sharing.of(spec, config, in_training=collective.engine.shares_prefixes))
 
 

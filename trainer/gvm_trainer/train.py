@@ -4,7 +4,8 @@ import asyncio
 import gc
 import logging
 import os
-from contextlib import nullcontext, suppress
+from collections.abc import Iterator
+from contextlib import contextmanager, nullcontext, suppress
 from datetime import timedelta
 from functools import partial
 
@@ -12,10 +13,8 @@ import torch.distributed as dist
 from transformers import PreTrainedTokenizerBase
 
 from gvm_api import env
-from gvm_api.errors import SpecError
 from gvm_api.outages import Outage
-from gvm_api.run_directory import RunDirectory
-from gvm_api.run_inputs import is_earlier_result, resumes_earlier_run
+from gvm_api.run_conventions import RunConventions
 from gvm_api.spec import GVMTrainingJob, JobSpec
 from gvm_api.spec.teacher import blaming_the_teacher
 from gvm_api.trial import TRIAL
@@ -23,8 +22,9 @@ from gvm_host import hub
 from gvm_host.model_source import locate
 from gvm_host.starting_model import check_start
 from gvm_host.user_code import with_code
+from gvm_trainer.checkpoints.conventions import find_conventions
 from gvm_trainer.checkpoints.mirror.bucket import connect
-from gvm_trainer.checkpoints.mirror.restoring import holds_earlier_run
+from gvm_trainer.checkpoints.mirror.layout import OWNER
 from gvm_trainer.checkpoints.shared_volume import check_shared
 from gvm_trainer.engine.collective import open_collective
 from gvm_trainer.engine.gang import Gang
@@ -41,7 +41,7 @@ from gvm_trainer.records import prometheus
 from gvm_trainer.records.prometheus import LearnerMetrics
 from gvm_trainer.records.run_directory import job_to_run
 from gvm_trainer.records.server_metrics import add_server_metrics
-from gvm_trainer.records.startup import load_with_progress
+from gvm_trainer.records.startup import load_with_progress, reported_startup
 from gvm_trainer.weight_sync.colocation import put_to_sleep
 
 logger = logging.getLogger(__name__)
@@ -68,7 +68,9 @@ def _run() -> None:
         job = with_code(job)
         if job.spec.storage.mirror:  # takes its credentials away before a model's own code runs
             connect(job.spec.storage.mirror)
-        is_earlier_run = check_unless_earlier_run(job.spec, RunDirectory(settings.run_dir))
+        conventions = find_conventions(job.spec, settings.run_dir, partial(_mirror_outage, job, settings))
+        if conventions.checks_starting_models:
+            _check_starting_models(job.spec)
         check_model(job.spec, folder=locate(job.spec.model).weights)
     gang = Gang(collective_timeout_seconds=job.spec.learner.collective_timeout_seconds)
     stopping_ranks = dist.new_group(backend="gloo", timeout=_ALL_STOPPING)
@@ -81,9 +83,9 @@ def _run() -> None:
     if job.spec.learner.replicas > 1:
         _log_bandwidth(gang)
     with as_invalid_input():
-        tokenizer = load_tokenizer(job.spec.model, is_earlier_run=is_earlier_run)
-        training, held_out = _load_prompts(job, tokenizer, settings) if gang.is_leader else (None, {})
-        for warning in check_auxiliary_models(job.spec, tokenizer) if gang.is_leader else ():
+        tokenizer = load_tokenizer(job.spec.model, conventions)
+        training, held_out = _load_prompts(job, tokenizer, settings, conventions) if gang.is_leader else (None, {})
+        for warning in check_auxiliary_models(job.spec, tokenizer, conventions) if gang.is_leader else ():
             logger.warning("%s", warning)
         gang.wait_for_startup()
         engine = build_engine(job.spec, gang)
@@ -99,7 +101,7 @@ def _run() -> None:
             gang.follow(engine)
     else:
         with open_collective(gang, engine) as collective, suppress(stopping.StoppedError):
-            asyncio.run(lead(job, settings, collective, measures, tokenizer, training, held_out))
+            asyncio.run(lead(job, settings, collective, measures, tokenizer, training, held_out, conventions))
         gang.dismiss()
     if stopping.is_requested():
         stopping.end_process()
@@ -108,18 +110,10 @@ def _run() -> None:
         stop_serving()
 
 
-def check_unless_earlier_run(spec: JobSpec, run: RunDirectory) -> bool:
-    """Check the starting models, or return True for a run that began before release 0.8.0, which keeps its own."""
-    if resumes_earlier_run(run) or (os.environ.get(TRIAL) == "eval" and is_earlier_result(spec.model.path)):
-        return True
-    try:
-        _check_starting_models(spec)
-    except SpecError:
-        outage = Outage("the mirror", deadline_seconds=spec.run_policy.outage_seconds)
-        if spec.storage.mirror and asyncio.run(holds_earlier_run(connect(spec.storage.mirror), outage)):
-            return True
-        raise
-    return False
+@contextmanager
+def _mirror_outage(job: GVMTrainingJob, settings: env.LearnerEnv) -> Iterator[Outage]:
+    with reported_startup(job, settings) as startup:
+        yield startup.outage("the mirror", has_worked=(settings.run_dir / OWNER).exists(), condition="Mirrored")
 
 
 def _check_starting_models(spec: JobSpec) -> None:
@@ -140,10 +134,10 @@ def _without_teacher(job: GVMTrainingJob) -> GVMTrainingJob:
 
 
 def _load_prompts(
-    job: GVMTrainingJob, tokenizer: PreTrainedTokenizerBase, settings: env.LearnerEnv
+    job: GVMTrainingJob, tokenizer: PreTrainedTokenizerBase, settings: env.LearnerEnv, conventions: RunConventions
 ) -> tuple[PromptSet, dict[str, PromptSet]]:
     """Load the training and held-out prompts, waiting out any outage of the hub."""
-    load = partial(load_prompts, job.spec, tokenizer, adapts_rows=RunDirectory(settings.run_dir).adapts_rows())
+    load = partial(load_prompts, job.spec, tokenizer, adapts_rows=conventions.adapts_rows)
     return load_with_progress(job, settings, partial(hub.patiently, load))
 
 

@@ -10,8 +10,9 @@ from gvm_api.figures.early_stop import recorded_stop_message
 from gvm_api.figures.summary import unchanged_message
 from gvm_api.job_file.recorded import is_of_first_release
 from gvm_api.load import InvalidJobError
+from gvm_api.run_conventions import CURRENT
 from gvm_api.run_directory import RunDirectory
-from gvm_api.run_inputs import resumes_earlier_run
+from gvm_api.run_inputs import conventions_of_run
 from gvm_api.spec import GVMTrainingJob
 from gvm_api.spec.mirror import MirrorSpec
 from gvm_cli.job_argument import JobFile, Overrides, read_here
@@ -96,8 +97,9 @@ def run_job(
     if not chosen.resumes:
         refuse_unknown_keys(job)
     files = RunDirectory(chosen.path)
+    conventions = conventions_of_run(files) or CURRENT
     # A dry run would judge a run of an earlier release by prompts that it does not get.
-    keeps_prompts = chosen.resumes and not files.adapts_rows()
+    keeps_prompts = chosen.resumes and not conventions.adapts_rows
     checked = without_known_rates(job) if files.find_checkpoints() else job
     with exit_on_problems():
         prompts = recorded_prompts(job, files)
@@ -106,7 +108,7 @@ def run_job(
         runs_here=True,
         static=static or keeps_prompts,
         recorded_prompts=prompts,
-        is_earlier_run=resumes_earlier_run(files),
+        conventions=conventions,
     )
     exit_unless_installed(job.spec, has_gpus=bool(visible_gpus()))
     if not chosen.resumes:

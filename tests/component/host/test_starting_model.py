@@ -13,6 +13,7 @@ from safetensors.torch import load_file, save_file
 from transformers import AutoModelForCausalLM
 
 from gvm_api.load import InvalidJobError
+from gvm_api.run_conventions import CURRENT, RunConventions
 from gvm_api.spec import GVMTrainingJob, JobSpec, LoraSpec, ModelSpec
 from gvm_cli.job_checks import check_job
 from gvm_host import adapter_fields
@@ -36,7 +37,7 @@ def edit(file: Path, **settings: object) -> None:
     file.write_text(json.dumps(json.loads(file.read_text()) | settings))
 
 
-def validate(folder: Path, *, is_earlier_run: bool = False, **rollout: object) -> str:
+def validate(folder: Path, *, conventions: RunConventions = CURRENT, **rollout: object) -> str:
     """The warnings of validate's checks of a model, or "refused: " and its problems."""
     spec = {"model": {"path": str(folder)}, "dataset": {"path": "org/data", "maxPromptTokens": 32}}
     spec["rollout"] = {"maxResponseTokens": 32, **rollout}
@@ -44,11 +45,12 @@ def validate(folder: Path, *, is_earlier_run: bool = False, **rollout: object) -
         {"apiVersion": "gvm.rlhflow.dev/v1alpha1", "kind": "GVMTrainingJob", "metadata": {"name": "a"}, "spec": spec}
     )
     try:
-        warnings = check_job(job, runs_here=False, static=True, is_earlier_run=is_earlier_run)
+        warnings = check_job(job, runs_here=False, static=True, conventions=conventions)
     except InvalidJobError as error:
         return f"refused: {error}"
     found = []
-    try_weights(Request(spec=job.spec, runs_here=is_earlier_run, has_code=True, calls_services=False), found.append)
+    resumes = conventions != CURRENT
+    try_weights(Request(spec=job.spec, runs_here=resumes, has_code=True, calls_services=False), found.append)
     said = ["refused: " * (each.kind == "problem") + each.text for each in found if each.kind != "step"]
     return " ".join(said + [text for text in warnings if text.startswith(("spec.model", "spec.rollout.engineArgs"))])
 
@@ -144,7 +146,7 @@ def test_the_advice_for_pissa_gives_the_trained_model_and_an_earlier_run_goes_on
     assert "AutoPeftModelForCausalLM.from_pretrained(PATH).merge_and_unload()" in validate(tmp_path)
     merged = AutoPeftModelForCausalLM.from_pretrained(tmp_path, dtype=torch.float32).merge_and_unload()
     torch.testing.assert_close(merged(IDS).logits, trained(IDS).logits, atol=1e-3, rtol=1e-3)
-    assert validate(tmp_path, is_earlier_run=True) == ""
+    assert validate(tmp_path, conventions=RunConventions()) == ""
 
 
 def test_an_unknown_field_is_ignored_with_a_warning_as_in_peft(tmp_path: Path, plain: Path) -> None:

@@ -5,12 +5,10 @@ import random
 from pathlib import Path
 
 import pytest
-from earlier_releases import NEWEST, unpack
 from tokenizers import Tokenizer, decoders, models, normalizers, pre_tokenizers, processors
 from transformers import AutoTokenizer
 
-from gvm_api.run_directory import RunDirectory
-from gvm_api.run_inputs import ModelOrigin, resumes_earlier_run
+from gvm_api.run_conventions import RunConventions
 from gvm_api.spec import ModelSpec
 from gvm_trainer.checkpoints import model_files
 from gvm_trainer.prompts.tokenizer import load_tokenizer
@@ -130,15 +128,5 @@ def test_the_configuration_adds_tokens_but_does_not_change_the_files(tmp_path: P
 
 def test_a_run_of_an_earlier_release_keeps_the_tokens_of_the_class(tmp_path: Path) -> None:
     model = write(tmp_path, FILES["digits"](), "llama", "GPT2Tokenizer")
-    earlier = load_tokenizer(model, is_earlier_run=True)(TEXTS).input_ids
+    earlier = load_tokenizer(model, RunConventions())(TEXTS).input_ids
     assert earlier == AutoTokenizer.from_pretrained(tmp_path)(TEXTS).input_ids != load_tokenizer(model)(TEXTS).input_ids
-
-
-@pytest.mark.parametrize("release", ["0.5.0", "0.7.0"])
-def test_checkpoints_show_whether_a_run_is_of_an_earlier_release(tmp_path: Path, release: str) -> None:
-    assert not resumes_earlier_run(RunDirectory(tmp_path))
-    run = RunDirectory(unpack(NEWEST.with_name(f"{release}.tar.gz"), tmp_path) / "run")
-    assert resumes_earlier_run(run)
-    for checkpoint in run.find_checkpoints().values():
-        ModelOrigin(iteration=4, base_weights="", training="", is_earlier_run=False).write(checkpoint / "model")
-    assert not resumes_earlier_run(run)

@@ -1,7 +1,8 @@
-"""A run that began before release 0.8.0 resumes and is evaluated, even if a new run could not use its adapter."""
+"""A run keeps the conventions of the release with which it began, on its volume, in a mirror and in its models."""
 
 import json
 import shutil
+from contextlib import nullcontext
 from pathlib import Path
 
 import pytest
@@ -9,14 +10,23 @@ from current_models import write_adapter
 from earlier_releases import NEWEST, ROOT, unpack
 from transformers import AutoModelForCausalLM
 
+from gvm_api.outages import Outage
+from gvm_api.run_conventions import CURRENT, RunConventions
 from gvm_api.run_directory import RunDirectory
 from gvm_api.run_inputs import ModelOrigin
 from gvm_api.spec import GVMTrainingJob
 from gvm_api.trial import TRIAL
 from gvm_cli.job_checks import check_job
-from gvm_trainer.train import check_unless_earlier_run
+from gvm_trainer.checkpoints.conventions import find_conventions
 
-NEW_ORIGIN = ModelOrigin(iteration=4, base_weights="", training="", is_earlier_run=False)
+UP_TO_0_8_0 = [
+    "adaptsRows",
+    "followsTokenizerFile",
+    "checksStartingModels",
+    "framesRewardTexts",
+    "countsSharedPrefixes",
+]
+NEW_ORIGIN = ModelOrigin(iteration=4, base_weights="", training="", is_earlier_run=False, conventions=CURRENT)
 
 
 @pytest.fixture
@@ -40,32 +50,46 @@ def job_of(model: Path, **storage: object) -> GVMTrainingJob:
     )
 
 
-def assert_refused(job: GVMTrainingJob, run_dir: Path) -> None:
-    with pytest.raises(ValueError, match="lora_alpha: 0"):
-        check_unless_earlier_run(job.spec, RunDirectory(run_dir))
+def conventions(job: GVMTrainingJob, run_dir: Path) -> RunConventions:
+    return find_conventions(job.spec, run_dir, lambda: nullcontext(Outage("the mirror", deadline_seconds=1)))
+
+
+@pytest.mark.parametrize(
+    ("release", "expected"),
+    [
+        ("0.4.0", RunConventions()),
+        ("0.5.0", RunConventions(adapts_rows=True)),
+        ("0.7.0", RunConventions(adapts_rows=True)),
+        ("0.8.0", RunConventions(**dict.fromkeys(UP_TO_0_8_0, True))),
+    ],
+)
+def test_the_checkpoints_of_each_release_show_its_conventions(tmp_path: Path, release, expected) -> None:
+    run_dir = unpack(NEWEST.with_name(f"{release}.tar.gz"), tmp_path) / "run"
+    assert conventions(job_of(tmp_path), run_dir) == expected
+    assert conventions(job_of(tmp_path), tmp_path / "empty") == CURRENT
 
 
 def test_the_mirror_decides_on_an_empty_volume(tmp_path: Path, adapter: Path, earlier: RunDirectory) -> None:
     job = job_of(adapter, mirror={"url": (mirror := tmp_path / "mirror").as_uri()})
     assert any("lora_alpha: 0" in warning for warning in check_job(job, runs_here=True, static=True))
-    assert_refused(job, tmp_path)
+    assert conventions(job, tmp_path) == CURRENT
 
     shutil.copytree(earlier.path, mirror, dirs_exist_ok=True)
-    assert check_unless_earlier_run(job.spec, RunDirectory(tmp_path))
+    assert not conventions(job, tmp_path).checks_starting_models
 
     for checkpoint in RunDirectory(mirror).find_checkpoints().values():
         NEW_ORIGIN.write(checkpoint / "model")
-    assert_refused(job, tmp_path)
+    assert conventions(job, tmp_path) == CURRENT
 
 
 def test_its_checkpoints_can_be_evaluated(tmp_path: Path, adapter: Path, earlier: RunDirectory, monkeypatch) -> None:
     model = max(earlier.find_checkpoints().values()) / "model"
     (model / "model.safetensors").unlink(missing_ok=True)
     job = job_of(shutil.copytree(adapter, model, dirs_exist_ok=True))
-    assert_refused(job, tmp_path)
+    assert conventions(job, tmp_path) == CURRENT
 
     monkeypatch.setenv(TRIAL, "eval")
-    assert check_unless_earlier_run(job.spec, RunDirectory(tmp_path))
-    assert_refused(job_of(adapter), tmp_path)
+    assert not conventions(job, tmp_path).checks_starting_models
+    assert conventions(job_of(adapter), tmp_path) == CURRENT
     NEW_ORIGIN.write(model)
-    assert_refused(job, tmp_path)
+    assert conventions(job, tmp_path) == CURRENT

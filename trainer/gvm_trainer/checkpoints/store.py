@@ -31,7 +31,7 @@ from gvm_trainer.process.termination import InvalidInputError, StorageError
 
 logger = logging.getLogger(__name__)
 
-FORMAT = 7
+FORMAT = 8
 """Version of a checkpoint's files, kept in loop.json. Raise it with every change to them, and let the functions that
 load them accept the older ones too."""
 
@@ -56,8 +56,8 @@ class LoopState(Contract):
     prompt_order: dict[str, Any]
     data_checksum: str = ""
     """`PromptSet.checksum` of the training prompts, which `prompt_order` and the allocator refer to."""
-    adapts_rows: bool = False
-    """See `PromptRenderer`. False for a run that began with release 0.4.0 or earlier."""
+    adapts_rows: bool = Field(default=False, exclude=True)
+    """Only in formats up to 7. `ModelOrigin.conventions` has it since."""
     metrics_line: IterationRecord
     """The iteration's record, because a crash can happen between writing the checkpoint and metrics.jsonl."""
     allocator: Snapshot

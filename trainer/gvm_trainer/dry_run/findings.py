@@ -6,6 +6,7 @@ from pydantic import BaseModel
 
 from gvm_api.errors import as_error
 from gvm_api.grace_period import GRACE_KEY
+from gvm_api.run_conventions import CURRENT, RunConventions
 from gvm_api.spec import JobSpec
 from gvm_trainer.workers.text import UserCodeError
 
@@ -23,8 +24,8 @@ class Request(BaseModel, frozen=True):
     """False for an evaluation."""
     recorded_prompts: str = ""
     """The checksum that the training prompts must have, if the job resumes a run."""
-    is_earlier_run: bool = False
-    """See `ModelOrigin.is_earlier_run`."""
+    conventions: RunConventions = CURRENT
+    """Those of the run that the job resumes or evaluates."""
 
 
 class Finding(NamedTuple):

@@ -63,9 +63,10 @@ def _load(model: ModelSpec) -> None:
 
 def _try_hub_adapters(request: Request, say: Callable[[Finding], None]) -> None:
     """Check the settings of adapters on the hub, which are downloaded with their tokenizer."""
-    may_be_earlier_run = request.is_earlier_run or (request.runs_here and request.spec.storage.mirror)
+    if not request.conventions.checks_starting_models or (request.runs_here and request.spec.storage.mirror):
+        return  # only the learner reads the conventions in a mirror
     for field, model in request.spec.models.items():
-        if may_be_earlier_run or not is_hub_id(model.path):
+        if not is_hub_id(model.path):
             continue
         try:
             from huggingface_hub import try_to_load_from_cache

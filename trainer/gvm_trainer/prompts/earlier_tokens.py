@@ -8,7 +8,6 @@ from transformers import AutoTokenizer, PreTrainedTokenizerBase, PreTrainedToken
 
 _PROBE = "Ann has 12 books,\nand buys 5 more."
 _ANSWER = "seventeen"
-_MARK = "has_earlier_tokens"
 
 
 def read_tokenizer(folder: str, *, trust_remote_code: bool) -> PreTrainedTokenizerBase:
@@ -19,13 +18,7 @@ def read_tokenizer(folder: str, *, trust_remote_code: bool) -> PreTrainedTokeniz
         expected_ids = Tokenizer.from_file(str(file)).encode(_PROBE, add_special_tokens=False).ids
         if tokenizer(_PROBE, add_special_tokens=False).input_ids != expected_ids:
             tokenizer = PreTrainedTokenizerFast.from_pretrained(folder)
-    setattr(tokenizer, _MARK, True)
     return tokenizer
-
-
-def has_earlier_tokens(tokenizer: PreTrainedTokenizerBase) -> bool:
-    """Whether the tokenizer comes from `read_tokenizer`. Its saved files do not show that."""
-    return hasattr(tokenizer, _MARK)
 
 
 def closing_tokens(tokenizer: PreTrainedTokenizerBase) -> list[int]:

@@ -5,8 +5,8 @@ The operator renews the startup deadline whenever the stage or its fraction chan
 
 import asyncio
 import threading
-from collections.abc import AsyncIterator, Callable
-from contextlib import asynccontextmanager, suppress
+from collections.abc import AsyncIterator, Callable, Iterator
+from contextlib import asynccontextmanager, contextmanager, suppress
 from typing import TypeVar
 
 from gvm_api import env
@@ -83,9 +83,16 @@ def load_with_progress(job: GVMTrainingJob, settings: env.LearnerEnv, load: Call
 
     From now on, the images that this process downloads are kept in the run directory.
     """
-    startup, is_done = Startup(job, settings.learner_id), threading.Event()
     run = RunDirectory(settings.run_dir)
-    has_worked = run.metrics.exists()
+    with reported_startup(job, settings) as startup:
+        run_context.set(RunContext(folder=run.images, on_progress=startup.stage, new_outage=startup.outage))
+        return load(startup.outage(HUB, has_worked=run.metrics.exists()))
+
+
+@contextmanager
+def reported_startup(job: GVMTrainingJob, settings: env.LearnerEnv) -> Iterator[Startup]:
+    """A `Startup` that another thread reports during the block."""
+    startup, is_done = Startup(job, settings.learner_id), threading.Event()
 
     async def report() -> None:
         allocator = AllocatorClient(
@@ -99,9 +106,8 @@ def load_with_progress(job: GVMTrainingJob, settings: env.LearnerEnv, load: Call
 
     thread = threading.Thread(target=lambda: asyncio.run(report()), name="startup")
     thread.start()
-    run_context.set(RunContext(folder=run.images, on_progress=startup.stage, new_outage=startup.outage))
     try:
-        return load(startup.outage(HUB, has_worked=has_worked))
+        yield startup
     finally:
         is_done.set()
         thread.join()

@@ -31,8 +31,8 @@ class ResponseText:
     removed, unless it completes one of the texts in `stop`. If the chat template opens the thoughts, the text begins
     with what it has written of them.
 
-    `keeps_earlier_texts` is for a run that a release before 0.8.0 started. All its rewards read the same text, which
-    begins with the bare tag if the prompt ends with one.
+    `keeps_earlier_texts` is for a run without `RunConventions.frames_reward_texts`. All its rewards read the same text,
+    which begins with the bare tag if the prompt ends with one.
 
     Example:
         ResponseText(tokenizer, RewardSpec()).decode(prompt, [19, 2], is_cut_off=False) == "4"

@@ -7,7 +7,6 @@ import pytest
 from earlier_releases import NEWEST, unpack
 from typer.testing import CliRunner
 
-from gvm_api.run_directory import RunDirectory
 from gvm_api.spec import JobSpec
 from gvm_api.status import JobStatus
 from gvm_cli.main import app
@@ -64,11 +63,9 @@ def test_resume_is_refused_if_nothing_would_be_trained(started: list, arguments:
 def test_resume_skips_the_dry_run_if_prompts_are_rendered_as_in_an_earlier_release(started: list, monkeypatch) -> None:
     skipped, checkpoints = [], Checkpoints(Path("run"), keep_last=1, keep_best=False)
     monkeypatch.setattr(command, "check_job", lambda *_, static, **__: skipped.append(static) or [])
-    state = checkpoints.load(latest := checkpoints.latest())
+    state = checkpoints.load(checkpoints.latest())
     assert (gvm_run().exit_code, gvm_run("--resume").exit_code) == (0, 0)
     assert (skipped, state.adapts_rows) == ([False, True], False)
-    (latest / "loop.json").write_text(state.model_copy(update={"adapts_rows": True}).model_dump_json())
-    assert RunDirectory(Path("run")).adapts_rows()
 
 
 def test_resume_never_starts_over_in_a_run_whose_checkpoints_were_deleted(started: list) -> None:

@@ -11,7 +11,9 @@ from tokenizers import Tokenizer, decoders, models, pre_tokenizers
 from transformers import PreTrainedTokenizerFast
 from trl import chat_template_utils
 
+from gvm_api.run_conventions import CURRENT
 from gvm_api.run_directory import RunDirectory
+from gvm_api.run_inputs import conventions_of_run
 from gvm_api.spec import JobSpec
 from gvm_trainer.prompts.prompt_set import PromptSet, load_prompts
 
@@ -48,7 +50,8 @@ def loaded(file: Path, rows: list[dict[str, Any]], template: str = QWEN, **datas
         "dataset": {"path": str(file), **dataset},
         "algorithm": {"promptsPerIteration": 1, "updatesPerIteration": 1},
     }
-    return load_prompts(JobSpec.model_validate(spec), tokenizer, adapts_rows=RunDirectory(file.parent).adapts_rows())[0]
+    conventions = conventions_of_run(RunDirectory(file.parent)) or CURRENT
+    return load_prompts(JobSpec.model_validate(spec), tokenizer, adapts_rows=conventions.adapts_rows)[0]
 
 
 @pytest.fixture

@@ -9,8 +9,9 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from gvm_api.outages import Outage, OutageError
+from gvm_api.run_conventions import RunConventions
 from gvm_api.run_directory import RunDirectory
-from gvm_api.run_inputs import ModelOrigin, RunInputs
+from gvm_api.run_inputs import ModelOrigin, RunInputs, conventions_of_checkpoint
 from gvm_api.spec import GVMTrainingJob
 from gvm_trainer.checkpoints import Checkpoints, LoopState
 from gvm_trainer.checkpoints.identity import JOB, RUN_ID, Identity, run_id
@@ -73,8 +74,8 @@ async def restore(
             return warning
 
 
-async def holds_earlier_run(bucket: Bucket, outage: Outage) -> bool:
-    """Whether the mirror has a checkpoint of a run that began before release 0.8.0.
+async def conventions_in_mirror(bucket: Bucket, outage: Outage) -> RunConventions | None:
+    """The conventions of the mirror's newest checkpoint that has readable ones. None if there is no such checkpoint.
 
     Raises:
         InvalidInputError: the store refuses.
@@ -84,16 +85,17 @@ async def holds_earlier_run(bucket: Bucket, outage: Outage) -> bool:
         try:
             sizes = await bucket.sizes()
             for iteration in reversed(layout.complete_checkpoints(sizes)):
-                if (key := f"checkpoints/iteration-{iteration:06}/model/{ModelOrigin.FILE}") not in sizes:
-                    return True
-                with suppress(ValueError):  # `restore` reports the damage
-                    return ModelOrigin.model_validate_json(await bucket.read(key), extra="ignore").is_earlier_run
+                folder = f"checkpoints/iteration-{iteration:06}"
+                origin = await bucket.read(key) if (key := f"{folder}/model/{ModelOrigin.FILE}") in sizes else None
+                if (key := f"{folder}/loop.json") in sizes:
+                    with suppress(ValueError):  # `restore` reports the damage
+                        return conventions_of_checkpoint(await bucket.read(key), origin)
         except MirrorError as error:
             if error.is_lasting:
                 raise _no_access(error) from None
             await asyncio.sleep(outage.failed(error.cause, error.transient))
         else:
-            return False
+            return None
 
 
 def _no_access(error: MirrorError) -> InvalidInputError:

@@ -7,6 +7,7 @@ import torch
 from torch import Tensor, nn
 from transformers import AutoConfig, PreTrainedTokenizerBase
 
+from gvm_api.run_conventions import CURRENT, RunConventions
 from gvm_api.spec import JobSpec
 from gvm_api.spec.teacher import blaming_the_teacher
 from gvm_host.model_folder import check_teacher_config
@@ -18,7 +19,6 @@ from gvm_trainer.engine.model.policy_model import Divergence, TokenLogprobs
 from gvm_trainer.extensions.teacher.objective import divergence
 from gvm_trainer.extensions.teacher.tokens import check_tokens
 from gvm_trainer.losses.batching import TokenBatch
-from gvm_trainer.prompts.earlier_tokens import has_earlier_tokens
 from gvm_trainer.prompts.tokenizer import load_tokenizer
 
 
@@ -72,7 +72,9 @@ class TeacherHook(ForwardHook):
         return {"divergence": self._teacher.read(batch, num_parts=self._policy.num_head_parts(batch))}
 
 
-def check_loaded_teacher(spec: JobSpec, tokenizer: PreTrainedTokenizerBase) -> list[str]:
+def check_loaded_teacher(
+    spec: JobSpec, tokenizer: PreTrainedTokenizerBase, conventions: RunConventions = CURRENT
+) -> list[str]:
     """Check the teacher in `path`, if the job has one, before its weights are read, and return the warnings.
 
     Raises:
@@ -85,5 +87,5 @@ def check_loaded_teacher(spec: JobSpec, tokenizer: PreTrainedTokenizerBase) -> l
         config = AutoConfig.from_pretrained(source.weights, trust_remote_code=model.trust_remote_code)
         check_kind(model, config)
         check_teacher_config(spec, config.to_dict())
-        teacher_tokenizer = load_tokenizer(model, is_earlier_run=has_earlier_tokens(tokenizer))
+        teacher_tokenizer = load_tokenizer(model, conventions)
     return check_tokens(spec, tokenizer, teacher_tokenizer, folders=(locate(spec.model).weights, source.weights))

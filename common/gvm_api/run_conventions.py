@@ -1,0 +1,28 @@
+"""What a run keeps from the release with which it began, although later releases do it differently."""
+
+from gvm_api.base import Contract
+
+
+class RunConventions(Contract):
+    """The learner reads them once from the checkpoint that it resumes, and records them with every model.
+
+    Each field is false for the runs that began before its release. That is also its default, so a record that was
+    written before the field existed means what it should.
+    """
+
+    adapts_rows: bool = False
+    """Since 0.5.0, the chat template gets the column `tools`, and messages in the form that it takes."""
+    follows_tokenizer_file: bool = False
+    """Since 0.8.0, text is divided as tokenizer.json says, and a turn ends with the last of its closing tokens."""
+    checks_starting_models: bool = False
+    """Since 0.8.0, a starting adapter is refused if its settings would be misread."""
+    frames_reward_texts: bool = False
+    """Since 0.8.0, each kind of reward reads its own text, which begins with what the chat template has opened."""
+    counts_shared_prefixes: bool = False
+    """Since 0.8.0, costs count a shared prefix only as often as it is computed."""
+    renders_whole_examples: bool = False
+    """Since 0.9.0, the chat template renders the responses of `sft`, with their reasoning and tool calls."""
+
+
+CURRENT = RunConventions(**dict.fromkeys(RunConventions.model_fields, True))
+"""The conventions of a new run."""

@@ -1,0 +1,33 @@
+"""Finds the conventions of the run that a learner is about to begin or resume, before anything depends on them."""
+
+import asyncio
+import os
+from collections.abc import Callable
+from contextlib import AbstractContextManager
+from pathlib import Path
+
+from gvm_api.outages import Outage
+from gvm_api.run_conventions import CURRENT, RunConventions
+from gvm_api.run_directory import RunDirectory
+from gvm_api.run_inputs import conventions_of_model, conventions_of_run
+from gvm_api.spec import JobSpec
+from gvm_api.trial import TRIAL
+from gvm_trainer.checkpoints.mirror.bucket import connect
+from gvm_trainer.checkpoints.mirror.restoring import conventions_in_mirror
+
+
+def find_conventions(
+    spec: JobSpec, run_dir: Path, mirror_outage: Callable[[], AbstractContextManager[Outage]]
+) -> RunConventions:
+    """Those of the run's checkpoint, which is only in the mirror if the volume was lost. A new run has the current.
+
+    Raises:
+        InvalidInputError, OutageError: see `conventions_in_mirror`.
+    """
+    if os.environ.get(TRIAL) == "eval":
+        return conventions_of_model(spec.model.path)
+    recorded = conventions_of_run(RunDirectory(run_dir))
+    if recorded is None and spec.storage.mirror is not None:
+        with mirror_outage() as outage:
+            recorded = asyncio.run(conventions_in_mirror(connect(spec.storage.mirror), outage))
+    return recorded or CURRENT
