@@ -2,6 +2,7 @@
 
 These are private names, names that we replace, and names that only some objects have, which `getattr` or `hasattr`
 would take for absent after a renaming. The libraries' sources are parsed, because importing them takes much longer.
+So `make test-newest` can also check vLLM's newest wheel, which only runs on GPUs.
 """
 
 import ast
@@ -11,6 +12,7 @@ from importlib.util import find_spec
 from pathlib import Path
 
 import pytest
+from packaging.specifiers import SpecifierSet
 
 ROOT = Path(__file__).parents[2]
 NAMES = {
@@ -46,10 +48,13 @@ NAMES = {
     "transformers.tokenization_utils_tokenizers": "backend_tokenizer",
     "transformers.trainer": "_get_output_dir _load_optimizer_and_scheduler _remove_unused_columns _save_checkpoint",
     "trl.trainer.grpo_trainer": "_calculate_rewards _generate_and_score_completions _get_train_sampler",
+    "vllm._cpu_ops": "_supports_onednn",
     "vllm._custom_ops": "_supports_onednn",
+    "vllm.config.parallel": "enable_eplb enable_expert_parallel",
     "vllm.distributed.weight_transfer.factory": "_registry",
+    "vllm.engine.protocol": "is_paused",
     "vllm.model_executor.layers.fused_moe.fused_moe_method_base": "moe_kernel",
-    "vllm.model_executor.layers.fused_moe.routed_experts": "quant_method",
+    "vllm.model_executor.layers.fused_moe.routed_experts": "_expert_map quant_method",
     "vllm.model_executor.layers.utils": "cpu_unquantized_gemm",
     "vllm.model_executor.models.gemma3_mm": "hf_to_vllm_mapper",
     "vllm.model_executor.models.idefics3": "_parse_and_validate_image_input",
@@ -57,6 +62,8 @@ NAMES = {
     "vllm.utils.cpu_triton_utils": "_expand_kernel_impl",
 }
 """By the module that defines them."""
+IN_RELEASES = {"vllm._cpu_ops": ">=0.34", "vllm._custom_ops": "<0.34", "vllm.utils.cpu_triton_utils": "<0.34"}
+"""The modules that we only use in some releases of vLLM."""
 OF_PYTHON = {"_asdict", "_exit", "_fields", "_make", "_replace", "__func__", "errno"}
 IN_MODEL_FILES = {"auto_map", "quantization_config"}
 SET_BY_US = {"_loaded_values", "_snapshot_data", "_utf8", "video_processor"}
@@ -76,6 +83,8 @@ def defined(nodes: list[ast.AST], *, on_any_object: bool) -> Iterator[str]:
                 yield from [name] * on_any_object
             case ast.alias(name):
                 yield from [name] * on_any_object
+            case ast.Call(ast.Attribute(_, "register_buffer"), [ast.Constant(name), *_]):
+                yield name
 
 
 def used(nodes: list[ast.AST], *, is_on_libraries: bool) -> Iterator[tuple[str, bool]]:
@@ -100,12 +109,40 @@ def foreign_names(sources: dict[str, str]) -> set[str]:
     return {name for name, is_foreign in uses if is_foreign or name not in own}
 
 
-@pytest.mark.parametrize("module", NAMES)
+def file_of(module: str) -> Path | None:
+    library, *parts = module.split(".")
+    path = Path(find_spec(library).origin).parent.joinpath(*parts)
+    return next((file for file in (path.with_suffix(".py"), path / "__init__.py") if file.is_file()), None)
+
+
+def is_used(module: str) -> bool:
+    release = re.search(r"version = ['\"](\d+\.\d+)", file_of("vllm._version").read_text())[1]
+    return release in SpecifierSet(IN_RELEASES.get(module, ""))
+
+
+@pytest.mark.parametrize("module", list(filter(is_used, NAMES)))
 def test_the_library_still_defines_the_names(module: str) -> None:
-    library, *path = module.split(".")
-    file = Path(find_spec(library).origin).parent.joinpath(*path).with_suffix(".py")
-    nodes = list(ast.walk(ast.parse(file.read_text())))
+    nodes = list(ast.walk(ast.parse(file_of(module).read_text())))
     assert set(NAMES[module].split()) - set(defined(nodes, on_any_object=True)) == set()
+
+
+def test_vllm_has_all_that_the_plugin_imports() -> None:
+    imports = {
+        (node.module, alias.name)
+        for file in ROOT.glob("trainer/gvm_vllm/**/*.py")
+        for node in ast.walk(ast.parse(file.read_text()))
+        if isinstance(node, ast.ImportFrom) and node.module.partition(".")[0] == "vllm"
+        for alias in node.names
+    }
+    assert ("vllm.exceptions", "RetryableRequestError") in imports
+    missing = [
+        f"{module}.{name}"
+        for module, name in imports
+        if is_used(f"{module}.{name}")
+        and file_of(f"{module}.{name}") is None
+        and not ((file := file_of(module)) and re.search(rf"\b{name}\b", file.read_text()))
+    ]
+    assert missing == []
 
 
 def test_every_such_name_in_our_source_is_listed() -> None:

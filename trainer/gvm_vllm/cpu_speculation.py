@@ -4,6 +4,8 @@ vLLM's replacement for the kernel that repeats each request's temperature writes
 Drafts would be checked at whatever temperature the memory held, and at 1 the log-probabilities would not even show it.
 """
 
+from importlib.util import find_spec
+
 import torch
 
 from gvm_vllm.private_names import replace
@@ -23,7 +25,9 @@ def expand(
 
 
 def keep_temperatures() -> None:
-    """Replace the kernel. Call this before a worker registers it."""
+    """Replace the kernel, which releases before 0.34 have. Call this before a worker registers it."""
+    if find_spec("vllm.utils.cpu_triton_utils") is None:
+        return
     from vllm.utils import cpu_triton_utils
 
     replace(cpu_triton_utils, "_expand_kernel_impl", expand)

@@ -19,7 +19,7 @@ from vllm.distributed.weight_transfer.base import (
 )
 from vllm.model_executor.model_loader import DefaultModelLoader, RunaiModelStreamerLoader, get_model_loader
 
-from gvm_vllm.fingerprints import AdapterInputs, fingerprint, unquantised
+from gvm_vllm.fingerprints import AdapterInputs, fingerprint, fingerprints_of, unquantised
 from gvm_vllm.merged_adapter import is_adapter, merged
 from gvm_vllm.reloading import can_load_in_place, load_in_place, reload
 from gvm_vllm.served_adapter import ServedAdapter
@@ -122,7 +122,9 @@ class StagedEngine(WeightTransferEngine[Any, StagedUpdateInfo]):  # type: ignore
         base, dtype = self.adapter_inputs.base, self.model_config.dtype
         # Other loaders cannot list the weights. The learner then warns that it compares none.
         if not base and isinstance(self._loader(), DefaultModelLoader | RunaiModelStreamerLoader):
-            base = {name: fingerprint(weight.to(dtype)) for name, weight in unquantised(self._base_weights())}
+            base = {}
+            for name, weight in unquantised(self._base_weights()):
+                base |= fingerprints_of(name, weight.to(dtype))
         self.adapter_inputs = AdapterInputs(base, {name: fingerprint(matrix) for name, matrix in adapter.items()})
 
     def _merged(self, adapter: Iterator[tuple[str, Tensor]]) -> Iterator[tuple[str, Tensor]]:

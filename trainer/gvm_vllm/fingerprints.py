@@ -1,19 +1,14 @@
-"""`GET /gvm/v1/fingerprints`: what a server's weights are, and what it has made them from.
+"""Fingerprints of weights, as `gvm_trainer.engine.fingerprint` computes them in the learner.
 
-The learner compares them with its own after every sync; see `gvm_trainer.weight_sync.fingerprints`. They take one pass
-over the weights on their own device, whereas vLLM's /weight_checker copies all of them to the host and hashes them.
+They take one pass over the weights on their own device, whereas vLLM's /weight_checker copies all of them to the host
+and hashes them.
 """
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
-from typing import Any
 
 import torch
 from torch import Tensor
-
-PATH = "/gvm/v1/fingerprints"
-WORKER_METHOD = "gvm_fingerprints"
-"""The name under which vLLM's workers have `of_worker`."""
 
 Fingerprints = dict[str, tuple[str, int, int]]
 
@@ -30,32 +25,27 @@ class AdapterInputs:
 
 
 def fingerprint(tensor: Tensor) -> tuple[str, int, int]:
-    """Type, size and sum of the bits, as in `gvm_trainer.engine.fingerprint`."""
+    """Type, size and sum of the bits."""
     bits = tensor.data.flatten().view(torch.int16)
     return str(tensor.dtype), tensor.numel(), int(bits.sum(dtype=torch.int16)) % 2**16
+
+
+def fingerprints_of(name: str, tensor: Tensor, experts: Sequence[int] | None = None) -> Fingerprints:
+    """A weight's fingerprint, or one for each expert in it. `experts` are their numbers, if it only has some."""
+    if not are_experts(name, tensor):
+        return {name: fingerprint(tensor)}
+    sums = tensor.data.flatten(1).contiguous().view(torch.int16).sum(dim=1, dtype=torch.int16).tolist()
+    return {
+        name.replace(".experts.", f".experts.{expert}.", 1): (str(tensor.dtype), tensor[0].numel(), bits % 2**16)
+        for expert, bits in zip(range(len(sums)) if experts is None else experts, sums, strict=False)
+    }
+
+
+def are_experts(name: str, tensor: Tensor) -> bool:
+    """Whether a weight is a stack of matrices, one for each expert."""
+    return ".experts." in name and tensor.ndim > 2
 
 
 def unquantised(weights: Iterable[tuple[str, Tensor]]) -> Iterator[tuple[str, Tensor]]:
     """The weights that the learner can have in the same form."""
     return ((name, weight) for name, weight in weights if weight.is_floating_point() and weight.itemsize > 1)
-
-
-def of_worker(worker: Any) -> dict[str, Fingerprints]:
-    """The fingerprints of one of vLLM's workers: its `parameters`, and the fields of `AdapterInputs`."""
-    from gvm_vllm.engines import StagedEngine
-
-    engine = worker.weight_transfer_engine
-    inputs = engine.adapter_inputs if isinstance(engine, StagedEngine) else AdapterInputs()
-    # Some quantised parameters pose as ordinary ones, but keep their numbers elsewhere.
-    parameters = () if worker.model_config.quantization else worker.get_model().named_parameters()
-    return {
-        "parameters": {name: fingerprint(weight) for name, weight in unquantised(parameters)},
-        "base": inputs.base,
-        "adapter": inputs.adapter,
-        "merged": inputs.merged,
-    }
-
-
-async def of_server(engine: Any) -> list[list[dict[str, Fingerprints]]]:
-    """`of_worker` for each worker of each copy of the model. vLLM's `collective_rpc` answers for the first alone."""
-    return list(await engine.engine_core.call_utility_all_async("collective_rpc", WORKER_METHOD))

@@ -5,7 +5,9 @@ of them do not load them.
 """
 
 from functools import partial
-from types import SimpleNamespace
+from importlib import import_module
+from importlib.util import find_spec
+from types import ModuleType, SimpleNamespace
 
 from gvm_host.tokenizer_file import read_tokenizer
 from gvm_vllm.private_names import replace
@@ -17,18 +19,18 @@ def register() -> None:
 
     vLLM calls this more than once per process, so it must be idempotent.
     """
-    from vllm import ModelRegistry, _custom_ops
+    from vllm import ModelRegistry
     from vllm.distributed.weight_transfer.factory import WeightTransferEngineFactory
     from vllm.platforms import current_platform
     from vllm.v1.worker.worker_base import WorkerBase
 
-    from gvm_vllm import fingerprints
     from gvm_vllm.cpu_linear import replace_linear
     from gvm_vllm.cpu_speculation import keep_temperatures
+    from gvm_vllm.fingerprints_endpoint import WORKER_METHOD, of_worker
 
     use_pillow()
     follow_tokenizer_files()
-    setattr(WorkerBase, fingerprints.WORKER_METHOD, fingerprints.of_worker)  # --worker-extension-cls stays the user's
+    setattr(WorkerBase, WORKER_METHOD, of_worker)  # --worker-extension-cls stays the user's
     for module in ("gemma3", "idefics3"):
         model = f"{module.capitalize()}ForConditionalGeneration"
         ModelRegistry.register_model(model, f"gvm_vllm.models.{module}:{model}")
@@ -36,7 +38,7 @@ def register() -> None:
         # On CPUs vLLM repacks each linear weight for oneDNN when loading. After a reload in place, the packed copy
         # refers to a tensor that no longer exists, and the server answers with garbage without any error.
         # torch's own products read the weight itself.
-        replace(_custom_ops, "_supports_onednn", False)
+        replace(_cpu_operations(), "_supports_onednn", False)
         replace_linear()
         keep_temperatures()
 
@@ -44,6 +46,11 @@ def register() -> None:
     for name, engine in (("gvm_http", "HttpWeightEngine"), ("gvm_filesystem", "FilesystemWeightEngine")):
         if name not in registered:
             WeightTransferEngineFactory.register_engine(name, "gvm_vllm.engines", engine)
+
+
+def _cpu_operations() -> ModuleType:
+    """The module of vLLM's operations for CPUs. Releases before 0.34 have them among all others."""
+    return import_module("vllm._cpu_ops" if find_spec("vllm._cpu_ops") else "vllm._custom_ops")
 
 
 def follow_tokenizer_files() -> None:

@@ -13,11 +13,11 @@ from typing import TYPE_CHECKING, Any
 from uuid import uuid4
 
 from starlette.responses import JSONResponse, PlainTextResponse
-from vllm.exceptions import VLLMClientError
+from vllm.exceptions import RetryableRequestError, VLLMClientError
 from vllm.lora.request import LoRARequest
 from vllm.sampling_params import RequestOutputKind, SamplingParams
 
-from gvm_vllm import fingerprints
+from gvm_vllm import fingerprints_endpoint
 from gvm_vllm.engine_facts import describe, num_processed
 from gvm_vllm.image_inputs import ImageInputs
 from gvm_vllm.samples_wire import (
@@ -43,10 +43,12 @@ if TYPE_CHECKING:
 PATH = "/gvm/v1/samples"
 INFO_PATH = "/gvm/v1/info"
 _ALIVE = b"\n"
+_PAUSED_SECONDS = 0.05
+"""Time between two questions whether a paused engine has resumed."""
 
 
 class SamplesEndpoint:
-    """Answers `PATH`, `INFO_PATH` and `fingerprints.PATH`, and passes all other requests to the server's own routes."""
+    """Answers `PATH`, `INFO_PATH` and the route of fingerprints, and passes all other requests to vLLM's routes."""
 
     def __init__(self, app: "ASGIApp") -> None:
         self._app = app
@@ -58,8 +60,9 @@ class SamplesEndpoint:
             await self._sample(scope, receive, send)
         elif route == ("GET", INFO_PATH):
             await JSONResponse(describe(scope["app"].state.engine_client.vllm_config))(scope, receive, send)
-        elif route == ("GET", fingerprints.PATH):
-            await JSONResponse(await fingerprints.of_server(scope["app"].state.engine_client))(scope, receive, send)
+        elif route == ("GET", fingerprints_endpoint.PATH):
+            copies = await fingerprints_endpoint.of_server(scope["app"].state.engine_client)
+            await JSONResponse(copies)(scope, receive, send)
         else:
             await self._app(scope, receive, send)
 
@@ -94,6 +97,7 @@ class _Answer:
         self._params = params
         self._adapter = adapter
         self._inputs = ImageInputs(engine, call)
+        self._asking = asyncio.Lock()  # one row at a time asks whether the engine is paused
         self._name = f"gvm-{uuid4().hex[:16]}"
         # There is at most one line per row, and the number of rows is limited, so a slow client only affects itself.
         self._lines: asyncio.Queue[bytes | None] = asyncio.Queue()
@@ -143,16 +147,43 @@ class _Answer:
             before = now
 
     async def _draw(self, row: int) -> None:
-        prompt, _ = self._call.rows[row]
         try:
-            inputs = await self._inputs.engine_input(prompt)
-            name = f"{self._name}-{row}"
-            options = {"lora_request": self._adapter, "priority": -1 if row < self._options.urgent else 0}
-            async for output in self._engine.generate(inputs, self._params[row], name, **options):
-                line = _line(row, output.outputs[0])
+            line = await self._generate_after_pauses(row)
         except Exception as error:  # noqa: BLE001  # the client must learn of every failure
             line = ErrorLine(row, f"{type(error).__name__}: {error}")
         self._lines.put_nowait(write_line(line))
+
+    async def _generate_after_pauses(self, row: int) -> SampleLine | ErrorLine:
+        """Hold a row while the engine is paused for a weight sync. vLLM 0.32 does that; later releases reject it."""
+        may_have_resumed = True
+        while True:
+            try:
+                return await self._generate(row)
+            except RetryableRequestError:
+                # The pause may have ended just after the rejection. A second one without a pause has another cause.
+                if await self._wait_while_paused():
+                    may_have_resumed = True
+                elif may_have_resumed:
+                    may_have_resumed = False
+                else:
+                    raise
+
+    async def _wait_while_paused(self) -> bool:
+        """Returns whether the engine was paused. The client has the deadline: its departure cancels the wait."""
+        was_paused = False
+        async with self._asking:
+            while await self._engine.is_paused():
+                was_paused = True
+                await asyncio.sleep(_PAUSED_SECONDS)
+        return was_paused
+
+    async def _generate(self, row: int) -> SampleLine | ErrorLine:
+        prompt, _ = self._call.rows[row]
+        inputs = await self._inputs.engine_input(prompt)
+        options = {"lora_request": self._adapter, "priority": -1 if row < self._options.urgent else 0}
+        async for output in self._engine.generate(inputs, self._params[row], f"{self._name}-{row}", **options):
+            line = _line(row, output.outputs[0])
+        return line
 
 
 def _line(row: int, output: "CompletionOutput") -> SampleLine | ErrorLine:

@@ -16,6 +16,7 @@ import pytest
 from starlette.applications import Starlette
 from starlette.responses import PlainTextResponse
 from starlette.routing import Route
+from vllm.exceptions import RetryableRequestError
 
 from gvm_trainer.rollouts import samples_api
 from gvm_trainer.rollouts.messages import Completion, NotDrawn, SampleRequest, SamplingParams
@@ -304,3 +305,39 @@ def test_waiting_call_gets_heartbeats_while_the_engine_makes_progress(monkeypatc
 
     assert [beat["body"] for beat in beats] == [b"\n"] * num_beats
     assert samples_api.AnswerReader([request(999, 5)], max_tokens=8).feed(b"\n" * num_beats) == []
+
+
+class PausedEngine(FakeEngine):
+    """Rejects requests as vLLM 0.33 does, until it has been asked `num_questions` times whether it is paused."""
+
+    def __init__(self, num_questions: int, *, always_rejects: bool = False) -> None:
+        super().__init__()
+        self.num_questions, self.always_rejects = num_questions, always_rejects
+        self.num_rejected = 0
+
+    async def is_paused(self) -> bool:
+        await asyncio.sleep(0)
+        self.num_questions -= 1
+        return self.num_questions > 0
+
+    async def generate(self, *arguments: Any, **options: Any) -> AsyncGenerator[Any, None]:
+        if self.num_questions > 0 or self.always_rejects:
+            self.num_rejected += 1
+            raise RetryableRequestError("Generation is paused. Please retry after it resumes.")
+        async for output in super().generate(*arguments, **options):
+            yield output
+
+
+@pytest.mark.parametrize("num_questions", [1, 3], ids=["it has just resumed", "it resumes later"])
+def test_rows_that_a_paused_engine_rejects_are_drawn_when_it_resumes(num_questions: int) -> None:
+    engine = PausedEngine(num_questions)
+    answers = ask(engine, *(request(seed, 5, 6) for seed in range(890, 898)))
+    assert [type(answer) for answer in answers] == [Completion] * 8
+    assert engine.num_rejected == 8
+
+
+def test_a_rejection_without_a_pause_is_an_error_of_the_row() -> None:
+    engine = PausedEngine(0, always_rejects=True)
+    (answer,) = ask(engine, request(890, 5, 6))
+    assert isinstance(answer, NotDrawn)
+    assert (answer.cause.partition(":")[0], engine.num_rejected) == ("RetryableRequestError", 2)

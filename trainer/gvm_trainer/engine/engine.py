@@ -26,7 +26,7 @@ from gvm_host.model_source import locate
 from gvm_trainer.disk.checksums import Sums
 from gvm_trainer.engine.deepspeed_config import deepspeed_config
 from gvm_trainer.engine.deepspeed_patches import choosing_optimizer, patch_deepspeed
-from gvm_trainer.engine.fingerprint import Fingerprint, fingerprint
+from gvm_trainer.engine.fingerprint import Fingerprint, fingerprints_of
 from gvm_trainer.engine.gang import Gang, Tensors
 from gvm_trainer.engine.grad_norms.gradients import require_closed_form, score_batch
 from gvm_trainer.engine.grad_norms.signed_gradients import SignedGradientSum
@@ -402,11 +402,11 @@ class Engine:
 
     def frozen_fingerprints(self) -> dict[str, Fingerprint]:
         """The fingerprints of the weights that are not trained."""
-        fingerprints = {}
+        fingerprints: dict[str, Fingerprint] = {}
         for name, parameter in self.policy.model.named_parameters():
             if not parameter.requires_grad:
                 with self.gathered([parameter]):
-                    fingerprints[name.replace(".base_layer.", ".")] = fingerprint(parameter)
+                    fingerprints |= fingerprints_of(name.replace(".base_layer.", "."), parameter)
         return fingerprints
 
     def save_model(self, directory: str) -> None:

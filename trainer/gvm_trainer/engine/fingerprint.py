@@ -22,6 +22,18 @@ def fingerprint(tensor: Tensor) -> Fingerprint:
     return Fingerprint(str(tensor.dtype), tensor.numel(), int(bits.sum(dtype=torch.int16)) % 2**16)
 
 
+def fingerprints_of(name: str, tensor: Tensor) -> dict[str, Fingerprint]:
+    """A weight's fingerprint by its name, or one for each expert in it, because a sum would not show their order."""
+    if ".experts." not in name or tensor.ndim <= 2:
+        return {name: fingerprint(tensor)}
+    sums = tensor.detach().flatten(1).contiguous().view(torch.int16).sum(dim=1, dtype=torch.int16).tolist()
+    dtype, size = str(tensor.dtype), tensor[0].numel()
+    return {
+        name.replace(".experts.", f".experts.{expert}.", 1): Fingerprint(dtype, size, bits % 2**16)
+        for expert, bits in enumerate(sums)
+    }
+
+
 def combined(parts: Sequence[Fingerprint]) -> Fingerprint:
     """The fingerprint of a weight that consists of these parts."""
     dtype = " and ".join(sorted({part.dtype for part in parts}))

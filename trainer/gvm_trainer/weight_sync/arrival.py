@@ -22,7 +22,7 @@ from gvm_trainer.rollouts.servers import RolloutError, ServerGoneError
 from gvm_trainer.weight_sync.contract import UnreachableError, WeightSyncError
 from gvm_trainer.weight_sync.control import ServerControl
 from gvm_trainer.weight_sync.fingerprints import ExpectedWeights
-from gvm_trainer.weight_sync.weight_names import sources_of
+from gvm_trainer.weight_sync.weight_names import of_all_experts, sources_of
 
 ZEROED_VERSION = 2**31 - 1
 """Policy version of a server whose weights are zero. No run reaches it."""
@@ -185,11 +185,11 @@ class Arrival:
 
 def stale_weights(before: _State, now: _State) -> list[str]:
     """The server's weights that are as before in all its workers, although all their sources have changed."""
-    is_new = {
-        name.replace(".lora_A", ".weight"): bits != before.fingerprints.get(name, 0)
-        for name, bits in now.fingerprints.items()
-        if not name.endswith(".lora_B")  # an adapter's A stands for the weight that it is added to
-    }
+    is_new: defaultdict[str, bool] = defaultdict(bool)
+    for name, bits in now.fingerprints.items():
+        # An adapter's A stands for the weight that it is added to. A layer's experts have one checksum together.
+        if not name.endswith(".lora_B"):
+            is_new[of_all_experts(name).replace(".lora_A", ".weight")] |= bits != before.fingerprints.get(name, 0)
     has_moved: defaultdict[str, bool] = defaultdict(bool)
     for key, checksum in now.checksums.items():
         has_moved[key.rpartition(":")[2]] |= checksum == _NO_BYTES or checksum != before.checksums.get(key)

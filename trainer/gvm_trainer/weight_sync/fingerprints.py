@@ -9,22 +9,32 @@ import re
 from collections import defaultdict
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import TypeVar
+from typing import NamedTuple, TypeVar
 
 from torch import Tensor
 
-from gvm_trainer.engine.fingerprint import Fingerprint, combined, fingerprint
+from gvm_trainer.engine.fingerprint import Fingerprint, combined, fingerprints_of
 from gvm_trainer.weight_sync.contract import Weights, WeightShape
-from gvm_trainer.weight_sync.weight_names import common_name, sources_of
+from gvm_trainer.weight_sync.weight_names import common_name, expert_name, of_all_experts, sources_of
 
 logger = logging.getLogger(__name__)
 
 T = TypeVar("T")
 Fingerprints = dict[str, Fingerprint]
 Worker = Mapping[str, Fingerprints]
-"""What one of a server's workers reports; see `gvm_vllm.fingerprints.of_worker`."""
+"""What one of a server's workers reports; see `gvm_vllm.fingerprints_endpoint.of_worker`."""
 _Kind = tuple[str, int, int]
 """Weights that vLLM treats alike: their name without numbers, their size in the server, and that of their sources."""
+
+
+class _Comparison(NamedTuple):
+    """A served weight, and the learner's weights that it is made of."""
+
+    name: str
+    kind: _Kind
+    served: Fingerprint
+    expected: Fingerprint
+    agrees: bool
 
 
 @dataclass(frozen=True, slots=True)
@@ -44,7 +54,7 @@ class Fingerprinted:
 
     def _record(self, weights: Iterator[tuple[str, Tensor]]) -> Iterator[tuple[str, Tensor]]:
         for name, tensor in weights:
-            self.fingerprints[name] = fingerprint(tensor)
+            self.fingerprints.update(fingerprints_of(name, tensor))
             yield name, tensor
 
 
@@ -65,12 +75,15 @@ class ExpectedWeights:
         vLLM converts or repeats the others, for example if there are more workers than heads for keys.
         """
         votes: defaultdict[_Kind, int] = defaultdict(int)
-        for _, kind, expected, agrees in self._compare(workers):
+        comparisons = list(self._compare(workers))
+        experts = {(of_all_experts(name), served.bits) for name, _, served, _, _ in comparisons if ".experts." in name}
+        for name, kind, _, expected, agrees in comparisons:
             if expected.bits:  # zeros agree in any layout
-                votes[kind] += 1 if agrees else -1
+                # Experts in the wrong order are a fault, even if all layers have them so.
+                votes[kind] += 1 if agrees or (of_all_experts(name), expected.bits) in experts else -1
         self._comparable |= {kind for kind, margin in votes.items() if margin > 0}
         num_served = len({name for worker in workers for name in worker["parameters"]})
-        num_comparable = sum(kind in self._comparable for _, kind, _, _ in self._compare(workers))
+        num_comparable = sum(comparison.kind in self._comparable for comparison in comparisons)
         logger.info("%d of a server's %d unquantised weights are compared after each sync", num_comparable, num_served)
 
     @property
@@ -92,14 +105,14 @@ class ExpectedWeights:
                     f"it has another base model, in which {len(wrong)} of {len(self.base)} weights differ, first "
                     f"{wrong[0]} (if the model has changed on the hub, set model.revision to the learner's commit)"
                 )
-        compared = {name: agrees for name, kind, _, agrees in self._compare(workers) if kind in self._comparable}
+        compared = {name: agrees for name, kind, _, _, agrees in self._compare(workers) if kind in self._comparable}
         if wrong := [name for name, agrees in compared.items() if not agrees]:
             return f"{len(wrong)} of {len(compared)} weights are not the learner's, first {wrong[0]}"
         return ""
 
     def _other_base_weights(self, served: Fingerprints) -> list[str]:
         candidates = defaultdict(set)  # several if the files also have a draft model
-        for name, (dtype, size, bits) in served.items():
+        for name, (dtype, size, bits) in _with_fused_experts(served).items():
             candidates[common_name(name), dtype, size].add(bits)
         return [
             name
@@ -107,8 +120,7 @@ class ExpectedWeights:
             if bits not in candidates.get((common_name(name), dtype, size), {bits})
         ]
 
-    def _compare(self, workers: Sequence[Worker]) -> Iterator[tuple[str, _Kind, Fingerprint, bool]]:
-        """Each served weight with its kind, its sources' fingerprint, and whether the two agree."""
+    def _compare(self, workers: Sequence[Worker]) -> Iterator[_Comparison]:
         loaded = workers[0]["base"] | workers[0]["merged"] if self.base else self.sent
         shards = defaultdict(list)
         for worker in workers:
@@ -119,4 +131,13 @@ class ExpectedWeights:
             if served.dtype == expected.dtype:
                 # Workers either divide a weight, or each has all of it.
                 agrees = served.bits == expected.bits or set(shards[name]) == {expected}
-                yield name, (re.sub(r"\.\d+\.", ".", name), served.size, expected.size), expected, agrees
+                kind = re.sub(r"\.\d+\.", ".", name), served.size, expected.size
+                yield _Comparison(name, kind, served, expected, agrees)
+
+
+def _with_fused_experts(weights: Fingerprints) -> Fingerprints:
+    """Most files have an expert's two input matrices apart, which the learner has in one."""
+    parts = defaultdict(list)
+    for name, weight in weights.items():
+        parts[expert_name(name)].append(weight)
+    return {name: combined(weights_of_name) for name, weights_of_name in parts.items()}

@@ -6,11 +6,33 @@ from collections.abc import Collection
 
 _IN_LAYER = re.compile(r"(?<=\.)\d+\..*")
 _ENCODER = re.compile("vision|visual|audio")
+_EXPERT = re.compile(r"(?P<layer>.*?\.\d+)\.(\w+\.)*?experts\.(?P<number>\d+\.)?(routed_experts\.)?(?P<matrix>[\w.]+)")
+_EXPERT_NUMBER = re.compile(r"(?<=\.experts\.)\d+\.")
+_IN_VLLM = {
+    **dict.fromkeys(("gate_up_proj", "gate_proj", "up_proj", "w1", "w3", "w13_weight"), "w13_weight"),
+    **dict.fromkeys(("down_proj", "w2", "w2_weight"), "w2_weight"),
+    **dict.fromkeys(("gate_up_proj_bias", "w13_bias"), "w13_bias"),
+    **dict.fromkeys(("down_proj_bias", "w2_bias"), "w2_bias"),
+}
+"""The parameter of vLLM's experts that holds each of their matrices."""
+
+
+def expert_name(name: str) -> str:
+    """One name for the parts of an expert that vLLM fuses: model.layers.3.experts.7.w13_weight. Others keep theirs."""
+    parts = _EXPERT.fullmatch(name.removesuffix(".weight")) if ".experts." in name else None
+    if parts is None or parts["matrix"] not in _IN_VLLM:
+        return name
+    return f"{parts['layer']}.experts.{parts['number'] or ''}{_IN_VLLM[parts['matrix']]}"
+
+
+def of_all_experts(name: str) -> str:
+    """The name without an expert's number: that of the weight in which the experts of its layer are stacked."""
+    return _EXPERT_NUMBER.sub("", name)
 
 
 def common_name(name: str) -> str:
     """The end of a weight's name, which all of them have in common: 3.mlp.down_proj.weight, norm.weight."""
-    name = name.replace(".base_layer.", ".")
+    name = expert_name(name.replace(".base_layer.", "."))
     in_layer = _IN_LAYER.search(name)
     if in_layer is None:
         return ".".join(name.split(".")[-2:])
@@ -22,13 +44,15 @@ def sources_of(served: Collection[str], sent: Collection[str]) -> dict[str, list
     """For each of a server's weights, the sent ones that it is made of. Empty if they are unknown.
 
     A weight's source has the same name. One without a namesake, such as qkv_proj, is made of those in its module that
-    have none either.
+    have none either. Experts may be served one by one or stacked.
     """
     served_names = set(map(common_name, served))
     namesakes, fused = defaultdict(list), defaultdict(list)
     for name in sent:
         if (common := common_name(name)) in served_names:
             namesakes[common].append(name)
+        elif ".experts." in common:  # if they are not stacked, another worker has this expert
+            namesakes[of_all_experts(common)].append(name)
         elif common[0].isdigit():
             fused[_module(common)].append(name)
     return {name: namesakes[common_name(name)] or fused[_module(common_name(name))] for name in served}

@@ -1,0 +1,48 @@
+"""`GET /gvm/v1/fingerprints`: what a server's weights are, and what it has made them from.
+
+The learner compares them with its own after every sync; see `gvm_trainer.weight_sync.fingerprints`.
+"""
+
+from typing import Any
+
+from gvm_vllm.fingerprints import AdapterInputs, Fingerprints, are_experts, fingerprint, fingerprints_of, unquantised
+
+PATH = "/gvm/v1/fingerprints"
+WORKER_METHOD = "gvm_fingerprints"
+"""The name under which vLLM's workers have `of_worker`."""
+
+
+async def of_server(engine: Any) -> list[list[dict[str, Fingerprints]]]:
+    """`of_worker` for each worker of each copy of the model. vLLM's `collective_rpc` answers for the first alone."""
+    return list(await engine.engine_core.call_utility_all_async("collective_rpc", WORKER_METHOD))
+
+
+def of_worker(worker: Any) -> dict[str, Fingerprints]:
+    """The fingerprints of one of vLLM's workers: its `parameters`, and the fields of `AdapterInputs`."""
+    from gvm_vllm.engines import StagedEngine  # it loads vLLM's layers, which only workers need
+
+    engine = worker.weight_transfer_engine
+    inputs = engine.adapter_inputs if isinstance(engine, StagedEngine) else AdapterInputs()
+    # Some quantised parameters pose as ordinary ones, but keep their numbers elsewhere.
+    parameters = {} if worker.model_config.quantization else _of_model(worker.get_model(), worker.parallel_config)
+    return {"parameters": parameters, "base": inputs.base, "adapter": inputs.adapter, "merged": inputs.merged}
+
+
+def _of_model(model: Any, parallel: Any) -> Fingerprints:
+    parameters: Fingerprints = {}
+    for name, weight in unquantised(model.named_parameters()):
+        if not are_experts(name, weight) or parallel.enable_eplb:  # load balancing moves experts at any time
+            parameters[name] = fingerprint(weight)
+        elif parallel.enable_expert_parallel:
+            parameters |= fingerprints_of(name, weight, _local_experts(model.get_submodule(name.rpartition(".")[0])))
+        else:
+            parameters |= fingerprints_of(name, weight)
+    return parameters
+
+
+def _local_experts(layer: Any) -> list[int] | None:
+    """The numbers of a worker's experts, in the order in which it keeps them. None if it has all."""
+    if layer._expert_map is None:
+        return None
+    places = layer._expert_map.tolist()  # -1 for those of other workers
+    return sorted((expert for expert, place in enumerate(places) if place >= 0), key=places.__getitem__)
