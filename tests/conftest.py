@@ -171,7 +171,7 @@ def serve() -> Iterator[Callable[[Any], Any]]:
 class PrometheusServer:
     """A Prometheus of a test's own, with its data in a folder."""
 
-    def __init__(self, folder: Path, scrape_configs: list[dict[str, Any]], port: int) -> None:
+    def __init__(self, folder: Path, scrape_configs: list[dict[str, Any]], port: int, *flags: str) -> None:
         self.url, self.folder = f"http://127.0.0.1:{port}", folder
         config = folder / "prometheus.json"  # which is YAML, too
         every_second = {"scrape_interval": "1s", "scrape_timeout": "1s"}
@@ -181,6 +181,7 @@ class PrometheusServer:
             f"--config.file={config}",
             f"--storage.tsdb.path={folder / 'data'}",
             f"--web.listen-address=127.0.0.1:{port}",
+            *flags,
         ]
         self._process: subprocess.Popen[bytes] | None = None
 
@@ -217,8 +218,8 @@ def run_prometheus() -> Callable[..., contextlib.AbstractContextManager[Promethe
         pytest.skip(NO_PROMETHEUS)
 
     @contextlib.contextmanager
-    def run(folder: Path, scrape_configs: list[dict[str, Any]]) -> Iterator[PrometheusServer]:
-        server = PrometheusServer(folder, scrape_configs, free_ports(1)[0])
+    def run(folder: Path, scrape_configs: list[dict[str, Any]], *flags: str) -> Iterator[PrometheusServer]:
+        server = PrometheusServer(folder, scrape_configs, free_ports(1)[0], *flags)
         try:
             server.start()
             yield server

@@ -335,7 +335,13 @@ LEARNER = (
         "tokens/second",
         "Response tokens divided by the time it took to generate them.",
     ),
-    _job("gvm_stage_seconds_total", "counter", "seconds", "Time spent in each stage of the training loop.", "stage"),
+    _job(
+        "gvm_stage_seconds_total",
+        "counter",
+        "seconds",
+        "Time spent in each stage of the training loop. Stage other is an iteration's time between its stages.",
+        "stage",
+    ),
     _job(
         "gvm_gpu_seconds_total",
         "counter",

@@ -9,7 +9,7 @@ import re
 import time
 from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
 
@@ -125,7 +125,10 @@ def check_waiting(scene: Scene, waiting: str, hours: str) -> None:
     since = scene.now(waiting, "job", "phase")
     assert since.keys() == {("waits", "Pending")}
     assert 5 < since["waits", "Pending"] < scene.view.seconds + 1
-    assert scene.now(hours, "job")["waits",] == pytest.approx(16 * since["waits", "Pending"] / 3600, rel=0.3)
+    # GPUs are counted at each full minute, and Prometheus carries the last scrape forward to the next one.
+    next_minute = 60 * (scene.end // 60 + 1) + 1
+    one_minute = replace(scene, start=next_minute - 60, end=next_minute)
+    assert one_minute.now(hours, "job")["waits",] == pytest.approx(16 / 60)
 
 
 def check_alerts(scene: Scene) -> None:
@@ -148,7 +151,7 @@ def test_no_panel_of_the_fleet_s_and_the_operator_s_dashboards_is_empty(scene: S
     fleet = [each for each in targets(board("fleet")) if re.search(r"\bgvm_(job|operator)_", each.expr)]
     operator = list(targets(board("operator")))
     assert (len(fleet) > 20, len(operator) > 10) == (True, True)
-    assert scene.without_numbers(fleet) == []
+    assert scene.without_numbers(each for each in fleet if each.panel != "GPU-hours by job") == []
     assert scene.without_numbers(operator) == []
 
     panels = {each.panel: each.expr for each in fleet}

@@ -507,16 +507,26 @@ spec:
           {{ $value | humanizePercentage }} of weightSync.parityTolerance. Above 100% the run fails. Look for a server
           with other weights, another dtype or another version of vLLM.
     - alert: GVMVerifierFailing
+      # Both counters move once per iteration. If none ended within the hour, a running learner's last one counts.
       expr: |-
-        sum by (namespace, job) (increase(gvm_verifier_failures_total[1h]))
-        / sum by (namespace, job) (increase(gvm_samples_total[1h])) > 0.05
+        (
+          sum by (namespace, job) (increase(gvm_verifier_failures_total[1h]))
+          / (sum by (namespace, job) (increase(gvm_samples_total[1h])) > 0)
+          or last_over_time(
+            (
+              sum by (namespace, job) (increase(gvm_verifier_failures_total[1h]))
+              / (sum by (namespace, job) (increase(gvm_samples_total[1h])) > 0)
+            )[1d:15m]
+          )
+          and sum by (namespace, job) (gvm_samples_total) > 0
+        ) > 0.05
       for: 10m
       labels:
         severity: warning
       annotations:
         summary: Many samples cannot be judged.
         description: >-
-          The reward of {{ $labels.namespace }}/{{ $labels.job }} could not judge {{ $value | humanizePercentage }} of the last hour's samples. They
+          The reward of {{ $labels.namespace }}/{{ $labels.job }} could not judge {{ $value | humanizePercentage }} of its latest samples. They
           cost tokens but are not trained on. gvm_verifier_failures_total has the causes.
     - alert: GVMRequestRetries
       expr: sum by (namespace, job, target) (increase(gvm_retries_total[30m])) > 20
@@ -530,11 +540,14 @@ spec:
           within 30 minutes, and has been doing so for half an hour. The logs of those pods show why they fail.
     - alert: GVMVarianceNotSaved
       # The median: single iterations are noisy. An iteration without an estimate has NaN, which the comparison drops.
+      # Three hours may hold only one iteration, so the ratio over the last ten must agree.
       expr: |-
         quantile_over_time(
           0.5, (max by (namespace, job) (gvm_variance_ratio{kind="realised"}) >= 0)[3h:1m]
         ) > 1.1
         and max by (namespace, job) (gvm_variance_ratio{kind="realised"})
+        unless 1 - max by (namespace, job) (gvm_variance_saved{kind="realised"}) <= 1.1
+        unless max by (namespace, job) (gvm_iteration) < 10
       for: 1h
       labels:
         severity: info

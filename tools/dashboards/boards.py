@@ -2,7 +2,7 @@
 
 import json
 from collections.abc import Sequence
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 from grafana_foundation_sdk.builders import dashboard as builders
 from grafana_foundation_sdk.cog.builder import Builder
@@ -10,6 +10,7 @@ from grafana_foundation_sdk.cog.encoder import JSONEncoder
 from grafana_foundation_sdk.models import dashboard as models
 
 from tools.dashboards.panels import SOURCE
+from tools.dashboards.promql import JOB_NAME
 
 TRAINING, FLEET, OPERATOR = "gvm-training", "gvm-fleet", "gvm-operator"
 """UIDs of the dashboards. Links and bookmarks depend on them."""
@@ -30,6 +31,8 @@ class Annotation(NamedTuple):
     name: str
     expr: str
     color: str
+    text: str
+    """What a mark says below the job's name."""
 
 
 class Board(NamedTuple):
@@ -45,12 +48,13 @@ class Board(NamedTuple):
 
     def text(self) -> str:
         """The JSON that Grafana reads."""
-        return json.dumps(_built(self), cls=JSONEncoder, indent=2, ensure_ascii=False) + "\n"
+        return json.dumps(_document(self), indent=2, ensure_ascii=False) + "\n"
 
 
 def datasource() -> builders.DatasourceVariable:
-    """Variable for the Prometheus to query."""
-    return builders.DatasourceVariable("datasource").label("Prometheus").type("prometheus")
+    """Variable for the Prometheus to query; initially Grafana's default, instead of the first by name."""
+    default = models.VariableOption(selected=True, text="default", value="default")
+    return builders.DatasourceVariable("datasource").label("Prometheus").type("prometheus").current(default)
 
 
 def label_values(name: str, title: str, query: str) -> builders.QueryVariable:
@@ -70,7 +74,7 @@ def window() -> builders.IntervalVariable:
     """Variable for the time over which per-iteration values are averaged; by default a 20th of the range."""
     auto = models.VariableOption(selected=True, text="auto", value="$__auto_interval_window")
     variable = builders.IntervalVariable("window").label("Averaged over").values("2m,5m,15m,30m,1h,3h,6h,12h")
-    variable.description("For values that change once per iteration; choose longer than an iteration.")
+    variable.description("Graphs average the iterations that ended within this time, or else the latest ones.")
     return variable.auto(True).step_count(20).min_interval("2m").current(auto)
 
 
@@ -78,6 +82,23 @@ def url(uid: str, *, job: bool = False) -> str:
     """Address of another dashboard with the same data source; with `job`, for the job in a table's row."""
     job_variables = "&var-namespace=${__data.fields.namespace}&var-job=${__data.fields.job}&${__url_time_range}"
     return f"/d/{uid}?${{datasource:queryparam}}{job_variables if job else ''}"
+
+
+def _document(board: Board) -> dict[str, Any]:
+    """The SDK's JSON, corrected where Grafana's current schema differs from that of the SDK."""
+    document: dict[str, Any] = json.loads(json.dumps(_built(board), cls=JSONEncoder))
+    document["annotations"] = {"list": [_annotation(annotation) for annotation in board.annotations]}
+    del document["style"]
+    for variable in document["templating"]["list"]:
+        del variable["id"]
+        if variable["type"] != "interval":
+            del variable["auto"], variable["auto_min"], variable["auto_count"]
+    for panel in document["panels"]:
+        if panel["type"] == "heatmap":
+            panel["options"]["tooltip"] = {"mode": "single"}
+        if panel["type"] == "table":
+            del panel["options"]["footer"]
+    return document
 
 
 def _built(board: Board) -> models.Dashboard:
@@ -88,7 +109,6 @@ def _built(board: Board) -> models.Dashboard:
     for uid in _TITLES:
         if uid != board.uid:
             builder.link(_link(uid))
-    builder.annotations([_annotation(annotation) for annotation in board.annotations])
     for row in board.rows:
         builder.with_row(builders.Row(row.title))
         for panel in row.panels:
@@ -104,6 +124,14 @@ def _link(uid: str) -> builders.DashboardLink:
     return link.url(url(uid)).keep_time(True).include_vars(False)
 
 
-def _annotation(annotation: Annotation) -> builders.AnnotationQuery:
-    query = builders.AnnotationQuery().name(annotation.name).datasource(SOURCE).enable(True)
-    return query.icon_color(annotation.color).expr(annotation.expr)
+def _annotation(annotation: Annotation) -> dict[str, Any]:
+    """Written by hand, because the SDK lacks the keys of Prometheus' annotations."""
+    return {
+        "name": annotation.name,
+        "datasource": SOURCE.to_json(),
+        "enable": True,
+        "iconColor": annotation.color,
+        "expr": annotation.expr,
+        "titleFormat": JOB_NAME,
+        "textFormat": annotation.text,
+    }

@@ -40,13 +40,11 @@ def _heart() -> tuple[panels.Number, ...]:
             ),
             Query("time() - max(gvm_operator_last_resync_timestamp_seconds)"),
             steps=((None, "green"), (120, "orange"), (300, "red")),
-            is_now=True,
         ),
         number(
             small("Jobs waiting", "Jobs waiting to be reconciled. Normal: near 0.", panels.COUNT),
             Query("sum(gvm_operator_queue_length)"),
             steps=((None, "green"), (50, "orange")),
-            is_now=True,
         ),
     )
 

@@ -74,19 +74,18 @@ class Frame(NamedTuple):
     """Text if there is no value."""
 
 
-def number(frame: Frame, *queries: Query, steps: Steps = ((None, "blue"),), is_now: bool = False) -> Number:
-    """The latest value in large digits. `is_now` ignores series that have ended."""
-    panel = _framed(Number(), frame, queries, is_instant=is_now)
+def number(frame: Frame, *queries: Query, steps: Steps = ((None, "blue"),)) -> Number:
+    """The value at the end of the range, in large digits. The last point of a graph could be hours older."""
+    panel = _framed(Number(), frame, queries, is_instant=True)
     panel.reduce_options(common.ReduceDataOptions().calcs(["lastNotNull"]).values(False))
-    panel.color_mode(kinds.BigValueColorMode.VALUE)
-    panel.graph_mode(kinds.BigValueGraphMode.NONE if is_now else kinds.BigValueGraphMode.AREA)
+    panel.color_mode(kinds.BigValueColorMode.VALUE).graph_mode(kinds.BigValueGraphMode.NONE)
     panel.text_mode(kinds.BigValueTextMode.VALUE_AND_NAME if len(queries) > 1 else kinds.BigValueTextMode.AUTO)
     return panel.thresholds(_thresholds(steps))
 
 
 def word(frame: Frame, *queries: Query, colors: Mapping[str, str]) -> Number:
     """The name of the current series, as a word."""
-    panel = number(frame, *queries, steps=((None, "text"),), is_now=True)
+    panel = number(frame, *queries, steps=((None, "text"),))
     panel.text_mode(kinds.BigValueTextMode.NAME)
     for name, color in colors.items():
         panel.override_by_name(name, [fixed(color)])
@@ -124,12 +123,12 @@ def with_line_at(panel: Lines, value: float) -> Lines:
 
 
 def buckets(frame: Frame, query: Query) -> Buckets:
-    """The distribution of a histogram's values over time. The query returns one series per bucket, by `le`."""
+    """The distribution of a histogram's values over time. The query returns the share up to each bound `le`."""
     panel = _framed(Buckets(), frame, [query], format_=PromQueryFormat.HEATMAP)
     panel.calculate(False).cell_gap(1).show_legend().show_tooltip()
     panel.color(heatmap.HeatmapColorOptions().mode(HeatmapColorMode.SCHEME).scheme("Viridis").steps(64))
     panel.y_axis(heatmap.YAxisConfig().unit(frame.unit).axis_placement(kinds.AxisPlacement.LEFT))
-    return panel.cell_values(heatmap.CellValues().unit(COUNT))
+    return panel.cell_values(heatmap.CellValues().unit(SHARE))
 
 
 def states(frame: Frame, *queries: Query, texts: Mapping[int, tuple[str, str]]) -> States:
@@ -155,7 +154,7 @@ def rows(frame: Frame, *queries: Query, columns: Mapping[str, str], drop: Sequen
     The value of the n-th query is in the field `Value #A`, `Value #B`, …, or `Value` if there is only one query.
     """
     panel = _framed(Table(), frame, queries, is_instant=True, format_=PromQueryFormat.TABLE)
-    panel.with_transformation(models.DataTransformerConfig(id_val="merge", options={}))
+    panel.show_header(True).with_transformation(models.DataTransformerConfig(id_val="merge", options={}))
     # The frame's text is for an empty table, and would also fill empty cells.
     panel.override_by_regexp(".*", [models.DynamicConfigValue(id_val="noValue", value="–")])
     options = {

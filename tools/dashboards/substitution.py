@@ -31,7 +31,7 @@ class View:
     """
 
     values: Mapping[str, str]
-    """Values of the dashboard's own variables except `window`."""
+    """Values of the dashboard's own variables. Without one, `window` is auto."""
     seconds: float
     """Length of the time range, in seconds."""
     step: float
@@ -49,8 +49,8 @@ class View:
 
     def _value(self, name: str) -> str:
         values = {
-            **self.values,
             "window": _seconds(max(_AUTO_LEAST_SECONDS, self.seconds / _AUTO_STEPS)),
+            **self.values,
             "__range": _seconds(self.seconds),
             "__interval": _seconds(self.step),
             "__interval_ms": f"{max(1, round(self.step)) * 1000}",

@@ -208,9 +208,19 @@ spec:
           {{ `{{ $value | humanizePercentage }}` }} of weightSync.parityTolerance. Above 100% the run fails. Look for a server
           with other weights, another dtype or another version of vLLM.
     - alert: GVMVerifierFailing
+      # Both counters move once per iteration. If none ended within the hour, a running learner's last one counts.
       expr: |-
-        sum by (namespace, job) (increase(gvm_verifier_failures_total[1h]))
-        / sum by (namespace, job) (increase(gvm_samples_total[1h])) > {{ $at.unjudgedShare }}
+        (
+          sum by (namespace, job) (increase(gvm_verifier_failures_total[1h]))
+          / (sum by (namespace, job) (increase(gvm_samples_total[1h])) > 0)
+          or last_over_time(
+            (
+              sum by (namespace, job) (increase(gvm_verifier_failures_total[1h]))
+              / (sum by (namespace, job) (increase(gvm_samples_total[1h])) > 0)
+            )[1d:15m]
+          )
+          and sum by (namespace, job) (gvm_samples_total) > 0
+        ) > {{ $at.unjudgedShare }}
       for: 10m
       labels:
         {{- include "gvm-operator.alertLabels" (list $ "warning") | nindent 8 }}
@@ -218,7 +228,7 @@ spec:
         {{- include "gvm-operator.runbook" (list $ "GVMVerifierFailing") }}
         summary: Many samples cannot be judged.
         description: >-
-          The reward of {{ $job }} could not judge {{ `{{ $value | humanizePercentage }}` }} of the last hour's samples. They
+          The reward of {{ $job }} could not judge {{ `{{ $value | humanizePercentage }}` }} of its latest samples. They
           cost tokens but are not trained on. gvm_verifier_failures_total has the causes.
     - alert: GVMRequestRetries
       expr: sum by (namespace, job, target) (increase(gvm_retries_total[30m])) > {{ $at.retries }}
@@ -233,11 +243,14 @@ spec:
           within 30 minutes, and has been doing so for half an hour. The logs of those pods show why they fail.
     - alert: GVMVarianceNotSaved
       # The median: single iterations are noisy. An iteration without an estimate has NaN, which the comparison drops.
+      # Three hours may hold only one iteration, so the ratio over the last ten must agree.
       expr: |-
         quantile_over_time(
           0.5, (max by (namespace, job) (gvm_variance_ratio{kind="realised"}) >= 0)[3h:1m]
         ) > {{ $at.varianceRatio }}
         and max by (namespace, job) (gvm_variance_ratio{kind="realised"})
+        unless 1 - max by (namespace, job) (gvm_variance_saved{kind="realised"}) <= {{ $at.varianceRatio }}
+        unless max by (namespace, job) (gvm_iteration) < 10
       for: 1h
       labels:
         {{- include "gvm-operator.alertLabels" (list $ "info") | nindent 8 }}

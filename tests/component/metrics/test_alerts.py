@@ -49,6 +49,8 @@ RESYNC = 'gvm_operator_last_resync_timestamp_seconds{namespace="gvm-system", pod
 ERRORS = 'gvm_operator_reconcile_errors_total{namespace="gvm-system", reason="Forbidden"}'
 FAILED, ENDED = job("gvm_job_phase", phase="Failed"), job("gvm_job_completion_time_seconds")
 LAST, TOOK = job("gvm_last_iteration_timestamp_seconds"), job("gvm_iteration_seconds")
+FAILURES, SAMPLES = job("gvm_verifier_failures_total", cause="error"), job("gvm_samples_total", stage="main")
+RATIO, SAVED = job("gvm_variance_ratio", kind="realised"), job("gvm_variance_saved", kind="realised")
 OPERATOR_POD = {"namespace": "gvm-system", "pod": "operator-1"}
 CASES = (
     Case("GVMOperatorAbsent", "no series", series={}, at="11m", says="-", labels={"namespace": "gvm-system"}),
@@ -228,6 +230,25 @@ CASES = (
     ),
     Case(
         "GVMVerifierFailing",
+        "10 % of an iteration, two hours into the next one",
+        series={FAILURES: "0x180 400x180", SAMPLES: "0x180 4000x180"},
+        at="5h",
+        says="10%",
+    ),
+    Case(
+        "GVMVerifierFailing",
+        "the next long iteration was fine",
+        series={FAILURES: "0x180 400x360", SAMPLES: "0x180 4000x180 8000x179"},
+        at="8h",
+    ),
+    Case(
+        "GVMVerifierFailing",
+        "the learner has ended",
+        series={FAILURES: "0x180 400x30 stale", SAMPLES: "0x180 4000x30 stale"},
+        at="5h",
+    ),
+    Case(
+        "GVMVerifierFailing",
         "2 %",
         series={
             job("gvm_verifier_failures_total", cause="error"): "0+2x90",
@@ -273,6 +294,25 @@ CASES = (
         "below 1 but for one bad iteration",
         series={job("gvm_variance_ratio", kind="realised"): "0.6x100 7x20 0.6x300"},
         at="4h",
+    ),
+    Case(
+        "GVMVarianceNotSaved",
+        "one bad iteration of four hours",
+        series={RATIO: "0.6x100 2x240", SAVED: "0.4x100 0.26x240", job("gvm_iteration"): "20x100 21x240"},
+        at="5h30m",
+    ),
+    Case(
+        "GVMVarianceNotSaved",
+        "a bad first iteration of four hours",
+        series={RATIO: "2x240", SAVED: "-1x240", job("gvm_iteration"): "1x240"},
+        at="3h",
+    ),
+    Case(
+        "GVMVarianceNotSaved",
+        "ten bad iterations of four hours",
+        series={RATIO: "1.25x240", SAVED: "-0.3x240", job("gvm_iteration"): "10x240"},
+        at="3h",
+        says="125%",
     ),
     Case(
         "GVMVarianceNotSaved",

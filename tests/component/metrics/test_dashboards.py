@@ -154,6 +154,19 @@ def test_queries_use_the_dashboard_s_variables_and_no_others(name: str) -> None:
     assert next(iter(board["templating"]["list"]))["type"] == "datasource"
 
 
+@pytest.mark.parametrize("name", NAMES)
+def test_a_dashboard_opens_on_the_default_data_source_and_its_marks_name_their_job(name: str) -> None:
+    current = BOARDS[name]["templating"]["list"][0]["current"]
+    assert (current["text"], current["value"]) == ("default", "default")
+    for annotation in BOARDS[name]["annotations"]["list"]:
+        assert annotation["titleFormat"] == "{{namespace}}/{{job}}"
+
+
+@pytest.mark.parametrize("name", NAMES)
+def test_a_dashboard_fits_the_annotation_of_kubectl_apply(name: str) -> None:
+    assert len(json.dumps(command.files()[name])) < 250_000, "annotations may have 262,144 bytes in all"
+
+
 def test_averaging_window_is_selectable_and_defaults_to_auto() -> None:
     (window,) = (v for v in BOARDS["training.json"]["templating"]["list"] if v["name"] == "window")
     assert (window["type"], window["auto"], window["auto_count"], window["auto_min"]) == ("interval", True, 20, "2m")
@@ -225,9 +238,14 @@ def test_queries_match_the_type_of_each_metric() -> None:
         for name, suffix in re.findall(r"\b(gvm_\w+?)(_bucket|_sum|_count)?(?=[{\[ )])", expr):
             assert (FAMILIES[name].kind == "histogram") == bool(suffix), where
             if FAMILIES[name].kind != "gauge":
-                called = re.search(rf"(\w+)\({name}{suffix}", expr)
-                assert called, where
-                assert called[1] in ("rate", "increase", "resets"), where
+                assert re.search(rf"\b(rate|increase|delta|resets|max|max_over_time)\({name}{suffix}", expr), where
+
+
+def test_single_values_do_not_depend_on_a_panel_s_width() -> None:
+    for where, panel in every_panel():
+        for target in panel["targets"] if panel["type"] in ("stat", "bargauge", "table") else ():
+            assert target["instant"], where
+            assert not re.search(r"\$(__interval|__rate_interval|window)", target["expr"]), where
 
 
 def test_queries_match_and_keep_labels_that_the_metrics_have() -> None:
@@ -263,9 +281,8 @@ def test_queries_are_put_together_as_prometheus_wants_them() -> None:
     scope = Scope('job="a"')
     assert scope.newest("x", "set") == 'max by (set) (x{job="a"})'
     assert scope.newest("x", where=('kind="b"',)) == 'max(x{job="a", kind="b"})'
-    assert scope.quantile(0.9, "h", over="5m") == 'histogram_quantile(0.9, sum by (le) (rate(h_bucket{job="a"}[5m])))'
-    assert scope.mean("h", over="5m") == 'sum(rate(h_sum{job="a"}[5m])) / sum(rate(h_count{job="a"}[5m]))'
-    assert hours("x", "job") == "sum by (job) (sum_over_time((x)[$__range:$__interval])) * $__interval_ms / 3600000"
+    assert scope.rate("x_total", "stage") == 'sum by (stage) (rate(x_total{job="a"}[$__rate_interval]))'
+    assert hours("x", "job") == "sum by (job) (sum_over_time((x)[$__range:1m])) / 60"
 
 
 # --- page -------------------------------------------------------------------------------------------------------

@@ -23,12 +23,8 @@ def board() -> Board:
             Row("Operator", capacity.operator()),
         ),
         annotations=(
-            Annotation("Restarts", _changes("gvm_job_restarts"), "orange"),
-            Annotation("Failures", _changes("gvm_job_phase", 'phase="Failed"'), "red"),
+            Annotation("Restarts", JOBS.rises("gvm_job_restarts"), "orange", "The learner restarted."),
+            Annotation("Failures", JOBS.rises("gvm_job_phase", 'phase="Failed"'), "red", "The job failed."),
         ),
         span="now-24h",
     )
-
-
-def _changes(metric: str, *where: str) -> str:
-    return f"sum by (namespace, job) (changes({JOBS.of(metric, *where)}[2m])) > 0"

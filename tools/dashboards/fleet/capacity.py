@@ -8,6 +8,8 @@ from tools.dashboards.promql import CHOSEN_NAMESPACES as JOBS
 from tools.dashboards.promql import EACH_JOB, JOB_NAME, hours, over_jobs
 
 _GPUS = JOBS.newest("gvm_job_gpus", *EACH_JOB, "role")
+_GPUS_IN_USE = f"max by (namespace, job, role) ({JOBS.of('gvm_job_gpus')} > 0)"
+"""Without the zeros of finished jobs, because Prometheus limits the samples that a query may hold in memory."""
 
 
 def gpu_counts() -> tuple[panels.Number, ...]:
@@ -21,12 +23,10 @@ def gpu_counts() -> tuple[panels.Number, ...]:
                 panels.GPUS,
             ),
             Query(over_jobs(_GPUS)),
-            is_now=True,
         ),
         number(
-            small("GPU-hours", "Requested GPUs × time, over the selected range.", panels.GPU_HOURS),
-            Query(hours(_GPUS)),
-            is_now=True,
+            small("GPU-hours", "Requested GPUs × time over the selected range, to the minute.", panels.GPU_HOURS),
+            Query(over_jobs(hours(_GPUS_IN_USE))),
         ),
     )
 
@@ -52,9 +52,9 @@ def gpus() -> tuple[panels.Lines | panels.Bars, ...]:
                 "Requested GPUs × time over the selected range, including deleted jobs.",
                 panels.GPU_HOURS,
                 width=6,
-                none=NO_OPERATOR,
+                none="no GPUs requested",
             ),
-            Query(hours(_GPUS, *EACH_JOB), JOB_NAME),
+            Query(hours(_GPUS_IN_USE, *EACH_JOB), JOB_NAME),
         ),
         lines(
             Frame(

@@ -59,7 +59,7 @@ def by_phase(width: int) -> panels.Lines:
 def _count(phases: tuple[str, ...], title: str, says: str, color: str) -> panels.Number:
     jobs = JOBS.newest("gvm_job_phase", *EACH_JOB, "phase", where=(f'phase=~"{"|".join(phases)}"',))
     frame = Frame(title, says, panels.COUNT, width=4, height=4, none=NO_OPERATOR)
-    return number(frame, Query(over_jobs(jobs)), steps=((None, "text"), (1, color)), is_now=True)
+    return number(frame, Query(over_jobs(jobs)), steps=((None, "text"), (1, color)))
 
 
 def every_job() -> panels.Table:
@@ -118,8 +118,8 @@ def phases() -> panels.States:
     )
     frame = Frame(
         "Phases",
-        "Phase of each job over time. Normal: little yellow (no node) and light blue (starting). Light blue between "
-        "green is a restart of the learner.",
+        "Phase of each job over time. Normal: little yellow (no node) and light blue (starting). A long range "
+        "hides short phases, but its marks show every restart and failure.",
         "none",
         width=24,
         height=9,
@@ -154,8 +154,8 @@ def restarts() -> panels.Lines:
             panels.COUNT,
             none=NO_OPERATOR,
         ),
-        Query(JOBS.newest("gvm_job_restarts", *EACH_JOB), JOB_NAME),
-        Query(JOBS.newest("gvm_job_learner_silent", *EACH_JOB), f"{JOB_NAME}, silent"),
+        Query(JOBS.peak("gvm_job_restarts", *EACH_JOB), JOB_NAME),
+        Query(JOBS.peak("gvm_job_learner_silent", *EACH_JOB), f"{JOB_NAME}, silent"),
         low=0,
     )
 

@@ -28,12 +28,12 @@ def board() -> Board:
             *cost.rows(),
             *servers.rows(),
         ),
-        annotations=(Annotation("Learner restarts", _restarts(), "orange"),),
+        annotations=(Annotation("Learner restarts", _restarts(), "orange", "The learner restarted."),),
         span="now-1h",
     )
 
 
 def _restarts() -> str:
-    """Restarts as counted by the operator, or without one, the number of times that counters were reset."""
-    counted = f"max(changes({ONE_JOB.of('gvm_job_restarts')}[2m])) > 0"
-    return f"{counted} or max(resets({ONE_JOB.of('gvm_weight_sync_bytes_total')}[2m])) > 0"
+    """Restarts as counted by the operator, or without one, resets of the learner's counters."""
+    resets = f"{ONE_JOB.resets('gvm_weight_sync_bytes_total')} unless on () {ONE_JOB.of('gvm_job_restarts')}"
+    return f"{ONE_JOB.rises('gvm_job_restarts')} or ({resets})"

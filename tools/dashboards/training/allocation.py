@@ -4,11 +4,10 @@ from functools import partial
 
 from tools.dashboards import panels
 from tools.dashboards.boards import Row
-from tools.dashboards.panels import Frame, Query, buckets, lines, number, stacked, with_line_at
+from tools.dashboards.panels import Frame, Query, bars, buckets, lines, number, stacked, with_line_at
 from tools.dashboards.promql import ONE_JOB as JOB
 
 _QUANTILES = ((0.1, "p10"), (0.5, "p50"), (0.9, "p90"), (0.99, "p99"))
-_PLANNED = JOB.increase("gvm_allocation_sample_size_count")
 _IF_TWO_STAGES = f"and on () {JOB.newest('gvm_predicted_variance')}"
 """Only schedule two_stage predicts a variance."""
 
@@ -21,18 +20,17 @@ def rows() -> tuple[Row, Row]:
 
 
 def _sizes() -> tuple[panels.Buckets, panels.Lines]:
-    spread = JOB.increase("gvm_allocation_sample_size_bucket", "le")
     return (
         buckets(
             Frame(
                 "Samples per prompt (n_i)",
-                "How many prompts got how many samples, over time. Uniform sampling is a single bright line, and "
+                "Share of the prompts by their number of samples. Uniform sampling is a single bright line, and "
                 "gvm_select has two: 0 and its width. gvm gives none or one to solved and hopeless prompts, and more "
                 "to those in between.",
                 "none",
                 width=12,
             ),
-            Query(spread, "{{le}}"),
+            Query(JOB.iteration_shares("gvm_allocation_sample_size"), "{{le}}"),
         ),
         lines(
             Frame(
@@ -42,7 +40,7 @@ def _sizes() -> tuple[panels.Buckets, panels.Lines]:
                 panels.SAMPLES,
                 width=12,
             ),
-            *(Query(JOB.quantile(q, "gvm_allocation_sample_size"), name) for q, name in _QUANTILES),
+            *(Query(JOB.iteration_quantile(q, "gvm_allocation_sample_size"), name) for q, name in _QUANTILES),
             low=0,
         ),
     )
@@ -179,7 +177,10 @@ def _shares() -> tuple[panels.Lines, ...]:
     )
 
 
-def _bounds() -> tuple[panels.Lines | panels.Number, ...]:
+def _bounds() -> tuple[panels.Lines | panels.Bars | panels.Number, ...]:
+    def per_plan(metric: str) -> str:
+        return f"{JOB.ratio(metric, per='gvm_plan_seconds_count')} {_IF_TWO_STAGES}"
+
     small = partial(Frame, width=5)
     return (
         lines(
@@ -196,15 +197,14 @@ def _bounds() -> tuple[panels.Lines | panels.Number, ...]:
         lines(
             small(
                 "Prompts at minSamples and maxSamples",
-                "With schedule two_stage, share of prompts that got minSamples or maxSamples. Many at maxSamples: "
-                "raise it or lower the budget. All at minSamples: the budget is too small.",
-                panels.SHARE,
+                "With schedule two_stage, prompts per iteration that got minSamples or maxSamples. Many at "
+                "maxSamples: raise it or lower the budget. All at minSamples: the budget is too small.",
+                panels.COUNT,
                 none="only under two_stage",
             ),
-            Query(f"{JOB.increase('gvm_allocation_floor_hits_total')} / {_PLANNED} {_IF_TWO_STAGES}", "minSamples"),
-            Query(f"{JOB.increase('gvm_allocation_cap_hits_total')} / {_PLANNED} {_IF_TWO_STAGES}", "maxSamples"),
+            Query(per_plan("gvm_allocation_floor_hits_total"), "minSamples"),
+            Query(per_plan("gvm_allocation_cap_hits_total"), "maxSamples"),
             low=0,
-            high=1,
         ),
         lines(
             small(
@@ -225,25 +225,25 @@ def _bounds() -> tuple[panels.Lines | panels.Number, ...]:
                 "none",
                 width=3,
             ),
-            Query(JOB.newest("gvm_allocation_known_prompts")),
+            Query(JOB.last_known("gvm_allocation_known_prompts")),
         ),
     )
 
 
-def _ledger() -> panels.Lines:
-    training = ('stage=~"pilot|main"',)
-    return lines(
+def _ledger() -> panels.Bars:
+    """Totals, because the three counters move at different moments of an iteration."""
+    return bars(
         Frame(
             "Ledger",
-            "Training samples per second as planned, as drawn by the learner, and as recorded in the allocator's "
-            "ledger. Normal: equal over time. A lasting gap means that samples were lost or counted twice.",
-            panels.SAMPLES_PER_SECOND,
+            "Training samples in the selected range: drawn in completed iterations, recorded in the allocator's "
+            "ledger, and planned. Normal: equal, apart from iterations that a restart or an end of the range cut off. "
+            "A larger gap means that samples were lost or counted twice.",
+            panels.SAMPLES,
             width=6,
         ),
-        Query(JOB.rate("gvm_samples_total", "stage", where=training), "drawn, {{stage}}"),
-        Query(JOB.rate("gvm_ledger_samples_total", "stage"), "ledger, {{stage}}"),
-        Query(JOB.rate("gvm_allocation_budget_samples_total"), "planned, main"),
-        low=0,
+        Query(JOB.increase("gvm_samples_total", "stage", where=('stage=~"pilot|main"',)), "drawn, {{stage}}"),
+        Query(JOB.increase("gvm_ledger_samples_total", "stage"), "ledger, {{stage}}"),
+        Query(JOB.increase("gvm_allocation_budget_samples_total"), "planned, main"),
     )
 
 

@@ -4,7 +4,6 @@ from tools.dashboards import panels
 from tools.dashboards.boards import Row
 from tools.dashboards.panels import Frame, Query, bars, lines, stacked, states
 from tools.dashboards.promql import ONE_JOB as JOB
-from tools.dashboards.promql import RANGE
 
 
 def rows() -> tuple[Row, Row]:
@@ -13,6 +12,11 @@ def rows() -> tuple[Row, Row]:
         Row("Throughput and cost", (*_drawn(), *_spent())),
         Row("Time", (*_stages(), *_iterations())),
     )
+
+
+def _per_second(metric: str) -> str:
+    """A counter's increase by stage, divided by the duration of the iterations that caused it."""
+    return JOB.ratio(metric, "stage", per="gvm_stage_seconds_total")
 
 
 def _drawn() -> tuple[panels.Lines, ...]:
@@ -24,7 +28,7 @@ def _drawn() -> tuple[panels.Lines, ...]:
                 f"Samples per second by stage, averaged over whole iterations, and while the servers sample. {says}",
                 panels.SAMPLES_PER_SECOND,
             ),
-            Query(JOB.rate("gvm_samples_total", "stage"), "{{stage}}"),
+            Query(_per_second("gvm_samples_total"), "{{stage}}"),
             Query(JOB.newest("gvm_samples_per_second"), "while sampling"),
             low=0,
         ),
@@ -35,24 +39,25 @@ def _drawn() -> tuple[panels.Lines, ...]:
                 f"cost. {says}",
                 panels.TOKENS_PER_SECOND,
             ),
-            Query(JOB.rate("gvm_generated_tokens_total", "stage"), "{{stage}}"),
+            Query(_per_second("gvm_generated_tokens_total"), "{{stage}}"),
         ),
         stacked(
             Frame(
                 "Prompt tokens",
-                "Prompt tokens per second, by stage. Each prompt counts once per stage, because its samples share the "
-                "prefill.",
+                "Prompt tokens per second, by stage, averaged over whole iterations. Each prompt counts once per "
+                "stage, because its samples share the prefill.",
                 panels.TOKENS_PER_SECOND,
             ),
-            Query(JOB.rate("gvm_prompt_tokens_total", "stage"), "{{stage}}"),
+            Query(_per_second("gvm_prompt_tokens_total"), "{{stage}}"),
         ),
     )
 
 
 def _spent() -> tuple[panels.Lines | panels.Bars, ...]:
     says = (
-        "GPUs held by a role × time, over the selected range; 0 on CPUs. A role also holds its GPUs while the "
-        "other one works."
+        "GPUs held by a role × time, in the iterations that ended within the selected range; 0 on CPUs. A role also "
+        "holds its GPUs while the other one works. The fleet's dashboard also counts startup and interrupted "
+        "iterations."
     )
     return (
         lines(
@@ -94,7 +99,7 @@ def _spent() -> tuple[panels.Lines | panels.Bars, ...]:
 
 
 def _gpu_hours(by: str) -> str:
-    return f"{JOB.increase('gvm_gpu_seconds_total', by, over=RANGE)} / 3600"
+    return f"{JOB.increase('gvm_gpu_seconds_total', by)} / 3600"
 
 
 def _stages() -> tuple[panels.Lines, panels.States]:
@@ -108,20 +113,20 @@ def _stages() -> tuple[panels.Lines, panels.States]:
                 width=12,
                 height=9,
             ),
-            Query(f"{JOB.rate('gvm_stage_seconds_total', 'stage')} > 0", "{{stage}}"),
+            Query(f"{_per_second('gvm_stage_seconds_total')} > 0", "{{stage}}"),
             is_share=True,
         ),
         states(
             Frame(
                 "Current stage",
-                "Stage of the training loop over time. Short stages can be missing, because they fall between two "
-                "scrapes. A bar that does not end means that the run hangs, which fires an alert.",
+                "Stages of the training loop that ran since the previous point. Stages shorter than the scrape "
+                "interval can be missing. If only one bar continues, the run hangs, which fires an alert.",
                 "none",
                 width=12,
                 height=9,
                 none="no data",
             ),
-            Query(JOB.newest("gvm_stage", "stage"), "{{stage}}"),
+            Query(JOB.peak("gvm_stage", "stage"), "{{stage}}"),
             texts={0: (" ", "transparent"), 1: ("runs", "blue")},
         ),
     )

@@ -6,15 +6,14 @@ from tools.dashboards import panels
 from tools.dashboards.boards import Row
 from tools.dashboards.panels import PHASE_COLORS, Frame, Query, lines, number, word
 from tools.dashboards.promql import ONE_JOB as JOB
-from tools.dashboards.promql import WINDOW, last_known, last_series, or_word
+from tools.dashboards.promql import or_word
 
 _ITERATIONS_LEFT = f"({JOB.newest('gvm_max_iterations')} - {JOB.newest('gvm_iteration')})"
-_REWARD, _LENGTH = JOB.newest("gvm_reward_mean"), JOB.mean("gvm_response_tokens")
-_ENTROPY, _WITH_GRADIENT = JOB.newest("gvm_entropy_nats"), f"1 - {JOB.newest('gvm_zero_gradient_fraction')}"
-_SCORING_SHARE = JOB.rate("gvm_stage_seconds_total", over="$__range", where=('stage="score"',))
+_ENTROPY = JOB.newest("gvm_entropy_nats")
+_SCORING_SECONDS = JOB.newest("gvm_stage_seconds_total", where=('stage="score"',))
 _KL = (
     f"{JOB.newest('gvm_policy_kl_nats')} and on () ({JOB.newest('gvm_step')} > {JOB.newest('gvm_iteration')} "
-    f"or ({JOB.newest('gvm_sample_staleness_iterations')} > 0 unless {_SCORING_SHARE} > 0))"
+    f"or ({JOB.newest('gvm_sample_staleness_iterations')} > 0 unless {_SCORING_SECONDS} > 0))"
 )
 """Absent where it is only rounding noise, see `has_moved_since_sampling`."""
 _IN_STATUS = "first set, in the job's status"
@@ -50,7 +49,7 @@ def _stage() -> panels.Number:
         "schedule two_stage pilot and grad_norms. While no learner runs, it is the last stage that was scraped."
     )
     frame = Frame("Stage", says, "none", width=4, height=4, none="none seen")
-    stage = last_series(f"{JOB.newest('gvm_stage', 'stage')} == 1")
+    stage = JOB.last_active("gvm_stage", "stage")
     return word(frame, Query(or_word(stage, "stage", frame.none), "{{stage}}"), colors={})
 
 
@@ -60,11 +59,23 @@ def _from_status(name: str, *by: str) -> str:
     A run without an operator shows the learner's figure while that is current, and a deleted job its last status.
     """
     status, learner = JOB.newest(f"gvm_job_{name}"), JOB.newest(f"gvm_{name}", *by)
-    return f"{status} or on () (({learner} or on () {last_known(status)}) unless on () {JOB.of('gvm_job_phase')})"
+    last_status = JOB.last_known(f"gvm_job_{name}")
+    return f"{status} or on () (({learner} or on () {last_status}) unless on () {JOB.of('gvm_job_phase')})"
+
+
+def _mean_iteration_seconds() -> str:
+    """Time divided by iterations over the last six hours, or else the last iteration's duration.
+
+    A mean of gvm_iteration_seconds over time would be too low: a long iteration is only shown during the next one.
+    Iteration 0 is only an evaluation, so its duration is not used.
+    """
+    iteration, ended = JOB.of("gvm_iteration"), JOB.of("gvm_last_iteration_timestamp_seconds")
+    mean = f"sum(delta(({ended} and {iteration})[6h:1m])) / (sum(delta({iteration}[6h:1m])) > 0)"
+    return f"({mean} or ({JOB.newest('gvm_iteration_seconds')} and {JOB.newest('gvm_iteration')} > 0))"
 
 
 def _time_left() -> str:
-    estimate = f"{_ITERATIONS_LEFT} * max(avg_over_time({JOB.of('gvm_iteration_seconds')}[{WINDOW}]))"
+    estimate = f"{_ITERATIONS_LEFT} * {_mean_iteration_seconds()}"
     succeeded, stopped = (JOB.newest("gvm_job_phase", where=(m,)) for m in ('phase="Succeeded"', 'phase!="Running"'))
     return f"0 * ({succeeded} == 1) or ({estimate} unless {stopped} == 1)"
 
@@ -80,28 +91,24 @@ def _standing() -> tuple[panels.Number, ...]:
             small("Iteration", "Completed iterations, and the total.", "none"),
             Query(_from_status("iteration"), "done"),
             Query(_from_status("max_iterations"), "of"),
-            is_now=True,
         ),
         number(
             small(
                 "Time left",
-                "Remaining iterations multiplied by the mean duration of recent ones. It jumps with evaluations and "
-                "checkpoints, and does not include waiting for pods.",
+                "Remaining iterations multiplied by the mean duration of those in the last six hours, with their "
+                "evaluations and checkpoints. It does not include waiting for pods.",
                 panels.SECONDS,
                 none="no estimate",
             ),
             Query(_time_left()),
-            is_now=True,
         ),
         number(
             small("Accuracy", f"Held-out accuracy {held_out}", panels.SHARE),
             Query(_from_status("accuracy", "set"), "{{set}}"),
-            is_now=True,
         ),
         number(
             small("Held-out reward", f"Held-out mean reward {held_out}", "none"),
             Query(_from_status("eval_reward", "set"), "{{set}}"),
-            is_now=True,
         ),
         *(
             number(small(title, says, unit, width=6, height=3), Query(query), steps=((None, "text"),))
@@ -110,11 +117,26 @@ def _standing() -> tuple[panels.Number, ...]:
                     "Groups with a gradient",
                     "Share of the sampled groups. Normal: well above 0.",
                     panels.SHARE,
-                    _WITH_GRADIENT,
+                    f"1 - {JOB.last_known('gvm_zero_gradient_fraction')}",
                 ),
-                ("Training reward", "Mean of the last scraped iteration's samples. Normal: it rises.", "none", _REWARD),
-                ("Length", "Mean tokens of a training sample. Normal: no sudden growth.", panels.TOKENS, _LENGTH),
-                ("Entropy now", "Nats per token. Normal: it falls slowly, and stays above 0.", panels.NATS, _ENTROPY),
+                (
+                    "Training reward",
+                    "Mean of the last scraped iteration's samples. Normal: it rises.",
+                    "none",
+                    JOB.last_known("gvm_reward_mean"),
+                ),
+                (
+                    "Length",
+                    "Mean tokens of the latest training samples. Normal: no sudden growth.",
+                    panels.TOKENS,
+                    JOB.last_ratio("gvm_response_tokens_sum", per="gvm_response_tokens_count"),
+                ),
+                (
+                    "Entropy now",
+                    "Nats per token. Normal: it falls slowly, and stays above 0.",
+                    panels.NATS,
+                    JOB.last_known("gvm_entropy_nats"),
+                ),
             )
         ),
     )
@@ -155,14 +177,14 @@ def _outcomes() -> tuple[panels.Lines, ...]:
                 "prompts get more samples. Compare runs by accuracy instead.",
                 "none",
             ),
-            Query(_REWARD, "mean reward"),
+            Query(JOB.newest("gvm_reward_mean"), "mean reward"),
         ),
     )
 
 
 def _updates() -> tuple[panels.Lines, ...]:
     quarter = partial(Frame, width=6)
-    lengths = [Query(JOB.quantile(q, "gvm_response_tokens"), name) for q, name in _QUANTILES]
+    lengths = [Query(JOB.iteration_quantile(q, "gvm_response_tokens"), name) for q, name in _QUANTILES]
     return (
         lines(
             quarter(
@@ -171,7 +193,7 @@ def _updates() -> tuple[panels.Lines, ...]:
                 panels.TOKENS,
             ),
             *lengths,
-            Query(_LENGTH, "mean"),
+            Query(JOB.iteration_mean("gvm_response_tokens"), "mean"),
             low=0,
         ),
         lines(
@@ -228,7 +250,7 @@ def _updates() -> tuple[panels.Lines, ...]:
                 width=5,
             ),
             Query(JOB.newest("gvm_grad_norm"), "norm"),
-            Query(JOB.newest("gvm_updates_skipped"), "updates skipped"),
+            Query(JOB.peak("gvm_updates_skipped"), "updates skipped"),
             low=0,
         ),
         lines(

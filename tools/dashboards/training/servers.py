@@ -6,7 +6,6 @@ from tools.dashboards import panels
 from tools.dashboards.boards import Row
 from tools.dashboards.panels import Frame, Query, lines, number, stacked
 from tools.dashboards.promql import ONE_JOB as JOB
-from tools.dashboards.promql import SCRAPES
 
 _QUANTILES = ((0.5, "p50"), (0.95, "p95"), (0.99, "p99"))
 
@@ -25,37 +24,36 @@ def _sync() -> tuple[panels.Lines, ...]:
         lines(
             Frame(
                 "Parity of servers and learner",
-                "Difference between the log-probabilities of servers and learner for sampled tokens. "
-                "Normal: the mean is far below the tolerance. Above it the run fails, because it would train on "
-                "samples from another model.",
+                "Difference between the log-probabilities of servers and learner for sampled tokens, at its worst "
+                "since the previous point. Normal: the mean is far below the tolerance. Above it the run fails, "
+                "because it would train on samples from another model.",
                 panels.NATS,
                 width=12,
             ),
-            Query(JOB.newest("gvm_parity_mean_abs_nats"), "mean"),
-            Query(JOB.newest("gvm_parity_max_abs_nats"), "largest"),
+            Query(JOB.peak("gvm_parity_mean_abs_nats"), "mean"),
+            Query(JOB.peak("gvm_parity_max_abs_nats"), "largest"),
             Query(JOB.newest("gvm_parity_tolerance_nats"), "tolerance of the mean"),
             is_log=True,
         ),
         lines(
             Frame(
                 "Weight sync time",
-                "Time until all servers have the new weights. Normal: seconds, without a trend. There are gaps if the "
-                "window is shorter than the time between syncs.",
+                "Time until all servers have the new weights. Normal: seconds, without a trend.",
                 panels.SECONDS,
                 width=6,
             ),
-            Query(JOB.mean("gvm_weight_sync_seconds"), "mean"),
-            Query(JOB.quantile(0.95, "gvm_weight_sync_seconds"), "p95"),
+            Query(JOB.iteration_mean("gvm_weight_sync_seconds"), "mean"),
+            Query(JOB.iteration_quantile(0.95, "gvm_weight_sync_seconds"), "p95"),
             low=0,
         ),
         lines(
             Frame(
                 "Weights sent",
-                "Bytes per second, averaged over whole iterations. A sync counts once, however many servers there are.",
+                "Bytes per second during a sync. The weights count once, however many servers there are.",
                 "Bps",
                 width=6,
             ),
-            Query(JOB.rate("gvm_weight_sync_bytes_total"), "pushed"),
+            Query(JOB.ratio("gvm_weight_sync_bytes_total", per="gvm_weight_sync_seconds_sum"), "while syncing"),
             low=0,
         ),
     )
@@ -67,31 +65,32 @@ def _trouble() -> tuple[panels.Lines | panels.Number, ...]:
         lines(
             quarter(
                 "Retries",
-                "Repeated requests within the averaging time, by target. Normal: none, or a few after a server has "
-                "restarted. A steady number fires an alert.",
+                "Repeated requests since the learner started, by target. Normal: flat, with a small step after a "
+                "server has restarted. A steady rise fires an alert.",
                 panels.COUNT,
             ),
-            Query(JOB.increase("gvm_retries_total", "target"), "{{target}}"),
+            Query(JOB.peak("gvm_retries_total", "target"), "{{target}}"),
             low=0,
         ),
         lines(
             quarter(
                 "Samples not judged",
-                "Samples within the averaging time that could not be judged, because the reward took too long or "
-                "failed. They are not trained on. Normal: none.",
-                panels.SAMPLES,
+                "Share of the samples that could not be judged, because the reward took too long or failed. They are "
+                "not trained on. Normal: 0.",
+                panels.SHARE,
+                none="available after the first iteration",
             ),
-            Query(JOB.increase("gvm_verifier_failures_total", "cause"), "{{cause}}"),
+            Query(JOB.ratio("gvm_verifier_failures_total", "cause", per="gvm_samples_total"), "{{cause}}"),
             low=0,
         ),
         lines(
             quarter(
                 "Samples in flight",
-                "Samples waiting or in progress, at the servers and at the verifier. Normal: the verifier is near 0. "
-                "If it grows, raise reward.workers.",
+                "Samples waiting or in progress at the servers and at the verifier, averaged since the previous "
+                "point. Normal: the verifier is near 0. If it grows, raise reward.workers.",
                 panels.SAMPLES,
             ),
-            Query(JOB.newest("gvm_queue_depth", "queue"), "{{queue}}"),
+            Query(JOB.mean_total("gvm_queue_depth", "queue"), "{{queue}}"),
             low=0,
         ),
         stacked(
@@ -129,7 +128,7 @@ def _allocator() -> tuple[panels.Lines | panels.Number, ...]:
                 width=6,
                 none=panels.UNSCRAPED,
             ),
-            Query(JOB.rate("gvm_allocator_request_seconds_count", "code", over=SCRAPES), "{{code}}"),
+            Query(JOB.rate("gvm_allocator_request_seconds_count", "code"), "{{code}}"),
             low=0,
         ),
         lines(
@@ -139,8 +138,8 @@ def _allocator() -> tuple[panels.Lines | panels.Number, ...]:
                 panels.SECONDS,
                 width=6,
             ),
-            Query(JOB.mean("gvm_plan_seconds"), "mean"),
-            Query(JOB.quantile(0.95, "gvm_plan_seconds"), "p95"),
+            Query(JOB.iteration_mean("gvm_plan_seconds"), "mean"),
+            Query(JOB.iteration_quantile(0.95, "gvm_plan_seconds"), "p95"),
             low=0,
         ),
         number(
@@ -151,38 +150,39 @@ def _allocator() -> tuple[panels.Lines | panels.Number, ...]:
                 panels.COUNT,
                 width=3,
             ),
-            Query(JOB.newest("gvm_dropped_prompts")),
+            Query(JOB.last_known("gvm_dropped_prompts")),
             steps=((None, "green"), (1, "yellow")),
         ),
     )
 
 
 def _load() -> tuple[panels.Lines, ...]:
-    hits = JOB.rate("vllm:prefix_cache_hits_total", over=SCRAPES)
-    asked = JOB.rate("vllm:prefix_cache_queries_total", over=SCRAPES)
+    hits = JOB.rate("vllm:prefix_cache_hits_total")
+    asked = JOB.rate("vllm:prefix_cache_queries_total")
     return (
         lines(
             Frame(
                 "Requests at the servers",
-                "Running and waiting requests of all servers. Normal while sampling: many running, few waiting. If "
-                "many wait and the KV cache is full, lower rollout.concurrency or add servers.",
+                "Running and waiting requests of all servers, averaged since the previous point. Normal while "
+                "sampling: many running, few waiting. If many wait and the KV cache is full, lower "
+                "rollout.concurrency or add servers.",
                 panels.COUNT,
                 none=panels.UNSCRAPED,
             ),
-            Query(JOB.total("vllm:num_requests_running"), "running"),
-            Query(JOB.total("vllm:num_requests_waiting"), "waiting"),
-            Query(JOB.rate("vllm:num_preemptions_total", over=SCRAPES), "preempted per second"),
+            Query(JOB.mean_total("vllm:num_requests_running"), "running"),
+            Query(JOB.mean_total("vllm:num_requests_waiting"), "waiting"),
+            Query(JOB.rate("vllm:num_preemptions_total"), "preempted per second"),
             low=0,
         ),
         lines(
             Frame(
                 "KV cache in use",
-                "By server. Normal: high but below 100 % while sampling. At 100 % requests are interrupted and "
-                "recomputed.",
+                "Highest use since the previous point, by server. Normal: high but below 100 % while sampling. At "
+                "100 % requests are interrupted and recomputed.",
                 panels.SHARE,
                 none=panels.UNSCRAPED,
             ),
-            Query(f"max by (instance) ({JOB.of('vllm:kv_cache_usage_perc')})", "{{instance}}"),
+            Query(JOB.peak("vllm:kv_cache_usage_perc", "instance"), "{{instance}}"),
             low=0,
             high=1,
         ),
@@ -194,8 +194,8 @@ def _load() -> tuple[panels.Lines, ...]:
                 panels.TOKENS_PER_SECOND,
                 none=panels.UNSCRAPED,
             ),
-            Query(JOB.rate("vllm:generation_tokens_total", over=SCRAPES), "generated"),
-            Query(JOB.rate("vllm:prompt_tokens_total", over=SCRAPES), "read"),
+            Query(JOB.rate("vllm:generation_tokens_total"), "generated"),
+            Query(JOB.rate("vllm:prompt_tokens_total"), "read"),
             low=0,
         ),
         lines(
@@ -216,7 +216,7 @@ def _load() -> tuple[panels.Lines, ...]:
 
 def _latency() -> tuple[panels.Lines, ...]:
     def quantiles(metric: str) -> list[Query]:
-        return [Query(JOB.quantile(q, metric, over=SCRAPES), name) for q, name in _QUANTILES]
+        return [Query(JOB.quantile(q, metric), name) for q, name in _QUANTILES]
 
     return (
         lines(

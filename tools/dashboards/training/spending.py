@@ -6,15 +6,15 @@ from tools.dashboards import panels
 from tools.dashboards.boards import Row
 from tools.dashboards.panels import Frame, Query, bars, lines, stacked, word
 from tools.dashboards.promql import ONE_JOB as JOB
-from tools.dashboards.promql import last_known, last_series, or_word
+from tools.dashboards.promql import or_word
 
 _PARTS = "Training is on new responses, and replay on stored ones. Evaluations are not included."
 
 
 def row() -> Row:
     """The row."""
-    so_far = last_known(JOB.newest("gvm_cost_tokens", "part"))
-    baseline = last_series(JOB.newest("gvm_lever_choice", "choice", where=('lever="baseline"',)))
+    so_far = JOB.last_known("gvm_cost_tokens", "part")
+    baseline = JOB.last_active("gvm_lever_choice", "choice", 'lever="baseline"')
     frame = partial(Frame, width=5, none="unknown")
     shown = (
         bars(

@@ -70,7 +70,7 @@ def _mirror() -> panels.Lines:
             none="no storage.mirror",
         ),
         Query(f"{JOB.newest('gvm_iteration')} - {JOB.newest('gvm_mirror_iteration')}", "iterations not mirrored"),
-        Query(JOB.newest("gvm_mirror_failing"), "failing"),
+        Query(JOB.peak("gvm_mirror_failing"), "failing"),
         low=0,
     )
 

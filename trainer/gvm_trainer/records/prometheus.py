@@ -13,6 +13,7 @@ from prometheus_client import start_http_server
 from gvm_api import names
 from gvm_api.figures.spending import PARTS, spending
 from gvm_api.figures.stages import STAGES as LOOP_STAGES
+from gvm_api.figures.stages import other_seconds
 from gvm_api.figures.variance import VARIANCES
 from gvm_api.iteration import IterationRecord, VarianceKind
 from gvm_api.spec import GVMTrainingJob
@@ -25,6 +26,7 @@ _Read = Callable[[IterationRecord], float | None]
 
 _GAUGES: dict[str, _Read] = {
     "gvm_step": lambda line: line.step,
+    "gvm_iteration_seconds": lambda line: line.stage_seconds("total"),
     "gvm_accept_rate": lambda line: line.accept_rate,
     "gvm_reward_mean": lambda line: line.reward_mean,
     "gvm_loss": lambda line: line.loss,
@@ -103,10 +105,8 @@ class LearnerMetrics:
         for stage in STAGES:
             for name in ("gvm_samples_total", "gvm_prompt_tokens_total", "gvm_generated_tokens_total"):
                 self._add(name, 0, stage)
-        for stage in LOOP_STAGES:
-            self._add("gvm_stage_seconds_total", 0, stage)
-            for role in self._gpus:
-                self._add("gvm_gpu_seconds_total", 0, role, stage)
+        for stage in (*LOOP_STAGES, "sft", "other"):
+            self._count_seconds(stage, 0, self._pods)
         for target in (names.ROLLOUT, names.ALLOCATOR):
             self._add("gvm_retries_total", 0, target)
         for cause in ("timeout", "error"):
@@ -177,7 +177,6 @@ class LearnerMetrics:
     def count(self, line: IterationRecord, response_lengths: Sequence[int]) -> None:
         """Count a finished iteration, given its record and the lengths of its training samples in tokens."""
         self._show("gvm_last_iteration_timestamp_seconds", line.time)
-        self._show("gvm_iteration_seconds", line.stage_seconds("total"))
         self._count_stage("pilot", line.num_samples_pilot, line.tokens_prompt_pilot, line.tokens_generated_pilot)
         self._count_stage("main", line.num_samples_main, line.tokens_prompt_main, line.tokens_generated_main)
         for score in line.scores.values():
@@ -188,6 +187,7 @@ class LearnerMetrics:
             pods[names.ROLLOUT] = line.num_servers  # the number of servers can change
         for stage in LOOP_STAGES:
             self._count_seconds(stage, line.stage_seconds(stage) or 0.0, pods)
+        self._count_seconds("other", other_seconds(line), pods)
         self._count_failures(line.num_timeouts, line.num_errors)
         self.registry.observe("gvm_response_tokens", response_lengths, *self._job)
 

@@ -303,3 +303,16 @@ def test_cost_levers_parts_sources_and_tools_are_exposed_for_as_long_as_records_
     exposed = [text for text in measures.registry.render().decode().splitlines() if not text.startswith("#")]
     (left,) = [text for text in exposed if re.match("gvm_(cost|no_grad|lever|reward_part|source|episode|mirror)", text)]
     assert 'choice="rate"' in left
+
+
+def test_the_stages_add_up_to_the_whole_iteration() -> None:
+    measures = LearnerMetrics(ON_GPUS)
+    measures.count(IterationRecord.model_validate({"iteration": 1, "seconds": SECONDS}), [])
+    assert value(measures, "gvm_stage_seconds_total", stage="other") == 10 - (1 + 4 + 3)
+    assert value(measures, "gvm_gpu_seconds_total", role="learner", stage="other") == 2 * 2
+
+
+def test_a_resumed_learner_shows_the_last_iteration_s_duration_for_the_alert_about_stalls() -> None:
+    measures = LearnerMetrics(ON_GPUS)
+    measures.show(IterationRecord.model_validate({"iteration": 1, "seconds": SECONDS}))
+    assert value(measures, "gvm_iteration_seconds") == 10
