@@ -2,6 +2,7 @@
 
 import shutil
 from collections import defaultdict
+from types import SimpleNamespace
 
 import pytest
 from job_cases import job_with
@@ -14,6 +15,7 @@ from gvm_api.run_directory import RunDirectory
 from gvm_api.run_history import FILES, HISTORY
 from gvm_cli.compare import tables
 from gvm_cli.compare.groups import read_groups
+from gvm_cli.export.card import model_card
 from gvm_cli.records.run import read_run
 from gvm_cli.report.page import render
 from gvm_operator.children.manifests import job_file
@@ -80,6 +82,23 @@ def test_report_and_comparison_show_a_change_but_no_address_and_no_skipped_sft(t
     ):
         assert "changed after iteration 1: algorithm.teacher.path, learner.learningRate 0.1 → 0.2." in text
         assert "after SFT" not in text
+
+
+@pytest.mark.parametrize(("before", "now"), [("key_0ld", "key_n3w"), (918273, 645546)], ids=["word", "number"])
+def test_a_model_card_names_a_changed_reward_argument_but_never_its_values(tmp_path, before, now):
+    def reward(key):
+        return {"spec/reward": {"type": "python", "function": "judge:score", "arguments": {"api_key": key}}}
+
+    train(tmp_path, reward(before), 1)
+    files, run = train(tmp_path, reward(now) | {RATE: 0.2}, 2), read_run(tmp_path)
+    chosen, base = SimpleNamespace(iteration=2, role="final"), SimpleNamespace(path="m", is_on_hub=False, revision=None)
+    card = model_card(
+        files, run.job.spec, run.lines, chosen, base, name="m", form="merged", notes=[], switches=run.switches
+    )
+    (changed,) = (line for line in card.splitlines() if "Changed after iteration 1" in line)
+    assert "reward.arguments.api_key" in changed
+    assert "learner.learningRate 0.1 → 0.2" in changed
+    assert [value for value in (before, now) if str(value) in card] == []
 
 
 def test_a_damaged_history_is_named(tmp_path):
