@@ -21,12 +21,13 @@ from cpu_time import CpuTime
 from hypothesis import HealthCheck, settings
 from needed import HAS_PROMETHEUS, NO_PROMETHEUS
 from no_drawing import skip_rendering
+from required_servers import pytest_runtest_makereport
 from session_end import pytest_configure, pytest_sessionfinish, pytest_terminal_summary
 from xdist.scheduler import LoadScopeScheduling
 
 from gvm_cli.run.ports import free_ports
 
-__all__ = ["pytest_configure", "pytest_sessionfinish", "pytest_terminal_summary"]
+__all__ = ["pytest_configure", "pytest_runtest_makereport", "pytest_sessionfinish", "pytest_terminal_summary"]
 
 pytest.register_assert_rewrite("real_runs")
 

@@ -1,4 +1,4 @@
-# What must pass before anything lands; the same script runs anywhere.
+# What must pass before anything lands. Each job runs one part of .ci/run, the same script that runs anywhere.
 name: CI
 on:
   push:
@@ -11,11 +11,24 @@ concurrency:
   cancel-in-progress: true
 jobs:
   ci:
+    name: ${{ matrix.target }}
     runs-on: ubuntu-24.04
-    timeout-minutes: 90
+    timeout-minutes: 60
+    strategy:
+      fail-fast: false
+      matrix:
+        target: [lint, test, test-component, test-integration, test-cluster]
     steps:
     - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
-    - uses: actions/setup-python@5fda3b95a4ea91299a34e894583c3862153e4b97 # v7.0.0
+    - id: python
+      uses: actions/setup-python@5fda3b95a4ea91299a34e894583c3862153e4b97 # v7.0.0
       with: {python-version: "3.11"}
-    - run: sudo apt-get update && sudo apt-get install --yes --no-install-recommends prometheus
-    - run: PYTHON=python3.11 bash .ci/run
+    - uses: actions/cache@27d5ce7f107fe9357f9df03efb73ab90386fccae # v5.0.5
+      with:
+        path: |
+          .venv
+          build/servers
+        key: ubuntu-24.04-${{ steps.python.outputs.python-version }}-${{ hashFiles('requirements/*.txt', '.ci/run') }}
+    - name: Install Prometheus, and micromamba for the other servers
+      run: .github/prepare-runner
+    - run: PYTHON=python3.11 bash .ci/run ${{ matrix.target }}

@@ -5,6 +5,7 @@ import shlex
 from pathlib import Path
 
 import pytest
+import yaml
 
 ROOT = Path(__file__).parents[3]
 TARGETS = ("test", "test-component", "test-integration", "test-cluster")
@@ -37,3 +38,9 @@ def test_ci_runs_the_make_target(target: str) -> None:
     # The exit status of a command in the background counts only if it is waited for.
     in_the_background = r"(?: >\S+ 2>&1)? &.*\n(\w+)=\$!\n(?s:.*)^wait \$\1"
     assert re.search(rf"^make {target}(?:{in_the_background})?$", (ROOT / ".ci/run").read_text(), flags=re.MULTILINE)
+
+
+def test_github_runs_each_of_those_targets_through_the_same_script() -> None:
+    (job,) = yaml.safe_load((ROOT / ".github/workflows/ci.yml").read_text())["jobs"].values()
+    assert job["strategy"]["matrix"] == {"target": ["lint", *TARGETS]}
+    assert job["steps"][-1]["run"].endswith(".ci/run ${{ matrix.target }}")
