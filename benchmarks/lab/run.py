@@ -120,7 +120,7 @@ def run_around(
         learner_id="lab",
     )
     outage = Outage("the mirror", deadline_seconds=job.spec.run_policy.outage_seconds)
-    conventions = find_conventions(job.spec, run_dir, partial(nullcontext, outage))
+    conventions = find_conventions(job.spec, run_dir, lambda: nullcontext(outage))
     tokenizer = load_tokenizer(job.spec.model, conventions)
     training, held_out = load_prompts(job.spec, tokenizer, adapts_rows=conventions.adapts_rows)
     with open_collective(gang, engine) as collective:

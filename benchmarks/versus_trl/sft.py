@@ -49,7 +49,8 @@ def train_with_trl(spec: JobSpec, rows: Sequence[dict[str, Any]], on_step: OnSte
             max_steps=sft.steps,
             per_device_train_batch_size=sft.batch_size,
             train_sampling_strategy="sequential",
-            completion_only_loss=True,
+            completion_only_loss="messages" not in rows[0],
+            assistant_only_loss="messages" in rows[0],
             max_length=None,
             learning_rate=sft.learning_rate,
             lr_scheduler_type="constant",
@@ -83,8 +84,14 @@ def train_with_trl(spec: JobSpec, rows: Sequence[dict[str, Any]], on_step: OnSte
 
 
 def _trl(spec: JobSpec, batches: Sequence[Sequence[TokenSequence]], on_step: OnStep) -> None:
-    pairs = [(list(s.prompt_token_ids), s.response_token_ids.tolist()) for batch in batches for s in batch]
-    rows = [{"input_ids": p + r, "completion_mask": [0] * len(p) + [1] * len(r)} for p, r in pairs]
+    rows = [
+        {
+            "input_ids": [*sequence.prompt_token_ids, *sequence.response_token_ids.tolist()],
+            "completion_mask": [0] * len(sequence.prompt_token_ids) + sequence.is_scored.astype(int).tolist(),
+        }
+        for batch in batches
+        for sequence in batch
+    ]
     train_with_trl(spec, rows, on_step)
 
 

@@ -38,6 +38,9 @@ _KEEP_THE_BASE = ("true", "false", "none", "eva", "gaussian", "mica", "nora", "o
 """Values of init_lora_weights. The others subtract the initial adapter from the model's weights."""
 _NEED_DATA = ("astra", "corda", "lora_ga")
 """PEFT cannot repeat these when it loads the adapter."""
+_WRAPPERS = re.compile(
+    r"^(?:_orig_mod\.|module\.)+|(?<=\.)_orig_mod\.|_(?:fsdp|checkpoint)_wrapped_module\.|(?<=\.lora_[AB]\.)default\."
+)
 _MATRIX = re.compile(r".+(?<!lm_head)\.lora_[AB]\.weight")
 
 
@@ -53,13 +56,18 @@ def refusal(folder: str, config: Mapping[str, Any], fields: Iterable[str], reaso
     return SpecError("spec.model.path", f"the adapter in {folder!r} has {settings}, {reason}", fix)
 
 
+def plain_name(tensor: str) -> str:
+    """A tensor's name without what torch.compile, FSDP and DDP add to it, and without the adapter's name in memory."""
+    return _WRAPPERS.sub("", tensor)
+
+
 def check_fields(folder: str, config: Mapping[str, Any], tensors: Iterable[str]) -> list[str]:
     """Check an adapter by its configuration and the names of its tensors, and return the warnings.
 
     Raises:
         SpecError: it is not plain LoRA, or has no effect.
     """
-    others = [name for name in tensors if not _MATRIX.fullmatch(name)]
+    others = [name for name in map(plain_name, tensors) if not _MATRIX.fullmatch(name)]
     refused = [name for name in REFUSED if config.get(name) or (name in _VARIANTS and config.get(name) == {})]
     if config.get("bias", "none") != "none" and any(name.endswith(".bias") for name in others):
         refused.append("bias")

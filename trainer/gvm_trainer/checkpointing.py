@@ -127,8 +127,8 @@ class Checkpointer:
         checkpoint = self.checkpoints.latest()
         state = await (self._begin_run() if checkpoint is None else self._resume(checkpoint))
         run, trained = RunDirectory(self.run_dir), [*self.training.fingerprints, *self.sft_fingerprints]
-        if checkpoint and self.sft_fingerprints and (recorded := training_fingerprints(run)) is not None:
-            trained = sorted({*trained, *recorded.tolist()})  # with other evaluation sets, sft used other rows
+        if checkpoint and self.spec.sft and (recorded := training_fingerprints(run)) is not None:
+            trained = sorted({*trained, *recorded.tolist()})  # a checkpoint of release 0.8.0 names no examples
         await asyncio.to_thread(write_inputs, run, self.inputs, trained)
         self._wake_mirror()
         return state

@@ -20,6 +20,7 @@ from gvm_api.spec import GVMTrainingJob, JobSpec
 from gvm_api.status import LearnerCondition
 from gvm_api.trial import TRIAL
 from gvm_host import hub
+from gvm_host.model_source import locate
 from gvm_trainer.allocation.client import AllocatorClient
 from gvm_trainer.allocation.stored_rates import StoredRates
 from gvm_trainer.checkpointing import Checkpointer, prepare, uploader_of
@@ -43,8 +44,11 @@ from gvm_trainer.rewards import Verifier
 from gvm_trainer.rewards.response_text import ResponseText
 from gvm_trainer.rewards.watch import RewardWatch
 from gvm_trainer.rollouts.client import RolloutClient
-from gvm_trainer.sft.examples import load_examples
+from gvm_trainer.sft.end_token import end_token_warnings
+from gvm_trainer.sft.examples import Examples, choose_examples, example_tokenizer, read_examples, resumed_examples
 from gvm_trainer.sft.phase import SftPhase
+from gvm_trainer.sft.rows import WorkedRows
+from gvm_trainer.sft.tokens import ExampleTokenizer
 from gvm_trainer.trials.choice import train_or_try
 from gvm_trainer.update import Updater
 from gvm_trainer.weight_sync import WeightSync
@@ -133,13 +137,18 @@ async def lead(
         async with startup.reporting(peers.allocator):
             with as_invalid_input():
                 outage = startup.outage(hub.HUB, has_worked=checkpoints.latest() is not None)
-                load = partial(hub.patiently, partial(load_examples, spec, tokenizer, training, held_out), outage)
-                examples = await asyncio.to_thread(load) if spec.sft else None
-                checksum = examples.checksum if examples else None
+                read = partial(read_examples, spec, training, held_out, conventions, startup.stage)
+                rows = await asyncio.to_thread(hub.patiently, read, outage) if spec.sft else None
+                checksum = rows.checksum if rows else None
                 inputs = await asyncio.to_thread(
                     describe_inputs, spec, settings.run_dir, training, held_out, sft=checksum
                 )
             warning = await prepare(job, settings.run_dir, checkpoints, startup, inputs)
+            examples = None
+            if rows is not None:
+                with as_invalid_input():
+                    encoder = example_tokenizer(spec, tokenizer, training, conventions)
+                    examples = await asyncio.to_thread(_examples, rows, encoder, collective, checkpoints, startup)
         if checkpoints.latest() is None:  # a resumed run records its job once the checkpoint has loaded
             records.keep_history(job)
             records.keep_job(settings.job_file)
@@ -265,6 +274,7 @@ async def lead(
                 allocator=allocator,
                 parts=[
                     ModelRecord.of(spec.model),
+                    *([examples] if examples else []),
                     *extensions,
                     schedule,
                     *schedule_parts,
@@ -285,6 +295,21 @@ async def lead(
                 await extension.start()
             await train_or_try(loop)
         await reporter.succeeded()
+
+
+def _examples(
+    rows: WorkedRows, tokenizer: ExampleTokenizer, collective: Collective, checkpoints: Checkpoints, startup: Startup
+) -> Examples:
+    """The examples with which the run began. Only a run without a record of them tokenises any."""
+    if (checkpoint := checkpoints.latest()) is not None:
+        line = checkpoints.load(checkpoint).metrics_line
+        is_finished = line.iteration > 0 or line.sft is None or line.sft.is_finished
+        if resumed := resumed_examples(rows, tokenizer, checkpoint, is_finished=is_finished):
+            return resumed
+    num_vocab = collective.engine.policy.model.config.get_text_config().vocab_size
+    examples = choose_examples(rows, tokenizer, num_vocab=num_vocab, on_progress=startup.stage)
+    warnings = end_token_warnings(tokenizer, locate(tokenizer.spec.model).weights)
+    return replace(examples, warnings=[*warnings, *examples.warnings])
 
 
 def _services(spec: JobSpec, settings: env.LearnerEnv, troubles: dict[LearnerCondition, str]) -> Services | None:

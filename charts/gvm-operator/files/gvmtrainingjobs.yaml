@@ -785,9 +785,23 @@ spec:
                     - path
                   responseField:
                     type: string
-                    description: 'Column with the response to learn: text, or a list with one assistant message. Rows in which it is empty are left out, as are those with a question of an evaluation set.'
+                    description: Column with the response, as text or messages. If it has a whole conversation, all assistant turns are learned. Empty rows are left out, as are those with a question of
+                      an evaluation set.
                     maxLength: 253
                     default: response
+                  contextFields:
+                    type: array
+                    description: Further columns that the model reads, unless they are empty. `system` becomes the system message, and `history` the earlier turns. Any other, such as Alpaca's `input`, follows
+                      the question after a blank line.
+                    maxItems: 8
+                    items:
+                      type: string
+                      maxLength: 253
+                    x-kubernetes-list-type: atomic
+                  reasoningField:
+                    type: string
+                    description: Column with the reasoning that precedes the response.
+                    maxLength: 253
                   steps:
                     type: integer
                     description: Number of optimiser steps. Examples are drawn in random order, and again when all have been used.

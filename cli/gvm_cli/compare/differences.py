@@ -61,7 +61,7 @@ def _inputs(run: Run) -> Iterator[tuple[_Input, object]]:
     data = (settings.identity(settings.prompts(run)), spec.algorithm.trains_on_reward)
     yield _Input("spec.dataset.path", data, f"{spec.dataset.paths!r} had other prompts"), inputs.training
     if spec.sft is not None:
-        yield _Input("spec.sft", (data, spec.sft.dataset, spec.sft.response_field), "had other examples"), inputs.sft
+        yield _Input("spec.sft", (data, spec.sft.dataset, spec.sft.columns), "had other examples"), inputs.sft
     for column, checksum in inputs.columns.items():
         yield _Input("spec.dataset.path", data, f"the column {column!r} had other values"), checksum
     if inputs.code:

@@ -4,7 +4,7 @@ from typing import Annotated
 
 from pydantic import Field
 
-from gvm_api.base import SpecPart
+from gvm_api.base import UNSET, SpecPart
 from gvm_api.spec.affects import Learning
 from gvm_api.spec.data import DataSpec
 from gvm_api.spec.values import Name, Positive
@@ -18,8 +18,15 @@ class SftSpec(SpecPart):
     spec.dataset, or of all its sources."""
 
     response_field: Learning[Name] = "response"
-    """Column with the response to learn: text, or a list with one assistant message. Rows in which it is empty are left
-    out, as are those with a question of an evaluation set."""
+    """Column with the response, as text or messages. If it has a whole conversation, all assistant turns are learned.
+    Empty rows are left out, as are those with a question of an evaluation set."""
+
+    context_fields: Learning[Annotated[tuple[Name, ...], Field(max_length=8)] | None] = UNSET
+    """Further columns that the model reads, unless they are empty. `system` becomes the system message, and `history`
+    the earlier turns. Any other, such as Alpaca's `input`, follows the question after a blank line."""
+
+    reasoning_field: Learning[Name | None] = UNSET
+    """Column with the reasoning that precedes the response."""
 
     steps: Learning[Positive]
     """Number of optimiser steps. Examples are drawn in random order, and again when all have been used."""
@@ -29,3 +36,8 @@ class SftSpec(SpecPart):
 
     learning_rate: Learning[Annotated[float, Field(gt=0)]] = 2e-5
     """Constant learning rate of these steps. An adapter needs at least ten times the default."""
+
+    @property
+    def columns(self) -> list[str]:
+        """The columns that this section names."""
+        return list(filter(None, (self.response_field, self.reasoning_field, *(self.context_fields or ()))))

@@ -86,6 +86,32 @@ def test_the_alpha_of_a_job_is_compared_with_that_in_the_file(tmp_path: Path, pl
     assert [each.field for each in found if each.kind != "step"] == fields
 
 
+@pytest.mark.parametrize(
+    ("old", "new"),
+    [
+        ("base_model.", "_orig_mod.base_model."),
+        ("base_model.model.", "module.base_model.model._orig_mod."),
+        (".weight", ".default.weight"),
+    ],
+)
+def test_an_adapter_saved_from_a_wrapped_model_is_not_lost(tmp_path: Path, plain: Path, old: str, new: str) -> None:
+    file = copy(plain, tmp_path) / "adapter_model.safetensors"
+    save_file({name.replace(old, new): matrix for name, matrix in load_file(file).items()}, file)
+    assert validate(tmp_path) == ""
+    StartingAdapter.read(str(tmp_path), model := base()).merge_into(model)
+    expected = PeftModel.from_pretrained(base(), plain)(IDS).logits
+    torch.testing.assert_close(model(IDS).logits, expected, atol=1e-4, rtol=1e-4)
+
+
+def test_the_advice_for_unknown_names_keeps_the_adapter(tmp_path: Path, plain: Path) -> None:
+    file = copy(plain, tmp_path) / "adapter_model.safetensors"
+    save_file({f"actor.{name}": matrix for name, matrix in load_file(file).items()}, file)
+    with pytest.raises(ValueError, match=r"rename the matrices like base_model\.model\.model\.layers\.0\."):
+        StartingAdapter.read(str(tmp_path), base())
+    save_file({name.removeprefix("actor."): matrix.clone() for name, matrix in load_file(file).items()}, file)
+    assert_starts_as_in_peft(tmp_path)
+
+
 def test_every_field_of_peft_has_a_known_meaning() -> None:
     fields = dataclasses.fields(LoraConfig)
     assert {field.name for field in fields} == adapter_fields.FIELDS

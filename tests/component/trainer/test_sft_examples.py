@@ -3,65 +3,19 @@
 import asyncio
 import json
 from collections import Counter
-from pathlib import Path
 
 import pytest
-from job_cases import job_with
-from tokenizers import Tokenizer, decoders, models, pre_tokenizers
-from transformers import PreTrainedTokenizerFast
+from worked_examples import chat, examples_of, said, spec_of, spelled, tokenizer_with, write
 
-from gvm_api.load import validate_job
 from gvm_trainer.dry_run.findings import Request
 from gvm_trainer.dry_run.sft import try_sft
-from gvm_trainer.prompts.prompt_set import load_prompts
-from gvm_trainer.sft.examples import load_examples
 
-TURNS = (
-    "{% for m in messages %}{{ m.role[0] }}:CONTENT<turn>\n{% endfor %}{% if add_generation_prompt %}OPEN{% endif %}"
-)
 HELD_OUT = {"spec/evaluation/datasets": [{"name": "test", "path": "test.jsonl"}]}
 
 
 @pytest.fixture(autouse=True)
 def _in_a_folder(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
-    write("train.jsonl", [{"prompt": "t", "answer": "1"}])
-
-
-def write(name, rows):
-    Path(name).write_text("".join(json.dumps(row) + "\n" for row in rows))
-
-
-def tokenizer_with(template=None):
-    """One token for each byte, and one for " 7"."""
-    vocabulary = {token: at for at, token in enumerate([*sorted(pre_tokenizers.ByteLevel.alphabet()), "Ġ7"])}
-    backend = Tokenizer(models.BPE(vocabulary, [("Ġ", "7")]))
-    backend.pre_tokenizer, backend.decoder = pre_tokenizers.ByteLevel(add_prefix_space=False), decoders.ByteLevel()
-    backend.add_special_tokens(["<turn>", "<think>", "</think>"])
-    return PreTrainedTokenizerFast(tokenizer_object=backend, eos_token="<eos>", chat_template=template)
-
-
-def chat(content="{{ m.content }}", opening="a:"):
-    return TURNS.replace("CONTENT", content).replace("OPEN", opening)
-
-
-def spec_of(rows, changes=None):
-    write("sft.jsonl", rows)
-    job = {
-        "spec/sft": {"dataset": {"path": "sft.jsonl"}, "steps": 20, "batchSize": 1},
-        "spec/algorithm": {"promptsPerIteration": 1, "updatesPerIteration": 1},
-        "spec/reward/type": "exact",
-    }
-    return validate_job(job_with(job | (changes or {}))).spec
-
-
-def examples_of(rows, changes=None, template=None):
-    spec, tokenizer = spec_of(rows, changes), tokenizer_with(template)
-    return load_examples(spec, tokenizer, *load_prompts(spec, tokenizer))
-
-
-def said(role, content):
-    return {"role": role, "content": content}
 
 
 @pytest.mark.parametrize(
@@ -87,15 +41,15 @@ def said(role, content):
     ],
 )
 def test_a_response_has_the_tokens_that_the_model_should_sample(template, prompt, response, tokens):
-    (example,) = examples_of([{"prompt": prompt, "response": response}], template=template).used
-    assert tokenizer_with().convert_ids_to_tokens(example.response_ids.tolist()) == tokens.split()
+    (example,) = examples_of([{"prompt": prompt, "response": response}], template=template)
+    assert tokenizer_with().convert_ids_to_tokens(example.responses[0].tolist()) == tokens.split()
 
 
 def test_held_out_questions_stay_out_however_they_are_written():
     write("test.jsonl", [{"prompt": "a b", "answer": "1"}])
     prompts = ["a b", " a  b\n", [said("system", "Be brief."), said("user", "a b")], "a c"]
     examples = examples_of([{"prompt": prompt, "response": "1"} for prompt in prompts], HELD_OUT, chat())
-    assert [example.row.problem.number for example in examples.used] == [4]
+    assert [example.row.problem.number for example in examples] == [4]
     assert examples.warnings == [
         "spec.sft: 3 examples left out because the question is in an evaluation set (sft.jsonl: row 1, row 2, row 3)"
     ]
@@ -110,18 +64,8 @@ def test_each_source_gives_its_rows_with_a_response_in_its_own_template_without_
     held_out = [{"name": "b", "path": "b.jsonl", "limit": 1, "holdOut": 1}]
     changes = {"spec/sft/dataset": None, "spec/dataset": {"sources": sources}, "spec/evaluation/datasets": held_out}
     examples = examples_of([], changes)
-    assert sorted(tokenizer_with().decode(example.prompt_ids) for example in examples.used) == ["a a", "b b"]
+    assert sorted(spelled(examples)) == ["a a⟦1<eos>⟧", "b b⟦1<eos>⟧"]
     assert not examples.warnings
-
-
-def test_whole_conversations_are_split_by_name_and_otherwise_refused():
-    rows = [{"messages": [said("user", "q"), said("assistant", "7")]}]
-    fields = {"spec/sft/dataset/promptField": "messages.prompt", "spec/sft/responseField": "messages.answer"}
-    (example,) = examples_of(rows, fields, chat()).used
-    assert tokenizer_with().decode([*example.prompt_ids, *example.response_ids]) == "u:q<turn>\na:7<turn>"
-    for field, fault in zip(fields, ("already ends with the response", "not one assistant message"), strict=True):
-        with pytest.raises(ValueError, match=f"row 1.*{fault}"):
-            examples_of(rows, fields | {field: "messages"}, chat())
 
 
 def test_every_example_is_used_equally_often():
@@ -152,12 +96,12 @@ def test_validate_names_the_rows(has_tokenizer):
     request = Request(spec=spec, runs_here=True, has_code=True, calls_services=False)
     asyncio.run(try_sft(request, tokenizer_with() if has_tokenizer else None, ["reward"], findings.append))
     by_tokens = {
+        "1 example rejected by the reward (sft.jsonl: row 2)",
         "1 example left out for exceeding rollout.maxResponseTokens, 4 with the end token (sft.jsonl: row 3)",
-        "1 example with text after ';', where sampling ends (sft.jsonl: row 5)",
+        "1 example left out because text follows ';', where sampling ends (sft.jsonl: row 5)",
     }
     assert {finding.text for finding in findings if finding.kind == "warning"} == {
-        "2 examples rejected by the reward (sft.jsonl: row 2, row 5)",
         "1 example left out because the response is empty (sft.jsonl: row 4)",
-        *(by_tokens if has_tokenizer else ()),
+        *(by_tokens if has_tokenizer else ["2 examples rejected by the reward (sft.jsonl: row 2, row 5)"]),
     }
     assert findings[-1].text == "the reward on 1 example of spec.sft without an answer"

@@ -29,7 +29,10 @@ ELSEWHERE = {
     "reward.requireOrder",
     "reward.scope",
     "reward.signature",
-    *(f"sft.{name}" for name in ("responseField", "steps", "batchSize", "learningRate")),
+    *(
+        f"sft.{name}"
+        for name in ("responseField", "contextFields", "reasoningField", "steps", "batchSize", "learningRate")
+    ),
     *(f"sft.dataset.{name}" for name in ("path", "config", "split", "limit")),
     *(f"sft.dataset.{name}Field" for name in ("prompt", "answer", "id", "image")),
     "storage.volume",

@@ -24,7 +24,10 @@ from gvm_trainer.process.termination import InvalidInputError, as_invalid_input
 
 JOB, RUN_ID = "job.yaml", "run-id"
 
-_SFT = ("spec.sft", "spec.sft.steps", "spec.sft.batchSize", "spec.sft.learningRate")
+_SFT = (
+    "spec.sft",
+    *(f"spec.sft.{name}" for name in ("steps", "batchSize", "learningRate", "contextFields", "reasoningField")),
+)
 _NEVER_CHANGES = (POLICY_PATH, "spec.algorithm.seed", *_SFT)
 _MODEL_NAME = re.compile(
     r"([^/]+/)?((checkpoints/)?(final|best|iteration-[0-9]+/model)|checkpoint-[0-9]+|global_step_[0-9]+/.+)$|[^/]*$"

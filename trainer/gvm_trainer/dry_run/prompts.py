@@ -1,7 +1,7 @@
 """Checks all rows as the learner does, and chooses a few of each data set for the later steps."""
 
 import itertools
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from typing import TYPE_CHECKING, NamedTuple
 
 from gvm_api.spec import JobSpec
@@ -10,6 +10,7 @@ from gvm_trainer.dry_run.findings import Finding, Request
 from gvm_trainer.dry_run.rendered import lost_text, shown_messages, shown_prompt
 from gvm_trainer.dry_run.task import Task, task_remarks, task_warnings
 from gvm_trainer.dry_run.task.answers import right_response, wrong_response
+from gvm_trainer.dry_run.tokenizer import num_embeddings
 from gvm_trainer.prompt import Prompt
 from gvm_trainer.prompts.file_checks import check_files, check_problems, is_here
 from gvm_trainer.prompts.job_problems import JobProblems, read_problems
@@ -83,13 +84,16 @@ def _examples(
             sampled = filter(None, map(problem_set.at, _evenly_spaced(problem_set.chosen or problem_set.rows.numbers)))
             chosen.append([(problem, problem_set.prompt(problem, source=source)) for problem in sampled])
     else:
-        from gvm_trainer.prompts.prompt_set import by_source, other_prompts, prompts_of, remarks  # need transformers
+        # These need transformers.
+        from gvm_trainer.prompts.prompt_set import by_source, check_tokens, other_prompts, prompts_of, remarks
 
         training, held_out = prompts_of(problems, tokenizer)
         # A set on the hub is not read here, and may hold out training prompts.
         is_complete = all(data.name in held_out for data in spec.evaluation.datasets if data.hold_out)
         if is_complete and not training.continues(request.recorded_prompts):
             raise other_prompts(spec)
+        if (num_vocab := num_embeddings(spec.model, tokenizer)) is not None:
+            check_tokens([training, *held_out.values()], tokenizer, num_vocab=num_vocab)
         warnings = remarks(training, held_out)
         parts = [part for prompt_set in (training, *held_out.values()) for part in by_source(prompt_set)]
         chosen = [[(part.problem_at(at), part[at]) for at in _evenly_spaced(range(len(part)))] for part in parts]
@@ -126,15 +130,11 @@ def _examples(
         for remark in task_remarks(task, spec.reward.resolved_parts):
             say(Finding("shown", remark))
     shows_tools = spec.environment is None and spec.dataset.show_tools is not False
+    in_examples = spec.sft.columns if spec.sft and spec.sft.dataset is None else ()
     for problem_set, pairs in zip(problems.training, chosen, strict=False):
-        if unseen := _unseen_columns(
-            problem_set, spec, has_tools=shows_tools and any(row_problem.tools for row_problem, _ in pairs)
-        ):
-            say(
-                Finding(
-                    "shown", f"columns of {problem_set.rows.source} that the model does not see: {', '.join(unseen)}"
-                )
-            )
+        has_tools = shows_tools and any(row_problem.tools for row_problem, _ in pairs)
+        for finding in unseen_columns(problem_set, in_examples, has_tools=has_tools):
+            say(finding)
     return examples
 
 
@@ -149,12 +149,14 @@ def _evenly_spaced(numbers: Sequence[int]) -> list[int]:
     return sorted({numbers[(len(numbers) - 1) * at // (_NUM_EXAMPLES - 1)] for at in range(_NUM_EXAMPLES) if numbers})
 
 
-def _unseen_columns(problems: Problems, spec: JobSpec, *, has_tools: bool) -> list[str]:
+def unseen_columns(problems: Problems, in_examples: Sequence[str], *, has_tools: bool) -> Iterator[Finding]:
+    """Names the columns that reach neither the prompts nor the examples of `sft`, if there are any."""
     data = problems.data
     used = {"", VARIABLES_COLUMN, data.id_field, *(placeholder.column for placeholder in problems.placeholders)}
     used |= {problems.images.image_field} if problems.images else set()
     used |= {TOOLS_COLUMN} if has_tools else set()
     named = [data.answer_field, *([data.prompt_field] if "{prompt}" in problems.template else [])]
-    named += [spec.sft.response_field] if spec.sft and spec.sft.dataset is None else []
+    named += in_examples
     taken = {part.casefold() for name in named for part in (name, name.partition(".")[0])}
-    return [name for name in problems.rows.columns if name not in used and name.casefold() not in taken][:50]
+    if unseen := [name for name in problems.rows.columns if name not in used and name.casefold() not in taken][:50]:
+        yield Finding("shown", f"columns of {problems.rows.source} that the model does not see: {', '.join(unseen)}")

@@ -11,11 +11,13 @@ from gvm_trainer.images.placement import ModelInput, placed_in
 from gvm_trainer.prompt import Prompt
 from gvm_trainer.prompts.cells import IMAGE_MARK, Message
 from gvm_trainer.prompts.problems import Problem, Problems
+from gvm_trainer.samples import TokenIds
 
 if TYPE_CHECKING:
     from transformers import PreTrainedTokenizerBase
 
-_LONGEST_SHOWN = 3000
+_LONGEST_SHOWN, _SHORTEST_PART = 3000, 200
+_MOST_SEQUENCES = 3
 
 
 def shown_prompt(where: str, token_ids: ModelInput, tokenizer: "PreTrainedTokenizerBase") -> Finding:
@@ -29,6 +31,26 @@ def shown_prompt(where: str, token_ids: ModelInput, tokenizer: "PreTrainedTokeni
     return Finding("shown", f"{where}, as the model reads it ({len(token_ids)} tokens):\n{_quoted(text)}")
 
 
+def shown_example(
+    where: str, sequences: Sequence[Sequence[tuple[TokenIds, bool]]], tokenizer: "PreTrainedTokenizerBase"
+) -> Finding:
+    """An example of `sft`. Each of its sequences consists of parts, which are learned or not."""
+    lengths = [(len(tokens), is_learned) for parts in sequences for tokens, is_learned in parts]
+    num_tokens, num_learned = sum(n for n, _ in lengths), sum(n for n, is_learned in lengths if is_learned)
+    lines = [f"{where}, as the model reads it ({num_tokens} tokens, of which the {num_learned} in ⟦ ⟧ are learned):"]
+    for number, parts in enumerate(sequences[:_MOST_SEQUENCES], start=1):
+        if len(sequences) > 1:
+            lines.append(f"  sequence {number} of {len(sequences)}, as the chat template rewrites earlier turns:")
+        shown, before, token_ids = "", "", list[int]()
+        for tokens, is_learned in parts:
+            token_ids += tokens.tolist()  # a part on its own may lose its leading space
+            text = str(tokenizer.decode(token_ids, skip_special_tokens=False, clean_up_tokenization_spaces=False))
+            part = _shortened(text[len(before) :], max(_LONGEST_SHOWN // len(parts), _SHORTEST_PART))
+            shown, before = shown + (f"⟦{part}⟧" if is_learned else part), text
+        lines.append(_indented(shown))
+    return Finding("shown", "\n".join(lines))
+
+
 def shown_messages(where: str, messages: Sequence[Message]) -> Finding:
     """A prompt for which there is no tokenizer."""
     text = "\n".join(f"{message['role']}: {message['content']}" for message in messages).replace(IMAGE_MARK, "[image]")
@@ -36,9 +58,15 @@ def shown_messages(where: str, messages: Sequence[Message]) -> Finding:
 
 
 def _quoted(text: str) -> str:
-    if len(text) > _LONGEST_SHOWN:
-        half = _LONGEST_SHOWN // 2
-        text = f"{text[:half]}[… {len(text) - 2 * half} characters …]{text[-half:]}"
+    return _indented(_shortened(text, _LONGEST_SHOWN))
+
+
+def _shortened(text: str, length: int) -> str:
+    half = length // 2
+    return f"{text[:half]}[… {len(text) - 2 * half} characters …]{text[-half:]}" if len(text) > length else text
+
+
+def _indented(text: str) -> str:
     return textwrap.indent(text.removesuffix("\n"), "  | ", lambda _: True)
 
 

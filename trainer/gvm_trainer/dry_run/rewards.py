@@ -7,10 +7,12 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from importlib.util import find_spec
 
-from gvm_api.spec import RewardSpec
+from gvm_api.rounds import usual_width
+from gvm_api.spec import JobSpec, RewardSpec
 from gvm_api.spec.reward import RewardPart
 from gvm_trainer.dry_run.episodes import Attempt
 from gvm_trainer.dry_run.findings import STEP_SECONDS, Finding, Request, load_failure_finding, not_installed_warning
+from gvm_trainer.dry_run.prompts import Example
 from gvm_trainer.dry_run.variations import Variations
 from gvm_trainer.dry_run.writer import Writer
 from gvm_trainer.rewards import Verdict, Verifier
@@ -46,7 +48,7 @@ async def try_rewards(
             say(load_failure_finding(error, request, prefix="spec.", field=f"{field}.function", name=part.function))
             continue
         with verifier:
-            judged = await _judge_attempts(verifier, part, part_attempts)
+            judged = await _judge_attempts(verifier, part, part_attempts, request.spec)
             if part_attempts and not _is_unreachable(part, judged):
                 example = judged[0][0].example if judged else part_attempts[0].example
                 same_row = [attempt for attempt in part_attempts if attempt.example is example]
@@ -123,8 +125,15 @@ def with_only_part(reward: RewardSpec, at: int) -> RewardSpec:
     return reward.model_copy(update={"parts": parts, "workers": 1})
 
 
+def _group_size(spec: JobSpec, example: Example) -> int:
+    """The number of responses that a run samples for such a prompt."""
+    if example.is_for_training:
+        return usual_width(spec, spec.allocation.samples_per_prompt)
+    return next(data.samples for data in spec.evaluation.datasets if data.name == example.prompt.source)
+
+
 async def _judge_attempts(
-    reward: Verifier, part: RewardPart, attempts: Sequence[Attempt]
+    reward: Verifier, part: RewardPart, attempts: Sequence[Attempt], spec: JobSpec
 ) -> list[tuple[Attempt, Verdict]]:
     judged: list[tuple[Attempt, Verdict]] = []
     by_example = (list(group) for _, group in itertools.groupby(attempts, lambda attempt: id(attempt.example)))
@@ -132,7 +141,13 @@ async def _judge_attempts(
     for group in by_example if part.scope == "group" else ([attempt] for attempt in attempts):
         prompt = group[0].example.prompt
         members = [(attempt.rollout, attempt.ending) for attempt in group]
-        verdicts = await reward.score_group(replace(prompt, rewards=(part.name,)), members)
+        size = _group_size(spec, group[0].example) if part.scope == "group" else 1
+        verdicts: list[Verdict] = []
+        for start in range(0, len(members), size):  # responses are repeated to fill a group
+            filled = list(itertools.islice(itertools.cycle(members), start, start + size))
+            verdicts += (await reward.score_group(replace(prompt, rewards=(part.name,)), filled))[
+                : len(members) - start
+            ]
         decides = (prompt.rewards or reward.spec.deciding_first)[0] == part.name
         judged += [
             (attempt, verdict)

@@ -1,5 +1,6 @@
 """The model's tokenizer, if it can be had quickly and without running the model's code. Never downloads weights."""
 
+import json
 import sys
 import threading
 from collections.abc import Callable
@@ -7,6 +8,7 @@ from concurrent.futures import Future
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from gvm_api.spec import ModelSpec
 from gvm_host.model_folder import base_of, has_tokenizer, is_hub_id
 from gvm_trainer.dry_run.findings import STEP_SECONDS, Finding, Request, not_installed_warning
 from gvm_trainer.dry_run.weights import models_to_load
@@ -52,6 +54,21 @@ def find_tokenizer(request: Request, say: Callable[[Finding], None]) -> "PreTrai
         else:
             say(Finding("untried", f"the chat template, because {model.path!r} gave no tokenizer ({cause})"))
     return None
+
+
+def weights_folder(model: ModelSpec, tokenizer: "PreTrainedTokenizerBase") -> str:
+    """The folder with the configuration of the model or of an adapter's base. It need not have the weights."""
+    base = base_of(model.path)
+    return base[0] if base and Path(base[0]).is_dir() else str(tokenizer.name_or_path)
+
+
+def num_embeddings(model: ModelSpec, tokenizer: "PreTrainedTokenizerBase") -> int | None:
+    """The size of the model's vocabulary. None if its configuration is not on this machine."""
+    if not (file := Path(weights_folder(model, tokenizer), "config.json")).is_file():
+        return None
+    config = json.loads(file.read_bytes())
+    size: int | None = (config.get("text_config") or config).get("vocab_size")
+    return size
 
 
 def tokenizer_folder(path: str, revision: str | None) -> str:

@@ -1,13 +1,15 @@
 """Opens all data sets of a job, and holds the evaluation rows out of training. It needs no tokenizer."""
 
 import math
-from collections.abc import Callable, Mapping, Sequence
+from collections import defaultdict
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 
 from gvm_api.errors import SpecError, SpecWarning
 from gvm_api.figures.wording import counted
-from gvm_api.spec import DatasetSpec, DataSpec, EvaluationDataset, JobSpec, SftSpec
+from gvm_api.spec import DatasetSpec, DataSpec, EvaluationDataset, JobSpec
 from gvm_api.spec.reward import RewardPart
+from gvm_trainer.prompts.held_out import HeldOutQuestions, asked_texts
 from gvm_trainer.prompts.mixture import shares
 from gvm_trainer.prompts.problems import Problems
 from gvm_trainer.prompts.row_images import RowImages
@@ -50,7 +52,26 @@ class JobProblems:
                         "or set spec.reward.type: python",
                     )
                 )
-        return list(dict.fromkeys(warnings))
+        return list(dict.fromkeys([*warnings, *self._held_out_in_training()]))
+
+    def _held_out_in_training(self) -> Iterator[SpecWarning]:
+        """Exact copies are counted with the scores. Leaving the others out would change the prompts of a job."""
+        questions = HeldOutQuestions(self.evaluation.items())
+        for problems in self.training if questions else ():
+            numbers: dict[str, dict[int, int]] = defaultdict(dict)
+            for problem in problems:
+                for question in questions.inside(asked_texts(problem)):
+                    if question.fingerprint != problem.fingerprint:
+                        numbers[question.set_name].setdefault(question.number, problem.number)
+            for name, asked_in in numbers.items():
+                held_out, trained = next(iter(asked_in.items()))
+                yield SpecWarning(
+                    f"{problems.field_name}.path",
+                    f"training prompts contain {counted(len(asked_in), 'question')} of the evaluation set {name}, "
+                    f"inside other text or in another spelling: {problems.rows.where(trained)} has that of "
+                    f"{self.evaluation[name].rows.where(held_out)}",
+                    "remove these rows, or the scores will be too high",
+                )
 
 
 def _parts_for(problems: Problems, spec: JobSpec) -> list[RewardPart]:
@@ -122,11 +143,8 @@ def _with_optional_answers(data: DataSpec, rows: Rows) -> DataSpec:
     return data.model_copy(update={"answer_field": ""}) if is_absent else data
 
 
-def sft_problems(training: Problems, sft: SftSpec) -> Problems:
-    """The problems of `sft.dataset`, for the template of the training set."""
-    data = sft.dataset
-    assert data is not None
-    rows = open_rows(data, field=SFT_DATASET, columns=(data.prompt_field, sft.response_field))
+def sft_problems(training: Problems, rows: Rows, data: DataSpec) -> Problems:
+    """The problems in the rows of `sft.dataset`, for the template of the training set."""
     return _like_training(training, rows, _with_optional_answers(data, rows), SFT_DATASET)
 
 

@@ -127,7 +127,7 @@ class Problems:
             elif problem.texts in self.held_out:
                 self.num_held_out += 1
             else:
-                self._note_first_oddities(problem)
+                self.note_oddities(problem)
                 yield problem
         if 2 * self.num_unanswered > len(numbers):
             raise SpecError(
@@ -137,7 +137,7 @@ class Problems:
                 "choose another column, or remove these rows",
             )
 
-    def _note_first_oddities(self, problem: Problem) -> None:
+    def note_oddities(self, problem: Problem) -> None:
         """Record the first row with damaged TeX, a final assistant message, an object as answer, or a header."""
         if self.first_damage is None:
             answers = problem.answer if isinstance(problem.answer, list) else [problem.answer]
@@ -152,16 +152,21 @@ class Problems:
             is_header = folded(str(problem.question).lstrip("\ufeff")) == folded(self.data.prompt_field)
             self.first_header = self.first_header or (problem.number if is_header else 0)
 
-    def at(self, number: int) -> Problem | None:
-        """The problem in a row. None if its answer is empty. Raises ValueError if the row is faulty."""
+    def at(self, number: int, *, question: str | list[Message] | None = None) -> Problem | None:
+        """The problem in a row. None if its answer is empty. Raises ValueError if the row is faulty.
+
+        A `question` takes the place of the one in the column `promptField`.
+        """
         rows, data = self.rows, self.data
         answer = rows.cell(number, data.answer_field, as_answer) if data.answer_field else ""
         if answer is None and not self.keeps_unanswered:
             return None
         answer = "" if answer is None else answer
-        question, images = (
-            self.images.question(number) if self.images else (rows.question(number, data.prompt_field), ())
-        )
+        images: tuple[Image, ...] = ()
+        if question is None and self.images:
+            question, images = self.images.question(number)
+        elif question is None:
+            question = rows.question(number, data.prompt_field)
         if isinstance(question, str):
             texts = (question,) * self._uses_of_question
         else:

@@ -60,8 +60,6 @@ class PromptSet:
     """A special token that rows contain as text, if there is one."""
     adapts_rows: bool = True
     """See `PromptRenderer`. A run keeps the value with which it began."""
-    is_adaptable: bool = False
-    """Whether a prompt depends on `adapts_rows`."""
     warnings: Sequence[str] = ()
     with_images: Mapping[str, int] = field(default_factory=dict)
     """Index of each prompt that has images, by its ID."""
@@ -183,7 +181,6 @@ def _join_sources(sources: Sequence[PromptSet]) -> PromptSet:
         fingerprints=array("q", itertools.chain.from_iterable(source.fingerprints for source in sources)),
         markup=next((source.markup for source in sources if source.markup), ""),
         adapts_rows=sources[0].adapts_rows,
-        is_adaptable=any(source.is_adaptable for source in sources),
         with_images={
             name: start + at
             for source, start in zip(sources, starts, strict=False)
@@ -205,14 +202,26 @@ def check_tokens(sets: Iterable[PromptSet], tokenizer: PreTrainedTokenizerBase, 
     pattern = re.compile("|".join(map(re.escape, texts)), re.IGNORECASE)
     for prompts in (part for prompt_set in sets for part in _parts(prompt_set.prompts)):
         for prompt in prompts.candidates_for(pattern) if isinstance(prompts, _LazyPrompts) else prompts:
-            if (largest := max(prompt.token_ids)) >= num_vocab:
-                raise SpecError(
-                    "spec.model.path",
-                    f"prompts contain the token {tokenizer.convert_ids_to_tokens(largest)!r} with the ID "
-                    f"{largest}, but the model only knows {num_vocab} tokens",
-                    "call model.resize_token_embeddings(len(tokenizer)) and save it, or use a chat template "
-                    "without this token",
-                )
+            check_known(max(prompt.token_ids), tokenizer, num_vocab=num_vocab, place="prompts")
+
+
+def check_known(token: int, tokenizer: PreTrainedTokenizerBase, *, num_vocab: int, place: str) -> None:
+    """Raise ValueError unless the model has an embedding for this token, which the texts in `place` contain."""
+    if token >= num_vocab:
+        raise SpecError(
+            "spec.model.path",
+            f"{place} contain the token {tokenizer.convert_ids_to_tokens(token)!r} with the ID {token}, but the model "
+            f"only knows {num_vocab} tokens",
+            "call model.resize_token_embeddings(len(tokenizer)) and save it, or use a chat template without this token",
+        )
+
+
+def markup_remark(subject: str, markup: str) -> tuple[str, str]:
+    """What happens to a special token in the rows' texts, and the fix."""
+    return (
+        f"{subject} contain {markup}, which the model reads as text, not as a special token",
+        "if they are chats that were already rendered, store their messages instead, with role and content",
+    )
 
 
 def remarks(training: PromptSet, held_out: Mapping[str, PromptSet]) -> list[str]:
@@ -226,10 +235,7 @@ def remarks(training: PromptSet, held_out: Mapping[str, PromptSet]) -> list[str]
         if prompts.num_dropped and prompts.with_images:
             warnings[-1] += f"; images count too, so raise it, or {_SMALLER_IMAGES}"
         if prompts.markup:
-            warnings.append(
-                f"prompts of {name} contain {prompts.markup}, which the model reads as text, not as a special token; "
-                "if they are chats that were already rendered, store their messages instead, with role and content"
-            )
+            warnings.append("; ".join(markup_remark(f"prompts of {name}", prompts.markup)))
     for name, prompts in held_out.items():
         if shared := prompts.num_in_training:
             warnings.append(f"{shared} of {len(prompts.prompts)} prompts of {name} are also in the training set")
@@ -381,7 +387,6 @@ def _prompt_set(problems: Problems, renderer: PromptRenderer, *, limit: int, sou
         is_typed=format_of(Path(problems.data.path)) in (None, ".parquet"),
         markup=markup,
         adapts_rows=renderer.adapts_rows,
-        is_adaptable=is_adaptable,
         warnings=tuple(warnings.values()),
         with_images=with_images,
     )

@@ -55,7 +55,7 @@ class PromptRenderer:
         self._names = [placeholder.name for placeholder in placeholders]
         self._chat_template = spec.model.chat_template
         self._variables = spec.model.template_variables
-        self._field = f"spec.model.chatTemplate{'Args' if spec.model.chat_template_args else 'Kwargs'}"
+        self.variables_field = f"spec.model.chatTemplate{'Args' if spec.model.chat_template_args else 'Kwargs'}"
         self._template, self._system = spec.dataset.prompt_template, spec.dataset.system_prompt
         # Some templates contain the date, and a prompt must not depend on when it is drawn.
         self._strftime = datetime.now().strftime
@@ -93,15 +93,14 @@ class PromptRenderer:
 
     def short_text(self, problem: Problem) -> str:
         """`text` with one placeholder for each image."""
-        messages = self._conversation(problem)
+        messages = self.conversation(problem)
         if self.is_chat:
-            tools = self._tools(problem) if self.adapts_rows else ()
-            return self._apply_chat_template(messages, problem.variables, tools)
+            return self.chat_text(problem, messages)
         return "\n\n".join(self._with_placeholders(message)["content"] for message in messages)
 
     def messages(self, problem: Problem) -> list[Message]:
         """The conversation before the chat template is applied, without marks."""
-        return [_with_texts(message, self.special.unmarked) for message in self._conversation(problem)]
+        return [_with_texts(message, self.special.unmarked) for message in self.conversation(problem)]
 
     def shown_tools(self, problem: Problem) -> list[Tool]:
         """The row's tools that the chat template gets, without marks."""
@@ -116,7 +115,7 @@ class PromptRenderer:
         """Raise ValueError if the chat template silently leaves out the question, system prompt or prefill."""
         if not self.is_chat:
             return
-        messages, prefill = without_prefill(self._conversation(problem))
+        messages, prefill = without_prefill(self.conversation(problem))
         if prefill:
             self.text(problem)
         *before, last = messages
@@ -147,7 +146,7 @@ class PromptRenderer:
         self._checked.add(shape)
         dialect = Dialect(lambda messages, tools: self._apply_chat_template(messages, problem.variables, tools))
         tools = self._tools(problem) if self.adapts_rows else ()
-        return list(dialect.omissions(without_prefill(self._conversation(problem))[0], tools))
+        return list(dialect.omissions(without_prefill(self.conversation(problem))[0], tools))
 
     def is_adaptable(self, problem: Problem) -> bool:
         """Whether what the chat template gets for this problem depends on `adapts_rows`."""
@@ -164,7 +163,7 @@ class PromptRenderer:
         """Names the variables of the job and of a row that the chat template does not know."""
         template = str(self._chat_template or self._tokenizer.chat_template) if self.is_chat else ""
         reason = "the chat template does not use it" if self.is_chat else "no chat template is applied"
-        places = {self._field: self._variables, f"column {VARIABLES_COLUMN}": row_variables}
+        places = {self.variables_field: self._variables, f"column {VARIABLES_COLUMN}": row_variables}
         for place, variables in places.items():
             yield from (
                 SpecWarning(place, f"{name} has no effect, because {reason}")
@@ -172,16 +171,31 @@ class PromptRenderer:
                 if name not in template
             )
 
-    def _conversation(self, problem: Problem) -> list[Message]:
-        """Chat messages. The template applies to the question. The spec's system message is added if none is there."""
+    def conversation(self, problem: Problem, later: Sequence[Message] = ()) -> list[Message]:
+        """Chat messages with marks: those of the problem, and then the `later` ones.
+
+        The prompt template applies to the problem's question. The spec's system message is added if none is there.
+        """
         marked, question = self.special.marked, problem.question
         messages = [{"role": "user", "content": question}] if isinstance(question, str) else question
-        messages = [
-            _with_texts(self._dialect.message(message) if self.adapts_rows else message, marked) for message in messages
-        ]
         values = dict(zip(self._names, map(marked, problem.values), strict=True))
-        messages = with_places(apply_template(messages, self._template, values), len(problem.images))
-        return with_system_prompt(messages, self._system)
+        messages = apply_template(list(map(self._for_template, messages)), self._template, values)
+        messages = with_system_prompt(with_places(messages, len(problem.images)), self._system)
+        return [*messages, *map(self._for_template, later)]
+
+    def chat_text(self, problem: Problem, messages: list[Message], *, is_finished: bool = False) -> str:
+        """Messages of `conversation` in the chat template, with the problem's tools and variables.
+
+        The text is a prompt for the assistant, unless the conversation `is_finished`. Raises like `text`.
+        """
+        tools = self._tools(problem) if self.adapts_rows else ()
+        return self._apply_chat_template(messages, problem.variables, tools, is_finished=is_finished)
+
+    def _for_template(self, message: Message) -> Message:
+        adapted: Message = _with_texts(
+            self._dialect.message(message) if self.adapts_rows else message, self.special.marked
+        )
+        return adapted
 
     def _tools(self, problem: Problem) -> list[Tool]:
         """The row's tools, unless the job hides them, or has or describes them itself."""
@@ -192,15 +206,20 @@ class PromptRenderer:
         return [_with_texts(tool, self.special.marked) for tool in problem.tools]
 
     def _apply_chat_template(
-        self, messages: list[Message], row_variables: Mapping[str, Any], tools: Sequence[Tool] = ()
+        self,
+        messages: list[Message],
+        row_variables: Mapping[str, Any],
+        tools: Sequence[Tool] = (),
+        *,
+        is_finished: bool = False,
     ) -> str:
         variables: dict[str, Any] = {"strftime_now": self._strftime, **({"tools": tools} if tools else {})}
         variables |= {**self._variables, **row_variables}
         if reserved := sorted(_RESERVED.intersection(variables)):
-            place = f"column {VARIABLES_COLUMN}" if reserved[0] in row_variables else self._field
+            place = f"column {VARIABLES_COLUMN}" if reserved[0] in row_variables else self.variables_field
             raise SpecError(place, f"{reserved[0]} is not a variable of chat templates that can be set", "remove it")
-        has_prefill = messages[-1]["role"] == "assistant"
-        variables |= {"add_generation_prompt": not has_prefill, "continue_final_message": has_prefill}
+        has_prefill = messages[-1]["role"] == "assistant" and not is_finished
+        variables |= {"add_generation_prompt": not (has_prefill or is_finished), "continue_final_message": has_prefill}
         conversation = [
             as_parts(message) if self._takes_parts else self._with_placeholders(message) for message in messages
         ]

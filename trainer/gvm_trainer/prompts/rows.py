@@ -4,7 +4,7 @@ import itertools
 import logging
 import os
 import re
-from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, TypeVar
@@ -76,6 +76,11 @@ class Rows:
         first = self.rows[0]
         return next((name for name in first if isinstance(value_of(first, f"{name}.prompt"), list)), "")
 
+    @property
+    def column_names(self) -> str:
+        """The columns, for messages."""
+        return ", ".join(name[:80] for name in self.columns[:100])
+
     def has(self, column: str) -> bool:
         """Whether any row has this column, or this entry of an object."""
         if column in self.columns:
@@ -87,11 +92,10 @@ class Rows:
     def require(self, column: str, *, field: str, hint: str = "") -> None:
         """Raise ValueError unless `column` exists. `field` is the spec's field with the column's name."""
         if not self.has(column):
-            column_names = ", ".join(name[:80] for name in self.columns[:100])
-            if chat := self.conversation_column:
+            if (chat := self.conversation_column) and not field.startswith(SFT_DATASET):
                 hint += f". For its conversations, write promptField: {chat}.prompt and answerField: {chat}.answer"
             raise SpecError(
-                field, f"{column!r} is not a column of {self.source}", f"it has: {column_names}{self.hint or hint}"
+                field, f"{column!r} is not a column of {self.source}", f"it has: {self.column_names}{self.hint or hint}"
             )
 
     def require_columns(self, data: DataSpec, *, field: str) -> None:
@@ -180,7 +184,9 @@ def read_rows(data: DataSpec, *, field: str) -> Rows:
     return rows
 
 
-def open_rows(data: DataSpec, *, field: str, columns: Collection[str] = ()) -> Rows:
+def open_rows(
+    data: DataSpec, *, field: str, columns: Collection[str] = (), on_progress: Callable[[int], None] = lambda _: None
+) -> Rows:
     """Read the first `data.limit` rows of a data set.
 
     An existing path is read without network access, and a folder gives the rows of its split's files, each read as if
@@ -191,6 +197,7 @@ def open_rows(data: DataSpec, *, field: str, columns: Collection[str] = ()) -> R
         data: the data set, as in the spec.
         field: the spec's field that contains `data`, e.g. "spec.dataset", for messages.
         columns: names by which the header of a table is recognised. By default those in `data`.
+        on_progress: gets the number of rows so far, every thousand rows.
 
     Raises:
         ValueError: the data set cannot be read, or is empty. The message names field, value and fix.
@@ -201,7 +208,9 @@ def open_rows(data: DataSpec, *, field: str, columns: Collection[str] = ()) -> R
         _check_file(path, data, field)
     local = _LocalRows(path, data, columns or tuple(filter(None, (data.prompt_field, data.answer_field))))
     try:
-        rows = PackedRows(itertools.islice(local if path.exists() else _hub_rows(data), data.limit))
+        rows = PackedRows(
+            _counting(itertools.islice(local if path.exists() else _hub_rows(data), data.limit), on_progress)
+        )
     except ValueError as error:
         raise SpecError.wrapping(error, field=f"{field}.path") from error
     if not rows:
@@ -214,6 +223,13 @@ def open_rows(data: DataSpec, *, field: str, columns: Collection[str] = ()) -> R
         left_out=local.left_out,
         doubts=local.doubts,
     )
+
+
+def _counting(rows: Iterable[Row], on_progress: Callable[[int], None]) -> Iterator[Row]:
+    for number, row in enumerate(rows, start=1):
+        if number % 1000 == 0:
+            on_progress(number)
+        yield row
 
 
 def check_path(data: DataSpec, *, field: str) -> None:

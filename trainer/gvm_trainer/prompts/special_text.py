@@ -41,6 +41,11 @@ class SpecialText:
         match = self._pattern.search(text)
         return match[0] if match else ""
 
+    def first_marked(self, text: str) -> str:
+        """The special token for which the first mark in a text stands. "" if there is none."""
+        match = _MARKED.search(text)
+        return self._tokens[int(match[1])] if match else ""
+
     def unmarked(self, text: str) -> str:
         """The text with the characters in place of its marks again."""
         return _MARKED.sub(lambda match: self._tokens[int(match[1])], text)

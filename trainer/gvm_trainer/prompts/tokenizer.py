@@ -1,5 +1,6 @@
 """The model's tokenizer: loaded as its files define it, and which token ends an answer."""
 
+import json
 from pathlib import Path
 
 from transformers import AutoTokenizer, PreTrainedTokenizerBase, PreTrainedTokenizerFast
@@ -18,6 +19,7 @@ def load_tokenizer(model: ModelSpec, conventions: RunConventions = CURRENT) -> P
     path = mounted_path(model.path)
     is_here = Path(path).is_dir() and has_tokenizer(path)  # so that checking a job needs no hub
     folder = path if is_here else locate(model, with_weights=False).tokenizer
+    tokenizer: PreTrainedTokenizerBase
     if conventions.follows_tokenizer_file:
         tokenizer = read_tokenizer(
             folder, auto=AutoTokenizer, generic=PreTrainedTokenizerFast, trust_remote_code=model.trust_remote_code
@@ -54,3 +56,21 @@ def end_of_turn(
     """
     end = end_of_response(tokenizer, dataset, conventions)
     return None if end == tokenizer.eos_token_id else end
+
+
+def stop_tokens(tokenizer: PreTrainedTokenizerBase, folder: str | None = None) -> set[int]:
+    """The tokens at which vLLM stops: the tokenizer's, and those of the model's defaults for generation.
+
+    `folder` has the model's configuration. By default it is the tokenizer's.
+    """
+    folder = folder or tokenizer.name_or_path
+    configured = configured_end_tokens(folder, "generation_config.json") or configured_end_tokens(folder, "config.json")
+    return {token for token in (tokenizer.eos_token_id, *configured) if token is not None}
+
+
+def configured_end_tokens(folder: str, name: str) -> set[int]:
+    """The `eos_token_id` in one of a model's files."""
+    file = Path(folder, name)
+    settings = json.loads(file.read_text(encoding="utf-8-sig")) if file.is_file() else {}
+    ends = (settings.get("text_config", {}) | settings).get("eos_token_id")
+    return {end for end in (ends if isinstance(ends, list) else [ends]) if end is not None}

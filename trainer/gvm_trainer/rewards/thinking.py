@@ -18,6 +18,8 @@ TAGS = {
 }
 """The tags that open thoughts, and those that close them."""
 
+ALL_TAGS = (*TAGS, *TAGS.values())
+
 CHANNEL_MARKS = ("<|channel|>", "<|message|>", "<|end|>", "<|start|>")
 """The channel tokens of gpt-oss, which writes thoughts and tool calls in channels separate from its reply."""
 
@@ -69,6 +71,22 @@ def opened_by(prompt: str) -> str:
     """The opening tag with which a prompt ends, apart from white space. "" if there is none."""
     text = prompt.rstrip()
     return next((tag for tag in TAGS if text.endswith(tag)), "")
+
+
+def closed_by(prompt: str) -> str:
+    """The opening tag whose closing tag ends a prompt, apart from white space. "" if there is none."""
+    text = prompt.rstrip()
+    return next((tag for tag, closing in TAGS.items() if text.endswith(closing)), "")
+
+
+def is_open(text: str) -> bool:
+    """Whether a text ends inside reasoning that it has opened."""
+    return bool(_open_tag(text))
+
+
+def without_tags(text: str) -> str:
+    """The text without the tags that open and close reasoning."""
+    return _CLOSING.sub("", _OPENING.sub("", text))
 
 
 def opening(prompt: str, messages: Sequence[Mapping[str, Any]]) -> Opening:

@@ -1,153 +1,203 @@
-"""Turns worked rows into the tokens that the policy should sample after their prompts."""
+"""Chooses the examples that a job's steps use, and draws their batches.
 
-from collections import defaultdict
+Only the places of their rows are kept. A batch is tokenised when it is drawn, so memory does not grow with the tokens.
+"""
+
 from collections.abc import Iterator, Mapping, Sequence
-from contextlib import suppress
 from dataclasses import dataclass
-from typing import NamedTuple
+from pathlib import Path
 
 import numpy as np
 from transformers import PreTrainedTokenizerBase
 
 from gvm_api.errors import SpecError
 from gvm_api.figures.wording import counted
+from gvm_api.run_conventions import CURRENT, RunConventions
 from gvm_api.spec import JobSpec, SftSpec
 from gvm_trainer.prompts.order import PromptOrder
-from gvm_trainer.prompts.prompt_set import PromptSet, by_source, check_conversations
-from gvm_trainer.prompts.rendering import PromptRenderer
-from gvm_trainer.prompts.tokenizer import response_ending
-from gvm_trainer.rewards import thinking
-from gvm_trainer.samples import TokenIds, TokenSequence
-from gvm_trainer.sft.rows import WorkedRow, rows_warning, worked_rows
+from gvm_trainer.prompts.prompt_set import PromptSet, by_source, check_conversations, check_known, markup_remark
+from gvm_trainer.samples import TokenSequence
+from gvm_trainer.sft.messages import UnusableError
+from gvm_trainer.sft.rows import Faults, OnProgress, Places, WorkedRows, worked_rows
+from gvm_trainer.sft.tokens import Example, ExampleTokenizer
 
-_TAGS = (*thinking.TAGS, *thinking.TAGS.values())
-
-
-class Example(NamedTuple):
-    """A row as the model reads and writes it. The response includes the end token."""
-
-    row: WorkedRow
-    prompt_ids: TokenIds
-    response_ids: TokenIds
-
-    @property
-    def sequence(self) -> TokenSequence:
-        """The example for the engine."""
-        return TokenSequence(prompt_token_ids=tuple(self.prompt_ids.tolist()), response_token_ids=self.response_ids)
+FILE = "sft_examples.npy"
+_ROWS_AT_ONCE = 32
+_SHORTEN = "raise it, or shorten them"
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Examples:
-    """The examples that a job's steps use."""
+    """The examples that a job's steps use. A part of every checkpoint, see `parts.Part`."""
 
-    sft: SftSpec
-    used: Sequence[Example]
-    seed: int
-    checksum: str
-    """See `WorkedRows.checksum`."""
-    warnings: Sequence[str]
+    rows: WorkedRows
+    tokenizer: ExampleTokenizer
+    used: Places
+    warnings: Sequence[str] = ()
+    num_unchecked: int = 0
+    """Further examples that the steps may use. Only `choose_examples` with `max_tokens` leaves any."""
+
+    @property
+    def sft(self) -> SftSpec:
+        """The job's section."""
+        return self.rows.sft
 
     @property
     def fingerprints(self) -> list[int]:
         """`Problem.fingerprint` of each example."""
-        return [example.row.problem.fingerprint for example in self.used]
+        fingerprints: list[int] = self.used[:, 2].tolist()
+        return fingerprints
+
+    def __iter__(self) -> Iterator[Example]:
+        for start in range(0, len(self.used), _ROWS_AT_ONCE):
+            yield from self.at(self.used[start : start + _ROWS_AT_ONCE])
+
+    def at(self, places: Places) -> list[Example]:
+        """The examples in these places.
+
+        Raises:
+            SpecError: the run has resumed with settings that make one of them unusable.
+        """
+        rows, examples = list(self.rows.at(places)), []
+        for row, example in zip(rows, self.tokenizer.tokenise(rows), strict=True):
+            if isinstance(example, UnusableError):
+                reason = f"{row.where} is an example of this run, but would now be left out {example.fault}"
+                raise SpecError("spec.sft", reason, "restore the settings with which the run began")
+            examples.append(example)
+        return examples
 
     def batches(self, *, after_step: int = 0) -> Iterator[list[TokenSequence]]:
-        """The batch of each remaining step."""
-        order = PromptOrder(num_prompts=len(self.used), seed=self.seed)
+        """The batch of each remaining step. Raises like `at`."""
+        order = PromptOrder(num_prompts=len(self.used), seed=self.tokenizer.spec.algorithm.seed)
         for step in range(self.sft.steps):
             indices = order.draw(self.sft.batch_size)
             if step >= after_step:
-                yield [self.used[index].sequence for index in indices]
+                yield [sequence for example in self.at(self.used[indices]) for sequence in example.sequences]
+
+    def save(self, directory: Path) -> None:
+        """Record which rows are used."""
+        np.save(directory / FILE, self.used)
+
+    def load(self, directory: Path) -> None:
+        """Nothing is left to load after `resumed_examples`."""
+
+
+def read_examples(
+    spec: JobSpec,
+    training: PromptSet,
+    held_out: Mapping[str, PromptSet],
+    conventions: RunConventions = CURRENT,
+    on_progress: OnProgress = lambda *_: None,
+) -> WorkedRows:
+    """`worked_rows` for a job whose prompts have been loaded."""
+    evaluation = {name: part.problems for name, prompts in held_out.items() for part in by_source(prompts)}
+    return worked_rows(spec, [source.problems for source in by_source(training)], evaluation, conventions, on_progress)
+
+
+def example_tokenizer(
+    spec: JobSpec, tokenizer: PreTrainedTokenizerBase, training: PromptSet, conventions: RunConventions = CURRENT
+) -> ExampleTokenizer:
+    """Renders examples with the templates of the training prompts."""
+    return ExampleTokenizer(spec, tokenizer, [source.renderer for source in by_source(training)], conventions)
 
 
 def load_examples(
     spec: JobSpec, tokenizer: PreTrainedTokenizerBase, training: PromptSet, held_out: Mapping[str, PromptSet]
 ) -> Examples:
-    """Tokenise as many rows as the steps need, and leave out those that exceed the job's lengths.
+    """The examples of a new run. Raises like `worked_rows` and `choose_examples`."""
+    return choose_examples(read_examples(spec, training, held_out), example_tokenizer(spec, tokenizer, training))
+
+
+def resumed_examples(
+    rows: WorkedRows, tokenizer: ExampleTokenizer, checkpoint: Path, *, is_finished: bool
+) -> Examples | None:
+    """The examples of the run that wrote a checkpoint, without tokenising any. None if they have to be chosen again."""
+    if (checkpoint / FILE).exists():
+        return Examples(rows=rows, tokenizer=tokenizer, used=np.load(checkpoint / FILE))
+    # Release 0.8.0 did not record them. After its last step, training_prompts.bin has all that is still needed.
+    return Examples(rows=rows, tokenizer=tokenizer, used=rows.places[:0]) if is_finished else None
+
+
+def choose_examples(
+    rows: WorkedRows,
+    tokenizer: ExampleTokenizer,
+    *,
+    num_vocab: int | None = None,
+    max_tokens: int | None = None,
+    on_progress: OnProgress = lambda *_: None,
+) -> Examples:
+    """Take as many rows as the steps need, and leave out those that the model could not write within the job's limits.
+
+    Args:
+        rows: the candidates.
+        tokenizer: renders them.
+        num_vocab: the number of the model's embeddings, if it is known.
+        max_tokens: stop after this many tokens, once there are enough examples for a batch.
+        on_progress: is called for every few rows.
 
     Raises:
-        ValueError: a row cannot be read or rendered, or too few are left for a batch.
+        ValueError: the template loses a part of a prompt, a token has no embedding, or too few rows are left.
     """
-    sources = by_source(training)
-    evaluation = [part.problems for prompts in held_out.values() for part in by_source(prompts)]
-    rows = worked_rows(spec, [source.problems for source in sources], evaluation)
-    if not (ending := response_ending(tokenizer, spec.dataset)):
-        raise SpecError("spec.sft", f"{spec.model.path!r} has no end token", "set eos_token in tokenizer_config.json")
-    end_texts = [str(tokenizer.decode([token])) for token in reversed(ending)]
-    sft, used, omissions = rows.sft, list[Example](), dict[str, str]()
-    faults: dict[tuple[str, str], list[str]] = defaultdict(list)
-    for row in rows:
-        renderer = sources[row.source].renderer
-        if not renderer.is_chat:
-            row.problems.require_text([row.problem])
-        omissions = check_conversations([row.problem], row.problems, renderer) | omissions
-        for end_text in end_texts:
-            if row.response.rstrip().endswith(end_text):
-                row = row._replace(response=row.response.rstrip().removesuffix(end_text))
-        example = _tokenise(row, renderer, ending)
-        if limit := _exceeded_limit(spec, example):
-            faults[f"left out for exceeding {limit}", "raise it, or shorten them"].append(row.where)
-            continue
-        for fault in _oddities(spec, example, renderer):
-            faults[fault].append(row.where)
-        used.append(example)
-        if len(used) == sft.steps * sft.batch_size:
+    sft, faults, omissions = rows.sft, Faults(), dict[str, str]()
+    used: list[int] = []
+    num_wanted, num_tried, num_tokens = sft.steps * sft.batch_size, 0, 0
+    while num_left := min(num_wanted - len(used), len(rows.places) - num_tried):
+        if max_tokens is not None and num_tokens > max_tokens and len(used) >= sft.batch_size:
             break
-    warnings = [*rows.warnings, *(text for fault, where in faults.items() for text in rows_warning(where, *fault))]
+        on_progress("tokenising the examples", num_tried / (num_tried + num_left))
+        batch = list(rows.at(rows.places[num_tried : num_tried + min(num_left, _ROWS_AT_ONCE)]))
+        for at, (row, example) in enumerate(zip(batch, tokenizer.tokenise(batch), strict=True), num_tried):
+            if isinstance(example, UnusableError):
+                faults.leave_out(row.where, example)
+                continue
+            prompts = tokenizer.renderers[row.source].prompts
+            omissions = check_conversations([row.before_last_turn], row.problems, prompts) | omissions
+            num_tokens += sum(sum(sequence.part_lengths) for sequence in example.sequences)
+            if error := _beyond_limits(example, tokenizer):
+                faults.leave_out(row.where, error)
+                continue
+            for sequence in example.sequences if num_vocab else ():
+                largest = max(*sequence.prompt_token_ids, int(sequence.response_token_ids.max()))
+                check_known(largest, tokenizer.tokenizer, num_vocab=num_vocab or 0, place=f"examples ({row.where})")
+            for remark in example.remarks:
+                faults.add(row.where, *remark)
+            if markup := prompts.special.first_in(" ".join(row.problem.texts)):
+                faults.add(row.where, *markup_remark("whose prompts", markup))
+            used.append(at)
+        num_tried += len(batch)
+    warnings = [*rows.warnings, *faults.warnings]
     if len(used) < sft.batch_size:
-        reason = f"{sft.batch_size} is more than the {counted(len(used), 'usable example')}"
-        raise SpecError("spec.sft.batchSize", reason, "; ".join(["lower it, or add examples"] * bool(used) + warnings))
-    warnings += omissions.values()
-    return Examples(sft=sft, used=used, seed=spec.algorithm.seed, checksum=rows.checksum, warnings=warnings)
+        raise _too_few(sft, len(used), warnings)
+    return Examples(
+        rows=rows,
+        tokenizer=tokenizer,
+        used=rows.places[used],
+        warnings=[*warnings, *omissions.values()],
+        num_unchecked=num_left,
+    )
 
 
-def _tokenise(row: WorkedRow, renderer: PromptRenderer, ending: list[int]) -> Example:
-    prompt = renderer.text(row.problem)
-    response = _continuation(row, renderer, prompt)
-    for tag in _TAGS:  # a model writes these itself, even if they are special tokens
-        response = response.replace(renderer.special.marked(tag), tag)
-    # On its own, a response might get a leading space. After the prompt, it might merge with the prompt's last token.
-    for context in (prompt, "\n", ""):
-        before, whole = renderer.special.token_ids([context, context + response])
-        if whole[: len(before)] == before:
-            break
-    (prompt_ids,) = renderer.token_ids([prompt])
-    return Example(row, np.array(prompt_ids, np.int32), np.array([*whole[len(before) :], *ending], np.int32))
+def _beyond_limits(example: Example, tokenizer: ExampleTokenizer) -> UnusableError | None:
+    """The first prompt and each learned turn have the job's limits, and a conversation has their sum."""
+    spec, responses = tokenizer.spec, example.responses
+    max_prompt, max_response = spec.dataset.max_prompt_tokens, spec.rollout.max_response_tokens
+    if len(example.sequences[0].prompt_token_ids) > max_prompt:
+        return UnusableError(f"for exceeding dataset.maxPromptTokens, {max_prompt}", _SHORTEN)
+    if max(map(len, responses)) > max_response:
+        return UnusableError(f"for exceeding rollout.maxResponseTokens, {max_response} with the end token", _SHORTEN)
+    if max(sum(sequence.part_lengths) for sequence in example.sequences) > max_prompt + max_response:
+        limits = f"dataset.maxPromptTokens and rollout.maxResponseTokens together, {max_prompt + max_response}"
+        return UnusableError(f"for exceeding {limits}", "raise one of them, or shorten the conversations")
+    stops = spec.rollout.stop_token_ids if tokenizer.conventions.renders_whole_examples else ()
+    if stops and any(np.isin(response[:-2], stops).any() for response in responses):
+        fix = "remove it there, or from rollout.stopTokenIds"
+        return UnusableError("because text follows a token at which sampling ends", fix)
+    return None
 
 
-def _continuation(row: WorkedRow, renderer: PromptRenderer, prompt: str) -> str:
-    """The marked text after the prompt: the response, with what the chat template puts before an assistant's text."""
-    question, marked = row.problem.question, renderer.special.marked
-    if (tag := thinking.opened_by(prompt)) and row.response.lstrip().startswith(tag):
-        return marked(row.response.lstrip().removeprefix(tag).removeprefix(prompt.rpartition(tag)[2]))
-    messages = [{"role": "user", "content": question}] if isinstance(question, str) else question
-    has_thoughts = any(tag in row.response for tag in _TAGS)  # which templates drop or rewrite
-    if renderer.is_chat and messages[-1]["role"] != "assistant" and not has_thoughts:
-        answered = row.problem._replace(question=[*messages, {"role": "assistant", "content": row.response}])
-        with suppress(SpecError):  # the template would change the response, so it is learned as it is written
-            whole = renderer.text(answered)
-            if whole.startswith(prompt) and marked(row.response).strip() in whole[len(prompt) :]:
-                return whole[len(prompt) :]
-    return marked(row.response)
-
-
-def _exceeded_limit(spec: JobSpec, example: Example) -> str:
-    if len(example.prompt_ids) > (limit := spec.dataset.max_prompt_tokens):
-        return f"dataset.maxPromptTokens, {limit}"
-    if len(example.response_ids) > (limit := spec.rollout.max_response_tokens):
-        return f"rollout.maxResponseTokens, {limit} with the end token"
-    return ""
-
-
-def _oddities(spec: JobSpec, example: Example, renderer: PromptRenderer) -> Iterator[tuple[str, str]]:
-    """Why the servers would not sample this response as it was meant, each with a fix."""
-    text = example.row.response
-    if stop := next((stop for stop in spec.rollout.stop if text.partition(stop)[2].strip()), None):
-        yield f"with text after {stop!r}, where sampling ends", "remove it there, or from rollout.stop"
-    if np.isin(example.response_ids[:-2], spec.rollout.stop_token_ids).any():
-        yield "with text after a token at which sampling ends", "remove it there, or from rollout.stopTokenIds"
-    for tag in _TAGS:
-        text = text.replace(tag, " ")
-    if markup := renderer.special.first_in(text):
-        yield f"with {markup}, which is learned as text, not as a special token", "remove it"
+def _too_few(sft: SftSpec, num_usable: int, warnings: Sequence[str]) -> SpecError:
+    causes = [warning.removeprefix("spec.sft: ") for warning in warnings if " left out " in warning]
+    if not num_usable:
+        return SpecError("spec.sft", "no example can be used", "; ".join(causes))
+    reason = f"{sft.batch_size} is more than the {counted(num_usable, 'usable example')}"
+    return SpecError("spec.sft.batchSize", reason, "; ".join(["lower it, or add examples", *causes]))

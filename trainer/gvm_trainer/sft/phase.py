@@ -3,9 +3,10 @@
 Their checkpoint is that of iteration 0, which each later one replaces. Its record says how many steps it has.
 """
 
+import asyncio
 import math
 import time
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Iterator
 from dataclasses import dataclass
 
 from gvm_api.iteration import SftRecord
@@ -13,10 +14,12 @@ from gvm_trainer.checkpointing import Checkpointer
 from gvm_trainer.engine.collective import Collective
 from gvm_trainer.evaluation import Evaluator
 from gvm_trainer.process import stopping
-from gvm_trainer.process.termination import InvalidInputError
+from gvm_trainer.process.tasks import beside
+from gvm_trainer.process.termination import InvalidInputError, as_invalid_input
 from gvm_trainer.records.reporter import Reporter
 from gvm_trainer.rollouts.messages import UNSYNCED
 from gvm_trainer.run_state import RunState
+from gvm_trainer.samples import TokenSequence
 from gvm_trainer.sft.examples import Examples
 
 VERSION_BEFORE_SFT = UNSYNCED - 1
@@ -69,9 +72,13 @@ class SftPhase:
         """
         engine, rate = self.collective.engine, self.examples.sft.learning_rate
         self.reporter.sft_step(record, seconds=0.0)
-        for batch in self.examples.batches(after_step=record.step):
+        batches = self.examples.batches(after_step=record.step)
+        batch = await _next_batch(batches)
+        while batch:
             begun = time.perf_counter()
-            loss, grad_norm = await self.collective.call(engine.sft_update, batch, rate)
+            async with beside(_next_batch(batches)) as tokenising:
+                loss, grad_norm = await self.collective.call(engine.sft_update, batch, rate)
+                batch = await tokenising
             if not math.isfinite(loss + grad_norm):
                 raise InvalidInputError(
                     "spec.sft.learningRate",
@@ -84,3 +91,9 @@ class SftPhase:
                 await self.collective.call(engine.finish_sft)
             self.reporter.sft_step(record, seconds=seconds)
             yield record
+
+
+async def _next_batch(batches: Iterator[list[TokenSequence]]) -> list[TokenSequence]:
+    """Empty after the last one."""
+    with as_invalid_input():
+        return await asyncio.to_thread(lambda: next(batches, []))

@@ -1,65 +1,98 @@
-"""Finds the rows that have a response to learn, and keeps held-out questions out. It needs no tokenizer."""
+"""Finds the rows that have something to learn, and keeps held-out questions out. It needs no tokenizer."""
 
 import hashlib
 import json
-from collections.abc import Iterable, Iterator, Sequence
+from array import array
+from collections import defaultdict
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
-from typing import Any, NamedTuple
+from functools import partial
+
+import numpy as np
+from numpy.typing import NDArray
 
 from gvm_api.errors import SpecError, SpecWarning
 from gvm_api.figures.wording import counted
+from gvm_api.run_conventions import CURRENT, RunConventions
 from gvm_api.spec import JobSpec, SftSpec
-from gvm_trainer.prompt import Prompt
-from gvm_trainer.prompts.cells import as_listed, as_text, is_empty
 from gvm_trainer.prompts.damage import damaged_command
+from gvm_trainer.prompts.held_out import HeldOutQuestions, asked_texts
 from gvm_trainer.prompts.job_problems import sft_problems
 from gvm_trainer.prompts.order import PromptOrder
-from gvm_trainer.prompts.problems import Problem, Problems
+from gvm_trainer.prompts.problems import Problems
+from gvm_trainer.prompts.rows import SFT_DATASET, open_rows
+from gvm_trainer.sft import earlier_examples
+from gvm_trainer.sft.columns import (
+    EMPTY,
+    RESPONSES,
+    USUAL_CONVERSATIONS,
+    Columns,
+    WorkedRow,
+    has_questions,
+    missing_questions,
+    missing_responses,
+    response_column,
+)
+from gvm_trainer.sft.messages import REASONING, UnusableError
 
-RESPONSES = "spec.sft.responseField"
+Places = NDArray[np.int64]
+"""[N, 3]: for each row, the index of its set, its number there, and its `Problem.fingerprint`."""
+
+OnProgress = Callable[[str, float | None], None]
+"""Gets the name of a stage, and how much of it is complete if that is known."""
+
 _NUM_NAMED = 5
+_ROWS_PER_REPORT = 256
+_HELD_OUT = "because the question is in an evaluation set"
 
 
-class WorkedRow(NamedTuple):
-    """A problem with its response. `source` is the index of the training set whose templates it gets."""
+class Faults:
+    """Rows by what is wrong with them."""
 
-    source: int
-    problems: Problems
-    problem: Problem
-    response: str
+    def __init__(self) -> None:
+        self._rows: dict[tuple[str, str], list[str]] = defaultdict(list)
+
+    def add(self, where: str, fault: str, fix: str = "") -> None:
+        """Note a row. `fault` continues "3 examples"."""
+        self._rows[fault, fix].append(where)
+
+    def leave_out(self, where: str, error: UnusableError) -> None:
+        """Note a row that is not trained on."""
+        self.add(where, f"left out {error.fault}", error.fix)
 
     @property
-    def prompt(self) -> Prompt:
-        """The prompt, as far as it is known before rendering."""
-        return self.problems.prompt(self.problem, source=self.problems.source)
-
-    @property
-    def where(self) -> str:
-        """How messages refer to the row."""
-        return self.problems.rows.where(self.problem.number)
+    def warnings(self) -> list[str]:
+        """One for each fault."""
+        return [warning for fault, rows in self._rows.items() for warning in rows_warning(rows, *fault)]
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class WorkedRows:
-    """The rows that may be trained on. Iterating gives them in the order that the job's seed decides."""
+    """The rows that may be trained on. They stay compressed, and are read again when they are needed."""
 
     sft: SftSpec
     sets: Sequence[Problems]
-    places: Sequence[tuple[int, int]]
-    """For each row, the index of its set and its number there."""
+    columns: Sequence[str]
+    """The `response_column` of each set."""
+    readers: Sequence[Callable[[int], WorkedRow]]
+    places: Places
+    """In the order that the job's seed decides."""
     checksum: str
-    """SHA-256 of all questions and responses, including held-out ones."""
+    """SHA-256 of all conversations, including held-out ones."""
     warnings: Sequence[str]
 
-    def __iter__(self) -> Iterator[WorkedRow]:
-        for source, number in self.places:
-            problems = self.sets[source]
-            problem = problems.at(number)
-            assert problem is not None, "rows without an answer are kept"
-            yield WorkedRow(source, problems, problem, problems.rows.cell(number, self.sft.response_field, _response))
+    def at(self, places: Places) -> Iterator[WorkedRow]:
+        """The rows in these places."""
+        return (self.readers[source](number) for source, number, _ in places.tolist())
 
 
-def worked_rows(spec: JobSpec, training: Sequence[Problems], evaluation: Iterable[Problems]) -> WorkedRows:
+def worked_rows(
+    spec: JobSpec,
+    training: Sequence[Problems],
+    evaluation: Mapping[str, Problems],
+    conventions: RunConventions = CURRENT,
+    on_progress: OnProgress = lambda *_: None,
+) -> WorkedRows:
     """Check every row of `sft.dataset`, or else of the training sets.
 
     Raises:
@@ -67,70 +100,127 @@ def worked_rows(spec: JobSpec, training: Sequence[Problems], evaluation: Iterabl
     """
     sft = spec.sft
     assert sft is not None
-    column, has_own_rows = sft.response_field, sft.dataset is not None
-    sets = [sft_problems(training[0], sft)] if has_own_rows else training
-    sets = [replace(problems, keeps_unanswered=True, held_out=frozenset()) for problems in sets]
-    if not any(problems.rows.has(column) for problems in sets):
-        sets[0].rows.require(column, field=RESPONSES)
-    held_out = {_question(problem) for problems in evaluation for problem in problems}
-    digest, places, empty, shared, damaged = hashlib.sha256(), [], [], [], []
+    has_own_rows = sft.dataset is not None
+    sets, names = _open_sets(sft, training, on_progress)
+    columns = [Columns(sft, source, *pair) for source, pair in enumerate(zip(sets, names, strict=True))]
+    readers: list[Callable[[int], WorkedRow]] = [reader.read for reader in columns]
+    if not conventions.renders_whole_examples:
+        readers = [partial(earlier_examples.read_row, at, sets[at], sft.response_field) for at in range(len(sets))]
+    is_held_out = _held_out_test(evaluation, conventions)
+    digest, places, faults, num_unlearned = hashlib.sha256(), array("q"), Faults(), [0] * len(sets)
     for source, problems in enumerate(sets):
-        for problem in problems:
-            where = problems.rows.where(problem.number)
-            if not (response := problems.rows.cell(problem.number, column, _response)):
-                empty += [where] * has_own_rows
+        for number in problems.rows.numbers if names[source] else ():
+            if number % _ROWS_PER_REPORT == 0:
+                on_progress("checking the examples", (source + number / len(problems.rows.rows)) / len(sets))
+            try:
+                row = readers[source](number)
+            except UnusableError as error:
+                if has_own_rows or error.fault != EMPTY:
+                    faults.leave_out(problems.rows.where(number), error)
                 continue
-            if not isinstance(problem.question, str) and problem.question[-1]["content"] == response:
-                fix = "for whole conversations, write promptField: COLUMN.prompt and responseField: COLUMN.answer"
-                raise SpecError(RESPONSES, f"{where}: the prompt already ends with the response", fix)
-            digest.update(json.dumps([problem.texts, response]).encode())
-            if _question(problem) not in held_out:
-                places.append((source, problem.number))
-                damaged += [where] * bool(damaged_command(response))
-            elif has_own_rows or problem.texts not in training[source].held_out:  # holdOut needs no warning
-                shared.append(where)
+            problems.note_oddities(row.problem)
+            digest.update(_recorded_form(row))
+            if not is_held_out(row):
+                places.extend((source, number, row.problem.fingerprint))
+                num_unlearned[source] += row.num_unlearned
+                for remark in (*columns[source].remarks(row), *_damage(row)):
+                    faults.add(row.where, *remark)
+            elif has_own_rows or row.problem.texts not in training[source].held_out:  # holdOut needs no warning
+                faults.leave_out(row.where, UnusableError(_HELD_OUT))
     if not places:
-        reason = f"in every row, {column!r} is empty or the question is in an evaluation set"
-        raise SpecError(RESPONSES, reason, "add responses to other questions")
-    warnings = [
-        *([*sets[0].rows.remarks_on_files(field=sets[0].field_name), *sets[0].remarks()] if has_own_rows else []),
-        *rows_warning(empty, "left out because the response is empty"),
-        *rows_warning(shared, "left out because the question is in an evaluation set"),
-        *rows_warning(damaged, "with a control character in a TeX command", "double its backslash in JSON"),
-    ]
-    order = PromptOrder(num_prompts=len(places), seed=spec.algorithm.seed).draw(len(places))
+        raise _nothing_to_learn(sft, faults)
+    warnings = [*sets[0].rows.remarks_on_files(field=SFT_DATASET), *sets[0].remarks()] if has_own_rows else []
+    warnings += faults.warnings
+    warnings += [_unlearned(num, reader) for num, reader in zip(num_unlearned, columns, strict=True) if num]
+    table = np.array(places, np.int64).reshape(-1, 3)
+    order = PromptOrder(num_prompts=len(table), seed=spec.algorithm.seed).draw(len(table))
     return WorkedRows(
-        sft=sft, sets=sets, places=[places[at] for at in order], checksum=digest.hexdigest(), warnings=warnings
+        sft=sft,
+        sets=sets,
+        columns=names,
+        readers=readers,
+        places=table[order],
+        checksum=digest.hexdigest(),
+        warnings=warnings,
     )
 
 
 def rows_warning(rows: Sequence[str], fault: str, fix: str = "") -> list[SpecWarning]:
     """A warning that names the first few rows, given their `where`. None without rows."""
-    first = sorted(rows, key=lambda where: (len(where), where))[:_NUM_NAMED]
-    file = first[0].rpartition("row ")[0] if first else ""
-    named = ", ".join(
-        [*first[:1], *(where.removeprefix(file) for where in first[1:]), *["…"] * (len(rows) > _NUM_NAMED)]
+    if not rows:
+        return []
+    first, *others = sorted(rows, key=lambda where: (len(where), where))[:_NUM_NAMED]
+    named = [first, *(where.removeprefix(first.rpartition("row ")[0]) for where in others)]
+    if len(rows) > _NUM_NAMED:
+        named.append("…")
+    return [SpecWarning("spec.sft", f"{counted(len(rows), 'example')} {fault} ({', '.join(named)})", fix)]
+
+
+def _open_sets(sft: SftSpec, training: Sequence[Problems], on_progress: OnProgress) -> tuple[list[Problems], list[str]]:
+    """The data sets with the examples, and the `response_column` of each."""
+    sets = list(training)
+    if (data := sft.dataset) is not None:
+        rows = open_rows(
+            data,
+            field=SFT_DATASET,
+            columns=(data.prompt_field, sft.response_field, *USUAL_CONVERSATIONS),
+            on_progress=lambda num_rows: on_progress(f"reading the examples, row {num_rows:,}", None),
+        )
+        if not (column := response_column(sft, rows, data)):
+            raise missing_responses(sft, rows)
+        if not rows.has(data.prompt_field):
+            if not has_questions(rows, column):
+                raise missing_questions(data, rows, column)
+            data = data.model_copy(update={"prompt_field": column})
+        sets, names = [sft_problems(training[0], rows, data)], [column]
+    elif not any(names := [response_column(sft, problems.rows, problems.data) for problems in sets]):
+        raise missing_responses(sft, sets[0].rows)
+    for field, named in (("contextFields", sft.context_fields or ()), ("reasoningField", [sft.reasoning_field])):
+        for name in filter(None, named):
+            if not any(problems.rows.has(name) for problems in sets):
+                fix = f"it has: {sets[0].rows.column_names}"
+                raise SpecError(f"spec.sft.{field}", f"{name!r} is not a column of {sets[0].rows.source}", fix)
+    return [replace(problems, keeps_unanswered=True, held_out=frozenset()) for problems in sets], names
+
+
+def _held_out_test(evaluation: Mapping[str, Problems], conventions: RunConventions) -> Callable[[WorkedRow], bool]:
+    copies = {earlier_examples.question_of(problem) for problems in evaluation.values() for problem in problems}
+    questions = HeldOutQuestions(evaluation.items() if conventions.renders_whole_examples else ())
+
+    def is_held_out(row: WorkedRow) -> bool:
+        if earlier_examples.question_of(row.problem) in copies:
+            return True
+        later = [turn.message["content"] for turn in row.turns if turn.message["role"] == "user"]
+        return bool(questions and questions.inside([*asked_texts(row.problem), *later]))
+
+    return is_held_out
+
+
+def _recorded_form(row: WorkedRow) -> bytes:
+    """What the checksum has of a row. A question with one text keeps the form that release 0.8.0 recorded."""
+    is_plain = len(row.turns) == 1 and len(row.turns[0].message) == 2
+    return json.dumps([row.problem.texts, row.turns[0].message["content"] if is_plain else row.turns]).encode()
+
+
+def _damage(row: WorkedRow) -> Iterator[tuple[str, str]]:
+    texts = (turn.message.get(key, "") for turn in row.turns for key in ("content", REASONING))
+    if any(map(damaged_command, texts)):
+        yield "with a control character in a TeX command", "double its backslash in JSON"
+
+
+def _unlearned(num_turns: int, columns: Columns) -> SpecWarning:
+    whole = columns.whole_column
+    return SpecWarning(
+        RESPONSES,
+        f"the prompts have {counted(num_turns, 'earlier turn')} of the assistant, which the model reads but does not "
+        "learn",
+        f"to learn all turns, set it to {whole or 'a column with the whole conversation'}",
     )
-    return [SpecWarning("spec.sft", f"{counted(len(rows), 'example')} {fault} ({named})", fix)] if rows else []
 
 
-def _question(problem: Problem) -> tuple[str, ...]:
-    """What is asked, regardless of white space, system messages and a prefill."""
-    messages = () if isinstance(problem.question, str) else problem.question
-    others = {message["content"] for message in messages if message["role"] in ("system", "developer")}
-    others |= {message["content"] for message in messages[-1:] if message["role"] == "assistant"}
-    return tuple(" ".join(text.split()) for text in problem.texts if text not in others)
-
-
-def _response(cell: Any) -> str:
-    """The text of a response, or "" if there is none."""
-    listed = [cell] if isinstance(cell, dict) else as_listed(cell)
-    if isinstance(listed, list) and any(isinstance(message, dict) and "role" in message for message in listed):
-        message = listed[0] if len(listed) == 1 else {}
-        rest = {key: value for key, value in message.items() if key != "content" and not is_empty(value)}
-        if rest != {"role": "assistant"} or isinstance(cell := message.get("content"), list):
-            fix = "write it as text; for the last message of a conversation, add .answer to the column's name"
-            raise SpecError("", "is not one assistant message with only text", fix)
-    elif isinstance(cell, list) and not is_empty(cell):
-        raise SpecError("", "contains a list", "give each response a row of its own, as text")
-    return "" if is_empty(cell) else as_text(cell)
+def _nothing_to_learn(sft: SftSpec, faults: Faults) -> SpecError:
+    causes = [warning.removeprefix("spec.sft: ") for warning in faults.warnings if EMPTY not in warning]
+    if causes:
+        return SpecError("spec.sft", "no example can be used", "; ".join(causes))
+    reason = f"in every row, {sft.response_field!r} is empty or the question is in an evaluation set"
+    return SpecError(RESPONSES, reason, "add responses to other questions")

@@ -16,7 +16,7 @@ from transformers.pytorch_utils import Conv1D
 
 from gvm_api.errors import SpecError
 from gvm_api.spec import LoraSpec
-from gvm_host.adapter_fields import TARGETS, check_fields, effective_alpha, refusal
+from gvm_host.adapter_fields import TARGETS, check_fields, effective_alpha, plain_name, refusal
 from gvm_host.model_folder import ADAPTER_CONFIG, MERGE_BY_HAND, read_adapter_config
 from gvm_trainer.engine.model.adapter import adapter_layers, add_adapter, merged_weight
 from gvm_trainer.engine.model.language_part import is_other_part
@@ -55,6 +55,14 @@ class StartingAdapter:
         # An adapter for all linear layers also has matrices in the vision encoder. Text alone leaves their B at 0.
         unused = [name for name, (_, B) in matrices.items() if is_other_part(model, name) and not B.any()]
         matrices = {name: pair for name, pair in matrices.items() if name not in unused}
+        if tensors and not matrices:  # PEFT would skip them too, so merging would give the base model
+            raise SpecError(
+                "spec.model.path",
+                f"the adapter has {min(tensors)}, which is not a low-rank matrix that fits a linear layer of "
+                f"{type(model).__name__} with r: {config['r']}, and neither is any other",
+                f"check r and base_model_name_or_path in {ADAPTER_CONFIG}, or rename the matrices like "
+                f"base_model.model.{next(iter(layers), 'LAYER')}.lora_A.weight",
+            )
         if tensors or not matrices:
             raise SpecError(
                 "spec.model.path",
@@ -130,8 +138,10 @@ def check_adapter(folder: str) -> None:
 
 def _tensors(folder: Path) -> dict[str, Tensor]:
     if (file := folder / "adapter_model.safetensors").exists():
-        return load_file(file)
-    return dict(torch.load(folder / "adapter_model.bin", map_location="cpu", weights_only=True))
+        tensors = load_file(file)
+    else:
+        tensors = torch.load(folder / "adapter_model.bin", map_location="cpu", weights_only=True)
+    return {plain_name(name): tensor for name, tensor in tensors.items()}
 
 
 def _layer_name_in_model(name: str, layers: dict[str, nn.Linear | Conv1D]) -> str:

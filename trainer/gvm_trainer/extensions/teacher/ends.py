@@ -4,26 +4,16 @@ A teacher that expects another end token than the policy writes penalises the en
 without limit. A chat template does not show what a model writes, because base models often have one too.
 """
 
-import json
 from collections.abc import Sequence, Set
-from pathlib import Path
 
 from transformers import PreTrainedTokenizerBase
 
 from gvm_api.errors import SpecError
 from gvm_api.spec import JobSpec
-from gvm_trainer.prompts.tokenizer import end_of_response, end_of_turn
+from gvm_trainer.prompts.tokenizer import configured_end_tokens, end_of_response, end_of_turn, stop_tokens
 
 CONVERSATION = [{"role": "user", "content": "What is 2 + 3?"}, {"role": "assistant", "content": "5"}]
 _GROWTH = "the teacher would penalise the end of every response, and responses would grow without limit"
-
-
-def stop_tokens(tokenizer: PreTrainedTokenizerBase, folder: str) -> set[int]:
-    """The tokens at which vLLM stops: the tokenizer's, and those of the model's defaults for generation."""
-    configured = _configured_end_tokens(folder, "generation_config.json") or _configured_end_tokens(
-        folder, "config.json"
-    )
-    return {token for token in (tokenizer.eos_token_id, *configured) if token is not None}
 
 
 def check_ends(
@@ -69,7 +59,7 @@ def check_ends(
             "choose a teacher of the policy's kind (base or instruction-tuned)",
         )
     warnings = []
-    configured_ends = _configured_end_tokens(folder, "config.json")
+    configured_ends = configured_end_tokens(folder, "config.json")
     if turn_end is not None and turn_end != taught and configured_ends and turn_end not in configured_ends:
         warnings.append(
             f"{field}: {teacher} ends a response with {name(turn_end)!r}, which is not an eos_token_id in the "
@@ -82,10 +72,3 @@ def check_ends(
             f"add {sorted(unmatched)} to spec.rollout.stopTokenIds"
         )
     return warnings
-
-
-def _configured_end_tokens(folder: str, name: str) -> set[int]:
-    file = Path(folder, name)
-    settings = json.loads(file.read_text(encoding="utf-8-sig")) if file.is_file() else {}
-    ends = (settings.get("text_config", {}) | settings).get("eos_token_id")
-    return {end for end in (ends if isinstance(ends, list) else [ends]) if end is not None}

@@ -14,6 +14,7 @@ from gvm_trainer.prompts.files.text import OnLine, Opener, open_text
 _CONSTANTS = {"NaN": None, "Infinity": "Infinity", "-Infinity": "-Infinity"}
 _DECODER = json.JSONDecoder(parse_int=WrittenInt, parse_float=WrittenFloat.of, parse_constant=_CONSTANTS.get)
 _SPANS_LINES = re.compile(r"\s*(\[|\{\s*\n|\{.*([\[{]|[^}],) *\n)")
+_STARTS_CONVERSATION = re.compile(r'\s*\[ *\{ *"(role|content|from|value)" *:')
 _SPACE = re.compile(r"\s*")
 _CAUSES = {
     "```": "it is a Markdown fence; remove it",
@@ -32,20 +33,38 @@ def read_json(
 ) -> Iterator[Row]:
     """The objects of a file: one per line, in a list, or indented one after the other.
 
+    A list of chat messages in place of an object is read as a row with the column `messages`.
+
     `errors` is that of `open`. `on_line` is only called if the file has one object per line.
 
     Raises:
         ValueError: it contains something else. The message names the line.
     """
     with open_text(opener, newline=None, errors=errors) as text:
-        spans_lines = _SPANS_LINES.match(text.read(2**12))
+        start = text.read(2**12)
+        spans_lines = _SPANS_LINES.match(start) and not _has_conversation_lines(start, text)
     with open_text(opener, newline=None, errors=errors) as text:
         values = _Document(text, decoder).values() if spans_lines else _lines(text, decoder, on_line)
         for number, row in enumerate(values, start=1):
+            if isinstance(row, list) and row and all(map(_is_message, row)):
+                yield {"messages": row}
+                continue
             if not isinstance(row, dict):
                 shown = reprlib.repr(str(row) if isinstance(row, str) else row)
                 raise SpecError("", f"row {number} is {shown}, not an object", 'write objects like {"prompt": ...}')
             yield row
+
+
+def _has_conversation_lines(start: str, rest: IO[str]) -> bool:
+    """Whether the first line is a whole list of chat messages, and more follows it."""
+    if not _STARTS_CONVERSATION.match(start):
+        return False
+    first, _, following = (start + rest.readline(MAX_LINE_LENGTH) + rest.read(2**12)).lstrip().partition("\n")
+    return first.rstrip().endswith("]") and following.lstrip("\ufeff \t\n").startswith(("[", "{"))
+
+
+def _is_message(item: Any) -> bool:
+    return isinstance(item, dict) and ("role" in item or "from" in item)
 
 
 def _lines(text: IO[str], decoder: json.JSONDecoder, on_line: OnLine) -> Iterator[Any]:

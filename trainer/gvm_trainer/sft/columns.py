@@ -1,0 +1,313 @@
+"""Puts the columns of a row together as a conversation: a problem, and the turns that follow it."""
+
+import itertools
+import re
+from collections.abc import Iterator
+from typing import Any, NamedTuple
+
+from gvm_api.errors import SpecError
+from gvm_api.spec import DataSpec, SftSpec
+from gvm_trainer.prompt import Prompt
+from gvm_trainer.prompts.cells import Message, Row, as_listed, as_text, folded, is_empty, value_of
+from gvm_trainer.prompts.prefill import without_prefill
+from gvm_trainer.prompts.problems import Problem, Problems
+from gvm_trainer.prompts.rows import Rows
+from gvm_trainer.sft.messages import REASONING, Turn, UnusableError, as_turns, assistant_turn, listed_messages, role_of
+
+RESPONSES = "spec.sft.responseField"
+EMPTY = "because the response is empty"
+_LAST_TURN, _BEFORE_LAST_TURN = ".answer", ".prompt"
+USUAL_CONVERSATIONS = ("messages", "conversations", "conversation")
+_USUAL_RESPONSES = ("completion", "output", "solution", "chosen")
+_USUAL_QUESTIONS = ("instruction", "question", "problem", "query")
+_USUAL_CONTEXT = re.compile(r"system(_prompt|_message)?|history|input|context")
+_USUAL_REASONING = re.compile(r"(\w+_)?(reasoning|thinking|thoughts?|cot|rationale)(_content|_trace|_trajectory)?")
+_NUM_SEARCHED = 100
+
+
+class WorkedRow(NamedTuple):
+    """A conversation. `source` is the index of the training set whose templates it gets."""
+
+    source: int
+    problems: Problems
+    problem: Problem
+    """The messages before the first learned turn."""
+    turns: tuple[Turn, ...]
+    """The messages from the first learned turn to the last."""
+    is_text: bool = True
+    """Whether the job names the response's text, and not a message. Such a text is learned as it is written."""
+    num_unlearned: int = 0
+    """The assistant's messages in `problem` that would be learned as part of a whole conversation."""
+
+    @property
+    def prompt(self) -> Prompt:
+        """The prompt, as far as it is known before rendering."""
+        return self.problems.prompt(self.problem, source=self.problems.source)
+
+    @property
+    def where(self) -> str:
+        """How messages refer to the row."""
+        return self.problems.rows.where(self.problem.number)
+
+    @property
+    def question(self) -> list[Message]:
+        """The messages of `problem`."""
+        return _as_messages(self.problem.question)
+
+    @property
+    def before_last_turn(self) -> Problem:
+        """The problem to which the last turn responds."""
+        earlier = [turn.message for turn in self.turns[:-1]]
+        return self.problem._replace(question=[*self.question, *earlier]) if earlier else self.problem
+
+
+def response_column(sft: SftSpec, rows: Rows, data: DataSpec) -> str:
+    """The column with the responses or the whole conversations. "" if these rows have none."""
+    column = sft.response_field
+    if rows.has(column) or _has_conversations(rows, column.removesuffix(_LAST_TURN)):
+        return column
+    if sft.dataset is None or column != SftSpec.model_fields["response_field"].default:
+        return ""
+    if data.prompt_field != DataSpec.model_fields["prompt_field"].default:
+        return data.prompt_field if _has_conversations(rows, data.prompt_field) else ""
+    usual = () if rows.has(data.prompt_field) else USUAL_CONVERSATIONS
+    return next((name for name in usual if _has_conversations(rows, name)), "")
+
+
+def missing_responses(sft: SftSpec, rows: Rows) -> SpecError:
+    """The error for rows without a `response_column`."""
+    fix = f"it has: {rows.column_names}{rows.hint}"
+    if chat := next((name for name in rows.columns if has_questions(rows, name)), ""):
+        fix += f". To learn its conversations, set {RESPONSES} to {chat}"
+    elif usual := next((name for name in _USUAL_RESPONSES if rows.has(name)), ""):
+        fix += f". Set {RESPONSES} to {usual}"
+    return SpecError(RESPONSES, f"{sft.response_field!r} is not a column of {rows.source}", fix)
+
+
+def missing_questions(data: DataSpec, rows: Rows, column: str) -> SpecError:
+    """The error for a file of examples whose `promptField` is no column, although its responses need one."""
+    field, fix = "spec.sft.dataset.promptField", f"it has: {rows.column_names}{rows.hint}"
+    if has_questions(rows, chat := column.removesuffix(_LAST_TURN)):
+        fix += f". To learn its conversations, set {RESPONSES} to {chat}"
+    elif usual := next((name for name in (*_USUAL_QUESTIONS, *USUAL_CONVERSATIONS) if rows.has(name)), ""):
+        fix += f". Set {field} to {usual}"
+    return SpecError(field, f"{data.prompt_field!r} is not a column of {rows.source}", fix)
+
+
+def has_questions(rows: Rows, column: str) -> bool:
+    """Whether the column has whole conversations, which need no other column for their questions."""
+    return any(role_of(listed[0]) != "assistant" for listed in _conversations(rows, column))
+
+
+def _has_conversations(rows: Rows, column: str) -> bool:
+    return any(role_of(listed[-1]) == "assistant" for listed in _conversations(rows, column)) or (
+        folded(column) in USUAL_CONVERSATIONS and has_questions(rows, column)
+    )
+
+
+def _conversations(rows: Rows, column: str) -> Iterator[list[Any]]:
+    for row in itertools.islice(rows.rows, _NUM_SEARCHED):
+        listed = listed_messages(value_of(row, column)) or []
+        if any(role_of(item) in ("assistant", "function_call") for item in listed):
+            yield listed
+
+
+class Columns:
+    """Reads the conversations of one data set. `column` is its `response_column`."""
+
+    def __init__(self, sft: SftSpec, source: int, problems: Problems, column: str) -> None:
+        self._sft, self._source, self._problems, self._column = sft, source, problems, column
+        self._rows, self._prompt_field = problems.rows, problems.data.prompt_field
+        self._context = sft.context_fields or ()
+        named = (column, self._prompt_field, problems.data.answer_field, sft.reasoning_field or "", *self._context)
+        taken = {folded(name.partition(".")[0]) for name in (*named, *(p.column for p in problems.placeholders))}
+        untaken = [name for name in self._rows.columns if folded(name) not in taken]
+        self._overlooked = {
+            name: f"set spec.sft.reasoningField to {name}"
+            for name in untaken
+            if _USUAL_REASONING.fullmatch(folded(name)) and sft.reasoning_field is None
+        }
+        if sft.dataset is not None:  # otherwise the prompts of the iterations lack these columns too
+            context = [name for name in untaken if _USUAL_CONTEXT.fullmatch(folded(name))]
+            fix = f"set spec.sft.contextFields to [{', '.join([*self._context, *context])}]"
+            self._overlooked |= dict.fromkeys(context, fix)
+
+    def read(self, number: int) -> WorkedRow:
+        """The conversation of a row.
+
+        Raises:
+            UnusableError: it has nothing that can be learned.
+            ValueError: a cell is faulty.
+        """
+        question, turns, is_text = self._conversation(number)
+        if self._sft.reasoning_field and (reasoning := self._text(number, self._sft.reasoning_field)):
+            turns, is_text = _with_reasoning(turns, reasoning), False
+        if not all(
+            turn.message["content"].strip() or "tool_calls" in turn.message for turn in turns if turn.is_learned
+        ):
+            raise UnusableError(EMPTY)
+        asked = question if isinstance(question, str) else [turn.message for turn in question]
+        problem = self._problems.at(number, question=self._with_context(number, asked))
+        assert problem is not None, "rows without an answer are kept"
+        num_unlearned = 0 if isinstance(question, str) else sum(turn.is_learned for turn in question[:-1])
+        return WorkedRow(self._source, self._problems, problem, tuple(turns), is_text, num_unlearned)
+
+    def remarks(self, row: WorkedRow) -> Iterator[tuple[str, str]]:
+        """What the row has that was probably meant to be used, each with a fix."""
+        cells = self._rows.rows[row.problem.number - 1]
+        for name, fix in self._overlooked.items():
+            if isinstance(cell := cells.get(name), str | list) and not is_empty(cell) and not _is_part_of(cell, row):
+                yield f"with text in the column {name!r}, which the model does not see", fix
+
+    @property
+    def whole_column(self) -> str:
+        """The column whose conversations are split into a prompt and a last turn. "" if the job names no such one."""
+        name = self._column.removesuffix(_LAST_TURN)
+        return name if folded(self._prompt_field) == folded(name + _BEFORE_LAST_TURN) and name != self._column else ""
+
+    def _conversation(self, number: int) -> tuple[str | list[Turn], list[Turn], bool]:
+        """The question, the turns from the first learned one to the last, and `WorkedRow.is_text`."""
+        cells = self._rows.rows[number - 1]
+        if listed := self._split_conversation(cells):
+            *before, last = self._turns(number, self._column, listed)
+            if last.message["role"] != "assistant":
+                raise UnusableError(
+                    "because the conversation does not end with the assistant",
+                    f"to learn the turns before its end, set {RESPONSES} to {self._column.removesuffix(_LAST_TURN)}",
+                )
+            question = _checked(before) if self.whole_column else self._question(number, last)
+            return question, _through_last_learned([last]), True
+        if (listed := listed_messages(value_of(cells, self._column))) is None:
+            if not (text := self._rows.cell(number, self._column, _as_response)):
+                raise UnusableError(EMPTY)
+            if self._column == self._prompt_field:
+                raise UnusableError("because it has no list of messages", "write the conversation with json.dumps")
+            return self._question(number, turn := assistant_turn(text)), [turn], True
+        turns = self._turns(number, self._column, listed)
+        first_role = turns[0].message["role"]
+        if self._column == self._prompt_field or first_role not in ("assistant", "tool"):
+            return *_split_at_first_learned(turns), False
+        question = self._question(number, turns[-1])
+        if turns[0].is_learned:
+            return question, _through_last_learned(turns), False
+        before = [Turn(message, is_learned=False) for message in _as_messages_of(question)]
+        return *_split_at_first_learned([*before, *turns]), False
+
+    def _split_conversation(self, cells: Row) -> list[Any] | None:
+        is_split = self._column not in cells and folded(self._column).endswith(_LAST_TURN)
+        cell = value_of(cells, self._column[: -len(_LAST_TURN)]) if is_split else None
+        return None if isinstance(cell, dict) else listed_messages(cell)
+
+    def _turns(self, number: int, column: str, listed: list[Any]) -> list[Turn]:
+        return self._rows.cell(number, column.partition(".")[0], lambda _: as_turns(listed))
+
+    def _question(self, number: int, response: Turn) -> str | list[Turn]:
+        cell = value_of(self._rows.rows[number - 1], self._prompt_field)
+        if isinstance(cell, dict) or (listed := listed_messages(cell)) is None:
+            question = self._rows.question(number, self._prompt_field)
+            return question if isinstance(question, str) else [Turn(message, is_learned=False) for message in question]
+        turns = self._turns(number, self._prompt_field, listed)
+        last = turns[-1].message
+        if last["role"] == "assistant" and last["content"] == response.message["content"]:
+            raise SpecError(
+                RESPONSES,
+                f"{self._rows.where(number)}: the prompt already ends with the response",
+                f"to learn whole conversations, set it to {self._prompt_field}",
+            )
+        _checked(turns[:-1] if last["role"] == "assistant" else turns)
+        return turns
+
+    def _text(self, number: int, column: str) -> str:
+        return self._rows.cell(number, column, _as_lines)
+
+    def _with_context(self, number: int, question: str | list[Message]) -> str | list[Message]:
+        system, history, additions = list[str](), list[Message](), list[str]()
+        for column in self._context:
+            if folded(column).rpartition(".")[2] == "history":
+                history += self._rows.cell(number, column, _as_history)
+            elif text := self._text(number, column):
+                (system if folded(column).rpartition(".")[2].startswith("system") else additions).append(text)
+        if isinstance(question, str) and not (system or history):
+            return "\n\n".join([question, *additions])
+        (*before, last), prefill = without_prefill(_as_messages(question))
+        if before and before[0]["role"] == "system" and (system or history):
+            system = list(dict.fromkeys([*system, before.pop(0)["content"]]))
+        first = [{"role": "system", "content": "\n\n".join(system)}] if system else []
+        return [*first, *history, *before, {**last, "content": "\n\n".join([last["content"], *additions])}, *prefill]
+
+
+def _as_messages(question: str | list[Message]) -> list[Message]:
+    return [{"role": "user", "content": question}] if isinstance(question, str) else question
+
+
+def _as_messages_of(question: str | list[Turn]) -> list[Message]:
+    return _as_messages(question if isinstance(question, str) else [turn.message for turn in question])
+
+
+def _checked(question: list[Turn]) -> list[Turn]:
+    """The messages before a response, if the model can be asked with them."""
+    last = question[-1].message if question else {"role": "system"}
+    if last["role"] == "assistant":
+        raise UnusableError("because two messages of the assistant follow each other", "join them")
+    if not question or (last["role"] != "tool" and not last["content"].strip()):
+        raise UnusableError("because the question is empty")
+    return question
+
+
+def _through_last_learned(turns: list[Turn]) -> list[Turn]:
+    """Without the messages after the last learned turn, which have no effect."""
+    if not (learned := [at for at, turn in enumerate(turns) if turn.is_learned]):
+        if any(turn.message["role"] == "assistant" for turn in turns):
+            raise UnusableError("because weight: 0 or loss: false leaves no turn to learn")
+        raise UnusableError("because the assistant does not respond", "give its messages the role assistant")
+    for at in learned[1:]:
+        _checked([turns[at - 1]])
+    return turns[: learned[-1] + 1]
+
+
+def _split_at_first_learned(turns: list[Turn]) -> tuple[list[Turn], list[Turn]]:
+    """A greeting with which the assistant opens the conversation is no response, so it belongs to the question."""
+    start = int(turns[0].message["role"] == "assistant")
+    responses = _through_last_learned(turns[start:])
+    first = next(at for at, turn in enumerate(responses) if turn.is_learned)
+    return _checked(turns[: start + first]), responses[first:]
+
+
+def _with_reasoning(turns: list[Turn], reasoning: str) -> list[Turn]:
+    *before, last = turns
+    if last.message.get(REASONING, reasoning).strip() != reasoning.strip():
+        raise UnusableError("because the response has other reasoning of its own", "remove spec.sft.reasoningField")
+    return [*before, Turn({**last.message, REASONING: reasoning}, is_learned=True)]
+
+
+def _as_response(cell: Any) -> str:
+    if isinstance(cell, list) and not is_empty(cell):
+        raise SpecError("", "contains a list", "give each response a row of its own, as text")
+    return "" if is_empty(cell) else as_text(cell)
+
+
+def _as_lines(cell: Any) -> str:
+    if isinstance(cell, list) and all(isinstance(item, str) for item in cell):
+        cell = "\n".join(cell)
+    return "" if is_empty(cell) else as_text(cell)
+
+
+def _as_history(cell: Any) -> list[Message]:
+    """Earlier turns, as messages or as Alpaca's pairs of question and response."""
+    if listed := listed_messages(cell):
+        return [turn.message for turn in as_turns(listed)]
+    if is_empty(pairs := as_listed(cell)):
+        return []
+    if not isinstance(pairs, list) or not all(isinstance(pair, list) and len(pair) == 2 for pair in pairs):
+        raise SpecError("", "contains no earlier turns", 'write messages, or pairs like [["question", "response"]]')
+    roles = itertools.cycle(("user", "assistant"))
+    return [{"role": next(roles), "content": as_text(text)} for pair in pairs for text in pair]
+
+
+def _is_part_of(cell: str | list[Any], row: WorkedRow) -> bool:
+    """Whether the conversation has this text too. A table writes an empty list as []."""
+    messages = (*row.question, *(turn.message for turn in row.turns))
+    return isinstance(cell, str) and (
+        cell == "[]"
+        or any(cell.strip() in message.get(key, "") for message in messages for key in ("content", REASONING))
+    )

@@ -1,0 +1,109 @@
+"""Turns conversations into tokens and loss masks."""
+
+import itertools
+from collections.abc import Iterator, Sequence
+from typing import NamedTuple
+
+import numpy as np
+from transformers import PreTrainedTokenizerBase
+
+from gvm_api.run_conventions import RunConventions
+from gvm_api.spec import JobSpec
+from gvm_trainer.prompts.rendering import PromptRenderer
+from gvm_trainer.samples import TokenIds, TokenSequence
+from gvm_trainer.sft.columns import WorkedRow
+from gvm_trainer.sft.messages import UnusableError
+from gvm_trainer.sft.rendering import ConversationRenderer, Exchange, RenderedRow
+
+
+class Example(NamedTuple):
+    """A conversation as the model reads and writes it. Each learned turn includes its end token."""
+
+    row: WorkedRow
+    sequences: Sequence[TokenSequence]
+    remarks: Sequence[tuple[str, str]]
+    """See `RenderedRow`."""
+
+    @property
+    def responses(self) -> list[TokenIds]:
+        """The tokens of each learned turn."""
+        return [tokens for sequence in self.sequences for tokens, is_learned in parts_of(sequence) if is_learned]
+
+
+def parts_of(sequence: TokenSequence) -> Iterator[tuple[TokenIds, bool]]:
+    """The prompt, the learned turns and what lies between them, each with whether it is learned."""
+    yield np.array(sequence.prompt_token_ids, np.int32), False
+    changes = np.flatnonzero(np.diff(sequence.is_scored)) + 1
+    yield from zip(np.split(sequence.response_token_ids, changes), itertools.cycle((True, False)))
+
+
+class ExampleTokenizer:
+    """Tokenises the rows of all training sets. `prompts` has the renderer of each set."""
+
+    def __init__(
+        self,
+        spec: JobSpec,
+        tokenizer: PreTrainedTokenizerBase,
+        prompts: Sequence[PromptRenderer],
+        conventions: RunConventions,
+    ) -> None:
+        self.renderers = [ConversationRenderer(spec, tokenizer, renderer) for renderer in prompts]
+        self.spec, self.tokenizer, self.conventions = spec, tokenizer, conventions
+        self._special = prompts[0].special
+
+    def tokenise(self, rows: Sequence[WorkedRow]) -> list[Example | UnusableError]:
+        """The example of each row, or why there is none. The tokenizer works on all rows at once, on all cores."""
+        rendered = list(map(self._render, rows))
+        sequences = [sequence for row in rendered if isinstance(row, RenderedRow) for sequence in row.sequences]
+        continuations = iter(self._continuations([pair for sequence in sequences for pair in self._pairs(sequence)]))
+        return [
+            result
+            if isinstance(result, UnusableError)
+            else Example(row, [self._sequence(row, s, continuations) for s in result.sequences], result.remarks)
+            for row, result in zip(rows, rendered, strict=True)
+        ]
+
+    def _render(self, row: WorkedRow) -> RenderedRow | UnusableError:
+        renderer = self.renderers[row.source]
+        if not renderer.prompts.is_chat:
+            row.problems.require_text([row.before_last_turn])
+        try:
+            return renderer.render(row) if self.conventions.renders_whole_examples else renderer.render_as_earlier(row)
+        except UnusableError as error:
+            return error.with_traceback(None)
+
+    def _pairs(self, sequence: Sequence[Exchange]) -> Iterator[tuple[str, str]]:
+        """Each text after the first prompt, with the text before it."""
+        yield sequence[0].prompt, sequence[0].response
+        for before, exchange in itertools.pairwise(sequence):
+            yield self.renderers[0].spell(before.ending[-1]), exchange.prompt
+            yield exchange.prompt, exchange.response
+
+    def _continuations(self, pairs: Sequence[tuple[str, str]]) -> list[list[int]]:
+        """The tokens of each text. On its own it might get a leading space, and with its context they might merge."""
+        encoded = (
+            self._special.token_ids([text for pair in pairs for text in (pair[0], "".join(pair))]) if pairs else []
+        )
+        continuations = []
+        for (_, text), before, whole in zip(pairs, encoded[::2], encoded[1::2], strict=True):
+            for context in ("\n", ""):
+                if whole[: len(before)] != before:
+                    before, whole = self._special.token_ids([context, context + text])
+            continuations.append(whole[len(before) :])
+        return continuations
+
+    def _sequence(
+        self, row: WorkedRow, exchanges: Sequence[Exchange], continuations: Iterator[list[int]]
+    ) -> TokenSequence:
+        (prompt,) = self.renderers[row.source].prompts.token_ids([exchanges[0].prompt])
+        tokens, mask = list[int](), list[bool]()
+        for at, exchange in enumerate(exchanges):
+            between = next(continuations) if at else []
+            response = [*next(continuations), *exchange.ending]
+            tokens += between + response
+            mask += [False] * len(between) + [True] * len(response)
+        return TokenSequence(
+            prompt_token_ids=tuple(prompt),
+            response_token_ids=np.array(tokens, np.int32),
+            loss_mask=None if len(exchanges) == 1 else np.array(mask),
+        )
