@@ -9,6 +9,8 @@ ARG CUDA_BASE=nvidia/cuda:13.0.2-devel-ubuntu24.04
 ARG TORCH_REQUIREMENTS=requirements/torch.txt
 ARG TRAINER_REQUIREMENTS=requirements/trainer.txt
 ARG ROLLOUT_REQUIREMENTS=requirements/rollout.txt
+# requirements/cuda-newest.txt has the newest vLLM and transformers, and so knows newer models.
+ARG CUDA_REQUIREMENTS=requirements/cuda.txt
 ARG VERSION=0.9.0
 
 
@@ -167,7 +169,8 @@ RUN set -e; export DEBIAN_FRONTEND=noninteractive; apt-get update; \
 ARG PIP_INDEX_URL
 ARG PIP_EXTRA_INDEX_URL
 WORKDIR /opt/gvm
-COPY requirements/cuda.txt requirements/
+ARG CUDA_REQUIREMENTS
+COPY ${CUDA_REQUIREMENTS} requirements/cuda.txt
 RUN python3 -m pip install --no-deps -r requirements/cuda.txt
 COPY examples examples
 COPY --from=wheel /wheel wheel

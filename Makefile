@@ -24,7 +24,7 @@ AGENTS := build/openai-agents
 # What `make test` and `make test-integration` leave out because it takes long, or a GPU.
 APART := not slow and not gpu
 
-.PHONY: setup run deploy undeploy test test-quick test-component test-integration test-cluster test-slow test-lowest gpu lint fix generate docs lock bench chaos e2e release-check release-compare release-golden clean help
+.PHONY: setup run deploy undeploy test test-quick test-component test-integration test-cluster test-slow test-lowest test-newest gpu lint fix generate docs lock bench chaos e2e release-check release-compare release-golden clean help
 
 help: ## list the commands
 	@grep -hE '^[a-z0-9-]+:.*##' $(MAKEFILE_LIST) | sed 's/:.*##/\t/' | expand -t 18
@@ -83,6 +83,9 @@ test-slow: $(READY) $(MLFLOW) $(AGENTS) $(OPENENV) ## real architectures and ini
 
 test-lowest: $(READY) ## tests and a real run with the lowest versions that pyproject.toml allows
 	$(BIN)/python -m tools.lowest_versions
+
+test-newest: $(READY) ## tests and a real run with the newest transformers, TRL and PEFT; the names that we use in the newest vLLM
+	$(BIN)/python -m tools.newest_versions
 
 $(MLFLOW): | $(READY)
 	$(BIN)/python -m venv $(dir $(@D))

@@ -1,0 +1,39 @@
+"""Runs tests with the newest transformers, TRL and PEFT: `python -m tools.newest_versions [PYTEST ARGUMENTS]`.
+
+They are installed into build/newest, whatever the bounds in pyproject.toml say. vLLM's newest wheel only runs on GPUs,
+so it goes into build/newest-vllm, where a test reads the names that we use. The exit code is also 1 if the tests pass
+but the extras exclude one of these releases, because the bounds should then be raised.
+"""
+
+import sys
+from collections.abc import Iterable
+
+from packaging.requirements import Requirement
+
+from tools.other_versions import ROOT, TESTS, install, requirements, run_tests
+
+FOLDER, VLLM_FOLDER = ROOT / "build/newest", ROOT / "build/newest-vllm"
+LIBRARIES = ("transformers", "trl", "peft")
+NAMES_TEST = "tests/component/test_library_names.py"
+
+
+def excluded(pins: Iterable[str]) -> list[str]:
+    """Those of the pins, such as trl==1.21.0, that the extras do not allow."""
+    bounds = {bound.name: bound.specifier for bound in map(Requirement, requirements("trainer", "vllm"))}
+    versions = (pin.split("==") for pin in pins)
+    return [f"{name}=={version}" for name, version in versions if name in bounds and version not in bounds[name]]
+
+
+def main() -> int:
+    """Install, test, and return the exit code."""
+    pins = install(FOLDER, LIBRARIES, *(f"--upgrade-package={name}" for name in LIBRARIES))
+    vllm = install(VLLM_FOLDER, ["vllm"], "--no-deps", "--upgrade")
+    print("testing with", *pins, "and reading", *vllm, flush=True)
+    exit_codes = [run_tests(VLLM_FOLDER, [NAMES_TEST, "-k", "vllm"]), run_tests(FOLDER, sys.argv[1:] or TESTS)]
+    if too_new := excluded([*pins, *vllm]):
+        print(f"pyproject.toml excludes {', '.join(too_new)}; if the tests pass, raise its bounds and run make lock")
+    return int(any(exit_codes) or bool(too_new))
+
+
+if __name__ == "__main__":
+    sys.exit(main())
