@@ -32,7 +32,7 @@ NAMES = {
     "transformers.integrations.heterogeneity.configuration_utils": "is_heterogeneous",
     "transformers.modeling_layers": "gradient_checkpointing",
     "transformers.modeling_utils": """
-        _init_weights _is_stateful _supports_attention_backend _supports_flash_attn _supports_sdpa""",
+        _can_set_attn_implementation _init_weights _supports_attention_backend _supports_flash_attn _supports_sdpa""",
     "transformers.models.cohere.configuration_cohere": "logit_scale",
     "transformers.models.deepseek_v3.configuration_deepseek_v3": "kv_lora_rank num_experts_per_tok",
     "transformers.models.falcon.modeling_falcon": "FalconLinear",
@@ -58,6 +58,7 @@ NAMES = {
     "vllm.model_executor.layers.utils": "cpu_unquantized_gemm",
     "vllm.model_executor.models.gemma3_mm": "hf_to_vllm_mapper",
     "vllm.model_executor.models.idefics3": "_parse_and_validate_image_input",
+    "vllm.model_executor.models.registry": "_MULTIMODAL_MODELS _TEXT_GENERATION_MODELS _TRANSFORMERS_SUPPORTED_MODELS",
     "vllm.tokenizers.hf": "AutoTokenizer",
     "vllm.utils.cpu_triton_utils": "_expand_kernel_impl",
 }

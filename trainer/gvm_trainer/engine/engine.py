@@ -10,7 +10,7 @@ from concurrent.futures import Future
 from contextlib import AbstractContextManager, nullcontext
 from functools import partial
 from pathlib import Path
-from typing import Any
+from typing import Any, cast
 
 import deepspeed
 import numpy as np
@@ -40,6 +40,8 @@ from gvm_trainer.engine.model.adapter import (
     write_adapter,
 )
 from gvm_trainer.engine.model.dither import dithered
+from gvm_trainer.engine.model.kernels import kernel_warning
+from gvm_trainer.engine.model.packing_check import carries_state
 from gvm_trainer.engine.model.policy_model import TokenLogprobs, head_chunks
 from gvm_trainer.engine.model.prefix_check import kernel_fault, model_fault
 from gvm_trainer.engine.model.pretrained import (
@@ -117,7 +119,12 @@ class Engine:
         self.auxiliary_models = [model for hook in self._hooks for model in hook.models]
         self.num_updates = 0
         self.warnings: list[str] = []
+        self._pad_for_models_with_a_state()
         self.shares_prefixes = self._can_share_prefixes()
+        if spec.learner.zero_stage == 3:  # a checkpoint may replace the weights that these checks have gathered
+            self.engine.optimizer.empty_partition_cache()
+        if warning := kernel_warning(policy.model.config, gang.device):
+            self.warnings.append(warning)
 
     @property
     def policy(self) -> TokenLogprobs:
@@ -249,6 +256,20 @@ class Engine:
             shares_prefixes=self.shares_prefixes and may_share,
         )
 
+    def _pad_for_models_with_a_state(self) -> None:
+        """Stop packing for a model that turns out to mix sequences. The reference is like the policy."""
+        dtype = torch.bfloat16 if self.is_bfloat16 else torch.float32
+        for module in (module for module in (self.policy, *self.auxiliary_models) if module.takes_rows):
+            self.engine.eval()
+            answers = [False] * self.gang.size
+            dist.all_gather_object(answers, carries_state(module, self.gang.device, dtype), group=self.gang.control)
+            if any(answers):
+                module.pad_sequences()
+                name = type(module.model).__name__
+                self.warnings.append(f"the learner pads sequences, because {name} carries a state from one to the next")
+                if module is self.policy and isinstance(self.reference, nn.Module):
+                    cast(TokenLogprobs, self.reference).pad_sequences()
+
     def _can_share_prefixes(self) -> bool:
         """Whether all models give the same results with shared prefixes. The reference is like the policy."""
         modules = [self.policy, *self.auxiliary_models]
@@ -261,10 +282,8 @@ class Engine:
             dist.all_gather_object(faults, check(device, dtype), group=self.gang.control)
             if fault := next(filter(None, faults), None):
                 self.warnings.append(f"the learner does not share prefixes, which makes it slower, because {fault}")
-                break
-        if self.spec.learner.zero_stage == 3:
-            self.engine.optimizer.empty_partition_cache()  # a checkpoint may replace the weights that it has gathered
-        return not self.warnings
+                return False
+        return True
 
     def _scatter_tokens(self, sequences: Sequence[TokenSequence], *, may_share: bool = True) -> Shard[TokenBatch]:
         return self._scatter(

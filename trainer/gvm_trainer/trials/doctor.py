@@ -83,7 +83,8 @@ def _check_model(engine: Engine) -> Check:
     total, trained = _num_parameters(engine)
     dtype = "bfloat16" if engine.is_bfloat16 else "float32"
     finding = f"{type(engine.policy.model).__name__} in {dtype}, {trained:,} of {total:,} parameters are trained"
-    return Check(name="model", found=finding)
+    check = Check(name="model", found=finding)
+    return check.warned("; ".join(engine.warnings)) if engine.warnings else check
 
 
 def _num_parameters(engine: Engine) -> tuple[int, int]:

@@ -11,6 +11,7 @@ from gvm_api.errors import SpecError
 from gvm_api.spec import JobSpec, ModelSpec
 from gvm_host.model_folder import base_of, check_folder, check_positions
 from gvm_trainer.engine.model.language_part import WHOLE
+from gvm_trainer.engine.model.model_type import check_model_type
 
 NOT_AS_IN_VLLM = (
     "deepseek_v2", "deepseek_v3", "exaone_moe", "glm4_moe", "glm4_moe_lite", "lfm2_moe", "minimax_m2", "mixtral",
@@ -43,14 +44,7 @@ def check_model(spec: JobSpec, *, folder: str | None = None) -> None:
     model = spec.model
     check_folder(model.path)
     path, revision = (folder, None) if folder else base_of(model.path) or (model.path, model.revision)
-    try:
-        config = AutoConfig.from_pretrained(path, revision=revision, trust_remote_code=model.trust_remote_code)
-    except (ValueError, OSError) as error:
-        raise SpecError(
-            "spec.model.path",
-            f"cannot read a model from {model.path!r}",
-            f"give a directory that exists where the job runs, or a hub ID such as org/name ({error})",
-        ) from error
+    config = read_config(model, path, revision=revision)
     check_kind(model, config)
     _check_numbers(spec, config)
     if not spec.syncs_adapter and config.model_type in NOT_AS_IN_VLLM:
@@ -64,6 +58,28 @@ def check_model(spec: JobSpec, *, folder: str | None = None) -> None:
         _check_served(config)
     _check_split(spec, config)
     check_positions(spec, config.to_dict())
+
+
+def read_config(model: ModelSpec, path: str, *, revision: str | None = None) -> PretrainedConfig:
+    """The model's configuration, from this folder or hub ID.
+
+    Raises:
+        ValueError: it cannot be read, or its type is not known.
+    """
+    try:
+        check_model_type(model, PretrainedConfig.get_config_dict(path, revision=revision)[0])
+        config: PretrainedConfig = AutoConfig.from_pretrained(
+            path, revision=revision, trust_remote_code=model.trust_remote_code
+        )
+    except SpecError:
+        raise
+    except (ValueError, OSError) as error:
+        raise SpecError(
+            "spec.model.path",
+            f"cannot read a model from {model.path!r}",
+            f"give a directory that exists where the job runs, or a hub ID such as org/name ({error})",
+        ) from error
+    return config
 
 
 def layer_configs(config: PretrainedConfig) -> list[PretrainedConfig]:

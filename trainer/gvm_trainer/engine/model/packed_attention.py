@@ -18,6 +18,7 @@ from torch.nn.attention.varlen import varlen_attn
 from transformers import AttentionInterface, PreTrainedModel
 
 from gvm_trainer.engine.model.branches import Branches, causal_mask
+from gvm_trainer.engine.model.language_part import is_other_part
 from gvm_trainer.losses.prefixes import select_rows
 
 _NAME = "gvm_packed"
@@ -25,6 +26,9 @@ _NAME = "gvm_packed"
 _LAYER_TYPES = {"full_attention", "sliding_attention"}
 _WITHOUT_ARGUMENTS = {"nemotron"}
 """Architectures whose layers do not pass on the arguments of flash attention, although they say so."""
+_WITH_ARGUMENTS = {"gemma2", "gemma3", "vaultgemma"}
+"""Architectures that newer releases of transformers exclude from a kernel, for what the learner does itself: soft caps
+here, and the mask of Gemma 3's images in `Vision`."""
 WINDOW_IN_MASK = {"phimoe", "qwen2_moe"}
 """Architectures whose layers do not pass on their sliding window, because they rely on a mask."""
 
@@ -37,15 +41,30 @@ def use_packed_attention(model: PreTrainedModel) -> bool:
     """
     config: Any = model.config.get_text_config()
     forwards_arguments = model._supports_attention_backend and model._supports_flash_attn and model._supports_sdpa
-    if not forwards_arguments or config.model_type in _WITHOUT_ARGUMENTS:
+    if (
+        not (forwards_arguments or model.config.model_type in _WITH_ARGUMENTS)
+        or config.model_type in _WITHOUT_ARGUMENTS
+    ):
         return False
-    if model._is_stateful or not _LAYER_TYPES.issuperset(getattr(config, "layer_types", None) or ()):
+    if _mixes_tokens_elsewhere(model):
         return False
     AttentionInterface.register(_NAME, packed_attention)
     model.set_attn_implementation(_NAME)
     if "vision_config" in model.config.sub_configs:  # an encoder's attention is not causal
         model.set_attn_implementation({"vision_config": "sdpa"})
     return True
+
+
+def _mixes_tokens_elsewhere(model: PreTrainedModel) -> bool:
+    """Whether the language part declares layers of another kind than attention, or convolves along the sequence.
+
+    This needs no weights. The learner also tries the loaded model; see `packing_check`.
+    """
+    layer_types = getattr(model.config.get_text_config(), "layer_types", None) or ()
+    return not _LAYER_TYPES.issuperset(layer_types) or any(
+        isinstance(module, nn.Conv1d) and module.kernel_size[0] > 1 and not is_other_part(model, name)
+        for name, module in model.named_modules()
+    )
 
 
 def packed_attention(

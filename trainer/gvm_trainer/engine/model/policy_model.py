@@ -141,6 +141,11 @@ class TokenLogprobs(nn.Module):
         finally:
             self.transform = usual
 
+    def pad_sequences(self) -> None:
+        """From now on, give the decoder padded sequences instead of one row."""
+        self.takes_rows = False
+        self.model.set_attn_implementation(self.model.get_correct_attn_implementation(None))
+
     def in_row(self, values: Tensor, tokens: TokenBatch) -> Tensor:
         """The decoder's values for each token, [N, …], without padding."""
         return values[0] if self.takes_rows else values[tokens.mask]

@@ -16,7 +16,7 @@ from gvm_trainer.losses.batching import TokenBatch, collate_sequences
 from gvm_trainer.losses.prefixes import PrefixTree
 from gvm_trainer.samples import TokenSequence
 
-_TOLERANCE = {torch.float32: 1e-3, torch.bfloat16: 0.1}
+TOLERANCE = {torch.float32: 1e-3, torch.bfloat16: 0.1}
 """Mean difference of hidden states, relative to their mean size. Wrong attention changes them by about their size."""
 _KERNEL_TOLERANCE = 0.02
 
@@ -39,7 +39,7 @@ def kernel_fault(device: torch.device, dtype: torch.dtype) -> str | None:
             results = (result, *torch.autograd.grad(result, inputs, weights))
         except (RuntimeError, ValueError) as error:
             return f"flash attention refuses more keys than queries ({error})"
-        errors = map(_relative_error, results, (expected, *torch.autograd.grad(expected, inputs, weights)))
+        errors = map(relative_error, results, (expected, *torch.autograd.grad(expected, inputs, weights)))
         if not all(error <= _KERNEL_TOLERANCE for error in errors):
             return "flash attention does not align a sequence's last query with its last key"
     return None
@@ -53,10 +53,10 @@ def model_fault(module: TokenLogprobs, device: torch.device, dtype: torch.dtype)
     if not expected.isfinite().all():
         return f"{name} gives no finite results to compare"
     try:
-        error = _relative_error(shared.at_contexts(module(shared, without_head=True)), expected)
+        error = relative_error(shared.at_contexts(module(shared, without_head=True)), expected)
     except (RuntimeError, TypeError, ValueError) as failure:
         return f"{name} fails with them ({failure})"
-    return None if error <= _TOLERANCE[dtype] else f"they change the hidden states of {name} by {error:.1%}"
+    return None if error <= TOLERANCE[dtype] else f"they change the hidden states of {name} by {error:.1%}"
 
 
 def _batches(*, num_vocab: int, device: torch.device) -> tuple[TokenBatch, TokenBatch]:
@@ -69,6 +69,7 @@ def _batches(*, num_vocab: int, device: torch.device) -> tuple[TokenBatch, Token
     return separate.to(device), replace(separate, prefixes=PrefixTree.of(sequences)).to(device)
 
 
-def _relative_error(values: Tensor, expected: Tensor) -> float:
+def relative_error(values: Tensor, expected: Tensor) -> float:
+    """The mean difference, relative to the mean size of the expected values."""
     values, expected = values.detach().float(), expected.detach().float()
     return float((values - expected).abs().mean() / expected.abs().mean().clamp(min=1e-30))

@@ -10,6 +10,7 @@ from transformers.utils import GENERATION_CONFIG_NAME
 
 from gvm_api.errors import SpecError
 from gvm_api.spec import ModelSpec
+from gvm_trainer.engine.model.kernels import hide_kernels_without_gpu
 from gvm_trainer.engine.model.language_part import auto_class, copy_processors, freeze_other_parts
 
 
@@ -19,6 +20,7 @@ def load_pretrained(spec: ModelSpec, folder: str, *, dtype: torch.dtype, device:
     Raises:
         ValueError: the files lack one of its weights, which transformers would fill with random numbers.
     """
+    hide_kernels_without_gpu()
     config = AutoConfig.from_pretrained(folder, trust_remote_code=spec.trust_remote_code)
     model: PreTrainedModel
     loader: Any = auto_class(config)  # its hints leave out output_loading_info

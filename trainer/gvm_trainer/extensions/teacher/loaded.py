@@ -5,7 +5,7 @@ from typing import Any
 
 import torch
 from torch import Tensor, nn
-from transformers import AutoConfig, PreTrainedTokenizerBase
+from transformers import PreTrainedTokenizerBase
 
 from gvm_api.run_conventions import CURRENT, RunConventions
 from gvm_api.spec import JobSpec
@@ -14,7 +14,7 @@ from gvm_host.model_folder import check_teacher_config
 from gvm_host.model_source import locate
 from gvm_trainer.engine.engine import Engine
 from gvm_trainer.engine.hooks import ForwardHook
-from gvm_trainer.engine.model.model_check import check_kind
+from gvm_trainer.engine.model.model_check import check_kind, read_config
 from gvm_trainer.engine.model.policy_model import Divergence, TokenLogprobs
 from gvm_trainer.extensions.teacher.objective import divergence
 from gvm_trainer.extensions.teacher.tokens import check_tokens
@@ -84,7 +84,7 @@ def check_loaded_teacher(
         return []
     with blaming_the_teacher():
         source = locate(model)
-        config = AutoConfig.from_pretrained(source.weights, trust_remote_code=model.trust_remote_code)
+        config = read_config(model, source.weights)
         check_kind(model, config)
         check_teacher_config(spec, config.to_dict())
         teacher_tokenizer = load_tokenizer(model, conventions)

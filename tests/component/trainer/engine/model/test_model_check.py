@@ -178,3 +178,9 @@ def test_a_name_with_one_slash_is_a_hub_id_unless_a_folder_has_it(
     assert [path for path in paths if is_hub_id(path)] == ["org/name", "gpt2"]
     check_folder("org/name")
     check_folder("org/here")
+
+
+def test_an_unknown_type_is_named_and_no_upgrade_is_advised(tmp_path: Path) -> None:
+    with pytest.raises(ValueError, match=r"model type 'qwen99', which transformers 5\.\S+ does not know") as caught:
+        check_model(spec(model(tmp_path / "newer", model_type="qwen99")))
+    assert "upgrade" not in str(caught.value)

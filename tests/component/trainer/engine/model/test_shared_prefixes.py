@@ -15,6 +15,7 @@ from transformers import AutoConfig, AutoModelForCausalLM
 from gvm_api.spec import LoraSpec
 from gvm_trainer.engine.model import packed_attention, prefix_check
 from gvm_trainer.engine.model.adapter import add_adapter
+from gvm_trainer.engine.model.packing_check import carries_state
 from gvm_trainer.engine.model.policy_model import TokenLogprobs
 from gvm_trainer.engine.model.prefix_check import model_fault
 from gvm_trainer.engine.model.pretrained import switch_off_dropout
@@ -116,6 +117,7 @@ def test_scores_and_gradients_equal_those_of_one_sequence_at_a_time(family, how)
     for gradient, reference in zip(gradients(shared, policy), gradients(expected, model), strict=True):
         torch.testing.assert_close(gradient, reference, rtol=1e-4, atol=1e-5 * max(1.0, reference.abs().max()))
     assert model_fault(policy.float().eval(), CPU, torch.float32) is None
+    assert not carries_state(policy.bfloat16(), CPU, torch.bfloat16)
 
 
 def test_architectures_with_the_sliding_window_only_in_the_mask_are_listed():
@@ -159,6 +161,23 @@ def test_the_check_notices_a_model_that_mixes_neighbouring_tokens():
     policy = TokenLogprobs(model_of("llama").float())
     policy.model.model.layers[0].mlp.register_forward_hook(lambda _, __, output: output + output.roll(1, dims=1))
     assert "change the hidden states of LlamaForCausalLM" in model_fault(policy, CPU, torch.float32)
+
+
+@pytest.mark.parametrize("dtype", [torch.float32, torch.bfloat16])
+def test_a_state_that_nothing_declares_is_found_and_padding_keeps_the_sequences_apart(dtype):
+    policy = TokenLogprobs(model_of("llama").to(dtype))
+    assert not carries_state(policy, CPU, dtype)
+    policy.model.model.layers[0].mlp.register_forward_hook(lambda _, __, output: output.cumsum(dim=1))
+    assert carries_state(policy, CPU, dtype)
+    policy.pad_sequences()
+    assert not carries_state(policy, CPU, dtype)
+
+
+@pytest.mark.parametrize("kind", ["recurrent_gemma", "granitemoehybrid", "zaya", "minimax", "qwen3_5_text"])
+def test_models_with_a_state_are_padded(kind):
+    with torch.device("meta"):
+        model = AutoModelForCausalLM.from_config(AutoConfig.for_model(kind, num_hidden_layers=4))
+    assert not TokenLogprobs(model).takes_rows
 
 
 @pytest.mark.parametrize("dtype", [torch.float32, torch.bfloat16])
