@@ -3,9 +3,10 @@
     python -m benchmarks.gpu [--model FOLDER] [--only PART …] [--device cpu] [--output FILE]
 
 Runs the tests marked `gpu`, a job with `gvm run` (random weights in the shape of Qwen2.5-0.5B, or your own model),
-short variants of it with an adapter, colocation and NCCL, the rehearsal of init's jobs, and the benchmarks. The result,
-time and last lines of each part are written to docs/gpu-results.md under the device's name. If a part fails, the next
-ones still run, and the exit code is 1. `--device cpu` tries the same without a GPU, as far as that is possible.
+short variants of it with an adapter, colocation and NCCL, a job with Qwen3.5's linear attention on long responses, the
+rehearsal of init's jobs, and the benchmarks. The result, time and last lines of each part are written to
+docs/gpu-results.md under the device's name. If a part fails, the next ones still run, and the exit code is 1.
+`--device cpu` tries the same without a GPU, as far as that is possible.
 """
 
 import argparse
@@ -44,8 +45,18 @@ JOBS: Mapping[str, Settings] = {
     "served-adapter": {"algorithm.maxIterations": 3, "model.lora": {"rank": 8, "serving": "adapter"}},
     "colocation": {"algorithm.maxIterations": 3, "rollout.colocate": True},
     "nccl": {"algorithm.maxIterations": 3, "weightSync.backend": "nccl"},
+    "linear-attention": {
+        "model.dtype": "bfloat16",
+        "algorithm.maxIterations": 3,
+        "algorithm.promptsPerIteration": 8,
+        "rollout.maxResponseTokens": 3968,
+    },
 }
-NEEDED_GPUS = {"tests": 1, "colocation": 1, "nccl": 2}
+OWN_MODELS: Mapping[str, tuple[str, Mapping[str, Any]]] = {
+    "linear-attention": ("Qwen3.5-4B", {"num_hidden_layers": 4, "vocab_size": 32_000})
+}
+"""The jobs that always have random weights in a shape of their own, made small enough for one GPU."""
+NEEDED_GPUS = {"tests": 1, "linear-attention": 1, "colocation": 1, "nccl": 2}
 BENCHMARKS = ("learner_memory", "sampling", "rollout", "weight_sync", "adapter")
 VARIANTS = {
     "two-stages": ["benchmarks.rollout", "--schedule", "two_stage"],
@@ -102,7 +113,8 @@ def run(part: str, folder: Path, arguments: argparse.Namespace) -> Outcome:
     if part in TESTS:
         command = ["pytest", "-q", *TESTS[part]]
     elif part in JOBS:
-        job = manifest(policy(folder, arguments.model), arguments.device, is_trained=arguments.model is not None)
+        is_trained = arguments.model is not None and part not in OWN_MODELS
+        job = manifest(policy(part, folder, arguments.model), arguments.device, is_trained=is_trained)
         set_fields(job["spec"], {"algorithm.maxIterations": arguments.iterations, **JOBS[part]})
         (file := folder / f"{part}.json").write_text(json.dumps(job))
         command = ["gvm_cli.main", "run", str(file), "--run-dir", str(folder / part)]
@@ -138,8 +150,12 @@ def run(part: str, folder: Path, arguments: argparse.Namespace) -> Outcome:
     )
 
 
-def policy(folder: Path, model: Path | None) -> Path:
-    """The user's model, or else random weights, which are written once."""
+def policy(part: str, folder: Path, model: Path | None) -> Path:
+    """The part's own model, or the user's, or else random weights, which are written once."""
+    if part in OWN_MODELS:
+        name, changes = OWN_MODELS[part]
+        write_policy(folder / name, name, **changes)
+        return folder / name
     if model is None and not (folder / "policy").exists():
         write_policy(folder / "policy", "Qwen2.5-0.5B")
     return (model or folder / "policy").absolute()

@@ -80,6 +80,7 @@ def init(
             raise ValueError("--dataset is empty; give a file, a directory or a hub ID")
         check_option(reward)
         machine, policy = choose_machine(gpus, gpu, host_memory), read_model(model)
+        model_warnings = policy.check_support()
         plan = plan_data(
             dataset,
             dataset_config,
@@ -113,6 +114,7 @@ def init(
     for finding in findings:
         if finding.kind == "shown":
             typer.echo(printable(finding.text))
+    warn(model_warnings)
     if not (is_hub_id(model) or Path(model).exists()):
         warn([SpecWarning("--model", f"{model!r} does not exist here", "correct it, unless only the cluster has it")])
     warn(SpecWarning(finding.field, finding.text, finding.fix) for finding in findings if finding.kind == "warning")

@@ -21,7 +21,7 @@ def sized_for_cpus(spec: JobSpec, shape: ModelShape, model: Model, machine: Mach
     Raises:
         ValueError: the calculated bytes exceed --host-memory. Without that option, the job may be for another machine.
     """
-    for fields, share in _candidates(spec):
+    for fields, share in _candidates(spec, shape):
         planned = estimate_on_cpus(with_fields(spec, fields), shape)
         if planned.needs.memory <= share * machine.node_memory:
             break
@@ -38,7 +38,7 @@ def sized_for_cpus(spec: JobSpec, shape: ModelShape, model: Model, machine: Mach
     return fields | {"learner.resources.requests": learner, "rollout.resources.requests": server}, note
 
 
-def _candidates(spec: JobSpec) -> Iterator[tuple[Fields, float]]:
+def _candidates(spec: JobSpec, shape: ModelShape) -> Iterator[tuple[Fields, float]]:
     """Settings from the fastest to the smallest, each with the share of the memory that it may take.
 
     Smaller micro-batches cost almost no time on a CPU, so they are used to leave half of the memory to other programs.
@@ -50,4 +50,5 @@ def _candidates(spec: JobSpec) -> Iterator[tuple[Fields, float]]:
     fields: Fields = {"learner.microBatchTokens": fewest}
     yield fields, 1.0
     yield fields | {"learner.zeroStage": 0}, 1.0  # without ZeRO's second copy of the weights
-    yield fields | {"learner.zeroStage": 0, "learner.gradientCheckpointing": True}, 1.0
+    if shape.details.can_recompute:
+        yield fields | {"learner.zeroStage": 0, "learner.gradientCheckpointing": True}, 1.0

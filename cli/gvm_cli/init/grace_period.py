@@ -1,6 +1,7 @@
 """The grace period of a new job's learner on GPUs, from the estimates of `gvm plan`. Pure."""
 
 import math
+from dataclasses import replace
 
 from gvm_api.grace_period import DEFAULT_GRACE_SECONDS, GRACE_KEY, MIN_STOP_SECONDS
 from gvm_api.spec import JobSpec
@@ -18,8 +19,9 @@ def grace_period(spec: JobSpec, shape: ModelShape, gpu: str) -> Fields:
 
     A stop only waits for the updates after the first, which leaves room for longer responses than the plan assumes.
     It may also have to wait for the previous checkpoint, and a volume is usually reached over the network.
+    The period is also long enough for a learner without the kernels for linear attention.
     """
-    assumed = default_assumptions(spec)
+    assumed = replace(default_assumptions(spec), has_kernels=False)
     work = workload(spec, shape, assumed, value_bytes=VALUE_BYTES)
     updates = training(spec, shape, GPUS[gpu], work, assumed).seconds
     checkpoint = checkpoint_bytes(spec, shape, value_bytes=VALUE_BYTES) / assumed.network

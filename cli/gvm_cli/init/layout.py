@@ -17,6 +17,7 @@ from gvm_cli.init.resources import VALUE_BYTES, pod_gibibytes, resources
 from gvm_cli.plan.duration import training
 from gvm_cli.plan.estimate import estimate, learner_parts
 from gvm_cli.plan.gpus import GPUS, GPUS_PER_NODE
+from gvm_cli.plan.layer_details import LayerDetails
 from gvm_cli.plan.learner import learner_memory
 from gvm_cli.plan.model_shape import ModelShape
 from gvm_cli.plan.workload import Assumptions, default_assumptions, workload
@@ -50,14 +51,18 @@ def cheapest_layout(job: GVMTrainingJob, shape: ModelShape, machine: Machine, *,
     """The fields that give the fewest GPU hours, or None if nothing fits. GPUs that are left over count as paid.
 
     Colocation decides `algorithm.maxStaleness`, which the same command must keep in every release. So it is chosen
-    first, without the learner's savings, which change between releases.
+    first, for ordinary layers and without the learner's savings, because both estimates change between releases.
+    That choice only yields if the model's real layers do not fit it.
     """
-    assumed = default_assumptions(job.spec)
-    plain = _cheapest(job, shape, machine, _splits(machine), replace(assumed, counts_savings=False), allows_nccl)
+    assumed, ordinary = default_assumptions(job.spec), replace(shape, details=LayerDetails())
+    plain = _cheapest(job, ordinary, machine, _splits(machine), replace(assumed, counts_savings=False), allows_nccl)
     if plain is None:
         return None
-    splits = (split for split in _splits(machine) if ("rollout.colocate" in split) == ("rollout.colocate" in plain))
-    return _cheapest(job, shape, machine, splits, assumed, allows_nccl)
+    for colocate in ("rollout.colocate" in plain, "rollout.colocate" not in plain):
+        splits = (split for split in _splits(machine) if ("rollout.colocate" in split) == colocate)
+        if layout := _cheapest(job, shape, machine, splits, assumed, allows_nccl):
+            return layout
+    return None
 
 
 def _cheapest(
@@ -129,7 +134,8 @@ def _fastest_learner(base: JobSpec, shape: ModelShape, machine: Machine, assumed
     if base.learner.processes_per_node == 1 or not assumed.counts_savings:
         states = [state for state in states if _ONCE not in state]
     sizes = dict.fromkeys(max(tokens, base.longest_sequence) for tokens in _MICRO_BATCHES)
-    for state, activations, tokens in itertools.product(states, _ACTIVATIONS, sizes):
+    ways = _ACTIVATIONS if shape.details.can_recompute else _ACTIVATIONS[:1]
+    for state, activations, tokens in itertools.product(states, ways[1:] if shape.needs_checkpointing else ways, sizes):
         fields = {**state, **activations, "learner.microBatchTokens": tokens}
         spec = with_fields(base, fields)
         memory = learner_memory(spec, shape, value_bytes=VALUE_BYTES)

@@ -6,9 +6,10 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
-from gvm_api.errors import SpecError
+from gvm_api.errors import SpecError, SpecWarning
 from gvm_api.spec import DatasetSpec, ModelSpec
 from gvm_cli.model_configuration import read_chat_template, read_configuration, without_adapter
+from gvm_cli.model_support import check_learner_knows, check_servers_know
 from gvm_cli.plan.model_shape import ModelShape, model_shape
 
 _THINKING_NAME = re.compile(r"(?<![a-z])(think(ing)?|reasoning|r1|qwq|magistral|gpt-oss)(?![a-z\d])", re.IGNORECASE)
@@ -33,6 +34,16 @@ class Model:
         if self.problem:
             raise ValueError(self.problem)
         return model_shape(self.config)
+
+    def check_support(self) -> list[str]:
+        """The warnings about its type. Raises ValueError if the learner or the servers do not know it."""
+        model = ModelSpec(path=self.path)
+        try:
+            return [*check_learner_knows(model, self.config), *check_servers_know(model, self.config)]
+        except SpecError as error:
+            if "AutoConfig" in (self.config.get("auto_map") or ()):  # the remedy is a field of the new job
+                return [SpecWarning(error.field, error.reason, error.fix)]
+            raise error.at("--model") from error
 
     @property
     def longest_sequence(self) -> int | None:

@@ -21,6 +21,7 @@ from gvm_cli.plan.estimate import estimate
 from gvm_cli.plan.gpus import GPUS
 from gvm_cli.plan.learner import PROCESS_MEMORY
 from gvm_cli.plan.model_shape import ModelShape
+from gvm_cli.plan.remarks import gpu_remarks, unmeasured_remarks
 from gvm_cli.plan.tables import run_cost
 from gvm_cli.plan.workload import default_assumptions
 
@@ -50,8 +51,11 @@ def _on_cpus(recipe: Recipe, machine: Machine) -> tuple[Fields, list[str]]:
         shape = recipe.model.shape()
     except ValueError as error:
         return fields, [f"Its memory is not known: {error}. Check it with gvm plan."]
-    sized, note = sized_for_cpus(_job(fields).spec, shape, recipe.model, machine)
-    return fields | sized, [note]
+    if shape.details.unmeasured_factor and shape.details.can_recompute:
+        fields |= {"learner.gradientCheckpointing": True}
+    spec = _job(fields).spec
+    sized, note = sized_for_cpus(spec, shape, recipe.model, machine)
+    return fields | sized, [note, *unmeasured_remarks(spec, shape)]
 
 
 def _on_gpus(recipe: Recipe, machine: Machine) -> tuple[Fields, list[str]]:
@@ -164,6 +168,7 @@ def _layout_notes(recipe: Recipe, fields: Fields, shape: ModelShape, machine: Ma
         f"{run_cost(planned)} This assumes responses of {assumed.response_tokens:,} tokens; see gvm plan --gpu "
         f"{machine.gpu}."
     )
+    yield from gpu_remarks(spec, shape, machine.gpu, assumed)
 
 
 def _budget_notes(recipe: Recipe, spec: JobSpec, machine: Machine) -> Iterator[str]:

@@ -21,6 +21,7 @@ from gvm_cli.plan.cpus import Room, cpu_faults, estimate_on_cpus
 from gvm_cli.plan.estimate import check_gpus, estimate
 from gvm_cli.plan.gpus import DEFAULT_GPU, GPUS, gpu_named
 from gvm_cli.plan.model_shape import ModelShape, model_shape
+from gvm_cli.plan.remarks import gpu_remarks, unmeasured_remarks
 from gvm_cli.plan.remedies import faults
 from gvm_cli.plan.workload import ACCEPT_RATE, Assumptions, default_assumptions
 from gvm_cli.terminal import exit_on_problems, new_console, print_table
@@ -125,11 +126,12 @@ def plan(
     )
     estimated = estimate(job, shape, gpu_name, assumed)
     problems = faults(job, shape, estimated, assumed)
+    remarks = list(gpu_remarks(spec, shape, gpu_name, assumed))
     if as_json:
-        typer.echo(json.dumps(tables.as_object(shape, estimated, assumed, problems)))
+        typer.echo(json.dumps(tables.as_object(shape, estimated, assumed, problems) | {"remarks": remarks}))
     else:
         console = new_console()
-        for line in tables.facts(shape, estimated, spec, assumed):
+        for line in (*tables.facts(shape, estimated, spec, assumed), *remarks):
             console.print(line, soft_wrap=False)
         print_table(console, f"memory on {gpu_name}", tables.memory_table(estimated))
         if not problems:
@@ -166,8 +168,9 @@ def _plan_on_cpus(spec: JobSpec, shape: ModelShape, sequence_tokens: int, *, as_
     estimated = estimate_on_cpus(spec, shape, sequence_tokens)
     room = Room(memory=memory_here(), disk=shutil.disk_usage(".").free)
     problems = cpu_faults(spec, shape, room, sequence_tokens)
+    remarks = list(unmeasured_remarks(spec, shape))
     if as_json:
-        typer.echo(json.dumps(tables.cpu_object(shape, estimated, room, problems)))
+        typer.echo(json.dumps(tables.cpu_object(shape, estimated, room, problems) | {"remarks": remarks}))
     else:
         console = new_console()
         console.print(
@@ -175,6 +178,8 @@ def _plan_on_cpus(spec: JobSpec, shape: ModelShape, sequence_tokens: int, *, as_
             f"{shape.num_parameters:,} parameters.",
             soft_wrap=False,
         )
+        for line in remarks:
+            console.print(line, soft_wrap=False)
         print_table(console, "peak memory", tables.cpu_table(estimated.memory, {"this machine's total": room.memory}))
         print_table(console, "disk space", tables.cpu_table(estimated.disk, {"free in this folder": room.disk}))
         console.print(

@@ -13,7 +13,13 @@ from gvm_api.spec.running import RELAY_FAN_OUT
 from gvm_cli.plan.gpus import PCIE, Gpu
 from gvm_cli.plan.learner import LearnerMemory, num_trained
 from gvm_cli.plan.model_shape import ModelShape
-from gvm_cli.plan.operations import attention_operations, forward_operations, num_multiplied
+from gvm_cli.plan.operations import (
+    attention_operations,
+    forward_operations,
+    masked_operations,
+    num_multiplied,
+    reference_bytes,
+)
 from gvm_cli.plan.servers import ServerMemory
 from gvm_cli.plan.traffic import bytes_between_ranks, bytes_through_host
 from gvm_cli.plan.workload import Assumptions, Workload
@@ -93,7 +99,7 @@ def training(spec: JobSpec, shape: ModelShape, gpu: Gpu, work: Workload, assumed
     )
     traffic = max(sent / (_LINK_SHARE * gpu.link), work.bytes_between_nodes / assumed.interconnect)
     offloading = _offloading_seconds(spec, shape, work, assumed)
-    seconds = arithmetic + traffic + offloading
+    seconds = arithmetic + traffic + offloading + _reference_seconds(spec, shape, gpu, work, assumed)
     bound = "arithmetic of the learner; more learner.processesPerNode or learner.replicas help"
     if offloading > max(arithmetic, traffic):
         larger = "a larger learner.microBatchTokens, or " if learner.zero_stage == 3 else ""
@@ -122,10 +128,26 @@ def _training_operations(spec: JobSpec, shape: ModelShape, work: Workload, assum
 def _operations_per_token(spec: JobSpec, shape: ModelShape, length: int) -> float:
     """All passes of policy, reference and auxiliary models over a trained token, in a sequence of this length."""
     num_passes = training_passes(spec) + (spec.algorithm.old_logprobs == "learner")
-    operations = num_passes * forward_operations(shape, length)
+    masked = masked_operations(shape.in_job(spec), length)
+    operations = num_passes * (forward_operations(shape, length) + masked)
     if spec.model.lora is not None:  # attention has no weights whose gradients an adapter would save
-        operations += attention_operations(shape, length)
-    return operations + sum(forward_operations(model, length) for model in shape.auxiliary)
+        operations += attention_operations(shape, length) + masked
+    return operations + sum(
+        forward_operations(model, length) + masked_operations(model.in_job(spec), length) for model in shape.auxiliary
+    )
+
+
+def _reference_seconds(spec: JobSpec, shape: ModelShape, gpu: Gpu, work: Workload, assumed: Assumptions) -> float:
+    """The time that linear attention takes without its kernels, which memory bandwidth limits."""
+    if assumed.has_kernels:
+        return 0.0
+    learner, algorithm, length = spec.learner, spec.algorithm, assumed.prompt_tokens + assumed.response_tokens
+    forward, backward = reference_bytes(shape, length)
+    others = (learner.gradient_checkpointing, algorithm.kl_coefficient > 0, algorithm.old_logprobs == "learner")
+    per_token = (1 + sum(map(bool, others))) * forward + backward
+    per_token += sum(reference_bytes(model, length)[0] for model in shape.auxiliary)
+    rate = assumed.bandwidth_share * gpu.bandwidth * learner.replicas * learner.processes_per_node
+    return work.tokens_trained * per_token / rate
 
 
 def _offloading_seconds(spec: JobSpec, shape: ModelShape, work: Workload, assumed: Assumptions) -> float:

@@ -7,11 +7,12 @@ measurements.
 
 import math
 from collections.abc import Mapping
-from dataclasses import asdict, dataclass
+from dataclasses import asdict, dataclass, replace
 
 from gvm_api import resolved
 from gvm_api.spec import JobSpec
-from gvm_cli.plan.activations import kept_per_token
+from gvm_cli.plan.activations import backward_per_token, kept_by_kind
+from gvm_cli.plan.layer_details import LayerDetails
 from gvm_cli.plan.model_shape import ModelShape
 
 _BUCKET = 200_000_000
@@ -72,7 +73,12 @@ def learner_memory(spec: JobSpec, shape: ModelShape, *, value_bytes: int) -> Lea
     tokens, longest = learner.micro_batch_tokens, spec.dataset.max_prompt_tokens + spec.rollout.max_response_tokens
     activations = _activations(spec, shape, tokens, longest, e)
     matrix = e * shape.vocabulary_parameters if spec.model.lora is None else 0  # an adapter does not change it
-    logits = _logits_per_token(shape) * -(-tokens // _head_parts(shape, tokens)) + 3 * matrix
+    logits = _logits_per_token(shape) * -(-tokens // _head_parts(shape, tokens))
+    if learner.gradient_checkpointing and shape.details != LayerDetails():
+        # The logits are freed before a layer is recomputed. What it needs beyond an ordinary layer takes their place.
+        ordinary = _activations(spec, replace(shape, details=LayerDetails()), tokens, longest, e)
+        logits = max(0, logits - (activations - ordinary))
+    logits += 3 * matrix
     reduction = 2 * matrix + _reduction(stage, trained)  # its gradient is copied while the last one still exists
     if stage == 1:  # each process copies its share of the summed gradients, when the activations are gone
         reduction += max(0, 4 * (trained // num_ranks + min(trained, _BUCKET)) - activations)
@@ -151,9 +157,11 @@ def num_trained(spec: JobSpec, shape: ModelShape) -> int:
 
 def _activations(spec: JobSpec, shape: ModelShape, tokens: int, longest: int, e: int) -> int:
     """Activations of all layers. If they are recomputed, those of one layer and the inputs of all."""
-    layer = kept_per_token(shape, value_bytes=e, length=longest)
+    on_gpu = spec.learner.resources.num_gpus > 0
+    kinds = kept_by_kind(shape.in_job(spec), value_bytes=e, length=longest, on_gpu=on_gpu)
     if not spec.learner.gradient_checkpointing:
-        return tokens * shape.num_layers * layer
+        return tokens * (sum(count * size for count, size in kinds) + backward_per_token(shape))
+    layer = max(size for _, size in kinds) + backward_per_token(shape)
     # If the inputs are offloaded, the embeddings and the current layer's input remain.
     num_inputs = min(2, shape.num_layers) if spec.learner.offload_activations else shape.num_layers
     return tokens * (layer + num_inputs * e * shape.width)

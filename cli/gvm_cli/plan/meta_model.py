@@ -7,14 +7,15 @@ from collections.abc import Mapping
 from typing import Any
 
 from gvm_api.cost import ModelSize
+from gvm_cli.plan.layer_details import LayerDetails
 
 _LAYER = re.compile(r"\.(\d+)\.")
 _ALIASED = ("hidden_size", "num_hidden_layers", "num_attention_heads", "num_key_value_heads", "num_experts_per_tok")
 """Sizes that some configurations store under other names."""
 
 
-def inspect_model(config: Mapping[str, Any]) -> tuple[dict[str, Any], dict[str, Any]]:
-    """The language part's configuration with all its defaults, and the fields of `ModelShape` that count parameters.
+def inspect_model(config: Mapping[str, Any]) -> tuple[dict[str, Any], dict[str, Any], LayerDetails]:
+    """The language part's configuration with its defaults, `ModelShape`'s counts of parameters, and how its layers run.
 
     If its layers differ, the configuration is that of the layer with the largest KV cache.
 
@@ -59,15 +60,22 @@ def inspect_model(config: Mapping[str, Any]) -> tuple[dict[str, Any], dict[str, 
     for name, module in model.named_modules():
         if isinstance(module, torch.nn.Linear | Conv1D) and module is not head and not is_other_part(model, name):
             linear_widths[name.rpartition(".")[2]] += sum(module.weight.shape)
-    return text, {
+    takes_rows = use_packed_attention(model)
+    details = LayerDetails(
+        is_padded=not takes_rows,
+        keeps_products=not model._supports_sdpa,
+        can_recompute=model.supports_gradient_checkpointing,
+    )
+    fields = {
         "num_parameters": sum(counts.values()),
         "num_frozen": sum(counts.values()) - sum(trained.values()),
         "num_active": sum(trained.values()) - in_experts + in_experts * size.num_experts_used // size.num_experts,
         "largest_layer": max(layers.values(), default=0),
         "linear_widths": dict(linear_widths),
-        "takes_rows": use_packed_attention(model),
+        "takes_rows": takes_rows,
         "is_tied": head.weight is model.get_input_embeddings().weight,
     }
+    return text, fields, details
 
 
 def _decode_float(entries: dict[str, Any]) -> Any:

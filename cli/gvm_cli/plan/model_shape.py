@@ -5,10 +5,12 @@ exactly, except for those of a vision encoder. transformers counts those of all 
 """
 
 from collections.abc import Collection, Mapping
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from typing import Any
 
 from gvm_api.cost import ModelSize
+from gvm_api.spec import JobSpec
+from gvm_cli.plan.layer_details import LayerDetails, LinearAttention
 from gvm_cli.plan.meta_model import inspect_model
 
 
@@ -57,6 +59,15 @@ _WITH_IMAGES = {
 _GEMMA3 = {"vocab_size": 262_208, "num_attention_heads": 8, "num_key_value_heads": 4, "head_dim": 256}
 """Defaults that Gemma 3's published files leave out."""
 _REQUIRED = ("hidden_size", "vocab_size", "num_hidden_layers", "num_attention_heads")
+_GATED_DELTA = ("qwen3_5", "qwen3_5_text", "qwen3_5_moe", "qwen3_5_moe_text", "qwen3_next")
+"""Models with linear attention whose layers are measured. transformers counts their parameters."""
+MEASURED_TYPES = frozenset((*_FAMILIES, *_WITH_IMAGES, *_GATED_DELTA))
+"""The model types whose layers the tests measure. All supported releases of transformers and vLLM know them."""
+_ATTENTION = ("full_attention", "sliding_attention")
+_OTHER_FAMILY_FACTOR = 2
+"""The guess for a known kind of layer in an unmeasured family, relative to the formula for that kind."""
+_OTHER_LAYER_FACTOR = 4
+"""The guess for an unknown kind of layer, relative to an ordinary one. Linear attention, for example, needs 3.6."""
 _RECURRENT = ("linear_attention", "mamba", "conv")
 """Types of layers without a KV cache."""
 
@@ -101,6 +112,7 @@ class ModelShape:
     """How many of `num_parameters` are in a vision encoder."""
     takes_rows: bool = False
     """Whether the learner is known to pack its sequences without padding, which sharing prefixes needs."""
+    details: LayerDetails = field(default_factory=LayerDetails)
     auxiliary: "tuple[ModelShape, ...]" = ()
     """Other frozen models that the learner runs on every trained token, besides the reference policy."""
 
@@ -108,6 +120,20 @@ class ModelShape:
     def vocabulary_parameters(self) -> int:
         """Parameters of one of the two vocabulary matrices."""
         return self.num_vocab * self.width
+
+    @property
+    def needs_checkpointing(self) -> bool:
+        """Whether a new job on GPUs always gets gradient checkpointing, because a layer's memory is uncertain.
+
+        That of linear attention depends on its kernels, and grows with the padding of short sequences to whole chunks.
+        """
+        return self.details.can_recompute and bool(self.details.unmeasured_factor or self.details.linear_attention)
+
+    def in_job(self, spec: JobSpec) -> "ModelShape":
+        """The shape as this job's learner runs it."""
+        if self.details.pads_images and spec.has_images and spec.rollout.resources.num_gpus:
+            return replace(self, details=replace(self.details, is_padded=True))
+        return self
 
     def adapter_parameters(self, rank: int, targets: Collection[str] = ()) -> int:
         """Parameters of a low-rank adapter for these linear layers, or for all. Experts are not linear layers."""
@@ -138,10 +164,11 @@ def model_shape(config: Mapping[str, Any]) -> ModelShape:
         text = {**(_GEMMA3 if kind == "gemma3" else {}), **config, **(config.get("text_config") or {})}
         shape = model_shape(text | {"model_type": _WITH_IMAGES[kind]})
         frozen = _vision_parameters(config.get("vision_config") or {}, shape.width)
-        return replace(shape, architecture=kind, num_parameters=shape.num_parameters + frozen, num_frozen=frozen)
+        details, total = replace(shape.details, pads_images=kind == "gemma3"), shape.num_parameters + frozen
+        return replace(shape, architecture=kind, num_parameters=total, num_frozen=frozen, details=details)
     if kind in _FAMILIES:
         family = _FAMILIES[kind]
-        return _shape(kind, family, config, _counts(family, config) | {"takes_rows": True})
+        return _shape(kind, family, config, _counts(family, config) | {"takes_rows": True}, LayerDetails())
     try:
         return _shape(kind, _Family(), *inspect_model(config))
     except ModuleNotFoundError as error:
@@ -158,7 +185,9 @@ def _vision_parameters(config: Mapping[str, Any], text_width: int) -> int:
     )
 
 
-def _shape(kind: str, family: _Family, config: Mapping[str, Any], counts: Mapping[str, Any]) -> ModelShape:
+def _shape(
+    kind: str, family: _Family, config: Mapping[str, Any], counts: Mapping[str, Any], details: LayerDetails
+) -> ModelShape:
     size, num_windowed = ModelSize.of(config), _num_windowed(kind, config)
     return ModelShape(
         architecture=kind,
@@ -179,7 +208,28 @@ def _shape(kind: str, family: _Family, config: Mapping[str, Any], counts: Mappin
         is_fused=family.is_fused,
         softcaps_logits=config.get("final_logit_softcapping") is not None,
         softcaps_attention=config.get("attn_logit_softcapping") is not None,
+        details=_with_layer_kinds(details, kind, config),
         **counts,
+    )
+
+
+def _with_layer_kinds(details: LayerDetails, kind: str, config: Mapping[str, Any]) -> LayerDetails:
+    """Add what the configuration says to what the built model has shown."""
+    size, others = ModelSize.of(config), set(config.get("layer_types") or ()) - set(_ATTENTION)
+    linear_attention, factor = LinearAttention.of(config), 0
+    has_unknown_layers = others - {"linear_attention"} if linear_attention else others or details.is_padded
+    if has_unknown_layers:
+        factor = _OTHER_LAYER_FACTOR
+    elif kind not in (_GATED_DELTA if linear_attention else _FAMILIES):
+        factor = _OTHER_FAMILY_FACTOR
+    return replace(
+        details,
+        linear_attention=linear_attention,
+        unmeasured_factor=factor,
+        num_experts=size.num_experts if size.num_experts > 1 else 0,
+        copies_output=kind == "phi3",
+        has_shared_expert=size.shared_expert_width > 0,
+        keeps_products=details.keeps_products or config.get("attn_logit_softcapping") is not None,
     )
 
 

@@ -1,16 +1,44 @@
-"""The floating-point operations of a model's forward pass. Pure."""
+"""The work of a model's passes: floating-point operations, and bytes where those take longer. Pure."""
 
+from gvm_cli.plan.layer_details import CHUNK, in_whole_chunks
 from gvm_cli.plan.model_shape import ModelShape
 
 
 def forward_operations(shape: ModelShape, length: int) -> float:
-    """Operations per token of a forward pass over sequences of this length."""
+    """Operations per token of a forward pass over sequences of this length, with kernels that skip masked pairs."""
     return 2 * num_multiplied(shape) + attention_operations(shape, length)
 
 
 def attention_operations(shape: ModelShape, length: int) -> float:
     """The operations that multiply queries with keys, and scores with values, for a token in the middle."""
-    return 4 * shape.num_heads * shape.head_dim * shape.keys_seen(length / 2)
+    operations = 4 * shape.num_heads * shape.head_dim * shape.keys_seen((length + 1) / 2)
+    if heads := shape.details.linear_attention:
+        k, v = heads.key_dim, heads.value_dim  # three products with the state, and those within a chunk
+        per_head = (6 * k * v + CHUNK * (5 * k + 3 * v)) * in_whole_chunks(length) / length
+        operations += shape.num_recurrent * heads.num_value_heads * per_head
+    return operations
+
+
+def masked_operations(shape: ModelShape, length: int) -> float:
+    """What the learner computes per token in addition, if its attention computes all pairs and then masks some."""
+    if not (shape.details.is_padded or shape.details.keeps_products):
+        return 0.0
+    num_masked = (shape.num_layers - shape.num_recurrent) * length - shape.keys_seen((length + 1) / 2)
+    return 4 * shape.num_heads * shape.head_dim * num_masked
+
+
+def reference_bytes(shape: ModelShape, length: int) -> tuple[float, float]:
+    """Bytes per token that linear attention reads and writes without the kernels of fla-core: forwards and backwards.
+
+    The reference code takes a slice of five tensors for each chunk. Backwards, each slice fills and adds a gradient of
+    the whole sequence, so these bytes grow with the length. The other factors are counted from torch's operations.
+    """
+    if (heads := shape.details.linear_attention) is None:
+        return 0.0, 0.0
+    k, v, per_value = heads.key_dim, heads.value_dim, 4 * shape.num_recurrent * heads.num_value_heads
+    of_token = k + v + CHUNK + k * v / CHUNK
+    slices = (4 * (3 * k + v + CHUNK) + 2 * v) * length / CHUNK
+    return per_value * 30 * of_token, per_value * (66 * of_token + slices)
 
 
 def num_multiplied(shape: ModelShape) -> int:

@@ -48,4 +48,4 @@ def shared_tokens(
 def _can_share(spec: JobSpec, shape: ModelShape) -> bool:
     """All models must take packed sequences. On GPUs, Gemma 3's images need a mask instead."""
     models = [shape, *shape.auxiliary]
-    return all(model.takes_rows and not (spec.has_images and model.architecture == "gemma3") for model in models)
+    return all(model.takes_rows and not (spec.has_images and model.details.pads_images) for model in models)

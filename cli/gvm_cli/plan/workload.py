@@ -41,6 +41,8 @@ class Assumptions:
     """Bytes per second that NCCL sends from one pod to the others."""
     disk: float = 2e9
     """Bytes per second at which a model's files are read or written."""
+    has_kernels: bool = True
+    """Whether the learner has the kernels of fla-core for linear attention."""
     counts_savings: bool = True
     """False: no prompts are shared, and offloaded gradients pass through the host after every micro-batch."""
 

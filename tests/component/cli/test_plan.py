@@ -1,6 +1,6 @@
-"""`gvm plan` estimates against real transformers models and the activations that torch saves.
+"""`gvm plan` estimates against real transformers models.
 
-Cases: parameters of every architecture; kept activations, both types; what fits; which field helps; hub and folder.
+Cases: parameters of every architecture; what fits; which field helps; hub and folder.
 """
 
 import json
@@ -13,14 +13,12 @@ from typing import Any
 import pytest
 import torch
 import yaml
-from token_batches import collate_tokens
 from transformers import AutoConfig, AutoModelForCausalLM
 from typer.testing import CliRunner
 
 from gvm_api.load import load_job, validate_job
 from gvm_api.spec import LoraSpec
 from gvm_cli.main import app
-from gvm_cli.plan.activations import kept_per_token
 from gvm_cli.plan.cpus import Room, cpu_faults, estimate_on_cpus
 from gvm_cli.plan.estimate import estimate
 from gvm_cli.plan.gpus import GPUS, gpu_named
@@ -29,7 +27,6 @@ from gvm_cli.plan.model_shape import ModelShape, model_shape
 from gvm_cli.plan.remedies import faults
 from gvm_cli.plan.workload import Assumptions
 from gvm_trainer.engine.model.adapter import add_adapter
-from gvm_trainer.engine.model.policy_model import TokenLogprobs
 
 ROOT = Path(__file__).parents[3]
 SMALL = {"vocab_size": 50, "hidden_size": 64, "intermediate_size": 160, "num_attention_heads": 8, "head_dim": 16}
@@ -109,37 +106,6 @@ def test_an_adapters_parameters_are_counted_as_peft_makes_them(kind: str, target
     add_adapter(model, LoraSpec(rank=4, target_modules=targets))
     trained = sum(parameter.numel() for parameter in model.parameters() if parameter.requires_grad)
     assert shape_of(config).adapter_parameters(4, targets) == trained
-
-
-def kept_bytes(kind: str, num_layers: int, dtype: torch.dtype, length: int) -> int:
-    """What a forward pass over one sequence keeps beside the weights."""
-    config = configured(kind, num_layers, mlp_only_layers=None, decoder_sparse_step=1)
-    policy = TokenLogprobs(AutoModelForCausalLM.from_config(config, dtype=dtype).train())
-    weights = {parameter.untyped_storage().data_ptr() for parameter in policy.parameters()}
-    kept: dict[int, torch.Tensor] = {}  # the tensors too, lest an address is used again
-
-    def pack(tensor: torch.Tensor) -> torch.Tensor:
-        if tensor.untyped_storage().data_ptr() not in weights:
-            kept[tensor.untyped_storage().data_ptr()] = tensor
-        return tensor
-
-    tokens = collate_tokens([(torch.randint(1, 50, (length,)).tolist(), ())])
-    with torch.autograd.graph.saved_tensors_hooks(pack, lambda tensor: tensor):
-        policy(tokens, without_head=True)
-    return sum(tensor.untyped_storage().nbytes() for tensor in kept.values())
-
-
-@pytest.mark.parametrize("dtype", [torch.bfloat16, torch.float32])
-@pytest.mark.parametrize("kind", ARCHITECTURES)
-def test_a_layer_keeps_as_much_as_torch_saves_for_the_backward_pass(kind: str, dtype: torch.dtype) -> None:
-    length = 128
-    measured = (kept_bytes(kind, 4, dtype, length) - kept_bytes(kind, 2, dtype, length)) / 2 / length
-    shape = shape_of(configured(kind, 2, mlp_only_layers=None, decoder_sparse_step=1))
-    expected = kept_per_token(shape, value_bytes=dtype.itemsize, length=length)
-    if not shape.softcaps_attention:  # on a CPU, the output is copied from its kernel
-        expected += dtype.itemsize * shape.num_heads * shape.head_dim
-    # Beside the activations, routers keep some numbers a token, and Gemma's norms their scale.
-    assert measured == pytest.approx(expected, rel=0.05 if kind in HAVE_EXPERTS else 0.003)
 
 
 def write_job(folder: Path, **changes: dict[str, Any]) -> Path:
@@ -552,7 +518,7 @@ def test_a_teacher_takes_memory_and_time_on_the_learner(tmp_path: Path, stage: i
 @pytest.mark.parametrize("kind", ARCHITECTURES)
 def test_the_meta_device_agrees_with_the_formulas(kind: str) -> None:
     config = configured(kind, 5)
-    _, counts = inspect_model(json.loads(config.to_json_string()))
+    _, counts, _ = inspect_model(json.loads(config.to_json_string()))
     if kind in HAVE_EXPERTS:  # the formula gives shared experts and dense layers no adapter
         del counts["linear_widths"]
     assert counts == {name: getattr(shape_of(config), name) for name in counts}

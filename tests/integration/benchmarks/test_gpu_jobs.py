@@ -3,7 +3,7 @@
 from pathlib import Path
 
 import pytest
-from benchmarks.gpu import JOBS, manifest
+from benchmarks.gpu import JOBS, OWN_MODELS, manifest
 from benchmarks.job_files import set_fields
 from benchmarks.real_shapes import SHAPES
 
@@ -18,7 +18,8 @@ from gvm_cli.plan.workload import Assumptions
 def test_a_job_is_valid_and_its_server_and_learner_fit_one_gpu_of_24_gb_together(part: str) -> None:
     job = manifest(Path("policy"), "cuda", is_trained=False)
     set_fields(job["spec"], JOBS[part])
-    shape, assumed = model_shape(dict(SHAPES["Qwen2.5-0.5B"])), Assumptions(prompt_tokens=64, response_tokens=256)
+    name, changes = OWN_MODELS.get(part, ("Qwen2.5-0.5B", {}))
+    shape, assumed = model_shape({**SHAPES[name], **changes}), Assumptions(prompt_tokens=64, response_tokens=256)
     estimated = estimate(validate_job(job), shape, "L4", assumed)
     assert estimated.servers_fit
     assert (

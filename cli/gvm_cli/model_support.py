@@ -1,0 +1,116 @@
+"""Whether the learner's and the servers' libraries know a model, judged by the libraries on this machine."""
+
+import ast
+import re
+from collections.abc import Iterator, Mapping
+from importlib.metadata import entry_points
+from importlib.util import find_spec
+from pathlib import Path
+from typing import Any
+
+from gvm_api.errors import SpecError, SpecWarning
+from gvm_api.spec import JobSpec, ModelSpec
+from gvm_cli.local_gpus import detect_gpus
+from gvm_cli.plan.model_shape import MEASURED_TYPES
+from gvm_host.linear_attention import COST, KERNELS, has_linear_attention, missing_kernels_warning
+from gvm_trainer.dry_run.findings import not_installed_warning
+
+_REGISTRIES = ("_TEXT_GENERATION_MODELS", "_MULTIMODAL_MODELS", "_TRANSFORMERS_SUPPORTED_MODELS")
+"""vLLM's tables of the architectures that it samples from."""
+
+
+def check_learner_knows(model: ModelSpec, config: Mapping[str, Any]) -> Iterator[str]:
+    """Warn if the model's type cannot be checked.
+
+    Raises:
+        ValueError: transformers does not know it.
+    """
+    if _is_common(config):
+        return
+    try:
+        from gvm_trainer.engine.model.model_type import check_model_type  # importing transformers takes seconds
+    except ModuleNotFoundError as error:
+        yield not_installed_warning(f"the model type {config['model_type']!r} was", error.name)
+    else:
+        check_model_type(model, config)
+
+
+def check_servers_know(model: ModelSpec, config: Mapping[str, Any]) -> Iterator[str]:
+    """Warn if vLLM has no code of its own for the model, or cannot be asked. Call `check_learner_knows` first.
+
+    Raises:
+        ValueError: vLLM cannot run transformers' code for it either.
+    """
+    kind, architectures = config.get("model_type"), config.get("architectures")
+    if _is_common(config) or not isinstance(architectures, list) or not architectures or config.get("auto_map"):
+        return
+    if (vllm := find_spec("vllm")) is None or vllm.origin is None:
+        yield not_installed_warning(f"the servers' support for {kind!r} models was", "vllm")
+        return
+    folder, architecture = Path(vllm.origin).parent, str(architectures[0])
+    if _served_architectures(folder).intersection(map(str, architectures)):
+        return
+    import transformers
+
+    from gvm_trainer.engine.model.model_type import NEWER_LIBRARIES
+
+    reason = f"{model.path!r} has the model type {kind!r} ({architecture}), which vLLM {_release(folder)} does not know"
+    code = getattr(transformers, architecture, None)
+    if code is not None and (code.is_backend_compatible() or code._can_set_attn_implementation()):
+        yield SpecWarning("spec.model.path", f"{reason}, so it will run transformers' code", "try that with gvm doctor")
+    elif _has_other_plugins():
+        yield SpecWarning("spec.model.path", f"{reason}, unless one of its plugins does", "try it with gvm doctor")
+    else:
+        raise SpecError("spec.model.path", reason, NEWER_LIBRARIES)
+
+
+def unless_other_image(error: SpecError, spec: JobSpec, *, runs_here: bool) -> SpecWarning:
+    """Raise the error of these checks, unless the job's pods have a container image whose libraries may be newer."""
+    if runs_here or not (spec.learner.image or spec.rollout.image):
+        raise error
+    return SpecWarning(error.field, f"{error.reason} here", "try the job's container images with gvm doctor --cluster")
+
+
+def untried_kernels(spec: JobSpec, config: Mapping[str, Any]) -> str:
+    """What this machine cannot show about the kernels of a learner on GPUs. Empty if the model needs none."""
+    if not _needs_kernels(spec, config) or detect_gpus().devices:
+        return ""
+    return (
+        "whether the learner has fla-core for this model's linear attention, because this machine has no GPU. The "
+        f"CUDA image and gvm setup install it. Without it transformers has no kernels; {COST}"
+    )
+
+
+def kernel_warnings(spec: JobSpec, config: Mapping[str, Any]) -> Iterator[str]:
+    """The warning if the learner would train linear attention on this machine's GPUs without its kernels."""
+    if _needs_kernels(spec, config) and find_spec(KERNELS) is None and detect_gpus().devices:
+        yield missing_kernels_warning()
+
+
+def _needs_kernels(spec: JobSpec, config: Mapping[str, Any]) -> bool:
+    return spec.learner.resources.num_gpus > 0 and has_linear_attention(config)
+
+
+def _is_common(config: Mapping[str, Any]) -> bool:
+    """Whether all supported releases know the type. Other checks refuse a configuration that has none."""
+    return not isinstance(kind := config.get("model_type"), str) or kind in MEASURED_TYPES
+
+
+def _has_other_plugins() -> bool:
+    plugins = entry_points(group="vllm.general_plugins")
+    return any(not plugin.module.startswith(("vllm.", "gvm_vllm.")) for plugin in plugins)
+
+
+def _served_architectures(folder: Path) -> set[str]:
+    """Read from vLLM's source, because importing it takes many seconds, and its build for GPUs looks for one."""
+    architectures: set[str] = set()
+    for node in ast.parse((folder / "model_executor/models/registry.py").read_bytes()).body:
+        match node:
+            case ast.Assign([ast.Name(name)], ast.Dict(keys)) if name in _REGISTRIES:
+                architectures.update(str(key.value) for key in keys if isinstance(key, ast.Constant))
+    return architectures
+
+
+def _release(folder: Path) -> str:
+    """vLLM's version. Its builds for CPUs and GPUs are packages with different names."""
+    return next(iter(re.findall(r"version = ['\"]([\d.]+\d)", (folder / "_version.py").read_text("utf-8"))), "")
