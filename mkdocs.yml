@@ -40,6 +40,7 @@ nav:
   - Laptop: tutorials/laptop.md
   - GPU node: tutorials/gpu-node.md
   - Kubernetes cluster: tutorials/cluster.md
+  - Sweep, continue and serve: tutorials/sweep.md
   - Coming from TRL or verl: tutorials/from-trl.md
 - Guides:
   - Data: tutorials/own-data.md

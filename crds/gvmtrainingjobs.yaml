@@ -76,8 +76,8 @@ spec:
                 properties:
                   path:
                     type: string
-                    description: Hugging Face hub ID, or a directory that both the servers and the learner can read. If it contains a PEFT adapter, training starts from that adapter and the model that it
-                      names.
+                    description: 'Hugging Face hub ID, or a directory that both the servers and the learner can read. If it contains a PEFT adapter, training starts from that adapter and the model that
+                      it names. In a cluster, job://NAME is the model of another job of the namespace: its best if it has one, unless you add /best, /final or /ITERATION.'
                     minLength: 1
                     maxLength: 4096
                   revision:
@@ -167,6 +167,9 @@ spec:
                       message: 'rank is more than the 512 that vLLM supports with serving adapter; lower it, or set serving: merged'
                 required:
                 - path
+                x-kubernetes-validations:
+                - rule: '!(has(self.path)&&self.path.matches("^job:")&&!(self.path.matches("^job://([a-z][-a-z0-9]*)(/(best|final|[0-9]+))?/?$")))'
+                  message: path does not name a job's model; write job://NAME, or add /best, /final or /ITERATION
               dataset:
                 type: object
                 description: Training prompts and their answers.
@@ -916,7 +919,7 @@ spec:
                     properties:
                       path:
                         type: string
-                        description: Hub ID or directory. The learner loads it, with model.dtype and model.trustRemoteCode.
+                        description: Hub ID, directory or job://NAME. The learner loads it, with model.dtype and model.trustRemoteCode.
                         minLength: 1
                         maxLength: 4096
                       revision:
@@ -953,6 +956,8 @@ spec:
                       message: 'path or url is needed, and not both; write path: org/name, or url: http://HOST:PORT'
                     - rule: '!(has(self.url)&&!(self.url.matches("^https?://[^ /@?#]+([/?][^ ]*)?$")))'
                       message: url is not an address, or has a password; write http://HOST:PORT, with a key in TEACHER_API_KEY
+                    - rule: '!(has(self.path)&&self.path.matches("^job:")&&!(self.path.matches("^job://([a-z][-a-z0-9]*)(/(best|final|[0-9]+))?/?$")))'
+                      message: path does not name a job's model; write job://NAME, or add /best, /final or /ITERATION
                   rewardWeight:
                     type: number
                     description: 'Factor of the reward''s advantage next to a teacher. 0: only the teacher counts, one sample per prompt is enough, and the training data needs no answers. Unset: 1.'
@@ -2874,7 +2879,8 @@ spec:
             properties:
               phase:
                 type: string
-                description: 'Pending: waiting for a node. Starting: loading the model, or restarting. Running: training. Suspended: stopped by spec.suspend, with no pods left. Succeeded or Failed: finished.'
+                description: 'Pending: waiting for a node or another job. Starting: loading the model, or restarting. Running: training. Suspended: stopped by spec.suspend, with no pods left. Succeeded
+                  or Failed: finished.'
                 enum:
                 - Pending
                 - Starting
@@ -2891,8 +2897,8 @@ spec:
                   properties:
                     type:
                       type: string
-                      description: Accepted, Created, RolloutReady, AllocatorReady, LearnerRunning, LearnerWarning, Learning, RewardJudging, EnvironmentWorking, TeacherScoring, Mirrored, Suspended, Complete
-                        or Failed. Ready, Reconciling and Stalled summarise them.
+                      description: Accepted, ModelsCopied, Created, RolloutReady, AllocatorReady, LearnerRunning, LearnerWarning, Learning, RewardJudging, EnvironmentWorking, TeacherScoring, Mirrored, Suspended,
+                        Complete or Failed. Ready, Reconciling and Stalled summarise them.
                     status:
                       type: string
                       description: Whether the condition holds.
@@ -3107,9 +3113,12 @@ spec:
               allocatorImage:
                 type: string
                 description: The allocator's container image, with which `gvm report` reads the volume after the job has ended.
+              learnerImage:
+                type: string
+                description: The learner's container image, with which `gvm export` writes to a claim.
               pullSecrets:
                 type: array
-                description: The operator's Secrets for pulling that container image.
+                description: The operator's Secrets for pulling those container images.
                 items:
                   type: string
                 x-kubernetes-list-type: atomic

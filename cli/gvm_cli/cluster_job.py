@@ -142,6 +142,22 @@ def create_job(cluster: Cluster, manifest: Manifest, *, dry_run: bool = False) -
         raise ClusterError(error.code, error.reason, message) from error
 
 
+def jobs_with_labels(cluster: Cluster, selector: str | None) -> list[Manifest]:
+    """The jobs that match a label selector, or all. Raises ValueError if the API server cannot parse it."""
+    try:
+        return cluster.list(KIND, selector or "").items
+    except ClusterError as error:
+        if error.code != 400:
+            raise
+        raise ValueError(f"--selector: {selector!r} is not valid ({error}); write it like sweep=lr") from error
+
+
+def select_jobs(selector: str, namespace: str | None) -> tuple[str, list[Manifest]]:
+    """The namespace, by default that of the kubeconfig's context, and its `jobs_with_labels`."""
+    with _connection() as (api, default):
+        return namespace or default, jobs_with_labels(Cluster(api, namespaces=[namespace or default]), selector)
+
+
 def no_such_job(cluster: Cluster, name: str, namespace: str) -> str:
     """What to tell a user who names a job that does not exist."""
     step = "gvm status -A lists all jobs"

@@ -29,7 +29,8 @@ from gvm_host.model_folder import (
 )
 from gvm_host.starting_model import check_start, server_differences
 from gvm_host.user_code import code_folder, declare_code, relative_to
-from gvm_operator.children.pods import is_for_one_node, servers_follow_learner
+from gvm_operator.children import model_copy
+from gvm_operator.children.placement import one_node_warnings
 from gvm_trainer.dry_run.findings import Request, cluster_only_warning, not_installed_warning
 
 STATIC_CHECKS = "GVM_STATIC_CHECKS"
@@ -69,6 +70,9 @@ def check_job(
         InvalidJobError: the job cannot start.
     """
     declare_code(job.spec)
+    model_copy.refuse_own_model(job)
+    if runs_here:
+        _refuse_models_of_jobs(job)
     warnings: list[str] = []
     problems: list[SpecError] = []
     failed = set()
@@ -110,6 +114,13 @@ def check_job(
     if problems:
         raise InvalidJobError(list({str(problem): problem for problem in problems}.values()))
     return warnings
+
+
+def _refuse_models_of_jobs(job: GVMTrainingJob) -> None:
+    for field, model in model_copy.models_of(job).items():
+        reason = f"{model.uri!r} is the model of a job in a cluster"
+        fix = f"run this job there with gvm submit, or give a folder that gvm export {model.job} has written"
+        raise InvalidJobError([SpecError(field, reason, fix)])
 
 
 def is_static(option: bool) -> bool:
@@ -318,17 +329,5 @@ def _training_warnings(job: GVMTrainingJob, *, runs_here: bool) -> Iterator[str]
 
 
 def _one_node_warnings(job: GVMTrainingJob, *, runs_here: bool) -> Iterator[str]:
-    learner = job.spec.learner
-    if not runs_here and learner.replicas > 1 and learner.resources.num_gpus and is_for_one_node(job):
-        yield SpecWarning(
-            "spec.storage.accessModes",
-            f"without ReadWriteMany, all {learner.replicas} of the learner's pods must fit on one node, with "
-            f"{learner.replicas * learner.resources.num_gpus} GPUs",
-            "use a storage class that has it",
-        )
-    if not runs_here and job.spec.rollout.resources.num_gpus and servers_follow_learner(job):
-        yield SpecWarning(
-            "spec.storage.accessModes",
-            "the servers read the model from a claim, so without ReadWriteMany they must all fit on the learner's node",
-            "use a storage class that has it if they do not",
-        )
+    if not runs_here:
+        yield from one_node_warnings(job)

@@ -35,6 +35,7 @@ _SECTIONS = {
     },
     "Use a cluster": {
         "upload": ("upload.command:upload", "Upload a job's code and data to a cluster."),
+        "submit": ("gvm_client.command:submit", "Check a job, and create it in a cluster."),
         "status": ("status.command:status", "Show the jobs of a cluster."),
         "page": ("page:page", "Open a job's live page from a cluster."),
         "download": ("download.command:download", "Download a job's model from a cluster."),
@@ -123,8 +124,9 @@ def _drop_unwritable_output() -> None:
 def load(name: str) -> Any:
     """Import the module of a command, and return the command."""
     module, _, function = COMMANDS[name][0].partition(":")
+    package = "" if module.startswith("gvm_") else "gvm_cli."  # gvm_client stands over this package
     single_command = typer.Typer(add_completion=False)
-    single_command.command(name)(getattr(import_module(f"gvm_cli.{module}"), function))
+    single_command.command(name)(getattr(import_module(package + module), function))
     return typer.main.get_command(single_command)
 
 

@@ -15,8 +15,10 @@ from gvm_cli.status.view import read_status
 from gvm_cli.terminal import printable
 from gvm_client.job import Job, JobError
 from gvm_operator.children.unknown_keys import refuse_unknown_keys, unknown_keys
-from gvm_operator.clients.cluster import ClusterError
-from gvm_operator.decision import claims
+from gvm_operator.clients.cluster import ClusterError, Manifest
+from gvm_operator.decision import claims, source_models
+
+_NEED_THE_USER = (*claims.REASONS, source_models.SOURCE_FAILED, source_models.SOURCE_UNUSABLE)
 
 
 class JobInCluster(Job):
@@ -56,21 +58,25 @@ class JobInCluster(Job):
         with _as_job_error():
             self._resource.suspend()
 
-    def _poll(self) -> tuple[JobStatus, bool]:
+    def look(self) -> tuple[Manifest | None, JobStatus, bool]:
+        """The stored job unless the API server is down, its status, and whether it has ended or was stopped."""
         with _as_job_error():
             manifest = self._resource.poll()
         if manifest is None:
-            return JobStatus(message="the API server does not answer"), False
+            return None, JobStatus(message="the API server does not answer"), False
         status = read_status(manifest)
+        # A job that waits in a queue is suspended too, but not by its spec.
+        is_stopped = status.phase == "Suspended" and bool(manifest["spec"].get("suspend"))
+        return manifest, status, status.phase in TERMINAL or is_stopped
+
+    def _poll(self) -> tuple[JobStatus, bool]:
+        _, status, has_ended = self.look()
         if status.message != self._reported and any(
-            condition.reason in claims.REASONS for condition in status.conditions
+            condition.reason in _NEED_THE_USER for condition in status.conditions
         ):
             self._reported = status.message
             sys.stderr.write(f"job {self.name} is waiting: {printable(status.message)}\n")
-        # A job that waits in a queue is suspended too, but not by its spec.
-        return status, status.phase in TERMINAL or (
-            status.phase == "Suspended" and bool(manifest["spec"].get("suspend"))
-        )
+        return status, has_ended
 
     def _phase(self) -> str:
         with _as_job_error(), JobFiles(self.name, namespace=self.namespace) as files:

@@ -22,6 +22,11 @@ class JobError(RuntimeError):
     """The job has failed or was stopped, or cannot be reached. The message says why."""
 
 
+def pause_seconds(waited: float) -> float:
+    """The time between two looks at a job. It grows, because in a cluster each look may fetch a token."""
+    return min(0.5 + waited / 30, 30)
+
+
 class Job(ABC):
     """A job that was submitted. It keeps running if this object or its process goes away."""
 
@@ -52,7 +57,7 @@ class Job(ABC):
                 raise JobError(f"job {self.name} is {state}")
             if (waited := time.monotonic() - begun) >= timeout:
                 raise TimeoutError(f"job {self.name} has not ended within {timeout:g} s, and goes on ({state})")
-            time.sleep(min(0.5 + waited / 30, 30, timeout - waited))  # in a cluster, each look may fetch a token
+            time.sleep(min(pause_seconds(waited), timeout - waited))
 
     def metrics(self) -> list[dict[str, Any]]:
         """The lines of metrics.jsonl so far, one for each iteration from 0. `pandas.json_normalize` makes a table."""

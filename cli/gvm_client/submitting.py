@@ -17,7 +17,7 @@ from gvm_client.local import LocalJob
 
 
 def submit(
-    job: str | os.PathLike[str] | Mapping[str, Any],
+    job: str | os.PathLike[str] | Mapping[str, Any] | GVMTrainingJob,
     *,
     cluster: bool = False,
     namespace: str | None = None,
@@ -38,7 +38,7 @@ def submit(
         JobError: it cannot start, e.g. because the cluster has a job of this name.
         ValueError: the arguments contradict each other, or there is no kubeconfig.
     """
-    valid = _load_and_validate(job)
+    valid = job if isinstance(job, GVMTrainingJob) else _load_and_validate(job)
     if not cluster and namespace is None:
         return LocalJob.start(valid, run_dir=None if run_dir is None else Path(run_dir).expanduser(), new=new)
     if run_dir is not None or new:
@@ -48,7 +48,7 @@ def submit(
     if (code := valid.spec.code) is not None and not (code.config_map or code.volume or valid.spec.learner.image):
         warnings.warn(
             f"spec.code.path: no pod will have the folder {code.path!r}, unless it is in the learner's image; name a "
-            "claim in code.volume, and call gvm_client.upload first",
+            "claim in code.volume, and upload the folder first (gvm upload, or gvm_client.upload)",
             stacklevel=2,
         )
     return JobInCluster.create(valid, namespace)

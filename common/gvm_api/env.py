@@ -36,6 +36,8 @@ SERVER_COMMAND = "GVM_SERVER_COMMAND"
 """A server's command as a JSON list, without its address. Only set in a learner's pod that also runs the servers."""
 FOR_SERVERS = "GVM_FOR_SERVERS_"
 """In such a pod, the prefix of variables that only the servers get, under the rest of their name."""
+MODELS_TO_COPY = "GVM_MODELS_TO_COPY"
+"""For the pod that copies the models of other jobs: their paths in the job, and where they are mounted, as JSON."""
 
 INVALID_INPUT = "InvalidInput: "
 """Start of the final message of a learner that cannot use its input. A restart would not help."""

@@ -6,12 +6,20 @@ ALLOCATOR = "allocator"
 ROLLOUT = "rollout"
 LEARNER = "learner"
 ROLES = (ROLLOUT, ALLOCATOR, LEARNER)
+MODEL_COPY = "model-copy"
+"""The pod that copies the models of other jobs before the roles start."""
 
 _LONGEST_SUFFIX = "-allocator-token"
 # Pods of an Indexed Job add "-<index>-<5 characters>" to a name that becomes a DNS label.
 _POD_SUFFIX = len("-1023-abcde")
 MAX_JOB_NAME = 63 - len(_LONGEST_SUFFIX) - _POD_SUFFIX
 _DNS_LABEL = re.compile(r"[a-z]([-a-z0-9]*[a-z0-9])?")
+_OBJECT_NAME = re.compile(r"[a-z0-9]([-.a-z0-9]{0,251}[a-z0-9])?")
+
+
+def is_object_name(name: str) -> bool:
+    """Whether a Kubernetes object, such as a claim, can have this name."""
+    return _OBJECT_NAME.fullmatch(name) is not None
 
 
 def check_job_name(name: str) -> None:

@@ -50,6 +50,24 @@ class ModelOrigin(_File):
     """None before release 0.9.0."""
 
 
+class SourceJob(_File):
+    """The job from which a model was copied, because a path such as job://first named it. It lies in the copy."""
+
+    FILE: ClassVar[str] = "gvm_source.json"
+
+    job: str
+    iteration: int
+    role: str
+    """`ChosenModel.role`."""
+    hub_model: str | None = None
+    """The hub ID from which that job started, directly or through other jobs."""
+
+    @property
+    def model(self) -> str:
+        """For example: the best model."""
+        return f"the {self.role} model" if self.role else "the model"
+
+
 def conventions_of_checkpoint(loop_state: bytes, origin: bytes | None) -> RunConventions:
     """The conventions that a checkpoint shows, given its loop.json and the `ModelOrigin` of its model, if it has one.
 

@@ -19,9 +19,9 @@ class Condition(Contract):
     """A Kubernetes metav1.Condition."""
 
     type: str
-    """Accepted, Created, RolloutReady, AllocatorReady, LearnerRunning, LearnerWarning, Learning, RewardJudging,
-    EnvironmentWorking, TeacherScoring, Mirrored, Suspended, Complete or Failed. Ready, Reconciling and Stalled
-    summarise them."""
+    """Accepted, ModelsCopied, Created, RolloutReady, AllocatorReady, LearnerRunning, LearnerWarning, Learning,
+    RewardJudging, EnvironmentWorking, TeacherScoring, Mirrored, Suspended, Complete or Failed. Ready, Reconciling and
+    Stalled summarise them."""
 
     status: Literal["True", "False", "Unknown"]
     """Whether the condition holds."""
@@ -234,8 +234,8 @@ class JobStatus(Contract):
     """The state of the job, and the reason for it."""
 
     phase: Phase = "Pending"
-    """Pending: waiting for a node. Starting: loading the model, or restarting. Running: training. Suspended: stopped by
-    spec.suspend, with no pods left. Succeeded or Failed: finished."""
+    """Pending: waiting for a node or another job. Starting: loading the model, or restarting. Running: training.
+    Suspended: stopped by spec.suspend, with no pods left. Succeeded or Failed: finished."""
 
     conditions: tuple[Condition, ...] = ()
     """Details with reasons, one entry per type."""
@@ -279,8 +279,11 @@ class JobStatus(Contract):
     allocator_image: str = ""
     """The allocator's container image, with which `gvm report` reads the volume after the job has ended."""
 
+    learner_image: str = Field(default="", exclude_if=lambda value: not value)
+    """The learner's container image, with which `gvm export` writes to a claim."""
+
     pull_secrets: tuple[str, ...] = ()
-    """The operator's Secrets for pulling that container image."""
+    """The operator's Secrets for pulling those container images."""
 
     checkpoints: str = ""
     """Where to find the checkpoints: the volume and the directory on it."""

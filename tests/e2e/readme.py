@@ -3,38 +3,20 @@
 Its data comes from the images. Its model is uploaded, because the pods may not reach the hub.
 """
 
-import json
-from collections.abc import Iterator
-from contextlib import contextmanager
 from pathlib import Path
 
 import yaml
-from harness import NAMESPACE, ROOT, START_SECONDS, Manifest, apply, gvm, has_ended, kubectl, run, status, step, until
+from harness import ROOT, START_SECONDS, Manifest, apply, gvm, has_ended, kubectl, status, step, until
 from huggingface_hub import snapshot_download
+from storage import only_read_write_once
 
 NAME, ITERATIONS, SFT_STEPS = "reasoning", 2, 2
-ONLY_READ_WRITE_ONCE = f"""
-apiVersion: admissionregistration.k8s.io/v1
-kind: ValidatingAdmissionPolicy
-metadata: {{name: {NAMESPACE}}}
-spec:
-  matchConstraints:
-    namespaceSelector: {{matchLabels: {{kubernetes.io/metadata.name: {NAMESPACE}}}}}
-    resourceRules: [{{apiGroups: [""], apiVersions: [v1], operations: [CREATE], resources: [persistentvolumeclaims]}}]
-  validations:
-  - expression: "!object.metadata.name.startsWith('{NAME}-') || object.spec.accessModes == ['ReadWriteOnce']"
----
-apiVersion: admissionregistration.k8s.io/v1
-kind: ValidatingAdmissionPolicyBinding
-metadata: {{name: {NAMESPACE}}}
-spec: {{policyName: {NAMESPACE}, validationActions: [Deny]}}
-"""
 
 
 def readme(report: Manifest, folder: Path) -> None:
     """One apply trains within the job's own memory, and the model outlives the job and its corrected successor."""
     job = shortened(folder)
-    with like_kind(), step("the README's job", report):
+    with only_read_write_once("readme", f"{NAME}-"), step("the README's job", report):
         (folder / "job.yaml").write_text(yaml.safe_dump(job))
         gvm("upload", "job.yaml", folder=folder)
         final = run_and_delete(job, folder)
@@ -63,20 +45,6 @@ def shortened(folder: Path) -> Manifest:
     for role in ("rollout", "learner", "allocator"):  # the namespace's default is a whole core each
         spec.setdefault(role, {}).setdefault("resources", {}).setdefault("requests", {})["cpu"] = "100m"
     return job
-
-
-@contextmanager
-def like_kind() -> Iterator[None]:
-    """Limit the default class to ReadWriteOnce for this job's claims. The other scenarios need ReadWriteMany."""
-    spec = {"accessModes": ["ReadWriteMany"], "resources": {"requests": {"storage": "1Gi"}}}
-    claim = {"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": f"{NAME}-shared"}, "spec": spec}
-    create = ("kubectl", "create", "-n", NAMESPACE, "--dry-run=server", "-f", "-")
-    run("kubectl", "apply", "-f", "-", stdin=ONLY_READ_WRITE_ONCE)
-    try:
-        until(lambda: not run(*create, stdin=json.dumps(claim), check=False), 60, "ReadWriteMany to be refused")
-        yield
-    finally:
-        run("kubectl", "delete", "-f", "-", stdin=ONLY_READ_WRITE_ONCE)
 
 
 def run_and_delete(job: Manifest, folder: Path) -> Manifest:

@@ -2,7 +2,8 @@
 
 Images and chart are deployed as by `make deploy`. The scenarios, each in the module of its name, then run in a
 restricted namespace with a quota. At the end the jobs and the release are removed, and nothing of them may be left.
-The default StorageClass must grant ReadWriteMany. readme needs Kubernetes 1.30, and this machine must reach the hub.
+The default StorageClass must grant ReadWriteMany. readme and sweep need Kubernetes 1.30. For readme this machine must
+reach the hub, and for sweep it needs curl and a free port 8000.
 Prints the time of every step, and one JSON object.
 """
 
@@ -26,9 +27,10 @@ from doctor import doctor
 from faults import faults
 from harness import Manifest, step, until
 from readme import readme
+from sweep import sweep
 from tutorial import tutorial
 
-SCENARIOS = ("faults", "commands", "tutorial", "colocated", "calculator", "doctor", "readme")
+SCENARIOS = ("faults", "commands", "tutorial", "colocated", "calculator", "doctor", "readme", "sweep")
 """In the order in which they start. faults ends by changing the token key, which hides the progress of running jobs, so
 commands, which needs it, starts early."""
 
@@ -72,7 +74,7 @@ def arguments() -> argparse.Namespace:
 
 def everything(report: Manifest, options: argparse.Namespace, folder: Path) -> None:
     """Install, run the scenarios, remove."""
-    scenarios = {each.__name__: each for each in (faults, commands, tutorial, doctor, colocated, readme)}
+    scenarios = {each.__name__: each for each in (faults, commands, tutorial, doctor, colocated, readme, sweep)}
     scenarios["calculator"] = partial(calculator, store_address=options.store_address)
 
     def passes(name: str) -> bool:

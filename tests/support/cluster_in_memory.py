@@ -7,7 +7,6 @@ import copy
 import json
 import threading
 from collections.abc import Callable
-from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from typing import Any
 
@@ -18,9 +17,9 @@ from gvm_operator.children.network import Neighbours
 from gvm_operator.children.site import Images
 from gvm_operator.children.workload import KUEUE_WORKLOAD
 from gvm_operator.clients.cluster import CHILD_KINDS, ClusterError, Listing
-from gvm_operator.decision import queueing
-from gvm_operator.decision.observed import Observed, is_active, is_finished, read_status, stamp
+from gvm_operator.decision.observed import CLAIM, Observed, is_active, is_finished, read_status, stamp
 from gvm_operator.decision.reconcile import Operator, ReconcileResult, desired
+from gvm_operator.decision.references import references, with_referenced
 from gvm_operator.runtime.cache import Cache
 from gvm_operator.runtime.reconciliation import carry_out
 
@@ -101,7 +100,8 @@ class FakeCluster:
 
     # What the operator calls.
 
-    def list(self, kind: str) -> Listing:
+    def list(self, kind: str, selector: str = "") -> Listing:
+        assert not selector, "only a real API server reads selectors"
         self.fault("list", kind, "")
         with self._lock:
             items = [copy.deepcopy(manifest) for (its, *_), manifest in self.objects.items() if its == kind]
@@ -191,6 +191,11 @@ class FakeCluster:
         job = copy.deepcopy(self.job(name))
         job["spec"]["suspend"] = suspend
         self.apply(job)
+
+    def add_claim(self, name: str, *modes: str) -> None:
+        """Create a claim of the user's own, which gets a volume at once."""
+        claim = {"kind": CLAIM, "metadata": {"name": name, "namespace": "default"}, "spec": {"accessModes": modes}}
+        self.create(claim | {"status": {"phase": "Bound"}})
 
     def hold(self, objects: _Manifests) -> None:
         """Be a cluster that had these objects, from another cluster's `objects`."""
@@ -417,8 +422,11 @@ class FakeOperator:
             pods=tuple(child for child in children if child["kind"] == "Pod"),
             progress=self.progress,
         )
-        named = ((each, self.cluster.objects.get((each.kind, "", each.name))) for each in queueing.references(observed))
-        return replace(observed, shared={each: manifest for each, manifest in named if manifest})
+        objects = {
+            each: self.cluster.objects.get((each.kind, "default" if each.kind in (KIND, CLAIM) else "", each.name))
+            for each in references(observed, self.settings.job_defaults)
+        }
+        return with_referenced(observed, objects)
 
     def decide(self) -> ReconcileResult:
         return desired(self.observed(), operator=self.settings, token="t0k3n")

@@ -192,6 +192,12 @@ BAD: list[tuple[Changes, str, str]] = [
     (UNIFORM | {"spec/algorithm": TAUGHT | FITTED}, "spec.algorithm", "remove baseline"),
     (UNIFORM | {"spec/algorithm": TAUGHT | {"replay": {"responsesPerIteration": 4}}}, "spec.algorithm", "replay"),
     (UNIFORM | {"spec/algorithm": {"name": "grpo", "teacher": {"path": "t"}}}, "spec", "nothing to compare a sample"),
+    ({"spec/model/path": "job://team/first/best"}, "spec.model", "does not name a job's model"),
+    (
+        UNIFORM | {"spec/algorithm": TAUGHT | {"teacher": {"path": "job:a"}}},
+        "spec.algorithm.teacher",
+        "write job://NAME",
+    ),
     ({"spec/algorithm/rewardWeight": 0}, "spec.algorithm", "needs a teacher; add teacher"),
     ({"spec/algorithm/loss": "cispo2"}, "spec.algorithm", "write clip, gspo, cispo or package.module:function"),
     (UNIFORM | {"spec/algorithm": {"name": "rloo", "advantage": "a.py"}}, "spec.algorithm", "is not a function's name"),
@@ -460,6 +466,7 @@ OF_0_1: list[tuple[Changes, Changes]] = [
 ]
 """What only release 0.1.0 accepted, and the same in today's spelling."""
 GOOD_CHANGES: list[Changes] = [
+    UNIFORM | {"spec/model/path": "job://lr-1", "spec/algorithm": TAUGHT | {"teacher": {"path": "job://large/12"}}},
     UNIFORM | {"spec/algorithm": TAUGHT | {"name": "grpo", "teacher": {"path": "org/large", "revision": "main"}}},
     {"spec/algorithm": {"name": "grpo", "teacher": SERVED_TEACHER}, "spec/allocation/policy": "uniform"},
     UNIFORM | {"spec/algorithm": {"name": "grpo", "advantage": "task.own:centred", "rewardWeight": 1}},

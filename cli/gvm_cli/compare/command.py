@@ -9,14 +9,14 @@ from gvm_cli.compare.comparability import DEFAULT_TOKEN_TOLERANCE, caveats, chec
 from gvm_cli.compare.costs import CostName
 from gvm_cli.compare.groups import read_groups
 from gvm_cli.files import check_page_name, replace_file
-from gvm_cli.terminal import exit_on_problems, new_console, print_table
+from gvm_cli.terminal import exit_on_problems, new_console, print_table, printable
 
 
 @exit_on_problems()
 def compare(
     run_dirs: Annotated[
-        list[str], typer.Argument(help="Run directories, at least two. LABEL=RUN_DIR assigns a run to a group.")
-    ],
+        list[str] | None, typer.Argument(help="Run directories, at least two. LABEL=RUN_DIR assigns a run to a group.")
+    ] = None,
     output: Annotated[
         Path,
         typer.Option(
@@ -44,6 +44,10 @@ def compare(
     namespace: Annotated[
         str | None, typer.Option("--namespace", "-n", help="Compare jobs of this namespace, given by their names.")
     ] = None,
+    selector: Annotated[
+        str | None,
+        typer.Option("--selector", "-l", help="Compare the jobs of a cluster with these labels, e.g. sweep=lr."),
+    ] = None,
 ) -> None:
     """Compare runs at equal cost.
 
@@ -65,9 +69,16 @@ def compare(
     Example: gvm compare 'wide=runs/a-*' 'narrow=runs/b-*' --baseline narrow
 
     Example: gvm compare uniform-0 uniform-1 gvm-0 gvm-1 -n research --cost price
+
+    Example: gvm compare -l sweep=lr
     """
     check_page_name(output)
-    groups = read_groups(run_dirs, namespace)
+    runs = run_dirs or []
+    if selector is not None:
+        namespace, runs = _with_selected_jobs(runs, selector, namespace)
+    elif not runs:
+        raise ValueError("RUN_DIRS: is missing; give at least two runs, or --selector")
+    groups = read_groups(runs, namespace)
     if not allow_differences:
         check_comparable(groups, token_tolerance)
     differences = caveats(groups) if allow_differences else sweep_remarks(groups)
@@ -92,3 +103,32 @@ def compare(
         print_table(console, "", savings)
     for path in (output, *pictures):
         typer.echo(path)
+
+
+def _with_selected_jobs(named: list[str], selector: str, namespace: str | None) -> tuple[str, list[str]]:
+    """The namespace, and the named jobs followed by the selected ones. Those without an iteration are left out."""
+    from gvm_cli.cluster_job import select_jobs  # its client is slow to load
+    from gvm_cli.job_checks import warn
+    from gvm_operator.clients.cluster import ClusterError
+    from gvm_operator.decision.observed import read_status
+
+    if not selector.strip():  # as from an unset variable
+        raise ValueError("--selector: is empty; write it like sweep=lr")
+    try:
+        namespace, jobs = select_jobs(selector, namespace)
+    except ClusterError as error:
+        typer.echo(f"gvm: the jobs cannot be listed: {printable(str(error))}", err=True)
+        raise typer.Exit(1) from error
+    statuses = {job["metadata"]["name"]: read_status(job) for job in jobs}
+    ready = [name for name, status in statuses.items() if status.progress.iteration or status.phase == "Succeeded"]
+    for name, status in statuses.items():
+        if name not in ready:
+            warn([f"{name} is left out, because it has no iteration; it is {status.phase}: {status.message}"])
+        elif status.phase != "Succeeded":
+            warn([f"{name} is {status.phase}, at iteration {status.progress.summary}"])
+    runs = [*named, *sorted(set(ready) - {text.rpartition("=")[2] for text in named})]
+    if len(runs) < 2:
+        number = "one job" if ready else "no job"
+        fix = "gvm status -l shows the jobs that it matches"
+        raise ValueError(f"--selector: {selector!r} matches {number} with results in namespace {namespace}; {fix}")
+    return namespace, runs

@@ -4,6 +4,9 @@ import json
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 
 from gvm_api.job_file import changes
+from gvm_api.job_models import JobModel
+from gvm_api.spec.affects import Affects
+from gvm_api.spec.job import MODEL_PATHS
 from gvm_cli.records.run import Run
 
 Settings = Mapping[str, object]
@@ -34,14 +37,23 @@ def prompts(run: Run) -> Settings:
 
 def experiment(run: Run) -> Settings:
     """The allocation and `training`. Runs that agree in these repeat one experiment."""
-    settings = changes.settings(run.job.spec)
+    settings = _settings(run)
     last = {key: value for key, affects, value in settings if affects in changes.RESULTS and key != _SEED}
     return last | _changed_in_mid_run(run)
 
 
 def all_but_seed(run: Run) -> Settings:
     """All settings except the seed, including length and machines."""
-    return {key: value for key, _, value in changes.settings(run.job.spec) if key != _SEED} | _changed_in_mid_run(run)
+    return {key: value for key, _, value in _settings(run) if key != _SEED} | _changed_in_mid_run(run)
+
+
+def _settings(run: Run) -> Iterator[tuple[str, Affects, object]]:
+    """Each run has its own copy of another job's model, so its name and its weights are compared instead."""
+    for key, affects, value in changes.settings(run.job.spec):
+        source = JobModel.copied_to(value) if f"spec.{key}" in MODEL_PATHS else None
+        model = run.inputs.models.get(f"spec.{key}") if run.inputs else None
+        weights = f" ({(model.adapter or model.weights)[:6]})" if model else ""
+        yield key, affects, value if source is None else source.uri + weights
 
 
 def _changed_in_mid_run(run: Run) -> dict[str, str]:

@@ -9,8 +9,7 @@ from gvm_api import names
 from gvm_api.load import InvalidJobError, validate_job
 from gvm_api.spec import GVMTrainingJob
 from gvm_host.model_folder import has_model_in_code
-from gvm_operator.children.labels import JOB_LABEL, ROLE_LABEL
-from gvm_operator.children.pods import is_for_one_node
+from gvm_operator.children import model_copy, placement
 from gvm_operator.children.site import CODE_DIR, RUN_DIR
 
 Manifest = dict[str, Any]
@@ -68,6 +67,10 @@ def _free_name(path: str, *, taken: Sequence[str]) -> str:
 
 def with_model(job: GVMTrainingJob, path: str, *, volume_of: str | None = None) -> GVMTrainingJob:
     """The job with another model. In a cluster, it uses the volume of the job `volume_of`."""
+    if volume_of is not None:  # it has the copies of other jobs' models, and those jobs may be gone
+        is_start = path == job.spec.model.path
+        job = model_copy.with_copies(job, run=volume_of)
+        path = job.spec.model.path if is_start else path
     manifest = _manifest(job)
     spec = manifest["spec"]
     if path != job.spec.model.path:
@@ -82,22 +85,14 @@ def with_model(job: GVMTrainingJob, path: str, *, volume_of: str | None = None) 
             *mounts,
             {"name": "run", "mountPath": RUN_DIR, "readOnly": True},
         ]
-        if is_for_one_node(job) or "accessModes" not in spec["storage"]:  # jobDefaults may have chosen ReadWriteOnce
-            _prefer_node_of(volume_of, spec.setdefault("learner", {}))
+        # The claim may be ReadWriteOnce, whatever the job says.
+        placement.prefer_node_of(spec.setdefault("learner", {}), volume_of)
         may_be_adapter = job.spec.model.lora is not None and path.startswith(RUN_DIR)
         needs_upload = may_be_adapter and has_model_in_code(job.spec) and not job.spec.rollout.colocate
         if needs_upload and (volume := spec["code"].get("volume")):
             spec["rollout"].setdefault("volumes", []).append({"name": "gvm-base-model", **volume})
             spec["rollout"]["volumeMounts"].append({"name": "gvm-base-model", "mountPath": CODE_DIR, "readOnly": True})
     return validate_job(manifest)
-
-
-def _prefer_node_of(name: str, learner: Manifest) -> None:
-    """While the job `name` runs, its volume is attached to its node. The scheduler does not take that into account."""
-    pods = {"matchLabels": {JOB_LABEL: name, ROLE_LABEL: names.ALLOCATOR}}
-    term = {"weight": 100, "podAffinityTerm": {"topologyKey": "kubernetes.io/hostname", "labelSelector": pods}}
-    affinity = learner.setdefault("affinity", {}).setdefault("podAffinity", {})
-    affinity.setdefault("preferredDuringSchedulingIgnoredDuringExecution", []).append(term)
 
 
 def _manifest(part: Any, *only: str) -> Manifest:

@@ -6,15 +6,16 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from pathlib import Path
 
+from gvm_api.job_models import JobModel
 from gvm_api.run_directory import RunDirectory
-from gvm_api.run_inputs import ModelOrigin, RunInputs
+from gvm_api.run_inputs import ModelOrigin, RunInputs, SourceJob
 from gvm_api.run_models import ChosenModel
 from gvm_api.spec import JobSpec, ModelSpec
 from gvm_cli.records.recorded_job import working_directory
 from gvm_host.model_fingerprint import changed_files, settings_checksums, weights_fingerprint
 from gvm_host.model_folder import base_of, is_adapter, is_hub_id, read_adapter_config
 from gvm_host.model_source import locate
-from gvm_host.user_code import declare_code
+from gvm_host.user_code import declare_code, mounted_path
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -40,14 +41,28 @@ def find_base(run: RunDirectory, spec: JobSpec, chosen: ChosenModel, *, base_mod
     with contextlib.chdir(Path.cwd() if base_model else working_directory(run, spec)):
         if config is not None:  # the model may have moved since this checkpoint was written
             path, revision = local or config["base_model_name_or_path"], config.get("revision")
-        elif (below := base_of(path)) is not None:
-            adapter, (path, revision) = str(Path(path).absolute()), below
+        elif JobModel.copied_to(path) and is_adapter(copy := _in_run(run, path)):
+            adapter, below_copy = copy, read_adapter_config(copy)
+            path, revision = below_copy["base_model_name_or_path"], below_copy.get("revision")
+        elif (below := base_of(mounted_path(path))) is not None:
+            adapter, (path, revision) = str(Path(mounted_path(path)).absolute()), below
         elif extracts and is_hub_id(path) and len(commits or ()) > 1:  # an adapter and its model
             source = locate(spec.model, with_weights=False, commits=commits)
             adapter, path, revision = source.adapter, source.base, source.base_revision
         if not local and is_hub_id(path) and (commits is None or path in commits):
             return Base(path=path, revision=(commits or {}).get(path, revision), is_on_hub=True, adapter=adapter)
-        return Base(path=str(Path(path).absolute()), revision=None, is_on_hub=False, adapter=adapter)
+        folder = Path(mounted_path(_in_run(run, path))).absolute()
+        return Base(path=str(folder), revision=None, is_on_hub=False, adapter=adapter)
+
+
+def _in_run(run: RunDirectory, path: str) -> str:
+    """The copy of another job's model lies in the run directory, wherever that is now."""
+    return path if (model := JobModel.copied_to(path)) is None else str(run.path.absolute() / model.folder)
+
+
+def source_job(run: RunDirectory, path: str) -> SourceJob | None:
+    """The origin of a model of the run, if it was copied from another job."""
+    return SourceJob.read(Path(_in_run(run, path))) if JobModel.copied_to(path) else None
 
 
 def check_base(run: RunDirectory, chosen: ChosenModel, base: Base, *, merges: bool) -> list[str]:

@@ -14,13 +14,14 @@ from gvm_api.figures.intervals import score_text
 from gvm_api.figures.sft import score_before_sft, sft_summary, start_label
 from gvm_api.figures.summary import unchanged_message
 from gvm_api.iteration import METRICS, IterationRecord
+from gvm_api.job_models import JobModel, as_written
 from gvm_api.run_directory import RunDirectory
 from gvm_api.run_history import Switch, changes_text
-from gvm_api.run_inputs import RunInputs
+from gvm_api.run_inputs import RunInputs, SourceJob
 from gvm_api.run_models import ChosenModel
 from gvm_api.spec import DataSpec, JobSpec
 from gvm_api.spec.teacher import TeacherSpec
-from gvm_cli.export.base import Base
+from gvm_cli.export.base import Base, source_job
 from gvm_cli.export.writing import Format
 from gvm_host.model_folder import is_adapter, is_hub_id, read_adapter_config
 
@@ -53,25 +54,33 @@ def model_card(
     phases = ["supervised fine-tuning (SFT)"] * (spec.sft is not None) + ["reinforcement learning"] * (
         chosen.iteration > 0
     )
+    source = source_job(run, spec.model.path)
+    hub_model = base.path if base.is_on_hub else None
+    if source is not None and form == "merged":  # an adapter only fits the copy
+        hub_model = source.hub_model
     metadata = {
         "library_name": "peft" if form == "adapter" else "transformers",
         "pipeline_tag": "image-text-to-text" if spec.has_images else "text-generation",
-        **({"base_model": base.path} if base.is_on_hub else {}),
+        **({"base_model": hub_model} if hub_model else {}),
         "tags": ["gvm", *methods, *(["lora"] if spec.model.lora else [])],
     }
-    origin = base.path if base.is_on_hub else Path(base.path).name
-    revision = f" (revision {_code(base.revision)})" if base.revision else ""
+    origin = _code(base.path if base.is_on_hub else Path(base.path).name)
+    origin += f" (revision {_code(base.revision)})" if base.revision else ""
+    if JobModel.copied_to(spec.model.path) and not (form == "adapter" and base.is_on_hub):
+        origin = _model_of_job(spec.model.path, source)
+        if form == "adapter" and base.adapter:
+            origin = f"the base of {origin}"
     kind = "A LoRA adapter for" if form == "adapter" else "A fine-tuned version of"
     facts = [
         *_starting_adapter(run),
-        *_training_facts(spec, _records_until(lines, chosen), chosen),
+        *_training_facts(run, spec, _records_until(lines, chosen), chosen),
         _weights_fact(run, spec, chosen, base),
         *(f"**Changed {switch.when}:** {_code(changes_text(switch.changes))}" for switch in switches),
     ]
     parts = [
         f"---\n{yaml_format.dump(metadata)}---",
         f"# {_name(name.rpartition('/')[2])}",
-        f"{kind} {_code(origin)}{revision}, trained by {' and then '.join(phases)} with the GVM operator. The "
+        f"{kind} {origin}, trained by {' and then '.join(phases)} with the GVM operator. The "
         f"licences of that model{', of its teacher' * has_teacher} and of the training data apply.",
         *(f"> **Warning.** {_escape_markdown(warning)}" for warning in health_warnings(spec, lines, chosen)),
         "## Training",
@@ -101,7 +110,9 @@ def _records_until(lines: Sequence[IterationRecord], chosen: ChosenModel) -> lis
     return [line for line in lines if line.iteration <= chosen.iteration]
 
 
-def _training_facts(spec: JobSpec, lines: Sequence[IterationRecord], chosen: ChosenModel) -> Iterator[str]:
+def _training_facts(
+    run: RunDirectory, spec: JobSpec, lines: Sequence[IterationRecord], chosen: ChosenModel
+) -> Iterator[str]:
     role = f"the {chosen.role} checkpoint, " if chosen.role else ""
     when = f"after iteration {chosen.iteration}" if chosen.iteration else "before the first iteration"
     yield f"Checkpoint: {role}{when} of {spec.algorithm.max_iterations}"
@@ -114,7 +125,7 @@ def _training_facts(spec: JobSpec, lines: Sequence[IterationRecord], chosen: Cho
     if spec.algorithm.trains_on_reward:
         yield f"Algorithm: {spec.algorithm.name}, with the allocation policy {_name(spec.allocation.policy)}"
     if (teacher := spec.algorithm.teacher) is not None:
-        yield f"On-policy distillation from {_teacher(teacher)}"
+        yield f"On-policy distillation from {_teacher(run, teacher)}"
     for field, name in spec.algorithm.own_functions.items():
         yield f"Custom {field}: {_name(name)}"
     yield f"Data: {', '.join(map(_data, spec.dataset.sets))}"
@@ -131,8 +142,10 @@ def _training_facts(spec: JobSpec, lines: Sequence[IterationRecord], chosen: Cho
 
 def _starting_adapter(run: RunDirectory) -> Iterator[str]:
     if (inputs := RunInputs.read(run.path)) is not None and (model := inputs.initial_model).adapter:
-        name = model.path if model.is_pinned else Path(model.path).name
-        yield f"Started from the adapter {_code(name)}, whose licence also applies"
+        name = _code(model.path if model.is_pinned else Path(model.path).name)
+        if JobModel.copied_to(model.path):
+            name = f"that is {_model_of_job(model.path, source_job(run, model.path))}"
+        yield f"Started from the adapter {name}, whose licence also applies"
 
 
 def _weights_fact(run: RunDirectory, spec: JobSpec, chosen: ChosenModel, base: Base) -> str:
@@ -148,10 +161,20 @@ def _weights_fact(run: RunDirectory, spec: JobSpec, chosen: ChosenModel, base: B
     return f"Trained: {trained}, with dtype {resolved.dtype(spec.model, on_gpu=spec.learner.resources.num_gpus > 0)}"
 
 
-def _teacher(teacher: TeacherSpec) -> str:
+def _model_of_job(path: str, source: SourceJob | None) -> str:
+    """A model that was copied from another job. A mirror does not have the record of that copy."""
+    if source is None:
+        return _code(as_written(path))
+    lineage = f", based on {_code(source.hub_model)}" if source.hub_model else ""
+    return f"{source.model} of the job {_code(source.job)} (iteration {source.iteration}{lineage})"
+
+
+def _teacher(run: RunDirectory, teacher: TeacherSpec) -> str:
     """A hub ID, or the end of a path. That of a checkpoint begins with its run."""
     if (named := teacher.path or teacher.model) is None:
         return "a served model"
+    if JobModel.copied_to(named):
+        return _model_of_job(named, source_job(run, named))
     end = re.search(r"([^/]+/checkpoints/.+|[^/]*)$", named.rstrip("/"))
     return _code(named if end is None or is_hub_id(named) else end[0])
 

@@ -5,12 +5,15 @@ from typing import Annotated
 
 import typer
 
+from gvm_api import names
+from gvm_api.job_models import JobModel
 from gvm_api.outages.policy import OutageError
 from gvm_api.run_directory import RunDirectory
 from gvm_api.run_history import History, without_skipped_sft
-from gvm_api.run_inputs import RunInputs
+from gvm_api.run_inputs import RunInputs, SourceJob
 from gvm_api.run_models import ChosenModel, NoSuchModelError, RunModels
-from gvm_api.spec import GVMTrainingJob
+from gvm_api.spec import GVMTrainingJob, JobSpec
+from gvm_api.spec.job import POLICY_PATH
 from gvm_cli.export import card, hub, writing
 from gvm_cli.export.base import check_base, find_base
 from gvm_cli.export.serving import adapt_for_serving
@@ -27,7 +30,9 @@ from gvm_host.model_folder import is_adapter
 @exit_on_problems()
 def export(
     run_dir: RunArgument,
-    directory: Annotated[Path, typer.Argument(help="A new or empty directory for the model.")],
+    directory: Annotated[
+        Path, typer.Argument(help="A new or empty directory for the model, or pvc://CLAIM/FOLDER in the job's cluster.")
+    ],
     checkpoint: Annotated[
         str | None, typer.Option(help="best, final, or an iteration. Default: best if the run has it, else final.")
     ] = None,
@@ -47,10 +52,21 @@ def export(
     The directory gets weights, tokenizer and README.md, for transformers and vLLM.
     A LoRA run can be exported in either format, whatever model.lora.export was.
 
+    With pvc://CLAIM/FOLDER, a temporary pod writes the model of a job to that claim,
+    so it does not pass through this machine. A missing claim is created.
+
     Example: gvm export runs/arithmetic my-model
 
     Example: gvm export runs/reviews my-adapter --format adapter --push me/reviews
+
+    Example: gvm export arithmetic pvc://models/arithmetic -n research
     """
+    if str(directory).startswith("pvc:"):
+        if push or public or endpoint:
+            raise ValueError("--push: only works with a directory on this machine; remove it, and its options")
+        options = {"--checkpoint": checkpoint, "--format": form, "--base-model": base_model}
+        _export_to_claim(run_dir, str(directory), [f"{key}={text}" for key, text in options.items() if text], namespace)
+        return
     if directory.exists() and (not directory.is_dir() or any(directory.iterdir())):
         raise ValueError(f"{directory}: exists and is not an empty directory; remove it, or choose another")
     if push is None and (public or endpoint):
@@ -67,6 +83,24 @@ def export(
         problem = str(missing_package(error.name or "") if isinstance(error, ModuleNotFoundError) else error)
         typer.echo(f"gvm: {printable(problem)}", err=True)
         raise typer.Exit(1) from error
+
+
+def _export_to_claim(job: Path, target: str, options: list[str], namespace: str | None) -> None:
+    from gvm_cli.export.in_cluster import ClaimFolder, export_to_claim  # slow to load
+    from gvm_cli.records.job_files import NoSuchJobError
+    from gvm_cli.records.kubectl import exit_on_transfer_errors
+
+    folder = ClaimFolder.parse(target)
+    if len(job.parts) != 1 or (namespace is None and RunDirectory(job).job.exists()):
+        raise ValueError(f"{job}: is not a job in a cluster, so it cannot be exported to a claim; give a directory")
+    names.check_job_name(str(job))
+    with exit_on_transfer_errors():
+        try:
+            code = export_to_claim(str(job), namespace, folder, options)
+        except NoSuchJobError as error:
+            raise ValueError(str(error)) from error
+    if code:
+        raise typer.Exit(2 if code == 2 else 1)
 
 
 def _write(
@@ -97,6 +131,7 @@ def _write(
     extracts = _fetch(
         location, run, chosen, form, first=min((line.iteration for line in lines if line.eval), default=0)
     )
+    _fetch_source_models(location, job.spec, needs_base=extracts or is_adapter(str(chosen.model)))
     writing.check_intact(chosen, ("model", "state") if extracts else ("model",))
     base = find_base(run, job.spec, chosen, base_model=base_model, extracts=extracts)
     if extracts or is_adapter(str(chosen.model)):
@@ -162,3 +197,11 @@ def _fetch(location: Location, run: RunDirectory, chosen: ChosenModel, form: For
     if extracts and chosen.checkpoint:
         location.fetch([chosen.checkpoint / "state"])
     return extracts
+
+
+def _fetch_source_models(location: Location, spec: JobSpec, *, needs_base: bool) -> None:
+    """Get the records of the models that were copied from other jobs, and the start itself if an adapter needs it."""
+    for field, model in spec.models.items():
+        if (source := JobModel.copied_to(model.path)) is not None:
+            whole = [source.folder, source.base.folder] if needs_base and field == POLICY_PATH else []
+            location.fetch([location.directory / path for path in whole or [source.folder / SourceJob.FILE]])

@@ -13,7 +13,7 @@ from gvm_api.run_models import ChosenModel
 from gvm_api.spec import JobSpec
 from gvm_cli.export.base import Base, checkpoint_format
 from gvm_host.model_folder import ADAPTER_CONFIG, is_adapter
-from gvm_trainer.disk.checksums import SUMS, sha256
+from gvm_trainer.disk.checksums import SUMS, changed_file
 
 Format = Literal["merged", "adapter"]
 
@@ -41,11 +41,9 @@ def check_intact(chosen: ChosenModel, folders: tuple[str, ...]) -> None:
     Raises:
         ValueError: a file is missing or has changed.
     """
-    if chosen.checkpoint is None or not (sums := chosen.checkpoint / SUMS).exists():
-        return
-    for expected, _, name in (line.partition("  ") for line in sums.read_text(errors="replace").splitlines()):
-        file = chosen.checkpoint / name
-        if name.partition("/")[0] in folders and not (file.is_file() and sha256(file) == expected):
+    for folder in folders:
+        if chosen.checkpoint is not None and (name := changed_file(chosen.checkpoint, folder)):
+            file = chosen.checkpoint / name
             raise ValueError(f"{file}: is missing or has changed; restore it, or choose another --checkpoint")
 
 

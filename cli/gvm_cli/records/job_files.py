@@ -54,6 +54,8 @@ class JobFiles:
     job: GVMTrainingJob
     """For a deleted job, only the name, the namespace and how to mount its claim are known."""
     is_deleted: bool
+    owner: dict[str, Any]
+    """The job as stored, or the claim that it has left."""
 
     def __init__(
         self, name: str, namespace: str | None = None, context: str | None = None, *, claim: str | None = None
@@ -73,7 +75,7 @@ class JobFiles:
             raise NoSuchJobError(
                 f"there is no job {self.name!r} in that namespace, and no claim {claim}; gvm status -A lists all jobs"
             )
-        self._owner = owner
+        self.owner = owner
         try:
             self.job = reader_pod.job_of(resource) if resource else reader_pod.job_of_claim(self.name, owner)
             self._status = JobStatus.model_validate((resource or {}).get("status") or {}, extra="ignore")
@@ -203,7 +205,7 @@ class JobFiles:
     def _job_and_images(self) -> tuple[GVMTrainingJob, Images | None]:
         """The job with the operator's defaults, and the image that can read its volume."""
         if not self.is_deleted:
-            images = reader_pod.images_of(self._owner) or reader_pod.images_in(self._children("jobs", names.LEARNER))
+            images = reader_pod.images_of(self.owner) or reader_pod.images_in(self._children("jobs", names.LEARNER))
             return reader_pod.with_defaults_of(self.name, self.job, self._kubectl), images
         if image := self.job.spec.allocator.image:  # a retained claim has recorded both, so no operator is needed
             return self.job, Images(allocator=os.environ.get(reader_pod.IMAGE) or image)
@@ -234,7 +236,7 @@ class JobFiles:
 
     def _try_reader(self, job: GVMTrainingJob, images: Images, *, otherwise: str = "") -> str:
         """The name of a running reader. Empty if it cannot be placed, and `otherwise` says what is tried next."""
-        pod = partial(reader_pod.manifest, job, images, owner=self._owner)
+        pod = partial(reader_pod.manifest, job, images, owner=self.owner)
         purpose = f"reads the volume of job {self.name}"
         try:
             return self._kubectl.start(lambda sets: pod(sets_user_id=sets), purpose, has_fallback=bool(otherwise))

@@ -22,6 +22,7 @@ from gvm_api.load import one_line
 from gvm_api.spec import API_VERSION, KIND
 from gvm_cli.terminal import exit_on_problems, printable
 from gvm_operator.decision import claims
+from gvm_operator.decision.observed import end_of, is_active, runs
 
 Manifest = dict[str, Any]
 
@@ -29,6 +30,10 @@ ANSWER_SECONDS = 60.0
 """How long kubectl may be silent."""
 _START_SECONDS = 300.0
 """How long a pod may take to get a node, its image and the volume."""
+_PULL_SECONDS = 1800.0
+"""The same with the learner's image, which can have 20 GB."""
+LIFE_SECONDS = 6 * 3600
+"""After this time a pod that nobody has deleted ends by itself."""
 _QUIET_SECONDS = 10.0
 _POLL_SECONDS = 0.5
 _FATAL_REASONS = ("ImagePullBackOff", "ErrImageNeverPull", "InvalidImageName", "CreateContainerConfigError")
@@ -96,21 +101,48 @@ class Kubectl:
 
         With `has_fallback`, a pod that cannot be placed is given up after a few seconds, with a `PlacementError`.
         """
+        name = self._create_pod(manifest)
+        self._wait_for(name, f"the pod that {purpose}", is_running, _START_SECONDS, has_fallback=has_fallback)
+        return name
+
+    def run(self, manifest: Callable[[bool], Manifest], purpose: str) -> tuple[int, str]:
+        """Like `start`, for a pod whose container `learner` ends by itself. Returns its exit code and its output."""
+        name, description = self._create_pod(manifest), f"the pod that {purpose}"
+        self._wait_for(name, description, _has_begun, _PULL_SECONDS)
+        begun = time.monotonic()
+        while (pod := self.get("pod", name)) is not None and (waited := time.monotonic() - begun) < LIFE_SECONDS:
+            if (end := end_of(pod, names.LEARNER)) is not None:
+                if end.get("reason") == "OOMKilled":
+                    raise ClusterFilesError(f"{description} needs more than the learner's limit of memory")
+                return end["exitCode"], self.call("logs", name, "--container", names.LEARNER)
+            if not is_active(pod):
+                break
+            time.sleep(min(_POLL_SECONDS + waited / 30, 15))
+        why = ": ".join(filter(None, _obstacle(pod))) if pod else "it was deleted"
+        raise ClusterFilesError(f"{description} did not finish ({why})")
+
+    def _create_pod(self, manifest: Callable[[bool], Manifest]) -> str:
         try:
-            name = self._create_temporary("pod", manifest(True))
+            return self._create_temporary("pod", manifest(True))
         except ClusterFilesError as error:
             if re.search(r"serviceaccount \S+ not found|no PriorityClass", str(error)):
                 raise PlacementError(str(error)) from error
             if "security context constraint" not in str(error):
                 raise
-            name = self._create_temporary("pod", manifest(False))  # OpenShift assigns the user itself
-        self._wait_for(name, f"the pod that {purpose}", has_fallback=has_fallback)
-        return name
+            return self._create_temporary("pod", manifest(False))  # OpenShift assigns the user itself
 
-    def _wait_for(self, name: str, description: str, *, has_fallback: bool) -> None:
+    def _wait_for(
+        self,
+        name: str,
+        description: str,
+        is_up: Callable[[Manifest], bool],
+        seconds: float,
+        *,
+        has_fallback: bool = False,
+    ) -> None:
         """Return when the pod runs. If that takes long, say on standard error what it waits for."""
         begun, reported = time.monotonic(), ""
-        while not is_running(pod := json.loads(self.call("get", "pod", name, "-o", "json"))):
+        while not is_up(pod := json.loads(self.call("get", "pod", name, "-o", "json"))):
             (reason, message), waited = _obstacle(pod), time.monotonic() - begun
             is_slow = waited > _QUIET_SECONDS
             if is_slow:
@@ -122,11 +154,11 @@ class Kubectl:
             if has_fallback and is_misplaced and (is_slow or is_lasting) and not _lacks_run_claim(pod, message):
                 self._delete("pod", name)
                 raise PlacementError(f"{description} did not start ({why})")
-            if has_ended or is_lasting or reason in (*_FATAL_REASONS, claims.UNSUPPORTED) or waited > _START_SECONDS:
+            if has_ended or is_lasting or reason in (*_FATAL_REASONS, claims.UNSUPPORTED) or waited > seconds:
                 raise ClusterFilesError(f"{description} did not start ({why})")
             if is_slow and why != reported:
                 reported = why
-                sys.stderr.write(f"gvm: waiting up to {_START_SECONDS:g} s for {description} ({printable(why)})\n")
+                sys.stderr.write(f"gvm: waiting up to {seconds:g} s for {description} ({printable(why)})\n")
             time.sleep(4 * _POLL_SECONDS if is_slow else _POLL_SECONDS)
 
     def _claim_problem(self, pod: Manifest) -> tuple[str, str] | None:
@@ -181,6 +213,10 @@ def is_running(pod: Manifest) -> bool:
     containers = pod["status"].get("containerStatuses") or ()
     is_up = any(container["name"] == names.ALLOCATOR and "running" in container["state"] for container in containers)
     return is_up and "deletionTimestamp" not in pod["metadata"]
+
+
+def _has_begun(pod: Manifest) -> bool:
+    return runs(pod, names.LEARNER) or end_of(pod, names.LEARNER) is not None
 
 
 def _obstacle(pod: Manifest) -> tuple[str, str]:

@@ -13,7 +13,7 @@ from typing import Any
 from gvm_api import names
 from gvm_api.load import one_line
 from gvm_api.spec import API_VERSION, KIND, GVMTrainingJob
-from gvm_cli.records.kubectl import ClusterFilesError, Kubectl
+from gvm_cli.records.kubectl import LIFE_SECONDS, ClusterFilesError, Kubectl
 from gvm_operator.children import containers
 from gvm_operator.children.defaults import recorded_in
 from gvm_operator.children.labels import READER_ANNOTATION, ROLE_LABEL, labels
@@ -25,8 +25,6 @@ IMAGE = "GVM_READER_IMAGE"
 """The environment variable that chooses the image."""
 
 _PLACEMENT = ("nodeSelector", "affinity", "nodeName")
-_LIFE_SECONDS = 6 * 3600
-"""After this time a pod that nobody has deleted ends by itself."""
 
 
 def job_of(resource: Mapping[str, Any]) -> GVMTrainingJob:
@@ -148,7 +146,7 @@ def manifest(
     job: GVMTrainingJob, images: Images, *, owner: Manifest, sets_user_id: bool, role: str = "reader"
 ) -> Manifest:
     """A pod with a new name that mounts the job's volume and waits. It is deleted with `owner` at the latest."""
-    site, name = cluster_site(job, images, sets_user_id=sets_user_id), job.metadata.name
+    site = cluster_site(job, images, sets_user_id=sets_user_id)
     template = pod_template(job, names.ALLOCATOR, job.spec.allocator, containers.allocator(job, site), site)
     spec = template["spec"]
     container, *sidecars = spec["containers"]
@@ -159,30 +157,26 @@ def manifest(
     access = {"readOnly": role == "reader"}
     container |= {
         "image": images.allocator,
-        "command": ["python", "-c", f"import time; time.sleep({_LIFE_SECONDS})"],
+        "command": ["python", "-c", f"import time; time.sleep({LIFE_SECONDS})"],
         "volumeMounts": [m | access if m["mountPath"] == RUN_DIR else m for m in container["volumeMounts"]],
     }
-    # It does not wait for a learner. Without the job's labels the operator and the Services ignore it.
+    # It does not wait for a learner.
     affinity = {kind: rule for kind, rule in spec.get("affinity", {}).items() if kind == "nodeAffinity"}
-    of_job = labels(job, names.ALLOCATOR)
-    kept = {key: value for key, value in template["metadata"]["labels"].items() if key not in of_job}
+    spec = spec | {"containers": [container, *sidecars], "affinity": affinity}
+    return standalone(job, template | {"spec": spec}, role=role, owner=owner)
+
+
+def standalone(job: GVMTrainingJob, template: Manifest, *, role: str, owner: Manifest) -> Manifest:
+    """A temporary pod from one of the job's templates. Without the job's labels, operator and Services ignore it."""
+    kept = {key: value for key, value in template["metadata"]["labels"].items() if key not in labels(job, role)}
     reference = {key: owner[key] for key in ("apiVersion", "kind")}
     reference |= {key: owner["metadata"][key] for key in ("name", "uid")}
+    name = f"{job.metadata.name}-{role}-{secrets.token_hex(3)}"
+    metadata = {"name": name, "labels": kept | {ROLE_LABEL: role}, "ownerReferences": [reference]}
+    lifetime = {"restartPolicy": "Never", "activeDeadlineSeconds": LIFE_SECONDS, "terminationGracePeriodSeconds": 1}
     return {
         "apiVersion": "v1",
         "kind": "Pod",
-        "metadata": template["metadata"]
-        | {
-            "name": f"{name}-{role}-{secrets.token_hex(3)}",
-            "labels": kept | {ROLE_LABEL: role},
-            "ownerReferences": [reference],
-        },
-        "spec": spec
-        | {
-            "containers": [container, *sidecars],
-            "affinity": affinity,
-            "restartPolicy": "Never",
-            "activeDeadlineSeconds": _LIFE_SECONDS,
-            "terminationGracePeriodSeconds": 1,
-        },
+        "metadata": template["metadata"] | metadata,
+        "spec": template["spec"] | lifetime,
     }

@@ -25,6 +25,7 @@ from gvm_cli.status.view import read_status
 from gvm_cli.terminal import exit_on_problems, printable
 from gvm_operator.children.unknown_keys import refuse_unknown_keys, without_ignored_keys
 from gvm_operator.clients.cluster import Cluster, ClusterError, Manifest, connect_as_user
+from gvm_operator.decision import lost_fields
 
 _WAIT_SECONDS = 60.0
 _CLAIM = "PersistentVolumeClaim"
@@ -41,9 +42,10 @@ def resume(name: str, overrides: list[str] | None, namespace: str | None) -> Non
         with closing(api):
             cluster = Cluster(api)
             old = _read(cluster, name, namespace or default)
-            new, job = _successor(old, overrides or [])
+            has_volume = _has_volume(cluster, old)
+            new, job = _successor(old, overrides or [], has_volume=has_volume)
             _check_admission(cluster, new)
-            if _has_own_claim(job):
+            if has_volume and _has_own_claim(job):
                 _retain_claim(cluster, job)
             _replace(cluster, old, new)
     except (ClusterError, TimeoutError) as error:
@@ -53,6 +55,9 @@ def resume(name: str, overrides: list[str] | None, namespace: str | None) -> Non
     ended = read_status(old)
     is_known = ended.phase == "Succeeded" and not ended.progress.summary.startswith("?")
     start = f", after iteration {ended.progress.iteration}" if is_known else ", from its last checkpoint if it has one"
+    if not has_volume:
+        typer.echo(f"{name} had no claim, so it was created again; see gvm status {place}")
+        return
     typer.echo(f"{name} continues to iteration {most}{start}; see gvm status {place}")
     if _has_own_claim(job):
         typer.echo(f"its claim {names.run_claim(name)} now stays until you delete it")
@@ -67,6 +72,27 @@ def _read(cluster: Cluster, name: str, namespace: str) -> Manifest:
         raise ClusterError(error.code, error.reason, no_such_job(cluster, name, namespace)) from error
 
 
+def _has_volume(cluster: Cluster, job: Manifest) -> bool:
+    """False if the job's own claim does not exist, as when a quota has refused it.
+
+    Raises:
+        ValueError: the claim is gone, and with it the only copy of the run.
+    """
+    name, storage = job["metadata"]["name"], job["spec"].get("storage") or {}
+    if storage.get("existingClaim") or storage.get("volume"):
+        return True
+    try:
+        cluster.get(_CLAIM, job["metadata"]["namespace"], names.run_claim(name))
+    except ClusterError as error:
+        if error.code != 404:
+            raise
+        if read_status(job).progress.iteration and not storage.get("mirror"):
+            problem = f"{name}: its claim {names.run_claim(name)} was deleted, so the run cannot continue"
+            raise ValueError(f"{problem}; delete the job, and create it again to start anew") from error
+        return False
+    return True
+
+
 def _check_admission(cluster: Cluster, successor: Manifest) -> None:
     """The API server reports a name that is taken only after authorisation, validation and admission have passed."""
     try:
@@ -76,33 +102,37 @@ def _check_admission(cluster: Cluster, successor: Manifest) -> None:
             raise ClusterError(error.code, error.reason, f"the job was left as it is: {error}") from error
 
 
-def _successor(old: Manifest, overrides: list[str]) -> tuple[Manifest, GVMTrainingJob]:
+def _successor(old: Manifest, overrides: list[str], *, has_volume: bool = True) -> tuple[Manifest, GVMTrainingJob]:
     """The manifest to create, and the job in it.
 
     Raises:
         InvalidJobError: it would not continue the run.
     """
+    if lost := sorted(lost_fields.hidden_in(old)):  # the successor would have no record of them
+        raise InvalidJobError([SpecError(", ".join(lost), "lost in a rollback of the operator", "upgrade it again")])
     kept = ("name", "namespace", "labels", "annotations", "ownerReferences")
     metadata = {key: value for key, value in old["metadata"].items() if key in kept}
     same = {"apiVersion": old["apiVersion"], "kind": KIND, "metadata": metadata, "spec": old["spec"]}
     same, warnings = without_ignored_keys(same, validate_job(same, is_recorded=True))
     before = validate_job(same, is_recorded=True)
-    retained = ["storage.claimRetentionPolicy=Retain"] if _has_own_claim(before) else []
+    retained = ["storage.claimRetentionPolicy=Retain"] if has_volume and _has_own_claim(before) else []
     new = with_overrides(same, [*overrides, *retained])
     job, status = validate_job(new), read_status(old)
     refuse_unknown_keys(job)
-    _check(job, before, status)
+    _check(job, before, status, has_volume=has_volume)
     warn([*warnings, *schedule_warnings(job.spec, before.spec, iteration=status.progress.iteration)])
     return new, job
 
 
-def _check(job: GVMTrainingJob, before: GVMTrainingJob, status: JobStatus) -> None:
+def _check(job: GVMTrainingJob, before: GVMTrainingJob, status: JobStatus, *, has_volume: bool) -> None:
     name = before.metadata.name
     if status.phase not in TERMINAL:
         fix = "set spec.suspend: false" if status.phase == "Suspended" else "wait until it has ended"
         raise InvalidJobError([f"{name}: is {status.phase}; {fix}"])
     is_same_run = (job.metadata.name, job.metadata.namespace) == (name, before.metadata.namespace) and all(
-        getattr(job.spec.storage, field) == getattr(before.spec.storage, field) for field in _VOLUME_FIELDS
+        getattr(job.spec.storage, field) == getattr(before.spec.storage, field)
+        for field in _VOLUME_FIELDS
+        if has_volume
     )
     changed = [change.field for change in changes(job, before) if not is_path_of_input(change)]
     if status.phase == "Failed" and not status.progress.iteration:  # e.g. with a wrong path, which has to change

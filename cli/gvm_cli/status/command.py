@@ -39,6 +39,9 @@ def status(
     all_namespaces: Annotated[
         bool, typer.Option("--all-namespaces", "-A", help="Show the jobs of all namespaces.")
     ] = False,
+    selector: Annotated[
+        str | None, typer.Option("--selector", "-l", help="Only show jobs with these labels, e.g. sweep=lr.")
+    ] = None,
     watch: Annotated[bool, typer.Option("--watch", "-w", help="Keep updating every 2 s until Ctrl-C.")] = False,
     as_json: Annotated[bool, typer.Option("--json", help="Print JSON; with --watch, one line per update.")] = False,
 ) -> None:
@@ -52,6 +55,8 @@ def status(
     if there is no such job or no kubeconfig.
 
     Example: gvm status arithmetic --watch
+
+    Example: gvm status -l sweep=lr
     """
     # Imported here, because the client is slow to load and other commands do not need it.
     from gvm_operator.clients.cluster import Cluster, ClusterError, connect_as_user
@@ -60,11 +65,13 @@ def status(
     logging.getLogger("urllib3").setLevel(logging.ERROR)
     try:
         _check(name, namespace, all_namespaces)
+        if name and selector is not None:
+            raise ValueError("--selector cannot be combined with NAME; remove one of them")
         api, default = connect_as_user()
         with closing(api):
             place = "" if all_namespaces else namespace or default
             source = Cluster(api, namespaces=[place] if place else [])
-            look = _view_reader(source, place, name)
+            look = _view_reader(source, place, name, selector)
             if watch:
                 _watch(look, as_json=as_json)
             else:
@@ -87,9 +94,11 @@ def _check(name: str | None, namespace: str | None, all_namespaces: bool) -> Non
             raise ValueError(f"{argument}: {text!r} is not a valid name; use lower-case letters, digits and '-'")
 
 
-def _view_reader(source: "Cluster", place: str, name: str | None) -> Callable[[], View]:
+def _view_reader(source: "Cluster", place: str, name: str | None, selector: str | None) -> Callable[[], View]:
+    from gvm_cli.cluster_job import jobs_with_labels
+
     def all_jobs() -> View:
-        return table(source.list(KIND).items, place, datetime.now(UTC))
+        return table(jobs_with_labels(source, selector), place, datetime.now(UTC), selector=selector)
 
     def one_job() -> View:
         assert name is not None

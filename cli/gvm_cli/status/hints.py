@@ -36,6 +36,9 @@ _HINTS = {
     "OperatorNamespace": "kubectl delete gvmjob -n {namespace} {name}, then apply it without the field that the "
     "message names, or in another namespace that the operator serves",
     "InvalidJobDefaults": "ask the operator's administrator to correct jobDefaults; the job then starts by itself",
+    "LostFields": "the operator's administrator has to upgrade it again; see docs/install.md",
+    "SourceFailed": "see gvm status of that job, and continue it with gvm resume; or name another model",
+    "ModelNotCopied": "remove the cause; {how}",
     "InvalidQueue": "correct the label: kubectl label gvmjob -n {namespace} {name} --overwrite …",
     "FailedCreate": "scale back, or change spec.{role} as the message says ({how}), or ask for more quota: "
     "kubectl describe quota -n {namespace}",
@@ -80,6 +83,10 @@ _HINTS = {
 _OWNER = (
     "the pods' user may not write to the volume, as is usual on NFS, which ignores fsGroup: make the volume writable "
     "for that user, or set securityContext.runAsUser of learner and allocator to its owner; {how}"
+)
+_ONE_NODE = (
+    "pods that share a claim without ReadWriteMany must fit on one node: request less, or create the job again on a "
+    "claim with accessModes: [ReadWriteMany]. Otherwise check spec.{role}.affinity: " + _DESCRIBE
 )
 _WHILE_SUSPENDED = "suspend the job for such a change, and resume it"
 _AFTER_THE_END = "to continue from the last checkpoint, use gvm resume JOB, with --set FIELD=VALUE for such a change"
@@ -127,6 +134,8 @@ def _hint(condition: Condition, status: JobStatus, now: datetime) -> str:
             return "do as the message says; kubectl describe pvc -n {namespace} shows all Events of the claim"
         if re.search("persistent ?volume", condition.message, re.IGNORECASE) and condition.type != conditions.CREATED:
             return _CLAIM
+        if condition.reason == "Unschedulable" and "pod affinity rules" in condition.message:
+            return _ONE_NODE
         if "OOMKilled" in condition.message:  # as the cause of a CrashLoopBackOff, or of a waiting gang
             return _OUT_OF_MEMORY
         if condition.reason == "StorageUnusable" and re.search("Permission denied|not permitted", condition.message):

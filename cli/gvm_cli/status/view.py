@@ -49,13 +49,16 @@ class View:
         return json.dumps(self.data | remark)
 
 
-def table(jobs: Sequence[Manifest], place: str, now: datetime) -> View:
+def table(jobs: Sequence[Manifest], place: str, now: datetime, *, selector: str | None = None) -> View:
     """Jobs of a namespace, or of all if `place` is empty, one per line."""
     ordered = sorted(jobs, key=lambda job: (job["metadata"]["namespace"], job["metadata"]["name"]))
     data = {"jobs": [_as_dict(job, read_status(job)) for job in ordered]}
     if not ordered:
         where = f"namespace {place}; gvm status -A lists all jobs" if place else "the cluster"
-        return View(shown=Text(f"no jobs in {where}"), data=data)
+        return View(
+            shown=Text(f"no jobs with the labels {selector} in {where}" if selector else f"no jobs in {where}"),
+            data=data,
+        )
     return View(shown=_Jobs(jobs=ordered, shows_namespace=not place, now=now), data=data)
 
 

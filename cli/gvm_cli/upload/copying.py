@@ -21,7 +21,7 @@ from gvm_cli.upload import receiver
 from gvm_cli.upload.folder import files_in, stream
 from gvm_cli.upload.waiting_job import suspended_during_upload
 from gvm_host.model_folder import ambiguous_model
-from gvm_operator.children.labels import common
+from gvm_operator.children.manifests import unowned_claim
 from gvm_operator.children.site import RUN_DIR
 
 _SILENCE_SECONDS = 10 * ANSWER_SECONDS
@@ -76,7 +76,7 @@ def upload_code(
         stack.enter_context(suspended_during_upload(kubectl, job.metadata.name, claim=name, is_new=claim is None))
         if claim is None:
             gibibytes = max(1, math.ceil(2 * sum(file.size for file in files) / 2**30))
-            kubectl.create(_claim(job, name, size or f"{gibibytes}Gi"))
+            kubectl.create(unowned_claim(job, name, size or f"{gibibytes}Gi"))
             claim = json.loads(kubectl.call("get", "persistentvolumeclaims", "-o", "json", "--", name))
         pod = kubectl.start(
             lambda sets_user_id: reader_pod.uploader(job, images, claim=claim, sets_user_id=sets_user_id),
@@ -130,16 +130,6 @@ def _folder_and_claim(job: GVMTrainingJob) -> tuple[Path, str]:
             "spec.code.path", f"{code.path!r} is not a folder in {Path.cwd()}", "give the one with your files"
         )
     return folder, name
-
-
-def _claim(job: GVMTrainingJob, name: str, size: str) -> dict[str, Any]:
-    """A claim of the same kind as the job's own, but without an owner, because other jobs may use it too."""
-    storage = job.spec.storage
-    spec: dict[str, Any] = {"accessModes": list(storage.access_modes), "resources": {"requests": {"storage": size}}}
-    if storage.storage_class_name is not None:
-        spec["storageClassName"] = storage.storage_class_name
-    metadata = {"name": name, **common(job, {})}
-    return {"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": metadata, "spec": spec}
 
 
 def _run(kubectl: Kubectl, pod: str, action: str, blocks: Iterable[bytes]) -> dict[str, Any]:

@@ -91,6 +91,8 @@ def _with_value(part: Any, keys: Sequence[str], text: str, types: Sequence[Any],
     if not keys:
         return _value(text, types)
     key, *rest = keys
+    if path in ("metadata.labels", "metadata.annotations"):  # the models do not describe them
+        types = [dict[str, str]]
     inner, below = [option for kind in types for option in _inner(kind, key)], f"{path}.{key}".lstrip(".")
     if part is None:
         if text == "null":  # a section that is only created for this would switch its feature on

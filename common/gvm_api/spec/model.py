@@ -6,7 +6,7 @@ from pydantic import Field
 
 from gvm_api.base import UNSET, SpecPart
 from gvm_api.spec.affects import Inputs, Learning
-from gvm_api.spec.rules.hardware import LORA
+from gvm_api.spec.rules.hardware import JOB_MODEL, LORA
 from gvm_api.spec.values import SERVED_RANKS as SERVED_RANKS
 from gvm_api.spec.values import Location, Name, Positive, Template
 
@@ -44,9 +44,12 @@ class ModelSpec(SpecPart):
     Of a model that also reads images, such as Qwen-VL or Gemma 3, the language part is trained.
     """
 
+    rules = (JOB_MODEL,)
+
     path: Inputs[Location]
     """Hugging Face hub ID, or a directory that both the servers and the learner can read. If it contains a PEFT
-    adapter, training starts from that adapter and the model that it names."""
+    adapter, training starts from that adapter and the model that it names. In a cluster, job://NAME is the model of
+    another job of the namespace: its best if it has one, unless you add /best, /final or /ITERATION."""
 
     revision: Learning[Name | None] = None
     """Branch, tag or commit of a hub model. Pin a commit to make runs repeatable. Unset: the default branch."""

@@ -10,6 +10,7 @@ from gvm_api.base import SpecPart
 from gvm_api.errors import SpecError
 from gvm_api.spec.affects import Inputs, Learning, Limits, Pods
 from gvm_api.spec.model import ModelSpec
+from gvm_api.spec.rules.hardware import JOB_MODEL
 from gvm_api.spec.rules.objective import TEACHER_SOURCE
 from gvm_api.spec.values import Location, Name
 
@@ -21,10 +22,10 @@ TEACHER_API_KEY: Final = "TEACHER_API_KEY"
 class TeacherSpec(SpecPart):
     """A frozen model with the policy's vocabulary and end token, which scores every token of the policy's responses."""
 
-    rules = TEACHER_SOURCE
+    rules = (*TEACHER_SOURCE, JOB_MODEL)
 
     path: Inputs[Location | None] = None
-    """Hub ID or directory. The learner loads it, with model.dtype and model.trustRemoteCode."""
+    """Hub ID, directory or job://NAME. The learner loads it, with model.dtype and model.trustRemoteCode."""
 
     revision: Learning[Name | None] = None
     """Branch, tag or commit of a hub model."""

@@ -11,6 +11,7 @@ from gvm_api import env, names, resolved
 from gvm_api.spec import GVMTrainingJob, JobSpec, LoraSpec, PodSpec
 from gvm_api.spec.model import SERVED_RANKS
 from gvm_host import gpus
+from gvm_operator.children import image_check
 from gvm_operator.children.site import PORT, Site
 
 TOKEN_KEY = "token"
@@ -94,22 +95,17 @@ def learner(job: GVMTrainingJob, site: Site) -> dict[str, Any]:
         env.TERMINATION_LOG: site.termination_log,
         **_LISTEN,  # for /metrics
     }
-    is_new = job.spec.sft is not None or job.spec.reward.compares_groups
-    command = ["python", "-c", _LAUNCH_UNLESS_EARLIER] if is_new else ["python", "-m", "gvm_trainer.launch"]
+    command = image_check.learner_command(job.spec) if site.has_pods else ["python", "-m", "gvm_trainer.launch"]
     operator_env = [*_values(variables), _token(job), _LEARNER_ID]
     return _container("learner", site.images.learner, site, job.spec.learner, command, operator_env)
 
 
-_EARLIER_LEARNER = (
-    f"{env.INVALID_INPUT}spec.learner.image: is of a release before 0.8.0, which would ignore sft and scope: group; "
-    "build it again on the current image"
-)
-_LAUNCH_UNLESS_EARLIER = f"""import importlib.util, os, pathlib, runpy, sys
-if not importlib.util.find_spec('gvm_trainer.sft'):
-    pathlib.Path(os.environ[{env.TERMINATION_LOG!r}]).write_text(message := {_EARLIER_LEARNER!r})
-    sys.exit(message)
-runpy.run_module('gvm_trainer.launch', run_name='__main__', alter_sys=True)
-"""
+def like_learner(job: GVMTrainingJob, site: Site, command: list[str]) -> dict[str, Any]:
+    """Copies or exports a model. It has the learner's name and image, which may contain an adapter's model."""
+    variables = {env.RUN_DIR: site.run_dir, env.TERMINATION_LOG: site.termination_log}
+    return _container("learner", site.images.learner, site, job.spec.learner, command, _values(variables))
+
+
 # A job may name a rollout image of an earlier release, which only has vLLM's own entry point.
 _SERVE = (
     "import importlib.util as u, runpy; runpy.run_module('gvm_vllm.serve' if u.find_spec('gvm_vllm.serve') else "

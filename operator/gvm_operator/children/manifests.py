@@ -8,9 +8,17 @@ from typing import Any
 
 from gvm_api import names, yaml_format
 from gvm_api.spec import API_VERSION, KIND, GVMTrainingJob, PodSpec
-from gvm_operator.children import colocation, containers, network
+from gvm_operator.children import colocation, containers, model_copy, network
 from gvm_operator.children.defaults import JobDefaults, with_default_access_modes
-from gvm_operator.children.labels import ATTEMPT_LABEL, INSTANCE_LABEL, READER_ANNOTATION, ROLE_LABEL, labels, metadata
+from gvm_operator.children.labels import (
+    ATTEMPT_LABEL,
+    INSTANCE_LABEL,
+    READER_ANNOTATION,
+    ROLE_LABEL,
+    common,
+    labels,
+    metadata,
+)
 from gvm_operator.children.pods import pod_template
 from gvm_operator.children.site import JOB_FILE_NAME, PORT, RENDEZVOUS_PORT, WEIGHTS_PORT, Site
 
@@ -42,13 +50,14 @@ def children(
         neighbours: who may connect to the pods. If None, no NetworkPolicies are created.
         defaults: the administrator's settings. The job file, which is compared with the job, only gets access modes.
     """
+    job = model_copy.with_copies(job)
     config = _config(with_default_access_modes(job, defaults.access_modes if defaults else ()))
     job = defaults.applied_to(job) if defaults else job
     policies = network.policies(job, neighbours) if neighbours is not None else []
     objects = [
         config,
         _secret(job, token),
-        *_claims(job, site),
+        *claims(job, site),
         *policies,
         _service(job, names.ALLOCATOR, {"http": PORT}, headless=False),
         # Headless, because the learner needs the address of every server to send it weights.
@@ -121,23 +130,27 @@ def reader_annotation(job: GVMTrainingJob, site: Site) -> dict[str, str]:
     }
 
 
-def _claims(job: GVMTrainingJob, site: Site) -> list[Manifest]:
+def claims(job: GVMTrainingJob, site: Site) -> list[Manifest]:
     """The claim for the run directory, unless the job brings its own volume."""
     storage = job.spec.storage
     if storage.existing_claim or storage.volume:
         return []
-    spec: Manifest = {
-        "accessModes": list(storage.access_modes),
-        "resources": {"requests": {"storage": storage.size}},
-    }
-    if storage.storage_class_name is not None:
-        spec["storageClassName"] = storage.storage_class_name
     claim_metadata = metadata(job, names.run_claim(job.metadata.name), "storage")
     if storage.claim_retention_policy == "Retain":
         # Argo CD deletes objects without an owner that carry an application's name here and are not in its sources.
         del claim_metadata["labels"][INSTANCE_LABEL]
         claim_metadata["annotations"] = {**claim_metadata.get("annotations", {}), **reader_annotation(job, site)}
-    return [{"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": claim_metadata, "spec": spec}]
+    return [unowned_claim(job, claim_metadata["name"], storage.size) | {"metadata": claim_metadata}]
+
+
+def unowned_claim(job: GVMTrainingJob, name: str, size: str) -> Manifest:
+    """A claim of the same kind as the job's own, but without its labels, because other jobs may use it too."""
+    storage = job.spec.storage
+    spec: Manifest = {"accessModes": list(storage.access_modes), "resources": {"requests": {"storage": size}}}
+    if storage.storage_class_name is not None:
+        spec["storageClassName"] = storage.storage_class_name
+    claim_metadata = {"name": name, **common(job, {})}
+    return {"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": claim_metadata, "spec": spec}
 
 
 def _disruption_budgets(job: GVMTrainingJob) -> list[Manifest]:

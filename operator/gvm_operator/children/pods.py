@@ -8,7 +8,8 @@ from gvm_api.grace_period import DEFAULT_GRACE_SECONDS, GRACE_KEY
 from gvm_api.run_directory import RunDirectory
 from gvm_api.spec import GVMTrainingJob, PodSpec
 from gvm_host.model_folder import has_model_in_code
-from gvm_operator.children.labels import JOB_LABEL, ROLE_LABEL, common, labels
+from gvm_operator.children import placement
+from gvm_operator.children.labels import common, labels
 from gvm_operator.children.merge import merge
 from gvm_operator.children.site import CODE_DIR, JOB_DIR, RUN_DIR, Site
 
@@ -25,7 +26,7 @@ _POD_SECURITY = {
 _KEEP_NODE = {"karpenter.sh/do-not-disrupt": "true", "cluster-autoscaler.kubernetes.io/safe-to-evict": "false"}
 """Autoscalers must not move a learner to save a node, because it would lose what it trained since its checkpoint."""
 _WEIGHTS_DIR = "/gvm/weights"
-_REQUIRED = "requiredDuringSchedulingIgnoredDuringExecution"
+_ONLY_FOR_LEARNERS = ("affinity", "resourceClaims", "schedulerName", "schedulingGates", "topologySpreadConstraints")
 _CONTAINER_SECURITY = {
     "allowPrivilegeEscalation": False,
     "capabilities": {"drop": ["ALL"]},
@@ -58,7 +59,7 @@ def pod_template(
         "enableServiceLinks": False,
         "securityContext": {**_POD_SECURITY, **(_USER if site.sets_user_id else {}), **pods.security_context},
         "volumes": [*volumes, *(dict(v) for v in pods.volumes)],
-        **_placement(pods, site),
+        **_scheduling(pods, site),
         **(_gang(job, gang) if gang else {}),
     }
     # Without the annotation, kubectl logs and kubectl cp would go to a sidecar that was injected in front.
@@ -67,8 +68,37 @@ def pod_template(
     template: Manifest = merge({"metadata": pod_metadata, "spec": spec}, pods.pod_template)
     # Last, because Services and NetworkPolicies find the pods by them.
     template["metadata"]["labels"] = {**template["metadata"]["labels"], **labels(job, role)}
-    _add_run_volume(job, role, template["spec"])
+    spec = template["spec"]
+    if any(mount["name"] == "run" for member in spec["containers"] for mount in member.get("volumeMounts") or ()):
+        spec["volumes"] = [{"name": "run", **placement.run_volume(job)}, *spec["volumes"]]
+    if role in names.ROLES:
+        placement.constrain(job, role, spec, site.access_modes)
     return template
+
+
+def helper_template(
+    job: GVMTrainingJob, role: str, container: Manifest, site: Site, *, resources: Manifest
+) -> Manifest:
+    """A pod with the learner's settings that runs one command on the learner's nodes.
+
+    No queue admits it, so it gets no devices. It belongs to no gang, so it needs no place beside other pods.
+    """
+    template = pod_template(job, role, job.spec.learner, container, site)
+    spec = {key: value for key, value in template["spec"].items() if key not in _ONLY_FOR_LEARNERS}
+    main = {key: value for key, value in spec["containers"][0].items() if key != "args" and "Probe" not in key}
+    spec |= {"containers": [_without_devices(main | {"resources": resources})], "restartPolicy": "Never"}
+    if init_containers := spec.get("initContainers"):
+        spec["initContainers"] = [_without_devices(init_container) for init_container in init_containers]
+    if node_affinity := (template["spec"].get("affinity") or {}).get("nodeAffinity"):
+        spec["affinity"] = {"nodeAffinity": node_affinity}
+    placement.tolerate_learner_nodes(job, spec)
+    return {**template, "spec": spec}
+
+
+def _without_devices(container: Manifest) -> Manifest:
+    amounts = {kind: (container.get("resources") or {}).get(kind) or {} for kind in ("requests", "limits")}
+    kept = {kind: {name: amount for name, amount in amounts[kind].items() if "/" not in name} for kind in amounts}
+    return {**container, "resources": {kind: values for kind, values in kept.items() if values}}
 
 
 def _folders(job: GVMTrainingJob, role: str, site: Site) -> list[Manifest]:
@@ -86,84 +116,16 @@ def _code_volume(job: GVMTrainingJob, role: str) -> Manifest:
 
     Code in the image needs no volume, and servers only need the code if it contains the model.
     """
-    if (code := job.spec.code) is None or role == names.ALLOCATOR:
+    if (code := job.spec.code) is None or role in (names.ALLOCATOR, names.MODEL_COPY):
         return {}
     if role == names.ROLLOUT:
         return dict(code.volume) if has_model_in_code(job.spec) else {}
     return {"configMap": {"name": code.config_map}} if code.config_map else dict(code.volume)
 
 
-def _add_run_volume(job: GVMTrainingJob, role: str, spec: Manifest) -> None:
-    """Add the run directory's volume to pods that mount it, and keep them on one node if the claim requires it."""
-    mounted = {mount["name"] for container in spec["containers"] for mount in container.get("volumeMounts") or ()}
-    if "run" in mounted:
-        spec["volumes"] = [{"name": "run", **_run_volume(job)}, *spec["volumes"]]
-    if ("run" in mounted and is_for_one_node(job)) or (role == names.ROLLOUT and servers_follow_learner(job)):
-        _put_beside_learner(job, role, spec)
-
-
-def is_for_one_node(job: GVMTrainingJob) -> bool:
-    """Whether the job's claim can only be mounted on one node at a time."""
-    storage = job.spec.storage
-    return not storage.volume and "ReadWriteMany" not in storage.access_modes
-
-
-def servers_follow_learner(job: GVMTrainingJob) -> bool:
-    """Whether the servers mount a single-node claim too. `gvm upload` gives the code's claim the same access modes."""
-    reads_claim = "persistentVolumeClaim" in _code_volume(job, names.ROLLOUT)
-    mounts_run = any(mount.get("name") == "run" for mount in job.spec.rollout.volume_mounts)
-    reads_weights = mounts_run or job.spec.weight_sync.backend == "filesystem"
-    return is_for_one_node(job) and not job.spec.rollout.colocate and (reads_claim or reads_weights)
-
-
-def followers(job: GVMTrainingJob) -> tuple[str, ...]:
-    """The roles that a single-node claim ties to the learner's node. They can only move to another node together."""
-    if servers_follow_learner(job):
-        return names.ALLOCATOR, names.ROLLOUT
-    return (names.ALLOCATOR,) if is_for_one_node(job) else ()
-
-
-def _put_beside_learner(job: GVMTrainingJob, role: str, spec: Manifest) -> None:
-    """Keep the pods on one node, which is chosen for the learner, and may only be open to pods with GPUs.
-
-    Others wait until the learner has a node. The learner joins pods that are left from before, and can start without
-    any, because Kubernetes ignores an affinity that nothing but the pod itself would satisfy.
-    """
-    roles = [names.LEARNER] if role != names.LEARNER else [names.LEARNER, names.ALLOCATOR]
-    expressions = [{"key": ROLE_LABEL, "operator": "In", "values": roles}]
-    selector = {"matchLabels": {JOB_LABEL: job.metadata.name}, "matchExpressions": expressions}
-    term = {"topologyKey": "kubernetes.io/hostname", "labelSelector": selector}
-    affinity = spec.get("affinity") or {}
-    pod_affinity = affinity.get("podAffinity") or {}
-    terms = [*(pod_affinity.get(_REQUIRED) or ()), term]
-    spec["affinity"] = {**affinity, "podAffinity": {**pod_affinity, _REQUIRED: terms}}
-    if role != names.LEARNER:
-        learner = job.spec.learner
-        tolerations = [*(dict(t) for t in learner.tolerations), *(_toleration(k) for k in learner.resources.gpu_names)]
-        existing = spec.get("tolerations") or []
-        if added := [toleration for toleration in tolerations if toleration not in existing]:
-            spec["tolerations"] = [*existing, *added]
-
-
-def is_beside_learner(spec: Manifest) -> bool:
-    """Whether these pods have to run on the learner's node."""
-    terms = ((spec.get("affinity") or {}).get("podAffinity") or {}).get(_REQUIRED) or ()
-    selectors = [term.get("labelSelector") or {} for term in terms]
-    return any(
-        expression.get("key") == ROLE_LABEL
-        for selector in selectors
-        for expression in selector.get("matchExpressions") or ()
-    )
-
-
-def _toleration(resource: str) -> Manifest:
-    """The toleration that clusters add to pods which request a GPU, as its nodes usually have that taint."""
-    return {"key": resource, "operator": "Exists", "effect": "NoSchedule"}
-
-
-def _placement(pods: PodSpec, site: Site) -> Manifest:
+def _scheduling(pods: PodSpec, site: Site) -> Manifest:
     secrets = [*site.images.pull_secrets, *(secret.get("name") for secret in pods.image_pull_secrets)]
-    placement: Manifest = {
+    fields: Manifest = {
         "nodeSelector": pods.node_selector,
         "tolerations": [dict(t) for t in pods.tolerations],
         "affinity": pods.affinity,
@@ -171,7 +133,7 @@ def _placement(pods: PodSpec, site: Site) -> Manifest:
         "schedulerName": pods.scheduler_name,
         "imagePullSecrets": [{"name": name} for name in dict.fromkeys(secrets)],  # each one once, as Kueue requires
     }
-    return {key: value for key, value in placement.items() if value}
+    return {key: value for key, value in fields.items() if value}
 
 
 def _gang(job: GVMTrainingJob, gang: str) -> Manifest:
@@ -186,8 +148,7 @@ def _volumes(job: GVMTrainingJob, role: str) -> tuple[list[Manifest], list[Manif
     # The root file system is read-only, so caches, temporary files and HOME are here.
     volumes: list[Manifest] = [{"name": "tmp", "emptyDir": {}}]
     mounts: list[Manifest] = [{"name": "tmp", "mountPath": "/tmp"}]
-    # Servers get their weights over the network, unless they read them from the run directory.
-    reads_weights = role == names.ROLLOUT and job.spec.weight_sync.backend == "filesystem"
+    reads_weights = role == names.ROLLOUT and placement.servers_read_run(job)
     if role != names.ROLLOUT or reads_weights:
         mounts.append({"name": "run", "mountPath": RUN_DIR, **({"readOnly": True} if reads_weights else {})})
     if role == names.LEARNER:
@@ -207,18 +168,10 @@ def _volumes(job: GVMTrainingJob, role: str) -> tuple[list[Manifest], list[Manif
 
 def _keeps_weights_in_memory(job: GVMTrainingJob, role: str) -> bool:
     sync = job.spec.weight_sync
-    return role != names.ALLOCATOR and sync.backend == "http" and sync.medium == "Memory"
+    return role in (names.LEARNER, names.ROLLOUT) and sync.backend == "http" and sync.medium == "Memory"
 
 
 def _shared_memory(job: GVMTrainingJob, role: str) -> str | None:
     """Size of /dev/shm, which vLLM's processes and NCCL use. The default of 64 MiB is too small."""
     sizes = {names.LEARNER: job.spec.learner.shared_memory, names.ROLLOUT: job.spec.rollout.shared_memory}
     return sizes.get(role)
-
-
-def _run_volume(job: GVMTrainingJob) -> Manifest:
-    storage = job.spec.storage
-    if storage.volume:
-        return dict(storage.volume)
-    claim = storage.existing_claim or names.run_claim(job.metadata.name)
-    return {"persistentVolumeClaim": {"claimName": claim}}

@@ -3,14 +3,15 @@
 from dataclasses import dataclass, field, replace
 
 from gvm_api import names
+from gvm_api.job_models import RUN_DIR as RUN_DIR
 from gvm_api.spec import GVMTrainingJob
+from gvm_operator.children.placement import AccessModes
 
 PORT = 8000
 WEIGHTS_PORT = 8001
 RENDEZVOUS_PORT = 29500
 FIRST_SERVER_PORT = 8100
 """Servers in the learner's pod listen on this port and the following ones."""
-RUN_DIR = "/gvm/run"
 JOB_DIR = "/gvm/job"
 CODE_DIR = "/gvm/code"
 JOB_FILE_NAME = "job.yaml"
@@ -62,6 +63,8 @@ class Site:
     """False on a single machine, where the user's files and the logs need no mounts."""
     sets_user_id: bool = True
     """False if the cluster assigns user and group IDs, as OpenShift does."""
+    access_modes: AccessModes = field(default_factory=dict)
+    """Those of the job's claims that exist, by which its pods are placed."""
 
 
 def cluster_site(job: GVMTrainingJob, images: Images, *, attempt: int = 0, sets_user_id: bool = True) -> Site:

@@ -12,7 +12,7 @@ from gvm_api import names
 from gvm_api.spec import GVMTrainingJob
 from gvm_operator.children.labels import ROLE_LABEL, metadata
 from gvm_operator.children.manifests import WORKLOADS
-from gvm_operator.children.pods import is_beside_learner
+from gvm_operator.children.placement import is_beside_learner
 
 Manifest = dict[str, Any]
 

@@ -173,8 +173,8 @@ class Cluster:
         self._namespaces = tuple(namespaces)
         self._on_request = on_request
 
-    def list(self, kind: str) -> Listing:
-        """All objects of a kind that belong to jobs, or the jobs themselves.
+    def list(self, kind: str, selector: str = "") -> Listing:
+        """All objects of a kind that belong to jobs, or the jobs themselves, perhaps only those of a label selector.
 
         Raises:
             ClusterError: the API server rejects the request for all namespaces, or does not know the kind (404).
@@ -183,7 +183,7 @@ class Cluster:
         forbidden: dict[str, ClusterError] = {}
         for namespace in self._namespaces or [""]:
             try:
-                pages[namespace] = self._list(kind, namespace)
+                pages[namespace] = self._list(kind, namespace, selector)
             except ClusterError as error:
                 if error.code != 403:
                     raise
@@ -205,8 +205,9 @@ class Cluster:
             return self._namespaces
         return tuple(namespace for namespace in self._namespaces if namespace not in unread)
 
-    def _list(self, kind: str, namespace: str) -> Listing:
-        selector = {} if kind == KIND else {"labelSelector": JOB_LABEL}
+    def _list(self, kind: str, namespace: str, labels: str) -> Listing:
+        terms = ",".join(filter(None, ("" if kind == KIND else JOB_LABEL, labels)))
+        selector = {"labelSelector": terms} if terms else {}
         items: list[Manifest] = []
         token, version = "", 0
         while True:

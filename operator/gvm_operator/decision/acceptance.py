@@ -6,7 +6,7 @@ Pure. The CRD checks most of this on admission, but the cluster may be too old f
 than the rules.
 """
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import lru_cache
 
 from gvm_api import limits, names
@@ -14,7 +14,8 @@ from gvm_api.job_file import changes, recorded
 from gvm_api.load import InvalidJobError, job_warnings, one_line, parse_job, validate_job
 from gvm_api.spec import OPERATOR, GVMTrainingJob
 from gvm_api.spec.affects import Affects
-from gvm_operator.children.defaults import with_access_modes, with_default_access_modes
+from gvm_operator.children import model_copy, placement
+from gvm_operator.children.defaults import JobDefaults, with_access_modes, with_default_access_modes
 from gvm_operator.children.site import JOB_FILE_NAME
 from gvm_operator.children.unknown_keys import UnknownKey, unknown_keys
 from gvm_operator.decision import kept_claim
@@ -25,6 +26,7 @@ VALID = "the spec is valid"
 INVALID_SPEC = "InvalidSpec"
 IMMUTABLE_FIELD = "ImmutableField"
 INVALID_JOB_DEFAULTS = "InvalidJobDefaults"
+LOST_FIELDS = "LostFields"
 OPERATOR_NAMESPACE = "OperatorNamespace"
 
 _LAST_APPLIED = "kubectl.kubernetes.io/last-applied-configuration"
@@ -52,11 +54,13 @@ def accept(observed: Observed, default_access_modes: tuple[str, ...] = ()) -> Ac
     manifest = {key: value for key, value in observed.job.items() if key != "status"} | {"metadata": metadata}
     try:
         wanted = validate_job(manifest)
+        model_copy.refuse_own_model(wanted)
     except InvalidJobError as error:
         if started is not None:  # the user must still be able to stop it
             spec = started.spec.model_copy(update={"suspend": _is_suspended(manifest["spec"])})
             started = started.model_copy(update={"spec": spec})
         return Acceptance(job=started, reason=INVALID_SPEC, message=one_line("; ".join(error.problems), 1000))
+    wanted = model_copy.with_copies(wanted)
     if refused := _refused_keys(observed, wanted, started):
         if started is not None:
             started = started.model_copy(update={"spec": changes.with_live_changes(started.spec, wanted.spec)})
@@ -77,6 +81,18 @@ def accept(observed: Observed, default_access_modes: tuple[str, ...] = ()) -> Ac
     return Acceptance(job=effective, reason=IMMUTABLE_FIELD, message=one_line(f"{worst.field}: {refusal}", 1000))
 
 
+def with_placement_warnings(observed: Observed, acceptance: Acceptance, defaults: JobDefaults) -> Acceptance:
+    """Say if claims tie several pods with GPUs to one node. Those of the operator's defaults count too."""
+    if acceptance.job is None or acceptance.reason != "Accepted":
+        return acceptance
+    job, stored = defaults.applied_to(acceptance.job), observed.job["spec"].get("storage") or {}
+    is_default = "accessModes" not in stored and job.spec.storage.access_modes == defaults.access_modes
+    if not (warnings := list(placement.one_node_warnings(job, observed.access_modes, is_default=is_default))):
+        return acceptance
+    others = acceptance.message.removeprefix(VALID).removeprefix(", but ")
+    return replace(acceptance, message=_with_warnings([*warnings, others] if others else warnings))
+
+
 def _refused_keys(observed: Observed, wanted: GVMTrainingJob, started: GVMTrainingJob | None) -> list[UnknownKey]:
     """The job's unknown keys, except those with which it may already have run under an earlier release."""
     keys = unknown_keys(wanted)
@@ -94,11 +110,15 @@ def _is_suspended(spec: Manifest) -> bool:
 
 def _accept_with_warnings(observed: Observed, job: GVMTrainingJob, manifest: Manifest) -> Acceptance:
     warnings = [*kept_claim.unapplied_settings(observed, job), *(key.warning for key in unknown_keys(job))]
-    warnings += job_warnings(job, manifest, written=_last_applied(manifest))
-    return Acceptance(job=job, message=one_line(f"{VALID}, but {'. '.join(warnings)}", 1000) if warnings else VALID)
+    warnings += job_warnings(job, manifest, written=last_applied(manifest))
+    return Acceptance(job=job, message=_with_warnings(warnings))
 
 
-def _last_applied(manifest: Manifest) -> Manifest | None:
+def _with_warnings(warnings: list[str]) -> str:
+    return one_line(f"{VALID}, but {'. '.join(warnings)}", 1000) if warnings else VALID
+
+
+def last_applied(manifest: Manifest) -> Manifest | None:
     """The spec as `kubectl apply` sent it, the only record of which fields were explicitly set to their defaults."""
     try:
         spec = limits.parse_json(manifest["metadata"]["annotations"][_LAST_APPLIED])["spec"]

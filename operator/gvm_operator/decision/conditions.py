@@ -9,6 +9,7 @@ from gvm_api.status import Condition
 from gvm_operator.decision.observed import stamp, time_of
 
 ACCEPTED = "Accepted"
+MODELS_COPIED = "ModelsCopied"
 CREATED = "Created"
 ROLLOUT_READY = "RolloutReady"
 ALLOCATOR_READY = "AllocatorReady"

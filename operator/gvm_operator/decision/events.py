@@ -7,12 +7,15 @@ from datetime import datetime
 from typing import Any, Literal
 
 from gvm_api.status import Condition, JobStatus
-from gvm_operator.decision import conditions
+from gvm_operator.decision import conditions, source_models
 from gvm_operator.decision.acceptance import VALID
 from gvm_operator.decision.observed import Manifest, stamp
 
 COMPONENT = "gvm-operator"
-_NORMAL_REASONS = ("Starting", "Stopping", "Suspending", "Suspended", "Finished", "Resumed")
+_NORMAL_REASONS = (
+    *("Starting", "Stopping", "Suspending", "Suspended", "Finished", "Resumed"),
+    *(source_models.WAITING, source_models.COPYING),
+)
 """Reasons for a False condition that are normal stages."""
 _WARNING_REASONS = ("Silent", "ProgressUnknown", conditions.LEARNER_WARNING)
 """Reasons for a True condition that need attention."""

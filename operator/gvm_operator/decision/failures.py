@@ -11,7 +11,7 @@ from typing import Any
 from gvm_api import env, names
 from gvm_api.spec import GVMTrainingJob
 from gvm_api.status import LearnerFailure
-from gvm_operator.children.pods import servers_follow_learner
+from gvm_operator.children.placement import followers
 from gvm_operator.decision import conditions, nodes
 from gvm_operator.decision.observed import (
     Manifest,
@@ -180,7 +180,8 @@ def with_crashing_servers(observed: Observed, job: GVMTrainingJob) -> Observed:
     """
     attempt, status = observed.attempt, observed.status
     is_training = conditions.is_true(status.conditions, conditions.LEARNER_RUNNING)
-    if is_training or not servers_follow_learner(job) or len(status.failed_nodes) >= _MAX_FAILED_NODES:
+    can_move_alone = names.ROLLOUT not in followers(job, observed.access_modes)
+    if is_training or can_move_alone or len(status.failed_nodes) >= _MAX_FAILED_NODES:
         return observed
     learners = filter(is_active, observed.pods_of(names.LEARNER, attempt=attempt))
     faulty = {*map(node_of, learners)}.intersection(nodes.nodes_of_crashing_servers(observed)).difference(

@@ -11,7 +11,7 @@ from typing import Literal
 from gvm_api import names
 from gvm_api.spec import GVMTrainingJob
 from gvm_api.status import LearnerFailure
-from gvm_operator.children.pods import followers
+from gvm_operator.children.placement import followers
 from gvm_operator.decision import nodes
 from gvm_operator.decision.failures import DISRUPTIONS, FATAL, failure_of, history, job_failure
 from gvm_operator.decision.observed import (
@@ -104,7 +104,8 @@ def _possible_writers(observed: Observed) -> list[Manifest]:
 
 def _after_failure(observed: Observed, job: GVMTrainingJob, failure: LearnerFailure, condition: Manifest) -> Gang:
     attempt, remaining = failure.attempt, _possible_writers(observed)
-    stopped_roles = followers(job) if failure.node else ()  # they would keep the next learner on the same node
+    # They would keep the next learner on the same node.
+    stopped_roles = followers(job, observed.access_modes) if failure.node else ()
     others = (pod for pod in observed.pods if role_of(pod) in stopped_roles and pod not in remaining)
     remaining += [pod for pod in others if is_active(pod) and node_of(pod) == failure.node]
     message = f"{failure.message}; {stopping_message(remaining) if remaining else RESTARTS}"

@@ -12,7 +12,7 @@ from gvm_api.progress import Progress
 from gvm_api.spec import GVMTrainingJob
 from gvm_api.status import TERMINAL, JobStatus, Phase, RoleStatus
 from gvm_operator.children.labels import JOB_LABEL, ROLE_LABEL
-from gvm_operator.children.pods import is_for_one_node, servers_follow_learner
+from gvm_operator.children.placement import followers
 from gvm_operator.decision import claims, conditions, nodes, reports
 from gvm_operator.decision.acceptance import Acceptance
 from gvm_operator.decision.actions import Refusal
@@ -75,7 +75,7 @@ def live_status(observed: Observed, acceptance: Acceptance, learner: Gang) -> Jo
             conditions.ALLOCATOR_READY,
             names.ALLOCATOR,
             roles[names.ALLOCATOR],
-            follows_learner=is_for_one_node(job),
+            follows_learner=names.ALLOCATOR in followers(job, observed.access_modes),
         ),
         _learner_verdict(observed, job, learner, roles),
         *_created_verdicts(observed),
@@ -106,6 +106,19 @@ def live_status(observed: Observed, acceptance: Acceptance, learner: Gang) -> Jo
     )
     foremost = conditions.find(reported.conditions, urgent[0] if urgent else conditions.LEARNER_RUNNING)
     return reported.model_copy(update={"message": foremost.message if foremost else ""})
+
+
+def copying_status(observed: Observed, acceptance: Acceptance, copies: Verdict) -> JobStatus:
+    """The status of a job that waits for the models of other jobs."""
+    ran = conditions.find(observed.status.conditions, conditions.LEARNER_RUNNING) is not None
+    verdicts = [
+        _accepted_verdict(acceptance),
+        copies,
+        *(_not_running_verdicts("Starting") if ran else ()),
+        *_created_verdicts(observed),
+        *_resumed_verdicts(observed.status),
+    ]
+    return _update_status(observed, verdicts, phase="Pending", message=copies.message)
 
 
 def suspended_status(observed: Observed, acceptance: Acceptance, *, waiting: str = "") -> JobStatus:
@@ -224,7 +237,7 @@ def _accepted_verdict(acceptance: Acceptance) -> Verdict:
 
 def _rollout_verdict(observed: Observed, job: GVMTrainingJob, counts: RoleStatus) -> Verdict:
     if not job.spec.rollout.colocate:
-        follows = servers_follow_learner(job)
+        follows = names.ROLLOUT in followers(job, observed.access_modes)
         return _servers(observed, conditions.ROLLOUT_READY, names.ROLLOUT, counts, follows_learner=follows)
     message = f"{counts.summary} servers in the learner's pod are ready"
     reason = "Ready" if counts.ready else "Starting"  # the learner's condition reports the pod's problems
@@ -294,6 +307,9 @@ def _learner_verdict(observed: Observed, job: GVMTrainingJob, learner: Gang, rol
         return verdict(False, _FINISHED, "reading the final results")
     if learner.state == "wait":
         return verdict(False, learner.reason, learner.message, is_trouble=learner.reason != "Stopping")
+    if learner.attempt not in observed.learner_jobs and (missing := observed.missing_claims):
+        message = f'persistentvolumeclaim "{missing[0]}" not found'  # as the scheduler would say
+        return verdict(False, "Unschedulable", message, is_trouble=True)
     counts, pods = roles[names.LEARNER], observed.pods_of(names.LEARNER, attempt=learner.attempt)
     progress = observed.report_of(learner.attempt)
     # The allocator may not answer, or may have another learner's report. A learner only starts running with all servers
@@ -368,7 +384,8 @@ def _resumed_verdicts(status: JobStatus) -> list[Verdict]:
 
 def _not_running_verdicts(reason: str) -> list[Verdict]:
     kinds = (conditions.ROLLOUT_READY, conditions.ALLOCATOR_READY, conditions.LEARNER_RUNNING)
-    message = "the job is suspended" if reason == "Suspended" else "the run is finished"
+    states = {"Suspended": "the job is suspended", "Starting": "the job waits for its model"}
+    message = states.get(reason, "the run is finished")
     return [Verdict(type=kind, status=False, reason=reason, message=message) for kind in kinds]
 
 

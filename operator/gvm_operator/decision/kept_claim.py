@@ -1,11 +1,12 @@
-"""What a job gets from a claim that exists already, whatever its `storage` asks for. Pure."""
+"""What a job gets from a claim that exists, whatever its `storage` asks for. Pure."""
 
 import re
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 
 from gvm_api import names
 from gvm_api.errors import SpecWarning
 from gvm_api.spec import GVMTrainingJob
+from gvm_operator.children import placement
 from gvm_operator.decision.observed import Manifest, Observed, is_leaving
 
 _UNITS = {unit: 1000.0**power for power, unit in enumerate([*"num", "", *"kMGTPE"], -3)}
@@ -26,6 +27,7 @@ def access_modes(observed: Observed, job: GVMTrainingJob) -> list[str]:
 
 def unapplied_settings(observed: Observed, job: GVMTrainingJob) -> Iterator[str]:
     """A warning for each field of `storage` that the claim does not follow."""
+    yield from _unapplied_access_modes(observed, job)
     if (claim := claim_of(observed, job)) is None:
         return
     storage, spec, name = job.spec.storage, claim.get("spec", {}), claim["metadata"]["name"]
@@ -43,9 +45,27 @@ def unapplied_settings(observed: Observed, job: GVMTrainingJob) -> Iterator[str]
         yield warning("size", storage.size, size)
     if storage.storage_class_name and storage.storage_class_name != spec.get("storageClassName"):
         yield warning("storageClassName", storage.storage_class_name, spec.get("storageClassName") or "none")
-    if (modes := spec.get("accessModes")) and not set(storage.access_modes) <= set(modes):
-        fix = "create the job again with those, so that its pods can attach the claim, or under another name"
-        yield warning("accessModes", ", ".join(storage.access_modes), ", ".join(modes), fix)
+
+
+def _unapplied_access_modes(observed: Observed, job: GVMTrainingJob) -> Iterator[str]:
+    """The stored job is compared, because `job` keeps the modes with which it started."""
+    stored = (observed.job["spec"].get("storage") or {}).get("accessModes") or ()
+    name = placement.claim_in(placement.run_volume(job))
+    modes = observed.access_modes.get(name, job.spec.storage.access_modes)
+    if set(modes) == {"ReadWriteOncePod"}:
+        reason = f"claim {name} is ReadWriteOncePod, but both the learner and the allocator have to mount it"
+        yield SpecWarning("spec.storage", reason, "use a claim with ReadWriteOnce or ReadWriteMany")
+    elif stored and not job.spec.storage.volume and not _are_met(stored, modes):
+        yield SpecWarning(
+            "spec.storage.accessModes",
+            f"{', '.join(stored)} was not applied, because claim {name} has {', '.join(modes)}",
+            "the pods are placed to suit the claim; write its modes here, or use a new claim",
+        )
+
+
+def _are_met(wanted: Sequence[str], modes: Sequence[str]) -> bool:
+    same_placement = ("ReadWriteMany" in wanted) == ("ReadWriteMany" in modes)
+    return same_placement and {mode.removesuffix("Pod") for mode in wanted} <= set(modes)
 
 
 def _num_bytes(quantity: str) -> float:

@@ -7,7 +7,7 @@ from datetime import datetime, timedelta
 from gvm_api import names
 from gvm_api.spec import GVMTrainingJob
 from gvm_api.status import JobStatus
-from gvm_operator.children.pods import servers_follow_learner
+from gvm_operator.children.placement import UNKNOWN, AccessModes, followers
 from gvm_operator.decision import conditions
 from gvm_operator.decision.actions import Action, Delete
 from gvm_operator.decision.observed import (
@@ -124,7 +124,9 @@ def _was_ready(pod: Manifest) -> bool:
     return started is not None and since is not None and since - started > timedelta(seconds=10)
 
 
-def avoid_failed_nodes(children: Sequence[Manifest], job: GVMTrainingJob, status: JobStatus) -> list[Manifest]:
+def avoid_failed_nodes(
+    children: Sequence[Manifest], job: GVMTrainingJob, status: JobStatus, modes: AccessModes = UNKNOWN
+) -> list[Manifest]:
     """The children, with learner and servers set to avoid the failed nodes, above all the most recent one.
 
     This is only a preference, because the cause may not be the node, and there may be no other.
@@ -132,13 +134,13 @@ def avoid_failed_nodes(children: Sequence[Manifest], job: GVMTrainingJob, status
     if not (failed := status.failed_nodes):
         return list(children)
     terms = [_avoidance_term(failed, weight=100), *([_avoidance_term(failed[-1:], weight=50)] if failed[1:] else [])]
-    movable = _movable_children(job, status)
+    movable = _movable_children(job, status, modes)
     return [
         _with_preferences(child, terms) if (child["kind"], role_of(child)) in movable else child for child in children
     ]
 
 
-def _movable_children(job: GVMTrainingJob, status: JobStatus) -> list[tuple[str, str]]:
+def _movable_children(job: GVMTrainingJob, status: JobStatus, modes: AccessModes) -> list[tuple[str, str]]:
     """Kind and role of the children that may change their node.
 
     On another node, a hostPath may be an empty folder, in which the run would silently start again. A learner on
@@ -148,7 +150,9 @@ def _movable_children(job: GVMTrainingJob, status: JobStatus) -> list[tuple[str,
     may_be_local = "hostPath" in storage.volume and job.spec.learner.replicas == 1
     if not (may_be_local and storage.mirror is None and (status.progress.iteration or status.progress.sft)):
         movable.append(("Job", names.LEARNER))
-    if not (may_be_local and job.spec.weight_sync.backend == "filesystem") and not servers_follow_learner(job):
+    if not (may_be_local and job.spec.weight_sync.backend == "filesystem") and names.ROLLOUT not in followers(
+        job, modes
+    ):
         movable.append(("Deployment", names.ROLLOUT))
     return movable
 

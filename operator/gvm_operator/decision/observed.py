@@ -14,12 +14,13 @@ from gvm_operator.children.labels import ATTEMPT_LABEL, ROLE_LABEL, UID_LABEL
 
 Manifest = dict[str, Any]
 
+CLAIM = "PersistentVolumeClaim"
 NODE_LOST = "gvm.rlhflow.dev/NodeLost"
 """A condition that the operator adds to its own copy of a pod that was not ready when its node stopped responding."""
 
 
 class Reference(NamedTuple):
-    """A cluster-wide object that a job depends on."""
+    """An object that a job depends on, in the job's namespace if its kind has namespaces."""
 
     kind: str
     name: str
@@ -49,7 +50,9 @@ class Observed:
     uncreated: str = ""
     """Why Kubernetes cannot create the learner's pods. A Job only reports this in its Events."""
     shared: Mapping[Reference, Manifest] = field(default_factory=dict)
-    """The existing objects among those that `queueing.references` names."""
+    """The existing objects among those that `references` names."""
+    missing_claims: tuple[str, ...] = ()
+    """The claims among them that do not exist. Without their access modes, the job's pods cannot be placed."""
 
     def child(self, kind: str, name: str) -> Manifest | None:
         """An object by kind and name, or None."""
@@ -63,10 +66,26 @@ class Observed:
         """Children of a kind and a role."""
         return [child for child in self.of_kind(kind) if role_of(child) == role]
 
+    def claim(self, name: str) -> Manifest | None:
+        """The job's own claim, or one that it mounts."""
+        return self.child(CLAIM, name) or self.shared.get(Reference(CLAIM, name))
+
+    @property
+    def access_modes(self) -> dict[str, list[str]]:
+        """The access modes of those claims, by name."""
+        claims = [*(claim for (kind, _), claim in self.shared.items() if kind == CLAIM), *self.of_kind(CLAIM)]
+        modes = {claim["metadata"]["name"]: claim.get("spec", {}).get("accessModes") for claim in claims}
+        return {name: claim_modes for name, claim_modes in modes.items() if claim_modes}
+
+    @property
+    def copy_jobs(self) -> list[Manifest]:
+        """The Job that copies the models of other jobs, if there is one."""
+        return self.of_role("Job", names.MODEL_COPY)
+
     @property
     def learner_jobs(self) -> dict[int, Manifest]:
         """The learner's Jobs by the number of their attempt."""
-        return {attempt_of(job): job for job in self.of_kind("Job")}
+        return {attempt_of(job): job for job in self.of_kind("Job") if role_of(job) != names.MODEL_COPY}
 
     @property
     def attempt(self) -> int:
@@ -80,12 +99,14 @@ class Observed:
 
     @property
     def pod_controllers(self) -> list[Manifest]:
-        """The children that create pods: Deployments, and Jobs that have not ended."""
-        return self.of_kind("Deployment") + [job for job in self.of_kind("Job") if not is_finished(job)]
+        """The children that create the roles' pods: Deployments, and Jobs that have not ended."""
+        return self.of_kind("Deployment") + [job for job in self.learner_jobs.values() if not is_finished(job)]
 
     @property
     def unfilled_job(self) -> Manifest | None:
-        """The learner's newest Job, if it is unfinished and lacks pods."""
+        """The learner's newest Job or the one that copies models, if it is unfinished and lacks pods."""
+        for copying in self.copy_jobs:
+            return None if is_finished(copying) or self.pods_of(names.MODEL_COPY) else copying
         attempt, job = max(self.learner_jobs.items(), default=(0, None), key=lambda numbered_job: numbered_job[0])
         if job is None or is_finished(job):
             return None

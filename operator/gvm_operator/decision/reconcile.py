@@ -18,11 +18,21 @@ from gvm_operator.children import manifests
 from gvm_operator.children.defaults import JobDefaults
 from gvm_operator.children.labels import ATTEMPT_LABEL, INSTANCE_LABEL, UID_LABEL
 from gvm_operator.children.network import Neighbours
-from gvm_operator.children.pods import followers
-from gvm_operator.children.site import JOB_FILE_NAME, Images, cluster_site
+from gvm_operator.children.placement import claims_by_role, followers
+from gvm_operator.children.site import JOB_FILE_NAME, Images, Site, cluster_site
 from gvm_operator.children.workload import KUEUE_WORKLOAD
-from gvm_operator.decision import adoption, failures, job_defaults, job_status, kept_claim, nodes, queueing
-from gvm_operator.decision.acceptance import OPERATOR_NAMESPACE, Acceptance, accept, job_in
+from gvm_operator.decision import (
+    adoption,
+    failures,
+    job_defaults,
+    job_status,
+    kept_claim,
+    lost_fields,
+    nodes,
+    queueing,
+    source_models,
+)
+from gvm_operator.decision.acceptance import OPERATOR_NAMESPACE, Acceptance, accept, job_in, with_placement_warnings
 from gvm_operator.decision.actions import Action, Create, Delete, DeleteJob, Patch
 from gvm_operator.decision.deadlines import deadlines
 from gvm_operator.decision.gang import Gang, gang, stop
@@ -35,6 +45,8 @@ _FINAL_PROGRESS = timedelta(seconds=30)
 """How long a finished run waits for the learner's last report."""
 _RECHECK = timedelta(minutes=1)
 """How often to check whether something that a queued job lacks exists now. No watch reports it."""
+_CLAIM_RECHECK = timedelta(seconds=5)
+"""The same for a claim that the user has to create."""
 _SETTLE = timedelta(seconds=2)
 """Seconds until the next check of pods that are stopping."""
 
@@ -82,6 +94,8 @@ def desired(observed: Observed, *, operator: Operator, token: str) -> ReconcileR
     current, are_valid = operator.job_defaults, not operator.job_defaults_problem
     operator = replace(operator, job_defaults=job_defaults.in_effect(observed, current, are_valid=are_valid))
     acceptance = accept(observed, operator.job_defaults.access_modes)
+    acceptance = with_placement_warnings(observed, acceptance, operator.job_defaults)
+    observed = replace(observed, missing_claims=_awaited_claims(observed, acceptance.job, operator.job_defaults))
     decision = _decide(observed, acceptance, operator, token)
     retention = _retention(observed, acceptance.job, operator) if acceptance.job is not None else []
     removals, next_removal = nodes.removals(observed, operator.lost_node_seconds)
@@ -91,8 +105,7 @@ def desired(observed: Observed, *, operator: Operator, token: str) -> ReconcileR
     if job is not None and not is_over and are_valid:
         recording = job_defaults.record_actions(observed, job, operator.job_defaults)
         recording += _reader_update(observed, job, operator)
-        if operator.job_defaults != current and not job.spec.suspend:
-            status = job_defaults.with_outdated_note(status)
+        status = job_defaults.with_outdated_note(status, operator.job_defaults, current)
     status = with_health(observed, status)
     if job is not None and job.spec.suspend and not status.allocator_image:  # `gvm upload` asks for it in this way
         status = status.model_copy(update=_for_readers(job, operator.images))
@@ -101,6 +114,14 @@ def desired(observed: Observed, *, operator: Operator, token: str) -> ReconcileR
         status=status,
         requeue_at=_earliest(decision.requeue_at, next_removal),
     )
+
+
+def _awaited_claims(observed: Observed, job: GVMTrainingJob | None, defaults: JobDefaults) -> tuple[str, ...]:
+    """The missing claims that the job mounts, unless its pods have been placed already."""
+    if job is None or observed.pod_controllers or not observed.missing_claims:
+        return ()
+    mounted = set().union(*claims_by_role(defaults.applied_to(job)).values())
+    return tuple(name for name in observed.missing_claims if name in mounted)
 
 
 def _retention(observed: Observed, job: GVMTrainingJob, operator: Operator) -> list[Action]:
@@ -149,6 +170,8 @@ def _decide(observed: Observed, acceptance: Acceptance, operator: Operator, toke
         return _suspend(observed, acceptance, then=_deletions(observed.of_kind(KUEUE_WORKLOAD)))
     if observed.status.phase in TERMINAL:
         return _after_the_end(observed, acceptance.job)
+    if (lost := lost_fields.refusal(observed)) is not None:
+        return _refuse(observed, lost)
     if metadata["namespace"] == operator.guarded_namespace:  # running jobs too: nothing shows who started them
         if acceptance.job is None:
             return _refuse(observed, acceptance)
@@ -166,15 +189,17 @@ def _decide(observed: Observed, acceptance: Acceptance, operator: Operator, toke
         acceptance = replace(acceptance, reason=queueing.INVALID_QUEUE, message=message)
     requeue_at = observed.now + _RECHECK if acceptance.reason == queueing.INVALID_QUEUE else None
     if acceptance.job is None:
-        return ReconcileResult(status=job_status.refused_status(observed, acceptance), requeue_at=requeue_at)
+        status = job_status.refused_status(observed, acceptance)
+        return ReconcileResult(actions=tuple(_deletions(observed.copy_jobs)), status=status, requeue_at=requeue_at)
     is_queued = operator.serves_queues and problem is None and bool(queueing.queue_of(observed.job))
     decision = _reconcile_live(observed, acceptance, acceptance.job, operator, token, is_queued=is_queued)
     return replace(decision, requeue_at=_earliest(decision.requeue_at, requeue_at))
 
 
 def _is_started(observed: Observed) -> bool:
-    """Whether the job has pods, or anything that creates them."""
-    return bool(observed.pod_controllers) or any(is_active(pod) for pod in observed.own_pods)
+    """Whether the job has pods of its roles, or anything that creates them."""
+    pods = [pod for pod in observed.own_pods if role_of(pod) != names.MODEL_COPY]
+    return bool(observed.pod_controllers) or any(map(is_active, pods))
 
 
 def _refuse(observed: Observed, acceptance: Acceptance) -> ReconcileResult:
@@ -182,7 +207,7 @@ def _refuse(observed: Observed, acceptance: Acceptance) -> ReconcileResult:
     if _is_started(observed):
         return _suspend(observed, acceptance)
     return ReconcileResult(
-        actions=tuple(_deletions(observed.of_kind(KUEUE_WORKLOAD))),
+        actions=tuple(_deletions(observed.of_kind(KUEUE_WORKLOAD) + observed.copy_jobs)),
         status=job_status.refused_status(observed, acceptance),
     )
 
@@ -216,6 +241,11 @@ def _reconcile_live(
     if wrong_image := cpu_build(observed.pods_of(names.ROLLOUT)):  # the other pods would hold GPUs for nothing
         return _end(observed, job, "InvalidInput", wrong_image.message)
     site = cluster_site(job, operator.images, attempt=learner.attempt, sets_user_id=operator.sets_user_id)
+    site = replace(site, access_modes=observed.access_modes)
+    if (
+        copying := _copy_models(observed, acceptance, operator.job_defaults.applied_to(job), site, operator)
+    ) is not None:
+        return copying
     wanted: Sequence[Manifest] = manifests.children(
         job, site, token=token, attempt=learner.attempt, neighbours=operator.neighbours, defaults=operator.job_defaults
     )
@@ -225,7 +255,8 @@ def _reconcile_live(
             asking = queueing.request_admission(observed, request)
             return _suspend(observed, acceptance, waiting=queueing.waiting_message(observed), then=asking)
         wanted = queueing.with_placement(observed, wanted)
-    wanted = nodes.scaled_to_zero(nodes.avoid_failed_nodes(wanted, job, running), *learner.stopped_roles)
+    wanted = nodes.avoid_failed_nodes(wanted, job, running, observed.access_modes)
+    wanted = nodes.scaled_to_zero(wanted, *learner.stopped_roles)
     # Kubernetes would replace a lost allocator while it may still write.
     if nodes.lost_pods(observed, names.ALLOCATOR):
         wanted = nodes.scaled_to_zero(wanted, names.ALLOCATOR)
@@ -241,8 +272,33 @@ def _reconcile_live(
     )
 
 
+def _copy_models(
+    observed: Observed, acceptance: Acceptance, job: GVMTrainingJob, site: Site, operator: Operator
+) -> ReconcileResult | None:
+    """The stage before the roles start, and before a queue is asked. None if it is over, or the job needs none."""
+    step = source_models.next_step(observed, job, site)
+    if step is None:
+        leftovers = tuple(_deletions(observed.copy_jobs))
+        return (
+            ReconcileResult(actions=leftovers, status=observed.status, requeue_at=observed.now) if leftovers else None
+        )
+    if step.has_failed:
+        return _end(observed, job, step.verdict.reason, step.verdict.message)
+    # The roles only have pods here if the claim with the copies was deleted, or a backup was restored.
+    actions = _deletions([*step.delete, *observed.pod_controllers])
+    if step.create is not None:
+        claims = [claim for claim in manifests.claims(job, site) if observed.claim(claim["metadata"]["name"]) is None]
+        actions += [Create(manifest=_with_owner(manifest, observed.job, job)) for manifest in (*claims, step.create)]
+    status = job_status.copying_status(observed, acceptance, step.verdict)
+    return ReconcileResult(actions=tuple(actions), status=status.model_copy(update=_for_readers(job, operator.images)))
+
+
 def _for_readers(job: GVMTrainingJob, images: Images) -> dict[str, object]:
-    return {"allocator_image": job.spec.allocator.image or images.allocator, "pull_secrets": images.pull_secrets}
+    return {
+        "allocator_image": job.spec.allocator.image or images.allocator,
+        "learner_image": job.spec.learner.image or images.for_job(job).learner,
+        "pull_secrets": images.pull_secrets,
+    }
 
 
 def _create_or_patch_children(
@@ -264,7 +320,8 @@ def _create_or_patch_children(
             if is_orphaned or _may_lack_secret(observed, job):
                 actions.append(Create(manifest=_with_owner(manifest, observed.job, job)))
         elif (child := observed.child(kind, name)) is None:
-            actions.append(Create(manifest=_with_owner(manifest, observed.job, job)))
+            if kind not in manifests.WORKLOADS or not observed.missing_claims:
+                actions.append(Create(manifest=_with_owner(manifest, observed.job, job)))
         elif change := (
             (is_due and _renewal(child, manifest, observed, job, learner))
             or _change(child, manifest)
@@ -308,7 +365,7 @@ def _renewal(child: Manifest, wanted: Manifest, observed: Observed, job: GVMTrai
         template = _with_owner(wanted, observed.job, job)["spec"]["template"]
         strategy = {**wanted["spec"]["strategy"], "rollingUpdate": None}  # `nodes.server_move` may have changed it
         return {"spec": {"replicas": wanted["spec"]["replicas"], "strategy": strategy, "template": template}}
-    if role_of(child) == names.ALLOCATOR and followers(job) == (names.ALLOCATOR,):
+    if role_of(child) == names.ALLOCATOR and followers(job, observed.access_modes) == (names.ALLOCATOR,):
         # On its node the learner's GPUs may be taken by now. The new pod follows the learner to another one.
         return {"spec": {"template": {"metadata": {"annotations": {ATTEMPT_LABEL: str(learner.attempt)}}}}}
     return {}
@@ -339,7 +396,7 @@ def _suspend(
     The actions in `then` are executed at the same time.
     """
     services = observed.of_kind("Deployment", "PodDisruptionBudget")
-    stopping = _deletions(([] if _is_still_sampling(observed, acceptance) else services) + _unfinished_jobs(observed))
+    stopping = _deletions(([] if _is_still_sampling(observed, acceptance) else services) + _jobs_to_stop(observed))
     is_settling = bool(stopping) or any(is_active(pod) for pod in observed.pods)
     return ReconcileResult(
         actions=tuple(stopping if is_settling else [*_delete_policies_and_token(observed), *then]),
@@ -394,9 +451,9 @@ def _after_the_end(observed: Observed, job: GVMTrainingJob | None) -> ReconcileR
 
 def _cleanup(observed: Observed, job: GVMTrainingJob) -> list[Action]:
     if job.spec.run_policy.cleanup_policy == "None":  # but a finished job must not continue to train
-        return _deletions(_unfinished_jobs(observed))
+        return _deletions(_jobs_to_stop(observed))
     if job.spec.run_policy.cleanup_policy == "Running":  # finished learner pods are kept for debugging
-        return _deletions(observed.of_kind("Deployment", "PodDisruptionBudget") + _unfinished_jobs(observed))
+        return _deletions(observed.of_kind("Deployment", "PodDisruptionBudget") + _jobs_to_stop(observed))
     job_file = observed.child("ConfigMap", names.config(job.metadata.name))
     config = [job_file] if job_file else []  # the defaults stay, for the pods that read the volume
     # The Secret cannot be read. The ConfigMap is deleted last, and shows whether the Secret is gone.
@@ -413,8 +470,9 @@ def _deletions(children: Sequence[Manifest]) -> list[Action]:
     ]
 
 
-def _unfinished_jobs(observed: Observed) -> list[Manifest]:
-    return [job for job in observed.of_kind("Job") if not is_finished(job)]
+def _jobs_to_stop(observed: Observed) -> list[Manifest]:
+    """The learner's Jobs that have not ended, and the Job that copies models, whose pod holds other jobs' claims."""
+    return [job for job in observed.learner_jobs.values() if not is_finished(job)] + observed.copy_jobs
 
 
 def _is_last_report_due(observed: Observed, learner: Gang) -> bool:
@@ -431,7 +489,8 @@ def _next_deadline(observed: Observed, job: GVMTrainingJob, status: JobStatus, l
     claims = [at for pod in observed.own_pods if (at := claim_due(pod)) is not None and at > observed.now]
     silent = failures.silent_restart_at(observed, job) if learner.state == "run" else None
     ends = [deadline.at for deadline in deadlines(observed, job, status, learner)]
-    return _earliest(*ends, retry, stopping, silent, *claims)
+    unwatched = observed.now + _CLAIM_RECHECK if observed.missing_claims else None
+    return _earliest(*ends, retry, stopping, silent, unwatched, *claims)
 
 
 def _earliest(*moments: datetime | None) -> datetime | None:

@@ -152,7 +152,7 @@ def _is_generated(child: Manifest) -> bool:
         names.workload(job),
         names.learner_attempt(job, attempt_of(child)),
     ]
-    generated_names += [names.child(job, role) for role in names.ROLES]
+    generated_names += [names.child(job, role) for role in (*names.ROLES, names.MODEL_COPY)]
     return MANAGED_BY.items() <= labels.items() and child["metadata"]["name"] in generated_names
 
 

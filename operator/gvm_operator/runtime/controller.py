@@ -9,7 +9,6 @@ import logging
 import signal
 import time
 from collections.abc import Callable, Coroutine
-from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from typing import Any
 
@@ -21,9 +20,9 @@ from gvm_operator.children.tokens import token
 from gvm_operator.children.workload import KUEUE_WORKLOAD
 from gvm_operator.clients.cluster import CHILD_KINDS, Cluster, ClusterError
 from gvm_operator.clients.progress import ProgressReader
-from gvm_operator.decision import queueing
 from gvm_operator.decision.acceptance import is_managed
 from gvm_operator.decision.observed import (
+    CLAIM,
     Manifest,
     Observed,
     Reference,
@@ -34,6 +33,7 @@ from gvm_operator.decision.observed import (
     stop_message,
 )
 from gvm_operator.decision.reconcile import Operator, desired
+from gvm_operator.decision.references import references, with_referenced
 from gvm_operator.runtime import diagnosis
 from gvm_operator.runtime.cache import Cache, JobKey
 from gvm_operator.runtime.metrics import Metrics
@@ -95,8 +95,10 @@ class Controller:
         """How many times in a row progress could not be read, and why."""
         self._stops: dict[JobKey, Manifest] = {}
         """The pod of each job's last stopped learner, because it is deleted as soon as it has its final message."""
-        self._shared: dict[Reference, Manifest | None] = {}
-        """Cluster-wide objects as of the last complete listing. None if an object does not exist."""
+        self._shared: dict[tuple[str, Reference], Manifest | None] = {}
+        """Objects that are not watched, by namespace, since the last complete listing. None if one does not exist."""
+        self._dependants: dict[JobKey, set[JobKey]] = {}
+        """The jobs to wake when the job whose model they name changes."""
         self._failures: dict[JobKey, int] = {}
         self._unknown_kinds: set[str] = set()
         self._unread: frozenset[str] = frozenset()
@@ -146,7 +148,8 @@ class Controller:
 
     def _wake(self, key: JobKey | None) -> None:
         if key is not None:
-            self._queue.add_after(key, _WAKE_SECONDS)
+            for job in (key, *self._dependants.pop(key, ())):
+                self._queue.add_after(job, _WAKE_SECONDS)
             self._metrics.due(len(self._queue))
 
     async def _repeat(self, task_name: str, step: Callable[[], Coroutine[Any, Any, None]], seconds: float) -> None:
@@ -267,23 +270,29 @@ class Controller:
             observed = self._observe_cache(key)
         if observed is None:
             return None
-        shared = {reference: await self._find(reference) for reference in queueing.references(observed)}
-        existing = {reference: manifest for reference, manifest in shared.items() if manifest is not None}
+        needed = references(observed, self._operator.job_defaults)
+        objects = {reference: await self._find(key, reference, observed) for reference in needed}
         if diagnosis.is_needed(observed):
             self._queue.add_after(key, _EVENTS_SECONDS)
             observed = await asyncio.to_thread(self._diagnosis.explain, observed)
-        return replace(observed, shared=existing)
+        return with_referenced(observed, objects)
 
-    async def _find(self, reference: Reference) -> Manifest | None:
-        if reference in self._shared:
-            return self._shared[reference]
+    async def _find(self, key: JobKey, reference: Reference, observed: Observed) -> Manifest | None:
+        if reference.kind == KIND:
+            self._dependants.setdefault((key[0], reference.name), set()).add(key)
+            return self._cache.job((key[0], reference.name))
+        namespace = key[0] if reference.kind == CLAIM else ""
+        # Until pods use a claim, it may be created, or replaced by one with other access modes.
+        may_have_changed = reference.kind == CLAIM and observed.status.phase != "Running"
+        if (namespace, reference) in self._shared and not may_have_changed:
+            return self._shared[namespace, reference]
         manifest: Manifest | None = None
         try:
-            manifest = await asyncio.to_thread(self._cluster.get, reference.kind, "", reference.name)
+            manifest = await asyncio.to_thread(self._cluster.get, reference.kind, namespace, reference.name)
         except ClusterError as error:
             if error.code != 404:
                 raise
-        self._shared[reference] = manifest
+        self._shared[namespace, reference] = manifest
         return manifest
 
     async def _work(self) -> None:

@@ -15,7 +15,7 @@ from gvm_host import hub
 from gvm_host.model_folder import ambiguous_model, is_hub_id
 from gvm_host.model_source import locate
 from gvm_operator.children import manifests
-from gvm_operator.children.pods import followers, is_beside_learner
+from gvm_operator.children.placement import followers, is_beside_learner
 from gvm_operator.children.site import Images, cluster_site
 from gvm_trainer.prompts.rows import check_path
 

@@ -57,6 +57,18 @@ def damage(directory: Path, on_progress: Callable[[float], None] = lambda _: Non
     return f"{', '.join(changed)} has changed since it was written" if changed else None
 
 
+def changed_file(directory: Path, folder: str, *, copy: Path | None = None) -> str | None:
+    """The first file in one folder of a directory, or in a copy of that folder, that is missing or has changed."""
+    if not (directory / SUMS).exists():
+        return None
+    for expected, _, name in (line.partition("  ") for line in sums_text(directory).splitlines()):
+        top, _, inside = name.partition("/")
+        file = (copy or directory / folder) / inside
+        if top == folder and not (file.is_file() and sha256(file) == expected):
+            return name
+    return None
+
+
 def _damage_of_first_release(directory: Path) -> str | None:
     ranks, state = directory / FIRST_RELEASE_RANKS, sorted(directory.glob("state/*_states.pt"))
     if not ranks.exists():

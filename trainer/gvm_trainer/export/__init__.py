@@ -1,1 +1,1 @@
-"""Converts the model in a LoRA run's checkpoint to the format that the run did not write, for `gvm export`."""
+"""Takes a model out of its run: in another format for `gvm export`, or as a copy for another job."""

@@ -1,6 +1,7 @@
 """Rules for GPUs, memory, pods and volumes."""
 
-from gvm_api.rule import Expression, Rule, equals, filled, has, number, value
+from gvm_api.job_models import URI
+from gvm_api.rule import Expression, Rule, equals, filled, has, matches, number, value
 from gvm_api.spec.mirror import SECRETS
 from gvm_api.spec.values import GPUS, OUR_VARIABLES, OUR_VOLUMES, SERVED_RANKS, gpus_in
 
@@ -16,6 +17,13 @@ def _num_gpus(role: str) -> Expression:
         value(f"{role}.resources.numGpus").evaluate, f"double({whole} + size(self.{role}.resources.claims))"
     )
 
+
+JOB_MODEL = Rule(
+    has("path") & matches("path", "^job:") & ~matches("path", URI),
+    "path",
+    "<path!r> does not name a job's model",
+    "write job://NAME, or add /best, /final or /ITERATION",
+)
 
 RESOURCES = (
     Rule(

@@ -19,7 +19,7 @@ from gvm_cli.main import app
 from gvm_cli.records.recorded_job import with_changes
 from gvm_cli.trials.running import Outcome, trial_job
 from gvm_operator.children import manifests
-from gvm_operator.children.pods import followers
+from gvm_operator.children.placement import followers
 from gvm_operator.children.site import Images, cluster_site
 
 HELD_OUT = {"name": "dev", "path": "org/dev", "promptField": "q", "holdOut": 5, "samples": 4, "temperature": 1.0}

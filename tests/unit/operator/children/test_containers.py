@@ -2,13 +2,13 @@
 
 import importlib.util
 import runpy
+from dataclasses import replace
 from itertools import pairwise
 from typing import Any
 
 import pytest
 from cluster_in_memory import new_job
 
-from gvm_api import env
 from gvm_api.load import validate_job
 from gvm_api.spec import GVMTrainingJob
 from gvm_operator.children import containers
@@ -32,7 +32,7 @@ def flags(job: GVMTrainingJob) -> dict[str, str]:
 @pytest.mark.parametrize("render", [containers.allocator, containers.learner])
 def test_a_command_is_a_python_module_that_is_installed(render: Any) -> None:
     job = job_with()
-    command = render(job, site_of(job))["command"]
+    command = render(job, replace(site_of(job), has_pods=False))["command"]
     assert command[:2] == ["python", "-m"]
     package = command[2].split(".")[0]
     assert importlib.util.find_spec(package) is not None
@@ -51,28 +51,6 @@ def test_a_server_runs_our_launcher_or_in_an_earlier_image_vllm(monkeypatch, has
     exec(command[2], {})
 
     assert (command[:2], started) == (["python", "-c"], [module])
-
-
-@pytest.mark.parametrize(
-    "spec",
-    [
-        {"sft": {"steps": 1, "learningRate": 1e-4}},
-        {"reward": {"type": "python", "function": "m:f", "scope": "group"}, "allocation": {"policy": "uniform"}},
-    ],
-)
-def test_a_learner_image_that_would_ignore_a_field_refuses_the_job(monkeypatch, tmp_path, spec) -> None:
-    job, started = job_with(**spec), []
-    program = containers.learner(job, site_of(job))["command"][2]
-    monkeypatch.setenv(env.TERMINATION_LOG, str(tmp_path / "message"))
-    monkeypatch.setattr(runpy, "run_module", lambda name, **_: started.append(name))
-
-    exec(program, {})
-    monkeypatch.setattr(importlib.util, "find_spec", lambda _: None)
-    with pytest.raises(SystemExit):
-        exec(program, {})
-
-    assert started == ["gvm_trainer.launch"]
-    assert (tmp_path / "message").read_text().startswith(f"{env.INVALID_INPUT}spec.learner.image")
 
 
 def test_the_site_s_image_serves_unless_the_role_names_its_own() -> None:

@@ -2,13 +2,16 @@
 
 happens     the learner fails, succeeds, is given bad input · servers are evicted, images cannot be pulled · children,
             Jobs and pods are deleted by hand · suspend, resume, scaling, changes that are refused · time passes
+            · storage, resources and placement are edited · the operator gets other jobDefaults
 operator    looks at once or late, at what is or at what was, is replaced by a new one in the middle · two take turns
 always      one gang at a time · nothing is made after the end, which stays the end · no more restarts than
             backoffLimit · the status is one that JSON and the API server take
+            · what the job reads back is what its pods and claims have, or its status says why not
 in the end  all settles: nothing more to do or to say, and nothing runs that should not
 """
 
 from collections.abc import Callable
+from dataclasses import replace
 from typing import Any
 
 from hypothesis import settings
@@ -16,6 +19,7 @@ from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, rule, run_state_machine_as_test
 
 from gvm_api.progress import Progress
+from gvm_operator.children.defaults import JobDefaults
 
 TERMINAL = ("Succeeded", "Failed")
 BY_HAND = ("ConfigMap", "Deployment", "Job", "NetworkPolicy", "PersistentVolumeClaim", "Pod", "Secret", "Service")
@@ -24,6 +28,14 @@ PROGRESS = (
     Progress(phase="Starting"),
     Progress(phase="Running", iteration=3, max_iterations=20, accuracy=float("nan")),
     Progress(phase="Failed"),
+)
+ONCE, MANY = ["ReadWriteOnce"], ["ReadWriteMany"]
+EDITS = (
+    *(("storage", "accessModes", modes) for modes in (None, ONCE, MANY)),
+    *(("storage", "size", size) for size in (None, "500Gi")),
+    *(("storage", "storageClassName", name) for name in (None, "fast")),
+    *(("learner", "nodeSelector", selector) for selector in (None, {"pool": "a"})),
+    *(("rollout", "resources", resources) for resources in (None, {"limits": {"memory": "1Gi"}})),
 )
 
 
@@ -44,13 +56,20 @@ class Life(RuleBasedStateMachine):
         deadline=st.sampled_from([None, 9000]),
         replicas=st.integers(1, 2),
         num_rounds=st.sampled_from([0, 4]),
+        default_modes=st.sampled_from([[], ONCE]),
+        existing_modes=st.sampled_from([None, None, ONCE, MANY]),
     )
-    def begin(self, limit: int, cleanup: str, deadline: int | None, replicas: int, num_rounds: int) -> None:
+    def begin(self, limit, cleanup, deadline, replicas, num_rounds, default_modes, existing_modes) -> None:
         policy = {"backoffLimit": limit, "cleanupPolicy": cleanup, "startupDeadlineSeconds": 1200}
         if deadline is not None:
             policy["activeDeadlineSeconds"] = deadline
         self.limit, self.cleanup = limit, cleanup
-        self.cluster.apply(self.make_job(runPolicy=policy, learner={"replicas": replicas}))
+        self.existing_modes = existing_modes
+        if existing_modes:
+            self.cluster.add_claim("team", *existing_modes)
+        self.change_defaults(default_modes)
+        storage = {"existingClaim": "team"} if existing_modes else {}
+        self.cluster.apply(self.make_job(runPolicy=policy, learner={"replicas": replicas}, storage=storage))
         for operator in self.operators:
             operator.refresh()
         self.live_on(num_rounds, 0)
@@ -75,6 +94,11 @@ class Life(RuleBasedStateMachine):
     @rule(which=st.integers(0, 1))
     def replace_the_operator(self, which: int) -> None:
         self.operators[which % len(self.operators)] = self.make_operator(self.cluster).refresh()
+
+    @rule(modes=st.sampled_from([[], ONCE]))
+    def change_defaults(self, modes: list[str]) -> None:
+        for operator in self.operators:
+            operator.settings = replace(operator.settings, job_defaults=JobDefaults(access_modes=modes))
 
     # The cluster.
 
@@ -132,12 +156,22 @@ class Life(RuleBasedStateMachine):
     def change_what_is_fixed(self, iterations: int | None) -> None:
         self.cluster.edit("algorithm", maxIterations=iterations)
 
+    @rule(edit=st.sampled_from(EDITS), suspends=st.booleans())
+    def edit(self, edit: tuple[str, str, Any], suspends: bool) -> None:
+        section, field, value = edit
+        if suspends:
+            self.cluster.suspend(True)
+            self.live_on(3, 0)
+        self.cluster.edit(section, **{field: value})
+        if suspends:
+            self.cluster.suspend(False)
+
     @rule(kind=st.sampled_from(BY_HAND))
     def delete_by_hand(self, kind: str) -> None:
         # Two operators, one of which knows nothing of it, may both replace a Job: only one operator is ever deployed.
         if kind == "Job" and len(self.operators) > 1:
             return
-        for name in self.cluster.names(kind)[:1]:
+        for name in [name for name in self.cluster.names(kind) if name != "team"][:1]:
             self.cluster.delete(kind, "default", name)
 
     # What must hold.
@@ -180,10 +214,35 @@ class Life(RuleBasedStateMachine):
         assert (conditions.get("LearnerRunning") == "True") <= (status.get("phase") == "Running")
         assert (conditions.get("Suspended") == "True") <= (status.get("phase") in ("Suspended", *TERMINAL))
 
+    @rule()
+    def the_job_reads_back_what_its_pods_and_claims_have_or_says_why_not(self) -> None:
+        self.live_on(3, 0)
+        status, spec, accepted = self.cluster.status(), self.cluster.job()["spec"], self.cluster.condition("Accepted")
+        if status["phase"] in TERMINAL or spec.get("suspend") or accepted["status"] == "False":
+            return
+        storage = spec["storage"]
+        claim = self.cluster.objects["PersistentVolumeClaim", "default", storage.get("existingClaim", "a-run")]["spec"]
+        actual = {"accessModes": claim["accessModes"]}
+        if not self.existing_modes:
+            actual |= {
+                "size": claim["resources"]["requests"]["storage"],
+                "storageClassName": claim.get("storageClassName"),
+            }
+        for field, value in actual.items():
+            assert storage.get(field, value) == value or f"spec.storage.{field}:" in accepted["message"]
+        for (kind, _, name), workload in self.cluster.objects.items():
+            if kind == "Deployment" or (kind == "Job" and not workload.get("status", {}).get("conditions")):
+                role, pod = name.split("-")[1], workload["spec"]["template"]["spec"]
+                assert pod.get("nodeSelector") == spec.get(role, {}).get("nodeSelector")
+                assert pod["containers"][0].get("resources") == spec.get(role, {}).get("resources")
+                is_tied = "podAffinity" in pod.get("affinity", {})
+                assert is_tied == (role != "rollout" and claim["accessModes"] == ONCE)
+
     def teardown(self) -> None:
         """When nothing happens any more but what should, the job comes to its end and all is quiet."""
         if not self.cluster.names("GVMTrainingJob"):
             return
+        self.the_job_reads_back_what_its_pods_and_claims_have_or_says_why_not()
         self.cluster.stuck = {}
         self.cluster.suspend(False)
         self.cluster.edit("rollout", replicas=1)

@@ -183,6 +183,7 @@ def test_learner_failure_from_missing_servers_does_not_blame_its_node(cluster, o
 
 @pytest.mark.parametrize("servers_crash", [False, True])
 def test_servers_that_share_the_learner_s_claim_leave_the_node_with_it(cluster, operator, make_job, servers_crash):
+    cluster.add_claim("own", "ReadWriteOnce")
     code = {"path": "own", "volume": {"persistentVolumeClaim": {"claimName": "own"}}}
     storage = {"accessModes": ["ReadWriteOnce"]}
     start(cluster, operator, make_job, code=code, model={"path": "own/policy"}, storage=storage)
@@ -229,6 +230,7 @@ UPLOADED = {
 
 
 def test_servers_on_a_gpu_that_is_faulty_from_the_start_take_the_learner_to_another_node(cluster, operator, make_job):
+    cluster.add_claim("own", "ReadWriteOnce")
     crash_servers(cluster, "CUDA error: uncorrectable ECC error encountered")
     start(cluster, operator, make_job, until="Starting", **UPLOADED)
     assert cluster.condition("LearnerRunning")["reason"] == "ServersCrashing"
@@ -242,6 +244,7 @@ def test_servers_on_a_gpu_that_is_faulty_from_the_start_take_the_learner_to_anot
 
 
 def test_faulty_gpu_without_a_spare_node_costs_one_restart_then_hits_the_deadline(cluster, operator, make_job):
+    cluster.add_claim("own", "ReadWriteOnce")
     cluster.nodes = ["n1"]
     crash_servers(cluster, "CUDA error: uncorrectable ECC error encountered")
     start(cluster, operator, make_job, until="Starting", **UPLOADED)

@@ -27,6 +27,7 @@ def test_a_new_job_is_refused_until_its_key_is_corrected(cluster, operator, make
     assert cluster.condition("Accepted")["reason"] == "InvalidSpec"
     assert cluster.status()["message"].startswith("spec.storage.volume.persistentVolumeclaim: unknown field; did you")
     assert cluster.names("ConfigMap", "Deployment", "Job") == []
+    cluster.add_claim("shared", "ReadWriteMany")
     cluster.edit("storage", volume={"persistentVolumeClaim": {"claimName": "shared"}})
     operator.run(3)
     assert len(cluster.active_pods()) == 3

@@ -165,7 +165,7 @@ def test_a_kept_claim_that_is_too_small(cluster, operator):
     create_again(cluster, storage={"size": "1Gi", "storageClassName": "fast", "accessModes": ["ReadWriteMany"]})
     for value in ("1Gi", "fast", "ReadWriteMany"):
         says(operator, f"{value} was not applied")
-    says(operator, "has ReadWriteOnce; create the job again with those")
+    says(operator, "has ReadWriteOnce; the pods are placed to suit the claim")
     create_again(cluster, storage={"size": "1024Gi", "accessModes": ["ReadWriteOnce"]})
     says(operator, "1024Gi was not applied, because claim a-run has 100Gi; raise its request")
     cluster.patch(*CLAIM, {"spec": {"resources": {"requests": {"storage": "1Ti"}}}})
@@ -178,7 +178,8 @@ def test_a_kept_claim_that_is_too_small(cluster, operator):
 
 def test_defaults_that_keep_a_job_pending(cluster, operator):
     configure(operator, job_defaults=JobDefaults(node_selector={"pool": "wrong"}, access_modes=("ReadWriteOnce",)))
-    cluster.stuck["learner"] = {"phase": "Pending"}
+    no_node = {"type": "PodScheduled", "status": "False", "reason": "Unschedulable"}
+    cluster.stuck["learner"] = {"phase": "Pending", "conditions": [no_node]}
     start(cluster, operator, new_job, until="Starting")
     configure(operator, job_defaults=JobDefaults(node_selector={"pool": "right"}))
     says(operator, "jobDefaults have changed, so suspend and resume the job")

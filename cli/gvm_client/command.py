@@ -1,0 +1,180 @@
+"""`gvm submit`: check a job, create it in a cluster, and perhaps follow it."""
+
+import json
+import signal
+import time
+import warnings
+from datetime import UTC, datetime
+from typing import Annotated, NoReturn
+
+import typer
+
+from gvm_api.spec import API_VERSION, KIND, GVMTrainingJob
+from gvm_api.status import JobStatus
+from gvm_cli.job_argument import JobFile, Overrides, read_here
+from gvm_cli.job_checks import Static, check_job, warn
+from gvm_cli.status.hints import next_steps
+from gvm_cli.terminal import exit_on_problems, printable
+from gvm_client import submitting
+from gvm_client.cluster import JobInCluster
+from gvm_client.job import JobError, pause_seconds
+from gvm_operator.clients.cluster import ClusterError
+from gvm_operator.decision import acceptance, conditions, source_models
+
+_FAILED, _INVALID, _STOPPED = 1, 2, 130
+_SILENCE_SECONDS = 600.0
+"""How long to wait for an operator to pick up the job, and for an API server that does not answer."""
+_DEAD_ENDS = {
+    acceptance.INVALID_SPEC: _INVALID,
+    acceptance.OPERATOR_NAMESPACE: _INVALID,
+    acceptance.LOST_FIELDS: _FAILED,
+    source_models.SOURCE_UNUSABLE: _INVALID,
+    source_models.SOURCE_FAILED: _FAILED,
+}
+"""Reasons for which a job only starts after its author has done something, and their exit codes."""
+
+
+@exit_on_problems()
+def submit(
+    file: JobFile,
+    overrides: Overrides = None,
+    namespace: Annotated[
+        str | None,
+        typer.Option("--namespace", "-n", help="Namespace. Default: the job's, or that of the kubeconfig's context."),
+    ] = None,
+    wait: Annotated[bool, typer.Option("--wait", help="Follow the job until it ends.")] = False,
+    static: Static = False,
+    quiet: Annotated[
+        bool, typer.Option("--quiet", "-q", help="Print only the job's name, or with --wait only its result.")
+    ] = False,
+    as_json: Annotated[
+        bool,
+        typer.Option(
+            "--json",
+            help="Print the job's name and namespace as JSON. With --wait, print each iteration as a JSON line "
+            "instead, and everything else to standard error.",
+        ),
+    ] = False,
+) -> None:
+    """Check a job, and create it in a cluster.
+
+    Makes the checks of gvm validate, and uses the kubeconfig like kubectl does. An
+    existing job of the same name is never replaced.
+
+    With --wait it prints the job's progress, and exits like gvm run: with 0 if the
+    job has succeeded, 1 if it has failed, 2 if it is invalid, and 130 if it was
+    suspended. Ctrl-C only ends the waiting.
+
+    Example: gvm submit arithmetic.yaml -n research --wait
+
+    Example: gvm submit job.yaml --set metadata.name=fast --set metadata.labels.sweep=lr --set learner.learningRate=1e-5
+    """
+    job, remarks = read_here(file, overrides, may_have_run=True)  # the client checks the embedded objects
+    warn([*remarks, *check_job(job, runs_here=False, static=static)])
+    created = _create(job, namespace)
+    if as_json and not wait:
+        typer.echo(json.dumps({"name": created.name, "namespace": created.namespace}))
+    elif not quiet:
+        typer.echo(f"{KIND.lower()}.{API_VERSION.partition('/')[0]}/{created.name} created", err=as_json)
+    elif not wait:
+        typer.echo(created.name)
+    if not wait:
+        return
+    signal.signal(signal.SIGINT, signal.default_int_handler)  # shells start background jobs with SIGINT ignored
+    try:
+        _follow(created, quiet=quiet, as_json=as_json)
+    except KeyboardInterrupt:
+        _exit(_STOPPED, f"job {created.name} goes on; see gvm status {created.name} -n {created.namespace}")
+    except JobError as error:
+        _exit(_FAILED, str(error))
+
+
+def _create(job: GVMTrainingJob, namespace: str | None) -> JobInCluster:
+    try:
+        with warnings.catch_warnings(record=True) as caught:
+            warnings.simplefilter("always", UserWarning)
+            created = submitting.submit(job, cluster=True, namespace=namespace)
+    except JobError as error:
+        refusal = error.__cause__ if isinstance(error.__cause__, ClusterError) else None
+        if refusal is not None and refusal.reason == "AlreadyExists":
+            fix = "choose another with --set metadata.name=NAME, or train that job further with gvm resume"
+            _exit(_INVALID, f"metadata.name: a job {job.metadata.name!r} exists already; {fix}")
+        _exit(_INVALID if refusal is not None and refusal.code in (400, 422) else _FAILED, str(error))
+    warn(str(warning.message) for warning in caught if warning.category is UserWarning)
+    assert isinstance(created, JobInCluster)
+    return created
+
+
+def _follow(job: JobInCluster, *, quiet: bool, as_json: bool) -> None:
+    """Return when the job has succeeded. How long it may take is up to its own deadlines."""
+    begun = heard = time.monotonic()
+    shown, advised, records = "", set[str](), _Records(job)
+    while True:
+        manifest, status, has_ended = job.look()
+        if manifest is not None and (status.observed_generation or -1) > 0:
+            heard = time.monotonic()
+        elif time.monotonic() - heard > _SILENCE_SECONDS:
+            cause = status.message if manifest is None else "no operator has picked it up"
+            _exit(_FAILED, f"stopped waiting for job {job.name} after {_SILENCE_SECONDS:g} s, because {cause}")
+        if as_json:
+            records.print_new(status, has_ended=has_ended)
+        if status.phase == "Succeeded":
+            typer.echo(printable(f"{job.name}: Succeeded: {status.message}"), err=as_json)
+            return
+        advice = [*_warnings(status), *(next_steps(manifest, status, datetime.now(UTC)) if manifest else ())]
+        warn(text for text in advice if text not in advised)
+        advised.update(advice)
+        state = f"{status.phase}: {status.message}".removesuffix(": ")
+        if has_ended:
+            _exit(_FAILED if status.phase == "Failed" else _STOPPED, f"job {job.name} is {state}")
+        for condition in status.conditions:
+            if condition.reason in _DEAD_ENDS:
+                _exit(_DEAD_ENDS[condition.reason], f"job {job.name} does not start: {condition.message}")
+        if not quiet and status.message and (line := f"{job.name}: {state}{_accuracy(status)}") != shown:
+            typer.echo(printable(shown := line), err=as_json)
+        time.sleep(pause_seconds(time.monotonic() - begun))
+
+
+def _warnings(status: JobStatus) -> list[str]:
+    """What only the operator can know, such as the effect of its defaults."""
+    accepted = conditions.find(status.conditions, conditions.ACCEPTED)
+    has_warnings = accepted is not None and accepted.status == "True" and accepted.message != acceptance.VALID
+    return [accepted.message] if accepted and has_warnings else []
+
+
+def _accuracy(status: JobStatus) -> str:
+    accuracy = status.progress.accuracy
+    return "" if accuracy is None or status.phase != "Running" else f"; accuracy {accuracy:.3f}"
+
+
+class _Records:
+    """Prints each line of the job's metrics.jsonl once."""
+
+    def __init__(self, job: JobInCluster) -> None:
+        self._job = job
+        self._iteration = 0
+        self._printed: set[str] = set()
+
+    def print_new(self, status: JobStatus, *, has_ended: bool) -> None:
+        """Read the file if the status shows a new iteration, and at the end."""
+        if not has_ended and (status.phase != "Running" or status.progress.iteration == self._iteration):
+            return
+        self._iteration = status.progress.iteration
+        try:
+            lines = [json.dumps(record) for record in self._job.metrics()]
+        except JobError as error:
+            if status.phase == "Succeeded":
+                raise JobError(
+                    f"job {self._job.name} has succeeded, but its records cannot be read: {error}"
+                ) from error
+            warn([f"the records cannot be read now: {error}"])
+            return
+        for line in lines:
+            if line not in self._printed:
+                typer.echo(line)
+        self._printed.update(lines)
+
+
+def _exit(code: int, message: str) -> NoReturn:
+    typer.echo(f"gvm: {printable(message)}", err=True)
+    raise typer.Exit(code)

@@ -1,0 +1,5 @@
+nameReference:
+- kind: ConfigMap
+  fieldSpecs:
+  - kind: GVMTrainingJob
+    path: spec/code/configMap

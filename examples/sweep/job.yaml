@@ -1,0 +1,42 @@
+# The job that docs/tutorials/sweep.md submits several times. It trains the tiny arithmetic model for a minute.
+apiVersion: gvm.rlhflow.dev/v1alpha1
+kind: GVMTrainingJob
+metadata:
+  name: sums
+spec:
+  model:
+    path: examples/arithmetic/policy       # included in the container images, like the data
+  dataset:
+    path: examples/arithmetic/train.jsonl
+    idField: id
+    maxPromptTokens: 32
+  reward:
+    type: exact
+    pattern: '#(\d+)$'
+  algorithm:
+    name: grpo
+    maxIterations: 4
+    promptsPerIteration: 32
+  allocation:
+    policy: uniform
+    samplesPerPrompt: 4
+  rollout:
+    maxResponseTokens: 80
+    resources: {requests: {cpu: 100m, memory: 2Gi}, limits: {memory: 4Gi}}
+    env:
+    - {name: OMP_NUM_THREADS, value: "1"}  # more threads do not help such a small model
+  learner:
+    learningRate: 1.0e-4
+    resources: {requests: {cpu: 100m, memory: 1Gi}, limits: {memory: 3Gi}}
+  allocator:
+    resources: {requests: {cpu: 100m, memory: 256Mi}, limits: {memory: 1Gi}}
+  evaluation:
+    everyIterations: 2
+    datasets:
+    - name: heldout
+      path: examples/arithmetic/eval.jsonl
+      idField: id
+      limit: 128
+  storage:
+    accessModes: [ReadWriteOnce]
+    size: 1Gi

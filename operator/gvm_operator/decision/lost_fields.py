@@ -1,0 +1,105 @@
+"""Finds settings that the API server hides, because its definition is of an earlier release than the job. Pure.
+
+That happens after `helm rollback`. The job itself then looks valid, but three records still name the fields: its
+managedFields, the job file of its pods, and the annotation of `kubectl apply`.
+"""
+
+from collections.abc import Iterator
+from functools import lru_cache
+from typing import Any
+
+from pydantic import BaseModel
+
+from gvm_api import names, yaml_format
+from gvm_api.base import section_of
+from gvm_api.limits import MAX_JOB_VALUES
+from gvm_api.load import one_line
+from gvm_api.spec import JobSpec
+from gvm_operator.children.site import JOB_FILE_NAME
+from gvm_operator.decision import conditions
+from gvm_operator.decision.acceptance import LOST_FIELDS, Acceptance, last_applied
+from gvm_operator.decision.observed import Manifest, Observed
+
+_TRANSLATED = ("spec.runPolicy.suspend",)
+"""Fields of release 0.1.0 that the definition has, and the models do not."""
+_BETWEEN = ": lost, because"
+
+
+def refusal(observed: Observed) -> Acceptance | None:
+    """Why a job may not run, if it has lost settings."""
+    spec = observed.job["spec"]
+    managed, lost = _managed_specs(observed.job), hidden_in(observed.job)
+    config = observed.child("ConfigMap", names.config(observed.job["metadata"]["name"]))
+    if config is not None:
+        lost |= _unknown_in_job_file((config.get("data") or {}).get(JOB_FILE_NAME, ""))
+    elif not observed.status.start_time:
+        # managedFields does not list what is inside a list. Elsewhere the annotation may have a tolerated misspelling.
+        lost |= {path for path in _unknown(last_applied(observed.job)) if "[]" in path}
+    # After the next upgrade the fields are known again, but a write in between has removed them for good.
+    lost |= {path for path in _reported(observed) if any(_has(fields, path) for fields in managed)}
+    if not (lost := {path for path in lost if not _has(spec, path)}):
+        return None
+    message = (
+        f"{one_line(', '.join(sorted(lost)), 600)}{_BETWEEN} the operator was rolled back to a release without them; "
+        "upgrade it again and apply the job's file, or create the job anew without them"
+    )
+    return Acceptance(job=None, reason=LOST_FIELDS, message=message)
+
+
+def hidden_in(job: Manifest) -> set[str]:
+    """The fields that somebody has set in a stored job, that it lacks now, and that this release does not know."""
+    return {path for fields in _managed_specs(job) for path in _unknown(fields) if not _has(job["spec"], path)}
+
+
+def _managed_specs(job: Manifest) -> list[Any]:
+    entries = job["metadata"].get("managedFields") or ()
+    return [_as_object(entry.get("fieldsV1", {}).get("f:spec")) for entry in entries]
+
+
+def _as_object(fields: Any, depth: int = 8) -> Any:
+    """A tree of managedFields in the shape of the object, without its values, and only as deep as the models go."""
+    if not depth or not isinstance(fields, dict):
+        return None
+    if entries := [_as_object(inner, depth - 1) for key, inner in fields.items() if key.startswith("k:")]:
+        return entries
+    return {
+        key.removeprefix("f:"): _as_object(inner, depth - 1) for key, inner in fields.items() if key.startswith("f:")
+    }
+
+
+def _unknown(value: Any, model: type[BaseModel] = JobSpec, path: str = "spec") -> Iterator[str]:
+    if isinstance(value, list):
+        for entry in value:
+            yield from _unknown(entry, model, f"{path}[]")
+    elif isinstance(value, dict) and model.model_config.get("extra") == "forbid":
+        fields = {field.alias: field for field in model.model_fields.values()}
+        for key, inner in value.items():
+            if key not in fields:
+                yield from {f"{path}.{key}"}.difference(_TRANSLATED)
+            elif section := section_of(fields[key]):
+                yield from _unknown(inner, section, f"{path}.{key}")
+
+
+@lru_cache(maxsize=1024)  # called whenever a job is reconciled, and YAML is slow
+def _unknown_in_job_file(text: str) -> frozenset[str]:
+    try:
+        documents = yaml_format.load_all(text, max_values=2 * MAX_JOB_VALUES)
+    except ValueError:  # edited by hand; the operator writes it again
+        return frozenset()
+    return frozenset(path for job in documents if isinstance(job, dict) for path in _unknown(job.get("spec")))
+
+
+def _reported(observed: Observed) -> list[str]:
+    accepted = conditions.find(observed.status.conditions, conditions.ACCEPTED)
+    return accepted.message.partition(_BETWEEN)[0].split(", ") if accepted and accepted.reason == LOST_FIELDS else []
+
+
+def _has(spec: Any, path: str) -> bool:
+    """Whether a spec has a field such as spec.reward.parts[].url, in any entry of a list."""
+    values = [spec]
+    for name in path.split(".")[1:]:
+        key = name.removesuffix("[]")
+        values = [value[key] for value in values if isinstance(value, dict) and key in value]
+        if name != key:
+            values = [entry for value in values if isinstance(value, list) for entry in value]
+    return bool(values)

@@ -1,0 +1,190 @@
+"""Waits for the jobs whose models a job names, and has those models copied before the job starts. Pure.
+
+The condition ModelsCopied is the only record of a copy, because the Job that made it is deleted: its pod would keep
+the other jobs' claims from being deleted.
+"""
+
+from dataclasses import dataclass
+
+from gvm_api import env, names
+from gvm_api.errors import SpecError
+from gvm_api.job_models import JobModel
+from gvm_api.load import InvalidJobError, one_line, validate_job
+from gvm_api.spec import KIND, GVMTrainingJob
+from gvm_operator.children import model_copy, placement
+from gvm_operator.children.model_copy import MODELS_LABEL, TEMPLATE_LABEL
+from gvm_operator.children.site import Site
+from gvm_operator.decision import conditions
+from gvm_operator.decision.conditions import Verdict
+from gvm_operator.decision.observed import (
+    Manifest,
+    Observed,
+    Reference,
+    checkpoint_folder,
+    condition_of,
+    end_of,
+    is_active,
+    is_finished,
+    is_leaving,
+    is_running,
+    phase_of,
+    read_status,
+    role_of,
+)
+from gvm_operator.decision.reasons import failure, termination_message, trouble
+
+WAITING, COPYING = "WaitingForJob", "Copying"
+"""The reasons that are normal stages."""
+SOURCE_FAILED, SOURCE_UNUSABLE = "SourceFailed", "SourceUnusable"
+NOT_COPIED = "ModelNotCopied"
+"""Reason of a job that has failed, because its pod for the copy did."""
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Step:
+    """What to do next about the copies."""
+
+    verdict: Verdict
+    create: Manifest | None = None
+    delete: tuple[Manifest, ...] = ()
+    has_failed: bool = False
+    """Whether the job ends, with the verdict's reason and message."""
+
+
+def references(job: Manifest) -> list[Reference]:
+    """The jobs that a stored job names, whether it is valid or not."""
+    spec = job.get("spec") or {}
+    sections = (spec.get("model"), (spec.get("algorithm") or {}).get("teacher"))
+    models = [JobModel.named_by(str(section.get("path"))) for section in sections if isinstance(section, dict)]
+    return [Reference(KIND, model.job) for model in models if model is not None]
+
+
+def next_step(observed: Observed, job: GVMTrainingJob, site: Site) -> Step | None:
+    """None once the job can start. `job` has the operator's defaults."""
+    existing = next(iter(observed.copy_jobs), None)
+    if not model_copy.models_of(job) or _are_copied(observed, job):
+        return None
+    pods = [pod for pod in observed.own_pods if role_of(pod) == names.MODEL_COPY]
+    current = [pod for pod in pods if pod["metadata"]["labels"].get(MODELS_LABEL) == model_copy.models_label(job)]
+    current = current if existing is not None and _has_volume(observed, job) else []
+    for pod in current:
+        if (message := str((end_of(pod, names.LEARNER) or {}).get("message") or "")).startswith(env.SUCCEEDED):
+            return Step(verdict=_verdict("Copied", f"{_copied(job)}{message.removeprefix(env.SUCCEEDED)}", holds=True))
+    if any(is_running(pod) and not is_leaving(pod) for pod in current) and not _is_over(existing, current):
+        return Step(verdict=_progress(observed, job, current))
+    wanted, obstacle = _wanted(observed, job, site)
+    if existing is not None and (wanted is None or _template(existing) != _template(wanted)):
+        return Step(verdict=obstacle or _progress(observed, job, []), delete=(existing,))
+    if existing is None:
+        return Step(
+            verdict=obstacle or _progress(observed, job, []), create=None if any(map(is_active, pods)) else wanted
+        )
+    if obstacle is not None:  # the Job only looks for earlier copies
+        return Step(verdict=obstacle)
+    return _failure(observed, job, existing, current) or Step(verdict=_progress(observed, job, current))
+
+
+def _copied(job: GVMTrainingJob) -> str:
+    """How the message of the condition begins. Until the job has started, its models and its volume may change."""
+    uris = " and ".join(dict.fromkeys(model.uri for model in model_copy.models_of(job).values()))
+    volume = checkpoint_folder(job.metadata.name, job.spec.storage.model_dump(mode="json")).rpartition(": ")[0]
+    return f"copied {uris} to {volume}: "
+
+
+def _are_copied(observed: Observed, job: GVMTrainingJob) -> bool:
+    condition = conditions.find(observed.status.conditions, conditions.MODELS_COPIED)
+    is_recorded = condition is not None and condition.status == "True" and condition.message.startswith(_copied(job))
+    return is_recorded and _has_volume(observed, job)
+
+
+def _has_volume(observed: Observed, job: GVMTrainingJob) -> bool:
+    """False if the operator has yet to create the job's claim, or to create it again."""
+    storage = job.spec.storage
+    return bool(storage.existing_claim or storage.volume or observed.claim(names.run_claim(job.metadata.name)))
+
+
+def _wanted(observed: Observed, job: GVMTrainingJob, site: Site) -> tuple[Manifest | None, Verdict | None]:
+    """The Job that should exist, and why the models cannot be copied now, if they cannot."""
+    sources: dict[str, GVMTrainingJob] = {}
+    obstacle = None
+    for field, model in model_copy.models_of(job).items():
+        source = _source(observed, field, model.job)
+        if isinstance(source, Verdict):
+            obstacle = obstacle if obstacle is not None and obstacle.is_trouble else source
+        else:
+            sources[model.job] = source
+    if obstacle is None:
+        try:
+            return model_copy.copy_job(job, site, sources), None
+        except SpecError as error:
+            obstacle = _verdict(SOURCE_UNUSABLE, str(error), is_trouble=True)
+    # A job that is created again, as by gvm resume, has its copies even if the other jobs are gone.
+    claim = placement.claim_in(placement.run_volume(job))
+    may_have_copies = not claim or phase_of(observed.claim(claim) or {}) == "Bound"
+    return model_copy.copy_job(job, site, {}) if may_have_copies else None, obstacle
+
+
+def _source(observed: Observed, field: str, name: str) -> GVMTrainingJob | Verdict:
+    """The named job if its model can be copied, and otherwise the reason."""
+    manifest = observed.shared.get(Reference(KIND, name))
+    if manifest is None or is_leaving(manifest):
+        namespace = observed.job["metadata"]["namespace"]
+        return _verdict(WAITING, f"{field}: waiting for job {name}, which does not exist in namespace {namespace}")
+    if (phase := read_status(manifest).phase) == "Failed":
+        message = f"{field}: job {name} has failed; this job starts if that one is resumed and succeeds"
+        return _verdict(SOURCE_FAILED, message, is_trouble=True)
+    if phase != "Succeeded":
+        return _verdict(WAITING, f"{field}: waiting for job {name} to succeed; it is {phase}")
+    metadata = {key: manifest["metadata"][key] for key in ("name", "namespace")}
+    content = {key: manifest[key] for key in ("apiVersion", "kind", "spec")} | {"metadata": metadata}
+    try:
+        return validate_job(content, is_recorded=True, skips_unknown=True)
+    except InvalidJobError as error:
+        return _verdict(SOURCE_UNUSABLE, f"{field}: job {name} cannot be read: {error.problems[0]}", is_trouble=True)
+
+
+def _is_over(existing: Manifest | None, pods: list[Manifest]) -> bool:
+    """Whether the Job has ended, or the copy has been refused while a sidecar keeps its pod running."""
+    return (existing is not None and is_finished(existing)) or termination_message(pods, env.INVALID_INPUT) is not None
+
+
+def _failure(observed: Observed, job: GVMTrainingJob, existing: Manifest, pods: list[Manifest]) -> Step | None:
+    for prefix in (env.INVALID_INPUT, env.STORAGE_UNUSABLE):  # another attempt would not help
+        if (message := termination_message(pods, prefix)) is not None:
+            return Step(verdict=_verdict(prefix.removesuffix(": "), message), has_failed=True)
+    if (failed := condition_of(existing, "Failed")) is None:
+        # If the pod of a Job that is complete was deleted, its result is lost.
+        is_lost = is_finished(existing) and not pods
+        return Step(verdict=_progress(observed, job, []), delete=(existing,)) if is_lost else None
+    if failed.get("reason") == "DeadlineExceeded":
+        limit = f"runPolicy.startupDeadlineSeconds ({job.spec.run_policy.startup_deadline_seconds})"
+        message = f"the model was not copied within {limit}: {observed.status.message}"
+        return Step(verdict=_verdict("StartupDeadlineExceeded", message), has_failed=True)
+    cause = problem.message if (problem := failure(pods)) else failed.get("message")
+    return Step(verdict=_verdict(NOT_COPIED, f"the model cannot be copied: {cause}"), has_failed=True)
+
+
+def _progress(observed: Observed, job: GVMTrainingJob, pods: list[Manifest]) -> Verdict:
+    if problem := trouble([pod for pod in pods if not is_leaving(pod)], observed.now):
+        return _verdict(problem.reason, problem.message, is_trouble=True)
+    if observed.uncreated:
+        return _verdict("FailedCreate", observed.uncreated, is_trouble=True)
+    before = conditions.find(observed.status.conditions, conditions.MODELS_COPIED)
+    if (
+        not pods
+        and observed.copy_jobs
+        and before is not None
+        and before.reason not in (WAITING, SOURCE_FAILED, "Copied")
+    ):
+        return _verdict(before.reason, before.message)  # at its deadline, the Job deletes the pod with the cause
+    uris = dict.fromkeys(model.uri for model in model_copy.models_of(job).values())
+    return _verdict(COPYING, f"copying {' and '.join(uris)}")
+
+
+def _template(job: Manifest) -> str:
+    return str(job["metadata"]["labels"].get(TEMPLATE_LABEL))
+
+
+def _verdict(reason: str, message: str, *, holds: bool = False, is_trouble: bool = False) -> Verdict:
+    kind = conditions.MODELS_COPIED
+    return Verdict(type=kind, status=holds, reason=reason, message=one_line(message, 1000), is_trouble=is_trouble)

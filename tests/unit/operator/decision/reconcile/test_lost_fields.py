@@ -1,0 +1,67 @@
+"""After a rollback, a job with a later release's fields does not run without them. tests/cluster has the API server."""
+
+import json
+
+import pytest
+from cluster_in_memory import new_job
+from job_lives import start
+
+
+def managed(spec):
+    return [{"manager": "helm", "fieldsV1": {"f:spec": spec}}, {"manager": "operator", "fieldsV1": {"f:status": {}}}]
+
+
+def applied(**spec):
+    return {"kubectl.kubernetes.io/last-applied-configuration": json.dumps({"spec": spec})}
+
+
+@pytest.mark.parametrize(
+    ("metadata", "field"),
+    [
+        ({"managedFields": managed({"f:later": {".": {}, "f:steps": {}}})}, "spec.later"),
+        (
+            {"managedFields": managed({"f:evaluation": {"f:datasets": {'k:{"name":"t"}': {"f:later": {}}}}})},
+            "spec.evaluation.datasets[].later",
+        ),
+        ({"annotations": applied(reward={"parts": [{"name": "r", "later": 1}]})}, "spec.reward.parts[].later"),
+        (
+            {
+                "managedFields": managed(
+                    {"f:runPolicy": {"f:suspend": {}}, "f:learner": {"f:nodeSelector": {"f:x": {}}}}
+                )
+            },
+            "",
+        ),
+        ({"managedFields": managed({"f:code": {}})}, ""),  # set to null by server-side apply
+        ({"annotations": applied(misspelt=1)}, ""),
+    ],
+)
+def test_a_new_job_is_refused_if_a_record_has_a_field_that_it_has_lost(cluster, operator, metadata, field):
+    job = new_job()
+    job["metadata"] |= metadata
+    cluster.apply(job)
+    operator.run(2)
+    assert cluster.condition("Accepted")["reason"] == ("LostFields" if field else "Accepted")
+    assert (cluster.status()["message"].startswith(f"{field}: lost"), bool(cluster.pods())) == (bool(field), not field)
+
+
+def test_a_running_job_is_stopped_and_keeps_its_job_file(cluster, operator):
+    start(cluster, operator, new_job)
+    text = cluster.objects["ConfigMap", "default", "a-job"]["data"]["job.yaml"] + "  later: 1\n"
+    cluster.patch("ConfigMap", "default", "a-job", {"data": {"job.yaml": text}})
+    operator.run(5)
+    assert (cluster.condition("Stalled")["reason"], cluster.active_pods()) == ("LostFields", [])
+    assert cluster.objects["ConfigMap", "default", "a-job"]["data"]["job.yaml"] == text
+
+
+def test_after_the_next_upgrade_the_job_waits_until_its_file_is_applied_again(cluster, operator):
+    job = new_job()
+    job["metadata"]["managedFields"] = managed({"f:sft": {}})
+    cluster.apply(job)
+    accepted = {"type": "Accepted", "status": "False", "reason": "LostFields", "message": "spec.sft: lost, because"}
+    cluster.set_status(cluster.job(), {"conditions": [accepted | {"lastTransitionTime": "2026-01-01T00:00:00Z"}]})
+    operator.run(2)
+    assert (cluster.condition("Accepted")["reason"], cluster.pods()) == ("LostFields", [])
+    cluster.edit("sft", steps=3)
+    operator.run(2)
+    assert len(cluster.active_pods()) == 3
