@@ -17,7 +17,7 @@ from gvm_trainer import update
 from gvm_trainer.allocation import focus
 from gvm_trainer.allocation.known_rates import KnownRates
 from gvm_trainer.engine.engine import Engine
-from gvm_trainer.extensions.predictor.cost_aware import CostAwarePredictor
+from gvm_trainer.extensions.predictor.cost_aware import CostAwarePredictor, first_rounds
 from gvm_trainer.factory import training
 from gvm_trainer.prompt import Prompt
 from gvm_trainer.records.work import training_work
@@ -96,7 +96,7 @@ class _PredictedSelect(Sequential):
         return super()._settings(prompts)
 
     async def finish(self, batch: SampledBatch) -> SampledBatch:
-        if fault := self._predictor.learn(self._forecast, batch.groups):
+        if fault := self._predictor.learn(self._forecast, *first_rounds(batch.groups)):
             self.reporter.warn(f"the predictor starts again, because {fault}")
         return await super().finish(batch)
 

@@ -4,6 +4,7 @@ import math
 from typing import Any, TypeVar, cast
 
 from gvm_api.spec import BUILT_IN, AllocationSpec, JobSpec, PolicyFacts
+from gvm_api.spec.policies import GROUP as GROUP
 from gvm_api.spec.policies import EstimatorKind, estimator_kind
 
 Rates = TypeVar("Rates", bound=Any)
@@ -20,9 +21,6 @@ failed, and an iteration waits for one response instead of five in a row. At 0.5
 as several rounds if accepted responses are alike, and clearly better if they vary.
 """
 
-GROUP = 4
-"""Samples of a prompt for algorithms that compare them with each other. Fewer would too often all be alike."""
-
 GROWTH = 1.6
 """Factor between the numbers of samples after which a prompt's rule is applied.
 
@@ -33,7 +31,7 @@ per sample, and four (1, 2, 4, 8) lose 7 %.
 
 
 def selected_width(estimator: EstimatorKind, mean_size: float, allocation: AllocationSpec, *, asked: int = 1) -> int:
-    """Samples of each prompt that policy gvm_select chooses: as few as the algorithm and the budget allow.
+    """Samples of each prompt that gvm_auto or gvm_select chooses: as few as the algorithm and the budget allow.
 
     Args:
         estimator: groups need several samples.
@@ -67,7 +65,7 @@ def usual_width(spec: JobSpec, mean_size: float) -> int:
 
 
 def accepted_weight(accept_rate: Rates, focus: float = 1.0) -> Rates:
-    """The advantage of an accepted response under gvm_select with RAFT, from its prompt's rate as estimated before.
+    """The advantage of an accepted response to a chosen prompt with RAFT, from its rate as estimated before.
 
     The mean gradient of accepted responses is proportional to 1 − p, and their noise is not. At full
     `wire.RulesRequest.focus` this is the root of that, which gains nearly as much on a recorded run, and costs less

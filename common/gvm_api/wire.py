@@ -106,6 +106,9 @@ class PromptOutcome(Contract):
     predicted_rate: Rate | None = None
     """The acceptance rate predicted before sampling, if there was a prediction."""
 
+    predicted_disagreement: Rate | None = _omitted_if_default(None)
+    """As in the request for the rules."""
+
     source: str = _omitted_if_default("")
     """Name of the prompt's source, if the data set is a mixture."""
 
@@ -226,7 +229,7 @@ class SampleCosts(Contract):
     """With a fitted baseline, the share of rejected responses that are trained on."""
 
     width: Annotated[int, Field(ge=1, le=4096, exclude_if=lambda value: value == 1)] = 1
-    """Policies gvm_select and gvm give each prompt that they sample this many samples at once, which share their
+    """gvm_auto, gvm_select and gvm give each prompt that they sample this many samples at once, which share their
     prefill. gvm needs a first round of otherwise one sample for that, and a budget for at most half of the prompts.
     maxSamples limits it."""
 
@@ -249,6 +252,10 @@ class RulesRequest(Mutation):
     predicted_rates: tuple[Rate, ...] = ()
     """The learner's prediction of each prompt's acceptance rate, without its own results. Empty if there are none."""
 
+    predicted_disagreements: tuple[Rate, ...] = _omitted_if_default(())
+    """For policy gvm_auto, next to `predicted_rates`: the predicted probability that of two samples of a prompt, one is
+    accepted and the other rejected. Similar prompts can have a mean rate of ½ and still never give a mixed group."""
+
     expected_rate: Rate | None = None
     """The acceptance rate to expect until there are results, e.g. the accuracy on held-out prompts. Ignored if it is
     above that of the prior's counts."""
@@ -266,11 +273,11 @@ class RulesRequest(Mutation):
     """Name of each prompt's source. Each source has its own prior, lengths and exploration. Empty: there is one."""
 
     focus: Rate = _omitted_if_default(1.0)
-    """How strongly policy gvm_select favours the prompts that are worth most. 1 suits reasoning in words, and 0 tasks
-    whose accepted responses to a prompt are nearly alike."""
+    """How strongly gvm_auto and gvm_select favour the prompts that are worth most. 1 suits reasoning in words, and 0
+    tasks whose accepted responses to a prompt are nearly alike."""
 
     known_accepted: tuple[Known, ...] = _omitted_if_default(())
-    """For policy gvm_select: how many of each prompt's `known_samples` were accepted."""
+    """For gvm_auto and gvm_select: how many of each prompt's `known_samples` were accepted."""
 
     known_samples: tuple[Known, ...] = _omitted_if_default(())
     """Each prompt's number of samples from before the run, perhaps by another model; 0 if it has none. Empty: no prompt
@@ -285,6 +292,12 @@ class RulesRequest(Mutation):
     def _describes_each_prompt(self) -> Self:
         m = len(self.prompt_ids)
         _check_one_each(m, predictedRates=self.predicted_rates, sources=self.sources, knownSamples=self.known_samples)
+        if len(self.predicted_disagreements) not in (0, len(self.predicted_rates)):
+            raise SpecError(
+                "predictedDisagreements",
+                f"has {len(self.predicted_disagreements)} entries and predictedRates {len(self.predicted_rates)}",
+                "give one for each predicted rate, or none at all",
+            )
         if len(self.known_accepted) != len(self.known_samples):
             raise SpecError(
                 "knownAccepted",

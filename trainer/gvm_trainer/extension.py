@@ -7,7 +7,7 @@ brings a `Schedule`, and one that needs the forward pass brings a `ForwardHook`.
 # ruff: noqa: ARG002 (the defaults ignore their arguments)
 
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 
 from gvm_trainer.records.iteration_metrics import Trained
@@ -21,6 +21,10 @@ class MiniBatch:
 
     samples: Sequence[TrainingSample]
     num_prompts: int
+
+    def scaled(self, factor: float) -> "MiniBatch":
+        """The mini-batch with every weight multiplied by a factor."""
+        return replace(self, samples=[replace(sample, weight=factor * sample.weight) for sample in self.samples])
 
 
 class Extension:

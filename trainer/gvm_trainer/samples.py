@@ -170,7 +170,9 @@ class Group:
     grad_norm: float = math.nan
     """The estimated gradient norm G when the rollouts were planned; NaN before that."""
     predicted_rate: float | None = None
-    """p as predicted from the policy's hidden state of the prompt, without its own results; None if unused."""
+    """p as predicted from similar prompts, without its own results; None if unused."""
+    predicted_disagreement: float | None = None
+    """See `wire.RulesRequest.predicted_disagreements`; None if unused."""
     planned_size: int = 0
     """Number of rollouts of the main stage."""
     rule: StoppingRule | None = None
@@ -246,7 +248,7 @@ class PlanFigures:
     width: int = 1
     """How many samples were asked for in place of a single one, so that they share a prefill."""
     focus: float = 0.0
-    """See `wire.RulesRequest.focus`; 0 under other policies than gvm_select."""
+    """See `wire.RulesRequest.focus`; 0 under other policies than gvm_auto and gvm_select."""
     decisions: dict[str, Decision] = field(default_factory=dict)
     """The settings that the run chose for this plan, and why."""
 

@@ -11,6 +11,7 @@ from gvm_trainer.engine.scoring import score_rollouts
 from gvm_trainer.engine.update_gate import UpdateGate
 from gvm_trainer.engine.update_stats import UpdateStats
 from gvm_trainer.engine.update_watch import UpdateWatch, skipped_message
+from gvm_trainer.estimator.scale import trl_scale
 from gvm_trainer.estimator.weighting import Estimator, averaged_groups, training_samples
 from gvm_trainer.extension import Extension, MiniBatch
 from gvm_trainer.process import stopping
@@ -109,7 +110,11 @@ class Updater:
             mini_batches.append(MiniBatch(training_samples(groups, estimator, focus=batch.plan.focus), len(groups)))
         for extension in self._extensions:
             mini_batches = extension.weigh(batch, mini_batches)
-        return mini_batches
+        if not self._spec.allocation.is_auto:
+            return mini_batches
+        replayed = [sample for mini_batch in mini_batches for sample in mini_batch.samples if sample.is_replayed]
+        scale = trl_scale(batch.groups, replayed, estimator, width=batch.plan.width)
+        return [mini_batch.scaled(scale) for mini_batch in mini_batches]
 
     async def _train(self, batch: SampledBatch, mini_batches: Sequence[MiniBatch], may_stop: bool) -> Updates:
         """One optimiser step for each mini-batch that has something to train on."""

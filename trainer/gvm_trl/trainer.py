@@ -27,11 +27,12 @@ from gvm_trl.selector import Selector
 logger = logging.getLogger(__name__)
 
 _STATE_FILE = "gvm_selection.json"
+_PREDICTOR_FOLDER = "gvm_predictor"
 _SAMPLES_OF_A_RATE = 8
 
 
 class GVMTrainer(GRPOTrainer):  # type: ignore[misc]  # TRL has no type hints
-    """A GRPOTrainer whose prompts gvm_select chooses. Takes the arguments of GRPOTrainer, and the following.
+    """A GRPOTrainer that chooses its prompts. Takes the arguments of GRPOTrainer, and the following.
 
     Args:
         accept_by: the name of the reward function that says whether an answer is right. It is required if there are
@@ -39,6 +40,8 @@ class GVMTrainer(GRPOTrainer):  # type: ignore[misc]  # TRL has no type hints
         accept_threshold: the lowest value of that reward, before `reward_weights`, that counts as right.
         known_rates: a column of `train_dataset` with acceptance rates to start from, such as 0.25 or "2/8".
         candidates_per_prompt: how many prompts are considered for each one that is sampled.
+        predict_rates: also choose by the results of prompts with a similar length and similar tokens, as gvm_auto
+            does, so that prompts need not come back.
     """
 
     def __init__(
@@ -48,6 +51,7 @@ class GVMTrainer(GRPOTrainer):  # type: ignore[misc]  # TRL has no type hints
         accept_threshold: float = 1.0,
         known_rates: str | None = None,
         candidates_per_prompt: int = 8,
+        predict_rates: bool = False,
         **kwargs: Any,
     ) -> None:
         super().__init__(*args, **kwargs)
@@ -55,6 +59,7 @@ class GVMTrainer(GRPOTrainer):  # type: ignore[misc]  # TRL has no type hints
             raise ValueError(f"candidates_per_prompt: {candidates_per_prompt} is not valid; give 1 or more")
         self._accept_by, self._accept_threshold = accept_by, accept_threshold
         self._known_rates, self._candidates_per_prompt = known_rates, candidates_per_prompt
+        self._predict_rates = predict_rates
         self._estimated: tuple[Dataset, int] | None = None
         """The data set and the group size that the selector's estimates belong to."""
         self._chosen: list[int] = []
@@ -76,8 +81,19 @@ class GVMTrainer(GRPOTrainer):  # type: ignore[misc]  # TRL has no type hints
         self._selectable = self._remove_unused_columns(dataset, description="Training")
         if self._estimated != (dataset, self.num_generations):  # a Dataset is only equal to itself
             self._known_results, self._prompts_checksum = _known_results(dataset, self._known_rates), _checksum(dataset)
-            self._selector = Selector(self._known_results, group_size=self.num_generations, seed=self.args.seed)
+            self._selector = Selector(
+                self._known_results,
+                group_size=self.num_generations,
+                seed=self.args.seed,
+                tokenise=self._tokenise if self._predict_rates else None,
+            )
             self._estimated = dataset, self.num_generations
+
+    def _tokenise(self, rows: list[int]) -> list[list[int]]:
+        texts = [_text(row.get("prompt")) for row in self._selectable.__getitems__(rows)]
+        tokenizer = getattr(self.processing_class, "tokenizer", self.processing_class)  # a processor has one inside
+        token_ids: list[list[int]] = tokenizer(texts, add_special_tokens=False, verbose=False)["input_ids"]
+        return token_ids
 
     def _check_attributes(self) -> None:
         """Refuse a data set that prompts cannot be chosen from, and warn once about settings for their order."""
@@ -94,7 +110,7 @@ class GVMTrainer(GRPOTrainer):  # type: ignore[misc]  # TRL has no type hints
         for setting, is_set in orders.items():
             if is_set and setting not in self._warned_of:
                 self._warned_of.add(setting)
-                logger.warning("%s has no effect, because gvm_select decides the order of the prompts", setting)
+                logger.warning("%s has no effect, because GVMTrainer decides the order of the prompts", setting)
 
     def _generate_and_score_completions(self, inputs: list[dict[str, Any]]) -> Any:
         if self.model.training:
@@ -119,6 +135,7 @@ class GVMTrainer(GRPOTrainer):  # type: ignore[misc]  # TRL has no type hints
             folder.mkdir(parents=True, exist_ok=True)
             state = {"prompts": self._prompts_checksum} | self._acceptance.options | self._selector.state()
             (folder / _STATE_FILE).write_text(json.dumps(state))
+            self._selector.save_predictor(folder / _PREDICTOR_FOLDER)
         super()._save_checkpoint(model, trial)
 
     def _load_optimizer_and_scheduler(self, checkpoint: str | None) -> None:
@@ -145,6 +162,16 @@ class GVMTrainer(GRPOTrainer):  # type: ignore[misc]  # TRL has no type hints
                 file,
             )
         self._selector.restore(state)
+        self._selector.load_predictor(Path(checkpoint, _PREDICTOR_FOLDER))
+
+
+def _text(content: Any) -> str:
+    """The text of a prompt, which may be a conversation whose messages have parts. Images have none."""
+    if isinstance(content, list):
+        return "\n".join(map(_text, content))
+    if isinstance(content, dict):
+        return _text(content.get("content") or content.get("text"))
+    return content if isinstance(content, str) else ""
 
 
 def _known_results(dataset: Dataset, column: str | None) -> FloatArray:

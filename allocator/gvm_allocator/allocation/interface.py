@@ -103,6 +103,9 @@ class Block:
     focus: float = 1.0
     """See `wire.RulesRequest.focus`."""
 
+    unpredicted: tuple[FloatArray, FloatArray] | None = None
+    """Under policy gvm_auto, a and b as they would be without predictions. None if there are no predictions."""
+
     def __post_init__(self) -> None:
         # What a policy changed here would also be missing from the record of its decision.
         for block_field in fields(self):

@@ -36,12 +36,14 @@ class Posterior(Observations):
         super().__init__(ids, rows)
 
     def models(self) -> list[list[float]]:
-        """One list per source: the source's number, followed by the state of its `RateModel`."""
+        """One list per source, see `FittedRates.numbers`."""
         return self._fitted.numbers()
 
     def observe(self, request: ObserveRequest, allocation: AllocationSpec) -> None:
         """Record results. A prompt may occur twice. Late results count towards the newest visit."""
         at = self._place(request.outcomes)
+        if allocation.is_auto and allocation.uses_predictions:
+            self._fitted.learn_trust(self._rows.subset(at), request)
         self._rates(allocation).learn_and_discount(self._rows, at, request)
         self._add_results(at, request, allocation)
 
@@ -62,18 +64,25 @@ class Posterior(Observations):
         *,
         policy_version: int,
         predicted_rates: Sequence[float] = (),
+        predicted_disagreements: Sequence[float] = (),
         response_tokens: float = 1.0,
         sources: Sequence[str] = (),
         known: FloatArray | None = None,
     ) -> BetaBelief:
         """Beta estimates for a visit at `policy_version`, from earlier visits alone. Nothing is changed.
 
-        `predicted_rates` and `known` are described in `Hints`. `response_tokens` is the expected length until there are
+        Predictions and `known` are described in `Hints`. `response_tokens` is the expected length until there are
         responses. With `sources`, one for each prompt, each source has its own prior and usual lengths.
         """
         rows = self.gather(ids)
         rows["source"][:] = source_numbers(sources) if sources else 0
-        a, b, prior = self._rates(allocation).forecast(rows, policy_version, Hints(predicted_rates, known))
+        rates, unpredicted = self._rates(allocation), None
+        hints = Hints(predicted_rates, known, predicted_disagreements)
+        if allocation.selects and not allocation.uses_predictions:
+            hints = Hints(known=known)
+        elif allocation.selects and predicted_rates:
+            unpredicted = rates.forecast(rows, policy_version, Hints(known=known))[:2]
+        a, b, prior = rates.forecast(rows, policy_version, hints)
         return BetaBelief(
             a=a,
             b=b,
@@ -84,6 +93,7 @@ class Posterior(Observations):
             judged_share=(rows["accepted"] + rows["rejected"] + 1.0) / (rows["samples"] + 1.0),
             prior=prior.source,
             prior_strength=prior.strength,
+            unpredicted=unpredicted,
         )
 
     def _rates(self, allocation: AllocationSpec) -> RateEstimator:

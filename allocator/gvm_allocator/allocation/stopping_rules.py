@@ -42,6 +42,7 @@ def make_rules(allocation: AllocationSpec, posterior: Posterior, totals: LedgerT
         with_prior,
         policy_version=request.policy_version,
         predicted_rates=request.predicted_rates,
+        predicted_disagreements=request.predicted_disagreements,
         response_tokens=request.response_tokens,
         sources=request.sources,
         known=known_counts(request.known_accepted, request.known_samples, len(request.prompt_ids)),
@@ -73,6 +74,7 @@ def make_rules(allocation: AllocationSpec, posterior: Posterior, totals: LedgerT
         fits_baseline=request.estimator == "baseline",
         costs=request.costs,
         focus=request.focus,
+        unpredicted=belief.unpredicted,
         sources=source_numbers(request.sources) if request.sources else None,
     )
     decision = decide(policy, block)

@@ -1,24 +1,28 @@
 """How the sampling budget is divided among the prompts."""
 
-from typing import Annotated, Literal
+from typing import Annotated, Literal, Self
 
-from pydantic import Field
+from pydantic import Field, model_validator
 
 from gvm_api.base import UNSET, SpecPart
 from gvm_api.spec.affects import Inputs, Learning
 from gvm_api.spec.known_rates import KnownRatesSpec
-from gvm_api.spec.policies import POLICY_NAME, usual_size
+from gvm_api.spec.policies import POLICY_NAME, SELECTING, usual_size
 from gvm_api.spec.rules.allocation import ALLOCATION
 from gvm_api.spec.values import Fraction, Positive
+
+AUTO_SETTINGS = {"cost": "total", "measure_variance": False}
+"""The fields that have these values with policy gvm_auto, whatever the job says."""
 
 
 class PriorSpec(SpecPart):
     """The Beta prior on a prompt's acceptance rate, used until the prompt has been sampled."""
 
     source: Literal["predicted", "population", "fixed"] = "predicted"
-    """predicted: a regression on the model's hidden states predicts each prompt's rate, and one prior for all prompts
-    is used for as long as that fits better. population: one prior for all prompts, fitted to the results so far
-    (empirical Bayes). fixed: always the counts below. Only policies that allocate by acceptance rate predict it."""
+    """predicted: a regression predicts each prompt's rate from the results of similar prompts, as far as that fits
+    better than one prior for all. population: one prior for all prompts, fitted to the results so far (empirical
+    Bayes). fixed: always the counts below. Only policies that allocate by acceptance rate predict it, except
+    gvm_select. With gvm_auto, fixed is the same as population."""
 
     accepted: Annotated[float, Field(gt=0)] = 1.0
     """How many accepted samples the prior is worth, until enough responses have been judged."""
@@ -60,12 +64,13 @@ class AllocationSpec(SpecPart):
     rules = ALLOCATION
 
     policy: Learning[Annotated[str, Field(pattern=POLICY_NAME, max_length=63)]] = "gvm"
-    """gvm_select, which is recommended: choose the prompts that are worth most, and sample each a few times, in one
-    round. gvm: sample in rounds, for as long as one more response is worth its cost. uniform: the
-    same number for every prompt, the baseline. gvm_paper: the allocation of arXiv 2505.02391, n ∝ G/√(p + α/p^(β−1));
-    needs schedule two_stage. Also built in, from other papers: first_accept, dapo_filter, greso, cures, bernoulli,
-    knapsack and pilot_commit. The name of a policy installed in the allocator's container image works too (entry point
-    group gvm.policies)."""
+    """gvm_auto, which is recommended: choose the prompts that are worth most, by their own results and those of similar
+    prompts, and sample each a few times. It has the recommended defaults, and scales the loss as TRL does. gvm_select:
+    choose prompts by their own results only. gvm: sample in rounds, for as long as one more response is worth its cost.
+    uniform: the same number for every prompt, the baseline. gvm_paper: the allocation of arXiv 2505.02391,
+    n ∝ G/√(p + α/p^(β−1)); needs schedule two_stage. Also built in, from other papers: first_accept, dapo_filter,
+    greso, cures, bernoulli, knapsack and pilot_commit. The name of a policy installed in the allocator's container
+    image works too (entry point group gvm.policies)."""
 
     schedule: Learning[Literal["sequential", "two_stage"]] = "sequential"
     """sequential: one stream of samples, in which each prompt stops as soon as its results so far say so. two_stage: a
@@ -74,21 +79,21 @@ class AllocationSpec(SpecPart):
     samples_per_prompt: Learning[Annotated[float, Field(gt=0, le=4096)]] = Field(
         default_factory=lambda earlier: usual_size(earlier.get("policy", ""))
     )
-    """Average number of samples per considered prompt. Unset: 0.25 with policy gvm_select, 0.5 with gvm, otherwise
-    8. With gvm_select, we recommend choosing one prompt in eight: 0.125, or 0.5 with GRPO's groups of 4. uniform and
-    gvm_paper need a whole number, which includes the pilot."""
+    """Average number of samples per considered prompt. Unset: with policy gvm_auto, enough for one prompt in eight,
+    which is 0.5 with GRPO's groups of 4 and 0.125 with RAFT; 0.25 with gvm_select, 0.5 with gvm, otherwise 8. uniform
+    and gvm_paper need a whole number, which includes the pilot."""
 
     tokens_per_prompt: Learning[Annotated[float, Field(gt=0)] | None] = None
     """Budget as an average number of generated tokens per considered prompt, used instead of samplesPerPrompt. Prompts
-    with long responses then get fewer samples. Unset: the budget counts samples. Not for gvm_select, uniform,
-    gvm_paper, cures, bernoulli and knapsack."""
+    with long responses then get fewer samples. Unset: the budget counts samples. Not for gvm_auto, gvm_select,
+    uniform, gvm_paper, cures, bernoulli and knapsack."""
 
     cost: Learning[Literal["generated", "total"]] = "generated"
     """What policies gvm_select and gvm economise. generated: only the tokens of responses. total: also prefill and
     training, at `prices`. Samples then share a prefill if that pays, responses are only replayed while that pays
     (unless algorithm.replay.responsesPerIteration is set), and gvm's predictor reads only as many prompts as pay for
     it. The budget still counts samples or generated tokens. It has no effect on GRPO with gvm_select and no
-    replay."""
+    replay. gvm_auto always uses total."""
 
     prices: Learning[PricesSpec | None] = UNSET
     """What tokens cost, for `cost: total` and for the cost that every run reports. Unset: calculated from the model's
@@ -100,8 +105,9 @@ class AllocationSpec(SpecPart):
     are sampled; they are chosen at random."""
 
     exploration: Learning[Annotated[float, Field(ge=0, lt=1)]] = 0.1
-    """Keeps prompts from being ignored for good. gvm_select: every prompt is sampled at least this share as often as
-    under a random choice. gvm: this share of the budget goes to random prompts that would otherwise be skipped."""
+    """Keeps prompts from being ignored for good. gvm_auto and gvm_select: every prompt is sampled at least this share
+    as often as under a random choice. gvm: this share of the budget goes to random prompts that would otherwise be
+    skipped."""
 
     pilot_samples: Learning[Annotated[int, Field(ge=0)]] = 4
     """two_stage: samples that estimate the acceptance rate and gradient norm when a prompt is first visited; 0 relies
@@ -116,8 +122,8 @@ class AllocationSpec(SpecPart):
     first of these that is unbiased."""
 
     min_samples: Learning[Annotated[int, Field(ge=0)]] = 1
-    """gvm_select: minimum number of samples of a chosen prompt, which otherwise gets 1, or 4 with groups. two_stage:
-    minimum number of samples per prompt after the pilot."""
+    """gvm_auto and gvm_select: minimum number of samples of a chosen prompt, which otherwise gets 1, or 4 with groups.
+    two_stage: minimum number of samples per prompt after the pilot."""
 
     max_samples: Learning[Positive] = 64
     """Maximum number of samples per prompt in an iteration; with two_stage, after the pilot."""
@@ -133,7 +139,7 @@ class AllocationSpec(SpecPart):
 
     known_rates: Inputs[KnownRatesSpec | None] = UNSET
     """Acceptance rates that are known before the run. They may be those of another model: the run learns how far to
-    trust them. Needs policy gvm_select. Unset: nothing is known about a prompt until it is sampled."""
+    trust them. Needs policy gvm_auto or gvm_select. Unset: none."""
 
     discount: Learning[Fraction] = 0.98
     """Each iteration multiplies the weight of earlier results by this factor. Lower it if the model changes quickly."""
@@ -152,16 +158,33 @@ class AllocationSpec(SpecPart):
     measure_variance: Learning[bool] = True
     """Measure the variance of the gradient, and what it would be if all prompts got the same number of samples. Policy
     gvm allocates by it. With gvm_select it only provides metrics, and turning it off shortens the updates. With
-    two_stage, turning it off saves GPU memory on the learner."""
+    two_stage, turning it off saves GPU memory on the learner. gvm_auto never measures it."""
 
     parity: Learning[Literal["none", "reference"]] = "none"
     """reference: reproduce the plans of the paper's code exactly (no prior, no minimum, its rounding). For comparisons
     only."""
 
+    @model_validator(mode="after")
+    def _with_fixed_settings_of_gvm_auto(self) -> Self:
+        # The API server fills in the defaults of both fields, so a job's own choice could not be told from them.
+        if self.is_auto:
+            self.__dict__.update(AUTO_SETTINGS)  # the model is frozen
+        return self
+
+    @property
+    def is_auto(self) -> bool:
+        """Whether the policy is gvm_auto, which has defaults and a scale of the loss of its own."""
+        return self.policy == "gvm_auto"
+
     @property
     def selects(self) -> bool:
-        """Whether the policy is gvm_select, which has estimates and weights of its own."""
-        return self.policy == "gvm_select"
+        """Whether the policy is gvm_auto or gvm_select, which have estimates and weights of their own."""
+        return self.policy in SELECTING
+
+    @property
+    def uses_predictions(self) -> bool:
+        """Whether predicted acceptance rates are used if there are any."""
+        return self.prior.source == "predicted" and self.policy != "gvm_select"
 
     @property
     def measures_grad_norms(self) -> bool:

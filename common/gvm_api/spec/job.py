@@ -2,7 +2,7 @@
 
 from typing import Annotated, Any, Literal
 
-from pydantic import ConfigDict, Field, field_validator, model_validator
+from pydantic import ConfigDict, Field, ValidationInfo, field_validator, model_validator
 
 from gvm_api import names
 from gvm_api.base import UNSET, Contract, SpecPart
@@ -14,7 +14,7 @@ from gvm_api.spec.data import DatasetSpec, EvaluationSpec
 from gvm_api.spec.environment import EnvironmentSpec
 from gvm_api.spec.metadata import CommonMetadataSpec
 from gvm_api.spec.model import ModelSpec
-from gvm_api.spec.policies import BUILT_IN, PolicyFacts
+from gvm_api.spec.policies import BUILT_IN, CHOSEN_SHARE, GROUP, PolicyFacts
 from gvm_api.spec.reward import RewardSpec
 from gvm_api.spec.roles import AllocatorSpec, LearnerSpec, RolloutSpec
 from gvm_api.spec.rules import ACROSS_SECTIONS
@@ -94,6 +94,17 @@ class JobSpec(SpecPart):
     managed_by: Setup[Annotated[str, Field(max_length=63, pattern=r"^[a-z0-9.-]+/[A-Za-z0-9/._-]+$")] | None] = None
     """The controller that runs this job. Unset: gvm.rlhflow.dev/gvm-operator, the GVM operator, which ignores jobs with
     any other value, such as kueue.x-k8s.io/multikueue. Cannot be changed later."""
+
+    @field_validator("allocation")
+    @classmethod
+    def _with_budget_of_gvm_auto(cls, allocation: AllocationSpec, info: ValidationInfo) -> AllocationSpec:
+        algorithm: AlgorithmSpec | None = info.data.get("algorithm")
+        if not allocation.is_auto or algorithm is None or "samples_per_prompt" in allocation.model_fields_set:
+            return allocation
+        width = min(max(GROUP if algorithm.needs_groups else 1, allocation.min_samples), allocation.max_samples)
+        sized = allocation.model_copy()
+        sized.__dict__["samples_per_prompt"] = width * CHOSEN_SHARE  # as a default, which does not count as set
+        return sized
 
     @property
     def has_images(self) -> bool:
@@ -198,7 +209,9 @@ class JobSpec(SpecPart):
         chosen = self.algorithm.replay.responses_per_iteration
         if chosen is not None:
             return chosen
-        if self.allocation.policy in BUILT_IN.keys() - {"gvm", "gvm_select"}:
+        if self.allocation.policy in BUILT_IN.keys() - {"gvm", "gvm_auto", "gvm_select"}:
+            return 0
+        if self.allocation.is_auto and self.algorithm.family != "raft":
             return 0
         if self.algorithm.loss == "gspo":  # its narrow bounds would clip nearly every stored response
             return 0
@@ -214,8 +227,7 @@ class JobSpec(SpecPart):
         return (
             (uses_rates or self.algorithm.fits_baseline)
             and allocation.schedule == "sequential"
-            and allocation.prior.source == "predicted"
-            and not allocation.selects
+            and allocation.uses_predictions
         )
 
     @property

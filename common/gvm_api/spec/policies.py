@@ -38,7 +38,7 @@ class PolicyFacts:
     """Why it does not work with the others."""
 
     usual_size: float = 8.0
-    """The default of `allocation.samplesPerPrompt`."""
+    """The default of `allocation.samplesPerPrompt`. In a job, that of gvm_auto also depends on the algorithm."""
 
     is_two_stage: bool = False
     """Whether it also supports schedule two_stage."""
@@ -87,12 +87,21 @@ _EQUAL_GROUPS = PolicyFacts(
 _UNEQUAL_GROUPS = PolicyFacts(
     families=("rloo",), why_not=_CONTRAST, is_settled=True, has_group=True, counts_tokens=False
 )
+_CHOSEN_PROMPTS = PolicyFacts(is_settled=True, counts_tokens=False, uses_gradients=False, has_one_width=True)
+
+SELECTING: Final = ("gvm_auto", "gvm_select")
+"""The policies that choose prompts, and sample all of them equally often."""
+
+GROUP: Final = 4
+"""Samples of a prompt for algorithms that compare them with each other. Fewer would too often all be alike."""
+
+CHOSEN_SHARE: Final = 1 / 8
+"""The share of the considered prompts that we recommend sampling."""
 
 BUILT_IN: Final[Mapping[str, PolicyFacts]] = MappingProxyType(
     {
-        "gvm_select": PolicyFacts(
-            usual_size=0.25, is_settled=True, counts_tokens=False, uses_gradients=False, has_one_width=True
-        ),
+        "gvm_auto": replace(_CHOSEN_PROMPTS, usual_size=GROUP * CHOSEN_SHARE),
+        "gvm_select": replace(_CHOSEN_PROMPTS, usual_size=0.25),
         "gvm": PolicyFacts(usual_size=0.5, has_price=True),
         "gvm_paper": PolicyFacts(
             is_two_stage=True, is_sequential=False, counts_tokens=False, needs_integer_budget=True, uses_rates=False

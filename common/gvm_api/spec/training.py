@@ -22,11 +22,11 @@ class ReplaySpec(SpecPart):
 
     responses_per_iteration: Annotated[int, Field(ge=0)] | None = None
     """Stored responses to train on in each iteration, at most one for each prompt without a new accepted response. 0
-    turns replay off. Unset: with policy gvm_select, gvm or one of your own, twice the number of new samples, at most
-    promptsPerIteration; but 0 with other policies, loss gspo or your own advantage. With allocation.cost total, the
-    run itself chooses how many to replay.
-    Replay costs training but no sampling, and keeps a model from forgetting solved prompts that are no longer sampled.
-    The recommended job turns it off."""
+    turns replay off. Unset: twice the number of new samples, at most promptsPerIteration, with policy gvm_select, gvm
+    or one of your own, and with gvm_auto and RAFT; otherwise 0, and also with loss gspo or your own advantage. With
+    gvm_auto or allocation.cost total, the run itself chooses how many of those to replay.
+    Replay costs training but no sampling, and keeps a model from forgetting solved prompts that are no longer
+    sampled."""
 
     max_age: Positive = 32
     """Iterations after which a stored response is discarded."""
@@ -64,8 +64,8 @@ class AlgorithmSpec(SpecPart):
     """Number of iterations. Each one samples responses, updates the model and sends the new weights to the servers."""
 
     prompts_per_iteration: Learning[Annotated[int, Field(ge=1, le=MAX_PROMPTS)]] = 1024
-    """Prompts considered in each iteration. With policy gvm many of them may get no sample, so this can be several
-    times the number of samples."""
+    """Prompts considered in each iteration. With gvm_auto, gvm_select and gvm, most of them get no sample, so this
+    can be several times the number of samples."""
 
     updates_per_iteration: Learning[Positive] = 4
     """Optimiser steps per iteration. The iteration's prompts are divided among them."""
@@ -74,7 +74,8 @@ class AlgorithmSpec(SpecPart):
     """prompt_mean: every prompt has the same weight in the loss, and all tokens are divided by maxResponseTokens, as in
     Dr. GRPO; this is the objective whose variance the allocation minimises. sequence_mean: every response is divided by
     its own length instead, as in GRPO. token_mean: every token has the same weight, as in DAPO and the paper's code.
-    With loss gspo, prompt_mean is read as sequence_mean, because GSPO is defined with it."""
+    With loss gspo, prompt_mean is read as sequence_mean, because GSPO is defined with it. With policy gvm_auto, the
+    loss is divided by the tokens that were sampled instead of maxResponseTokens, as in TRL."""
 
     mask_truncated: Learning[bool] = False
     """Do not train on responses that were cut off at rollout.maxResponseTokens. The advantages and weights of the

@@ -28,7 +28,10 @@ def _write(batch: SampledBatch) -> dict[str, Any]:
 
 
 def _write_group(group: Group) -> dict[str, Any]:
-    return _entries(group) | {
+    entries = _entries(group)
+    if group.predicted_disagreement is None:
+        del entries["predicted_disagreement"]
+    return entries | {
         "prompt": {name: getattr(group.prompt, name) for name in _PROMPT_FIELDS}
         | {"token_ids": tuple(group.prompt.token_ids)},
         "rule": group.rule and group.rule.model_dump(),

@@ -22,7 +22,7 @@ from gvm_trainer.extensions.baselines.extension import BaselineFitting
 from gvm_trainer.extensions.baselines.token import Token
 from gvm_trainer.extensions.baselines.weighted import Weighted
 from gvm_trainer.extensions.earlier_accounting import EarlierAccounting
-from gvm_trainer.extensions.predictor.schedules import BudgetedPredictorSchedule, FullPredictorSchedule
+from gvm_trainer.extensions.predictor.schedules import AutoSchedule, BudgetedPredictorSchedule, FullPredictorSchedule
 from gvm_trainer.extensions.replay.extension import Replay
 from gvm_trainer.extensions.sketches.reports import GradientReporter
 from gvm_trainer.extensions.teacher.extension import Distillation
@@ -60,6 +60,8 @@ def choose_schedule(spec: JobSpec, estimator: Estimator, prices: Prices) -> tupl
     parts: list[Part] = [focus, tuner] if is_tuned or spec.allocation.selects else []
     if spec.allocation.schedule == "two_stage":
         return TwoStage, parts
+    if spec.allocation.is_auto and spec.predicts_accept_rates:
+        return partial(AutoSchedule, focus=focus, tuner=tuner), parts
     if is_tuned:
         tuned = BudgetedPredictorSchedule if spec.predicts_accept_rates else TunedSchedule
         return partial(tuned, focus=focus, tuner=tuner), parts

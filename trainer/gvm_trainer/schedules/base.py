@@ -161,6 +161,7 @@ def _outcome(
         num_tokens=sum(r.num_generated for r in rollouts),
         grad_norms=tuple(norm for norm in norms if norm is not None),
         predicted_rate=group.predicted_rate,
+        predicted_disagreement=group.predicted_disagreement,
         source=group.prompt.source,
         known_accepted=known_accepted,
         known_samples=known_samples,

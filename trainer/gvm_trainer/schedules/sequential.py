@@ -21,18 +21,19 @@ class SamplingSettings:
     """What the learner tells the allocator about an iteration, besides its prompts. See `wire.RulesRequest`."""
 
     focus: float = 0.0
-    """0 under other policies than gvm_select."""
+    """0 under other policies than gvm_auto and gvm_select."""
     width: int = 1
     """How many samples to ask for where the policy would draw a single one."""
     costs: wire.SampleCosts | None = None
     predicted_rates: Sequence[float] = ()
+    predicted_disagreements: Sequence[float] = ()
     decisions: dict[str, Decision] = field(default_factory=dict)
     """The decisions behind these settings, for the iteration's record."""
 
 
 @dataclass(kw_only=True)
 class Sequential(Schedule):
-    """Samples by the allocator's rules. Under gvm_select and uniform, each is a single round."""
+    """Samples by the allocator's rules. Under gvm_auto, gvm_select and uniform, each is a single round."""
 
     focus: Focus
 
@@ -77,6 +78,7 @@ class Sequential(Schedule):
                 ids,
                 seed=self.spec.algorithm.seed,
                 predicted_rates=settings.predicted_rates,
+                predicted_disagreements=settings.predicted_disagreements,
                 expected_rate=expected.accuracy,
                 response_tokens=min(expected.response_tokens_mean or longest / 2, longest),
                 costs=settings.costs,
@@ -104,7 +106,13 @@ class Sequential(Schedule):
         return SamplingPlan(
             iteration=requests.iteration,
             policy_version=requests.policy_version,
-            groups=groups_with_rules(prompts, answer, settings.predicted_rates, has_norms=self.spec.sketches_gradients),
+            groups=groups_with_rules(
+                prompts,
+                answer,
+                settings.predicted_rates,
+                settings.predicted_disagreements,
+                has_norms=self.spec.sketches_gradients,
+            ),
             rules=rules,
             expected_sizes=answer.expected_sizes,
             figures=figures,
@@ -112,7 +120,12 @@ class Sequential(Schedule):
 
 
 def groups_with_rules(
-    prompts: Sequence[Prompt], rules: wire.Rules, predicted_rates: Sequence[float] = (), *, has_norms: bool = True
+    prompts: Sequence[Prompt],
+    rules: wire.Rules,
+    predicted_rates: Sequence[float] = (),
+    predicted_disagreements: Sequence[float] = (),
+    *,
+    has_norms: bool = True,
 ) -> list[Group]:
     """The prompts with their estimates and stopping rules. The rule is None if sizes are fixed beforehand.
 
@@ -123,6 +136,7 @@ def groups_with_rules(
         Group(
             prompt=prompt,
             predicted_rate=predicted_rates[at] if predicted_rates else None,
+            predicted_disagreement=predicted_disagreements[at] if predicted_disagreements else None,
             accept_rate=rules.accept_rates[at],
             grad_norm=rules.grad_norms[at] if has_norms else math.nan,
             rule=None if rules.is_settled else rules.rule(at),

@@ -42,6 +42,9 @@ class BetaBelief:
     prior_strength: float
     """Number of samples that the prior is worth."""
 
+    unpredicted: tuple[FloatArray, FloatArray] | None = None
+    """Under policy gvm_auto, a and b as they would be without predictions. None if there are no predictions."""
+
     @property
     def tokens(self) -> FloatArray:
         """Expected tokens of each prompt's next response, shape (m,)."""
@@ -68,10 +71,13 @@ class Hints(NamedTuple):
     """What is known about the rates of m prompts apart from this run's results."""
 
     predicted_rates: Sequence[float] = ()
-    """A rate predicted from each prompt's text, or empty. Policy gvm_select ignores them."""
+    """A rate predicted from each prompt's text, or empty."""
 
     known: FloatArray | None = None
-    """Accepted and rejected samples from before the run, shape (2, m). Only policy gvm_select uses them."""
+    """Accepted and rejected samples from before the run, shape (2, m). Only gvm_select and gvm_auto use them."""
+
+    predicted_disagreements: Sequence[float] = ()
+    """See `wire.RulesRequest`. Only policy gvm_auto uses them."""
 
 
 class RateEstimator(Protocol):

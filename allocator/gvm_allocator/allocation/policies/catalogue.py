@@ -19,13 +19,14 @@ from gvm_allocator.allocation.policies.knapsack import Knapsack
 from gvm_allocator.allocation.policies.pilot_commit import PilotCommit
 from gvm_allocator.allocation.policies.uniform import Uniform
 from gvm_allocator.allocation.rounds.policy import Gvm
-from gvm_allocator.allocation.select.policy import GvmSelect
+from gvm_allocator.allocation.select.policy import GvmAuto, GvmSelect
 from gvm_api.spec import BUILT_IN, AllocationSpec, Family
 
 GROUP = "gvm.policies"
 """The entry point group."""
 
 _ALL: tuple[type[Policy], ...] = (
+    GvmAuto,
     GvmSelect,
     Gvm,
     Uniform,

@@ -27,7 +27,7 @@ _LOWEST_RATE = 0.02
 
 @dataclass(frozen=True, slots=True)
 class DiscountedRates:
-    """The `RateEstimator` of every policy except gvm_select."""
+    """The `RateEstimator` of every policy except gvm_auto and gvm_select."""
 
     visit_log: VisitLog
     allocation: AllocationSpec

@@ -1,4 +1,4 @@
-"""The recommended policy: choose the prompts that are worth most, and sample each a fixed few times, in one round.
+"""gvm_select and gvm_auto: choose the prompts that are worth most, and sample each a fixed few times, in one round.
 
     value = E[p q (q + s·p)]    priority = value / (1 + n/8)^(2/3)    P(chosen) ∝ priority^(2 + 7·focus)
 
@@ -8,10 +8,14 @@ training over the pool, and brings back prompts that were given up early. Length
 short responses tend to be the solved ones. The focus, from 0 to 1, comes from the learner, and is higher the more that
 correct responses vary. Our own method, following GVM (arXiv 2505.02391); see docs/algorithm.md.
 
+gvm_auto also takes p from what similar prompts predict, but raises that part of the priority only to the power
+`PREDICTED_POWER`. Predictions are alike for a whole kind of prompt, so a sharp choice by them would train on one kind.
+
 Sound for RAFT and for groups: the choice depends only on earlier results and on random numbers.
 """
 
 import math
+from dataclasses import replace
 
 import numpy as np
 
@@ -22,6 +26,8 @@ from gvm_api.spec.policies import REJECTED_NOISE, estimator_kind
 
 DIMINISHING = 2 / 3
 """Exponent with which a prompt's earlier samples lower its priority."""
+
+PREDICTED_POWER = 2.0
 
 
 class GvmSelect(BuiltInPolicy):
@@ -36,13 +42,29 @@ class GvmSelect(BuiltInPolicy):
         width = selected_width(estimator, block.asked / block.num_prompts, block.allocation, asked=tuned_width)
         share = min(max(block.budget / width, 1.0) / block.num_prompts, 1.0)
         least = block.allocation.exploration * share
-        chances = probabilities(priorities(block), share, sharpness=2.0 + 7.0 * block.focus, least=least)
+        sharpness = 2.0 + 7.0 * block.focus
+        chances = probabilities(self._priorities(block, sharpness), share, sharpness=sharpness, least=least)
         is_chosen = systematic_sample(chances, block.generator().random())
         return Decision(
             first_rounds=width * is_chosen,
             limits=np.zeros((block.num_prompts, 1), dtype=np.int64),
             is_explored=is_chosen & (chances <= least),
         )
+
+    def _priorities(self, block: Block, _sharpness: float, /) -> FloatArray:
+        return priorities(block)
+
+
+class GvmAuto(GvmSelect):
+    """Also chooses by the results of similar prompts."""
+
+    name = "gvm_auto"
+
+    def _priorities(self, block: Block, sharpness: float, /) -> FloatArray:
+        if block.unpredicted is None:
+            return priorities(block)
+        unpredicted = priorities(replace(block, a=block.unpredicted[0], b=block.unpredicted[1]))
+        return unpredicted * (priorities(block) / unpredicted) ** min(PREDICTED_POWER / sharpness, 1.0)
 
 
 def priorities(block: Block) -> FloatArray:

@@ -1,4 +1,4 @@
-"""Acceptance rates for policy gvm_select, from a model that learns how long to remember and what to trust. Pure.
+"""Acceptance rates for choosing prompts, from a model that learns how long to remember and what to trust. Pure.
 
 A prompt's rate has the distribution Beta(a, b), and each of a and b is a sum of three counts:
 
@@ -12,21 +12,20 @@ value for accepted and one for rejected samples. All six are fitted to how well 
 
 from collections.abc import Sequence
 from dataclasses import dataclass, field
+from functools import partial
 from typing import NamedTuple, Self
 
 import numpy as np
-from scipy.optimize import minimize  # type: ignore[import-untyped]  # has no type hints
-from scipy.special import betaln, digamma  # type: ignore[import-untyped]  # has no type hints
 
 from gvm_allocator.allocation.arrays import FloatArray, IntArray
+from gvm_allocator.allocation.select.fitting import Parameters, beta_binomial
 
-# Logarithms of prior, drift and trust: where they start, how far they are expected to be from there, and their limits.
-_START = np.log(np.repeat([0.5, 0.02, 0.5], 2))
-_START_PRECISION = np.diag(np.repeat([1.0, 3.0, 2.0], 2) ** -2)
-_LIMITS = np.repeat([(-5.0, 5.0), (-9.0, 4.0), (-7.0, 1.0)], 2, axis=0)
-
-_KEPT = 0.9
-"""Share of the evidence for the six parameters that is left after a policy version."""
+PARAMETERS = Parameters(
+    start=np.log(np.repeat([0.5, 0.02, 0.5], 2)),
+    start_precision=np.diag(np.repeat([1.0, 3.0, 2.0], 2) ** -2),
+    limits=np.repeat([(-5.0, 5.0), (-9.0, 4.0), (-7.0, 1.0)], 2, axis=0),
+)
+"""Logarithms of prior, drift and trust."""
 
 MOST_KNOWN = 32
 """Results from before the run count as at most this many samples, so that new results can overrule them."""
@@ -56,26 +55,17 @@ def known_counts(accepted: Sequence[float], samples: Sequence[float], num_prompt
 
 @dataclass(frozen=True, slots=True, eq=False)
 class RateModel:
-    """The six parameters for the prompts of one source, and their uncertainty (a Laplace approximation)."""
+    """The six parameters for the prompts of one source, and their uncertainty."""
 
-    logs: FloatArray = field(default_factory=_START.copy)
-    precision: FloatArray = field(default_factory=_START_PRECISION.copy)
+    logs: FloatArray = field(default_factory=PARAMETERS.start.copy)
+    precision: FloatArray = field(default_factory=PARAMETERS.start_precision.copy)
     policy_version: int = 0
     """The policy version of the newest results."""
 
     @classmethod
     def from_numbers(cls, numbers: Sequence[float]) -> Self:
-        """The reverse of `numbers`.
-
-        Raises:
-            ValueError: they are not a valid state.
-        """
-        size = _START.size
-        if len(numbers) == 1 + size + size**2:
-            logs, precision = np.array(numbers[1 : 1 + size]), np.reshape(numbers[1 + size :], (size, size))
-            if (np.abs(logs) < 30).all() and (np.linalg.eigvalsh(precision) > 0).all():
-                return cls(logs, precision, int(numbers[0]))
-        raise ValueError("the model of the acceptance rates is damaged; restore an unmodified snapshot")
+        """The reverse of `numbers`, see `Parameters.restore`."""
+        return cls(*PARAMETERS.restore(numbers))
 
     def numbers(self) -> list[float]:
         """The whole state."""
@@ -94,25 +84,19 @@ class RateModel:
         """a and b, shape (2, m)."""
         return _forecast(self.logs, history)[0]
 
+    def evidence(self, history: History) -> FloatArray:
+        """What `forecast` adds to the prior, shape (2, m)."""
+        return self.remembered_results(history) + np.exp(self.logs[4:, None]) * history.known
+
     def refit(self, history: History, results: FloatArray, policy_version: int) -> "RateModel":
         """The model that has also seen these numbers of accepted and rejected samples, shape (2, m).
 
         Which prompts were sampled depends only on their histories, so the choice does not bias the fit.
         """
-        kept = _KEPT ** max(policy_version - self.policy_version, 0)
-        precision = kept * self.precision + (1 - kept) * _START_PRECISION
-        mean = np.linalg.solve(precision, kept * self.precision @ self.logs + (1 - kept) * _START_PRECISION @ _START)
-
-        def loss(logs: FloatArray) -> tuple[float, FloatArray]:
-            likelihood, scores = _log_likelihood(logs, history, results)
-            pull = precision @ (logs - mean)
-            return float(pull @ (logs - mean)) / 2 - likelihood, pull - scores.sum(axis=1)
-
-        options = {"maxiter": 30, "ftol": 1e-6}
-        logs = minimize(loss, mean, jac=True, method="L-BFGS-B", bounds=_LIMITS, options=options).x
-        scores = _log_likelihood(logs, history, results)[1]
-        information = (scores[:, None] * scores).sum(axis=2)  # no BLAS, whose rounding depends on the threads
-        return RateModel(logs, precision + information, max(policy_version, self.policy_version))
+        log_likelihood = partial(_log_likelihood, history=history, results=results)
+        age = policy_version - self.policy_version
+        logs, precision = PARAMETERS.refit(self.logs, self.precision, log_likelihood, age=age)
+        return RateModel(logs, precision, max(policy_version, self.policy_version))
 
 
 def _share_left(logs: FloatArray, history: History) -> FloatArray:
@@ -133,6 +117,5 @@ def _forecast(logs: FloatArray, history: History) -> tuple[FloatArray, FloatArra
 def _log_likelihood(logs: FloatArray, history: History, results: FloatArray) -> tuple[float, FloatArray]:
     """The log-likelihood of all results, and its gradient for each visit, shape (6, m)."""
     before, derivatives = _forecast(logs, history)
-    after = before + results
-    slopes = digamma(after) - digamma(before) + digamma(before.sum(axis=0)) - digamma(after.sum(axis=0))
-    return float((betaln(*after) - betaln(*before)).sum()), (derivatives * slopes).reshape(logs.size, -1)
+    likelihood, slopes = beta_binomial(before, results)
+    return likelihood, (derivatives * slopes).reshape(logs.size, -1)

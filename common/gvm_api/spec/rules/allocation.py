@@ -1,12 +1,12 @@
 """Rules for `allocation`, and for which algorithms work with which policy."""
 
 from gvm_api.rule import Expression, Rule, equals, has, number, value
-from gvm_api.spec.policies import BUILT_IN, only_for, policies_with, usual_size
+from gvm_api.spec.policies import BUILT_IN, SELECTING, only_for, policies_with, usual_size
 
 _SIZE = Expression(
     value("samplesPerPrompt").evaluate,  # its default depends on the policy, so the API server does not fill it in
     f"(has(self.samplesPerPrompt) ? self.samplesPerPrompt : self.policy == 'gvm_select' ? {usual_size('gvm_select')} "
-    f": self.policy == 'gvm' ? {usual_size('gvm')} : {usual_size('uniform')})",
+    f": self.policy in ['gvm', 'gvm_auto'] ? {usual_size('gvm')} : {usual_size('uniform')})",
 )
 _IS_FRACTION = Expression(lambda part: part.samples_per_prompt % 1, f"{_SIZE.cel} != double(int({_SIZE.cel}))")
 _IS_REFERENCE = equals("parity", "reference")
@@ -31,7 +31,7 @@ ALLOCATION = (
         _IS_FRACTION & equals("policy", *_WHOLE),
         "samplesPerPrompt",
         f"<samplesPerPrompt> is not a whole number, which policy <policy|{' or '.join(_WHOLE)}> needs",
-        "round it, or set policy: gvm_select",
+        "round it, or set policy: gvm_auto",
     ),
     Rule(
         _IS_REFERENCE & ~equals("policy", "gvm_paper"),
@@ -53,13 +53,13 @@ ALLOCATION = (
         "set schedule: two_stage",
     ),
     Rule(
-        has("knownRates") & ~equals("policy", "gvm_select"),
+        has("knownRates") & ~equals("policy", *SELECTING),
         "knownRates",
-        "does not work with policy <policy|other than gvm_select>",
-        "set policy: gvm_select",
+        "does not work with policy <policy|other than gvm_auto or gvm_select>",
+        "set policy: gvm_auto",
     ),
     Rule(
-        (equals("policy", "gvm_select") | _HAS_MINIMUM) & (number("maxSamples") < number("minSamples")),
+        (equals("policy", *SELECTING) | _HAS_MINIMUM) & (number("maxSamples") < number("minSamples")),
         "maxSamples",
         "<maxSamples> is less than minSamples <minSamples>",
         "raise it",
@@ -123,7 +123,7 @@ _SAMPLES_ONCE = (
     & has("allocation.samplesPerPrompt")
     & equals("allocation.samplesPerPrompt", 1.0)
 )
-_SELECTS_SINGLES = equals("allocation.policy", "gvm_select") & (
+_SELECTS_SINGLES = equals("allocation.policy", *SELECTING) & (
     equals("allocation.maxSamples", 1)
     | (_IS_RAFT | _FITS_BASELINE)
     & (number("allocation.minSamples") < 2)
@@ -141,7 +141,7 @@ ACROSS_SECTIONS = (
         "allocation.policy",
         "<allocation.policy|gvm (or similar)> may sample a prompt only once or in rounds, but a reward with scope "
         "group needs whole groups",
-        "set policy: gvm_select or uniform",
+        "set policy: gvm_auto or uniform",
     ),
     Rule(
         _COMPARES_GROUPS & _TWO_STAGES,
@@ -158,7 +158,8 @@ ACROSS_SECTIONS = (
     Rule(
         _COMPARES_GROUPS & _SELECTS_SINGLES,
         "allocation.policy",
-        "gvm_select draws one sample per prompt in this job, which leaves a reward with scope group nothing to compare",
+        "<allocation.policy|gvm_auto or gvm_select> draws one sample per prompt in this job, which leaves a reward "
+        "with scope group nothing to compare",
         "set allocation.minSamples: 4, with maxSamples at least as high",
     ),
     Rule(
@@ -174,7 +175,7 @@ ACROSS_SECTIONS = (
         "algorithm.advantage",
         "is biased with allocation.policy <allocation.policy|gvm (or similar)> and schedule "
         "<allocation.schedule|two_stage>, under which a prompt's results decide its number of samples",
-        "set policy: gvm_select or uniform, with schedule: sequential",
+        "set policy: gvm_auto or uniform, with schedule: sequential",
     ),
     Rule(
         equals("allocation.parity", "reference") & equals("allocation.pilotSamples", 0),
@@ -191,7 +192,7 @@ ACROSS_SECTIONS = (
         admits_first_release=True,
     ),
     Rule(
-        equals("allocation.policy", "gvm_select") & _NEEDS_GROUPS & equals("allocation.maxSamples", 1),
+        equals("allocation.policy", *SELECTING) & _NEEDS_GROUPS & equals("allocation.maxSamples", 1),
         "allocation.maxSamples",
         "1 leaves <algorithm.name|this algorithm> nothing to compare a sample with",
         "raise it to 4",
@@ -202,7 +203,7 @@ ACROSS_SECTIONS = (
             "allocation.policy",
             f"<allocation.policy|{' or '.join(policies)}> does not work with <algorithm.name|this algorithm>: "
             f"{BUILT_IN[policies[0]].why_not}",
-            f"set allocation.policy: gvm_select, or algorithm.name: {fit}",
+            f"set allocation.policy: gvm_auto, or algorithm.name: {fit}",
         )
         for policies, is_other, fit in ((only_for("raft"), ~_IS_RAFT, "raftpp"), (only_for("rloo"), _IS_RAFT, "grpo"))
     ),
@@ -258,14 +259,14 @@ ACROSS_SECTIONS = (
         "algorithm.baseline",
         "<algorithm.baseline|weighted or token> is biased with allocation.schedule two_stage, where the pilot's own "
         "results decide its estimates and sizes",
-        "set schedule: sequential with policy gvm_select or uniform, or baseline: group",
+        "set schedule: sequential with policy gvm_auto or uniform, or baseline: group",
     ),
     Rule(
         _FITS_BASELINE & equals("allocation.policy", *policies_with("needs_both_verdicts")),
         "algorithm.baseline",
         "<algorithm.baseline|weighted or token> is biased with allocation.policy dapo_filter, which drops samples "
         "because of their results",
-        "set policy: gvm_select or uniform, or baseline: group",
+        "set policy: gvm_auto or uniform, or baseline: group",
     ),
     Rule(
         equals("allocation.gradNorm.parameters", "adapter") & ~has("model.lora"),

@@ -30,10 +30,7 @@ class BaselineFitting(Extension):
         If it counted as one, the gradient would shrink with the width, and Adam, which remembers earlier gradients,
         would take smaller steps.
         """
-        return [
-            replace(mini_batch, samples=[replace(s, weight=batch.plan.width * s.weight) for s in mini_batch.samples])
-            for mini_batch in mini_batches
-        ]
+        return [mini_batch.scaled(batch.plan.width) for mini_batch in mini_batches]
 
     async def after_updates(self, batch: SampledBatch, updates: Updates, trained: Trained) -> Trained:
         """Record the baseline that was used, and fit the next one."""

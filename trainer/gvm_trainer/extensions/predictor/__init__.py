@@ -1,1 +1,1 @@
-"""Predicts acceptance rates from the prompts themselves. Policy gvm_select does without, so this is not extended."""
+"""Predicts acceptance rates from the results of similar prompts, for gvm_auto, gvm and fitted baselines."""

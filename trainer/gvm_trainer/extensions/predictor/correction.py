@@ -80,7 +80,7 @@ class Correction:
                 rates.size,
             )
             self.evidence = Evidence(*(FORGETTING * np.array(astuple(self.evidence)) + sums).tolist())
-        self.predictor.observe(features, judged, accepted, offsets=_log_odds(rates))
+        self.predictor.observe(features, judged, accepted, offsets=log_odds(rates))
 
     def save(self, directory: Path) -> None:
         """Write the state into `directory`."""
@@ -94,10 +94,11 @@ class Correction:
         self.evidence = Evidence(*arrays["sums"].tolist()) if arrays else Evidence()
 
     def _changes(self, rates: FloatArray, features: FloatArray) -> FloatArray:
-        proposed = self.predictor.predict(features, offsets=_log_odds(rates))
+        proposed = self.predictor.predict(features, offsets=log_odds(rates))
         return np.zeros(rates.size) if proposed is None else proposed - rates
 
 
-def _log_odds(rates: FloatArray) -> FloatArray:
+def log_odds(rates: FloatArray) -> FloatArray:
+    """log p/(1 − p), finite also at 0 and 1."""
     inside = np.clip(rates, 1e-6, 1.0 - 1e-6)
     return np.log(inside / (1.0 - inside))

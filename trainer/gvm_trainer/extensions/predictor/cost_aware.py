@@ -96,9 +96,8 @@ class CostAwarePredictor:
             "explained_by_hidden_states": self._hidden.evidence.explained(errors=0.0),
         }
 
-    def learn(self, forecast: Forecast, groups: Sequence[Group]) -> str:
-        """Learn from the results. Returns the reason if a fit was abandoned, and otherwise an empty string."""
-        judged, accepted = first_rounds(groups)
+    def learn(self, forecast: Forecast, judged: FloatArray, accepted: FloatArray) -> str:
+        """Learn from the results, see `first_rounds`. Returns the reason if a fit was abandoned, or an empty string."""
         self._outline.observe(forecast.outlines, judged, accepted)
         # The first results have no prediction to correct, so the fit to them stands in for one.
         by_outline = self._outline.predict(forecast.outlines) if forecast.by_outline is None else forecast.by_outline

@@ -1,7 +1,4 @@
-"""The sequential schedule with acceptance rates that the learner predicts, one class for each `allocation.cost`.
-
-Policy gvm_select needs neither.
-"""
+"""The sequential schedule with acceptance rates that the learner predicts."""
 
 from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
@@ -11,6 +8,7 @@ import numpy as np
 
 from gvm_api.iteration import Decision, EvaluationScore
 from gvm_trainer.extensions.predictor.cost_aware import CostAwarePredictor, Forecast, first_rounds
+from gvm_trainer.extensions.predictor.groups import GroupPredictor
 from gvm_trainer.extensions.predictor.regression import Predictor
 from gvm_trainer.extensions.tuning.reading import Reading
 from gvm_trainer.extensions.tuning.schedule import TunedSchedule
@@ -105,7 +103,7 @@ class BudgetedPredictorSchedule(_PredictorSchedule, TunedSchedule):
                 settings, reading = self.tuner.for_predicted(prompts, forecast.by_tokens, predictor.evidence)
             if stride := reading.stride:
                 await predictor.read(forecast, forecast.unread(range(len(prompts)))[::stride], self._read)
-            settings = replace(settings, predicted_rates=_as_tuple(predictor.rates(forecast)))
+            settings = self._with_predictions(settings, forecast)
         plan = await self._plan(prompts, settings, Requests(self.spec, iteration, policy_version), first_score)
         with self.reporter.timed("score"):
             unread = forecast.unread([at for at, rule in enumerate(plan.rules) if rule.first_round])
@@ -120,7 +118,7 @@ class BudgetedPredictorSchedule(_PredictorSchedule, TunedSchedule):
         assert self._forecast is not None, "plan comes first"
         batch = await super().finish(batch)
         with self.reporter.timed("plan", shown_as="main"):
-            return _with_fault(batch, self._predictor.learn(self._forecast, batch.groups))
+            return _with_fault(batch, self._predictor.learn(self._forecast, *first_rounds(batch.groups)))
 
     def save(self, directory: Path) -> None:
         """See `Schedule.save`."""
@@ -129,6 +127,23 @@ class BudgetedPredictorSchedule(_PredictorSchedule, TunedSchedule):
     def load(self, directory: Path) -> None:
         """See `Schedule.load`."""
         self._predictor.load(directory)
+
+    def _with_predictions(self, settings: SamplingSettings, forecast: Forecast, /) -> SamplingSettings:
+        return replace(settings, predicted_rates=_as_tuple(self._predictor.rates(forecast)))
+
+
+@dataclass(kw_only=True)
+class AutoSchedule(BudgetedPredictorSchedule):
+    """Has the focus and width of gvm_select, and also predicts which groups will be mixed."""
+
+    _predictor: GroupPredictor = field(init=False)
+
+    def __post_init__(self) -> None:
+        self._predictor = GroupPredictor([source.name for source in self.spec.dataset.sources])
+
+    def _with_predictions(self, _settings: SamplingSettings, forecast: Forecast, /) -> SamplingSettings:
+        settings = super()._with_predictions(self._settings(forecast.prompts), forecast)
+        return replace(settings, predicted_disagreements=_as_tuple(self._predictor.disagreements(forecast)))
 
 
 def _as_tuple(rates: np.ndarray | None) -> tuple[float, ...]:

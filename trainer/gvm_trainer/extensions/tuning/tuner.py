@@ -64,7 +64,10 @@ class Tuner:
         settings = self._with_width(model.chosen()) if is_single else SamplingSettings()
         if not BUILT_IN.get(policy, PolicyFacts()).uses_rates:
             return settings, Reading(reason=f"policy {policy} does not choose prompts by their rates")
-        model = replace(model, width=GROUP if self._estimator == "rloo" else settings.width)
+        width = GROUP if self._estimator == "rloo" else settings.width
+        if (allocation := self._spec.allocation).selects:
+            width = selected_width(self._estimator, allocation.samples_per_prompt, allocation)
+        model = replace(model, width=width)
         return settings, choose_reading(model, evidence)
 
     def num_trial_reads(self, reading: Reading, unread: Sequence[Prompt]) -> int:
