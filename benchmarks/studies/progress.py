@@ -4,14 +4,14 @@ from collections.abc import Mapping, Sequence
 from statistics import fmean
 from typing import NamedTuple
 
+import numpy as np
 from benchmarks.studies.records import Record, curves_of
 from benchmarks.studies.speedup import accuracy_reached
-from benchmarks.studies.study import Study, Trial
+from benchmarks.studies.study import TARGET_SHARES, Study, Trial
 
 _LONGEST = 4
 """A design continues towards the target for up to this many times its usual iterations."""
-_TIE = 0.01
-"""Accuracies in tuning tie if they are closer than this."""
+_ALL = slice(None)
 
 
 class Tuned(NamedTuple):
@@ -45,13 +45,28 @@ class Progress:
             return
         if len(study.references) > 1:
             best = max(self.tuned[name].accuracy for name in study.references)
-            self.reference = next(name for name in study.references if best - self.tuned[name].accuracy < _TIE)
+            self.reference = next(name for name in study.references if best - self.tuned[name].accuracy < study.tie)
         if study.target == "tuned":
             assert study.baseline is not None, "a target is for speed-ups"
             self.target = round(fmean(self.tuned[name].accuracy for name in (study.baseline, self.reference)), 2)
-        for name in study.designs:
-            if name in (self.reference, study.baseline) or name not in study.references:
-                self._evaluate(name)
+        names = [
+            name for name in study.designs if name in (self.reference, study.baseline) or name not in study.references
+        ]
+        for name in names:
+            if runs := self._runs(name, study.iterations(name)):
+                self.runs[name] = self.longest[name] = runs
+        if study.target == "best":
+            if self.missing:
+                return
+            self.target = self.towards_best(max(TARGET_SHARES.values()))
+        for name in self.runs:
+            self._continue(name)
+
+    def towards_best(self, share: float, seeds: np.ndarray | slice = _ALL) -> float:
+        """The accuracy at this share of the way from the start to the best design's end, on these of the seeds."""
+        compared = [curves_of(runs)[seeds] for name, runs in self.runs.items() if self.study.designs[name].sets_targets]
+        start = float(compared[0][:, 0, -1].mean())
+        return start + share * (max(map(accuracy_reached, compared)) - start)
 
     def _tune(self, names: Sequence[str]) -> dict[str, Tuned]:
         """One rate for these designs. Empty while trials are missing."""
@@ -64,7 +79,7 @@ class Progress:
             if (best := max(means, key=means.__getitem__)) == rate:
                 break
             rate = best
-        if self.study.target is not None and means[rate] - means[rate / 2] < _TIE:
+        if self.study.target is not None and means[rate] - means[rate / 2] < self.study.tie:
             rate /= 2  # the runs may continue, and long ones need lower rates
         return {name: Tuned(rate, fmean(run.accuracy for run in runs[rate][name])) for name in names}
 
@@ -72,19 +87,22 @@ class Progress:
         iterations = self.study.iterations(name)
         return self._look_up([Trial(name, rate, "tune", seed, iterations) for seed in self.study.tuning_seeds])
 
-    def _evaluate(self, name: str) -> None:
-        """All seeds continue together, because a run that stopped at its own lucky evaluation would look faster."""
-        design, usual = self.study.designs[name], self.study.iterations(name)
+    def _runs(self, name: str, iterations: int) -> list[Record]:
+        design = self.study.designs[name]
         rate, seeds = design.learning_rate or name, self.study.seeds[: design.num_seeds]
         rate = self.tuned[rate].learning_rate if isinstance(rate, str) else rate
-        for iterations in range(usual, _LONGEST * usual + 1, usual):
-            if not (runs := self._look_up([Trial(name, rate, "eval", seed, iterations) for seed in seeds])):
+        return self._look_up([Trial(name, rate, "eval", seed, iterations) for seed in seeds])
+
+    def _continue(self, name: str) -> None:
+        """All seeds continue together, because a run that stopped at its own lucky evaluation would look faster."""
+        usual = self.study.iterations(name)
+        for done in range(usual, _LONGEST * usual, usual):
+            may_end = name != self.study.baseline or done >= self.study.baseline_iterations
+            if self.target is None or (may_end and accuracy_reached(curves_of(self.longest[name])) >= self.target):
                 return
-            self.runs.setdefault(name, runs)
+            if not (runs := self._runs(name, done + usual)):
+                return
             self.longest[name] = runs
-            may_end = name != self.study.baseline or iterations >= self.study.baseline_iterations
-            if self.target is None or (may_end and accuracy_reached(curves_of(runs)) >= self.target):
-                return
 
     def _look_up(self, trials: Sequence[Trial]) -> list[Record]:
         """The records of one design's trials, or none if any is missing."""

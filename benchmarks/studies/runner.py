@@ -13,6 +13,9 @@ from benchmarks.studies.progress import Progress
 from benchmarks.studies.records import read_records
 from benchmarks.studies.study import Study, Trial
 
+_IMPORTS = ["benchmarks.studies.training", "datasets", "transformers.models.qwen2.modeling_qwen2"]
+"""Imported once for all runs, because that takes longer than a small run."""
+
 
 def complete(study: Study, file: Path, folder: Path, *, parallel: int = 1, only_tunes: bool = False) -> Progress:
     """Add the missing records to `file`. Data, models and runs that may continue are kept in `folder`.
@@ -65,7 +68,7 @@ def _run(study: Study, trial: Trial, folder: Path, file: Path, inputs: str) -> N
 
 def _start(function: Callable[..., None], *arguments: Any) -> BaseProcess:
     context = multiprocessing.get_context("forkserver")
-    context.set_forkserver_preload(["benchmarks.studies.training"])  # the imports take longer than a small run
+    context.set_forkserver_preload(_IMPORTS)
     process = context.Process(target=function, args=arguments)
     process.start()
     return process

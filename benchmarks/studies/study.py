@@ -15,6 +15,8 @@ from gvm_api.spec import API_VERSION, KIND
 NUM_SAMPLES = 64
 """Per iteration, unless a design says otherwise."""
 
+TARGET_SHARES = {"half": 0.5, "nine tenths": 0.9}
+
 
 class Trial(NamedTuple):
     """What identifies a run within its study."""
@@ -40,6 +42,8 @@ class Design:
     """Limits the design to the study's first seeds."""
     extends: str | None = None
     """The design that an idea has to beat. The table also gives its lead over that one."""
+    sets_targets: bool = True
+    """False for a design that knows what a job does not, so that it never counts as the best."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -55,8 +59,11 @@ class Study:
     """The spec. In its texts and those of the designs, $TASK is that folder, and $SPLIT and $SEED are the trial's."""
     designs: Mapping[str, Design]
     seeds: Sequence[int]
-    sampler: Literal["lab", "tree", "vllm"] = "lab"
-    """tree is the lab's faster sampler for adapters. vllm uses `gvm run`, where ideas and `final` have no effect."""
+    sampler: Literal["lab", "tree", "lockstep", "vllm"] = "lab"
+    """tree and lockstep are the lab's faster samplers, for adapters and for tiny models. vllm uses `gvm run`, where
+    ideas, `exact` and `final` have no effect."""
+    exact: Callable[[Any, Trial], Mapping[str, float]] | None = None
+    """Replaces the job's evaluation. From the lab's sampler, it calculates `accuracy` and perhaps other figures."""
     draft: Callable[[str], str] | None = None
     """Guesses how a prompt and the start of a response go on, which makes the tree sampler faster."""
     has_common_start: bool = False
@@ -67,16 +74,21 @@ class Study:
     tuning_seeds: Sequence[int] = (100, 101)
     first_rate: float = 2.5e-4
     """Tuning halves or doubles it until neither raises the final accuracy."""
+    tie: float = 0.01
+    """Accuracies in tuning tie if they are closer than this."""
     shares_rate: bool = False
     """Whether the tuned designs all get the rate that is best on average, because single runs are too noisy."""
     references: Sequence[str]
     """Accuracies are compared with the best of these in tuning, or the first in a tie. The others are only tuned."""
     baseline: str | None = None
     """The design over which speed-ups are measured. They need a constant learning rate."""
-    target: float | Literal["tuned"] | None = None
+    target: float | Literal["tuned", "best"] | None = None
     """The accuracy for speed-ups; tuned is halfway between the baseline's and the reference's in tuning. A design whose
     mean falls short of it continues, for up to four times the iterations. None is the baseline's own final accuracy,
-    and no design continues."""
+    and no design continues. best gives two targets, `TARGET_SHARES` of the way to the best design's final accuracy,
+    and speed-ups over the reference."""
+    later_target: float | None = None
+    """A second target that was chosen after the runs. No design continues for it."""
     baseline_iterations: int = 0
     """With a target, the baseline continues at least this far, to show what it reaches at the cost of the others."""
 
@@ -97,7 +109,7 @@ class Study:
         if trial.split == "tune":
             settings |= {"evaluation.beforeTraining": False, "evaluation.everyIterations": usual}
         elif trial.iterations > usual:  # curves are flat by then
-            settings["evaluation.everyIterations"] = max(usual // 2, 1)
+            settings["evaluation.everyIterations"] = max(usual // (4 if self.exact else 2), 1)
         set_fields(spec, settings)
         text = json.dumps(spec)
         for name, value in {"$TASK": folder / self.task, "$SPLIT": trial.split, "$SEED": trial.seed}.items():
@@ -132,6 +144,7 @@ def usual_settings(algorithm: str) -> dict[str, Settings]:
     select = sampling("gvm_select", 0.5 if has_groups else 0.125)
     return {f"uniform-{width}": sampling("uniform", width) for width in (1, 2, 4, 8)} | {
         "gvm": sampling("gvm", 4 if has_groups else 0.5) | {"allocation.cost": "total", "allocation.maxSamples": 16},
+        "gvm_auto": sampling("gvm_auto", 0.5 if has_groups else 0.125),
         "gvm_select": select,
         "gvm_select+known": select | {"allocation.knownRates": {"column": "pass_rate"}},
     }

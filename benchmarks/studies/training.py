@@ -5,7 +5,7 @@ import shutil
 import subprocess
 import sys
 import time
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
@@ -13,6 +13,8 @@ from typing import Any
 import torch
 from benchmarks.job_files import Settings
 from benchmarks.lab import run as lab
+from benchmarks.lab.lockstep_sampler import LockstepSampler
+from benchmarks.lab.sampler import Sampler
 from benchmarks.lab.tree_sampler import TreeSampler
 from benchmarks.pretrained.task import end_tokens
 from benchmarks.studies import ideas
@@ -21,11 +23,13 @@ from benchmarks.studies.study import Study, Trial
 from transformers import AutoTokenizer
 
 from gvm_api import yaml_format
+from gvm_api.figures.health.shares import sampled_prompts
 from gvm_api.iteration import EvaluationScore, IterationRecord
 from gvm_api.load import load_job
-from gvm_api.spec import EvaluationDataset
+from gvm_api.spec import EvaluationDataset, JobSpec
 from gvm_host.model_source import locate
 from gvm_trainer import leader
+from gvm_trainer.evaluation import Evaluator
 from gvm_trainer.factory.engine import build_engine
 from gvm_trainer.loop import TrainingLoop
 
@@ -46,7 +50,7 @@ def run_trial(study: Study, trial: Trial, folder: Path, start: Point | None = No
     manifest = study.manifest(trial, folder)
     if start:
         manifest["spec"]["evaluation"]["beforeTraining"] = False
-    train(manifest, run_dir, study)
+    train(manifest, run_dir, study, trial)
     lines = list(map(IterationRecord.model_validate_json, (run_dir / "metrics.jsonl").read_text().splitlines()))
     if study.target is None or trial.split == "tune":
         shutil.rmtree(run_dir)
@@ -55,6 +59,11 @@ def run_trial(study: Study, trial: Trial, folder: Path, start: Point | None = No
         final |= {f"pass@{k}": rate for k, rate in (score.pass_at or {}).items()}
         final |= {name: score.accuracy} if position and not score.pass_at else {}
     final["entropy"] = lines[-1].entropy
+    if study.exact:
+        first = next(iter(lines[0].scores.values()), EvaluationScore())
+        final |= {f"{name} at the start": value for name, value in (first.model_extra or {}).items()}
+        num_with_gradient = sum(line.num_with_gradient or 0 for line in lines)
+        final["groups with a gradient"] = num_with_gradient / sum(map(sampled_prompts, lines[1:]))
     curve = [_point(line) for line in lines if line.scores]
     return Record(
         trial=trial,
@@ -66,7 +75,7 @@ def run_trial(study: Study, trial: Trial, folder: Path, start: Point | None = No
     )
 
 
-def train(manifest: Mapping[str, Any], run_dir: Path, study: Study) -> None:
+def train(manifest: Mapping[str, Any], run_dir: Path, study: Study, trial: Trial) -> None:
     """Run or resume a job, see `Study.sampler`. The lab uses one core."""
     torch.set_num_threads(1)
     gc.freeze()  # or collections would keep visiting the objects of all imported libraries
@@ -79,15 +88,30 @@ def train(manifest: Mapping[str, Any], run_dir: Path, study: Study) -> None:
         lab.run(job, run_dir)
     else:
         spec = load_job(job).spec
-        gang, tokenizer = lab.one_rank(spec), AutoTokenizer.from_pretrained(spec.model.path)
-
-        def draft(prefix: Sequence[int]) -> list[int]:
-            text = study.draft(str(tokenizer.decode(list(prefix)))) if study.draft else ""
-            return list(tokenizer.encode(text, add_special_tokens=False))
-
-        sampler = TreeSampler(locate(spec.model).weights, end_tokens(tokenizer, spec.rollout.stop), draft)
+        gang, sampler = lab.one_rank(spec), _faster_sampler(spec, study)
+        if (exact := study.exact) is not None:
+            _evaluate_exactly(lambda: exact(sampler, trial))
         lab.run_around(gang, build_engine(spec, gang), sampler, job, run_dir)
         gang.close()
+
+
+def _faster_sampler(spec: JobSpec, study: Study) -> Sampler:
+    tokenizer = AutoTokenizer.from_pretrained(spec.model.path)
+    if study.sampler == "lockstep":
+        return LockstepSampler(spec.model.path, end=int(tokenizer.eos_token_id))
+
+    def draft(prefix: Sequence[int]) -> list[int]:
+        text = study.draft(str(tokenizer.decode(list(prefix)))) if study.draft else ""
+        return list(tokenizer.encode(text, add_special_tokens=False))
+
+    return TreeSampler(locate(spec.model).weights, end_tokens(tokenizer, spec.rollout.stop), draft)
+
+
+def _evaluate_exactly(figures: Callable[[], Mapping[str, float]]) -> None:
+    async def run(evaluator: Evaluator, _iteration: int | None) -> dict[str, EvaluationScore]:
+        return {evaluator.spec.evaluation.datasets[0].name: EvaluationScore.model_validate(figures())}
+
+    ideas.patch(Evaluator, "run", run)
 
 
 def _point(line: IterationRecord) -> Point:
@@ -98,6 +122,7 @@ def _point(line: IterationRecord) -> Point:
 
 def _evaluate_at_the_end(changes: Mapping[str, Settings], scores: dict[str, EvaluationScore]) -> None:
     """Make the run fill `scores`. As sets of the job, these would be paid for at every evaluation."""
+    by_sampling = Evaluator.run  # `Study.exact` replaces it later
 
     async def train_and_evaluate(loop: TrainingLoop) -> None:
         await loop.run()
@@ -109,6 +134,6 @@ def _evaluate_at_the_end(changes: Mapping[str, Settings], scores: dict[str, Eval
             spec=spec.model_copy(update={"evaluation": spec.evaluation.model_copy(update={"datasets": sets})}),
             held_out=dict.fromkeys(changes, loop.evaluator.held_out[first.name]),
         )
-        scores.update(await evaluator.run(spec.algorithm.max_iterations))
+        scores.update(await by_sampling(evaluator, spec.algorithm.max_iterations))
 
     ideas.patch(leader, "train_or_try", train_and_evaluate)

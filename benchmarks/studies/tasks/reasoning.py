@@ -69,7 +69,8 @@ def _write_warmed_adapter(folder: Path) -> None:
         "evaluation": {},
     }
     study = replace(STUDIES[0], designs={"sft": Design(settings)})
-    train(study.manifest(Trial("sft", 1e-30, "eval", 0, 1), folder.parent), folder / "sft", study)
+    trial = Trial("sft", 1e-30, "eval", 0, 1)
+    train(study.manifest(trial, folder.parent), folder / "sft", study, trial)
     shutil.copytree(folder / "sft/checkpoints/final", folder / "warmed", dirs_exist_ok=True)
 
 
