@@ -24,12 +24,10 @@ spec:
     maxIterations: 100
     promptsPerIteration: 4096               # considered per iteration; most get no sample
     updatesPerIteration: 2
-    replay: {responsesPerIteration: 0}
   allocation:
-    policy: gvm_select
+    policy: gvm_auto
     samplesPerPrompt: 0.5                   # a group of four for one prompt in eight: 2,048 samples
     knownRates: {column: llama8b_solve_rate}
-    measureVariance: false                  # saves time; gvm_select does not use it
   rollout:
     replicas: 4
     maxResponseTokens: 32000
@@ -51,8 +49,7 @@ spec:
     zeroStage: 3
     learningRate: 1.0e-6
     warmupSteps: 10
-    adamEpsilon: 1.0e-15
-    maxGradNorm: 0.031                      # corresponds to 1 in TRL and verl
+    adamEpsilon: 1.0e-15                    # the default of 1e-8 is close to the gradients of large models
     gradientCheckpointing: true
     offloadActivations: true                # takes 31 GB from each GPU to host memory
     microBatchTokens: 49152

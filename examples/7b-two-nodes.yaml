@@ -22,12 +22,10 @@ spec:
     maxIterations: 90
     promptsPerIteration: 12288              # considered per iteration; most get no sample
     updatesPerIteration: 2
-    replay: {responsesPerIteration: 0}
   allocation:
-    policy: gvm_select
+    policy: gvm_auto
     samplesPerPrompt: 0.5                   # a group of four for one prompt in eight: 6,144 samples
     knownRates: {column: llama8b_solve_rate}
-    measureVariance: false                  # saves time; gvm_select does not use it
   rollout:
     replicas: 4
     maxResponseTokens: 3072
@@ -44,8 +42,7 @@ spec:
     zeroStage: 3                            # a sixteenth of parameters, gradients and optimiser per GPU
     learningRate: 1.0e-6
     warmupSteps: 10
-    adamEpsilon: 1.0e-15
-    maxGradNorm: 0.031                      # corresponds to 1 in TRL and verl
+    adamEpsilon: 1.0e-15                    # the default of 1e-8 is close to the gradients of large models
     gradientCheckpointing: true
     microBatchTokens: 122880                # large, because the nodes exchange the whole model for each
     sharedMemory: 64Gi

@@ -22,12 +22,10 @@ spec:
     maxIterations: 90
     promptsPerIteration: 8192               # considered per iteration; most get no sample
     updatesPerIteration: 2
-    replay: {responsesPerIteration: 0}
   allocation:
-    policy: gvm_select
+    policy: gvm_auto
     samplesPerPrompt: 0.5                   # a group of four for one prompt in eight: 4,096 samples
     knownRates: {column: llama8b_solve_rate}
-    measureVariance: false                  # saves time; gvm_select does not use it
   rollout:
     replicas: 2
     maxResponseTokens: 3072
@@ -38,8 +36,7 @@ spec:
     processesPerNode: 2
     learningRate: 1.0e-6
     warmupSteps: 10
-    adamEpsilon: 1.0e-15
-    maxGradNorm: 0.031                      # corresponds to 1 in TRL and verl
+    adamEpsilon: 1.0e-15                    # the default of 1e-8 is close to the gradients of large models
     gradientCheckpointing: true
     resources:
       requests: {cpu: 8, memory: 64Gi, ephemeral-storage: 11Gi}

@@ -24,12 +24,10 @@ spec:
     maxIterations: 50
     promptsPerIteration: 4096               # considered per iteration; most get no sample
     updatesPerIteration: 2
-    replay: {responsesPerIteration: 0}
   allocation:
-    policy: gvm_select
+    policy: gvm_auto
     samplesPerPrompt: 0.5                   # a group of four for one prompt in eight: 2,048 samples
     knownRates: {column: pass_rate}         # remove it if your data has no such column
-    measureVariance: false                  # saves time; gvm_select does not use it
   rollout:
     replicas: 1
     image: registry.example.com/gvm-cuda:0.9.0
@@ -47,8 +45,7 @@ spec:
     - {name: models, mountPath: /models, readOnly: true}
   learner:
     warmupSteps: 10
-    adamEpsilon: 1.0e-15
-    maxGradNorm: 0.031                      # corresponds to 1 in TRL and verl
+    adamEpsilon: 1.0e-15                    # the default of 1e-8 is close to the gradients of large models
     image: registry.example.com/gvm-cuda:0.9.0
     imagePullSecrets:
     - name: images

@@ -23,12 +23,10 @@ spec:
     maxIterations: 90
     promptsPerIteration: 8192               # considered per iteration; most get no sample
     updatesPerIteration: 2
-    replay: {responsesPerIteration: 0}
   allocation:
-    policy: gvm_select
+    policy: gvm_auto
     samplesPerPrompt: 0.5                   # a group of four for one prompt in eight: 4,096 samples
     knownRates: {column: llama8b_solve_rate}
-    measureVariance: false                  # saves time; gvm_select does not use it
   rollout:
     replicas: 4                             # to add servers, suspend the job, scale it and resume it
     resources:                              # Kueue counts requests, or else limits
@@ -36,8 +34,7 @@ spec:
       limits: {cpu: 16, memory: 64Gi, nvidia.com/gpu: 1}
   learner:
     warmupSteps: 10
-    adamEpsilon: 1.0e-15
-    maxGradNorm: 0.031                      # corresponds to 1 in TRL and verl
+    adamEpsilon: 1.0e-15                    # the default of 1e-8 is close to the gradients of large models
     processesPerNode: 4
     gradientCheckpointing: true
     resources:

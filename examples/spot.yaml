@@ -20,12 +20,10 @@ spec:
     maxIterations: 90
     promptsPerIteration: 4096               # considered per iteration; most get no sample
     updatesPerIteration: 2
-    replay: {responsesPerIteration: 0}
   allocation:
-    policy: gvm_select
+    policy: gvm_auto
     samplesPerPrompt: 0.5                   # a group of four for one prompt in eight: 2,048 samples
     knownRates: {column: llama8b_solve_rate}
-    measureVariance: false                  # saves time; gvm_select does not use it
   rollout:
     replicas: 2
     requestRetries: 10                      # other servers draw the samples of a lost one
@@ -40,8 +38,7 @@ spec:
     maxUnavailable: 1
   learner:
     warmupSteps: 10
-    adamEpsilon: 1.0e-15
-    maxGradNorm: 0.031                      # corresponds to 1 in TRL and verl
+    adamEpsilon: 1.0e-15                    # the default of 1e-8 is close to the gradients of large models
     processesPerNode: 2
     gradientCheckpointing: true
     resources:

@@ -21,12 +21,10 @@ spec:
     maxIterations: 90
     promptsPerIteration: 24576              # considered per iteration; most get no sample
     updatesPerIteration: 2
-    replay: {responsesPerIteration: 0}
   allocation:
-    policy: gvm_select
+    policy: gvm_auto
     samplesPerPrompt: 0.5                   # a group of four for one prompt in eight: 12,288 samples
     knownRates: {column: llama8b_solve_rate}
-    measureVariance: false                  # saves time; gvm_select does not use it
   rollout:
     replicas: 8
     resources:
@@ -34,8 +32,7 @@ spec:
       limits: {cpu: 16, memory: 128Gi, nvidia.com/gpu: 2}
   learner:
     warmupSteps: 10
-    adamEpsilon: 1.0e-15
-    maxGradNorm: 0.031                      # corresponds to 1 in TRL and verl
+    adamEpsilon: 1.0e-15                    # the default of 1e-8 is close to the gradients of large models
     replicas: 4
     processesPerNode: 8
     zeroStage: 3

@@ -9,11 +9,9 @@ from collections.abc import Iterator
 from itertools import pairwise
 from typing import NamedTuple
 
-import yaml
-
 from gvm_api import names
 from gvm_api.job_file.changes import ON_RESUME, WHILE_SUSPENDED
-from gvm_api.job_file.recommended import recommended_settings
+from gvm_api.job_file.recommended import POLICY
 from gvm_api.spec import API_VERSION, KIND, PodSpec
 from gvm_api.spec.affects import Affects
 from tools.crd.definition import schema
@@ -21,10 +19,6 @@ from tools.crd.immutability import fields
 from tools.crd.rules import declared_rules
 from tools.crd.structural import Schema
 
-_RECOMMENDED = "\n".join(
-    f"  {section}: {yaml.safe_dump(values, default_flow_style=True, sort_keys=False).strip()}"
-    for section, values in recommended_settings().items()
-)
 _HEAD = f"""\
 # Job reference
 
@@ -41,7 +35,8 @@ metadata:
 spec:
   model: {{path: Qwen/Qwen2.5-Math-1.5B}}
   dataset: {{path: train.jsonl}}
-{_RECOMMENDED}
+  algorithm: {{name: grpo}}
+  allocation: {{policy: {POLICY}}}
 ```
 
 Fields marked “–” have no default; the description says what happens if they are unset. A quantity is an amount in

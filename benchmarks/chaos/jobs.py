@@ -9,14 +9,13 @@ import numpy as np
 import yaml
 from safetensors.numpy import save_file
 
-from gvm_api.job_file.recommended import recommended_settings
+from gvm_api.job_file.recommended import POLICY
 
 Spec = dict[str, Any]
 
 _EXAMPLE = Path("examples/arithmetic").absolute()
 _NUM_TOKENS, _WIDTH = 18, 16
 _ONE_THREAD = [{"name": "OMP_NUM_THREADS", "value": "1"}]  # several threads would add in any order
-_RECOMMENDED = recommended_settings()
 
 _SCHEDULES: dict[str, Spec] = {
     # Schedule sequential, with replay, predicted rates and gradient sketches. Two ranks share the optimiser.
@@ -60,11 +59,11 @@ _SCHEDULES: dict[str, Spec] = {
         "allocation": {"policy": "gvm_select", "cost": "total", "samplesPerPrompt": 0.25},
         "learner": {"zeroStage": 0},
     },
-    # As in the GPU examples: GRPO with gvm_select and known rates, and the servers sample while the learner trains.
+    # As in the GPU examples: GRPO with gvm_auto and known rates, and the servers sample while the learner trains.
     "recommended": {
-        "algorithm": _RECOMMENDED["algorithm"] | {"promptsPerIteration": 96, "maxStaleness": 1},
-        "allocation": _RECOMMENDED["allocation"],
-        "learner": _RECOMMENDED["learner"] | {"zeroStage": 0},
+        "algorithm": {"name": "grpo", "promptsPerIteration": 96, "maxStaleness": 1},
+        "allocation": {"policy": POLICY},
+        "learner": {"zeroStage": 0},
     },
 }
 SCHEDULES = tuple(_SCHEDULES)

@@ -73,6 +73,8 @@ def _predicts_for_raft(spec: JobSpec) -> bool:
 
 def _needs_repeats(spec: JobSpec) -> bool:
     policy = spec.allocation.policy
+    if spec.allocation.is_auto and spec.predicts_accept_rates:
+        return False
     uses_history = BUILT_IN.get(policy, PolicyFacts()).uses_rates or policy == "greso"
     return uses_history and spec.allocation.known_rates is None
 
@@ -85,8 +87,10 @@ def _num_visits(spec: JobSpec) -> float:
 
 
 def _fix(spec: JobSpec) -> str:
-    policy = "" if spec.allocation.selects else f", with policy {POLICY}"
-    return f"if you have known rates from a column or an earlier run, set allocation.knownRates{policy}"
+    known = "if you have known rates from a column or an earlier run, set allocation.knownRates"
+    if spec.allocation.is_auto:
+        return f"remove allocation.prior.source, so that similar prompts count; {known}"
+    return f"allocation.policy: {POLICY} also learns from similar prompts; {known} with it"
 
 
 def _num_held_out(spec: JobSpec) -> int:

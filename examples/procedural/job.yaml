@@ -29,19 +29,15 @@ spec:
     maxIterations: 8
     promptsPerIteration: 256
     updatesPerIteration: 2
-    replay: {responsesPerIteration: 0}
   allocation:
-    policy: gvm_select
+    policy: gvm_auto
     samplesPerPrompt: 0.5
-    measureVariance: false
   rollout:
     resources: {requests: {cpu: 500m, memory: 4Gi}, limits: {memory: 8Gi}}
     maxResponseTokens: 96
   learner:
     resources: {requests: {cpu: 500m, memory: 8Gi}, limits: {memory: 12Gi}}
     learningRate: 1.0e-5
-    adamEpsilon: 1.0e-15
-    maxGradNorm: 0.031
     microBatchTokens: 4096
   allocator:
     resources: {requests: {cpu: 100m, memory: 256Mi}, limits: {memory: 1Gi}}

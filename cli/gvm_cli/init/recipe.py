@@ -3,7 +3,7 @@
 import math
 from dataclasses import dataclass
 
-from gvm_api.job_file.recommended import CHOSEN_SHARE, group_size, recommended_settings
+from gvm_api.job_file.recommended import ADAM_EPSILON, CHOSEN_SHARE, POLICY, group_size
 from gvm_cli.init.lengths import context_tokens, prompt_limit
 from gvm_cli.init.model import Model
 from gvm_cli.init.plan import DataPlan, Fields, RewardPlan
@@ -34,7 +34,6 @@ def recipe_fields(recipe: Recipe, num_gpus: int) -> Fields:
     prompt_tokens, num_prompts = prompt_limit(recipe.model, recipe.data, has_gpus=num_gpus > 0)
     response_tokens = _response_limit(recipe, num_gpus, prompt_tokens)
     reward, budget = recipe.reward, _budget(recipe, num_gpus, num_prompts)
-    recommended = recommended_settings(recipe.algorithm, budget["allocation.samplesPerPrompt"])
     rate, lora_rate = (1e-6, LORA_LEARNING_RATE) if num_gpus else (1e-5, 1e-4)
     fields: Fields = {
         "model.path": recipe.model.path,
@@ -53,7 +52,12 @@ def recipe_fields(recipe: Recipe, num_gpus: int) -> Fields:
         "rollout.maxResponseTokens": response_tokens,
         "learner.learningRate": lora_rate if recipe.lora else rate,
         "learner.warmupSteps": 10 if num_gpus else None,
-        **{f"{section}.{name}": value for section, values in recommended.items() for name, value in values.items()},
+        "learner.adamEpsilon": ADAM_EPSILON if num_gpus else None,
+        "algorithm.name": recipe.algorithm,
+        "allocation.policy": POLICY,
+        # The policy has both by default. They keep the budget of a script that sets another policy.
+        "algorithm.replay": {"responsesPerIteration": 0} if recipe.algorithm == "grpo" else None,
+        "allocation.cost": None if recipe.algorithm == "grpo" else "total",
         **budget,
         "allocation.knownRates": {"column": recipe.data.rates} if recipe.data.rates else None,
         "learner.microBatchTokens": max(8192, prompt_tokens + response_tokens),

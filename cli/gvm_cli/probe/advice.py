@@ -52,7 +52,7 @@ def advise(job: GVMTrainingJob, probe: Probe) -> Advice:
         reasons = ["prompts come back in this run, so their own results find those that are worth a sample"]
     elif policy == "gvm":
         reasons.append(
-            "this run samples most prompts less than twice; prefer gvm_select for a longer one, or with known rates"
+            "this run samples most prompts less than twice; prefer gvm_auto for a longer one, or with known rates"
         )
     wanted = max(algorithm.updates_per_iteration, round(num_samples / per_prompt))
     num_prompts = min(wanted, probe.num_training_prompts, MAX_PROMPTS)
@@ -75,7 +75,7 @@ def advise(job: GVMTrainingJob, probe: Probe) -> Advice:
         or (policy == "gvm" and algorithm.weights == "token_mean"),
         ("algorithm", "loss", "clip"): has_baseline and algorithm.loss == "gspo",
         ("algorithm", "maskTruncated", False): has_baseline and algorithm.mask_truncated,
-        ("allocation", "cost", "total"): has_baseline or policy != "uniform",
+        ("allocation", "cost", "total"): policy == "gvm" or (has_baseline and policy != POLICY),
         ("allocation", "schedule", "sequential"): spec.allocation.schedule != "sequential",
         ("allocation", "knownRates", None): spec.allocation.known_rates is not None and policy != POLICY,
         ("allocation", "parity", "none"): spec.allocation.parity != "none",
@@ -99,7 +99,7 @@ def _design(forecast: Forecast, *, keeps_groups: bool, is_raft: bool) -> tuple[s
         return "uniform", 1, "the prompts are too alike for a choice among them to pay"
     if is_raft:
         return "gvm", 0.5, "predictions may improve during training; if they do not, the run turns them off"
-    return POLICY, CHOSEN_SHARE, "choosing prompts could pay, and gvm_select chooses by their results"
+    return POLICY, CHOSEN_SHARE, "choosing prompts could pay, and gvm_auto chooses by their own and similar results"
 
 
 def _num_samples(spec: JobSpec, probe: Probe) -> float:

@@ -4,8 +4,8 @@ import math
 from collections.abc import Iterator
 
 from gvm_api.errors import SpecWarning
-from gvm_api.job_file.recommended import ADAM_EPSILON, CHOSEN_SHARE, POLICY
-from gvm_api.rounds import GROUP, selection_uses_prices
+from gvm_api.job_file.recommended import ADAM_EPSILON, CHOSEN_SHARE, POLICY, TYPICAL_LENGTH_SHARE, max_grad_norm
+from gvm_api.rounds import GROUP, selection_uses_prices, usual_width
 from gvm_api.spec import JobSpec
 from gvm_api.spec.training import MAX_PROMPTS, WITH_BASELINES
 
@@ -17,11 +17,13 @@ _GPU_SIZED = 1_500_000_000
 """Parameters that are assumed if a job has GPUs, and its model's size is unknown."""
 
 _WIDE_FOR_GSPO = 0.1
+_TIGHT_CLIP = 0.1
+"""Recipes for TRL have a `max_grad_norm` of at least this."""
 
 
 def training_warnings(spec: JobSpec, num_parameters: int | None) -> list[str]:
     """The warnings for a job whose model has `num_parameters`, or None if that is unknown."""
-    checks = (_ignored_parts, _groups_of_one, _wide_bounds, _baseline_cost_warnings, _unpriced_teacher)
+    checks = (_ignored_parts, _groups_of_one, _wide_bounds, _tight_clip, _baseline_cost_warnings, _unpriced_teacher)
     return [
         *(warning for check in checks for warning in check(spec)),
         *_large_epsilon(spec, num_parameters),
@@ -42,9 +44,7 @@ def allocation_advice(spec: JobSpec) -> str:
     elif allocation.policy != "gvm":
         return ""
     per_prompt = min(width * CHOSEN_SHARE, allocation.samples_per_prompt)
-    advised = allocation.model_copy(update={"policy": POLICY, "samples_per_prompt": per_prompt})
-    cost = " cost: total," if selection_uses_prices(spec.model_copy(update={"allocation": advised})) else ""
-    fields = f"allocation: {{policy: {POLICY},{cost} samplesPerPrompt: {per_prompt:g}}}"
+    fields = f"allocation: {{policy: {POLICY}, samplesPerPrompt: {per_prompt:g}}}"
     num_prompts = min(round(algorithm.prompts_per_iteration * allocation.samples_per_prompt / per_prompt), MAX_PROMPTS)
     if allocation.tokens_per_prompt is None and num_prompts != algorithm.prompts_per_iteration:
         fields += f" and algorithm.promptsPerIteration: {num_prompts}, if the data has that many"
@@ -90,6 +90,22 @@ def _wide_bounds(spec: JobSpec) -> Iterator[str]:
             f"{algorithm.clip_high:g} will hardly ever clip with loss gspo, whose ratio is a mean over a response's "
             "tokens",
             "its paper has clipLow: 0.0003 and clipHigh: 0.0004",
+        )
+
+
+def _tight_clip(spec: JobSpec) -> Iterator[str]:
+    """A limit that was meant for a loss that averages over skipped prompts and the whole response limit."""
+    allocation, limit = spec.allocation, spec.learner.max_grad_norm
+    if not allocation.is_auto and spec.algorithm.weighting != "token_mean":
+        return
+    chosen_share = min(allocation.samples_per_prompt / usual_width(spec, allocation.samples_per_prompt), 1.0)
+    if 0 < limit < _TIGHT_CLIP or (chosen_share < 1 and limit == max_grad_norm(chosen_share)):
+        cause = "allocation.policy gvm_auto" if allocation.is_auto else "algorithm.weights token_mean"
+        yield SpecWarning(
+            "spec.learner.maxGradNorm",
+            f"{limit:g} clips {1 / limit:.2g} times as tightly as TRL's default, because the loss already has TRL's "
+            f"scale with {cause}",
+            "remove it, unless that is what you want",
         )
 
 
@@ -146,8 +162,13 @@ def _large_epsilon(spec: JobSpec, num_parameters: int | None) -> Iterator[str]:
 def median_gradient(spec: JobSpec, num_parameters: int) -> float:
     """A rough estimate of the median entry of an update's gradient, with responses of a quarter of their limit."""
     algorithm, allocation, limit = spec.algorithm, spec.allocation, spec.rollout.max_response_tokens
-    num_prompts, length = algorithm.prompts_per_iteration / algorithm.updates_per_iteration, limit / 4
+    num_prompts, length = (
+        algorithm.prompts_per_iteration / algorithm.updates_per_iteration,
+        limit * TYPICAL_LENGTH_SHARE,
+    )
     size = allocation.tokens_per_prompt / length if allocation.tokens_per_prompt else allocation.samples_per_prompt
+    if allocation.is_auto:  # a mean over the sampled tokens
+        return _MEDIAN_ENTRY / math.sqrt(num_prompts * size * length * num_parameters)
     # Independent terms add up as a root. Several samples of a prompt are averaged, and fewer than one leave it out.
     noise = math.sqrt(num_prompts * length * min(size, 1 / size))
     divisor = num_prompts * (limit if algorithm.weighting == "prompt_mean" else length)

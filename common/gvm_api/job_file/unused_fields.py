@@ -14,6 +14,7 @@ from gvm_api import resolved
 from gvm_api.errors import SpecWarning
 from gvm_api.rounds import selection_uses_prices
 from gvm_api.spec import BUILT_IN, JobSpec, PodSpec
+from gvm_api.spec.allocation import AUTO_SETTINGS
 from gvm_api.spec.training import WITH_BASELINES
 
 _OF_TWO_STAGES = "pilotSamples revisitPilotSamples pilotReuse minSamples alpha beta gradNorm"
@@ -39,6 +40,10 @@ def unused_fields(spec: JobSpec, written: dict[str, Any]) -> list[str]:
     has_defaults = isinstance(written.get("allocation"), dict) and written["allocation"].keys() >= _ALWAYS_WRITTEN
     unreported = set(_set_paths(spec, written, has_defaults=has_defaults))
     warnings: list[str] = []
+    if spec.allocation.is_auto:
+        unreported -= {f"allocation.{to_camel(name)}" for name in AUTO_SETTINGS}
+        if not has_defaults:
+            warnings += _overruled_by_gvm_auto(written["allocation"])
     for group in (*_allocation(spec), *_algorithm(spec), *_model(spec), *_roles(spec), *_storage(spec)):
         paths = [path for name in group.names.split() if (path := f"{group.section}.{name}") in unreported]
         unreported -= {pending for pending in unreported for path in paths if f"{pending}.".startswith(f"{path}.")}
@@ -47,6 +52,16 @@ def unused_fields(spec: JobSpec, written: dict[str, Any]) -> list[str]:
             verb, them = ("has", "it") if len(paths) == 1 else ("have", "them")
             warnings.append(SpecWarning(fields, f"{verb} no effect {group.why}", group.fix or f"remove {them}"))
     return warnings
+
+
+def _overruled_by_gvm_auto(written: dict[str, Any]) -> Iterator[str]:
+    for name, fixed in AUTO_SETTINGS.items():
+        if (value := written.get(to_camel(name), fixed)) not in (fixed, None):
+            yield SpecWarning(
+                f"spec.allocation.{to_camel(name)}",
+                f"{str(value).lower()} has no effect with policy gvm_auto, which always uses {str(fixed).lower()}",
+                "remove it, or set policy: gvm_select",
+            )
 
 
 def _set_paths(value: Any, written: Any, *, has_defaults: bool) -> Iterator[str]:
@@ -87,13 +102,16 @@ def _allocation(spec: JobSpec) -> Iterator[_UnusedFields]:
             f"sequentially ({_budget(spec)})",
             "for two stages write policy: gvm_paper and schedule: two_stage",
         )
+    elif allocation.is_auto:
+        fitted = "prior.accepted prior.rejected discount discountPer memory"
+        yield unused(fitted, "with policy gvm_auto, which fits these to the results")
     elif allocation.selects:
         yield unused("prior discount discountPer memory", "with policy gvm_select, which fits these to the results")
         if allocation.cost == "total" and not selection_uses_prices(spec):
             yield unused("cost", "with policy gvm_select, because this job fixes the group size and the replay")
     else:
-        yield unused("exploration", f"with policy {policy}, only with gvm_select and gvm")
-    weighs_costs = policy in ("gvm", "gvm_select") or spec.predicts_accept_rates or spec.algorithm.fits_baseline
+        yield unused("exploration", f"with policy {policy}, only with gvm_auto, gvm_select and gvm")
+    weighs_costs = policy == "gvm" or allocation.selects or spec.predicts_accept_rates or spec.algorithm.fits_baseline
     if allocation.cost == "total" and not weighs_costs:
         yield unused("cost", f"with policy {policy}, which weighs no costs and predicts no acceptance rates here")
     if not facts.has_group:

@@ -12,6 +12,7 @@ from gvm_api.figures.health.finding import Finding
 from gvm_api.figures.health.learning_signal import accepts_everything, no_gradient
 from gvm_api.figures.health.rejections import cut_off, wrong_form
 from gvm_api.figures.health.shares import Count, high_share
+from gvm_api.figures.health.sources import never_accepted, records_on_sources
 from gvm_api.figures.variance import RECENT_ITERATIONS
 from gvm_api.figures.wording import counted, percent
 from gvm_api.iteration import EvaluationScore, IterationRecord
@@ -34,6 +35,7 @@ def findings(spec: JobSpec, lines: Sequence[IterationRecord]) -> list[Finding]:
     candidates = [_constant_answer(spec, evaluated) if evaluated else None]
     if spec.algorithm.trains_on_reward:
         candidates += _reward_findings(spec, recent, first=trained[0])
+        candidates.append(never_accepted(spec, trained))
     return [finding for finding in candidates if finding][:_MOST_FINDINGS]
 
 
@@ -44,6 +46,7 @@ def relevant_records(lines: Sequence[IterationRecord]) -> list[IterationRecord]:
     trained = [line.iteration for line in current if line.iteration > 0]
     evaluated = [line.iteration for line in current if line.scores]
     kept = {*trained[:1], *evaluated[-1:], *trained[-RECENT_ITERATIONS:]}
+    kept |= {line.iteration for line in records_on_sources(current)}
     return [by_iteration[iteration] for iteration in sorted(kept)]
 
 
