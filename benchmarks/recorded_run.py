@@ -7,6 +7,7 @@ deviation over seeds. They are not training results.
 """
 
 import argparse
+import tempfile
 from collections.abc import Callable
 from pathlib import Path
 from typing import NamedTuple
@@ -62,12 +63,23 @@ def _of_another_model(file: Path) -> Known:
     return known
 
 
+def _fixed_rates(file: Path) -> LoggedRates:
+    """The rates of the instruction-tuned model, as a log in which each problem has one visit."""
+    counts = np.genfromtxt(file, delimiter=",", names=True)["stronger"].astype(int)
+    with tempfile.TemporaryDirectory() as folder:
+        log = Path(folder, "rates.csv")
+        log.write_text("prompt,samples,accepted\n" + "".join(f"{n},{_RESULTS},{k}\n" for n, k in enumerate(counts)))
+        return LoggedRates.fit(read_log(log, Acceptance()))
+
+
 class Row(NamedTuple):
     """An algorithm on a pool of prompts."""
 
     algorithm: str
     pool: int
     known: Known | None
+    rates: LoggedRates | None = None
+    """In place of those of the log."""
 
     @property
     def settings(self) -> Settings:
@@ -95,23 +107,26 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("log", type=Path)
     parser.add_argument("--seeds", type=int, default=3)
-    parser.add_argument("--other-rates", type=Path, help="accepted responses of the policy and of another model")
+    parser.add_argument("--other-rates", type=Path, help="accepted responses of the policy and of other models")
     parser.add_argument("--only", nargs="+", default=[""], metavar="TEXT", help="the rows whose names contain one")
     options = parser.parse_args()
     rows = dict(ROWS)
     for algorithm, title in _ALGORITHMS.items() if options.other_rates else ():
         name = f"{title}, {_LARGE_POOL:,} prompts, another model's rates"
         rows[name] = Row(algorithm, _LARGE_POOL, _of_another_model(options.other_rates))
-    rates = LoggedRates.fit(read_log(options.log, Acceptance()))
+        name = f"{title}, {_SMALL_POOL:,} prompts, an instruction-tuned model"
+        rows[name] = Row(algorithm, _SMALL_POOL, None, _fixed_rates(options.other_rates))
+    logged = LoggedRates.fit(read_log(options.log, Acceptance()))
     titles = ["job", *(scoring.title for scoring in SCORINGS.values()), "log loss"]
     print(f"| {' | '.join(titles)} |\n|{'---|' * len(titles)}")
     for name in (name for name in rows if any(text in name for text in options.only)):
         row, job = rows[name], read_job(_EXAMPLE)
+        rates = row.rates or logged
         job["spec"] |= row.settings
         jobs = [SimulatedJob(label=name, spec=validate_job(job).spec)]
         gains = simulate_jobs(jobs, rates, seeds=range(options.seeds), pool=row.pool, known=row.known).gains[name]
         cells = [f"{gain.mean:.2f} ± {gain.deviation or 0:.2f}" for gain in gains.values()]
-        loss = "" if row.known else f"{forecast_log_loss(jobs[0].spec, rates.log):.3f}"
+        loss = "" if row.known or row.rates else f"{forecast_log_loss(jobs[0].spec, rates.log):.3f}"
         print(f"| {name} | {' | '.join(cells)} | {loss} |", flush=True)
 
 

@@ -879,7 +879,7 @@ spec:
                     default: 100
                   promptsPerIteration:
                     type: integer
-                    description: Prompts considered in each iteration. With policy gvm many of them may get no sample, so this can be several times the number of samples.
+                    description: Prompts considered in each iteration. With gvm_auto, gvm_select and gvm, most of them get no sample, so this can be several times the number of samples.
                     minimum: 1
                     maximum: 131072
                     default: 1024
@@ -892,7 +892,8 @@ spec:
                     type: string
                     description: 'prompt_mean: every prompt has the same weight in the loss, and all tokens are divided by maxResponseTokens, as in Dr. GRPO; this is the objective whose variance the allocation
                       minimises. sequence_mean: every response is divided by its own length instead, as in GRPO. token_mean: every token has the same weight, as in DAPO and the paper''s code. With loss
-                      gspo, prompt_mean is read as sequence_mean, because GSPO is defined with it.'
+                      gspo, prompt_mean is read as sequence_mean, because GSPO is defined with it. With policy gvm_auto, the loss is divided by the tokens that were sampled instead of maxResponseTokens,
+                      as in TRL.'
                     enum:
                     - prompt_mean
                     - sequence_mean
@@ -1007,10 +1008,10 @@ spec:
                     properties:
                       responsesPerIteration:
                         type: integer
-                        description: 'Stored responses to train on in each iteration, at most one for each prompt without a new accepted response. 0 turns replay off. Unset: with policy gvm_select, gvm
-                          or one of your own, twice the number of new samples, at most promptsPerIteration; but 0 with other policies, loss gspo or your own advantage. With allocation.cost total, the run
-                          itself chooses how many to replay. Replay costs training but no sampling, and keeps a model from forgetting solved prompts that are no longer sampled. The recommended job turns
-                          it off.'
+                        description: 'Stored responses to train on in each iteration, at most one for each prompt without a new accepted response. 0 turns replay off. Unset: twice the number of new samples,
+                          at most promptsPerIteration, with policy gvm_select, gvm or one of your own, and with gvm_auto and RAFT; otherwise 0, and also with loss gspo or your own advantage. With gvm_auto
+                          or allocation.cost total, the run itself chooses how many of those to replay. Replay costs training but no sampling, and keeps a model from forgetting solved prompts that are no
+                          longer sampled.'
                         minimum: 0
                       maxAge:
                         type: integer
@@ -1110,10 +1111,11 @@ spec:
                 properties:
                   policy:
                     type: string
-                    description: "gvm_select, which is recommended: choose the prompts that are worth most, and sample each a few times, in one round. gvm: sample in rounds, for as long as one more response\
-                      \ is worth its cost. uniform: the same number for every prompt, the baseline. gvm_paper: the allocation of arXiv 2505.02391, n \u221D G/\u221A(p + \u03B1/p^(\u03B2\u22121)); needs\
-                      \ schedule two_stage. Also built in, from other papers: first_accept, dapo_filter, greso, cures, bernoulli, knapsack and pilot_commit. The name of a policy installed in the allocator's\
-                      \ container image works too (entry point group gvm.policies)."
+                    description: "gvm_auto, which is recommended: choose the prompts that are worth most, by their own results and those of similar prompts, and sample each a few times. It has the recommended\
+                      \ defaults, and scales the loss as TRL does. gvm_select: choose prompts by their own results only. gvm: sample in rounds, for as long as one more response is worth its cost. uniform:\
+                      \ the same number for every prompt, the baseline. gvm_paper: the allocation of arXiv 2505.02391, n \u221D G/\u221A(p + \u03B1/p^(\u03B2\u22121)); needs schedule two_stage. Also built\
+                      \ in, from other papers: first_accept, dapo_filter, greso, cures, bernoulli, knapsack and pilot_commit. The name of a policy installed in the allocator's container image works too\
+                      \ (entry point group gvm.policies)."
                     pattern: ^[A-Za-z][A-Za-z0-9_.-]*$
                     maxLength: 63
                     default: gvm
@@ -1127,22 +1129,22 @@ spec:
                     default: sequential
                   samplesPerPrompt:
                     type: number
-                    description: 'Average number of samples per considered prompt. Unset: 0.25 with policy gvm_select, 0.5 with gvm, otherwise 8. With gvm_select, we recommend choosing one prompt in eight:
-                      0.125, or 0.5 with GRPO''s groups of 4. uniform and gvm_paper need a whole number, which includes the pilot.'
+                    description: 'Average number of samples per considered prompt. Unset: with policy gvm_auto, enough for one prompt in eight, which is 0.5 with GRPO''s groups of 4 and 0.125 with RAFT;
+                      0.25 with gvm_select, 0.5 with gvm, otherwise 8. uniform and gvm_paper need a whole number, which includes the pilot.'
                     maximum: 4096
                     minimum: 0
                     exclusiveMinimum: true
                   tokensPerPrompt:
                     type: number
                     description: 'Budget as an average number of generated tokens per considered prompt, used instead of samplesPerPrompt. Prompts with long responses then get fewer samples. Unset: the
-                      budget counts samples. Not for gvm_select, uniform, gvm_paper, cures, bernoulli and knapsack.'
+                      budget counts samples. Not for gvm_auto, gvm_select, uniform, gvm_paper, cures, bernoulli and knapsack.'
                     minimum: 0
                     exclusiveMinimum: true
                   cost:
                     type: string
                     description: 'What policies gvm_select and gvm economise. generated: only the tokens of responses. total: also prefill and training, at `prices`. Samples then share a prefill if that
                       pays, responses are only replayed while that pays (unless algorithm.replay.responsesPerIteration is set), and gvm''s predictor reads only as many prompts as pay for it. The budget
-                      still counts samples or generated tokens. It has no effect on GRPO with gvm_select and no replay.'
+                      still counts samples or generated tokens. It has no effect on GRPO with gvm_select and no replay. gvm_auto always uses total.'
                     enum:
                     - generated
                     - total
@@ -1173,8 +1175,8 @@ spec:
                     default: 8
                   exploration:
                     type: number
-                    description: 'Keeps prompts from being ignored for good. gvm_select: every prompt is sampled at least this share as often as under a random choice. gvm: this share of the budget goes
-                      to random prompts that would otherwise be skipped.'
+                    description: 'Keeps prompts from being ignored for good. gvm_auto and gvm_select: every prompt is sampled at least this share as often as under a random choice. gvm: this share of the
+                      budget goes to random prompts that would otherwise be skipped.'
                     minimum: 0
                     maximum: 1
                     exclusiveMaximum: true
@@ -1202,7 +1204,8 @@ spec:
                     default: auto
                   minSamples:
                     type: integer
-                    description: 'gvm_select: minimum number of samples of a chosen prompt, which otherwise gets 1, or 4 with groups. two_stage: minimum number of samples per prompt after the pilot.'
+                    description: 'gvm_auto and gvm_select: minimum number of samples of a chosen prompt, which otherwise gets 1, or 4 with groups. two_stage: minimum number of samples per prompt after the
+                      pilot.'
                     minimum: 0
                     default: 1
                   maxSamples:
@@ -1230,8 +1233,9 @@ spec:
                     properties:
                       source:
                         type: string
-                        description: 'predicted: a regression on the model''s hidden states predicts each prompt''s rate, and one prior for all prompts is used for as long as that fits better. population:
-                          one prior for all prompts, fitted to the results so far (empirical Bayes). fixed: always the counts below. Only policies that allocate by acceptance rate predict it.'
+                        description: 'predicted: a regression predicts each prompt''s rate from the results of similar prompts, as far as that fits better than one prior for all. population: one prior for
+                          all prompts, fitted to the results so far (empirical Bayes). fixed: always the counts below. Only policies that allocate by acceptance rate predict it, except gvm_select. With
+                          gvm_auto, fixed is the same as population.'
                         enum:
                         - predicted
                         - population
@@ -1251,8 +1255,7 @@ spec:
                         default: 1.0
                   knownRates:
                     type: object
-                    description: 'Acceptance rates that are known before the run. They may be those of another model: the run learns how far to trust them. Needs policy gvm_select. Unset: nothing is known
-                      about a prompt until it is sampled.'
+                    description: 'Acceptance rates that are known before the run. They may be those of another model: the run learns how far to trust them. Needs policy gvm_auto or gvm_select. Unset: none.'
                     properties:
                       column:
                         type: string
@@ -1329,7 +1332,7 @@ spec:
                   measureVariance:
                     type: boolean
                     description: Measure the variance of the gradient, and what it would be if all prompts got the same number of samples. Policy gvm allocates by it. With gvm_select it only provides metrics,
-                      and turning it off shortens the updates. With two_stage, turning it off saves GPU memory on the learner.
+                      and turning it off shortens the updates. With two_stage, turning it off saves GPU memory on the learner. gvm_auto never measures it.
                     default: true
                   parity:
                     type: string
@@ -1339,31 +1342,33 @@ spec:
                     - reference
                     default: none
                 x-kubernetes-validations:
-                - rule: '!(!(has(self.tokensPerPrompt))&&!(self.parity in [''reference''])&&double(self.maxSamples) < (has(self.samplesPerPrompt)?self.samplesPerPrompt:self.policy==''gvm_select''?0.25:self.policy==''gvm''?0.5:8.0))'
+                - rule: '!(!(has(self.tokensPerPrompt))&&!(self.parity in [''reference''])&&double(self.maxSamples) < (has(self.samplesPerPrompt)?self.samplesPerPrompt:self.policy==''gvm_select''?0.25:self.policy
+                    in [''gvm'',''gvm_auto'']?0.5:8.0))'
                   message: samplesPerPrompt exceeds maxSamples; raise maxSamples
-                - rule: '!(has(self.tokensPerPrompt)&&self.policy in [''gvm_select'',''gvm_paper'',''uniform'',''cures'',''bernoulli'',''knapsack''])'
-                  message: 'tokensPerPrompt does not work with policy gvm_select, gvm_paper, uniform, cures, bernoulli, knapsack, which counts samples; remove it, or set policy: gvm'
-                - rule: '!((has(self.samplesPerPrompt)?self.samplesPerPrompt:self.policy==''gvm_select''?0.25:self.policy==''gvm''?0.5:8.0)!=double(int((has(self.samplesPerPrompt)?self.samplesPerPrompt:self.policy==''gvm_select''?0.25:self.policy==''gvm''?0.5:8.0)))&&self.policy
-                    in [''gvm_paper'',''uniform''])'
-                  message: 'samplesPerPrompt is not a whole number, which policy gvm_paper or uniform needs; round it, or set policy: gvm_select'
+                - rule: '!(has(self.tokensPerPrompt)&&self.policy in [''gvm_auto'',''gvm_select'',''gvm_paper'',''uniform'',''cures'',''bernoulli'',''knapsack''])'
+                  message: 'tokensPerPrompt does not work with policy gvm_auto, gvm_select, gvm_paper, uniform, cures, bernoulli, knapsack, which counts samples; remove it, or set policy: gvm'
+                - rule: '!((has(self.samplesPerPrompt)?self.samplesPerPrompt:self.policy==''gvm_select''?0.25:self.policy in [''gvm'',''gvm_auto'']?0.5:8.0)!=double(int((has(self.samplesPerPrompt)?self.samplesPerPrompt:self.policy==''gvm_select''?0.25:self.policy
+                    in [''gvm'',''gvm_auto'']?0.5:8.0)))&&self.policy in [''gvm_paper'',''uniform''])'
+                  message: 'samplesPerPrompt is not a whole number, which policy gvm_paper or uniform needs; round it, or set policy: gvm_auto'
                 - rule: '!(self.schedule in [''two_stage'']&&!(self.policy in [''gvm_paper'',''uniform'']))'
                   message: 'policy other than gvm_paper or uniform does not support schedule two_stage; set schedule: sequential, or policy: gvm_paper'
                 - rule: '!(self.schedule in [''sequential'']&&self.policy in [''gvm_paper''])'
                   message: 'policy gvm_paper does not support schedule sequential; set schedule: two_stage'
-                - rule: '!(has(self.knownRates)&&!(self.policy in [''gvm_select'']))'
-                  message: 'knownRates does not work with policy other than gvm_select; set policy: gvm_select'
-                - rule: '!((self.policy in [''gvm_select'']||self.policy in [''gvm_paper'']&&!(self.parity in [''reference'']))&&double(self.maxSamples) < double(self.minSamples))'
+                - rule: '!(has(self.knownRates)&&!(self.policy in [''gvm_auto'',''gvm_select'']))'
+                  message: 'knownRates does not work with policy other than gvm_auto or gvm_select; set policy: gvm_auto'
+                - rule: '!((self.policy in [''gvm_auto'',''gvm_select'']||self.policy in [''gvm_paper'']&&!(self.parity in [''reference'']))&&double(self.maxSamples) < double(self.minSamples))'
                   message: maxSamples is less than minSamples; raise it
                 - rule: '!(self.policy in [''dapo_filter'',''greso'',''cures'',''bernoulli'',''knapsack'',''pilot_commit'']&&double(self.maxSamples) < double(self.groupSize))'
                   message: groupSize exceeds maxSamples; lower it, or raise maxSamples
-                - rule: '!(self.policy in [''dapo_filter'',''greso'',''pilot_commit'']&&!(has(self.tokensPerPrompt))&&double(self.groupSize) < (has(self.samplesPerPrompt)?self.samplesPerPrompt:self.policy==''gvm_select''?0.25:self.policy==''gvm''?0.5:8.0))'
+                - rule: '!(self.policy in [''dapo_filter'',''greso'',''pilot_commit'']&&!(has(self.tokensPerPrompt))&&double(self.groupSize) < (has(self.samplesPerPrompt)?self.samplesPerPrompt:self.policy==''gvm_select''?0.25:self.policy
+                    in [''gvm'',''gvm_auto'']?0.5:8.0))'
                   message: groupSize is the most that policy dapo_filter, greso or pilot_commit samples from one prompt, but less than samplesPerPrompt; raise groupSize, or lower samplesPerPrompt
                 - rule: '!(self.policy in [''pilot_commit'']&&!(1.0 < double(self.pilotSamples)&&double(self.pilotSamples) < double(self.groupSize)))'
                   message: pilotSamples does not work with policy pilot_commit and groupSize as it is; set it to at least 2, and less than groupSize
-                - rule: '!(self.policy in [''gvm_paper'']&&!(self.parity in [''reference''])&&(has(self.samplesPerPrompt)?self.samplesPerPrompt:self.policy==''gvm_select''?0.25:self.policy==''gvm''?0.5:8.0)
+                - rule: '!(self.policy in [''gvm_paper'']&&!(self.parity in [''reference''])&&(has(self.samplesPerPrompt)?self.samplesPerPrompt:self.policy==''gvm_select''?0.25:self.policy in [''gvm'',''gvm_auto'']?0.5:8.0)
                     < double(self.pilotSamples) + double(self.minSamples))'
                   message: pilotSamples and minSamples exceed samplesPerPrompt, which includes both; lower them or raise samplesPerPrompt
-                - rule: '!(self.policy in [''gvm_paper'']&&!(self.parity in [''reference''])&&(has(self.samplesPerPrompt)?self.samplesPerPrompt:self.policy==''gvm_select''?0.25:self.policy==''gvm''?0.5:8.0)
+                - rule: '!(self.policy in [''gvm_paper'']&&!(self.parity in [''reference''])&&(has(self.samplesPerPrompt)?self.samplesPerPrompt:self.policy==''gvm_select''?0.25:self.policy in [''gvm'',''gvm_auto'']?0.5:8.0)
                     < double(self.revisitPilotSamples) + double(self.minSamples))'
                   message: revisitPilotSamples and minSamples exceed samplesPerPrompt, which includes both; lower them or raise samplesPerPrompt
                 - rule: '!(self.policy in [''gvm_paper'']&&!(self.parity in [''reference''])&&0.0 < double(self.pilotSamples) + double(self.revisitPilotSamples)&&self.pilotReuse in [''pooled'']&&self.gradNorm.source
@@ -2777,40 +2782,40 @@ spec:
               message: algorithm.teacher does not work with images; remove it, or imageField and the fields for it
             - rule: '!(has(self.algorithm.teacher)&&has(self.algorithm.teacher.url)&&!(self.rollout.temperature in [1.0]))'
               message: algorithm.teacher.url scores at temperature 1, but rollout.temperature is different; set it to 1, or use teacher.path
-            - rule: '!((has(self.reward.scope)&&self.reward.scope==''group''||self.reward.parts.exists(part,has(part.scope)&&part.scope==''group''))&&!(self.allocation.policy in [''gvm_select'',''uniform'',''dapo_filter'',''greso'']))'
-              message: 'allocation.policy gvm (or similar) may sample a prompt only once or in rounds, but a reward with scope group needs whole groups; set policy: gvm_select or uniform'
+            - rule: '!((has(self.reward.scope)&&self.reward.scope==''group''||self.reward.parts.exists(part,has(part.scope)&&part.scope==''group''))&&!(self.allocation.policy in [''gvm_auto'',''gvm_select'',''uniform'',''dapo_filter'',''greso'']))'
+              message: 'allocation.policy gvm (or similar) may sample a prompt only once or in rounds, but a reward with scope group needs whole groups; set policy: gvm_auto or uniform'
             - rule: '!((has(self.reward.scope)&&self.reward.scope==''group''||self.reward.parts.exists(part,has(part.scope)&&part.scope==''group''))&&self.allocation.schedule in [''two_stage''])'
               message: 'allocation.schedule two_stage samples a prompt in two rounds, but a reward with scope group needs whole groups; set schedule: sequential'
             - rule: '!((has(self.reward.scope)&&self.reward.scope==''group''||self.reward.parts.exists(part,has(part.scope)&&part.scope==''group''))&&self.allocation.policy in [''gvm_paper'',''uniform'']&&has(self.allocation.samplesPerPrompt)&&self.allocation.samplesPerPrompt
                 in [1.0])'
               message: 'allocation.samplesPerPrompt 1 leaves a reward with scope group nothing to compare a sample with; set samplesPerPrompt: 2 or more'
-            - rule: '!((has(self.reward.scope)&&self.reward.scope==''group''||self.reward.parts.exists(part,has(part.scope)&&part.scope==''group''))&&self.allocation.policy in [''gvm_select'']&&(self.allocation.maxSamples
+            - rule: '!((has(self.reward.scope)&&self.reward.scope==''group''||self.reward.parts.exists(part,has(part.scope)&&part.scope==''group''))&&self.allocation.policy in [''gvm_auto'',''gvm_select'']&&(self.allocation.maxSamples
                 in [1]||(self.algorithm.name in [''raft'',''raftpp'']||!(self.algorithm.baseline in [''group'']))&&double(self.allocation.minSamples) < 2.0&&!(has(self.allocation.samplesPerPrompt)&&1.0
                 < double(self.allocation.samplesPerPrompt))))'
-              message: 'allocation.policy gvm_select draws one sample per prompt in this job, which leaves a reward with scope group nothing to compare; set allocation.minSamples: 4, with maxSamples at
-                least as high'
+              message: 'allocation.policy gvm_auto or gvm_select draws one sample per prompt in this job, which leaves a reward with scope group nothing to compare; set allocation.minSamples: 4, with maxSamples
+                at least as high'
             - rule: '!(has(self.algorithm.teacher)&&(!(self.allocation.policy in [''uniform''])||self.allocation.schedule in [''two_stage'']))'
               message: 'algorithm.teacher does not work with allocation.policy other than uniform and schedule two_stage, which choose prompts for the reward; set allocation: {policy: uniform, samplesPerPrompt:
                 8}'
-            - rule: '!(has(self.algorithm.advantage)&&(!(self.allocation.policy in [''gvm_select'',''uniform'',''dapo_filter'',''greso'',''cures'',''bernoulli'',''knapsack''])||self.allocation.schedule
+            - rule: '!(has(self.algorithm.advantage)&&(!(self.allocation.policy in [''gvm_auto'',''gvm_select'',''uniform'',''dapo_filter'',''greso'',''cures'',''bernoulli'',''knapsack''])||self.allocation.schedule
                 in [''two_stage'']))'
-              message: 'algorithm.advantage is biased with allocation.policy gvm (or similar) and schedule two_stage, under which a prompt''s results decide its number of samples; set policy: gvm_select
-                or uniform, with schedule: sequential'
+              message: 'algorithm.advantage is biased with allocation.policy gvm (or similar) and schedule two_stage, under which a prompt''s results decide its number of samples; set policy: gvm_auto or
+                uniform, with schedule: sequential'
             - rule: '!(self.allocation.parity in [''reference'']&&self.allocation.pilotSamples in [0])'
               message: 'allocation.parity reference needs a pilot; set allocation.pilotSamples: 8'
             - rule: '!(self.allocation.policy in [''gvm'']&&!(((self.algorithm.name in [''raft'',''raftpp'']||!(self.algorithm.baseline in [''group'']))||has(self.algorithm.rewardWeight)&&self.algorithm.rewardWeight
                 in [0.0]))&&double(self.allocation.maxSamples) < 4.0)||(self.allocation.policy==''gvm''&&self.algorithm.name in [''raft'',''raftpp'',''grpo'']&&(!has(self.allocation.samplesPerPrompt)||self.allocation.samplesPerPrompt==double(int(self.allocation.samplesPerPrompt)))&&!has(self.model.responseTemplate)&&!has(self.model.processorKwargs)&&!has(self.model.lora)&&self.algorithm.baseline==''group''&&!has(self.algorithm.partialCredit)&&self.algorithm.maskTruncated==false&&self.algorithm.loss==''clip''&&!has(self.algorithm.advantage)&&!has(self.algorithm.teacher)&&!has(self.algorithm.rewardWeight)&&self.algorithm.cispoCap==5.0&&!has(self.algorithm.maskMismatchAbove)&&self.algorithm.replay.maxAge==32&&self.algorithm.importanceCap==2.0&&self.algorithm.maxStaleness==0&&self.allocation.schedule==''sequential''&&!has(self.allocation.tokensPerPrompt)&&self.allocation.cost==''generated''&&!has(self.allocation.prices)&&self.allocation.groupSize==8&&self.allocation.exploration==0.1&&!has(self.allocation.knownRates)&&!has(self.allocation.discountPer)&&self.allocation.memory==2.0&&self.allocation.prior.source==''predicted'')'
               message: 'allocation.maxSamples is too low: this algorithm compares samples of the same prompt and starts with 4; raise it to 4 or more'
-            - rule: '!(self.allocation.policy in [''gvm_select'']&&!(((self.algorithm.name in [''raft'',''raftpp'']||!(self.algorithm.baseline in [''group'']))||has(self.algorithm.rewardWeight)&&self.algorithm.rewardWeight
+            - rule: '!(self.allocation.policy in [''gvm_auto'',''gvm_select'']&&!(((self.algorithm.name in [''raft'',''raftpp'']||!(self.algorithm.baseline in [''group'']))||has(self.algorithm.rewardWeight)&&self.algorithm.rewardWeight
                 in [0.0]))&&self.allocation.maxSamples in [1])'
               message: allocation.maxSamples 1 leaves this algorithm nothing to compare a sample with; raise it to 4
             - rule: '!(self.allocation.policy in [''first_accept'']&&!(self.algorithm.name in [''raft'',''raftpp'']))'
-              message: 'allocation.policy first_accept does not work with this algorithm: after a first round with equal results, all further samples would have weight 0; set allocation.policy: gvm_select,
+              message: 'allocation.policy first_accept does not work with this algorithm: after a first round with equal results, all further samples would have weight 0; set allocation.policy: gvm_auto,
                 or algorithm.name: raftpp'
             - rule: '!(self.allocation.policy in [''cures'',''bernoulli'',''knapsack'']&&self.algorithm.name in [''raft'',''raftpp''])'
               message: 'allocation.policy cures or bernoulli or knapsack does not work with this algorithm: it is designed for algorithms that compare accepted with rejected samples; set allocation.policy:
-                gvm_select, or algorithm.name: grpo'
-            - rule: '!(self.algorithm.weights in [''token_mean'']&&!(self.allocation.policy in [''gvm_select'',''uniform'',''dapo_filter'',''greso'',''cures'',''bernoulli'',''knapsack''])&&!(self.allocation.schedule
+                gvm_auto, or algorithm.name: grpo'
+            - rule: '!(self.algorithm.weights in [''token_mean'']&&!(self.allocation.policy in [''gvm_auto'',''gvm_select'',''uniform'',''dapo_filter'',''greso'',''cures'',''bernoulli'',''knapsack''])&&!(self.allocation.schedule
                 in [''two_stage'']))||(self.allocation.policy==''gvm''&&self.algorithm.name in [''raft'',''raftpp'',''grpo'']&&(!has(self.allocation.samplesPerPrompt)||self.allocation.samplesPerPrompt==double(int(self.allocation.samplesPerPrompt)))&&!has(self.model.responseTemplate)&&!has(self.model.processorKwargs)&&!has(self.model.lora)&&self.algorithm.baseline==''group''&&!has(self.algorithm.partialCredit)&&self.algorithm.maskTruncated==false&&self.algorithm.loss==''clip''&&!has(self.algorithm.advantage)&&!has(self.algorithm.teacher)&&!has(self.algorithm.rewardWeight)&&self.algorithm.cispoCap==5.0&&!has(self.algorithm.maskMismatchAbove)&&self.algorithm.replay.maxAge==32&&self.algorithm.importanceCap==2.0&&self.algorithm.maxStaleness==0&&self.allocation.schedule==''sequential''&&!has(self.allocation.tokensPerPrompt)&&self.allocation.cost==''generated''&&!has(self.allocation.prices)&&self.allocation.groupSize==8&&self.allocation.exploration==0.1&&!has(self.allocation.knownRates)&&!has(self.allocation.discountPer)&&self.allocation.memory==2.0&&self.allocation.prior.source==''predicted'')'
               message: 'algorithm.weights token_mean is biased under policy gvm (or similar), whose sample sizes can depend on the results; set weights: prompt_mean, or allocation.policy: uniform'
             - rule: '!(self.allocation.policy in [''gvm_paper'',''uniform'']&&has(self.allocation.samplesPerPrompt)&&self.allocation.samplesPerPrompt in [1.0]&&!(((self.algorithm.name in [''raft'',''raftpp'']||!(self.algorithm.baseline
@@ -2831,9 +2836,9 @@ spec:
               message: 'allocation.minSamples is too low for pilotReuse fixed, because this algorithm compares the samples of each stage; set minSamples: 2'
             - rule: '!(!(self.algorithm.baseline in [''group''])&&self.allocation.schedule in [''two_stage''])'
               message: 'algorithm.baseline weighted or token is biased with allocation.schedule two_stage, where the pilot''s own results decide its estimates and sizes; set schedule: sequential with policy
-                gvm_select or uniform, or baseline: group'
+                gvm_auto or uniform, or baseline: group'
             - rule: '!(!(self.algorithm.baseline in [''group''])&&self.allocation.policy in [''dapo_filter''])'
-              message: 'algorithm.baseline weighted or token is biased with allocation.policy dapo_filter, which drops samples because of their results; set policy: gvm_select or uniform, or baseline: group'
+              message: 'algorithm.baseline weighted or token is biased with allocation.policy dapo_filter, which drops samples because of their results; set policy: gvm_auto or uniform, or baseline: group'
             - rule: '!(self.allocation.gradNorm.parameters in [''adapter'']&&!(has(self.model.lora)))'
               message: 'allocation.gradNorm.parameters adapter needs model.lora; add lora: {}, or set parameters: embeddings'
             - rule: '!(double(self.learner.microBatchTokens) < double(self.dataset.maxPromptTokens) + double(self.rollout.maxResponseTokens))'

@@ -1,6 +1,7 @@
 """Where a study stands, and which trials come next. Pure: the records are a study's only state."""
 
 from collections.abc import Mapping, Sequence
+from functools import cached_property
 from statistics import fmean
 from typing import NamedTuple
 
@@ -8,6 +9,8 @@ import numpy as np
 from benchmarks.studies.records import Record, curves_of
 from benchmarks.studies.speedup import accuracy_reached
 from benchmarks.studies.study import TARGET_SHARES, Study, Trial
+
+from gvm_cli.records.curves import FloatArray
 
 _LONGEST = 4
 """A design continues towards the target for up to this many times its usual iterations."""
@@ -64,9 +67,13 @@ class Progress:
 
     def towards_best(self, share: float, seeds: np.ndarray | slice = _ALL) -> float:
         """The accuracy at this share of the way from the start to the best design's end, on these of the seeds."""
-        compared = [curves_of(runs)[seeds] for name, runs in self.runs.items() if self.study.designs[name].sets_targets]
+        compared = [curves[seeds] for curves in self._compared_curves]
         start = float(compared[0][:, 0, -1].mean())
         return start + share * (max(map(accuracy_reached, compared)) - start)
+
+    @cached_property
+    def _compared_curves(self) -> list[FloatArray]:
+        return [curves_of(runs) for name, runs in self.runs.items() if self.study.designs[name].sets_targets]
 
     def _tune(self, names: Sequence[str]) -> dict[str, Tuned]:
         """One rate for these designs. Empty while trials are missing."""

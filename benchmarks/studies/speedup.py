@@ -4,12 +4,16 @@ Curves have the shape (seeds, evaluations, measures + 1), with the accuracy last
 a lucky evaluation does not count as arrival, and the baseline is not charged for a plateau.
 """
 
+from collections.abc import Callable
 from typing import NamedTuple
 
 import numpy as np
 from scipy.optimize import isotonic_regression  # type: ignore[import-untyped]  # has no type hints
 
 from gvm_cli.records.curves import FloatArray
+
+Target = float | Callable[[np.ndarray], float] | None
+"""An accuracy, or a function that gives it for some of the seeds, so that intervals include its uncertainty."""
 
 
 class Speedup(NamedTuple):
@@ -44,12 +48,13 @@ def speedups(baseline: FloatArray, design: FloatArray, target: float | None = No
 
 
 def intervals(
-    baseline: FloatArray, design: FloatArray, target: float | None = None, num_draws: int = 2000
+    baseline: FloatArray, design: FloatArray, target: Target = None, num_draws: int = 2000
 ) -> list[tuple[Speedup, Speedup]]:
     """The 95 % bootstrap intervals of `speedups` over paired seeds."""
     draws = np.random.default_rng(0).integers(len(baseline), size=(num_draws, len(baseline)))
     tail, ends = round(0.025 * (num_draws - 1)), []
-    for drawn in map(sorted, zip(*(speedups(baseline[draw], design[draw], target) for draw in draws), strict=True)):
+    results = (speedups(baseline[draw], design[draw], target(draw) if callable(target) else target) for draw in draws)
+    for drawn in map(sorted, zip(*results, strict=True)):
         is_open = any(speedup.is_lower_bound for speedup in drawn[: num_draws - tail])  # it might really lie above
         ends.append((drawn[tail], Speedup(drawn[-1 - tail].ratio, is_open)))
     return ends

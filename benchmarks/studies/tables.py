@@ -2,12 +2,14 @@
 
 import re
 from collections.abc import Sequence
+from functools import partial
 from statistics import fmean
 
 import numpy as np
 from benchmarks.studies.progress import Progress
 from benchmarks.studies.records import MEASURES, PUBLISHED, Record, curves_of
-from benchmarks.studies.speedup import intervals, speedups
+from benchmarks.studies.speedup import Target, intervals, speedups
+from benchmarks.studies.study import TARGET_SHARES
 
 from gvm_cli.compare.seed_statistics import difference_interval
 
@@ -20,7 +22,25 @@ def table(progress: Progress) -> str:
     columns = list(dict.fromkeys(column for row in sorted(rows, key=len, reverse=True) for column in row))
     lines = [f"| {' | '.join(cells)} |" for cells in (columns, *([row.get(c, "") for c in columns] for row in rows))]
     text = "\n".join([lines[0], "|---" * len(columns) + "|", *lines[1:]])
-    return text if progress.target is None else f"{text}\n\nThe target accuracy is {progress.target:.2f}."
+    if progress.target is None:
+        return text
+    if progress.study.target == "best":
+        start, half, later = map(progress.towards_best, (0, *TARGET_SHARES.values()))
+        return (
+            f"{text}\n\nAccuracy starts at {start:.3f}, and the targets are {half:.3f} and {later:.3f}. Speed-ups are "
+            f"over {progress.reference}."
+        )
+    return f"{text}\n\nThe target accuracy is {progress.target:.2f}."
+
+
+def towards_best(progress: Progress, name: str) -> dict[str, str]:
+    """A design's speed-ups over the reference, in iterations and in cost, at each of `TARGET_SHARES`."""
+    cells = {}
+    for label, share in TARGET_SHARES.items():
+        target = partial(progress.towards_best, share)
+        by_measure = _speedups(progress.longest[progress.reference], progress.longest[name], target)
+        cells |= {f"{measure} to {label}": by_measure[f"speed-up in {measure}"] for measure in ("iterations", "cost")}
+    return cells
 
 
 def with_table(page: str, progress: Progress) -> str:
@@ -48,15 +68,23 @@ def _row(progress: Progress, name: str) -> dict[str, str]:
         if all(figure in run.final for run in runs):
             row[figure] = f"{fmean(run.final[figure] for run in runs):.3f}"
     row["cost"] = _with_accounting(f"{costs.mean() / 1000:.0f}k", runs)
-    if baseline is not None and name != baseline and baseline in progress.longest:
-        row |= _speedups(progress.longest[baseline][: len(runs)], progress.longest[name], progress.target)
+    if progress.study.target == "best":
+        if progress.target is not None and name != progress.reference:
+            row |= towards_best(progress, name)
+    elif baseline is not None and name != baseline and baseline in progress.longest:
+        compared = progress.longest[baseline][: len(runs)], progress.longest[name]
+        row |= _speedups(*compared, progress.target)
+        if (later := progress.study.later_target) is not None:
+            cells = _speedups(*compared, later)
+            row |= {f"{measure} to {later:.2f}": cells[f"speed-up in {measure}"] for measure in ("iterations", "cost")}
     return row
 
 
-def _speedups(baseline: Sequence[Record], design: Sequence[Record], target: float | None) -> dict[str, str]:
-    arguments, cells = (curves_of(baseline), curves_of(design), target), {}
-    is_recorded = np.isfinite(np.concatenate(arguments[:2], axis=1)).all(axis=(0, 1))
-    for at, (speedup, (low, high)) in enumerate(zip(speedups(*arguments), intervals(*arguments), strict=True)):
+def _speedups(baseline: Sequence[Record], design: Sequence[Record], target: Target) -> dict[str, str]:
+    curves, cells = (curves_of(baseline), curves_of(design)), {}
+    is_recorded = np.isfinite(np.concatenate(curves, axis=1)).all(axis=(0, 1))
+    estimates = speedups(*curves, target(np.arange(len(design))) if callable(target) else target)
+    for at, (speedup, (low, high)) in enumerate(zip(estimates, intervals(*curves, target), strict=True)):
         text = f"{speedup} ({low} to {high})" if speedup.ratio else str(speedup)
         if is_recorded[at]:
             is_cost = MEASURES[at] == "cost"

@@ -39,7 +39,7 @@ def run_in_lab(folder):
     return [(line.get("reward_mean"), line.get("tokens_total")) for line in metrics(folder / "run")]
 
 
-@pytest.mark.parametrize(("policy", "size", "staleness"), [("uniform", 4, 0), ("gvm_select", 2, 1)])
+@pytest.mark.parametrize(("policy", "size", "staleness"), [("uniform", 4, 0), ("gvm_auto", 2, 1)])
 def test_the_function_gets_whole_groups_also_after_resuming(tmp_path, policy, size, staleness):
     job, run = read_job(ROOT / "examples/ranking/job.yaml"), RunDirectory(tmp_path / "run")
     allocation = {"allocation": {"policy": policy, "samplesPerPrompt": size}, "algorithm.maxStaleness": staleness}

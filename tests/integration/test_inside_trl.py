@@ -73,6 +73,16 @@ def test_a_resumed_run_chooses_the_same_prompts_despite_prefetching_and_evaluati
     assert all(set(batch) == {0, 1, 2} for batch in batches[1::2])
 
 
+def test_predictions_find_similar_prompts_and_survive_a_resume(tmp_path) -> None:
+    """No row is considered twice, and only those with mixed rewards are short."""
+    options = {"order": [n if n % 4 == 0 else 10**9 + n for n in range(400)], "predict_rates": True}
+
+    batches = train(tmp_path, **options)
+
+    assert mixed_share(batches[8:]) > 0.6
+    assert train(tmp_path / "resumed", resume=tmp_path / "checkpoint-10", **options) == batches[10:]
+
+
 def test_estimates_are_not_applied_to_reordered_rows(run, tmp_path) -> None:
     with pytest.raises(ValueError, match="its prompts or their order differ"):
         train(tmp_path, resume=run[1], order=range(NUM_ROWS)[::-1])

@@ -43,8 +43,8 @@ def run(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory
         request,
         tmp_path_factory.mktemp("smoke"),
         dataset={"limit": 128},
-        algorithm={"name": "grpo", "updatesPerIteration": 1, "replay": {"responsesPerIteration": 0}},
-        allocation={"policy": "gvm_select"},
+        algorithm={"name": "grpo", "updatesPerIteration": 1},
+        allocation={"policy": "gvm_auto"},
     )
 
 

@@ -114,6 +114,7 @@ def _study(algorithm: str, widths: tuple[str, ...], policies: dict[str, Design])
         references=widths,
         baseline="uniform-8",
         target="tuned",
+        later_target=0.70 if algorithm == "raftpp" else None,
         baseline_iterations=48 if algorithm == "raftpp" else 0,
     )
 

@@ -21,6 +21,8 @@ from gvm_cli.simulate.logged_world import NOISE
 
 LOW_NOISE = 0.3
 """r of a model whose accepted responses to a prompt are nearly alike, as in the arithmetic example."""
+HIGH_NOISE = 200.0
+"""r of long reasoning, as the gradients of Qwen2.5-Math-1.5B suggest; see docs/simulation.md."""
 
 
 class Scoring(NamedTuple):
@@ -39,6 +41,7 @@ SCORINGS: Mapping[str, Scoring] = MappingProxyType(
         "low_noise": Scoring("low noise", noise=LOW_NOISE),
         "unrelated": Scoring("unrelated", is_shared=False),
         "unrelated_low_noise": Scoring("unrelated, low noise", is_shared=False, noise=LOW_NOISE),
+        "high_noise": Scoring("high noise", noise=HIGH_NOISE),
     }
 )
 """The scorings by their names in JSON."""

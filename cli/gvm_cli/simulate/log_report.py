@@ -7,7 +7,7 @@ import numpy as np
 from gvm_api.figures.wording import counted, percent
 from gvm_cli.records.figures import Table
 from gvm_cli.simulate.figures import Policy, Spread
-from gvm_cli.simulate.gains import LOW_NOISE, SCORINGS, no_gradient_share
+from gvm_cli.simulate.gains import HIGH_NOISE, LOW_NOISE, SCORINGS, no_gradient_share
 from gvm_cli.simulate.learner import simulated_prices
 from gvm_cli.simulate.log_options import SimulatedLog
 from gvm_cli.simulate.log_simulation import BATCHES_OF_A_POOL, PERFECT, UNIFORM
@@ -54,8 +54,9 @@ def assumptions(simulated: SimulatedLog) -> list[str]:
     prices, considered = simulated_prices(spec), spec.algorithm.prompts_per_iteration
     lines = [
         "Scorings: the first two assume that all prompts teach one skill, and that a response's gradient has "
-        f"{NOISE:g} times as much noise as signal (r = {NOISE:g}). Low noise: r = {LOW_NOISE:g}. Unrelated: each "
-        "prompt teaches only itself. Correct responses are taken to differ, as in reasoning. "
+        f"{NOISE:g} times as much noise as signal (r = {NOISE:g}). Low noise: r = {LOW_NOISE:g}. "
+        f"High noise: r = {HIGH_NOISE:g}. Unrelated: each prompt teaches only itself. Correct responses are taken to "
+        "differ, as in reasoning. Real runs seem to realise about the square root of a simulated gain. "
         f"± is the standard deviation between {counted(len(simulated.seeds), 'seed')}.",
         f"Total cost: a prefilled token costs {prices.prefilled:g} generated ones, and a trained one "
         f"{prices.trained:g}. Responses without a gradient are not trained on. {_lengths(simulated)}",

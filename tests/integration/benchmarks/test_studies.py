@@ -16,7 +16,7 @@ from benchmarks.studies.records import PUBLISHED, Record, read_records
 from benchmarks.studies.runner import complete
 from benchmarks.studies.speedup import intervals, speedups
 from benchmarks.studies.study import Design, Study, Trial, sampling
-from benchmarks.studies.tables import PAGES, table, with_table
+from benchmarks.studies.tables import PAGES, table, towards_best, with_table
 from benchmarks.studies.tasks import STUDIES
 from job_cases import ROOT
 
@@ -96,6 +96,21 @@ def test_the_baseline_continues_until_the_target_or_gives_a_lower_bound(pace, ra
     assert list(progress.runs) == ["base", "wide", "ours"]
     assert [progress.longest[name][0].trial.iterations for name in ("base", "ours")] == [iterations, 10]
     assert cells in table(progress)
+
+
+def test_two_targets_lie_on_the_way_to_the_best_design_and_the_others_run_on():
+    progress = Progress(*finished(0.01, "best"))
+    assert [progress.longest[name][0].trial.iterations for name in ("base", "wide", "ours")] == [30, 20, 10]
+    text = table(progress)
+    assert text.endswith("starts at 0.000, and the targets are 0.150 and 0.270. Speed-ups are over wide.")
+    assert towards_best(progress, "ours")["iterations to nine tenths"] == "2.0 (2.0 to 2.0)"
+    assert towards_best(progress, "base")["cost to half"] == "0.7 (0.7 to 0.7)"
+
+
+def test_a_design_with_more_knowledge_sets_no_target():
+    study, records = finished(0.01, "best")
+    study = replace(study, designs=study.designs | {"ours": Design({}, "narrow", sets_targets=False)})
+    assert Progress(study, records).target == pytest.approx(0.9 * 0.15)
 
 
 def test_an_idea_is_also_compared_with_the_design_that_it_extends():

@@ -1,7 +1,8 @@
-"""The sampler that computes each prefix once, against plain transformers."""
+"""The samplers that compute each prefix once, against plain transformers."""
 
 import pytest
 import torch
+from benchmarks.lab.lockstep_sampler import LockstepSampler
 from benchmarks.lab.sampler import Row, Sampler
 from benchmarks.lab.tree_sampler import TreeSampler
 from job_cases import ROOT
@@ -20,6 +21,8 @@ def test_the_probability_of_a_response_is_summed_over_all_end_tokens():
 
     expected = [sum(probability(prompt, (*response, end)) for end in ends) for prompt, response in pairs]
     assert TreeSampler(POLICY, ends).probabilities(pairs) == pytest.approx(expected, rel=1e-3, abs=0)
+    with_one_end = [probability(prompt, (*response, 1)) for prompt, response in pairs]
+    assert LockstepSampler(POLICY, end=1).probabilities(pairs) == pytest.approx(with_one_end, rel=1e-3, abs=0)
 
 
 @pytest.mark.parametrize("temperature", [0, 1.5])
@@ -34,6 +37,19 @@ def test_it_draws_the_responses_of_the_plain_sampler(temperature, draft, num_com
     for sampler in (tree, plain):
         sampler.load(weights, 1)
     drawn = (sampler.draw(rows, max_tokens=6, temperature=temperature) for sampler in (tree, plain))
+    for ours, theirs in zip(*drawn, strict=True):
+        assert (ours.token_ids, ours.is_finished) == (theirs.token_ids, theirs.is_finished)
+        assert ours.logprobs == pytest.approx(theirs.logprobs, abs=1e-3)
+
+
+@pytest.mark.parametrize("temperature", [0, 1.5])
+def test_the_lockstep_sampler_draws_the_responses_of_the_plain_sampler(temperature):
+    prompts = [(2, 8, 14, 9, 15, 3), (2, 8, 6, 14, 9, 7, 15, 3), (2, 8, 6, 5, 14, 9, 7, 12, 15, 3)]
+    rows = [Row(prompts[seed % 3], seed) for seed in range(24)]
+    drawn = [
+        kind(POLICY, end=1).draw(rows, max_tokens=24, temperature=temperature) for kind in (LockstepSampler, Sampler)
+    ]
+    assert {response.is_finished for response in drawn[1]} == {True, False}
     for ours, theirs in zip(*drawn, strict=True):
         assert (ours.token_ids, ours.is_finished) == (theirs.token_ids, theirs.is_finished)
         assert ours.logprobs == pytest.approx(theirs.logprobs, abs=1e-3)

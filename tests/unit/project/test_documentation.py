@@ -13,7 +13,7 @@ import yaml
 from tools.command_reference import reference
 
 from gvm_api.cost import ModelSize
-from gvm_api.job_file.recommended import POLICY, recommended_settings
+from gvm_api.job_file.recommended import POLICY
 from gvm_api.job_file.training_warnings import allocation_advice, training_warnings
 from gvm_api.job_file.unused_fields import unused_fields
 from gvm_api.load import load_with_warnings, validate_job
@@ -28,6 +28,7 @@ MINIMAL: dict[str, Any] = {
     "metadata": {"name": "shown"},
     "spec": {"model": {"path": "policy"}, "dataset": {"path": "train.jsonl"}},
 }
+RECOMMENDED = {"algorithm": {"name": "grpo"}, "allocation": {"policy": POLICY}}
 
 
 def shown_jobs() -> list[Any]:
@@ -63,17 +64,11 @@ def test_a_job_that_a_page_shows_is_valid_and_sets_nothing_without_effect(job: d
 def test_a_job_that_a_page_shows_draws_no_advice_or_training_warning(job: dict[str, Any], monkeypatch) -> None:
     """A snippet that names no policy is a change to the recommended job. Baselines keep another trainer's settings."""
     policy = job["spec"].get("allocation", {}).get("policy")
-    spec = validate_job(completed(job if policy else merged({"spec": recommended_settings()}, job))).spec
+    spec = validate_job(completed(job if policy else merged({"spec": RECOMMENDED}, job))).spec
     monkeypatch.chdir(ROOT)
     has_data = Path(spec.dataset.path).is_file()  # gvm validate then advises by the number of its rows
     advice = "".join(efficiency_advice(spec, asks_hub=False)) if has_data else allocation_advice(spec)
     assert policy == "uniform" or (advice, training_warnings(spec, 7_000_000_000)) == ("", [])
-
-
-@pytest.mark.parametrize("job", [job for job in shown_jobs() if job.id.startswith("docs")])
-def test_a_snippet_with_the_recommended_policy_has_all_recommended_settings(job: dict[str, Any]) -> None:
-    spec = job["spec"]
-    assert spec.get("allocation", {}).get("policy") != POLICY or merged(spec, recommended_settings()) == spec
 
 
 @pytest.mark.parametrize(

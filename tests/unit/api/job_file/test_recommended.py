@@ -7,7 +7,6 @@ from drawn_samples import rollout_of
 
 from gvm_api.job_file.recommended import max_grad_norm
 from gvm_api.load import load_job
-from gvm_api.rounds import usual_width
 from gvm_api.spec import JobSpec
 from gvm_trainer.estimator.choice import estimator_of
 from gvm_trainer.estimator.weighting import training_samples
@@ -43,5 +42,4 @@ def test_the_gpu_examples_clip_as_trl_does():
     specs = [spec for path in EXAMPLES if (spec := load_job(path).spec).learner.resources.num_gpus]
     assert len(specs) >= 8
     for spec in specs:
-        per_prompt = spec.allocation.samples_per_prompt
-        assert spec.learner.max_grad_norm == max_grad_norm(per_prompt / usual_width(spec, per_prompt)) == 0.031
+        assert (spec.allocation.policy, spec.learner.max_grad_norm) == ("gvm_auto", 1)

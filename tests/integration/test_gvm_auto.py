@@ -1,0 +1,179 @@
+"""Policy gvm_auto in the real learner: its gradient is TRL's, and it resumes exactly with other features."""
+
+import shutil
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+import torch
+from benchmarks.sequences import project
+from benchmarks.sequences.commands import gvm
+from drawn_samples import rollout_of
+
+from gvm_api.run_directory import RunDirectory
+from gvm_api.spec import JobSpec
+from gvm_trainer.estimator.choice import estimator_of
+from gvm_trainer.extensions.tuning import tuner
+from gvm_trainer.extensions.tuning.reading import Reading
+from gvm_trainer.samples import Group, PlanFigures, Prompt, SampledBatch
+from gvm_trainer.update import Updater
+
+RUN = RunDirectory(Path("runs/sums"))
+LIMIT, WIDTH = 12, 4
+
+
+@pytest.fixture(autouse=True)
+def _in_a_folder(tmp_path, monkeypatch):
+    project.warm_up()
+    monkeypatch.chdir(tmp_path)
+
+
+def step_of_trl(**options):
+    """The model before the step, its samples with their rewards, and the gradient of the step."""
+    from datasets import Dataset
+    from transformers import TrainerCallback
+    from trl import GRPOConfig, GRPOTrainer
+
+    samples, gradient = [], {}
+
+    def reward(prompts, completion_ids, **_):
+        rewards = [
+            float(prompt != "0+1=" and sum(ids) % 2) for prompt, ids in zip(prompts, completion_ids, strict=True)
+        ]
+        samples.extend(zip(prompts, completion_ids, rewards, strict=True))
+        return rewards
+
+    class KeepGradient(TrainerCallback):
+        def on_pre_optimizer_step(self, *_, model, **__):
+            gradient.update({name: weight.grad.clone() for name, weight in model.named_parameters()})
+
+    project.write_model(Path("base"), seed=0)
+    sizes = {"per_device_train_batch_size": 16, "gradient_accumulation_steps": 3, "max_completion_length": LIMIT}
+    quiet = {"use_cpu": True, "bf16": False, "report_to": "none", "disable_tqdm": True, "save_strategy": "no"}
+    args = GRPOConfig(
+        "trl", max_steps=1, learning_rate=0.0, max_grad_norm=1e9, num_generations=WIDTH, **sizes | quiet | options
+    )
+    rows = Dataset.from_list([{"prompt": f"{n}+1="} for n in range(12)])
+    trainer = GRPOTrainer("base", reward, args, rows, callbacks=[KeepGradient()])
+    trainer.train()
+    return trainer, samples, gradient
+
+
+@pytest.mark.parametrize(
+    ("algorithm", "options"),
+    [
+        ({}, {}),
+        ({"weights": "token_mean"}, {}),
+        ({"weights": "sequence_mean"}, {"loss_type": "grpo"}),
+        ({"maskTruncated": True}, {"mask_truncated_completions": True}),
+    ],
+)
+def test_the_gradient_is_that_of_trl_however_many_prompts_are_skipped(algorithm, options):
+    trainer, samples, expected = step_of_trl(**options)
+    groups = []
+    for start in range(0, len(samples), WIDTH):
+        text = samples[start][0]
+        prompt = Prompt(id=text, text=text, token_ids=tuple(trainer.processing_class.encode(text)), answer="")
+        rollouts = tuple(
+            rollout_of(
+                "accepted" if reward else "rejected",
+                text,
+                at,
+                token_ids=ids,
+                finish_reason="stop" if ids[-1] in (0, 1) else "length",
+            )
+            for at, (_, ids, reward) in enumerate(samples[start : start + WIDTH])
+        )
+        groups += [Group(prompt=prompt, rollouts=rollouts), *[Group(prompt=replace(prompt, id="skipped"))] * 7]
+    sections = {
+        "algorithm": {"name": "grpo", "updatesPerIteration": 1} | algorithm,
+        "allocation": {"policy": "gvm_auto"},
+    }
+    spec = JobSpec.model_validate({"model": {"path": "m"}, "dataset": {"path": "d"}} | sections)
+    batch = SampledBatch(
+        iteration=1, policy_version=0, groups=groups, plan=PlanFigures(policy="gvm_auto"), sampling_seconds=0
+    )
+
+    (mini_batch,) = Updater(spec, estimator_of(spec), [], collective=None, reporter=None, parity=None)._weigh(batch)
+
+    model = trainer.model
+    model.zero_grad()
+    for sample in mini_batch.samples:
+        response = torch.tensor(sample.response_token_ids).long()
+        logits = model(torch.tensor([[*sample.prompt_token_ids, *response[:-1]]])).logits[0, -len(response) :]
+        logprobs = logits.log_softmax(-1)[range(len(response)), response]
+        (-sample.weight * logprobs @ torch.tensor(sample.advantages).float()).backward()
+    assert max(value.abs().max() for value in expected.values()) > 0.01
+    torch.testing.assert_close({name: w.grad for name, w in model.named_parameters()}, expected, rtol=2e-3, atol=2e-5)
+
+
+def trained(settings):
+    shutil.rmtree(RUN.path, ignore_errors=True)
+    Path("sums.jsonl").unlink(missing_ok=True)
+    project.write_project(Path(), settings)
+    return finished()
+
+
+def finished():
+    outcome = gvm("run", "job.yaml")
+    assert outcome.code == 0, outcome.stderr
+    return project.read_weights(RUN.final_model), RUN.read_metrics().records[1:]
+
+
+@pytest.mark.parametrize(
+    ("name", "algorithm", "allocation"),
+    [
+        ("grpo", {"algorithm.replay.responsesPerIteration": 0}, {"samplesPerPrompt": 2}),
+        ("raftpp", {}, {"samplesPerPrompt": 0.5, "cost": "total"}),
+    ],
+)
+def test_the_weights_are_those_of_the_spelled_out_job(name, algorithm, allocation):
+    """The same steps, with a clip and an epsilon that are smaller by the scale. That is constant if lengths are."""
+    common = {
+        "algorithm.name": name,
+        "algorithm.maxIterations": 4,
+        "rollout.maxResponseTokens": 1,
+        "reward.pattern": "[0-5]",
+    }
+    auto = {"policy": "gvm_auto", "samplesPerPrompt": allocation["samplesPerPrompt"], "prior": {"source": "population"}}
+    weights, lines = trained(common | {"allocation": auto, "learner.maxGradNorm": 0.5, "learner.adamEpsilon": 1e-3})
+    select = {"allocation": {"policy": "gvm_select", "measureVariance": False} | allocation}
+    expected, spelled = trained(
+        common | algorithm | select | {"learner.maxGradNorm": 0.25, "learner.adamEpsilon": 5e-4}
+    )
+    assert any((line.grad_norm or 0) > 0.5 for line in lines), "the clip matters"
+    assert [line.grad_norm or 0 for line in lines] == pytest.approx(
+        [2 * (line.grad_norm or 0) for line in spelled], rel=1e-4
+    )
+    torch.testing.assert_close(weights, expected, rtol=0, atol=1e-5)
+
+
+MIXTURE = {"sources": [{"name": name, "path": f"{name}.jsonl"} for name in "ab"], "maxPromptTokens": 16}
+
+
+@pytest.mark.parametrize(
+    ("settings", "reads"),
+    [
+        ({"algorithm.maxStaleness": 1, "dataset": MIXTURE}, True),
+        ({"algorithm.name": "raftpp", "allocation.samplesPerPrompt": 0.5}, False),
+        ({"algorithm.baseline": "weighted", "allocation.samplesPerPrompt": 0.5}, False),
+    ],
+    ids=["overlap, mixture and hidden states", "raftpp", "fitted baseline"],
+)
+def test_a_resumed_run_ends_like_an_uninterrupted_one(settings, reads, monkeypatch):
+    if reads:
+        monkeypatch.setattr(tuner, "choose_reading", lambda *_: Reading(stride=2, reason="the test says so"))
+    project.append_rows(Path("a.jsonl"), range(20, 60))
+    project.append_rows(Path("b.jsonl"), range(1000, 1040))
+    usual = {"allocation": {"policy": "gvm_auto", "samplesPerPrompt": 2}, "algorithm.maxIterations": 8}
+    weights, lines = trained(usual | {"storage.keepLast": 3, "evaluation.everyIterations": 8} | settings)
+    for folder in (RUN.final_model, RUN.checkpoint(6), RUN.checkpoint(8)):
+        shutil.rmtree(folder)
+    (RUN.path / "status.json").unlink()
+
+    resumed_weights, resumed = finished()
+
+    torch.testing.assert_close(resumed_weights, weights, rtol=0, atol=0)
+    assert [(line.work, line.decisions) for line in resumed] == [(line.work, line.decisions) for line in lines]
+    assert lines[-1].prior == "predicted"
+    assert (sum(line.work.predicted for line in lines) > 0) == reads, "hidden states count as work"
