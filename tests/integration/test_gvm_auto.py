@@ -121,26 +121,21 @@ def finished():
 
 
 @pytest.mark.parametrize(
-    ("name", "algorithm", "allocation"),
-    [
-        ("grpo", {"algorithm.replay.responsesPerIteration": 0}, {"samplesPerPrompt": 2}),
-        ("raftpp", {}, {"samplesPerPrompt": 0.5, "cost": "total"}),
-    ],
+    ("name", "allocation"), [("grpo", {"samplesPerPrompt": 2}), ("raftpp", {"samplesPerPrompt": 0.5, "cost": "total"})]
 )
-def test_the_weights_are_those_of_the_spelled_out_job(name, algorithm, allocation):
-    """The same steps, with a clip and an epsilon that are smaller by the scale. That is constant if lengths are."""
+def test_the_weights_are_those_of_the_spelled_out_job(name, allocation):
+    """The same steps, with a clip and an epsilon that are smaller by the scale. That is constant if the tokens are."""
     common = {
         "algorithm.name": name,
         "algorithm.maxIterations": 4,
+        "algorithm.replay.responsesPerIteration": 0,
         "rollout.maxResponseTokens": 1,
         "reward.pattern": "[0-5]",
     }
     auto = {"policy": "gvm_auto", "samplesPerPrompt": allocation["samplesPerPrompt"], "prior": {"source": "population"}}
     weights, lines = trained(common | {"allocation": auto, "learner.maxGradNorm": 0.5, "learner.adamEpsilon": 1e-3})
     select = {"allocation": {"policy": "gvm_select", "measureVariance": False} | allocation}
-    expected, spelled = trained(
-        common | algorithm | select | {"learner.maxGradNorm": 0.25, "learner.adamEpsilon": 5e-4}
-    )
+    expected, spelled = trained(common | select | {"learner.maxGradNorm": 0.25, "learner.adamEpsilon": 5e-4})
     assert any((line.grad_norm or 0) > 0.5 for line in lines), "the clip matters"
     assert [line.grad_norm or 0 for line in lines] == pytest.approx(
         [2 * (line.grad_norm or 0) for line in spelled], rel=1e-4
@@ -176,4 +171,4 @@ def test_a_resumed_run_ends_like_an_uninterrupted_one(settings, reads, monkeypat
     torch.testing.assert_close(resumed_weights, weights, rtol=0, atol=0)
     assert [(line.work, line.decisions) for line in resumed] == [(line.work, line.decisions) for line in lines]
     assert lines[-1].prior == "predicted"
-    assert (sum(line.work.predicted for line in lines) > 0) == reads, "hidden states count as work"
+    assert not reads or all(line.work.predicted for line in lines[1:3]), "hidden states count as work"

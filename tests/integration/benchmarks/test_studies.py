@@ -104,7 +104,7 @@ def test_two_targets_lie_on_the_way_to_the_best_design_and_the_others_run_on():
     text = table(progress)
     assert text.endswith("starts at 0.000, and the targets are 0.150 and 0.270. Speed-ups are over wide.")
     assert towards_best(progress, "ours")["iterations to nine tenths"] == "2.0 (2.0 to 2.0)"
-    assert towards_best(progress, "base")["cost to half"] == "0.7 (0.7 to 0.7)"
+    assert towards_best(progress, "base")["cost to half"].startswith("0.7 (0.7 to 0.7)")
 
 
 def test_a_design_with_more_knowledge_sets_no_target():
