@@ -376,7 +376,7 @@ BAD: list[tuple[Changes, str, str]] = [
     ({"spec/environment": {"agent": "own:Agent", "class": "own:Tools"}}, "spec.environment", "calls its own tools"),
     ({"spec/environment": {"agent": "own:Agent", "tools": ["own:add"]}}, "spec.environment", "calls its own tools"),
     ({"spec/allocation/knownRates": {}}, "spec.allocation.knownRates", "exactly one of column and path"),
-    ({"spec/allocation/knownRates": {"column": "rate"}}, "spec.allocation", "set policy: gvm_select"),
+    ({"spec/allocation/knownRates": {"column": "rate"}}, "spec.allocation", "set policy: gvm_auto"),
     (
         {"spec/allocation": {"policy": "gvm_select", "minSamples": 4, "maxSamples": 2}},
         "spec.allocation",

@@ -179,7 +179,7 @@ def _budget_notes(recipe: Recipe, spec: JobSpec, machine: Machine) -> Iterator[s
         total = algorithm.max_iterations * num_samples / data.num_prompts
         per_prompt = f"That is {total:.3g} samples per prompt over the whole run."
     yield (
-        f"It trains with {algorithm.name} and gvm_select: {algorithm.max_iterations} iterations of {num_samples:,} "
+        f"It trains with {algorithm.name} and {spec.allocation.policy}: {algorithm.max_iterations} iterations of {num_samples:,} "
         f"samples, of up to {spec.rollout.max_response_tokens:,} tokens"
         f"{' because the model thinks' if recipe.model.thinks else ''}. {per_prompt}"
     )

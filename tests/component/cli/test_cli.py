@@ -165,13 +165,18 @@ def test_validate_says_ok_and_names_the_job() -> None:
         ("allocation.cost=generated", []),
         ("model.path=org/model allocation.cost=total", []),
         ("model.path=org/model", ["policy gvm suits RAFT on prompts that rarely come back; set allocation.cost"]),
-        ("algorithm.maxIterations=400", ["the recommended settings are allocation: {policy: gvm_select, cost: total"]),
+        ("algorithm.maxIterations=400", ["the recommended settings are allocation: {policy: gvm_auto, samples"]),
         (
             "allocation.policy=gvm_select allocation.cost=total",
-            [r"0.31 visits each for 8,192 prompts.*knownRates$"],
+            [r"0.31 visits each for 8,192 prompts.*gvm_auto also learns from similar prompts"],
+        ),
+        ("allocation.policy=gvm_auto", []),
+        (
+            "allocation.policy=gvm_auto allocation.prior.source=population",
+            ["too rarely.*remove allocation.prior.source"],
         ),
         ("dataset.path=org/data", ["unless the data has more than 1,280 rows, the recommended settings are"]),
-        ("algorithm.name=grpo", ["the recommended settings are", "too rarely.*knownRates, with policy gvm_select$"]),
+        ("algorithm.name=grpo", ["the recommended settings are", "too rarely.*gvm_auto.*knownRates with it$"]),
     ],
 )
 def test_validate_advises_gvm_only_for_raft_on_prompts_that_rarely_come_back(changes, lines) -> None:

@@ -42,17 +42,17 @@ def test_init_writes_a_job_that_is_valid_and_uses_all_gpus(tmp_path: Path, gpus:
     learners = job.spec.learner.replicas * job.spec.learner.resources.num_gpus
     assert servers + learners == (gpus if gpus != 1 else 2), "one GPU is shared"
     assert job.spec.learner.resources.num_gpus <= 8, "more than a node has"
-    assert job.spec.learner.adam_epsilon == 1e-15
+    assert job.spec.learner.adam_epsilon == (1e-15 if gpus else 1e-8)
     assert job.spec.run_policy.restart_after_silence_seconds == 600
 
 
-@pytest.mark.parametrize(("algorithm", "cost"), [("grpo", "generated"), ("raftpp", "total")])
-def test_init_clips_as_trl_does_and_sets_nothing_without_effect(tmp_path: Path, algorithm: str, cost: str) -> None:
+@pytest.mark.parametrize("algorithm", ["grpo", "raftpp"])
+def test_init_clips_as_trl_does_and_sets_nothing_without_effect(tmp_path: Path, algorithm: str) -> None:
     (tmp_path / "many.jsonl").write_text("".join(f'{{"question": "{n}+1", "label": "{n + 1}"}}\n' for n in range(2000)))
     options = ("--model", "org/model", "--gpus", "0", "--algorithm", algorithm)
     assert init(tmp_path, *options, "--dataset", str(tmp_path / "many.jsonl"))[0] == 0
     job, warnings = load_with_warnings(tmp_path / "job.yaml")
-    assert (job.spec.learner.max_grad_norm, job.spec.allocation.cost, warnings) == (0.031, cost, [])
+    assert (job.spec.learner.max_grad_norm, job.spec.allocation.policy, warnings) == (1, "gvm_auto", [])
     assert not job.spec.rollout.engine_args
 
 

@@ -117,7 +117,7 @@ def test_the_example_of_two_nodes_shards_over_sixteen_gpus() -> None:
 
 def test_the_grpo_example_gives_every_sampled_prompt_a_group() -> None:
     spec = spec_of("grpo")
-    assert (spec.algorithm.name, spec.allocation.policy) == ("grpo", "gvm_select")
+    assert (spec.algorithm.name, spec.allocation.policy) == ("grpo", "gvm_auto")
     budget = samples_per_iteration(spec) / spec.algorithm.prompts_per_iteration
     assert selected_width("rloo", budget, spec.allocation) == 4
 

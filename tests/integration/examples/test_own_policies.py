@@ -117,7 +117,7 @@ def test_the_example_s_job_is_valid_once_it_is_installed(install: Install, tmp_p
         ("GVM-Paper", "did you mean gvm_paper or gvm?"),
         ("first_acept", "did you mean first_accept?"),
         ("greso2", "did you mean greso or cures?"),
-        ("xyzzy", "use one of: bernoulli, cures, dapo_filter, first_accept, greso, gvm, gvm_paper, gvm_select"),
+        ("xyzzy", "use one of: bernoulli, cures, dapo_filter, first_accept, greso, gvm, gvm_auto, gvm_paper"),
     ],
 )
 def test_a_misspelt_policy_is_one_line_with_the_nearest_names(

@@ -76,11 +76,12 @@ def changes(before, now):
 
 
 def is_intended(name, now):
-    """Whether the changelog of 0.7.0 lists this change, which leaves the algorithm and the budget as they were."""
+    """Whether a changelog lists this change, which leaves the algorithm and the budget as they were."""
     return {
+        "allocation.policy": now["allocation.policy"] == "gvm_auto",  # it samples as many prompts as gvm_select
         "allocation.measure_variance": True,  # only what a run reports
         "allocation.cost": now["algorithm.name"] == "grpo",  # it decided nothing there
-        "learner.max_grad_norm": now["learner.max_grad_norm"] < 1,  # a limit of 1 hardly ever applied
+        "learner.max_grad_norm": now["learner.max_grad_norm"] <= 1,  # TRL's limit, on the scale of each policy's loss
     }.get(name, False)
 
 

@@ -31,6 +31,7 @@ FEATURES = {
     "replay": {"spec/algorithm/replay/responsesPerIteration": 8},
     "kl": {"spec/algorithm/klCoefficient": 0.01},
     "gvm": {"spec/allocation/policy": "gvm"},
+    "gvm_auto": {"spec/allocation/policy": "gvm_auto"},
     "gvm_select": {"spec/allocation/policy": "gvm_select"},
     "zero3": {"spec/learner/zeroStage": 3},
     "offload": {"spec/learner/offload": "optimizer"},
@@ -52,7 +53,7 @@ def test_only_these_pairs_of_features_are_refused():
         if errors_of(job_with(FEATURES[one] | FEATURES[other], GRPO)):
             refused.setdefault(one, []).append(other)
     assert refused == {
-        "teacher": ["images", "baseline", "raftpp", "replay", "gvm", "gvm_select"],
+        "teacher": ["images", "baseline", "raftpp", "replay", "gvm", "gvm_auto", "gvm_select"],
         "images": ["tools"],
         "advantage": ["baseline", "raftpp", "gvm"],
         "baseline": ["token_mean", "raftpp"],

@@ -154,7 +154,7 @@ BAD_VALUES: list[tuple[str, Any, str, tuple[str, ...]]] = [
         "spec/allocation/policy",
         "bernoulli",
         "spec.allocation.policy",
-        ("bernoulli does not work with raftpp: it is designed", "policy: gvm_select, or algorithm.name: grpo"),
+        ("bernoulli does not work with raftpp: it is designed", "policy: gvm_auto, or algorithm.name: grpo"),
     ),
     (
         "spec/allocation",

@@ -12,7 +12,6 @@ from rich.console import Console
 from typer.testing import CliRunner
 
 from gvm_api import names
-from gvm_api.job_file.recommended import recommended_settings
 from gvm_api.load import load_job, validate_job
 from gvm_api.trial import Check, Forecast, Interval, Probe, Quantiles, Responses, as_line, read_findings
 from gvm_cli.doctor import STEPS
@@ -213,19 +212,19 @@ PAPER = GROUPS | {"spec/allocation": {"policy": "gvm_paper", "schedule": "two_st
     [
         (GROUPS, probe_of(), ("gvm", 0.25, 2048, False)),
         (GROUPS, probe_of(realised=1.05), ("gvm", 0.5, 1024, False)),
-        (GRPO, probe_of(realised=1.05), ("gvm_select", 0.125, 4096, True)),
+        (GRPO, probe_of(realised=1.05), ("gvm_auto", 0.125, 4096, True)),
         (GROUPS, probe_of(num_training_prompts=30_000), ("gvm", 0.25, 2048, False)),
         (GROUPS, probe_of(ceiling=1.05, realised=0.9), ("uniform", 1, 512, False)),
-        (GROUPS, probe_of(num_training_prompts=1000), ("gvm_select", 0.512, 1000, False)),
-        (GROUPS, probe_of(num_training_prompts=20_000), ("gvm_select", 0.125, 4096, False)),
-        (GRPO, probe_of(num_training_prompts=20_000), ("gvm_select", 0.125, 4096, True)),
-        (GROUPS | {"spec/allocation": KNOWN}, probe_of(), ("gvm_select", 0.125, 4096, False)),
+        (GROUPS, probe_of(num_training_prompts=1000), ("gvm_auto", 0.512, 1000, False)),
+        (GROUPS, probe_of(num_training_prompts=20_000), ("gvm_auto", 0.125, 4096, False)),
+        (GRPO, probe_of(num_training_prompts=20_000), ("gvm_auto", 0.125, 4096, True)),
+        (GROUPS | {"spec/allocation": KNOWN}, probe_of(), ("gvm_auto", 0.125, 4096, False)),
         (GROUPS, probe_of(ceiling=1.05, realised=0.9, num_training_prompts=100), ("uniform", 5, 100, False)),
         (GROUPS | {"spec/algorithm/weights": "token_mean"}, probe_of(), ("gvm", 0.25, 2048, False)),
         (GROUPS | {"spec/allocation": {"tokensPerPrompt": 10}}, probe_of(), ("gvm", 0.25, 1280, False)),
         (PAPER, probe_of(), ("gvm", 0.25, 2048, False)),
-        (GRPO, probe_of(), ("gvm_select", 0.125, 4096, True)),
-        (GRPO | {"spec/algorithm/weights": "token_mean"}, probe_of(), ("gvm_select", 0.125, 4096, True)),
+        (GRPO, probe_of(), ("gvm_auto", 0.125, 4096, True)),
+        (GRPO | {"spec/algorithm/weights": "token_mean"}, probe_of(), ("gvm_auto", 0.125, 4096, True)),
         (GRPO, probe_of(ceiling=1.05, realised=0.9), ("uniform", 1, 512, True)),
         (GROUPS, probe_of(breadth=0.98, ceiling=1.05, realised=0.9), ("gvm", 0.5, 1024, False)),
         (GRPO, probe_of(breadth=0.8), ("uniform", 8, 64, False)),
@@ -253,7 +252,7 @@ def test_the_advice_for_every_example_needs_no_further_change(pattern):
 
 @pytest.mark.parametrize("algorithm", ["grpo", "raftpp"])
 def test_the_recommended_job_is_not_advised_to_change(algorithm):
-    job = validate_job(job_with({f"spec/{name}": fields for name, fields in recommended_settings(algorithm).items()}))
+    job = validate_job(job_with({"spec/algorithm/name": algorithm, "spec/allocation": {"policy": "gvm_auto"}}))
     for probe in (probe_of(), probe_of(ceiling=1.05, realised=0.9), probe_of(breadth=0.8)):
         assert advise(job, probe).settings == {}
 
@@ -263,9 +262,20 @@ def test_the_advice_says_what_else_has_to_change():
     assert "raise maxSamples" in advise(job, probe_of(num_training_prompts=16)).reasons[-1]
 
 
-@pytest.mark.parametrize(("visits", "is_too_rare"), [(0.5, True), (1.5, True), (2, False)])
-def test_the_advice_about_prompts_that_rarely_come_back_is_that_of_validate(visits, is_too_rare):
-    job = validate_job(job_with(GRPO | {"spec/algorithm/maxIterations": 60}))
+@pytest.mark.parametrize(
+    ("policy", "visits", "is_too_rare"),
+    [("gvm_select", 0.5, True), ("gvm_select", 1.5, True), ("gvm_select", 2, False), ("gvm_auto", 0.5, False)],
+)
+def test_the_advice_about_prompts_that_rarely_come_back_is_that_of_validate(policy, visits, is_too_rare):
+    algorithm = {
+        "name": "grpo",
+        "maxIterations": 60,
+        "promptsPerIteration": 4096,
+        "replay": {"responsesPerIteration": 0},
+    }
+    job = validate_job(
+        job_with({"spec/algorithm": algorithm, "spec/allocation": {"policy": policy, "samplesPerPrompt": 0.5}})
+    )
     reasons = advise(job, probe_of(realised=1.05, num_training_prompts=round(60 * 512 / visits))).reasons
     assert (f"too rarely for allocation to help much ({visits} visits" in reasons[-1]) == is_too_rare
 

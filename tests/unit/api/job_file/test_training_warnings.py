@@ -69,7 +69,7 @@ def test_the_default_epsilon_is_too_large_for_a_job_of_the_papers_size_only() ->
     [
         ("raftpp", {}, "samplesPerPrompt: 0.125} and algorithm.promptsPerIteration: 4096,"),
         ("grpo", {"samplesPerPrompt": 4}, "samplesPerPrompt: 0.5} and algorithm.promptsPerIteration: 8192,"),
-        ("raftpp", {"policy": "gvm_select", "samplesPerPrompt": 0.125}, "cost: total, samplesPerPrompt: 0.125};"),
+        ("raftpp", {"policy": "gvm_select", "samplesPerPrompt": 0.125}, "gvm_auto, samplesPerPrompt: 0.125};"),
         ("grpo", {"policy": "gvm_select", "cost": "total", "samplesPerPrompt": 4}, "samplesPerPrompt: 0.5}"),
         ("grpo", {"policy": "gvm_select", "cost": "total", "samplesPerPrompt": 1}, ""),
         ("grpo", {"policy": "uniform"}, ""),
@@ -87,7 +87,7 @@ def test_the_total_cost_is_not_advised_for_groups_without_replay() -> None:
         spec = {"model": {"path": "m"}, "dataset": {"path": "d"}, "algorithm": algorithm, "allocation": allocation}
         return allocation_advice(JobSpec.model_validate(spec))
 
-    assert "{policy: gvm_select, samplesPerPrompt: 0.5}" in advice(policy="gvm")
+    assert "{policy: gvm_auto, samplesPerPrompt: 0.5}" in advice(policy="gvm")
     assert advice(policy="gvm_select", samplesPerPrompt=0.5) == ""
 
 
