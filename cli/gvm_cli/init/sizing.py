@@ -179,8 +179,8 @@ def _budget_notes(recipe: Recipe, spec: JobSpec, machine: Machine) -> Iterator[s
         total = algorithm.max_iterations * num_samples / data.num_prompts
         per_prompt = f"That is {total:.3g} samples per prompt over the whole run."
     yield (
-        f"It trains with {algorithm.name} and {spec.allocation.policy}: {algorithm.max_iterations} iterations of {num_samples:,} "
-        f"samples, of up to {spec.rollout.max_response_tokens:,} tokens"
+        f"It trains with {algorithm.name} and {spec.allocation.policy}: {algorithm.max_iterations} iterations of "
+        f"{num_samples:,} samples, of up to {spec.rollout.max_response_tokens:,} tokens"
         f"{' because the model thinks' if recipe.model.thinks else ''}. {per_prompt}"
     )
     limit, num_short = prompt_limit(recipe.model, data, has_gpus=machine.num_gpus > 0)
