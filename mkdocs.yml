@@ -44,6 +44,7 @@ nav:
   - Coming from TRL or verl: tutorials/from-trl.md
 - Guides:
   - Data: tutorials/own-data.md
+  - Supervised fine-tuning: sft.md
   - Rewards: tutorials/own-reward.md
   - Tools and agents: tutorials/tools.md
   - Learning from a teacher: distillation.md

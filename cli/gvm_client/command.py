@@ -13,6 +13,7 @@ from gvm_api.spec import API_VERSION, KIND, GVMTrainingJob
 from gvm_api.status import JobStatus
 from gvm_cli.job_argument import JobFile, Overrides, read_here
 from gvm_cli.job_checks import Static, check_job, warn
+from gvm_cli.plan.volume import volume_warnings
 from gvm_cli.status.hints import next_steps
 from gvm_cli.terminal import exit_on_problems, printable
 from gvm_client import submitting
@@ -70,7 +71,7 @@ def submit(
     Example: gvm submit job.yaml --set metadata.name=fast --set metadata.labels.sweep=lr --set learner.learningRate=1e-5
     """
     job, remarks = read_here(file, overrides, may_have_run=True)  # the client checks the embedded objects
-    warn([*remarks, *check_job(job, runs_here=False, static=static)])
+    warn([*remarks, *check_job(job, runs_here=False, static=static), *volume_warnings(job.spec)])
     created = _create(job, namespace)
     if as_json and not wait:
         typer.echo(json.dumps({"name": created.name, "namespace": created.namespace}))

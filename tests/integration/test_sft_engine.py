@@ -33,7 +33,22 @@ CASES = {
     "lora-2": LORA | {"learner.zeroStage": 2},
     "lora-3": LORA | {"learner.zeroStage": 3, "learner.gradientCheckpointing": True},
 }
+TURNS = (
+    "{% for m in messages %}{% if m.role == 'user' %}{{ m.content }}"
+    "{% else %}{% generation %}{{ m.content }}{{ eos_token }}{% endgeneration %}{% endif %}{% endfor %}"
+)
+CONVERSATIONS = [
+    {
+        "messages": [
+            {"role": role, "content": row[key]}
+            for row in (first, ROWS[0])
+            for role, key in (("user", "prompt"), ("assistant", "response"))
+        ]
+    }
+    for first in ROWS
+]
 OTHERS = {
+    "turns": {"model.chatTemplate": TURNS, "sft.dataset": {"path": "turns.jsonl"}},
     "bfloat16": LORA | {"learner.zeroStage": 2, "model.dtype": "bfloat16"},
     "one-example": {"learner.zeroStage": 2, "sft.batchSize": 1, "learner.adamEpsilon": 1e-15},
 }
@@ -43,6 +58,7 @@ OTHERS = {
 def _trained(tmp_path_factory):
     with chdir(tmp_path_factory.mktemp("sft")):
         Path("sft.jsonl").write_text("".join(json.dumps(row) + "\n" for row in ROWS))
+        Path("turns.jsonl").write_text("".join(json.dumps(row) + "\n" for row in CONVERSATIONS))
         for name, changes in (CASES | OTHERS).items():
             project.write_project(Path(), COMMON | changes)
             Path("job.yaml").rename(f"{name}.yaml")
@@ -71,6 +87,13 @@ def test_losses_gradient_norms_and_weights_are_those_of_trl(name):
     torch.testing.assert_close(result(name)["steps"], steps, rtol=1e-4, atol=0)
     expected = (model.merge_and_unload() if spec.model.lora else model).state_dict()
     torch.testing.assert_close(project.read_weights(Path(name, "tuned")), dict(expected), rtol=0, atol=1e-5)
+
+
+def test_the_loss_of_conversations_is_that_of_trl_with_assistant_only_loss():
+    spec, steps = load_job(Path("turns.yaml")).spec, []
+    model = AutoModelForCausalLM.from_pretrained("base")
+    train_with_trl(spec, CONVERSATIONS, lambda *step: steps.append(list(step)), model=model)
+    torch.testing.assert_close(result("turns")["steps"], steps, rtol=1e-4, atol=0)
 
 
 @pytest.mark.parametrize("name", CASES | OTHERS)

@@ -1,11 +1,8 @@
 """An estimate as tables, sentences and JSON. Pure."""
 
-import math
 from collections.abc import Mapping, Sequence
 from dataclasses import asdict
 from typing import Any
-
-from kubernetes.utils.quantity import parse_quantity
 
 from gvm_api import resolved
 from gvm_api.figures.wording import counted
@@ -16,6 +13,7 @@ from gvm_cli.plan.estimate import Estimate
 from gvm_cli.plan.gpus import GB, GPUS
 from gvm_cli.plan.learner import checkpoint_bytes
 from gvm_cli.plan.model_shape import ModelShape
+from gvm_cli.plan.volume import needed_size
 from gvm_cli.plan.workload import Assumptions
 from gvm_cli.records.figures import Table
 
@@ -94,16 +92,12 @@ def _traffic(estimate: Estimate, assumed: Assumptions) -> str:
 
 def _storage(shape: ModelShape, spec: JobSpec) -> str:
     """The size of checkpoints, and whether the claim that a cluster creates has room for them."""
-    storage, bytes_each = (
-        spec.storage,
-        checkpoint_bytes(spec, shape, value_bytes=resolved.value_bytes(spec.model, on_gpu=True)),
-    )
+    bytes_each = checkpoint_bytes(spec, shape, value_bytes=resolved.value_bytes(spec.model, on_gpu=True))
     most = spec.max_checkpoints
     text = f"A checkpoint takes {_gigabytes(bytes_each)} GB, and up to {most} exist at once."
-    if storage.existing_claim is not None or storage.volume or parse_quantity(storage.size) >= most * bytes_each:
+    if not (enough := needed_size(spec, bytes_each)):
         return text
-    enough = math.ceil(1.1 * most * bytes_each / 2**30)  # a tenth more for samples and the final model
-    return f"{text} In a cluster, storage.size {storage.size} is too small for that; raise it to {enough}Gi."
+    return f"{text} In a cluster, storage.size {spec.storage.size} is too small for that; raise it to {enough}."
 
 
 def assumptions(assumed: Assumptions) -> str:

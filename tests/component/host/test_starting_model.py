@@ -112,6 +112,17 @@ def test_the_advice_for_unknown_names_keeps_the_adapter(tmp_path: Path, plain: P
     assert_starts_as_in_peft(tmp_path)
 
 
+def test_the_advice_for_an_adapter_of_a_quantised_model_keeps_the_adapter(tmp_path: Path, plain: Path) -> None:
+    quantised = shutil.copytree(POLICY, tmp_path / "base-4bit")
+    edit(quantised / "config.json", quantization_config={"quant_method": "bitsandbytes", "load_in_4bit": True})
+    adapter = copy(plain, tmp_path / "qlora", base_model_name_or_path=str(quantised))
+    assert f"{str(quantised)!r}, which is quantised" in (refusal := validate(adapter))
+    assert "set base_model_name_or_path in its adapter_config.json" in refusal
+    edit(adapter / "adapter_config.json", base_model_name_or_path=str(POLICY))
+    assert validate(adapter) == ""
+    assert_starts_as_in_peft(adapter)
+
+
 def test_every_field_of_peft_has_a_known_meaning() -> None:
     fields = dataclasses.fields(LoraConfig)
     assert {field.name for field in fields} == adapter_fields.FIELDS

@@ -190,6 +190,8 @@ def test_a_response_that_does_not_fit_the_prompt_is_left_out_and_the_advice_ends
             {},
             "left out because the chat template leaves out a tool call",
         ),
+        ([Q, said("asistant", "1"), Q, A], {}, "with the unknown role 'asistant'"),
+        ({"prompt": "other", "messages": [Q, A]}, {"spec/sft/responseField": "messages"}, "in the column 'prompt'"),
         ([Q, A | {"weight": 0.5}], {}, "left out because the weight of a message is neither 0 nor 1"),
         ([Q, A] * 9, {"spec/dataset/maxPromptTokens": 20, "spec/rollout/maxResponseTokens": 2}, "together, 22"),
         ([said("user", "u:q<turn>"), A], {}, "whose prompts contain <turn>"),

@@ -185,10 +185,10 @@ class Engine:
         return self.gang.decide(self.gang.is_leader and gate.allows_step(_by_sequence(gathered, shard, samples)))
 
     def sft_update(self, sequences: Sequence[TokenSequence] | None, rate: float) -> tuple[float, float]:
-        """One step on the mean of −log π over all response tokens, at temperature 1. Returns loss and gradient norm."""
+        """One step on the mean of −log π over all learned tokens, at temperature 1. Returns loss and gradient norm."""
         self._begin_update(rate)
         shard = self._scatter_tokens(sequences or ())
-        num_tokens = torch.tensor(sum(len(sequence.response_token_ids) for sequence in sequences or ()))
+        num_tokens = torch.tensor(sum(int(sequence.is_scored.sum()) for sequence in sequences or ()))
         dist.broadcast(num_tokens, 0, group=self.gang.control)
         total = torch.zeros((), dtype=torch.float64)
         with self.policy.at_temperature(1.0):

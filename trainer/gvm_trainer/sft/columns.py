@@ -12,7 +12,16 @@ from gvm_trainer.prompts.cells import Message, Row, as_listed, as_text, folded, 
 from gvm_trainer.prompts.prefill import without_prefill
 from gvm_trainer.prompts.problems import Problem, Problems
 from gvm_trainer.prompts.rows import Rows
-from gvm_trainer.sft.messages import REASONING, Turn, UnusableError, as_turns, assistant_turn, listed_messages, role_of
+from gvm_trainer.sft.messages import (
+    REASONING,
+    ROLES,
+    Turn,
+    UnusableError,
+    as_turns,
+    assistant_turn,
+    listed_messages,
+    role_of,
+)
 
 RESPONSES = "spec.sft.responseField"
 EMPTY = "because the response is empty"
@@ -154,7 +163,14 @@ class Columns:
 
     def remarks(self, row: WorkedRow) -> Iterator[tuple[str, str]]:
         """What the row has that was probably meant to be used, each with a fix."""
+        for role in sorted({message["role"] for message in (*row.question, *(t.message for t in row.turns))} - ROLES):
+            yield f"with the unknown role {role!r}, whose messages are not learned", "write user, assistant or tool"
         cells = self._rows.rows[row.problem.number - 1]
+        if self._prompt_field != self._column and not all(
+            _is_part_of(text, row) for text in _asked(value_of(cells, self._prompt_field))
+        ):
+            fault = f"with text in the column {self._prompt_field!r}, which the model does not see"
+            yield fault, f"add it to the conversation in {self._column}"
         for name, fix in self._overlooked.items():
             if isinstance(cell := cells.get(name), str | list) and not is_empty(cell) and not _is_part_of(cell, row):
                 yield f"with text in the column {name!r}, which the model does not see", fix
@@ -302,6 +318,15 @@ def _as_history(cell: Any) -> list[Message]:
         raise SpecError("", "contains no earlier turns", 'write messages, or pairs like [["question", "response"]]')
     roles = itertools.cycle(("user", "assistant"))
     return [{"role": next(roles), "content": as_text(text)} for pair in pairs for text in pair]
+
+
+def _asked(cell: Any) -> list[str]:
+    """The plain texts of the system and the user in a cell with a question."""
+    if listed := listed_messages(cell):
+        texts = [item.get("content") for item in listed if role_of(item) in ("system", "user")]
+    else:
+        texts = [] if str(cell).lstrip().startswith("[") else [cell]
+    return [text for text in texts if isinstance(text, str)]
 
 
 def _is_part_of(cell: str | list[Any], row: WorkedRow) -> bool:

@@ -21,6 +21,7 @@ _ROLES = {
     **dict.fromkeys(("observation", "function", "function_response", "tool_response"), "tool"),
     "tool_call": _CALL,
 }
+ROLES = frozenset(_ROLES.values())
 _SWITCHES = ("weight", "loss", "loss_mask", "train", "training")
 _READ = ("from", "value", "role", "content", _CALL, "tool_calls", *REASONING_KEYS, *_SWITCHES)
 
@@ -51,7 +52,7 @@ def listed_messages(cell: Any) -> list[Any] | None:
         with suppress(ValueError):
             cell = parse_json(cell)
     listed = [cell] if isinstance(cell, dict) else as_listed(cell)
-    return listed if isinstance(listed, list) and any(role_of(item) in _ROLES.values() for item in listed) else None
+    return listed if isinstance(listed, list) and any(role_of(item) in ROLES for item in listed) else None
 
 
 def role_of(item: Any) -> str:

@@ -9,7 +9,7 @@ from transformers.models.auto.modeling_auto import MODEL_FOR_CAUSAL_LM_MAPPING_N
 from gvm_api import resolved
 from gvm_api.errors import SpecError
 from gvm_api.spec import JobSpec, ModelSpec
-from gvm_host.model_folder import base_of, check_folder, check_positions
+from gvm_host.model_folder import ADAPTER_CONFIG, base_of, check_folder, check_positions
 from gvm_trainer.engine.model.language_part import WHOLE
 from gvm_trainer.engine.model.model_type import check_model_type
 
@@ -118,6 +118,14 @@ def _check_numbers(spec: JobSpec, config: PretrainedConfig) -> None:
     """Check that learner and servers can compute in the number formats of the model and of the job."""
     path, text = spec.model.path, config.get_text_config()
     if quantised := getattr(config, "quantization_config", None) or getattr(text, "quantization_config", None):
+        if base := base_of(path):
+            original = _QUANTISED.sub("", base[0])
+            raise SpecError(
+                "spec.model.path",
+                f"the adapter in {path!r} belongs to {base[0]!r}, which is quantised, and such weights cannot be used",
+                f"set base_model_name_or_path in its {ADAPTER_CONFIG} to that model in bfloat16"
+                + (f", probably {original}" if original != base[0] else ""),
+            )
         original = _QUANTISED.sub("", path)
         raise SpecError(
             "spec.model.path",
