@@ -17,7 +17,14 @@ from gvm_api.run_conventions import CURRENT, RunConventions
 from gvm_api.spec import GVMTrainingJob, JobSpec
 from gvm_api.spec.teacher import TEACHER, blaming_the_teacher
 from gvm_cli.dry_run import dry_run
-from gvm_cli.model_configuration import configuration_here, without_adapter
+from gvm_cli.model_configuration import cache_configuration, configuration_here, without_adapter
+from gvm_cli.model_support import (
+    check_learner_knows,
+    check_servers_know,
+    kernel_warnings,
+    unless_other_image,
+    untried_kernels,
+)
 from gvm_cli.terminal import printable, progress
 from gvm_host.model_folder import (
     ambiguous_model,
@@ -73,6 +80,9 @@ def check_job(
     model_copy.refuse_own_model(job)
     if runs_here:
         _refuse_models_of_jobs(job)
+    if not (runs_here or is_static(static)):
+        for model in job.spec.models.values():
+            cache_configuration(model)
     warnings: list[str] = []
     problems: list[SpecError] = []
     failed = set()
@@ -164,14 +174,30 @@ def _model(job: GVMTrainingJob, *, runs_here: bool, conventions: RunConventions)
     check_positions(job.spec, configuration)
     if not is_hub_id(model.path):
         check_model_files(model.path)
-    if _is_plain(job.spec, configuration) or model.trust_remote_code:  # checking a file must not run a model's code
+    try:
+        yield from check_learner_knows(model, configuration)
+    except SpecError as error:
+        yield unless_other_image(error, job.spec, runs_here=runs_here)
         return
+    if not (_is_plain(job.spec, configuration) or model.trust_remote_code):  # checks must not run a model's code
+        yield from _architecture(job.spec)
+    try:
+        if not {"hf-overrides", "model-impl"} & job.spec.rollout.engine_args.keys():  # they choose vLLM's code
+            yield from check_servers_know(model, configuration)
+    except SpecError as error:
+        yield unless_other_image(error, job.spec, runs_here=runs_here)
+    yield from kernel_warnings(job.spec, configuration)
+    if not runs_here and (untried := untried_kernels(job.spec, configuration)):
+        typer.echo(f"not tried: {untried}", err=True)
+
+
+def _architecture(spec: JobSpec) -> Iterator[str]:
     try:
         from gvm_trainer.engine.model.model_check import check_model
     except ModuleNotFoundError as error:
         yield not_installed_warning("the model's architecture was", error.name)
     else:
-        check_model(job.spec)
+        check_model(spec)
 
 
 def _start(job: GVMTrainingJob, path: str, *, runs_here: bool, is_teacher: bool = False) -> list[str]:
@@ -197,6 +223,10 @@ def _teacher(job: GVMTrainingJob, *, runs_here: bool, conventions: RunConvention
                 yield SpecWarning(f"{TEACHER}.path", warning.reason, warning.fix)
         if (configuration := configuration_here(model)) is not None:
             check_teacher_config(job.spec, configuration)
+            try:
+                yield from check_learner_knows(model, configuration)
+            except SpecError as error:
+                yield unless_other_image(error.at(f"{TEACHER}.path"), job.spec, runs_here=runs_here)
         if not is_hub_id(model.path):
             check_model_files(model.path)
 

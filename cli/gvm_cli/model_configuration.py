@@ -1,6 +1,7 @@
 """Reads a model's config.json and chat template from its folder, or downloads only these files from the hub."""
 
 import logging
+import os
 from contextlib import suppress
 from pathlib import Path
 from typing import Any
@@ -42,6 +43,14 @@ def configuration_here(model: ModelSpec) -> dict[str, Any] | None:
         return None
     cached = try_to_load_from_cache(model.path, _FILE, revision=model.revision)
     return _read_json_object(Path(cached)) if isinstance(cached, str) else None
+
+
+def cache_configuration(model: ModelSpec) -> None:
+    """Download a hub model's configuration for `configuration_here`, if it is not here yet and the hub has it."""
+    if os.environ.get("HF_HUB_OFFLINE", "0").lower() in ("", "0", "false"):
+        with suppress(ValueError):  # the cluster may reach a hub, or have a token, that this machine lacks
+            if configuration_here(model) is None:
+                read_configuration(model)
 
 
 def read_chat_template(model: ModelSpec) -> str | None:

@@ -128,7 +128,7 @@ def plan(
     problems = faults(job, shape, estimated, assumed)
     remarks = list(gpu_remarks(spec, shape, gpu_name, assumed))
     if as_json:
-        typer.echo(json.dumps(tables.as_object(shape, estimated, assumed, problems) | {"remarks": remarks}))
+        typer.echo(json.dumps({**tables.as_object(shape, estimated, assumed, problems), "remarks": remarks}))
     else:
         console = new_console()
         for line in (*tables.facts(shape, estimated, spec, assumed), *remarks):
@@ -170,7 +170,7 @@ def _plan_on_cpus(spec: JobSpec, shape: ModelShape, sequence_tokens: int, *, as_
     problems = cpu_faults(spec, shape, room, sequence_tokens)
     remarks = list(unmeasured_remarks(spec, shape))
     if as_json:
-        typer.echo(json.dumps(tables.cpu_object(shape, estimated, room, problems) | {"remarks": remarks}))
+        typer.echo(json.dumps({**tables.cpu_object(shape, estimated, room, problems), "remarks": remarks}))
     else:
         console = new_console()
         console.print(

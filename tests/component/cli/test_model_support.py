@@ -1,0 +1,165 @@
+"""What `gvm init`, `gvm plan` and `gvm validate` do with linear attention, unmeasured layers and unknown types."""
+
+import json
+import os
+import re
+import shutil
+import subprocess
+import sys
+from importlib.util import find_spec
+from pathlib import Path
+
+import pytest
+from benchmarks.real_shapes import SHAPES
+from flaky_hub import FlakyHub
+from job_cases import ROOT
+from nvidia_stand_in import nvidia_smi
+from transformers.models.auto.modeling_auto import (
+    MODEL_FOR_CAUSAL_LM_MAPPING_NAMES,
+    MODEL_FOR_IMAGE_TEXT_TO_TEXT_MAPPING_NAMES,
+)
+from typer.testing import CliRunner
+
+from gvm_api.load import load_job
+from gvm_api.spec import API_VERSION, KIND
+from gvm_cli.main import app
+from gvm_cli.model_support import _served_architectures
+from gvm_cli.plan.model_shape import MEASURED_TYPES
+
+QWEN3_5 = dict(SHAPES["Qwen3.5-4B"], architectures=["Qwen3_5ForCausalLM"])
+DENSE = dict(SHAPES["Qwen2.5-0.5B"], architectures=["Qwen2ForCausalLM"])
+UNKNOWN = DENSE | {"model_type": "qwen99", "architectures": ["Qwen99ForCausalLM"]}
+NOT_SERVED = {"model_type": "rwkv", "architectures": ["RwkvForCausalLM"], "context_length": 8192}
+
+
+@pytest.fixture(autouse=True)
+def folder(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    shutil.copytree(ROOT / "examples/arithmetic/policy", "model")
+    Path("rows.csv").write_text("prompt,answer\n" + "".join(f"{n}+1=,{n + 1}\n" for n in range(2000)))
+
+
+def gvm(*arguments):
+    return CliRunner().invoke(app, arguments, catch_exceptions=False)
+
+
+def configure(config):
+    Path("model/config.json").write_text(json.dumps(config))
+
+
+def init(config, options="--gpus=2 --gpu=H100"):
+    configure(config)
+    return gvm("init", "--model=model", "--dataset=rows.csv", *options.split())
+
+
+def validate(config, *overrides):
+    """A job on GPUs for this model."""
+    configure(config)
+    on_gpu = {"resources": {"limits": {"nvidia.com/gpu": 1}}}
+    spec = {"model": {"path": "model"}, "dataset": {"path": "rows.csv"}, "learner": on_gpu, "rollout": on_gpu}
+    job = {"apiVersion": API_VERSION, "kind": KIND, "metadata": {"name": "job"}, "spec": spec}
+    Path("job.json").write_text(json.dumps(job))
+    return gvm("validate", "job.json", "--static", *(f"--set={override}" for override in overrides))
+
+
+def test_a_job_with_linear_attention_fits_and_can_stop_with_and_without_its_kernels():
+    said = init(QWEN3_5, "--gpus=8 --gpu=H200").stdout
+    learner = load_job(Path("job.yaml")).spec.learner
+    assert learner.gradient_checkpointing
+    slow, fast = (int(n.replace(",", "")) for n in re.search(r"takes ([\d,]+) s instead of ([\d,]+) s", said).groups())
+    assert learner.pod_template["spec"]["terminationGracePeriodSeconds"] > slow > 2 * fast
+    planned = json.loads(gvm("plan", "job.yaml", "--gpu=H200", "--json").stdout)
+    assert planned["problems"] == []
+    assert "fla-core" in planned["remarks"][0]
+    without = gvm(
+        "plan",
+        "job.yaml",
+        "--gpu=H200",
+        "--set=learner.gradientCheckpointing=false",
+        "--set=learner.microBatchTokens=16384",
+    )
+    assert "gradientCheckpointing: true" in without.stderr
+
+
+@pytest.mark.parametrize("options", ["--gpus=2 --gpu=H200", "--gpus=0"])
+def test_unmeasured_layers_get_gradient_checkpointing_and_a_remark(options):
+    config = {"model_type": "mamba", "architectures": ["MambaForCausalLM"], "num_hidden_layers": 2}
+    assert "has not measured the layers of mamba models" in init(config, options).stdout
+    assert load_job(Path("job.yaml")).spec.learner.gradient_checkpointing
+    (remark,) = json.loads(gvm("plan", "job.yaml", "--set=learner.gradientCheckpointing=false", "--json").stdout)[
+        "remarks"
+    ]
+    assert "set learner.gradientCheckpointing: true" in remark
+
+
+def test_validate_says_what_missing_kernels_cost(tmp_path, monkeypatch):
+    monkeypatch.setattr("gvm_cli.model_support.KERNELS", "a_module_that_is_not_installed")
+    nvidia_smi(tmp_path, monkeypatch)
+    assert re.search("not tried: whether the learner has fla-core.*square of the length", validate(QWEN3_5).stderr)
+    nvidia_smi(tmp_path, monkeypatch, "NVIDIA H100, 81559")
+    assert re.search("warning: .*fla-core is not installed.*square of the length", validate(QWEN3_5).stderr)
+    assert "fla-core" not in validate(DENSE).stderr
+    monkeypatch.setattr("gvm_cli.model_support.KERNELS", "json")
+    assert "fla-core" not in validate(QWEN3_5).stderr
+
+
+@pytest.mark.parametrize("command", [init, validate])
+@pytest.mark.parametrize(("config", "library"), [(UNKNOWN, "transformers"), (NOT_SERVED, "vLLM")])
+def test_a_type_that_a_library_does_not_know_is_refused(command, config, library):
+    done = command(config)
+    assert done.exit_code == 2
+    assert re.search(rf"model type '{config['model_type']}'.* which {library} \d+\.\d+\.\d+ does not know", done.stderr)
+    assert "requirements/cuda-newest.txt" in done.stderr
+    assert "--upgrade" not in done.stderr
+    assert not Path("job.yaml").exists()
+
+
+@pytest.mark.parametrize("config", [UNKNOWN, NOT_SERVED])
+def test_a_job_with_other_container_images_may_know_the_type(config):
+    done = validate(config, "learner.image=newest", "rollout.image=newest")
+    assert done.exit_code == 0
+    assert "does not know here; try the job's container images" in done.stderr
+
+
+def test_a_type_that_the_models_own_code_defines_needs_trust():
+    config = UNKNOWN | {"auto_map": {"AutoConfig": "code.Config", "AutoModelForCausalLM": "code.Model"}}
+    written, refused = init(config), validate(config)
+    assert (written.exit_code, refused.exit_code) == (0, 2)
+    assert all("set model.trustRemoteCode: true" in done.stderr for done in (written, refused))
+    assert validate(config, "model.trustRemoteCode=true").exit_code == 0
+
+
+def test_a_teacher_of_an_unknown_type_is_refused():
+    shutil.copytree("model", "teacher")
+    Path("teacher/config.json").write_text(json.dumps(UNKNOWN))
+    assert (
+        "spec.algorithm.teacher.path: 'teacher' has the model type"
+        in validate(
+            DENSE,
+            "algorithm.name=grpo",
+            "allocation={policy: uniform, samplesPerPrompt: 8}",
+            "algorithm.teacher.path=teacher",
+        ).stderr
+    )
+
+
+@pytest.mark.slow
+def test_validate_fetches_the_configuration_of_a_hub_model(tmp_path):
+    validate(UNKNOWN)
+    hub = FlakyHub()
+    hub.publish(tmp_path / "model")
+    variables = {name: value for name, value in os.environ.items() if not name.startswith(("HF_", "GVM_"))}
+    variables |= {"HF_ENDPOINT": hub.url, "HF_HOME": str(tmp_path / "cache")}
+    command = [sys.executable, "-m", "gvm_cli", "validate", "job.json", "--set=model.path=org/model"]
+    try:
+        done = subprocess.run(command, env=variables, capture_output=True, text=True, timeout=300)
+    finally:
+        hub.close()
+    assert done.returncode == 2
+    assert "'org/model' has the model type 'qwen99'" in done.stderr
+
+
+def test_vllm_has_its_own_code_for_every_type_that_is_not_looked_up():
+    names = {**MODEL_FOR_CAUSAL_LM_MAPPING_NAMES, **MODEL_FOR_IMAGE_TEXT_TO_TEXT_MAPPING_NAMES}
+    served = _served_architectures(Path(find_spec("vllm").origin).parent)
+    assert {kind for kind in MEASURED_TYPES if names[kind] not in served} == set()
