@@ -11,10 +11,14 @@ from typing import Any
 from gvm_api.errors import SpecError, SpecWarning
 from gvm_api.spec import JobSpec, ModelSpec
 from gvm_cli.local_gpus import detect_gpus
-from gvm_cli.plan.model_shape import MEASURED_TYPES
 from gvm_host.linear_attention import COST, KERNELS, has_linear_attention, missing_kernels_warning
 from gvm_trainer.dry_run.findings import not_installed_warning
 
+_COMMON_TYPES = (
+    "gemma", "gemma2", "gemma3", "gemma3_text", "granite", "idefics3", "llama", "mistral", "phi3", "qwen2",
+    "qwen2_5_vl", "qwen2_vl", "qwen3", "qwen3_5", "qwen3_5_moe", "qwen3_moe", "qwen3_vl", "smollm3",
+)  # fmt: skip
+"""Types that all supported releases of transformers and vLLM know, so that neither has to be asked."""
 _REGISTRIES = ("_TEXT_GENERATION_MODELS", "_MULTIMODAL_MODELS", "_TRANSFORMERS_SUPPORTED_MODELS")
 """vLLM's tables of the architectures that it samples from."""
 
@@ -93,7 +97,7 @@ def _needs_kernels(spec: JobSpec, config: Mapping[str, Any]) -> bool:
 
 def _is_common(config: Mapping[str, Any]) -> bool:
     """Whether all supported releases know the type. Other checks refuse a configuration that has none."""
-    return not isinstance(kind := config.get("model_type"), str) or kind in MEASURED_TYPES
+    return not isinstance(kind := config.get("model_type"), str) or kind in _COMMON_TYPES
 
 
 def _has_other_plugins() -> bool:

@@ -61,8 +61,6 @@ _GEMMA3 = {"vocab_size": 262_208, "num_attention_heads": 8, "num_key_value_heads
 _REQUIRED = ("hidden_size", "vocab_size", "num_hidden_layers", "num_attention_heads")
 _GATED_DELTA = ("qwen3_5", "qwen3_5_text", "qwen3_5_moe", "qwen3_5_moe_text", "qwen3_next")
 """Models with linear attention whose layers are measured. transformers counts their parameters."""
-MEASURED_TYPES = frozenset((*_FAMILIES, *_WITH_IMAGES, *_GATED_DELTA))
-"""The model types whose layers the tests measure. All supported releases of transformers and vLLM know them."""
 _ATTENTION = ("full_attention", "sliding_attention")
 _OTHER_FAMILY_FACTOR = 2
 """The guess for a known kind of layer in an unmeasured family, relative to the formula for that kind."""

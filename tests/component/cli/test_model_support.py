@@ -23,8 +23,7 @@ from typer.testing import CliRunner
 from gvm_api.load import load_job
 from gvm_api.spec import API_VERSION, KIND
 from gvm_cli.main import app
-from gvm_cli.model_support import _served_architectures
-from gvm_cli.plan.model_shape import MEASURED_TYPES
+from gvm_cli.model_support import _COMMON_TYPES, _served_architectures
 
 QWEN3_5 = dict(SHAPES["Qwen3.5-4B"], architectures=["Qwen3_5ForCausalLM"])
 DENSE = dict(SHAPES["Qwen2.5-0.5B"], architectures=["Qwen2ForCausalLM"])
@@ -162,4 +161,4 @@ def test_validate_fetches_the_configuration_of_a_hub_model(tmp_path):
 def test_vllm_has_its_own_code_for_every_type_that_is_not_looked_up():
     names = {**MODEL_FOR_CAUSAL_LM_MAPPING_NAMES, **MODEL_FOR_IMAGE_TEXT_TO_TEXT_MAPPING_NAMES}
     served = _served_architectures(Path(find_spec("vllm").origin).parent)
-    assert {kind for kind in MEASURED_TYPES if names[kind] not in served} == set()
+    assert {kind for kind in _COMMON_TYPES if names[kind] not in served} == set()

@@ -17,7 +17,7 @@ from transformers import AutoConfig, AutoModelForCausalLM
 from gvm_api.spec import JobSpec, LoraSpec
 from gvm_cli.plan.activations import backward_per_token, kept_by_kind, kept_per_token
 from gvm_cli.plan.layer_details import LayerDetails
-from gvm_cli.plan.model_shape import MEASURED_TYPES, model_shape
+from gvm_cli.plan.model_shape import _FAMILIES, _GATED_DELTA, _WITH_IMAGES, model_shape
 from gvm_cli.plan.operations import forward_operations, masked_operations, reference_bytes
 from gvm_trainer.engine.model.adapter import add_adapter
 from gvm_trainer.engine.model.language_part import is_other_part
@@ -115,7 +115,7 @@ def assert_covers_layers(shape, saved, *, tokens, **settings):
 
 
 def test_every_type_that_counts_as_measured_is_measured_here():
-    assert {*MEASURED, *KINDS, "qwen3_5_moe"} == MEASURED_TYPES
+    assert {*MEASURED, *KINDS, "qwen3_5_moe"} == {*_FAMILIES, *_GATED_DELTA, *_WITH_IMAGES}
 
 
 @pytest.mark.parametrize("dtype", [torch.bfloat16, torch.float32])
