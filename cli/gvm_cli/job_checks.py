@@ -58,6 +58,7 @@ def check_job(
     static: bool = False,
     calls_services: bool = False,
     trains: bool = True,
+    resumes: bool = False,
     recorded_prompts: str = "",
     conventions: RunConventions = CURRENT,
 ) -> list[str]:
@@ -70,6 +71,7 @@ def check_job(
         static: whether to leave out the dry run, as the variable GVM_STATIC_CHECKS does too.
         calls_services: whether the dry run asks the rewards of type http.
         trains: false for an evaluation, which needs neither the teacher nor the user's loss and advantage.
+        resumes: whether it continues a run from a checkpoint.
         recorded_prompts: the checksum that the training prompts must have, if the job resumes a run.
         conventions: those of the run that it resumes or evaluates.
 
@@ -115,6 +117,7 @@ def check_job(
             has_code=not _lacks_code(job),
             calls_services=calls_services,
             trains=trains,
+            resumes=resumes,
             recorded_prompts=recorded_prompts,
             conventions=conventions,
         )

@@ -92,6 +92,7 @@ def job_in_a_cluster() -> list[dict[str, Any]]:
     """All objects of a running job, as the API server has them."""
     (written,) = yaml_format.load_all((ROOT / "tests/golden/rich.job.yaml").read_text())
     cluster = FakeCluster()
+    cluster.add_claim(written["spec"]["storage"]["existingClaim"], "ReadWriteMany")
     start(cluster, FakeOperator(cluster), lambda: new_job(**written["spec"]))
     return [cluster.objects[key] for key in sorted(cluster.objects)]
 

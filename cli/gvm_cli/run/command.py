@@ -107,6 +107,7 @@ def run_job(
         checked,
         runs_here=True,
         static=static or keeps_prompts,
+        resumes=bool(files.find_checkpoints()),
         recorded_prompts=prompts,
         conventions=conventions,
     )

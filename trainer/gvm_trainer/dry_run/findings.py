@@ -22,6 +22,8 @@ class Request(BaseModel, frozen=True):
     calls_services: bool
     trains: bool = True
     """False for an evaluation."""
+    resumes: bool = False
+    """Whether the job continues a run from a checkpoint."""
     recorded_prompts: str = ""
     """The checksum that the training prompts must have, if the job resumes a run."""
     conventions: RunConventions = CURRENT

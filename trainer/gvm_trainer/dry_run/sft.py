@@ -44,8 +44,8 @@ async def try_sft(
     assert spec.sft is not None
     if spec.sft.dataset is not None and not is_here(spec.sft.dataset):
         return  # reported with the other data sets
-    if request.recorded_prompts or not request.conventions.renders_whole_examples:
-        return  # a resumed run has its examples
+    if request.resumes:
+        return  # the run keeps its examples
 
     def renew_deadline(*_: object) -> None:
         say(Finding("step", _READING, READING_SECONDS))

@@ -20,7 +20,9 @@ _OUTPUT_LAYERS = ("lm_head.weight", "embed_out.weight", "embed_tokens.weight", "
 """The endings of its name. The last three are input embeddings, which a model without an output layer ties to it."""
 _TYPES = {"F32": "<f4", "F16": "<f2", "BF16": "<u2"}
 _NEARLY_EQUAL = 0.1
-"""The distance between two rows, relative to the end token's median distance from all rows."""
+"""The distance between two rows, relative to the end token's median distance from all rows.
+
+The nearest row to that of <|im_end|> is at 0.016 in SmolLM2-135M, and at 0.15 after its instruction tuning."""
 _ROWS_AT_ONCE = 2048
 
 
