@@ -106,7 +106,7 @@ class ConversationRenderer:
         problem = Problem(0, "", "x", (), "", {}, ())
         for rest in ({"content": "y"}, {"content": "", "tool_calls": [call]}):
             for key in REASONING_KEYS:
-                messages = [{"role": "user", "content": "x"}, {"role": "assistant", key: _PROBE, **rest}]
+                messages: list[Message] = [{"role": "user", "content": "x"}, {"role": "assistant", key: _PROBE, **rest}]
                 if _PROBE in _attempt(partial(self.prompts.chat_text, problem, messages, is_finished=True)):
                     return key
         return ""
