@@ -8,6 +8,7 @@ import typer
 from gvm_cli.job_advice import efficiency_advice
 from gvm_cli.job_argument import JobFile, Overrides, read_here
 from gvm_cli.job_checks import STATIC_CHECKS, Static, check_job, is_static, warn
+from gvm_cli.plan.volume import volume_warnings
 
 
 def validate(
@@ -30,6 +31,7 @@ def validate(
     """
     job, warnings = read_here(file, overrides)
     warn([*warnings, *check_job(job, runs_here=False, static=static, calls_services=call_services)])
+    warn(volume_warnings(job.spec))
     if static or (is_static(static) and sys.stderr.isatty()):  # a script that sets the variable needs no reminder
         cause = "--static" if static else STATIC_CHECKS
         typer.echo(f"not tried: the prompts, rewards and tools, because {cause} skips the dry run", err=True)
