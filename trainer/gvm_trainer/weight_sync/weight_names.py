@@ -15,6 +15,9 @@ _IN_VLLM = {
     **dict.fromkeys(("down_proj_bias", "w2_bias"), "w2_bias"),
 }
 """The parameter of vLLM's experts that holds each of their matrices."""
+_IN_LINEAR_ATTENTION = {"qkv": "qkvz", "z": "qkvz", "b": "ba", "a": "ba"}
+"""vLLM fuses four inputs of Qwen3.5's linear attention into two weights, so their module does not tell them apart."""
+_LINEAR_INPUT = re.compile(rf"(?<=\.in_proj_)({'|'.join(_IN_LINEAR_ATTENTION)})(?=\.)")
 
 
 def expert_name(name: str) -> str:
@@ -51,6 +54,8 @@ def sources_of(served: Collection[str], sent: Collection[str]) -> dict[str, list
     for name in sent:
         if (common := common_name(name)) in served_names:
             namesakes[common].append(name)
+        elif (joined := _LINEAR_INPUT.sub(lambda part: _IN_LINEAR_ATTENTION[part[0]], common)) in served_names:
+            namesakes[joined].append(name)
         elif ".experts." in common:  # if they are not stacked, another worker has this expert
             namesakes[of_all_experts(common)].append(name)
         elif common[0].isdigit():

@@ -56,3 +56,16 @@ def test_a_fault_in_the_first_sync_is_not_taken_for_a_layout():
     expected = ExpectedWeights(fingerprints(weights))
     expected.learn_layout(workers := workers_with(weights | {first: weights[second], second: weights[first]}))
     assert expected.fault(workers).startswith("2 of 19 weights are not the learner's, first model.layers.0.self_attn")
+
+
+def test_both_fused_inputs_of_linear_attention_are_compared():
+    name, generator = "model.layers.0.linear_attn.in_proj_{}.weight".format, torch.Generator().manual_seed(0)
+    qkv, z, b, a = (torch.randn(rows, 8, generator=generator) for rows in (12, 4, 2, 2))
+    expected = ExpectedWeights(fingerprints({name("qkv"): qkv, name("z"): z, name("b"): b, name("a"): a}))
+    right, wrong = (
+        [{"parameters": fingerprints({name("qkvz"): torch.cat([qkv, last_z]), name("ba"): torch.cat([b, last_a])})}]
+        for last_z, last_a in ((z, a), (0 * z, 0 * a))
+    )
+    expected.learn_layout(right)
+    assert expected.fault(right) == ""
+    assert expected.fault(wrong).startswith("2 of 2 weights")
