@@ -14,14 +14,19 @@ _DECISION_NAMES = {
 
 def changed_decisions(line: IterationRecord, before: IterationRecord | None) -> dict[str, Decision]:
     """The decisions that differ from those of the record before by more than their numbers."""
-    earlier = {name: _signature(decision) for name, decision in ((before.decisions if before else None) or {}).items()}
+    earlier = {
+        name: _signature(name, decision) for name, decision in ((before.decisions if before else None) or {}).items()
+    }
     return {
-        name: decision for name, decision in (line.decisions or {}).items() if _signature(decision) != earlier.get(name)
+        name: decision
+        for name, decision in (line.decisions or {}).items()
+        if _signature(name, decision) != earlier.get(name)
     }
 
 
-def _signature(decision: Decision) -> tuple[object, str]:
-    value = decision.value
+def _signature(name: str, decision: Decision) -> tuple[object, str]:
+    # The predictor saves up for its trials, so it reads prompts in some iterations and none in others.
+    value = None if name == "predictor" else decision.value
     return value if isinstance(value, str) else bool(value), without_numbers(decision.reason)
 
 

@@ -44,7 +44,7 @@ class GvmSelect(BuiltInPolicy):
         least = block.allocation.exploration * share
         sharpness = 2.0 + 7.0 * block.focus
         chances = probabilities(self._priorities(block, sharpness), share, sharpness=sharpness, least=least)
-        is_chosen = systematic_sample(chances, block.generator().random())
+        is_chosen = self._draw(block, chances)
         return Decision(
             first_rounds=width * is_chosen,
             limits=np.zeros((block.num_prompts, 1), dtype=np.int64),
@@ -53,6 +53,9 @@ class GvmSelect(BuiltInPolicy):
 
     def _priorities(self, block: Block, _sharpness: float, /) -> FloatArray:
         return priorities(block)
+
+    def _draw(self, block: Block, chances: FloatArray) -> BoolArray:
+        return systematic_sample(chances, block.generator().random())
 
 
 class GvmAuto(GvmSelect):
@@ -65,6 +68,13 @@ class GvmAuto(GvmSelect):
             return priorities(block)
         unpredicted = priorities(replace(block, a=block.unpredicted[0], b=block.unpredicted[1]))
         return unpredicted * (priorities(block) / unpredicted) ** min(PREDICTED_POWER / sharpness, 1.0)
+
+    def _draw(self, block: Block, chances: FloatArray) -> BoolArray:
+        """Source by source. In a mixture's order they take turns, so every eighth prompt can be of the same one."""
+        if block.sources is None:
+            return super()._draw(block, chances)
+        order = np.argsort(block.sources, kind="stable")
+        return super()._draw(block, chances[order])[np.argsort(order)]
 
 
 def priorities(block: Block) -> FloatArray:

@@ -123,6 +123,16 @@ def test_the_choice_stays_even_if_difficulty_does_not_show_in_the_prompt():
     assert shares(run(draw, 20)[5:], 5) == pytest.approx([0.2] * 5, abs=0.06)
 
 
+@pytest.mark.parametrize("turns", ["ab", "aaab"])
+def test_sources_that_take_turns_get_their_shares_in_every_iteration(turns):
+    sources = np.array(list(turns * (CONSIDERED // len(turns))))
+    allocator, ids = InMemoryAllocator(AllocationSpec(policy="gvm_auto")), list(map(str, range(CONSIDERED)))
+    for seed in range(8):
+        asked = {"prompt_ids": ids, "budget": CONSIDERED / 2, "sources": sources.tolist(), "seed": seed}
+        rules = allocator.rules(RulesRequest(iteration=seed, key="rules", policy_version=0, family="rloo", **asked))
+        assert np.mean(sources[np.array(rules.first_rounds) > 0] == "b") == pytest.approx(1 / len(turns), abs=0.04)
+
+
 @pytest.mark.parametrize("truth", [(0.3, 1.0, -0.4, 0.6), (0.0, 0.0, 0.0, 0.0)])
 def test_the_trust_is_fitted_to_what_predictions_are_worth(truth):
     rng, trust, prior, size = np.random.default_rng(0), PredictionTrust(), np.array([0.6, 0.9]), 2000
