@@ -41,7 +41,8 @@ class _Prefixes:
         keys, values = self._cache[layer, :, : len(query), :, : self.length]
         keys[:, :, -1], values[:, :, -1] = key, value
         grouped = query.reshape(*key.shape[:2], -1, key.shape[2]) * key.shape[2] ** -0.5
-        return ((grouped @ keys.mT).softmax(-1) @ values).flatten(1)
+        attended: Tensor = (grouped @ keys.mT).softmax(-1) @ values
+        return attended.flatten(1)
 
 
 class _Decoder:
@@ -68,7 +69,7 @@ class _Decoder:
         for number, (qkv, bias, output, gate_up, down) in enumerate(self._layers):
             heads = linear(self._normed(hidden), qkv, bias).view(len(hidden), -1, len(cos))
             rotated = torch.addcmul(heads * cos, heads.roll(half, -1), signed_sin)
-            query, key, _ = rotated.split([num_heads, num_kv_heads, num_kv_heads], dim=1)
+            query, key, _ = torch.split(rotated, [num_heads, num_kv_heads, num_kv_heads], dim=1)
             hidden.addmm_(prefixes.attend(number, query, key, heads[:, -num_kv_heads:]), output)
             gate, up = linear(self._normed(hidden), gate_up).chunk(2, dim=1)
             hidden.addmm_(silu(gate) * up, down)

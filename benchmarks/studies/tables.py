@@ -35,7 +35,7 @@ def table(progress: Progress) -> str:
 
 def towards_best(progress: Progress, name: str) -> dict[str, str]:
     """A design's speed-ups over the reference, in iterations and in cost, at each of `TARGET_SHARES`."""
-    cells = {}
+    cells: dict[str, str] = {}
     for label, share in TARGET_SHARES.items():
         target = partial(progress.towards_best, share)
         by_measure = _speedups(progress.longest[progress.reference], progress.longest[name], target)
@@ -82,7 +82,7 @@ def _row(progress: Progress, name: str) -> dict[str, str]:
 
 def _speedups(baseline: Sequence[Record], design: Sequence[Record], target: Target) -> dict[str, str]:
     curves, cells = (curves_of(baseline), curves_of(design)), {}
-    is_recorded = np.isfinite(np.concatenate(curves, axis=1)).all(axis=(0, 1))
+    is_recorded = np.asarray(np.isfinite(np.concatenate(curves, axis=1)).all(axis=(0, 1)))
     estimates = speedups(*curves, target(np.arange(len(design))) if callable(target) else target)
     for at, (speedup, (low, high)) in enumerate(zip(estimates, intervals(*curves, target), strict=True)):
         text = f"{speedup} ({low} to {high})" if speedup.ratio else str(speedup)

@@ -91,7 +91,7 @@ class GVMTrainer(GRPOTrainer):  # type: ignore[misc]  # TRL has no type hints
 
     def _tokenise(self, rows: list[int]) -> list[list[int]]:
         texts = [_text(row.get("prompt")) for row in self._selectable.__getitems__(rows)]
-        tokenizer = getattr(self.processing_class, "tokenizer", self.processing_class)  # a processor has one inside
+        tokenizer: Any = getattr(self.processing_class, "tokenizer", self.processing_class)  # a processor has one
         token_ids: list[list[int]] = tokenizer(texts, add_special_tokens=False, verbose=False)["input_ids"]
         return token_ids
 

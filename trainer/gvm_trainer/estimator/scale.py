@@ -33,7 +33,7 @@ def trl_scale(
     if estimator.weighting == "sequence_mean":
         return num_considered / max(worth * len(sampled) + len(replayed), 1)
     num_tokens = worth * sum(_mean_length(group, estimator) for group in sampled)
-    num_tokens += sum(np.count_nonzero(sample.is_scored) for sample in replayed)
+    num_tokens += sum(int(sample.is_scored.sum()) for sample in replayed)
     return num_considered * estimator.response_length / num_tokens if num_tokens else 1.0
 
 

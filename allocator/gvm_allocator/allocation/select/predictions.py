@@ -99,10 +99,12 @@ def _features(source_prior: FloatArray, predictions: Predictions) -> FloatArray:
     a, b = source_prior
     rates = np.clip(predictions.rates, _LEAST_RATE, 1.0 - _LEAST_RATE)
     # Under a Beta distribution of strength c, E p(1 − p) is c/(c + 1) of what its mean would give.
-    within = np.clip(predictions.disagreements / (2.0 * rates * (1.0 - rates)), *(c / (c + 1.0) for c in _STRENGTHS))
+    least, most = (strength / (strength + 1.0) for strength in _STRENGTHS)
+    within = np.clip(predictions.disagreements / (2.0 * rates * (1.0 - rates)), least, most)
     is_predicted = ~np.isnan(rates)
     odds, strengths = rates / (1.0 - rates), within / (1.0 - within)
-    return np.nan_to_num(np.array([is_predicted, np.log(odds * b / a), is_predicted, np.log(strengths / (a + b))]))
+    features: FloatArray = np.array([is_predicted, np.log(odds * b / a), is_predicted, np.log(strengths / (a + b))])
+    return np.where(np.isnan(features), 0.0, features)
 
 
 def _priors(weights: FloatArray, source_prior: FloatArray, features: FloatArray) -> tuple[FloatArray, FloatArray]:

@@ -70,7 +70,8 @@ class GroupPredictor(CostAwarePredictor):
 
 def disagreement(judged: FloatArray, accepted: FloatArray) -> FloatArray:
     """The share of a group's pairs with unequal results, whose mean is 2p(1 − p). 0 for groups without a pair."""
-    return 2.0 * accepted * (judged - accepted) / np.maximum(judged * (judged - 1.0), 1.0)
+    shares: FloatArray = 2.0 * accepted * (judged - accepted) / np.maximum(judged * (judged - 1.0), 1.0)
+    return shares
 
 
 def _offsets(rates: FloatArray) -> FloatArray:
