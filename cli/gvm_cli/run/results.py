@@ -48,7 +48,7 @@ def closing_rows(
         "checkpoint": str(run.final_model),
         "best checkpoint": _best(run, job.spec, lines),
         "report": report,
-        "next": "\n".join([*read, f"gvm export {run.path} my-model"]),
+        "next": "\n".join([*read, *_export_commands(run, job.spec, lines)]),
     }
     return {name: value for name, value in rows.items() if value}
 
@@ -110,6 +110,17 @@ def _time(lines: Sequence[IterationRecord]) -> list[str]:
     seconds = total(lines, lambda line: line.stage_seconds("total"))
     stages = ", ".join(f"{name} {percent(spent / seconds)}" for name, spent in largest_stages(lines).items())
     return [f"{duration(seconds)} in iterations{': ' if stages else ''}{stages}"] if seconds else []
+
+
+def _export_commands(run: RunDirectory, spec: JobSpec, lines: Sequence[IterationRecord]) -> list[str]:
+    """Also names the result of sft if no iteration has improved on it, since `gvm export` never chooses that itself."""
+    command, models = f"gvm export {run.path} my-model", RunModels(run, spec)
+    if spec.sft is None or models.best is None or 0 not in models.iterations:
+        return [command]
+    values = values_of(lines, spec.evaluation.datasets[0].name, spec.evaluation.metric)
+    if 0 not in values or values[models.best.iteration] > values[0]:
+        return [command]
+    return [command, f"{command} --checkpoint 0  # the model after SFT, which scores at least as high"]
 
 
 def _best(run: RunDirectory, spec: JobSpec, lines: Sequence[IterationRecord]) -> str:

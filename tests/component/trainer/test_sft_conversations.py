@@ -57,7 +57,7 @@ def follow(advice):
         ),
         (said("assistant", "So.", tool_calls=[{"type": "function", "function": CALL}]), 'So.[f {"x": 1}]'),
         (said("assistant", None, function_call=CALL), '[f {"x": 1}]'),
-        (shared("gpt", 7, weight=1), "7"),
+        (shared("gpt", 7, weight=1, loss_scale=1.0, masked=False), "7"),
     ],
 )
 def test_the_whole_message_is_learned_in_every_spelling(reply, learned):
@@ -106,8 +106,60 @@ def test_all_turns_are_learned_unless_they_are_switched_off():
         "u:q<turn>\na:1<turn>\nu:q!<turn>\na:⟦2<turn>⟧",
         'a:Hi<turn>\nu:q!<turn>\na:⟦So[f {"x": 1}]<turn>⟧\nt:1<turn>\na:⟦7<turn>⟧',
     ]
-    assert "weight: 0 or loss: false leaves no turn to learn (sft.jsonl: row 4)" in examples.warnings[0]
-    assert "two messages of the assistant follow each other (sft.jsonl: row 5)" in examples.warnings[1]
+    greeting, switched_off, repeated = examples.warnings
+    assert "first message is the assistant's, and is not learned (sft.jsonl: row 3)" in greeting
+    assert "weight: 0 or loss: false leaves no turn to learn (sft.jsonl: row 4)" in switched_off
+    assert "two messages of the assistant follow each other (sft.jsonl: row 5)" in repeated
+
+
+@pytest.mark.parametrize("switch", [{"loss_scale": 0}, {"masked": True}, {"masked": "true"}, {"train": False}])
+def test_the_switches_of_other_trainers_are_honoured(switch):
+    examples = examples_of([{"messages": [Q, A | switch, Q, A | dict.fromkeys(switch)]}], {}, chat())
+    assert spelled(examples) == ["u:q<turn>\na:7<turn>\nu:q<turn>\na:⟦7<turn>⟧"]
+    assert not examples.warnings
+
+
+def test_a_message_from_function_call_may_begin_with_reasoning():
+    rows = [{"conversations": [Q, shared("function_call", f"<think>\nr\n</think>\n\n{json.dumps(CALL)}")]}]
+    assert spelled(examples_of(rows, {}, WHOLE)) == ['u:q<turn>\na:⟦<think>r</think>[f {"x": 1}]<turn>⟧']
+
+
+def test_a_response_that_the_template_would_begin_differently_is_named():
+    template = chat("{{ '[reply]' if m.role == 'assistant' }}{{ m.content }}{{ m.tool_calls or '' }}", opening="b:")
+    calling = [Q, said("assistant", "", tool_calls=[CALL], weight=0), said("tool", "1"), A]
+    examples = examples_of([[Q, A], calling], {}, template)
+    assert spelled(examples) == ["u:q<turn>\nb:⟦7<turn>⟧"]
+    appended, left_out = sorted(examples.warnings)
+    assert "appended to the prompt as plain text, because the chat template does not write" in appended
+    assert "left out because the chat template does not write the response after its own prompt" in left_out
+
+
+def test_a_question_about_an_image_is_left_out_and_the_advice_is_allowed():
+    rows = [{"prompt": prompt, "response": "7", "images": ["1.jpg"]} for prompt in ("q", "<image>q")]
+    examples = examples_of(rows, {}, chat())
+    assert spelled(examples) == ["u:q<turn>\na:⟦7<turn>⟧"]
+    unseen, left_out = examples.warnings
+    assert unseen.endswith('sft does not work with images, so remove rows that need them, and set imageField: ""')
+    assert "left out because <image> refers to the column 'images'" in left_out
+    examples = examples_of(rows, {"spec/sft/dataset/imageField": ""}, chat())
+    assert (len(spelled(examples)), examples.warnings) == (2, [])
+
+
+def test_the_tools_of_examples_need_no_confirmation():
+    rows = [{"messages": [Q, A], "tools": [{"type": "function", "function": {"name": "f"}}]}]
+    examples = examples_of(rows, {}, "{{ tools[0].function.name if tools }} " + chat())
+    assert (spelled(examples), examples.warnings) == (["f u:q<turn>\na:⟦7<turn>⟧"], [])
+
+
+@pytest.mark.parametrize("changes", [{}, {"spec/sft/responseField": "output"}])
+def test_one_message_has_all_settings_for_an_alpaca_file(changes):
+    rows = [{"instruction": "q", "input": "i", "output": "7", "system": "s", "thought": "r"}]
+    with pytest.raises(ValueError, match="is not a column") as refusal:
+        examples_of(rows, changes, WHOLE)
+    settings = re.findall(r"(spec[\w.]+) to (\[.*?\]|\w+)", str(refusal.value))
+    examples = examples_of(rows, changes | {key.replace(".", "/"): yaml.safe_load(v) for key, v in settings}, WHOLE)
+    assert spelled(examples) == ["s:s<turn>\nu:q\n\ni<turn>\na:⟦<think>r</think>7<turn>⟧"]
+    assert not examples.warnings
 
 
 def test_a_template_that_drops_earlier_reasoning_gives_each_turn_its_own_sequence():
@@ -192,6 +244,7 @@ def test_a_response_that_does_not_fit_the_prompt_is_left_out_and_the_advice_ends
         ),
         ([Q, said("asistant", "1"), Q, A], {}, "with the unknown role 'asistant'"),
         ({"prompt": "other", "messages": [Q, A]}, {"spec/sft/responseField": "messages"}, "in the column 'prompt'"),
+        ([Q, A | {"ignore_loss": True}], {}, "with the unknown key 'ignore_loss' in a learned message"),
         ([Q, A | {"weight": 0.5}], {}, "left out because the weight of a message is neither 0 nor 1"),
         ([Q, A] * 9, {"spec/dataset/maxPromptTokens": 20, "spec/rollout/maxResponseTokens": 2}, "together, 22"),
         ([said("user", "u:q<turn>"), A], {}, "whose prompts contain <turn>"),

@@ -55,6 +55,19 @@ def test_held_out_questions_stay_out_however_they_are_written():
     ]
 
 
+def test_a_held_out_question_is_found_in_any_message_but_a_short_one_not_in_a_response():
+    robe = "A robe takes 2 bolts of blue fiber. How many bolts do 3 robes take?"
+    write("test.jsonl", [{"prompt": prompt, "answer": "1"} for prompt in (robe, "3 1 2")])
+    asked, reply = said("user", "q"), said("assistant", "1")
+    rows = [
+        [said("system", f"Example: {robe} Answer: 6"), asked, reply],
+        [asked, said("assistant", f"{robe} Multiply that by 3.")],
+        [asked, reply | {"thinking": f"It is like this: {robe}"}],
+        [asked, said("assistant", "3 1 2")],
+    ]
+    assert [example.row.problem.number for example in examples_of(rows, HELD_OUT, chat())] == [4]
+
+
 def test_each_source_gives_its_rows_with_a_response_in_its_own_template_without_those_held_out():
     write("a.jsonl", [{"prompt": "a", "answer": "1", "response": "1"}, {"prompt": "c", "answer": "1"}])
     write("b.jsonl", [{"prompt": prompt, "answer": "1", "response": "1"} for prompt in "hb"])
@@ -105,3 +118,14 @@ def test_validate_names_the_rows(has_tokenizer):
         *(by_tokens if has_tokenizer else ["2 examples rejected by the reward (sft.jsonl: row 2, row 5)"]),
     }
     assert findings[-1].text == "the reward on 1 example of spec.sft without an answer"
+
+
+@pytest.mark.parametrize("has_tokenizer", [True, False])
+def test_validate_says_what_limits_the_examples(has_tokenizer):
+    spec, findings = spec_of([{"prompt": str(n), "response": "1"} for n in range(8)], {"spec/sft/steps": 2}), []
+    request = Request(spec=spec, runs_here=True, has_code=True, calls_services=False)
+    asyncio.run(try_sft(request, tokenizer_with() if has_tokenizer else None, ["reward"], findings.append))
+    assert [finding.text for finding in findings[-2:]] == [
+        "spec.sft trains on 2 of 8 usable examples (limited by steps × batchSize)",
+        "the reward on the examples of spec.sft, because they have no answer",
+    ]

@@ -14,8 +14,9 @@ import trl
 from datasets import Dataset
 from transformers import LlamaConfig, LlamaForCausalLM
 from trl import SFTConfig, SFTTrainer
-from worked_examples import examples_of, said, tokenizer_with
+from worked_examples import examples_of, said, spelled, tokenizer_with
 
+from gvm_trainer.rewards.thinking import without_tags
 from gvm_trainer.sft.tokens import parts_of
 
 DROPS_REASONING = "SFTTrainer loses reasoning that the template does not write; we put it between tags"
@@ -109,14 +110,17 @@ def difference(ours, theirs, tokenizer):
     return TAGS_AS_TEXT
 
 
+def job_for(tokenizer):
+    stops = [number for text, number in tokenizer.get_added_vocab().items() if text in ("<|call|>", "<|tool_response>")]
+    return {"spec/dataset/maxPromptTokens": 8000, "spec/dataset/showTools": True, "spec/rollout/stopTokenIds": stops}
+
+
 def differences(file, form):
     template = file.read_text(encoding="utf-8")
     messages, tokenizer = FORMS[form], tokenizer_with(template)
     extra = {"tools": TOOLS} if form == "tools" else {}
-    stops = [number for text, number in tokenizer.get_added_vocab().items() if text in ("<|call|>", "<|tool_response>")]
-    job = {"spec/dataset/maxPromptTokens": 8000, "spec/dataset/showTools": True, "spec/rollout/stopTokenIds": stops}
     try:
-        (example,) = examples_of([{"messages": messages, **extra}], job, template)
+        (example,) = examples_of([{"messages": messages, **extra}], job_for(tokenizer), template)
     except ValueError as error:
         causes = "but the prompt (opens|ends)|chat template (leaves out|rejects|cannot write)"
         assert re.search(causes, str(error)), error  # noqa: PT017 (only some templates refuse)
@@ -141,7 +145,7 @@ def differences(file, form):
     return reasons
 
 
-@pytest.mark.parametrize(
+for_each_template = pytest.mark.parametrize(
     "file",
     [
         pytest.param(file, id=file.stem, marks=() if file.stem in DIFFERENCES else pytest.mark.slow)
@@ -149,8 +153,92 @@ def differences(file, form):
         if not NEEDS_PROCESSOR.fullmatch(file.stem) and not file.stem.endswith("_training")
     ],
 )
+
+
+@for_each_template
 def test_tokens_and_mask_are_those_of_sft_trainer(file, tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     reasons = {form: reasons for form in FORMS if (reasons := differences(file, form))}
     assert reasons == DIFFERENCES.get(file.stem, reasons)
     assert any(reasons.get(form) != {LEFT_OUT} for form in ("plain", "reasoning"))
+
+
+def shipped(name):
+    return TEMPLATES[0].with_stem(name).read_text(encoding="utf-8")
+
+
+def thinking(text, reasoning):
+    return said("assistant", text, **dict.fromkeys(("reasoning_content", "thinking") if reasoning else (), reasoning))
+
+
+def after_call(call, reply):
+    return {"messages": [QUESTION, call | {"tool_calls": [CALL]}, FORMS["tools"][2], reply], "tools": TOOLS}
+
+
+@for_each_template
+def test_the_turn_after_a_tool_call_is_written_as_the_template_writes_it(file, tmp_path, monkeypatch):
+    def after_result(text):
+        """Without the tags around reasoning, and the name of Gemma's channel for it."""
+        return re.sub(r"\s|<eos>|thought", "", without_tags(text.rpartition("T1")[2]))
+
+    monkeypatch.chdir(tmp_path)
+    template = shipped(file.stem)
+    tokenizer = tokenizer_with(template)
+    calls, replies = (thinking("", "R1"), thinking("A1", "")), (thinking("A2", "R2"), thinking("A2", ""))
+    rows = [after_call(call | {"weight": 0}, reply) for call in calls for reply in replies]
+    usable = [{"messages": FORMS[form][-2:]} for form in ("plain", "reasoning")]
+    try:
+        examples = examples_of(rows + usable, job_for(tokenizer), template)
+    except ValueError as error:
+        assert re.search("chat template (leaves out|rejects)", str(error)), error  # noqa: PT017 (it has no tools)
+        return
+    for example in (example for example in examples if example.row.problem.number <= len(rows)):
+        (sequence,) = example.sequences
+        ours = after_result(tokenizer.decode([*sequence.prompt_token_ids, *sequence.response_token_ids]))
+        theirs = tokenizer.apply_chat_template(rows[example.row.problem.number - 1]["messages"], TOOLS, tokenize=False)
+        if "R2" not in theirs:  # see DROPS_REASONING
+            ours = ours.replace("R2", "")
+        assert after_result(theirs).startswith(ours)
+
+
+@pytest.mark.parametrize(
+    ("name", "reasoning", "learned"),
+    [
+        ("gptoss", "", "<|start|>assistant⟦<|channel|>final<|message|>A2<|return|>⟧"),
+        (
+            "gptoss",
+            "R2",
+            "<|start|>assistant⟦<|channel|>analysis<|message|>R2<|end|>"
+            "<|start|>assistant<|channel|>final<|message|>A2<|return|>⟧",
+        ),
+        ("lfm2_2_5_v4", "R2", "assistant\n⟦<think>R2</think>A2<|im_end|>⟧"),
+        ("gemma4", "R2", "⟦<|channel>thought\nR2\n<channel|>A2<turn|>⟧"),
+    ],
+)
+def test_a_reply_keeps_the_form_of_its_template_after_a_call_with_reasoning(
+    name, reasoning, learned, tmp_path, monkeypatch
+):
+    monkeypatch.chdir(tmp_path)
+    template, row = shipped(name), after_call(thinking("", "R1"), thinking("A2", reasoning))
+    examples = examples_of([row], job_for(tokenizer_with(template)), template)
+    assert spelled(examples)[-1].endswith(learned)
+    assert "R1" in spelled(examples)[-1], "the servers get the reasoning before the call"
+    assert not examples.warnings
+
+
+@pytest.mark.parametrize(
+    ("name", "has_switch"), [("qwen3", True), ("qwen3_5_think", True), ("qwen3_thinking_2507", False)]
+)
+def test_empty_reasoning_is_learned_with_a_warning_whose_advice_ends_it(name, has_switch, tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    row, job = {"messages": [QUESTION, ANSWER]}, {}
+    examples = examples_of([row, row], job, shipped(name))
+    assert spelled(examples)[0].endswith("\n</think>\n\nA1<|im_end|>⟧")
+    (warning,) = examples.warnings
+    assert "2 examples without reasoning, although the prompt asks for it" in warning
+    assert ("set spec.model.chatTemplateKwargs to {enable_thinking: false}" in warning) == has_switch
+    if has_switch:
+        job["spec/model/chatTemplateKwargs"] = {"enable_thinking": False}
+    else:
+        job["spec/sft/reasoningField"] = "r"
+    assert not examples_of([row | {"r": "R1"}], job, shipped(name)).warnings

@@ -65,7 +65,10 @@ async def try_sft(
         summary += f"; the reward accepts {num_judged - num_rejected:,} of the {num_judged:,} that it judged"
     say(Finding("shown", f"spec.sft trains on {summary}"))
     num_unanswered = sum(prompt.answer == "" for _, prompt, _ in responses)
-    if num_unanswered and num_judged < len(responses):
+    if not num_judged and num_unanswered == len(responses):
+        cause = "they have no answer" if responses else "they end with a tool call or a later question"
+        say(Finding("untried", f"the reward on the examples of spec.sft, because {cause}"))
+    elif num_unanswered and num_judged < len(responses):
         say(Finding("untried", f"the reward on {counted(num_unanswered, 'example')} of spec.sft without an answer"))
 
 
@@ -114,7 +117,8 @@ def _untokenised(spec: JobSpec, say: _Say, on_progress: OnProgress) -> tuple[str
         text = through_stop(row.turns[-1].message["content"], writer.stops)
         return row, row.prompt, writer.verbatim(row.prompt, text)
 
-    return counted(len(used), "example"), map(as_sampled, filter(_ends_with_reply, rows.at(used)))
+    summary = _share(len(used), len(rows.places) - len(used))
+    return summary, map(as_sampled, filter(_ends_with_reply, rows.at(used)))
 
 
 def _tokenised(
@@ -148,7 +152,7 @@ def _tokenised(
     warnings += lost_text(first.row.problems, [(first.row.problem, prompt_of(first.row))], tokenizer)
     say(shown_example(first.row.where, [list(parts_of(sequence)) for sequence in first.sequences], tokenizer))
     _report_rows(spec, examples.rows, warnings, say)
-    summary = counted(len(examples.used) + examples.num_unchecked, "example")
+    summary = _share(len(examples.used) + examples.num_unchecked, examples.num_spare)
     if examples.num_unchecked:
         unchecked = counted(examples.num_unchecked, "further example")
         say(Finding("untried", f"the tokens of {unchecked} of spec.sft, which the learner checks when it starts"))
@@ -158,6 +162,12 @@ def _tokenised(
         if num_turns > len(examples.used):
             summary += f" with {counted(num_turns, 'turn')} of the assistant"
     return summary, (as_sampled(example) for example in examples if _ends_with_reply(example.row))
+
+
+def _share(num_used: int, num_spare: int) -> str:
+    if not num_spare:
+        return counted(num_used, "example")
+    return f"{num_used:,} of {num_used + num_spare:,} usable examples (limited by steps × batchSize)"
 
 
 def _ends_with_reply(row: WorkedRow) -> bool:

@@ -1,7 +1,7 @@
 """Recognises the questions of evaluation sets in other texts, in a time that is linear in the length of those texts.
 
-Letter case and white space do not count, and either side may have an instruction around the question. A question that
-differs in one word, number or sign is another question.
+Letter case, white space, the final punctuation and the kind of TeX delimiters do not count, and either side may have an
+instruction around the question. A question that differs in one word, number or sign is another question.
 """
 
 import itertools
@@ -14,6 +14,7 @@ from typing import NamedTuple
 
 import numpy as np
 
+from gvm_trainer.prompts.cells import Message
 from gvm_trainer.prompts.problems import Problem, Problems
 
 _UNSPACED = "\u0e00-\u0e7f\u3040-\u30ff\u3400-\u9fff"
@@ -22,11 +23,27 @@ _WORD = re.compile(rf"[{_UNSPACED}]|[^\W_{_UNSPACED}]+")
 _TOKEN = re.compile(rf"\d+(?:[.,]\d+)+|{_WORD.pattern}|\S")
 _SENTENCE_END = re.compile(r"(?<=[.?!:])\s+|\s*\n\s*|(?<=。)|(?<=[?!])(?=[^\x00-\x7f])|(?<=[\d$]) (?=[A-Z][a-z])")
 _QUOTES = str.maketrans("‘’“”", "''\"\"")
+_TEX_DELIMITER = re.compile(r"\\[()\[\]]|\$\$")
+_ASCII_WORDS = str.maketrans({code: chr(code).lower() if chr(code).isalnum() else " " for code in range(128)})
+_STOPS = ".?。"
+_CHANGES_TASK = re.compile(
+    r"(?:[.?] )?(?:(?:and|then|now|next|finally|,) ){0,3}"
+    r"(?:exclude|omit|ignore|do not count|do not include"
+    r"|(?:add|subtract|multiply|divide)(?=[^.?!:]{0,60} (?:result|it|that) ))"
+    r" [^.?!:]{0,60}\d"
+)
+"""A sentence that leaves a number out or calculates on with the result, as `_spelled` writes it.
+
+A number alone does not show another task: instructions, choices and the answers of demonstrations have numbers too.
+"""
+_ASKING_ROLES = ("user", "system", "developer")
 _ANCHOR_SIZES = (8, 4, 2, 1)
 """A question is looked up by its rarest run of this many words."""
 _MIN_TOKENS = 3
 """A shorter question only counts if it is the whole text."""
 _WORDS_OF_SENTENCE, _WORDS_OF_PROBLEM = 3, 8
+_RESPONSE_CHARACTERS = 4000
+"""So much of a response is searched. All of 100,000 long ones would take minutes, at every start of a run."""
 _NUM_COMPARED = 200
 """Rows of an evaluation set's file that show which sentences are its instruction."""
 
@@ -67,21 +84,41 @@ class HeldOutQuestions:
     def __bool__(self) -> bool:
         return bool(self._questions)
 
-    def inside(self, texts: Sequence[str]) -> list[HeldOutQuestion]:
-        """The questions that these texts ask. All messages and columns of a question must be among them."""
-        candidates: set[int] = set()
-        for words in map(_words, texts):
-            for size, anchors in self._by_anchor.items():
-                for anchor in anchors.keys() & _runs(words, size):
-                    candidates.update(anchors[anchor])
+    def in_conversation(self, problem: Problem, later: Sequence[Message] = ()) -> list[HeldOutQuestion]:
+        """The questions in any message of a problem, or in the `later` ones."""
+        earlier = () if isinstance(problem.question, str) else problem.question
+        asking, responses = asked_texts(problem), list[str]()
+        for message in (*(message for message in earlier if message["role"] != "user"), *later):
+            if message["role"] in _ASKING_ROLES:
+                asking.append(message["content"])
+            else:  # the text, and the reasoning under any name
+                responses += [text for key, text in message.items() if key != "role" and isinstance(text, str)]
+        return self.inside(asking, responses)
+
+    def inside(self, texts: Sequence[str], responses: Sequence[str] = ()) -> list[HeldOutQuestion]:
+        """The questions that these texts ask. All messages and columns of a question must be among them.
+
+        In `responses` only long questions count, because a short one may be a step or the result of another task.
+        """
+        responses = [text[:_RESPONSE_CHARACTERS] for text in responses]
+        candidates = self._candidates(texts, _ANCHOR_SIZES) | self._candidates(responses, _ANCHOR_SIZES[:1])
         if not candidates:
             return []
-        searched = list(map(_Text, texts))
+        searched = [*map(_Text, texts), *(_Text(text, is_response=True) for text in responses)]
         return [
             question
             for question, parts in map(self._questions.__getitem__, sorted(candidates))
             if all(any(text.asks(part) for text in searched) for part in parts)
         ]
+
+    def _candidates(self, texts: Sequence[str], sizes: Sequence[int]) -> set[int]:
+        by_anchor = {size: self._by_anchor[size] for size in sizes if size in self._by_anchor}
+        candidates: set[int] = set()
+        for words in map(_words, texts if by_anchor else ()):
+            for size, anchors in by_anchor.items():
+                for anchor in anchors.keys() & _runs(words, size):
+                    candidates.update(anchors[anchor])
+        return candidates
 
 
 def asked_texts(problem: Problem) -> list[str]:
@@ -95,8 +132,8 @@ def asked_texts(problem: Problem) -> list[str]:
 class _Text:
     """A text in which questions are searched."""
 
-    def __init__(self, text: str) -> None:
-        self._text = _normalised(text)
+    def __init__(self, text: str, *, is_response: bool = False) -> None:
+        self._text, self._is_response = _normalised(text), is_response
         self._tokens = list(_TOKEN.finditer(self._text))
         self._spelled = _spelled(text)
         starts = itertools.accumulate((len(token[0].casefold()) + 1 for token in self._tokens), initial=0)
@@ -104,19 +141,25 @@ class _Text:
 
     def asks(self, part: _Part) -> bool:
         """Whether it has the whole part, or the part's core with less around it or with another instruction."""
-        if self._spelled in part.whole and part.core in self._spelled:
+        if self._is_response and _num_words(part.core) < _WORDS_OF_PROBLEM:
+            return False
+        if self._spelled in part.whole and _without_stop(part.core) in self._spelled:
             return True
         is_whole_problem = _num_words(part.core) >= (
             _WORDS_OF_SENTENCE if part.core.endswith(" ? ") else _WORDS_OF_PROBLEM
         )
-        return self._has(part.core if is_whole_problem else part.whole)
+        return any(
+            self._has(spelled) or self._has(_without_stop(spelled), lacks_stop=True)
+            for spelled in ({part.core, part.whole} if is_whole_problem else {part.whole})
+        )
 
-    def _has(self, spelled: str) -> bool:
-        """Whether it contains these tokens, and they are not the middle of a longer formula or list."""
+    def _has(self, spelled: str, *, lacks_stop: bool = False) -> bool:
+        """Whether it contains these tokens, and they are not the middle of a longer formula, list or task."""
         length, start = spelled.count(" ") - 1, -1
         while length >= _MIN_TOKENS and (start := self._spelled.find(spelled, start + 1)) >= 0:
             first = self._token_at[start]
-            if self._may_begin(first, spelled) and self._may_end(first + length - 1):
+            is_changed = not self._is_response and _CHANGES_TASK.match(self._spelled, start + len(spelled))
+            if self._may_begin(first, spelled) and self._may_end(first + length - 1, lacks_stop) and not is_changed:
                 return True
         return False
 
@@ -131,12 +174,13 @@ class _Text:
         is_capitalised = token[0].istitle() and len(token[0]) > 1
         return is_capitalised or (is_sentence and (before[0].isalpha() or before[0] in ",:"))
 
-    def _may_end(self, at: int) -> bool:
-        if at == len(self._tokens) - 1 or self._tokens[at][0] in ".?。":
+    def _may_end(self, at: int, lacks_stop: bool) -> bool:
+        if at == len(self._tokens) - 1 or self._tokens[at][0] in _STOPS:
             return True
         token, after = self._tokens[at : at + 2]
         gap = self._text[token.end() : after.start()]
-        begins_sentence = bool(gap) and after[0].istitle() and len(after[0]) > 1
+        may_be_name = lacks_stop and token[0].isalpha()  # "Who was Henry?" is not in "Who was Henry Ford?"
+        begins_sentence = bool(gap) and after[0].istitle() and len(after[0]) > 1 and not may_be_name
         return "\n" in gap or after[0] in '.?。"' or begins_sentence or self._text.startswith("</", after.start())
 
 
@@ -145,7 +189,12 @@ def _ends_markup(text: str, token: re.Match[str]) -> bool:
 
 
 def _normalised(text: str) -> str:
-    return text if text.isascii() else unicodedata.normalize("NFKC", text).translate(_QUOTES)
+    text = text if text.isascii() else unicodedata.normalize("NFKC", text).translate(_QUOTES)
+    return _TEX_DELIMITER.sub("$", text)
+
+
+def _without_stop(spelled: str) -> str:
+    return spelled[:-2] if spelled[-2] in _STOPS and len(spelled) > len(" . ") else spelled
 
 
 def _spelled(text: str) -> str:
@@ -154,7 +203,9 @@ def _spelled(text: str) -> str:
 
 
 def _words(text: str) -> list[str]:
-    return _WORD.findall(_normalised(text).casefold()) or [""]
+    if text.isascii():  # the same result, several times faster
+        return text.translate(_ASCII_WORDS).split() or [""]
+    return _WORD.findall(unicodedata.normalize("NFKC", text).casefold()) or [""]
 
 
 def _num_words(spelled: str) -> int:

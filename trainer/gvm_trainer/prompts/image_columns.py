@@ -16,7 +16,7 @@ _NUM_SAMPLED = 400
 _SIGNATURE = re.compile(rb"\x89PNG|\xff\xd8\xff|GIF8|RIFF....WEBP|BM....\0\0\0\0|II\*\0|MM\0\*", re.DOTALL)
 _FILE_NAME = re.compile(r"[^\n]{1,2000}\.(png|jpe?g|webp|gif|bmp|tiff?)([?#]\S*)?", re.IGNORECASE)
 _OTHER_MEDIA = re.compile(r"\w\.(?:mp4|mov|avi|mkv|webm|wav|mp3|flac)(?=['\"]|$)", re.IGNORECASE)
-_COLUMN_NAME = re.compile(r"image|img|picture|photo|figure|diagram|screenshot", re.IGNORECASE)
+IMAGE_COLUMN = re.compile(r"image|img|picture|photo|figure|diagram|screenshot", re.IGNORECASE)
 
 
 def image_columns(rows: Rows, data: DataSpec) -> list[str]:
@@ -28,7 +28,7 @@ def image_columns(rows: Rows, data: DataSpec) -> list[str]:
     for column in (name for name in (*rows.columns, *entries) if folded(name) not in text_columns):
         sources = [source for row in sample for source in map(source_in, as_entries(value_of(row, column))) if source]
         if 2 * sum(_is_image(source, column) for source in sources) > len(sources):
-            ranks[column] = not is_inline(sources[0]), not _COLUMN_NAME.search(column), -len(sources)
+            ranks[column] = not is_inline(sources[0]), not IMAGE_COLUMN.search(column), -len(sources)
     parts: list[Any] = []
     for row in sample:
         with suppress(ValueError):  # reported with its row when the problems are read
@@ -36,10 +36,18 @@ def image_columns(rows: Rows, data: DataSpec) -> list[str]:
     return [data.prompt_field] * any(map(source_in, parts)) + sorted(ranks, key=ranks.__getitem__)
 
 
-def unseen_images(rows: Rows, data: DataSpec, images: RowImages | None, *, field_name: str) -> Iterator[str]:
-    """A warning if the rows have images that the model would not get, unless `imageField: ""` opts out."""
+def unseen_images(
+    rows: Rows, data: DataSpec, images: RowImages | None, *, field_name: str, text_only: str = ""
+) -> Iterator[str]:
+    """A warning if the rows have images that the model would not get, unless `imageField: ""` opts out.
+
+    `text_only` is the job's section that rules images out, if it has one.
+    """
     if data.image_field == "":
         return
+    without = (
+        text_only and f'{text_only} does not work with images, so remove rows that need them, and set imageField: ""'
+    )
     used = images.image_field if images else ""
     candidates = image_columns(rows, data)
     unseen = [name for name in candidates if folded(name) not in (folded(used), folded(data.prompt_field))]
@@ -48,13 +56,13 @@ def unseen_images(rows: Rows, data: DataSpec, images: RowImages | None, *, field
         yield SpecWarning(
             f"{field_name}.imageField",
             f"the model does not see the images in the column {unseen[0]!r} of {rows.source}",
-            f"if the questions need them, {fix}",
+            without or f"if the questions need them, {fix}",
         )
     elif not (used or candidates) and any(PLACEHOLDER in str(value_of(r, data.prompt_field)) for r in _sample(rows)):
         yield SpecWarning(
             f"{field_name}.imageField",
             f"questions of {rows.source} contain {PLACEHOLDER}, but the model gets no image",
-            "set imageField to the column with the images",
+            without or "set imageField to the column with the images",
         )
 
 
@@ -90,4 +98,4 @@ def _is_image(source: Any, column: str) -> bool:
         return False
     if is_inline(source):
         return source.startswith("data:image/") or not source.startswith("data:")
-    return bool(_FILE_NAME.fullmatch(source.strip()) or (is_url(source) and _COLUMN_NAME.search(column)))
+    return bool(_FILE_NAME.fullmatch(source.strip()) or (is_url(source) and IMAGE_COLUMN.search(column)))

@@ -9,7 +9,7 @@ from gvm_api.errors import SpecError, SpecWarning
 from gvm_api.figures.wording import counted
 from gvm_api.spec import DatasetSpec, DataSpec, EvaluationDataset, JobSpec
 from gvm_api.spec.reward import RewardPart
-from gvm_trainer.prompts.held_out import HeldOutQuestions, asked_texts
+from gvm_trainer.prompts.held_out import HeldOutQuestions
 from gvm_trainer.prompts.mixture import shares
 from gvm_trainer.prompts.problems import Problems
 from gvm_trainer.prompts.row_images import RowImages
@@ -60,7 +60,7 @@ class JobProblems:
         for problems in self.training if questions else ():
             numbers: dict[str, dict[int, int]] = defaultdict(dict)
             for problem in problems:
-                for question in questions.inside(asked_texts(problem)):
+                for question in questions.in_conversation(problem):
                     if question.fingerprint != problem.fingerprint:
                         numbers[question.set_name].setdefault(question.number, problem.number)
             for name, asked_in in numbers.items():
@@ -135,6 +135,7 @@ def _read(
         placeholders=placeholders,
         keeps_unanswered=keeps_unanswered,
         images=RowImages.of(rows, data, dataset, field_name=field_name) if spec.has_images else None,
+        text_only="sft" if spec.sft else "environment" if spec.environment else "",
     )
 
 

@@ -81,6 +81,8 @@ class Problems:
     placeholders: Sequence[Placeholder]
     images: RowImages | None = None
     """None if the job has no images."""
+    text_only: str = ""
+    """The job's section that rules images out, if it has one."""
     source: str = ""
     """Name of the entry of `dataset.sources` that these problems are. Otherwise empty."""
     rewards: Sequence[str] = ()
@@ -268,7 +270,9 @@ class Problems:
             )
         if self.images is not None:
             yield from self.images.remarks(self.field_name)
-        yield from unseen_images(self.rows, self.data, self.images, field_name=self.field_name)
+        yield from unseen_images(
+            self.rows, self.data, self.images, field_name=self.field_name, text_only=self.text_only
+        )
         yield from unseen_media(self.rows, field_name=self.field_name)
         if "enable_thinking" in self.rows.columns:
             yield SpecWarning(

@@ -26,6 +26,7 @@ from gvm_trainer.prompts.job_problems import JobProblems, check_number, read_pro
 from gvm_trainer.prompts.lengths import Lengths
 from gvm_trainer.prompts.problems import Problem, Problems
 from gvm_trainer.prompts.rendering import PromptRenderer
+from gvm_trainer.prompts.rows import SFT_DATASET
 
 if TYPE_CHECKING:
     from gvm_trainer.images.processor import ImageProcessor
@@ -409,6 +410,7 @@ def check_conversations(batch: Sequence[Problem], problems: Problems, renderer: 
     If the omission may be deliberate, or the run began before it was refused, returns warnings keyed by their fix.
     """
     warnings: dict[str, str] = {}
+    has_prompts = problems.field_name != SFT_DATASET  # the releases in that warning had no sft
     for problem in batch:
         if isinstance(problem.question, str) and not problem.tools and not problem.images:
             continue
@@ -419,7 +421,7 @@ def check_conversations(batch: Sequence[Problem], problems: Problems, renderer: 
         except ValueError as error:
             fault, row = SpecError.wrapping(error), problems.rows.where(problem.number)
             raise SpecError(fault.field, f"{fault.reason} ({row})", fault.fix) from error
-        if "showTools" not in warnings and renderer.shows_tools_by_default(problem):
+        if "showTools" not in warnings and has_prompts and renderer.shows_tools_by_default(problem):
             warnings["showTools"] = SpecWarning(
                 "spec.dataset.showTools",
                 "the chat template gets the column tools, which releases up to 0.4.0 ignored",

@@ -2,15 +2,17 @@
 
 import itertools
 import re
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from typing import Any, NamedTuple
 
 from gvm_api.errors import SpecError
 from gvm_api.spec import DataSpec, SftSpec
 from gvm_trainer.prompt import Prompt
 from gvm_trainer.prompts.cells import Message, Row, as_listed, as_text, folded, is_empty, value_of
+from gvm_trainer.prompts.image_columns import IMAGE_COLUMN
 from gvm_trainer.prompts.prefill import without_prefill
 from gvm_trainer.prompts.problems import Problem, Problems
+from gvm_trainer.prompts.row_images import PLACEHOLDER
 from gvm_trainer.prompts.rows import Rows
 from gvm_trainer.sft.messages import (
     REASONING,
@@ -31,6 +33,7 @@ _USUAL_RESPONSES = ("completion", "output", "solution", "chosen")
 _USUAL_QUESTIONS = ("instruction", "question", "problem", "query")
 _USUAL_CONTEXT = re.compile(r"system(_prompt|_message)?|history|input|context")
 _USUAL_REASONING = re.compile(r"(\w+_)?(reasoning|thinking|thoughts?|cot|rationale)(_content|_trace|_trajectory)?")
+_LIKE_A_SWITCH = re.compile(r"loss|mask|weight|train|learn|ignore|skip|label", re.IGNORECASE)
 _NUM_SEARCHED = 100
 
 
@@ -47,6 +50,8 @@ class WorkedRow(NamedTuple):
     """Whether the job names the response's text, and not a message. Such a text is learned as it is written."""
     num_unlearned: int = 0
     """The assistant's messages in `problem` that would be learned as part of a whole conversation."""
+    has_greeting: bool = False
+    """Whether the assistant opens the conversation, with a message that is not switched off."""
 
     @property
     def prompt(self) -> Prompt:
@@ -83,24 +88,42 @@ def response_column(sft: SftSpec, rows: Rows, data: DataSpec) -> str:
     return next((name for name in usual if _has_conversations(rows, name)), "")
 
 
-def missing_responses(sft: SftSpec, rows: Rows) -> SpecError:
-    """The error for rows without a `response_column`."""
+def missing_responses(sft: SftSpec, rows: Rows, in_template: Sequence[str] = ()) -> SpecError:
+    """The error for rows without a `response_column`. `in_template` has the columns that the prompt template shows."""
     fix = f"it has: {rows.column_names}{rows.hint}"
     if chat := next((name for name in rows.columns if has_questions(rows, name)), ""):
         fix += f". To learn its conversations, set {RESPONSES} to {chat}"
     elif usual := next((name for name in _USUAL_RESPONSES if rows.has(name)), ""):
-        fix += f". Set {RESPONSES} to {usual}"
+        fix += f". Set {', '.join([f'{RESPONSES} to {usual}', *_usual_settings(sft, rows, in_template)])}"
     return SpecError(RESPONSES, f"{sft.response_field!r} is not a column of {rows.source}", fix)
 
 
-def missing_questions(data: DataSpec, rows: Rows, column: str) -> SpecError:
+def missing_questions(sft: SftSpec, data: DataSpec, rows: Rows, column: str, in_template: Sequence[str]) -> SpecError:
     """The error for a file of examples whose `promptField` is no column, although its responses need one."""
     field, fix = "spec.sft.dataset.promptField", f"it has: {rows.column_names}{rows.hint}"
     if has_questions(rows, chat := column.removesuffix(_LAST_TURN)):
         fix += f". To learn its conversations, set {RESPONSES} to {chat}"
-    elif usual := next((name for name in (*_USUAL_QUESTIONS, *USUAL_CONVERSATIONS) if rows.has(name)), ""):
-        fix += f". Set {field} to {usual}"
+    elif _usual_questions(rows):
+        fix += f". Set {', '.join(_usual_settings(sft, rows, [column, *in_template]))}"
     return SpecError(field, f"{data.prompt_field!r} is not a column of {rows.source}", fix)
+
+
+def _usual_questions(rows: Rows) -> str:
+    return next((name for name in (*_USUAL_QUESTIONS, *USUAL_CONVERSATIONS) if rows.has(name)), "")
+
+
+def _usual_settings(sft: SftSpec, rows: Rows, taken: Sequence[str]) -> Iterator[str]:
+    """The further settings that a file of examples needs, by the names of its columns. Each continues "Set"."""
+    if (data := sft.dataset) is None:
+        return
+    if not rows.has(data.prompt_field) and (questions := _usual_questions(rows)):
+        yield f"spec.sft.dataset.promptField to {questions}"
+    named = {folded(name) for name in (*taken, data.prompt_field, data.answer_field)}
+    untaken = [name for name in rows.columns if folded(name) not in named]
+    if not sft.context_fields and (context := [name for name in untaken if _USUAL_CONTEXT.fullmatch(folded(name))]):
+        yield f"spec.sft.contextFields to [{', '.join(context)}]"
+    if not sft.reasoning_field and (apart := [name for name in untaken if _USUAL_REASONING.fullmatch(folded(name))]):
+        yield f"spec.sft.reasoningField to {apart[0]}"
 
 
 def has_questions(rows: Rows, column: str) -> bool:
@@ -136,7 +159,10 @@ class Columns:
             for name in untaken
             if _USUAL_REASONING.fullmatch(folded(name)) and sft.reasoning_field is None
         }
+        self._image_columns: list[str] = []
         if sft.dataset is not None:  # otherwise the prompts of the iterations lack these columns too
+            if sft.dataset.image_field is None:
+                self._image_columns = list(filter(IMAGE_COLUMN.search, untaken))
             context = [name for name in untaken if _USUAL_CONTEXT.fullmatch(folded(name))]
             fix = f"set spec.sft.contextFields to [{', '.join([*self._context, *context])}]"
             self._overlooked |= dict.fromkeys(context, fix)
@@ -158,13 +184,35 @@ class Columns:
         asked = question if isinstance(question, str) else [turn.message for turn in question]
         problem = self._problems.at(number, question=self._with_context(number, asked))
         assert problem is not None, "rows without an answer are kept"
-        num_unlearned = 0 if isinstance(question, str) else sum(turn.is_learned for turn in question[:-1])
-        return WorkedRow(self._source, self._problems, problem, tuple(turns), is_text, num_unlearned)
+        self._check_images(number, [*problem.texts, *(turn.message["content"] for turn in turns)])
+        earlier = [] if isinstance(question, str) else [turn.is_learned for turn in question[:-1]]
+        return WorkedRow(
+            self._source,
+            self._problems,
+            problem,
+            tuple(turns),
+            is_text,
+            sum(earlier[1:]),
+            has_greeting=any(earlier[:1]),
+        )
+
+    def _check_images(self, number: int, texts: Sequence[str]) -> None:
+        for name in self._image_columns:
+            if not is_empty(as_listed(self._rows.rows[number - 1].get(name))) and any(PLACEHOLDER in t for t in texts):
+                raise UnusableError(
+                    f"because {PLACEHOLDER} refers to the column {name!r}, and sft does not work with images",
+                    'to learn the text alone, set spec.sft.dataset.imageField to ""',
+                )
 
     def remarks(self, row: WorkedRow) -> Iterator[tuple[str, str]]:
         """What the row has that was probably meant to be used, each with a fix."""
         for role in sorted({message["role"] for message in (*row.question, *(t.message for t in row.turns))} - ROLES):
             yield f"with the unknown role {role!r}, whose messages are not learned", "write user, assistant or tool"
+        if row.has_greeting:
+            yield "whose first message is the assistant's, and is not learned", "to learn it, put a question before it"
+        for key in sorted({key for turn in row.turns if turn.is_learned for key in turn.message}):
+            if _LIKE_A_SWITCH.search(key):
+                yield f"with the unknown key {key!r} in a learned message", "to leave a message out, give it weight: 0"
         cells = self._rows.rows[row.problem.number - 1]
         if self._prompt_field != self._column and not all(
             _is_part_of(text, row) for text in _asked(value_of(cells, self._prompt_field))

@@ -36,6 +36,8 @@ class Examples:
     warnings: Sequence[str] = ()
     num_unchecked: int = 0
     """Further examples that the steps may use. Only `choose_examples` with `max_tokens` leaves any."""
+    num_spare: int = 0
+    """Further examples that the steps do not need. Their tokens have not been checked."""
 
     @property
     def sft(self) -> SftSpec:
@@ -174,6 +176,7 @@ def choose_examples(
         used=rows.places[used],
         warnings=[*warnings, *omissions.values()],
         num_unchecked=num_left,
+        num_spare=len(rows.places) - num_tried - num_left,
     )
 
 

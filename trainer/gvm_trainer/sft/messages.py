@@ -8,6 +8,7 @@ from typing import Any, NamedTuple
 
 from gvm_api.limits import parse_json
 from gvm_trainer.prompts.cells import Message, as_listed, as_text, as_written, is_empty
+from gvm_trainer.rewards import thinking
 
 REASONING = "reasoning_content"
 REASONING_KEYS = (REASONING, "reasoning", "thinking", "thought")
@@ -22,7 +23,8 @@ _ROLES = {
     "tool_call": _CALL,
 }
 ROLES = frozenset(_ROLES.values())
-_SWITCHES = ("weight", "loss", "loss_mask", "train", "training")
+_SWITCHES = {**dict.fromkeys(("weight", "loss", "loss_mask", "loss_scale", "train", "training"), True), "masked": False}
+"""The entries that say whether a message is learned, each with the value for yes."""
 _READ = ("from", "value", "role", "content", _CALL, "tool_calls", *REASONING_KEYS, *_SWITCHES)
 
 
@@ -90,6 +92,8 @@ def _turn(item: Any, written: Any) -> Turn:
     reasoning = next((_text(item[key]) for key in REASONING_KEYS if not is_empty(item.get(key))), "")
     calls = [*_calls(written.get("tool_calls")), *_calls(written.get(_CALL))]
     if role == _CALL:
+        before_calls, content = _split_reasoning(content)
+        reasoning = reasoning or before_calls
         role, calls, content = "assistant", [*calls, *_calls(as_written(content))], ""
     elif isinstance(content, list) and (role != "tool" or all(map(_part_type, content))):
         content, in_parts, calls_in_parts = _parts(content)
@@ -101,6 +105,15 @@ def _turn(item: Any, written: Any) -> Turn:
     if calls:
         message["tool_calls"] = calls
     return Turn(message, role == "assistant" and all(_is_on(key, written.get(key)) for key in _SWITCHES))
+
+
+def _split_reasoning(content: Any) -> tuple[str, Any]:
+    """The reasoning between tags with which a message from function_call may begin, and its calls."""
+    for tag, closing in thinking.TAGS.items():
+        if isinstance(content, str) and content.lstrip().startswith(tag) and closing in content:
+            reasoning, _, calls = content.lstrip().removeprefix(tag).partition(closing)
+            return reasoning.strip(), calls.strip()
+    return "", content
 
 
 def _text(value: Any) -> str:
@@ -154,9 +167,11 @@ def _calls(value: Any) -> list[Message]:
 
 
 def _is_on(key: str, value: Any) -> bool:
-    word = "1" if is_empty(value) else as_text(value).strip().casefold()
+    if is_empty(value):
+        return True
+    word = as_text(value).strip().casefold()
     if word not in ("0", "false", "1", "true"):
         raise UnusableError(
             f"because the {key} of a message is neither 0 nor 1", "a turn is learned fully or not at all"
         )
-    return word in ("1", "true")
+    return (word in ("1", "true")) == _SWITCHES[key]

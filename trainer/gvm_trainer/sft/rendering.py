@@ -4,6 +4,7 @@ Each learned turn follows exactly the prompt that the servers would get for the 
 a turn differently once another one follows, most often without its reasoning. The next turn then begins a new sequence.
 """
 
+import re
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import cached_property, partial
@@ -24,9 +25,11 @@ from gvm_trainer.sft.messages import REASONING, REASONING_KEYS, UnusableError
 
 _USUAL_TAG = "<think>"
 _PROBE = "seventeen\ue004"
+_END_OF_HISTORY = "EndOfTheLastMessage"
 _SWITCHES = ("enable_thinking", "thinking")
 """The variables with which templates turn reasoning on and off."""
 _OTHER_TEMPLATE = "set another spec.model.chatTemplate"
+_ADD_REASONING = "give the responses their reasoning, as with spec.sft.reasoningField"
 
 
 class Exchange(NamedTuple):
@@ -99,17 +102,31 @@ class ConversationRenderer:
         renamed = [{key if name == REASONING else name: value for name, value in m.items()} for m in messages]
         return self.prompts.chat_text(problem, renamed, is_finished=is_finished)
 
-    @cached_property
+    @property
     def reasoning_key(self) -> str:
         """The entry of a message from which the template takes its reasoning. "" if it has none."""
+        return self._reasoning_probe[0]
+
+    @cached_property
+    def reasoning_frame(self) -> tuple[str, str]:
+        """What the template writes before and after reasoning, from tag to tag. Empty if it writes no known tags."""
+        before, _, after = self._reasoning_probe[1].partition(_PROBE)
+        for tag, closing in thinking.TAGS.items():
+            if tag in before and (end := re.match(rf"\s*{re.escape(closing)}\s*", after)):
+                return before[before.rindex(tag) :], end[0]
+        return "", ""
+
+    @cached_property
+    def _reasoning_probe(self) -> tuple[str, str]:
+        """`reasoning_key`, and a conversation in which the template has written `_PROBE` as the reasoning."""
         call = {"id": "123456789", "type": "function", "function": {"name": "f", "arguments": {}}}
         problem = Problem(0, "", "x", (), "", {}, ())
         for rest in ({"content": "y"}, {"content": "", "tool_calls": [call]}):
             for key in REASONING_KEYS:
                 messages: list[Message] = [{"role": "user", "content": "x"}, {"role": "assistant", key: _PROBE, **rest}]
-                if _PROBE in _attempt(partial(self.prompts.chat_text, problem, messages, is_finished=True)):
-                    return key
-        return ""
+                if _PROBE in (text := _attempt(partial(self.prompts.chat_text, problem, messages, is_finished=True))):
+                    return key, text
+        return "", ""
 
     def _without_ending(self, text: str) -> str:
         for end_text in reversed(self.end_texts):
@@ -171,10 +188,21 @@ class _LearnedTurn:
         turn = whole[len(self.prompt) :] if whole.startswith(self.prompt) else ""
         is_closed = not self._opened or thinking.TAGS[self._opened] in turn
         if turn and is_closed and reply.reasoning in turn and reply.text.strip() in turn:
+            self.remarks += self._skipped_reasoning(reply, turn)
             return self._until_end(turn)
-        # The template writes a finished turn differently than its prompt begins one, or without its reasoning.
-        lead = self._after_prompt(self._lead(reply))
+        return self._assembled(reply)
+
+    def _assembled(self, reply: _Reply) -> tuple[str, Sequence[int]]:
+        """`written`, if the template begins a finished turn unlike its prompt, or writes it without its reasoning."""
+        opening, closing = self.renderer.reasoning_frame
+        is_framed = reply.reasoning and opening and opening.startswith(self._opened)
+        lead = self._after_prompt(opening + reply.reasoning + closing if is_framed else self._lead(reply))
         whole, before = self._finished(reply.text), self._frame[0]
+        if not whole or not self._continues(before):
+            fault = "the chat template does not write the response after its own prompt"
+            if any("tool_calls" in message for message in self.history):
+                raise UnusableError(f"because {fault}", f"remove any text beside the tool calls, or {_OTHER_TEMPLATE}")
+            self.remarks.append((f"appended to the prompt as plain text, because {fault}", _OTHER_TEMPLATE))
         if before and whole.startswith(before) and reply.text.strip() in whole[len(before) :]:
             return self._until_end(lead + whole[len(before) :])
         if self._calls:
@@ -183,6 +211,23 @@ class _LearnedTurn:
                 f"remove the text beside the calls, or {_OTHER_TEMPLATE}",
             )
         return lead + reply.text, self.renderer.ending
+
+    def _continues(self, before: str) -> bool:
+        """Whether the prompt has all that the template writes `before` a turn's text, and has not ended that turn."""
+        prompt, before = ("".join(thinking.without_tags(text).split()) for text in (self.prompt, before))
+        return not before or (prompt.startswith(before) and self.renderer.end_texts[-1] not in prompt[len(before) :])
+
+    def _skipped_reasoning(self, reply: _Reply, turn: str) -> Iterator[tuple[str, str]]:
+        """A remark if the template gives a response empty reasoning, which the file does not ask for."""
+        if reply.reasoning or reply.lead:
+            return
+        in_turn = _divided(turn, thinking.TAGS, self._opened)
+        if in_turn.lead and not in_turn.reasoning:
+            switch = self._switch(lambda prompt: bool(thinking.closed_by(prompt)), is_on=False)
+            yield (
+                "without reasoning, although the prompt asks for it, so the model learns to leave its reasoning empty",
+                f"{switch or f'{_OTHER_TEMPLATE} that has no reasoning'}, or {_ADD_REASONING}",
+            )
 
     def as_history(self) -> Message:
         """The message as later prompts have it: with its reasoning where the template looks for it."""
@@ -279,8 +324,7 @@ class _LearnedTurn:
             fix = self._switch(lambda prompt: not self._opened_by(prompt), is_on=False)
             raise UnusableError(
                 f"because the response has no reasoning, but the prompt opens it with {tag}",
-                f"{fix or f'remove that tag from {self._source_of_tag}'}, or give the responses their reasoning, as "
-                "with spec.sft.reasoningField",
+                f"{fix or f'remove that tag from {self._source_of_tag}'}, or {_ADD_REASONING}",
             )
         if not lead.lstrip().startswith(tag):
             return lead
@@ -320,7 +364,22 @@ class _LearnedTurn:
         return whole
 
     def _ending_with(self, message: Message) -> str:
-        return self.renderer.apply_template(self.problem, [*self.history, message], is_finished=True)
+        """The conversation with this turn, in which the earlier messages are written as in the prompt.
+
+        A template may rewrite them once the turn follows, as gpt-oss drops the reasoning before its tool calls.
+        """
+        render = partial(self.renderer.apply_template, self.problem)
+        whole = render([*self.history, message], is_finished=True)
+        if whole.startswith(self.prompt):
+            return whole
+        *earlier, last = self.history
+        marked = [*earlier, {**last, "content": last["content"] + _END_OF_HISTORY}]
+        _, is_in_prompt, header = _attempt(lambda: render(marked, is_finished=False)).rpartition(_END_OF_HISTORY)
+        _, is_in_whole, rest = _attempt(lambda: render([*marked, message], is_finished=True)).rpartition(
+            _END_OF_HISTORY
+        )
+        is_aligned = is_in_prompt and is_in_whole and self.prompt.endswith(header)
+        return self.prompt.removesuffix(header) + rest if is_aligned else whole
 
     @cached_property
     def _frame(self) -> tuple[str, str]:

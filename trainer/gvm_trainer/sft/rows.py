@@ -16,7 +16,7 @@ from gvm_api.figures.wording import counted
 from gvm_api.run_conventions import CURRENT, RunConventions
 from gvm_api.spec import JobSpec, SftSpec
 from gvm_trainer.prompts.damage import damaged_command
-from gvm_trainer.prompts.held_out import HeldOutQuestions, asked_texts
+from gvm_trainer.prompts.held_out import HeldOutQuestions
 from gvm_trainer.prompts.job_problems import sft_problems
 from gvm_trainer.prompts.order import PromptOrder
 from gvm_trainer.prompts.problems import Problems
@@ -166,11 +166,12 @@ def _open_sets(sft: SftSpec, training: Sequence[Problems], on_progress: OnProgre
             columns=(data.prompt_field, sft.response_field, *USUAL_CONVERSATIONS),
             on_progress=lambda num_rows: on_progress(f"reading the examples, row {num_rows:,}", None),
         )
+        in_template = [placeholder.column for placeholder in training[0].placeholders]
         if not (column := response_column(sft, rows, data)):
-            raise missing_responses(sft, rows)
+            raise missing_responses(sft, rows, in_template)
         if not rows.has(data.prompt_field):
             if not has_questions(rows, column):
-                raise missing_questions(data, rows, column)
+                raise missing_questions(sft, data, rows, column, in_template)
             data = data.model_copy(update={"prompt_field": column})
         sets, names = [sft_problems(training[0], rows, data)], [column]
     elif not any(names := [response_column(sft, problems.rows, problems.data) for problems in sets]):
@@ -190,8 +191,7 @@ def _held_out_test(evaluation: Mapping[str, Problems], conventions: RunConventio
     def is_held_out(row: WorkedRow) -> bool:
         if earlier_examples.question_of(row.problem) in copies:
             return True
-        later = [turn.message["content"] for turn in row.turns if turn.message["role"] == "user"]
-        return bool(questions and questions.inside([*asked_texts(row.problem), *later]))
+        return bool(questions and questions.in_conversation(row.problem, [turn.message for turn in row.turns]))
 
     return is_held_out
 

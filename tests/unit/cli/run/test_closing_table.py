@@ -8,6 +8,7 @@ from graded_runs import write_graded_run
 from rich.console import Console
 
 from gvm_api.iteration import EvaluationScore, IterationRecord
+from gvm_api.spec import SftSpec
 from gvm_cli.run import results
 
 
@@ -74,6 +75,20 @@ def test_best_checkpoint_row_has_a_caveat_about_chance(tmp_path, nums, said):
     assert remarks[-1].startswith(said)
     shutil.rmtree(run.checkpoint(1))
     assert "best checkpoint" not in rows_of(run)
+
+
+@pytest.mark.parametrize(
+    ("rewards", "is_kept", "is_named"),
+    [([-4, -6, -5], True, True), ([-4, -6, -5], False, False), ([-4, -3], True, False)],
+)
+def test_the_result_of_sft_is_offered_if_no_iteration_is_better(tmp_path, rewards, is_kept, is_named):
+    run = write_graded_run(tmp_path, rewards)
+    if is_kept:
+        shutil.copytree(run.checkpoint(1), run.checkpoint(0))
+    job = run.read_job()
+    job = job.model_copy(update={"spec": job.spec.model_copy(update={"sft": SftSpec(steps=1)})})
+    rows = results.closing_rows(run, job, run.read_metrics().records, report="", peak_memory_bytes=0)
+    assert (f"gvm export {run.path} my-model --checkpoint 0" in rows["next"]) == is_named
 
 
 def test_brackets_are_text():

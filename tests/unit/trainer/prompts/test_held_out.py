@@ -60,6 +60,21 @@ def test_either_side_may_have_an_instruction(wrapper, text, is_held_out):
     [
         ("2+3=", ["Calculate: 2 + 3 =", "<task>2+3=</task>"], ["12+3=", "1+2+3=", "2-3=", "2+3=x+1", "-2+3="]),
         ("Compute 2 + 3", ["Compute 2 + 3 Let's think."], ["Compute 2 + 3 + 4", "Compute 2 + 3.5", "Compute 2 + 3!"]),
+        (
+            "Find the sum of all positive divisors of 28.",
+            ["Find the sum of all positive divisors of 28", "Hi! Find the sum of all positive divisors of 28\nAnswer:"],
+            [
+                f"Find the sum of all positive divisors of 28{end}"
+                for end in ("0", " and 6", ".5", ". Exclude 28 itself.")
+            ],
+        ),
+        (
+            "What is 12 + 30?",
+            ["what is 12+30", *(f"What is 12 + 30? {end}" for end in ("Answer: 42", "Use at most 100 words."))],
+            ["What is 12 + 30? Then multiply the result by 7.", "What is 12 + 30 + 1"],
+        ),
+        ("Who was Henry?", ["Tell me: who was Henry"], ["Who was Henry Ford?"]),
+        ("Compute $1+x$.", ["Compute \\(1+x\\).", "Compute \\[ 1+x \\]", "Compute $$1+x$$."], ["Compute \\(1-x\\)."]),
         ("3 1 2", ["Sort them.\n3 1 2"], ["4 3 1 2", "3 1 2 4"]),
         ("7", [" 7\n"], ["Step:\n7\nof 9"]),
         (
