@@ -59,7 +59,7 @@ def test_every_sample_in_the_ledger_is_saved_with_its_prompt_estimates(run) -> N
     assert {row["iteration"] for row in rows} == set(range(1, run.num_iterations + 1))
     for row in rows:
         assert 0 < row["accept_rate"] < 1
-        assert row["grad_norm"] > 0
+        assert row["grad_norm"] is None  # gvm_auto measures no gradients
         assert row["sample_size"] >= 1
     newest = json.loads((run.run_dir / "latest_samples.json").read_text())
     assert newest["iteration"] == run.num_iterations

@@ -7,8 +7,6 @@ mean what they mean there, however many prompts are skipped and however short th
 
 from collections.abc import Sequence
 
-import numpy as np
-
 from gvm_trainer.estimator.weighting import Estimator
 from gvm_trainer.samples import Group, TrainingSample
 

@@ -79,5 +79,5 @@ def test_commands_learner_operator_and_crd_agree_about_a_change(api_server, chan
     assert api_server.admit(running, BEFORE)
     assert (accepted(running).reason, accepted(running).job.spec) == ("ImmutableField", before.spec)
     assert (not baseline.differences(before.spec, now.spec)) == is_same_experiment
-    first, second = (experiment(SimpleNamespace(job=job, switches=())) for job in (before, now))
+    first, second = (experiment(SimpleNamespace(job=job, switches=(), inputs=None)) for job in (before, now))
     assert (first == second) == is_same_experiment
