@@ -113,13 +113,17 @@ fix: $(READY) ## format the code, and fix what ruff can
 	$(BIN)/ruff check --fix .
 	$(BIN)/ruff format .
 
-generate: $(READY) ## write generated files: crds/, the chart's copy and dashboards, and three pages in docs/
+generate: $(READY) ## write generated files: crds/, the chart's copy and dashboards, and the reference pages in docs/
 	$(BIN)/python -m tools.crd > crds/gvmtrainingjobs.yaml.new
 	mv crds/gvmtrainingjobs.yaml.new crds/gvmtrainingjobs.yaml
 	$(BIN)/python -m tools.job_reference > docs/job-reference.md.new
 	mv docs/job-reference.md.new docs/job-reference.md
 	$(BIN)/python -m tools.metrics_reference > docs/metrics.md.new
 	mv docs/metrics.md.new docs/metrics.md
+	$(BIN)/python -m tools.metrics_jsonl_reference > docs/metrics-jsonl.md.new
+	mv docs/metrics-jsonl.md.new docs/metrics-jsonl.md
+	$(BIN)/python -m tools.allocator_reference > docs/allocator-api.md.new
+	mv docs/allocator-api.md.new docs/allocator-api.md
 	$(BIN)/python -m tools.command_reference > docs/commands.md.new
 	mv docs/commands.md.new docs/commands.md
 	$(BIN)/python -m tools.dashboards charts/gvm-operator/dashboards

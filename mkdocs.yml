@@ -72,6 +72,7 @@ nav:
   - Security: security.md
 - Examples:
   - examples/README.md
+  - Reasoning: examples/reasoning/README.md
   - Reverse: examples/reverse/README.md
   - Arithmetic: examples/arithmetic/README.md
   - Sorting: examples/sorting/README.md
@@ -98,8 +99,10 @@ nav:
   - Job fields: job-reference.md
   - Commands: commands.md
   - Chart values: charts/gvm-operator/README.md
-  - Metrics: metrics.md
+  - Prometheus metrics: metrics.md
   - Run directory: run-directory.md
+  - Keys of metrics.jsonl: metrics-jsonl.md
+  - Allocator API: allocator-api.md
   - Compatibility: api-policy.md
 - Contributing:
   - CONTRIBUTING.md

@@ -6,6 +6,7 @@ The descriptions come from `gvm_metrics.catalogue`. Only vLLM's own metrics are 
 from collections.abc import Sequence
 
 from gvm_metrics.catalogue import BY_PROCESS, DIFFICULTIES, STAGES, Family
+from tools.markdown import code_list, table
 
 VLLM = {
     "vllm:num_requests_running": "Requests being processed.",
@@ -83,14 +84,14 @@ def text() -> str:
 
 def _section(process: str, families: Sequence[Family]) -> str:
     words = {
-        "learner": f" For samples and tokens, `stage` is one of {_list(STAGES)}.",
-        "allocator": f" `accept_rate` is a range of estimated acceptance rates: {_list(DIFFICULTIES)}.",
+        "learner": f" For samples and tokens, `stage` is one of {code_list(STAGES)}.",
+        "allocator": f" `accept_rate` is a range of estimated acceptance rates: {code_list(DIFFICULTIES)}.",
     }
     head = f"## {process.capitalize()}\n\n{_SERVED[process]}{words.get(process, '')}\n\n"
     shared = [label for label in families[0].labels if all(label in family.labels for family in families)]
     if shared:
-        head += f"All have the labels {_list(shared)}. Further ones are in braces.\n\n"
-    return head + _table(("metric", "type", "description"), [_row(family, shared) for family in families])
+        head += f"All have the labels {code_list(shared)}. Further ones are in braces.\n\n"
+    return head + table(("metric", "type", "description"), [_row(family, shared) for family in families])
 
 
 def _row(family: Family, shared: Sequence[str]) -> tuple[str, ...]:
@@ -99,18 +100,7 @@ def _row(family: Family, shared: Sequence[str]) -> tuple[str, ...]:
 
 
 def _vllm() -> str:
-    return f"{_VLLM}\n\n" + _table(
-        ("metric", "description"), [(f"`{name}`", meaning) for name, meaning in VLLM.items()]
-    )
-
-
-def _table(head: tuple[str, ...], rows: Sequence[tuple[str, ...]]) -> str:
-    lines = (head, ("---",) * len(head), *rows)
-    return "\n".join(f"| {' | '.join(cell.replace('|', chr(92) + '|') for cell in line)} |" for line in lines)
-
-
-def _list(values: Sequence[str]) -> str:
-    return ", ".join(f"`{value}`" for value in values)
+    return f"{_VLLM}\n\n" + table(("metric", "description"), [(f"`{name}`", meaning) for name, meaning in VLLM.items()])
 
 
 if __name__ == "__main__":

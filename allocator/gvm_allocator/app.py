@@ -130,16 +130,19 @@ def _job_routes(jobs: Jobs, metrics: Metrics, bearer: Bearer) -> APIRouter:
 
     @router.put("")
     def register(job: str, body: RegisterJob) -> RegisterJob:
+        """Register a job, or change its settings. Earlier results are kept."""
         jobs.register(job, body.allocation, body.family)
         metrics.register_job(job)
         return body
 
     @router.delete("", status_code=204)
     def forget(job: str) -> None:
+        """Delete a job with all its results. This succeeds even if the job does not exist."""
         jobs.forget(job)
 
     @router.post("/observations", response_model=ObserveResponse)
     def observe(job: str, body: ObserveRequest) -> Response:
+        """Report the results of samples, from which the allocator updates its estimates."""
         answer = jobs.observe(job, body)
         if not answer.is_repeat:
             metrics.count_observation(job, body)
@@ -148,6 +151,7 @@ def _job_routes(jobs: Jobs, metrics: Metrics, bearer: Bearer) -> APIRouter:
 
     @router.post("/plans", response_model=Plan)
     def plan(job: str, body: PlanRequest) -> Response:
+        """Divide a budget of samples among prompts, for the second of two stages."""
         started = time.perf_counter()
         new_plan, is_repeat = jobs.plan(job, body)
         if not is_repeat:
@@ -156,6 +160,7 @@ def _job_routes(jobs: Jobs, metrics: Metrics, bearer: Bearer) -> APIRouter:
 
     @router.post("/rules", response_model=Rules)
     def rules(job: str, body: RulesRequest) -> Response:
+        """Get a stopping rule for each of an iteration's prompts, before sampling them."""
         started = time.perf_counter()
         new_rules, is_repeat = jobs.rules(job, body)
         if not is_repeat:
@@ -164,43 +169,52 @@ def _job_routes(jobs: Jobs, metrics: Metrics, bearer: Bearer) -> APIRouter:
 
     @router.post("/gradients", response_model=GradientsResponse)
     def gradients(job: str, body: GradientsRequest) -> Response:
+        """Report how much an iteration's gradients vary, after reporting its results."""
         return _json(jobs.gradients(job, body))
 
     @router.get("/plans/{iteration}/{block}", response_model=Plan)
     def read_plan(job: str, iteration: int, block: int) -> Response:
+        """Read the newest plan for a block of prompts again."""
         return _json(jobs.read_plan(job, iteration, block))
 
     @router.get("/posterior")
     def posterior(
         job: str,
-        ids: Annotated[list[str] | None, Query()] = None,
-        limit: Annotated[int, Query(ge=1)] = 1000,
+        ids: Annotated[list[str] | None, Query(description="A prompt's ID; repeat it for each prompt.")] = None,
+        limit: Annotated[int, Query(ge=1, description="The largest number of prompts to return.")] = 1000,
     ) -> list[PromptPosterior]:
+        """Read the estimates for the given prompts, or for all prompts up to the limit."""
         return jobs.posterior(job, ids, limit)
 
     @router.post("/posterior", response_model=PosteriorResponse)
     def known(job: str, body: PosteriorRequest) -> Response:
+        """Read the estimates for those of the given prompts that have been visited."""
         return _json(PosteriorResponse(prompts=tuple(jobs.known(job, body.prompt_ids))))
 
     @router.get("/ledger")
     def ledger(job: str) -> LedgerTotals:
+        """Read the job's totals of samples, tokens and budget."""
         return jobs.totals(job)
 
     @router.get("/snapshot", response_model=Snapshot)
     def snapshot(job: str) -> Response:
+        """Read the job's complete state, to store it in a checkpoint."""
         return _json(jobs.snapshot(job))
 
     @router.put("/snapshot", status_code=204)
     def restore(job: str, body: Snapshot) -> None:
+        """Replace the job's state by a snapshot. Requests made since the snapshot may then be repeated."""
         jobs.restore(job, body)
         metrics.set_known_prompts(job, jobs.num_known(job))
 
     @router.get("/progress")
     def progress(job: str) -> Progress:
+        """Read the learner's latest report of its progress."""
         return jobs.progress(job)
 
     @router.put("/progress")
     def report_progress(job: str, body: Progress) -> Progress:
+        """Report the learner's progress."""
         jobs.report_progress(job, body)
         return body
 
@@ -212,15 +226,18 @@ def _probes(jobs: Jobs, metrics: Metrics) -> APIRouter:
 
     @router.get("/healthz")
     async def healthz() -> PlainTextResponse:
+        """Check that the process responds."""
         return PlainTextResponse("ok")
 
     @router.get("/readyz")
     def readyz() -> PlainTextResponse:
+        """Check that the database responds."""
         jobs.ping()
         return PlainTextResponse("ok")
 
     @router.get("/metrics")
     def exposition() -> Response:
+        """Read the metrics in Prometheus' text format."""
         return Response(metrics.render(), media_type=CONTENT_TYPE_LATEST)
 
     return router
@@ -231,10 +248,12 @@ def _page() -> APIRouter:
 
     @router.get("/")
     def live_page(request: Request) -> Response:
+        """Get the live page's HTML, which contains no data."""
         return page.answer(request)
 
     @router.get("/plotly-{version}.js")
     def plotly(request: Request, version: str) -> Response:
+        """Get the script that draws the live page's charts."""
         return page.script(request, f"plotly-{version}.js")
 
     return router

@@ -42,7 +42,7 @@ class Figures(BaseModel):
 
 
 class CommonAnswer(Figures):
-    """The most frequent of some answers, regardless of case and punctuation."""
+    """The most frequent answer on an evaluation set, regardless of case and punctuation."""
 
     model_config = ConfigDict(extra="allow")
 
@@ -50,7 +50,7 @@ class CommonAnswer(Figures):
     """The answer, shortened."""
 
     fraction: float
-    """Its share, averaged over prompts."""
+    """The answer's share of all answers, averaged over prompts."""
 
 
 class Rejection(Figures):
@@ -59,10 +59,11 @@ class Rejection(Figures):
     model_config = ConfigDict(extra="allow")
 
     fraction: float
-    """Their share of the judged samples. Estimated from 256 if more were rejected."""
+    """Share of the judged samples that were rejected with this cause. Estimated from 256 samples if more were
+    rejected."""
 
     example: str = ""
-    """The end of one of them, with its reference. Empty without storage.saveSamples."""
+    """The end of one such response, with its reference answer. Missing or empty without `storage.saveSamples`."""
 
 
 class EvaluationScore(Figures):
@@ -74,23 +75,23 @@ class EvaluationScore(Figures):
     """Share of accepted samples, averaged over prompts."""
 
     standard_error: float | None = None
-    """Standard error of the accuracy over the prompts of its set. None of a single prompt."""
+    """Standard error of the accuracy over the set's prompts. Null if the set has a single prompt."""
 
     reward_mean: float | None = None
     """Mean reward, averaged over prompts. A sample that was not judged counts as 0, or as the evaluation's lowest
-    reward if that is negative. None if no sample was judged, and before release 0.6.0."""
+    reward if that is negative. Null if no sample was judged, and before release 0.6.0."""
 
     reward_interval: tuple[float, float] | None = None
-    """95 % interval of the mean reward. None if all prompts have the same reward, so that its spread is unknown."""
+    """95 % interval of the mean reward. Null if all prompts have the same reward, so that its spread is unknown."""
 
     reward_part: str | None = None
-    """Set if the mean reward covers only this one of the job's `reward.parts`."""
+    """The name of one of the job's `reward.parts`, if the mean reward covers only that part."""
 
     fingerprint: str | None = None
     """Identifies the set's rows and settings. Scores with different fingerprints are never compared."""
 
     code: str | None = None
-    """Identifies the user's code for rewards and the environment. Scores with different code are never compared. None
+    """Identifies the user's code for rewards and the environment. Scores with different code are never compared. Null
     if the job has no such code, and before release 0.7.0."""
 
     pass_at: dict[str, float | None] | None = None
@@ -127,13 +128,13 @@ class EvaluationScore(Figures):
     """Prompt tokens. Each prompt counts once, because its samples share the prefill."""
 
     tokens_generated: int | None = None
-    """Response tokens."""
+    """Tokens of all responses."""
 
     top_answer: CommonAnswer | None = None
-    """The answer that the model gave most often. None before release 0.7.0, and if episodes are judged by actions."""
+    """The answer that the model gave most often. Null before release 0.7.0, and if episodes are judged by actions."""
 
     top_reference: CommonAnswer | None = None
-    """The answer that is right most often. None before release 0.7.0, and unless the reward compares answers."""
+    """The most frequent reference answer. Null before release 0.7.0, and unless the reward compares answers."""
 
     def value(self, metric: Metric) -> float | None:
         """The accuracy or the mean reward."""
@@ -168,7 +169,7 @@ class EvaluationScore(Figures):
 
 
 class Work(Figures):
-    """Tokens that went through the model, by the kind of pass, without evaluations. `gvm_api.cost` has their prices."""
+    """Tokens that went through the model, by the kind of pass, without evaluations."""
 
     model_config = ConfigDict(extra="allow")
 
@@ -185,7 +186,7 @@ class Work(Figures):
     """Prompt and response tokens of forward passes for the learner's own log-probabilities."""
 
     measured: int = 0
-    """Prompt and response tokens of forward and backward passes for gradient norms, under schedule two_stage."""
+    """Prompt and response tokens of forward and backward passes for gradient norms, under schedule `two_stage`."""
 
     trained: int = 0
     """Prompt and response tokens of the new responses in updates."""
@@ -194,14 +195,15 @@ class Work(Figures):
     """Prompt and response tokens of the stored responses in updates."""
 
     teacher: int = Field(default=0, exclude_if=lambda value: not value)
-    """Prompt and response tokens that a teacher scored."""
+    """Prompt and response tokens that a teacher scored. Left out if 0."""
 
     teacher_scaled: int = Field(default=0, exclude_if=lambda value: not value)
-    """`teacher` times the teacher's size relative to the policy: as many tokens would cost the policy the same."""
+    """`teacher` times the teacher's size relative to the policy: the number of tokens that would cost the same on the
+    policy. Left out if 0."""
 
     without_gradient: int = 0
-    """The part of `generated` in responses that moved no weight: not judged, not trained on, with an advantage of 0,
-    masked, or in a skipped update."""
+    """The part of `generated` in responses that produced no gradient: they were not judged, were not trained on, had an
+    advantage of 0, were masked, or were in a skipped update."""
 
     def __add__(self, other: "Work") -> "Work":
         return Work(**{kind: getattr(self, kind) + getattr(other, kind) for kind in Work.model_fields})
@@ -213,19 +215,19 @@ class Work(Figures):
 
 
 class TokenPrices(Figures):
-    """What a token costs in this job, in generated tokens."""
+    """What a token costs in this job, relative to a generated token."""
 
     model_config = ConfigDict(extra="allow")
 
     prefilled: float
-    """A token of a forward pass."""
+    """Price of a token in a forward pass."""
 
     trained: float
-    """A token of an update."""
+    """Price of a token in an update."""
 
 
 class Cost(Figures):
-    """`Work` at some prices, in generated tokens."""
+    """The tokens of `Work` multiplied by their prices. The unit is one generated token."""
 
     model_config = ConfigDict(extra="allow")
 
@@ -242,7 +244,7 @@ class Cost(Figures):
     """Training on stored responses."""
 
     teacher: float = Field(default=0.0, exclude_if=lambda value: not value)
-    """The teacher's pass over new responses."""
+    """The teacher's pass over new responses. Left out if 0."""
 
     @property
     def total(self) -> float:
@@ -256,43 +258,43 @@ class Decision(Figures):
     model_config = ConfigDict(extra="allow")
 
     value: int | float | str | None = None
-    """The setting in this iteration, such as a number of responses or the form of a baseline."""
+    """The setting's value in this iteration, such as a number of responses or the form of a baseline."""
 
     reason: str = ""
-    """Why, in one line."""
+    """Why this value was chosen, in one line."""
 
     measured: dict[str, float | None] = {}
-    """The measurements behind it, by name."""
+    """The measurements behind the choice, by name."""
 
 
 class RewardPart(Figures):
-    """One of `reward.parts` in an iteration's samples."""
+    """The scores of one of the job's `reward.parts` on an iteration's samples."""
 
     model_config = ConfigDict(extra="allow")
 
     mean: float | None = None
-    """Mean of its scores, before its weight; null if it scored no sample."""
+    """Mean of the part's scores, before its weight is applied; null if the part scored no sample."""
 
     num_scored: int | None = None
-    """Samples that it scored."""
+    """Number of samples that the part scored."""
 
 
 class Source(Figures):
-    """One of `dataset.sources` in an iteration."""
+    """The samples from one of the job's `dataset.sources` in an iteration."""
 
     model_config = ConfigDict(extra="allow")
 
     num_prompts: int | None = None
-    """Its prompts that were considered."""
+    """Number of the source's prompts that were considered."""
 
     num_samples: int | None = None
-    """Samples of them."""
+    """Number of samples of these prompts."""
 
     tokens_generated: int | None = None
     """Response tokens of these samples."""
 
     accept_rate: float | None = None
-    """Share of its judged samples that were accepted; null if none was judged."""
+    """Share of the source's judged samples that were accepted; null if none was judged."""
 
 
 class Mirror(Figures):
@@ -307,7 +309,7 @@ class Mirror(Figures):
     """Bytes uploaded since the learner started."""
 
     message: str | None = None
-    """Why the last upload failed; null if it did not."""
+    """Why the last upload failed; null if it succeeded."""
 
 
 class RunPosition(Figures):
@@ -323,8 +325,8 @@ class RunPosition(Figures):
     """Version of the weights at the end of the iteration."""
 
     staleness: int | None = None
-    """How many policy versions the learner was ahead of the servers that drew the samples, when it started to train on
-    them. 0 unless algorithm.maxStaleness allows more."""
+    """How many policy versions the learner was ahead of the servers that drew the samples, when training on these
+    samples began. 0 unless `algorithm.maxStaleness` allows more."""
 
 
 class Sampled(Figures):
@@ -337,13 +339,13 @@ class Sampled(Figures):
     """Mean reward of the judged samples."""
 
     reward_std: float | None = None
-    """Standard deviation of their rewards. Null in runs of releases before 0.5.0."""
+    """Standard deviation of the judged samples' rewards. Null in runs of releases before 0.5.0."""
 
     response_tokens_mean: float | None = None
     """Mean length of a response, in tokens."""
 
     truncated_fraction: float | None = None
-    """Share of samples cut off at maxResponseTokens."""
+    """Share of samples cut off at `rollout.maxResponseTokens`."""
 
     num_prompts: int | None = None
     """Prompts considered in the iteration, including those that got no sample."""
@@ -379,22 +381,22 @@ class Sampled(Figures):
     """Response tokens divided by the time it took to generate them."""
 
     reward_parts: dict[str, RewardPart] | None = None
-    """By name, if the job has `reward.parts`."""
+    """The scores of each part of the reward, by name, if the job has `reward.parts`."""
 
     reward_metrics: dict[str, float | None] | None = None
-    """Means of the further numbers that the reward returned, by name, over the samples that have them."""
+    """Means of the additional metrics that the reward returned, by name, over the samples that have them."""
 
     sources: dict[str, Source] | None = None
-    """By name, if the job has `dataset.sources`."""
+    """The samples from each source of a mixture, by name, if the job has `dataset.sources`."""
 
     turns_mean: float | None = None
-    """Mean number of the policy's turns in an episode. Null without an environment, like the next five."""
+    """Mean number of the policy's turns in an episode."""
 
     num_tool_calls: int | None = None
-    """Calls of tools."""
+    """Number of tool calls."""
 
     num_tool_errors: int | None = None
-    """Calls that raised an exception, which the policy received as text."""
+    """Tool calls that raised an exception, which the policy received as text."""
 
     tool_error_message: str | None = None
     """The most frequent of these exceptions; null if there was none."""
@@ -403,12 +405,12 @@ class Sampled(Figures):
     """Tokens that the environment added to the episodes. They carry no loss."""
 
     tool_seconds: float | None = None
-    """Seconds that the episodes waited for their environments, summed although they wait at the same time."""
+    """Seconds that the episodes waited for their environments, summed over episodes, which wait concurrently."""
 
     episode_events: dict[str, int] | None = None
-    """How often a tool's result was cut (result_cut) or masked (result_masked), a turn looked like a call but was not
-    read (call_unread), a quoted argument got its declared type (argument_converted), and the policy made an agent fail
-    (episode_spoiled). Null if none of that happened."""
+    """How often a tool's result was cut (`result_cut`) or masked (`result_masked`), a turn looked like a call but could
+    not be read (`call_unread`), a quoted argument was converted to its declared type (`argument_converted`), and the
+    policy made an agent fail (`episode_spoiled`). Null if none of that happened."""
 
     @property
     def tokens_generated(self) -> int:
@@ -420,30 +422,30 @@ class Planned(Figures):
     """How the samples were divided among the prompts, and how that affects the variance of the gradient."""
 
     num_samples_pilot: int | None = None
-    """Samples drawn in the pilot; 0 under schedule sequential."""
+    """Samples drawn in the pilot; 0 under schedule `sequential`."""
 
     num_samples_main: int | None = None
-    """Samples drawn in the main stage; under schedule sequential, all samples."""
+    """Samples drawn in the main stage; under schedule `sequential`, all samples."""
 
     predicted_variance: float | None = None
-    """two_stage: variance of the gradient expected from the plan, (1/m²) Σ G²/(n p), pilot included. Null under
-    sequential, which has `predicted_error` instead."""
+    """Under `two_stage`: the gradient's variance expected from the plan, (1/m²) Σ G²/(n p), pilot included. Null under
+    `sequential`, which has `predicted_error` instead."""
 
     predicted_variance_uniform: float | None = None
-    """two_stage: the same if all prompts got equally many samples at the same cost."""
+    """`predicted_variance` if all prompts got equally many samples at the same cost."""
 
     predicted_error: float | None = None
-    """sequential: expected squared error of the gradient, in units of one prompt's ‖δ‖²."""
+    """Under `sequential`: expected squared error of the gradient, in units of one prompt's ‖δ‖²."""
 
     predicted_error_uniform: float | None = None
-    """sequential: the same if all prompts got equally many samples at the same cost."""
+    """`predicted_error` if all prompts got equally many samples at the same cost."""
 
     realised_variance: float | None = None
-    """Measured from the samples. two_stage: variance of the gradient, estimated with random signs. sequential:
+    """Under `two_stage`: the gradient's variance, estimated from the samples with random signs. Under `sequential`:
     `predicted_error` recomputed from the actual results and the measured gradients. Null if not measured."""
 
     realised_variance_uniform: float | None = None
-    """The same for equal sample sizes, estimated from the same samples."""
+    """`realised_variance` for equal sample sizes, estimated from the same samples."""
 
     sample_size_max: int | None = None
     """Largest number of samples of one prompt in the main stage."""
@@ -452,17 +454,18 @@ class Planned(Figures):
     """Gini coefficient of the prompts' sample sizes, all stages together; 0 if they are all equal."""
 
     num_at_floor: int | None = None
-    """two_stage: prompts that got minSamples. 0 under sequential, which has no minimum."""
+    """Under `two_stage`: prompts that got `allocation.minSamples`. 0 under `sequential`, which has no minimum."""
 
     num_at_cap: int | None = None
-    """two_stage: prompts that got maxSamples. sequential: prompts allowed as many samples as the iteration permits."""
+    """Under `two_stage`: prompts that got `allocation.maxSamples`. Under `sequential`: prompts that were allowed as
+    many samples as the iteration permits."""
 
     price: float | None = None
-    """Smallest expected benefit per unit of cost for which a sample was drawn; null under two_stage."""
+    """Smallest expected benefit per unit of cost for which a sample was drawn; null under `two_stage`."""
 
     gradient_noise: float | None = None
     """Ratio σ²/‖δ‖² used to value samples: how much the gradients of a prompt's accepted responses differ. Null under
-    two_stage and until it has been measured."""
+    `two_stage` and until it has been measured."""
 
     num_sampled: int | None = None
     """Prompts with at least one sample."""
@@ -471,17 +474,18 @@ class Planned(Figures):
     """Prompts sampled for exploration, although the allocation would have skipped them."""
 
     prior: str | None = None
-    """Kind of prior on the acceptance rates: predicted, population or fixed. Null under two_stage."""
+    """Kind of prior on the acceptance rates: `predicted`, `population` or `fixed`. Null under `two_stage`."""
 
     prior_strength: float | None = None
     """Number of samples that this prior counts for."""
 
     belief_log_loss: float | None = None
     """Log loss of the acceptance rates assumed before sampling, in nats per judged sample of the first rounds. Null
-    under two_stage."""
+    under `two_stage`."""
 
     num_samples_solved: int | None = None
-    """Samples of prompts that got at least two and of which more than 80 % were accepted."""
+    """Samples spent on prompts that are already solved: those with at least two samples, of which more than 80 % were
+    accepted."""
 
     @property
     def num_samples(self) -> int:
@@ -515,8 +519,8 @@ class Updated(Figures):
     """L2 norm of the gradient before clipping."""
 
     gradient_signal: float | None = None
-    """Share of the gradient, by its squared length, that the new samples of different prompts agree on, 0 to 1. Near 1
-    fewer samples would do; near 0 updates mostly follow noise. Null if not measured."""
+    """Share of the gradient's squared norm on which the new samples of different prompts agree, 0 to 1. Near 1, fewer
+    samples would suffice; near 0, updates mostly follow noise. Null if not measured."""
 
     learning_rate: float | None = None
     """Learning rate of the last update."""
@@ -526,11 +530,11 @@ class Updated(Figures):
     noise."""
 
     reference_kl: float | None = None
-    """KL(π, π_ref), in nats per token. Only measured if algorithm.klCoefficient is above 0; otherwise 0, or null in
+    """KL(π, π_ref), in nats per token. Only measured if `algorithm.klCoefficient` is above 0; otherwise 0, or null in
     runs of releases 0.3 and 0.4."""
 
     teacher_kl: float | None = None
-    """KL(π, π_teacher), in nats per token, at the positions of the samples. Null without algorithm.teacher."""
+    """KL(π, π_teacher), in nats per token, at the positions of the samples. Null without `algorithm.teacher`."""
 
     entropy: float | None = None
     """Entropy of the policy, in nats per token."""
@@ -539,15 +543,15 @@ class Updated(Figures):
     """Share of tokens whose importance ratio was clipped. 0 if the loss has no ratio."""
 
     importance_weight: float | None = None
-    """Mean weight of a token in the correction for differences between learner and server; at most importanceCap.
-    1 without the correction."""
+    """Mean weight of a token in the correction for differences between learner and server; at most
+    `algorithm.importanceCap`. 1 without the correction."""
 
     importance_truncated_fraction: float | None = None
-    """Share of tokens whose weight was cut off at importanceCap."""
+    """Share of tokens whose weight was cut off at `algorithm.importanceCap`."""
 
     masked_fraction: float | None = None
     """Share of the responses in the updates that were left out for being too far off policy. Null unless
-    algorithm.maskMismatchAbove is set."""
+    `algorithm.maskMismatchAbove` is set."""
 
 
 class RetryCounts(Figures):
@@ -578,21 +582,21 @@ class Synced(Figures):
 
 
 class SftRecord(Figures):
-    """Supervised fine-tuning. It counts towards no other field of a record, except `elapsed_seconds`."""
+    """Supervised fine-tuning. Its work counts towards no other key of a line, except `elapsed_seconds`."""
 
     model_config = ConfigDict(extra="allow")
 
     max_steps: int
-    """The job's sft.steps."""
+    """The job's `sft.steps`."""
 
     num_examples: int
-    """Different rows that these steps use."""
+    """Number of different rows that these steps use."""
 
     losses: tuple[float, ...] = ()
     """The loss of each step taken, in nats per response token."""
 
     seconds: float = 0.0
-    """Duration of these steps."""
+    """Duration of the steps taken, in seconds."""
 
     eval_before: dict[str, EvaluationScore] = {}
     """The initial model's results by evaluation set."""
@@ -625,7 +629,7 @@ class IterationRecord(Synced, RetryCounts, Updated, Replayed, Planned, Sampled, 
     """Number of rollout servers at the end of the iteration."""
 
     num_prompts_dropped: int | None = None
-    """Prompts of the data set that are longer than maxPromptTokens."""
+    """Prompts of the data set that were dropped because they are longer than `dataset.maxPromptTokens`."""
 
     num_with_gradient: int | None = None
     """Sampled prompts that contributed a gradient, apart from a KL penalty's. Null in runs of releases before 0.7.0."""
@@ -634,8 +638,8 @@ class IterationRecord(Synced, RetryCounts, Updated, Replayed, Planned, Sampled, 
     """Share of the sampled prompts that contributed no gradient."""
 
     rejections: dict[str, Rejection] | None = None
-    """Samples that were rejected for their length or form, by cause, such as cut_off or other_form. A sample can have
-    several causes. Null before release 0.7.0."""
+    """Samples that were rejected for their length or form, by cause, such as `cut_off` or `other_form`. A sample can
+    have several causes. Null before release 0.7.0."""
 
     samples_total: int | None = None
     """Samples since the start of the run, without evaluations."""
@@ -644,17 +648,18 @@ class IterationRecord(Synced, RetryCounts, Updated, Replayed, Planned, Sampled, 
     """Response tokens since the start of the run, without evaluations."""
 
     accounting: str | None = None
-    """shared_prefixes if `work` counts a shared prefix only as often as it is computed. Null if a release before 0.8.0
-    started the run, which counts it for every prompt and response. Costs of the two kinds cannot be compared."""
+    """`shared_prefixes` if `work` counts a shared prefix only as often as it is computed. Null if a release before
+    0.8.0 started the run; such a run counts the prefix for every prompt and response. Costs of the two kinds cannot be
+    compared."""
 
     work: Work | None = None
     """Tokens of the iteration by the kind of pass. Null in runs of releases before 0.4.0."""
 
     work_total: Work | None = None
-    """The same since the start of the run. Null if a release before 0.4.0 started it."""
+    """`work` since the start of the run. Null if a release before 0.4.0 started the run."""
 
     prices: TokenPrices | None = None
-    """The prices of the job, see `gvm_api.cost`. Null in runs of releases before 0.4.0."""
+    """The job's token prices. Null in runs of releases before 0.4.0."""
 
     cost: Cost | None = None
     """`work` at these prices."""
@@ -663,19 +668,21 @@ class IterationRecord(Synced, RetryCounts, Updated, Replayed, Planned, Sampled, 
     """`work_total` at these prices."""
 
     no_gradient_token_fraction: float | None = None
-    """Share of the iteration's generated tokens that produced no gradient, see `Work.without_gradient`."""
+    """Share of the iteration's generated tokens that produced no gradient: `work.without_gradient` divided by
+    `work.generated`."""
 
     decisions: dict[str, Decision] | None = None
-    """By setting, such as predictor, width, replay or baseline."""
+    """What the run chose for the settings that it tunes, by setting: `predictor`, `focus`, `width` (the group size),
+    `replay` or `baseline`."""
 
     mirror: Mirror | None = None
-    """Null unless the job has `storage.mirror`."""
+    """The state of the mirror. Null unless the job has `storage.mirror`."""
 
     eval: dict[str, EvaluationScore | None] | None = None
     """Results by evaluation set, in the order of the job; null if no evaluation was due."""
 
     sft: SftRecord | None = None
-    """Only in iteration 0 of a job with `sft`."""
+    """The supervised fine-tuning. Only in iteration 0 of a job with `sft`."""
 
     idle_rollout: float | None = None
     """Share of the iteration's time in which the servers were idle."""
@@ -684,21 +691,22 @@ class IterationRecord(Synced, RetryCounts, Updated, Replayed, Planned, Sampled, 
     """Share of the iteration's time in which the learner was idle."""
 
     unused_rollout: float | None = None
-    """Estimated share of the servers' time beyond what the iteration's samples take on full servers: idle time, weight
-    syncs, and decoding only a few stragglers."""
+    """Estimated share of the servers' time that fully loaded servers would not have needed for the iteration's samples:
+    idle time, weight syncs, and decoding only a few stragglers."""
 
     seconds: dict[str, float | None] | None = None
     """Seconds by stage of the loop; `total` is the whole iteration.
 
-    `pilot` and `main` draw samples, `plan` divides the budget, and `score` predicts acceptance rates from the prompts.
-    With algorithm.maxStaleness above 0, the servers sample while the learner trains, and `main` is the time the
-    learner waited for them."""
+    `pilot` and `main` draw samples, `grad_norms` measures the pilot's gradients, `plan` divides the budget, `score`
+    predicts acceptance rates from the prompts, and `records` waits for the samples to be written. The other stages are
+    `train`, `sync`, `evaluate` and `checkpoint`. With `algorithm.maxStaleness` above 0, the servers sample while the
+    learner trains, and `main` is the time that the learner waited for them."""
 
     time: float | None = None
-    """When the line was written, Unix time."""
+    """When the line was written, as Unix time."""
 
     elapsed_seconds: float | None = None
-    """Seconds of the whole run so far, iterations that were done again included."""
+    """Seconds of the whole run so far, including iterations that had to be repeated."""
 
     @classmethod
     def of(cls, *parts: Figures, **fields: Any) -> Self:

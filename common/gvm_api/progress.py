@@ -16,7 +16,7 @@ class Waiting(Contract):
     """The run is waiting because no server is available."""
 
     who: str
-    """What is waiting, e.g. sampling."""
+    """The activity that is waiting, e.g. sampling."""
 
     target: str
     """URL of the server, or the name that has no addresses."""
@@ -25,33 +25,55 @@ class Waiting(Contract):
     """The most recent error."""
 
     since: float
-    """Unix time on the learner's clock."""
+    """When the wait began, as Unix time on the learner's clock."""
 
 
 class Progress(Contract):
-    """PUT /v1/jobs/{job}/progress: the run's progress as reported by the learner, for the status."""
+    """The run's progress as reported by the learner, from which the job's status is made."""
 
     phase: Literal["Starting", "Running", "Succeeded", "Failed"]
+    """The phase of the run."""
+
     learner_id: str = ""
-    """Which learner reported this: the UID of its pod in a cluster. The allocator keeps the last report of a learner
-    that is gone, which says nothing about its successor."""
+    """The learner that sent the report: in a cluster, the UID of its pod. The allocator keeps the last report of a
+    learner that is gone, and that report says nothing about its successor."""
 
     stage: str = ""
+    """What the learner is doing, e.g. `train` or `evaluate`."""
+
     stage_fraction: float | None = None
     """Completed fraction of the stage, 0 to 1."""
 
     iteration: Count = 0
+    """Number of completed iterations."""
+
     max_iterations: Count = 0
+    """Number of iterations in the whole run."""
+
     step: Count = 0
+    """Number of optimiser steps since the start of the run."""
+
     accuracy: float | None = None
+    """The latest accuracy on the first evaluation set."""
+
     eval_reward: MeanReward | None = Field(default=None, exclude_if=lambda reward: reward is None)
+    """The latest mean reward on the first evaluation set."""
+
     sft: SftProgress | None = Field(default=None, exclude_if=lambda sft: sft is None)
+    """The progress of supervised fine-tuning, if the job has `sft`."""
+
     resumed: Resumed | None = Field(default=None, exclude_if=lambda resumed: resumed is None)
+    """The checkpoint from which the learner has resumed, if any."""
+
     best_iteration: Count | None = Field(default=None, exclude_if=lambda iteration: iteration is None)
     """The iteration of checkpoints/best, once there is one."""
 
     accept_rate: float | None = None
+    """Share of the last iteration's judged samples that were accepted."""
+
     samples_per_second: float | None = None
+    """The speed of sampling in the last iteration."""
+
     variance_reduction: float | None = None
     """1 − (variance of the gradient as the allocator predicted it) / (that of uniform sampling)."""
 
@@ -62,15 +84,18 @@ class Progress(Contract):
     """Share of the last iteration's samples that the reward could not judge."""
 
     unjudged_message: str = ""
-    """The most frequent reason for this."""
+    """The most frequent reason why samples could not be judged."""
 
     troubles: dict[str, str] = Field(default={})
-    """What is wrong with a part of the run, by the type of the condition that shows it. Empty: the part works."""
+    """What is wrong with a part of the run, by the type of the job's condition that shows it. An empty message means
+    that the part works."""
 
     findings: tuple[Finding, ...] = Field(default=(), exclude_if=lambda findings: not findings)
     """What the run's records show to be wrong with its training, most important first."""
 
     message: str = ""
+    """The learner's latest message for the user, such as a warning."""
+
     waiting: Waiting | None = None
     """What the current stage is waiting for, if anything."""
 

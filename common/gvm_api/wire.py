@@ -63,12 +63,14 @@ def _with_parity_of_first_release(allocation: Any) -> Any:
 
 
 class RegisterJob(Contract):
-    """PUT /v1/jobs/{job}: the policy and its budget."""
+    """A job's allocation policy and budget."""
 
     allocation: Annotated[AllocationSpec, BeforeValidator(_with_parity_of_first_release)]
+    """The policy and its settings."""
+
     family: Family | None = None
-    """How the samples will be used, see `RulesRequest.family`. Later requests need not repeat it. A policy that does
-    not support it is rejected here, before anything is sampled. If unset, the earlier family stays."""
+    """How the samples will be used, as in `RulesRequest`. Later requests need not repeat the family. A policy that does
+    not support it is rejected here, before anything is sampled. If unset, the job keeps its earlier family."""
 
 
 class Mutation(Contract):
@@ -81,15 +83,17 @@ class Mutation(Contract):
     """Block of prompts within the iteration."""
 
     key: str = Field(min_length=1, max_length=64)
-    """Name of the change within its block, e.g. `pilot` or `main`."""
+    """Name of the request within its iteration and block, e.g. `pilot` or `main`."""
 
 
 class PromptOutcome(Contract):
     """Results of one prompt's samples in one stage."""
 
     id: PromptId
+    """The prompt's ID."""
+
     num_samples: Count
-    """Samples drawn."""
+    """Number of samples drawn."""
 
     num_accepted: Count
     """Number of accepted samples."""
@@ -107,15 +111,17 @@ class PromptOutcome(Contract):
     """The acceptance rate predicted before sampling, if there was a prediction."""
 
     predicted_disagreement: Rate | None = _omitted_if_default(None)
-    """As in the request for the rules."""
+    """The prompt's entry in `predictedDisagreements` of the request for rules."""
 
     source: str = _omitted_if_default("")
     """Name of the prompt's source, if the data set is a mixture."""
 
     known_accepted: Known = _omitted_if_default(0.0)
-    """As in the request for the rules, so that the allocator learns how far to trust them."""
+    """The prompt's entry in `knownAccepted` of the request for rules, so that the allocator learns how far to trust
+    known results."""
 
     known_samples: Known = _omitted_if_default(0.0)
+    """The prompt's entry in `knownSamples` of the request for rules."""
 
     @model_validator(mode="after")
     def _counts_fit(self) -> Self:
@@ -138,150 +144,180 @@ class PromptOutcome(Contract):
 
 
 class ObserveRequest(Mutation):
-    """POST /v1/jobs/{job}/observations: results of pilot or training samples."""
+    """The results of pilot or training samples."""
 
     stage: Literal["pilot", "main"]
+    """`pilot` for the first of two stages, and `main` otherwise."""
+
     policy_version: Count
+    """How often the model that draws the samples has changed."""
+
     outcomes: Annotated[tuple[PromptOutcome, ...], Field(max_length=MAX_PROMPTS)]
+    """The results of each prompt that was sampled."""
 
 
 class ObserveResponse(Contract):
-    """`is_repeat` is true if this change had already been counted."""
+    """The confirmation that results have been counted."""
 
     is_repeat: bool
+    """Whether this request had already been counted."""
+
     num_samples: Count
     """Number of samples in the job's ledger after this change."""
 
 
 class PlanRequest(Mutation):
-    """POST /v1/jobs/{job}/plans: divide `budget` second-stage samples among the prompts."""
+    """A request to divide a budget of second-stage samples among prompts."""
 
     policy_version: Count
+    """How often the model that draws the samples has changed."""
+
     prompt_ids: Prompts
+    """The prompts among which the budget is divided."""
+
     budget: Count
-    """Σ n_i, without the pilot."""
+    """Total number of samples, Σ n_i, without the pilot."""
 
     pooled_sizes: tuple[Count, ...] = ()
     """Number of pilot samples of each prompt that will be trained on together with the new ones. Empty if there are
     none."""
 
     gradient_source: Literal["lagged", "current"] = "current"
-    """lagged ignores the gradient norms of this iteration, so that both stages can be pooled."""
+    """`lagged` ignores the gradient norms of this iteration, so that both stages can be pooled."""
 
 
 class Plan(Contract):
-    """The answer: sample sizes in the order of `prompt_ids`. Variances only have a meaning relative to each other."""
+    """The number of samples for each prompt. The two variances only have a meaning relative to each other."""
 
     policy: str
+    """Name of the allocation policy."""
+
     prompt_ids: tuple[str, ...]
+    """The prompts, in the order that the other lists follow."""
+
     sample_sizes: tuple[int, ...]
+    """Number of samples n_i to draw for each prompt."""
+
     accept_rates: tuple[float, ...]
-    """Posterior means of p_i, shape (m,)."""
+    """Posterior mean of each prompt's acceptance rate p_i."""
 
     grad_norms: tuple[float, ...]
-    """Gradient norms G_i used for the plan, shape (m,)."""
+    """Each prompt's gradient norm G_i, as used for the plan."""
 
     num_observed: tuple[int, ...]
-    """Number of judged samples behind each estimate, shape (m,)."""
+    """Number of judged samples behind each prompt's estimate."""
 
     predicted_variance: float
-    """(1/m²) Σ G_i² / (n_i p_i) for this plan, including pooled samples."""
+    """The gradient's variance under this plan, (1/m²) Σ G_i² / (n_i p_i) for m prompts, including pooled samples."""
 
     predicted_variance_uniform: float
     """The same for the uniform plan with this budget."""
 
     num_at_floor: Count
+    """Number of prompts that get `allocation.minSamples`."""
+
     num_at_cap: Count
+    """Number of prompts that get `allocation.maxSamples`."""
 
 
 class PromptWork(Contract):
-    """The tokens that sampling each prompt adds to an iteration. A template that others have too adds none."""
+    """The prompt tokens that sampling each prompt adds to an iteration. A shared template adds none."""
 
     prefilled_once: tuple[Count, ...]
-    """On a server, for the prompt's first sample only."""
+    """Tokens that a server reads for the prompt's first sample only."""
 
     prefilled_each: tuple[Count, ...]
-    """On a server, for every sample."""
+    """Tokens that a server reads for every sample."""
 
     trained_once: tuple[Count, ...]
-    """In an update, if any of the prompt's responses is trained on."""
+    """Tokens that an update reads once if any of the prompt's responses is trained on."""
 
     trained_each: tuple[Count, ...]
-    """In an update, for every response that is trained on."""
+    """Tokens that an update reads for every response that is trained on."""
 
 
 class SampleCosts(Contract):
-    """What a sample costs besides its generated tokens, in generated tokens."""
+    """What a sample costs besides its generated tokens. The unit is one generated token."""
 
     prefilled: Annotated[float, Field(ge=0, le=1e6)]
-    """A token of a prompt on a server."""
+    """Price of a prompt token on a server."""
 
     trained: Annotated[float, Field(ge=0, le=1e6)]
-    """A token of a prompt or of a response that is trained on."""
+    """Price of a prompt or response token that is trained on."""
 
     prompt_tokens: tuple[Count, ...]
-    """The length of each prompt."""
+    """The length of each prompt, in tokens."""
 
     prompt_work: PromptWork | None = _omitted_if_default(None)
-    """Without it, a whole prompt is prefilled once, and trained on with each response."""
+    """The tokens that each prompt adds if prefixes are shared. If unset, a whole prompt is prefilled once, and trained
+    on with each response."""
 
     rejected_share: Rate = 1.0
     """With a fitted baseline, the share of rejected responses that are trained on."""
 
     width: Annotated[int, Field(ge=1, le=4096, exclude_if=lambda value: value == 1)] = 1
-    """gvm_auto, gvm_select and gvm give each prompt that they sample this many samples at once, which share their
-    prefill. gvm needs a first round of otherwise one sample for that, and a budget for at most half of the prompts.
-    maxSamples limits it."""
+    """The group size: `gvm_auto`, `gvm_select` and `gvm` give each prompt that they sample this many samples at once,
+    which share their prefill. `gvm` only does so if its first round would otherwise have one sample, and the budget
+    covers at most half of the prompts. `allocation.maxSamples` limits the group size."""
 
 
 class RulesRequest(Mutation):
-    """POST /v1/jobs/{job}/rules: get stopping rules for an iteration's prompts, with the sequential schedule."""
+    """A request for the stopping rules of an iteration's prompts, under the sequential schedule."""
 
     policy_version: Count
+    """How often the model that draws the samples has changed."""
+
     prompt_ids: Prompts
+    """The prompts that the iteration considers. Lists with an entry for each prompt follow this order."""
+
     budget: Cost
-    """Average cost of the iteration, in samples, or in generated tokens with `tokensPerPrompt`."""
+    """What the iteration may cost on average: a number of samples, or of generated tokens if the job sets
+    `allocation.tokensPerPrompt`."""
 
     family: Family = "raft"
-    """How the samples will be used. raft averages accepted responses; rloo compares them with rejected ones. If it is
-    left out, the registered family applies, and raft without one."""
+    """How the samples will be used: `raft` averages accepted responses, and `rloo` compares them with rejected ones, as
+    GRPO does. If left out, the job's registered family applies, or `raft` if the job has none."""
 
     seed: Count
     """Seed of the run. Determines the prompts' price factors and which prompts are explored."""
 
     predicted_rates: tuple[Rate, ...] = ()
-    """The learner's prediction of each prompt's acceptance rate, without its own results. Empty if there are none."""
+    """The trainer's prediction of each prompt's acceptance rate, made without that prompt's own results. Empty if there
+    are no predictions."""
 
     predicted_disagreements: tuple[Rate, ...] = _omitted_if_default(())
-    """For policy gvm_auto, next to `predicted_rates`: the predicted probability that of two samples of a prompt, one is
-    accepted and the other rejected. Similar prompts can have a mean rate of ½ and still never give a mixed group."""
+    """For policy `gvm_auto`, together with `predictedRates`: the predicted probability that of two samples of a prompt,
+    one is accepted and the other rejected. Similar prompts can have a mean rate of ½ and still never give a mixed
+    group."""
 
     expected_rate: Rate | None = None
     """The acceptance rate to expect until there are results, e.g. the accuracy on held-out prompts. Ignored if it is
-    above that of the prior's counts."""
+    above the rate that the counts in `allocation.prior` imply."""
 
     response_tokens: Cost = 1.0
     """Assumed length of a response until one has been seen, in tokens. Only matters for a budget in tokens."""
 
     fits_baseline: bool = _omitted_if_default(False)
-    """Whether family rloo compares a reward with a fitted baseline, so that a single sample has a gradient."""
+    """Whether family `rloo` compares a reward with a fitted baseline, so that a single sample has a gradient."""
 
     costs: SampleCosts | None = _omitted_if_default(None)
-    """With these, a sample's benefit is set against its total cost, and without them against its generated tokens."""
+    """The costs of prefill and training. If they are given, a sample's benefit is weighed against its total cost, and
+    otherwise against its generated tokens."""
 
     sources: tuple[str, ...] = _omitted_if_default(())
-    """Name of each prompt's source. Each source has its own prior, lengths and exploration. Empty: there is one."""
+    """Name of each prompt's source. Each source has its own prior, lengths and exploration. Empty if all prompts have
+    the same source."""
 
     focus: Rate = _omitted_if_default(1.0)
-    """How strongly gvm_auto and gvm_select favour the prompts that are worth most. 1 suits reasoning in words, and 0
-    tasks whose accepted responses to a prompt are nearly alike."""
+    """How strongly `gvm_auto` and `gvm_select` favour the most valuable prompts. 1 suits tasks with free-form
+    reasoning, and 0 suits tasks whose accepted responses to a prompt are nearly alike."""
 
     known_accepted: tuple[Known, ...] = _omitted_if_default(())
-    """For gvm_auto and gvm_select: how many of each prompt's `known_samples` were accepted."""
+    """For `gvm_auto` and `gvm_select`: how many of each prompt's `knownSamples` were accepted."""
 
     known_samples: tuple[Known, ...] = _omitted_if_default(())
-    """Each prompt's number of samples from before the run, perhaps by another model; 0 if it has none. Empty: no prompt
-    has any."""
+    """Each prompt's number of samples from before the run, perhaps by another model; 0 if the prompt has none. Empty if
+    no prompt has any."""
 
     @property
     def estimator(self) -> EstimatorKind:
@@ -335,36 +371,43 @@ class PolicyMemory(Contract):
     """Name of the policy."""
 
     values: Annotated[tuple[float, ...], Field(max_length=64)] = ()
+    """The stored numbers, whose meaning is up to the policy."""
 
 
 class Rules(Contract):
-    """The answer: a stopping rule for each prompt, in the order of `prompt_ids`."""
+    """A stopping rule for each prompt, and the estimates behind the rules."""
 
     policy: str
+    """Name of the allocation policy."""
+
     price: float
     """Benefit per unit of cost below which no sample is drawn, or 0 if the policy has no price."""
 
     prompt_ids: tuple[str, ...]
+    """The prompts, in the order that the lists with an entry for each prompt follow."""
+
     first_rounds: tuple[int, ...]
     """Number of samples in each prompt's first round. 0 skips the prompt."""
 
     looks: tuple[int, ...]
-    """Numbers of samples after which the rules are applied again, see `StoppingRule.looks`."""
+    """The numbers of samples after which a rule is applied again, ascending, for all prompts. A further round brings a
+    prompt's number of samples up to the next larger entry; without one, sampling stops."""
 
     limits: tuple[tuple[int, ...], ...]
-    """The limits of each prompt's rule, see `StoppingRule.limits`."""
+    """A list for each prompt. With k accepted among n samples, the prompt gets another round if n is below entry k of
+    its list, counted from 0. Sampling stops if the list has no such entry."""
 
     expected_sizes: tuple[float, ...]
-    """Expected number of samples under the rule and the current estimate, shape (m,)."""
+    """Each prompt's expected number of samples under its rule and the current estimate."""
 
     accept_rates: tuple[float, ...]
-    """Estimated p_i before the iteration, shape (m,)."""
+    """Each prompt's estimated acceptance rate p_i before the iteration."""
 
     grad_norms: tuple[float, ...]
-    """Gradient norms G_i from earlier visits, shape (m,)."""
+    """Each prompt's gradient norm G_i from earlier visits."""
 
     num_observed: tuple[int, ...]
-    """Number of judged samples from earlier visits, shape (m,)."""
+    """Each prompt's number of judged samples from earlier visits."""
 
     predicted_error: float
     """Expected squared error of the iteration's gradient under the rules, in units of one prompt's ‖δ‖²."""
@@ -373,17 +416,17 @@ class Rules(Contract):
     """The same with equal numbers of samples for every prompt, at the same budget."""
 
     num_explored: Count
-    """Number of randomly chosen prompts that are not worth the price."""
+    """Number of prompts that were chosen at random for exploration, although their benefit is below the price."""
 
     max_samples: Count
     """Largest number of samples that a prompt can get in this iteration."""
 
     gradient_noise: float | None = None
-    """r = σ²/‖δ‖² as measured in earlier iterations and used for the price. None if it has not been measured."""
+    """r = σ²/‖δ‖² as measured in earlier iterations and used for the price. Null if it has not been measured."""
 
     prior: PriorSource = "fixed"
-    """Source of the estimates before a prompt's own results: the spec's numbers (also before any result), the
-    distribution over all prompts, or the predictions."""
+    """Where a prompt's estimate comes from before its own results: `allocation.prior` (`fixed`, also before any
+    result), the distribution over all prompts (`population`), or the predictions (`predicted`)."""
 
     prior_strength: float = 0.0
     """Number of samples that the prior is worth, a + b."""
@@ -398,8 +441,8 @@ class Rules(Contract):
     """Whether the number of samples is fixed beforehand, so that prompts do not stop by a rule."""
 
     needs_both_verdicts: bool = False
-    """Whether prompts are left out of the update, and out of the number of prompts that it averages over, if all their
-    samples were accepted or all rejected."""
+    """Whether a prompt whose samples were all accepted or all rejected is left out of the update, and out of the number
+    of prompts that the update averages over."""
 
     memory: PolicyMemory = PolicyMemory()
     """What the policy stored for its next decision."""
@@ -412,17 +455,19 @@ class Rules(Contract):
 
 
 class GradientMoments(Contract):
-    """Sums over a prompt's responses with the same result.
+    """Sums over those responses of a prompt that have the same result.
 
-    Inner products are those of sketches of the score gradients.
+    g_a is a sketch of the gradient of response a's log-probability.
     """
 
     num_responses: Count = 0
+    """Number of measured responses."""
+
     square_sum: Square = 0.0
     """Σ_a ‖g_a‖²."""
 
     num_pairs: Count = 0
-    """Number of compared pairs, each from a single policy."""
+    """Number of compared pairs. Both responses of a pair come from the same policy version."""
 
     product_sum: Product = 0.0
     """Σ over pairs of ⟨g_a, g_b⟩. The mean of each is ‖μ‖²."""
@@ -452,18 +497,21 @@ class PromptGradients(Contract):
     """Measurements of the gradients of one prompt's responses."""
 
     id: PromptId
+    """The prompt's ID."""
+
     accepted: GradientMoments = GradientMoments()
+    """Sums over the accepted responses."""
+
     rejected: GradientMoments = GradientMoments()
-    """Only if the algorithm trains on rejected responses."""
+    """Sums over the rejected responses, if the algorithm trains on them."""
 
 
 class GradientsRequest(Mutation):
-    """POST /v1/jobs/{job}/gradients: report how much gradients vary, with the sequential schedule.
-
-    Comes after the results of the same iteration.
-    """
+    """Measurements of how much an iteration's gradients vary, under the sequential schedule."""
 
     policy_version: Count
+    """How often the model that draws the samples has changed."""
+
     family: Family = "raft"
     """As in the request for the rules."""
 
@@ -480,7 +528,8 @@ class GradientsRequest(Mutation):
     """As in the request for the rules. Empty if there are none."""
 
     gradients: Annotated[tuple[PromptGradients, ...], Field(max_length=2 * MAX_PROMPTS)]
-    """For the iteration's prompts, and for others whose stored responses were trained on again."""
+    """The measurements for the iteration's prompts, and for other prompts whose stored responses were trained on
+    again."""
 
     fits_baseline: bool = _omitted_if_default(False)
     """As in the request for the rules."""
@@ -514,12 +563,11 @@ class GradientsRequest(Mutation):
 
 
 class GradientsResponse(Contract):
-    """The answer. Apart from `is_repeat`, values are None until gradients have been compared.
-
-    `is_repeat` is true if this change had already been counted.
-    """
+    """What follows from the gradient measurements. Estimates are null until gradients have been compared."""
 
     is_repeat: bool
+    """Whether this request had already been counted."""
+
     gradient_noise: float | None
     """r = σ²/‖δ‖² over all prompts, which determines the price of the next samples."""
 
@@ -538,50 +586,77 @@ class PromptPosterior(Contract):
     """The estimates for one prompt."""
 
     id: str
+    """The prompt's ID."""
+
     accepted: float
     """Discounted number of accepted samples, without the prior."""
 
     rejected: float
+    """Discounted number of rejected samples, without the prior."""
+
     grad_norm: float | None
-    """Smoothed gradient norm G, or None if it was never measured."""
+    """Smoothed gradient norm G, or null if it was never measured."""
 
     mean_tokens: float | None
+    """Mean length of a response, in tokens. Null if the prompt has no samples."""
+
     num_visits: Count
+    """How often the prompt has been visited."""
+
     last_policy_version: int
+    """The newest policy version with results for the prompt, or -1 if it was never visited."""
 
 
 class PosteriorRequest(Contract):
-    """POST /v1/jobs/{job}/posterior: read the estimates for some prompts."""
+    """A request for the estimates of some prompts."""
 
     prompt_ids: Annotated[tuple[PromptId, ...], Field(max_length=MAX_PROMPTS)]
+    """The prompts whose estimates are wanted."""
 
 
 class PosteriorResponse(Contract):
-    """The requested prompts that have been visited before, in the requested order."""
+    """The estimates of some prompts."""
 
     prompts: tuple[PromptPosterior, ...]
+    """The requested prompts that have been visited before, in the requested order."""
 
 
 class LedgerTotals(Contract):
     """Totals of a job. Every sample counts once."""
 
     num_pilot: Count
+    """Samples of stage `pilot`."""
+
     num_main: Count
+    """Samples of stage `main`."""
+
     num_accepted: Count
+    """Accepted samples of both stages."""
+
     num_unjudged: Count
+    """Samples that could not be judged."""
+
     num_tokens: Count
+    """Response tokens of all samples."""
+
     budget: float = 0.0
     """Total budget of all iterations with stopping rules, in the unit of the job's budget."""
 
     pacing: Pacing = Pacing()
+    """The pacing of the newest iteration."""
+
     memory: PolicyMemory = PolicyMemory()
     """What the policy stored in the newest iteration."""
 
 
 class Snapshot(Contract):
-    """GET and PUT /v1/jobs/{job}/snapshot: the complete state of a job, for checkpoints."""
+    """The complete state of a job, for checkpoints."""
 
     version: Literal[1] = 1
+    """Version of the snapshot's format."""
+
     allocation: Annotated[AllocationSpec, BeforeValidator(upgraded_allocation)]
+    """The job's policy and its settings."""
+
     state: dict[str, Any]
     """The allocator's internal state, which nothing else should interpret."""

@@ -32,6 +32,7 @@ def run_routes(jobs: Jobs, record: RunRecord | None, bearer: Bearer) -> APIRoute
 
     @router.get("/v1/jobs")
     def names(request: Request) -> JobList:
+        """List the jobs that the token gives access to."""
         return JobList(jobs=tuple(bearer.accessible_jobs(reader.names(), request)))
 
     job_router = APIRouter(prefix="/v1/jobs/{job}/run", dependencies=[Depends(bearer)])
@@ -40,20 +41,35 @@ def run_routes(jobs: Jobs, record: RunRecord | None, bearer: Bearer) -> APIRoute
     def run(
         job: str,
         request: Request,
-        after: Annotated[int, Query(ge=-1)] = -1,
-        revision: Annotated[str, Query(max_length=64)] = "",
+        after: Annotated[int, Query(ge=-1, description="Return only the lines after this iteration.")] = -1,
+        revision: Annotated[
+            str,
+            Query(
+                max_length=64,
+                description="The `revision` of the previous response. If it is outdated, `after` is ignored.",
+            ),
+        ] = "",
     ) -> Response:
+        """Read the run's state and its lines of `metrics.jsonl`, thinned out if there are many."""
         return json_answer(request, reader.view(job, after, revision).model_dump_json().encode())
 
     @job_router.get("/plan", response_model=PlanView)
     def plan(job: str, request: Request) -> Response:
+        """Read the newest plan. With many prompts, only a selection of them is returned."""
         versioned = reader.record_of(job).plan()
         if versioned is None:
             raise NotFoundError(f"job {job!r} has no plan in its run directory yet; wait for its first iteration")
         return json_answer(request, versioned[1], version=versioned[0])
 
     @job_router.get("/samples", response_model=SamplesView)
-    def samples(job: str, request: Request, iteration: Annotated[int | None, Query(ge=1, le=10**9)] = None) -> Response:
+    def samples(
+        job: str,
+        request: Request,
+        iteration: Annotated[
+            int | None, Query(ge=1, le=10**9, description="The iteration; the last one if unset.")
+        ] = None,
+    ) -> Response:
+        """Read a selection of an iteration's samples."""
         versioned = reader.record_of(job).samples(iteration)
         if versioned is None and iteration is not None:
             raise NotFoundError(f"job {job!r} has no selection of samples for iteration {iteration}; try gvm samples")
@@ -66,6 +82,7 @@ def run_routes(jobs: Jobs, record: RunRecord | None, bearer: Bearer) -> APIRoute
 
     @job_router.get("/evaluations", response_model=EvaluationsView)
     def evaluations(job: str, request: Request) -> Response:
+        """Read the first and the last evaluation of each set that was evaluated at least twice."""
         versioned = reader.record_of(job).evaluations()
         if versioned is None:
             raise NotFoundError(f"job {job!r} has not been evaluated; wait, or set evaluation.datasets")
