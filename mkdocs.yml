@@ -88,13 +88,13 @@ nav:
   - Training objectives: objectives.md
   - Architecture: architecture.md
 - Results:
-  - Performance: results.md
+  - Performance of the examples and tests: results.md
   - Reliability: reliability.md
-  - Measurements of gvm_select: benchmarks/results/allocation.md
-  - Studies of gvm: benchmarks/results/studies.md
-  - Index of benchmarks: benchmarks/README.md
-  - Benchmarks: benchmarks/results/performance.md
-  - Fault injection: benchmarks/results/chaos.md
+  - Measurements of gvm_select and gvm: benchmarks/results/allocation.md
+  - Studies of policy gvm: benchmarks/results/studies.md
+  - Benchmark results: benchmarks/results/performance.md
+  - Results of killing processes: benchmarks/results/chaos.md
+  - Benchmark programs: benchmarks/README.md
 - Reference:
   - Job fields: job-reference.md
   - Commands: commands.md
