@@ -1,7 +1,7 @@
 """A study's results as Markdown."""
 
 import re
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from functools import partial
 from statistics import fmean
 
@@ -17,7 +17,10 @@ PAGES = (PUBLISHED.with_name("allocation.md"), PUBLISHED.with_name("studies.md")
 
 
 def table(progress: Progress) -> str:
-    """A row for each design that has all its seeds. † marks costs as releases before 0.8.0 counted them."""
+    """A row for each design that has all its seeds.
+
+    Costs that were recorded before release 0.8.0 are left out, because they overcharge groups for shared prefixes.
+    """
     rows = [_row(progress, name) for name in progress.runs]
     columns = list(dict.fromkeys(column for row in sorted(rows, key=len, reverse=True) for column in row))
     lines = [f"| {' | '.join(cells)} |" for cells in (columns, *([row.get(c, "") for c in columns] for row in rows))]
@@ -39,7 +42,7 @@ def towards_best(progress: Progress, name: str) -> dict[str, str]:
     for label, share in TARGET_SHARES.items():
         target = partial(progress.towards_best, share)
         by_measure = _speedups(progress.longest[progress.reference], progress.longest[name], target)
-        cells |= {f"{measure} to {label}": by_measure[f"speed-up in {measure}"] for measure in ("iterations", "cost")}
+        cells |= _at_target(by_measure, label)
     return cells
 
 
@@ -53,8 +56,8 @@ def _row(progress: Progress, name: str) -> dict[str, str]:
     runs, baseline = progress.runs[name], progress.study.baseline
     *_, costs, accuracies = curves_of(runs)[:, -1].T
     row = {
-        "design": name,
-        "rate": np.format_float_scientific(runs[0].trial.learning_rate, trim="-", exp_digits=1),
+        "configuration": name,
+        "learning rate": np.format_float_scientific(runs[0].trial.learning_rate, trim="-", exp_digits=1),
         "accuracy": f"{accuracies.mean():.3f}",
         "worst seed": f"{accuracies.min():.2f}",
     }
@@ -67,7 +70,8 @@ def _row(progress: Progress, name: str) -> dict[str, str]:
     for figure in runs[0].final:
         if all(figure in run.final for run in runs):
             row[figure] = f"{fmean(run.final[figure] for run in runs):.3f}"
-    row["cost"] = _with_accounting(f"{costs.mean() / 1000:.0f}k", runs)
+    if cost := _cost_cell(f"{costs.mean() / 1000:.0f}k", runs):
+        row["cost"] = cost
     if progress.study.target == "best":
         if progress.target is not None and name != progress.reference:
             row |= towards_best(progress, name)
@@ -75,8 +79,7 @@ def _row(progress: Progress, name: str) -> dict[str, str]:
         compared = progress.longest[baseline][: len(runs)], progress.longest[name]
         row |= _speedups(*compared, progress.target)
         if (later := progress.study.later_target) is not None:
-            cells = _speedups(*compared, later)
-            row |= {f"{measure} to {later:.2f}": cells[f"speed-up in {measure}"] for measure in ("iterations", "cost")}
+            row |= _at_target(_speedups(*compared, later), f"{later:.2f}")
     return row
 
 
@@ -86,13 +89,20 @@ def _speedups(baseline: Sequence[Record], design: Sequence[Record], target: Targ
     estimates = speedups(*curves, target(np.arange(len(design))) if callable(target) else target)
     for at, (speedup, (low, high)) in enumerate(zip(estimates, intervals(*curves, target), strict=True)):
         text = f"{speedup} ({low} to {high})" if speedup.ratio else str(speedup)
-        if is_recorded[at]:
-            is_cost = MEASURES[at] == "cost"
-            cells[f"speed-up in {MEASURES[at]}"] = _with_accounting(text, [*baseline, *design]) if is_cost else text
+        cell = _cost_cell(text, [*baseline, *design]) if MEASURES[at] == "cost" else text
+        if is_recorded[at] and cell:
+            cells[f"speed-up in {MEASURES[at]}"] = cell
     return cells
 
 
-def _with_accounting(text: str, runs: Sequence[Record]) -> str:
+def _at_target(cells: Mapping[str, str], target: str) -> dict[str, str]:
+    """The speed-ups in iterations and in cost, under headings that name their target."""
+    columns = {f"speed-up in {measure}": f"{measure} to {target}" for measure in ("iterations", "cost")}
+    return {heading: cells[column] for column, heading in columns.items() if column in cells}
+
+
+def _cost_cell(text: str, runs: Sequence[Record]) -> str | None:
+    """None if all the runs were recorded before release 0.8.0."""
     if len({run.accounting for run in runs}) > 1:
         return "not comparable"
-    return text if runs[0].accounting else f"{text}†"
+    return text if runs[0].accounting else None

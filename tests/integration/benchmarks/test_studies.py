@@ -78,7 +78,8 @@ def finished(baseline_pace, target):
         for trial in missing:
             pace = paces[trial.design] / (1 + abs(np.log2(trial.learning_rate / 1e-3)))
             curve = [(i, i * (1 + (trial.design == "ours")), 1000 * i, pace * i) for i in range(trial.iterations + 1)]
-            records[trial] = Record(trial=trial, curve=curve, fingerprint=study.fingerprint(trial.design))
+            fingerprint = study.fingerprint(trial.design)
+            records[trial] = Record(trial=trial, curve=curve, fingerprint=fingerprint, accounting="shared_prefixes")
     return study, records
 
 
@@ -158,6 +159,18 @@ def test_records_of_other_settings_or_another_accounting_are_not_mixed_in():
     for trial in records:
         records[trial].accounting = "shared_prefixes" if trial.design == "ours" else None
     assert table(Progress(study, records)).endswith("| not comparable |")
+
+
+@pytest.mark.parametrize("target", [None, "best"])
+def test_overcharged_costs_are_left_out(target):
+    study, records = finished(0.01, target)
+    study = replace(study, later_target=0.08)
+    current = table(Progress(study, records)).splitlines()[0].strip("| ").split(" | ")
+    for record in records.values():
+        record.accounting = None
+    earlier = table(Progress(study, records)).splitlines()[0].strip("| ").split(" | ")
+    assert "cost" in current
+    assert earlier == [column for column in current if "cost" not in column]
 
 
 @pytest.mark.parametrize("study", STUDIES.values(), ids=STUDIES)
