@@ -45,7 +45,8 @@ class _Tree:
             known = next(end for end in range(len(sequence), -1, -1) if sequence[:end] in self._paths)
             for end in range(known + 1, len(sequence) + 1):
                 self._paths[sequence[:end]] = [*self._paths[sequence[: end - 1]], len(self._paths) - 1]
-            branches += [(sequence, known)] * (known < len(sequence))
+            if known < len(sequence):
+                branches.append((sequence, known))
             if sum(len(tokens) - start for tokens, start in branches) >= _PASS_TOKENS:
                 self._compute(branches)
                 branches = []

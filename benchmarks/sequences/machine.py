@@ -85,7 +85,7 @@ class Machine:
         """Resume the run by its directory alone, for longer if it has finished."""
         run, start = self._run, max(self._kept(), default=0)
         length = run.length + 2 * run.has_finished
-        longer = [f"--set=algorithm.maxIterations={length}"] * run.has_finished
+        longer = [f"--set=algorithm.maxIterations={length}"] if run.has_finished else []
         saved = self._saved_files()
         outcome = self._from_outside("resume", *longer, kill_at=kill_at)
         causes = {_OTHER_BASE: self._lora and run.base != self._base, _OTHER_ROWS: run.num_rows != self._num_rows}
@@ -126,7 +126,11 @@ class Machine:
     def evaluate(self) -> None:
         """Evaluate by the run's directory or by the job file, perhaps with a limit."""
         run, asked, limit = self._run, self._random.choice([None, "best", "final"]), self._random.choice([None, 4, 10])
-        options = ["--json", *[f"--model=checkpoints/{asked}"] * bool(asked), *[f"--limit={limit}"] * bool(limit)]
+        options = ["--json"]
+        if asked:
+            options.append(f"--model=checkpoints/{asked}")
+        if limit:
+            options.append(f"--limit={limit}")
         if asked and self._kept() and run.name.startswith("runs/") and self._random.random() < 0.5:
             with contextlib.chdir(self._folder):
                 outcome = gvm("eval", "job.yaml", *options)
@@ -156,7 +160,8 @@ class Machine:
 
     def _check_export(self, asked: str | None, form: str) -> None:
         with tempfile.TemporaryDirectory() as folder:
-            outcome = self._from_outside("export", folder, f"--format={form}", *[f"--checkpoint={asked}"] * bool(asked))
+            checkpoint = [f"--checkpoint={asked}"] if asked else []
+            outcome = self._from_outside("export", folder, f"--format={form}", *checkpoint)
             lacks_base = "adapter" in (self._lora, form) and self._run.base != self._base
             if not self._is_refused(outcome, {"no checkpoint yet": not self._kept(), _OTHER_BASE: lacks_base}):
                 (iteration,) = re.findall(r"from iteration (\d+)", outcome.stdout)

@@ -101,7 +101,7 @@ def check_job(
 
     make(
         partial(_model, conventions=conventions),
-        *[partial(_teacher, conventions=conventions)] * trains,
+        *([partial(_teacher, conventions=conventions)] if trains else []),
         _server_length,
         _chat_template,
         _data,
@@ -149,7 +149,8 @@ def _dry_run(job: GVMTrainingJob, *, runs_here: bool, request: Request) -> Itera
         elif finding.kind == "problem":
             problems.append(SpecError(*map(printable, (finding.field, finding.text, finding.fix))))
         elif finding.kind != "step" and not runs_here:  # a run is about to do all of it
-            typer.echo(printable(f"{'not tried: ' * (finding.kind == 'untried')}{finding.text}"), err=True)
+            text = f"not tried: {finding.text}" if finding.kind == "untried" else finding.text
+            typer.echo(printable(text), err=True)
     if problems:
         raise InvalidJobError(problems)
 

@@ -100,11 +100,12 @@ def _has_same_weights(change: Change, before: RunInputs, now: RunInputs) -> bool
 
 
 def _edited_inputs(before: RunInputs, now: RunInputs) -> list[str]:
-    has_other_model = not (before.model.has_weights_of(now.model) or (before.model.is_pinned and now.model.is_pinned))
-    has_other_code = bool(now.code and now.code_warnings(before))
-    return ["the weights of model.path"] * has_other_model + [
-        "the code of the reward or the environment"
-    ] * has_other_code
+    edited = []
+    if not (before.model.has_weights_of(now.model) or (before.model.is_pinned and now.model.is_pinned)):
+        edited.append("the weights of model.path")
+    if now.code and now.code_warnings(before):
+        edited.append("the code of the reward or the environment")
+    return edited
 
 
 def _ways_to_start_anew(job: GVMTrainingJob, run: RunDirectory) -> str:
@@ -114,4 +115,4 @@ def _ways_to_start_anew(job: GVMTrainingJob, run: RunDirectory) -> str:
     ways = (
         "use gvm run FILE --new" if run.status.exists() else f"give the job another name, or delete the job and {place}"
     )
-    return ways + ", and choose another storage.mirror.url" * (storage.mirror is not None)
+    return ways if storage.mirror is None else f"{ways}, and choose another storage.mirror.url"

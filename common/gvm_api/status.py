@@ -121,7 +121,8 @@ class Resumed(Contract):
     @property
     def text(self) -> str:
         """For example: resumed after iteration 3; changed after iteration 3: algorithm.name raftpp → grpo."""
-        return f"resumed after iteration {self.iteration}" + f"; changed {self.changes}" * bool(self.changes)
+        resumed = f"resumed after iteration {self.iteration}"
+        return f"{resumed}; changed {self.changes}" if self.changes else resumed
 
 
 class JobProgress(Contract):

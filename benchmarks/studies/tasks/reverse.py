@@ -36,7 +36,8 @@ def _prepare(folder: Path) -> None:
     generator, taken, prompts = random.Random(0), {row["prompt"] for row in held_out}, list[str]()
     while len(prompts) < 8 * NUM_SAMPLES * _NUM_ITERATIONS:
         prompt = " ".join(generator.sample(task.WORDS, generator.choice(task.LENGTHS)))
-        prompts += [prompt] * (prompt not in taken)
+        if prompt not in taken:
+            prompts.append(prompt)
     answers = {prompt: task.reverse(prompt) for prompt in sorted(prompts)}
     rates, draw = dict(zip(answers, _initial_rates(answers), strict=True)), np.random.default_rng(0).binomial
     rows = (

@@ -125,7 +125,7 @@ def _sentences(results: Sequence[Result]) -> Iterator[str]:
     for result in results:
         if result.difference:
             verdict = verdict_on(result.difference, result.score, "accuracy")
-            yield f"{result.model} against the first model{', in accuracy' * is_graded}: {verdict}"
+            yield f"{result.model} against the first model{', in accuracy' if is_graded else ''}: {verdict}"
         if result.reward_difference and is_graded:
             verdict = verdict_on(result.reward_difference, result.score, "reward")
             yield f"{result.model} against the first model, in mean reward: {verdict}"

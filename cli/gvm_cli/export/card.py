@@ -49,11 +49,15 @@ def model_card(
         spec.algorithm,
     ]
     has_teacher = any(algorithm.teacher is not None for algorithm in algorithms)
-    methods = [*dict.fromkeys(a.name for a in algorithms if a.trains_on_reward), *["distillation"] * has_teacher]
-    methods = ["sft"] * (spec.sft is not None) + ["reinforcement-learning", *methods] * (chosen.iteration > 0)
-    phases = ["supervised fine-tuning (SFT)"] * (spec.sft is not None) + ["reinforcement learning"] * (
-        chosen.iteration > 0
-    )
+    methods, phases = [], []
+    if spec.sft is not None:
+        methods.append("sft")
+        phases.append("supervised fine-tuning (SFT)")
+    if chosen.iteration > 0:
+        methods += ["reinforcement-learning", *dict.fromkeys(a.name for a in algorithms if a.trains_on_reward)]
+        if has_teacher:
+            methods.append("distillation")
+        phases.append("reinforcement learning")
     source = source_job(run, spec.model.path)
     hub_model = base.path if base.is_on_hub else None
     if source is not None and form == "merged":  # an adapter only fits the copy
@@ -81,7 +85,7 @@ def model_card(
         f"---\n{yaml_format.dump(metadata)}---",
         f"# {_name(name.rpartition('/')[2])}",
         f"{kind} {origin}, trained by {' and then '.join(phases)} with the GVM operator. The "
-        f"licences of that model{', of its teacher' * has_teacher} and of the training data apply.",
+        f"licences of that model{', of its teacher' if has_teacher else ''} and of the training data apply.",
         *(f"> **Warning.** {_escape_markdown(warning)}" for warning in health_warnings(spec, lines, chosen)),
         "## Training",
         *(["The settings changed during training. These are the last ones, then the changes."] if switches else []),
@@ -231,7 +235,7 @@ def evaluation(
 
 def _code(text: str) -> str:
     """A code span on one line, which nothing in the text can end."""
-    ticks, padding = _backticks(text, least=1), " " * ("`" in text)
+    ticks, padding = _backticks(text, least=1), " " if "`" in text else ""
     return f"{ticks}{padding}{' '.join(text.split())}{padding}{ticks}"
 
 

@@ -35,7 +35,7 @@ def snippet(folder: Path, spec: JobSpec, *, name: str, frame: PromptFrame | None
     chat_template = file.read_text(encoding="utf-8") if file.exists() else str(settings.get("chat_template") or "")
     bos = settings.get("bos_token") or ""
     bos = bos["content"] if isinstance(bos, dict) else bos
-    loading = repr(name) + ", trust_remote_code=True" * spec.model.trust_remote_code
+    loading = f"{name!r}, trust_remote_code=True" if spec.model.trust_remote_code else repr(name)
     if dataset.use_chat_template and chat_template:
         writes_bos = "bos_token" in chat_template or chat_template.startswith(bos)
         encoding = _as_chat(spec, dataset, frame, repeated=bos if writes_bos else "")
@@ -46,9 +46,10 @@ def snippet(folder: Path, spec: JobSpec, *, name: str, frame: PromptFrame | None
     loader = "PreTrainedTokenizerFast" if is_generic else "AutoTokenizer"
     has_adapter = is_adapter(str(folder))
     dtype = resolved.dtype(spec.model, on_gpu=spec.learner.resources.num_gpus > 0)
+    imported = f"{loader}, GenerationConfig  # needs peft" if has_adapter else loader
     lines = [
         "import torch",
-        f"from transformers import AutoModelForCausalLM, {loader}" + ", GenerationConfig  # needs peft" * has_adapter,
+        f"from transformers import AutoModelForCausalLM, {imported}",
         "",
         f"tokenizer = {loader}.from_pretrained({loading})",
         f"model = AutoModelForCausalLM.from_pretrained({loading}, dtype=torch.{dtype})",
@@ -74,15 +75,17 @@ def frame_notes(spec: JobSpec, frame: PromptFrame | None) -> list[str]:
     is_jobs = all(system_prompt.endswith(message["content"]) for message in frame.system)  # a BOS may be missing
     common = [words for name, words in _PARTS.items() if getattr(frame, name) and not (name == "system" and is_jobs)]
     varying = [words for name, words in _PARTS.items() if name in frame.varying]
-    notes = [f"Use the training rows' {' and '.join(common)} in each request, as the card's program does."] * bool(
-        common
-    )
-    return notes + [f"The training rows differed in their {' and '.join(varying)}, so add your own."] * bool(varying)
+    notes = []
+    if common:
+        notes.append(f"Use the training rows' {' and '.join(common)} in each request, as the card's program does.")
+    if varying:
+        notes.append(f"The training rows differed in their {' and '.join(varying)}, so add your own.")
+    return notes
 
 
 def _as_chat(spec: JobSpec, dataset: DatasetSpec, frame: PromptFrame | None, *, repeated: str) -> list[str]:
     """`repeated` is the BOS that the chat template writes, and that training removes from the job's own texts."""
-    remark = ["# If the training rows had a system message of their own, put it first."] * (frame is None)
+    remark = ["# If the training rows had a system message of their own, put it first."] if frame is None else []
     frame = frame or PromptFrame()
     system = frame.system
     if not system and dataset.system_prompt is not None:
@@ -90,7 +93,9 @@ def _as_chat(spec: JobSpec, dataset: DatasetSpec, frame: PromptFrame | None, *, 
     messages = [*map(repr, system + frame.history), "{'role': 'user', 'content': prompt}", *map(repr, frame.prefill)]
     variables = {**({"tools": frame.tools} if frame.tools else {}), **spec.model.template_variables, **frame.variables}
     options = "continue_final_message=True" if frame.prefill else "add_generation_prompt=True"
-    options += ", return_dict=False" + f", **{variables!r}" * bool(variables)
+    options += ", return_dict=False"
+    if variables:
+        options += f", **{variables!r}"
     return [
         *_prompt(dataset.prompt_template.removeprefix(repeated), dataset),
         *remark,
@@ -105,7 +110,7 @@ def _as_plain_text(dataset: DatasetSpec, *, bos: str) -> list[str]:
     has_bos = bool(bos) and (before or text).startswith(bos)
     return [
         *_prompt(text.removeprefix(bos) if before else text, dataset, before=before),
-        f"ids = tokenizer(prompt{', add_special_tokens=False' * has_bos}).input_ids",
+        f"ids = tokenizer(prompt{', add_special_tokens=False' if has_bos else ''}).input_ids",
         "if ids[-1] == tokenizer.eos_token_id and not prompt.endswith(tokenizer.eos_token):",
         "    ids.pop()  # some tokenizers add it",
     ]

@@ -24,7 +24,7 @@ def math_form(rows: Sequence[TaskRow]) -> tuple[str, str]:
     forms, is_open = requested_forms(rows), _is_open(rows)
     marked = [form for form in forms if form != BARE]
     is_known = all("7" in (text.strip("()") for text in readings(f"So.\n{form.around('7')}")) for form in marked)
-    pattern = "" if is_known else pattern_for([*forms, *[BOX] * is_open])
+    pattern = "" if is_known else pattern_for([*forms, BOX] if is_open else forms)
     if not is_open:
         return pattern, ""
     return pattern, IN_A_BOX if set(marked) <= {BOX} else rf"{_OTHERWISE} put your final answer within \boxed{{}}."
@@ -32,13 +32,14 @@ def math_form(rows: Sequence[TaskRow]) -> tuple[str, str]:
 
 def marked_pattern(rows: Sequence[TaskRow]) -> str:
     """The pattern with which `exact` finds an answer after the instruction of `math_form`."""
-    return pattern_for([*requested_forms(rows), *[BOX] * _is_open(rows)])
+    forms = requested_forms(rows)
+    return pattern_for([*forms, BOX] if _is_open(rows) else forms)
 
 
 def exact_form(rows: Sequence[TaskRow], *, is_told: bool) -> tuple[str, str]:
     """Pattern and instruction for `exact`. Without `is_told`, there is no instruction."""
     forms, is_open = requested_forms(rows), _is_open(rows)
-    pattern, labels = pattern_for([*forms, *[BARE] * is_open]), _listed_labels(rows)
+    pattern, labels = pattern_for([*forms, BARE] if is_open else forms), _listed_labels(rows)
     if not is_told or (pattern and not is_open):
         return pattern, ""
     if pattern:

@@ -68,7 +68,9 @@ def built_in_reward(option: str, data: DataPlan, can_be_told: Callable[[str], bo
         notes.append(f"The reward ignores {' and '.join(_NAMES[difference] for difference in plan.ignore)}.")
     notes.insert(0, f"The reward is {plan.type}{plan.note}.")
     are_objects = bool(rows) and all(isinstance(row.problem.answer, dict) for row in rows)
-    return replace(plan, accepts=not are_objects, note=" ".join([*notes, *[_OTHERWISE] * (not option)]))
+    if not option:
+        notes.append(_OTHERWISE)
+    return replace(plan, accepts=not are_objects, note=" ".join(notes))
 
 
 def _unread_sentence(task: Task) -> str:

@@ -64,7 +64,11 @@ def _achievement(run: Run, compared: Compared) -> str:
         return f"{form.name.capitalize()} on {name}: {form.value(first)}, measured once. {cost}."
     # An interrupted run continued after its last evaluation, and that cost did not contribute to the accuracy.
     beyond = "" if line is run.lines[-1] else f" The run was recorded up to {cost}."
-    when = f" after iteration {start.iteration:,}" if start.iteration else " after SFT" * (start.sft is not None)
+    when = ""
+    if start.iteration:
+        when = f" after iteration {start.iteration:,}"
+    elif start.sft is not None:
+        when = " after SFT"
     change = f" That is {text}." if (text := _change(compared.get(name), metric)) else ""
     course = f"went from {form.value(first)}{when} to {form.value(last)}"
     return f"{form.name.capitalize()} on {name} {course} in {_cost(line)}.{change}{beyond}"

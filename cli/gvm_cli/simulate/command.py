@@ -381,8 +381,10 @@ def _play_with_spinner(setting: "Setting", jobs: "Sequence[SimulatedJob]", seeds
 
 
 def _remarks(jobs: "Sequence[SimulatedJob]") -> list[str]:
-    unused = ["knownRates are only simulated with --log."] * any(job.spec.allocation.known_rates for job in jobs)
-    return [*(remark for job in jobs for remark in job.remarks), *unused]
+    remarks = [remark for job in jobs for remark in job.remarks]
+    if any(job.spec.allocation.known_rates for job in jobs):
+        remarks.append("knownRates are only simulated with --log.")
+    return remarks
 
 
 def _show(

@@ -131,10 +131,11 @@ class Change:
     @property
     def text(self) -> str:
         """For example: -0.056 (95 % interval -0.261 to +0.161), no measurable change on 18 prompts."""
-        estimate, since = (
-            self.difference,
-            f" since iteration {self.since}" if self.since else " since SFT" * self.follows_sft,
-        )
+        estimate, since = self.difference, ""
+        if self.since:
+            since = f" since iteration {self.since}"
+        elif self.follows_sft:
+            since = " since SFT"
         return (
             f"{estimate.value:+.3f}{since} (95 % interval {estimate.low:+.3f} to {estimate.high:+.3f}), {self.verdict}"
         )

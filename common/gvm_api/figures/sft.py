@@ -25,7 +25,9 @@ def sft_summary(lines: Sequence[IterationRecord], *, with_scores: bool = True) -
     """For example: 12 steps on 192 examples, loss 1.912 → 0.153, accuracy on test 0.006 → 0.512. Empty without sft."""
     if not lines or (sft := lines[0].sft) is None or not sft.losses:
         return ""
-    steps = f"{sft.step:,} of " * (not sft.is_finished) + counted(sft.max_steps, "step")
+    steps = counted(sft.max_steps, "step")
+    if not sft.is_finished:
+        steps = f"{sft.step:,} of {steps}"
     parts = [f"{steps} on {counted(sft.num_examples, 'example')}", f"loss {sft.losses[0]:.3f} → {sft.losses[-1]:.3f}"]
     for name, after in lines[0].scores.items() if with_scores else ():
         before = score_before_sft(lines, name)

@@ -77,8 +77,9 @@ def resumption_note(report: Progress | None) -> str:
     """The end of a status line whose figures are also due to other settings, or wholly to an earlier learner."""
     if report is None or (resumed := report.resumed) is None:
         return ""
-    is_idle = report.phase == "Succeeded" and resumed.iteration == report.iteration
-    return f"; {resumed.text}{'; no iteration was left to train' * is_idle}" if is_idle or resumed.changes else ""
+    if report.phase == "Succeeded" and resumed.iteration == report.iteration:
+        return f"; {resumed.text}; no iteration was left to train"
+    return f"; {resumed.text}" if resumed.changes else ""
 
 
 def _is_final(progress: JobProgress, report: Progress | None) -> bool:

@@ -134,7 +134,8 @@ class ImageProcessor:
             "".join(f"{edge}<row_{row + 1}_col_{column + 1}>{tile}" for column in range(num_columns)) + "\n"
             for row in range(num_rows)
         ]
-        return "".join(rows) + "\n" * bool(rows) + f"{edge}<global-img>{tile}{edge}"
+        whole = f"{edge}<global-img>{tile}{edge}"
+        return f"{''.join(rows)}\n{whole}" if rows else whole
 
     def _check_tiles(self, num_tokens: int | None) -> None:
         edge = self._processor.max_image_size["longest_edge"]

@@ -33,7 +33,8 @@ def image_columns(rows: Rows, data: DataSpec) -> list[str]:
     for row in sample:
         with suppress(ValueError):  # reported with its row when the problems are read
             as_question(value_of(row, data.prompt_field), parts)
-    return [data.prompt_field] * any(map(source_in, parts)) + sorted(ranks, key=ranks.__getitem__)
+    columns = sorted(ranks, key=ranks.__getitem__)
+    return [data.prompt_field, *columns] if any(map(source_in, parts)) else columns
 
 
 def unseen_images(

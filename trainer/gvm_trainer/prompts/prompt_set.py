@@ -377,7 +377,7 @@ def _prompt_set(problems: Problems, renderer: PromptRenderer, *, limit: int, sou
             "spec.dataset.maxPromptTokens",
             f"{limit} is less than the shortest prompt of {problems.rows.source}",
             f"raise it to {lengths.shortest + renderer.num_repeated} or more"
-            + f", or {_SMALLER_IMAGES}" * (problems.images is not None),
+            + ("" if problems.images is None else f", or {_SMALLER_IMAGES}"),
         )
     return PromptSet(
         prompts=_LazyPrompts(problems, numbers, renderer, source=source),

@@ -183,7 +183,10 @@ def as_parts(message: Message) -> Message:
     """A message as the chat templates of models with images take it."""
     parts: list[dict[str, str]] = []
     for at, text in enumerate(message["content"].split(IMAGE_MARK)):
-        parts += [{"type": "image"}] * bool(at) + [{"type": "text", "text": text}] * bool(text)
+        if at:
+            parts.append({"type": "image"})
+        if text:
+            parts.append({"type": "text", "text": text})
     return {**message, "content": parts or [{"type": "text", "text": ""}]}
 
 

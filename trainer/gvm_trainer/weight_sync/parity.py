@@ -129,7 +129,7 @@ class ParityCheck:
         mean, tolerance = _distinguishable(measured.mean_abs, self.tolerance)
         finding = (
             f"rollout server {server}: its log-probabilities of {measured.num_tokens:,} sampled tokens"
-            f"{' after images' * has_images} differ from the learner's by {mean} nats per token"
+            f"{' after images' if has_images else ''} differ from the learner's by {mean} nats per token"
         )
         if self.rounding is not None:
             finding += f" (rounding explains about {self.rounding:.2g})"

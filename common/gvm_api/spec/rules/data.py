@@ -109,7 +109,7 @@ def _names_exist(sets: str, field: str, targets: str, *, is_list: bool) -> Rule:
     return Rule(
         Expression(wrong, f"self.{sets}.exists(s, has(s.{field}) && !{cel})"),
         f"{sets}<index>.{field}",
-        f"<name!r> is not one of {targets}{', or is repeated' * is_list}",
+        f"<name!r> is not one of {targets}{', or is repeated' if is_list else ''}",
         "<fix|write names from there>",
         {
             "index": lambda spec: wrong(spec)[0][0],

@@ -146,7 +146,7 @@ ACROSS_SECTIONS = (
         "learner.processesPerNode",
         "<learner.processesPerNode> does not match the <learner.resources.numGpus> GPU<s|s> in learner.resources",
         "run one process per GPU: set processesPerNode: <learner.resources.numGpus|their number>",
-        {"s": lambda spec: "s" * (spec.learner.resources.num_gpus != 1)},
+        {"s": lambda spec: "" if spec.learner.resources.num_gpus == 1 else "s"},
     ),
     Rule(
         has("learner.offloadActivations")

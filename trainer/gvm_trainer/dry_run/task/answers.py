@@ -125,7 +125,7 @@ def _accepted_forms(part: RewardPart) -> list[Form]:
     )
     before, has_answer, after = literal.partition(PLACEHOLDER)
     is_readable = has_answer and "(?" not in part.pattern.removeprefix("(?")
-    forms = dict.fromkeys([*[Form(before, after)] * bool(is_readable), *_USUAL_FORMS])
+    forms = dict.fromkeys([Form(before, after), *_USUAL_FORMS] if is_readable else _USUAL_FORMS)
     return [form for form in forms if any(_matches(part, form.around(value)) for value in ("1", "A", "yes"))]
 
 

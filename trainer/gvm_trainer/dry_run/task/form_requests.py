@@ -163,7 +163,7 @@ def _introducing_forms(prompt: str) -> Iterator[tuple[Form, str]]:
     for quotation in _QUOTED.finditer(prompt):
         text = next(filter(None, quotation.groups())).strip()
         if label := re.match(r"(\w[\w ]{0,30}[:：]) ?(?!\()", text.replace("*", "")):
-            yield Form(label[1] + " " * label[1].endswith(":")), text
+            yield Form(f"{label[1]} " if label[1].endswith(":") else label[1]), text
         elif (parts := _PHRASE.fullmatch(text)) and (
             _ANSWER_WORD.search(parts[1]) or re.fullmatch(r"[#=>-]{2,} ", parts[1])
         ):
@@ -175,4 +175,4 @@ def _introducing_forms(prompt: str) -> Iterator[tuple[Form, str]]:
         is_tag = f"</{placeholder[1:]}" in prompt or placeholder.startswith(('{"', "{'"))
         is_to_fill = _ANSWER_WORD.search(line["label"] + placeholder) or re.search(r"^<| or |[/|]", placeholder)
         if is_to_fill and not is_tag:
-            yield Form(line["label"] + line["bracket"], ")" * bool(line["bracket"])), line[0]
+            yield Form(line["label"] + line["bracket"], ")" if line["bracket"] else ""), line[0]

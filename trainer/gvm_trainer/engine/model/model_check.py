@@ -131,7 +131,7 @@ def _check_numbers(spec: JobSpec, config: PretrainedConfig) -> None:
             "spec.model.path",
             f"{path!r} is quantised ({quantised.get('quant_method', 'quantization_config')}), and such weights cannot "
             "be trained",
-            f"give the model in bfloat16{f', probably {original}' * (original != path)}",
+            "give the model in bfloat16" + (f", probably {original}" if original != path else ""),
         )
     is_gated_delta = config.model_type.startswith(("qwen3_5", "qwen3_next"))
     if (

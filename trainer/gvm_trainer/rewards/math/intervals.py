@@ -40,7 +40,8 @@ def is_same_set(gold: Node, given: Node) -> bool:
             return contains(node.parts[1], x)
         sides = [number(part, x) for part in node.parts if node.kind in ("inequality", "tuple")]
         if node.kind == "inequality" or (len(sides) == 2 and sides[0] < sides[1]):
-            sides[1:1] = [x] * (node.kind == "tuple")
+            if node.kind == "tuple":
+                sides.insert(1, x)
             return all(_HOLDS[sign](*pair) for sign, pair in zip(node.signs, pairwise(sides), strict=True))
         return node.text == r"\mathbb{R}" or x == number(node, x)
 
