@@ -18,48 +18,33 @@ import torch
 import torch.distributed as dist
 from deepspeed.runtime.zero.partition_parameters import ZeroParamStatus
 from torch import Tensor, nn
-from transformers.integrations.deepspeed import HfDeepSpeedConfig
 
 from gvm_api import resolved
 from gvm_api.spec import AlgorithmSpec, JobSpec, ModelSpec
-from gvm_host.model_source import locate
 from gvm_trainer.disk.checksums import Sums
 from gvm_trainer.engine.deepspeed_config import deepspeed_config
 from gvm_trainer.engine.deepspeed_patches import choosing_optimizer, patch_deepspeed
 from gvm_trainer.engine.fingerprint import Fingerprint, fingerprints_of
 from gvm_trainer.engine.gang import Gang, Tensors
-from gvm_trainer.engine.grad_norms.gradients import require_closed_form, score_batch
-from gvm_trainer.engine.grad_norms.signed_gradients import SignedGradientSum
+from gvm_trainer.engine.gathering import by_sequence, gather_rows
+from gvm_trainer.engine.grad_norms.gradients import require_closed_form
 from gvm_trainer.engine.hooks import ForwardHook
 from gvm_trainer.engine.learning_rate import learning_rate
-from gvm_trainer.engine.model.adapter import (
-    adapter_parameters,
-    add_adapter,
-    weights,
-    without_adapter,
-    write_adapter,
-)
+from gvm_trainer.engine.loading import ModelLoader
+from gvm_trainer.engine.measurements import Measurements
+from gvm_trainer.engine.model.adapter import adapter_parameters, weights, write_adapter
 from gvm_trainer.engine.model.dither import dithered
 from gvm_trainer.engine.model.kernels import kernel_warning
 from gvm_trainer.engine.model.packing_check import carries_state
-from gvm_trainer.engine.model.policy_model import TokenLogprobs, head_chunks
+from gvm_trainer.engine.model.policy_model import TokenLogprobs
 from gvm_trainer.engine.model.prefix_check import kernel_fault, model_fault
-from gvm_trainer.engine.model.pretrained import (
-    choose_frequencies,
-    derive_buffers,
-    load_pretrained,
-    save_pretrained,
-    switch_off_dropout,
-)
-from gvm_trainer.engine.model.prompt_features import pool_hidden_states, projection
-from gvm_trainer.engine.model.starting_adapter import StartingAdapter
-from gvm_trainer.engine.model.vision import Vision
+from gvm_trainer.engine.model.pretrained import save_pretrained, switch_off_dropout
 from gvm_trainer.engine.scatter import Batch, Shard, scatter
-from gvm_trainer.engine.scoring_batch import ScoringBatch, collate_scoring
-from gvm_trainer.engine.sketches import HeadSketch, SketchSum
+from gvm_trainer.engine.scoring_batch import collate_scoring
+from gvm_trainer.engine.sharding import whole_shape
+from gvm_trainer.engine.sketches import HeadSketch
 from gvm_trainer.engine.state.optimizer_state import reset_moments
 from gvm_trainer.engine.state.random_states import seed_everything
-from gvm_trainer.engine.state.reference import TunedReference, share_frozen_weights
 from gvm_trainer.engine.state.saved_state import load_state, save_state
 from gvm_trainer.engine.update_gate import UpdateGate
 from gvm_trainer.engine.update_stats import UpdateStats
@@ -70,7 +55,7 @@ from gvm_trainer.losses.stats import LossStats
 from gvm_trainer.losses.terms import TokenScores
 from gvm_trainer.process.hardware import RankFacts, survey
 from gvm_trainer.process.stopping import StoppedError
-from gvm_trainer.samples import Logprobs, Mask, SequenceScore, TokenSequence, TrainingSample
+from gvm_trainer.samples import SequenceScore, TokenSequence, TrainingSample
 
 
 class Engine:
@@ -92,15 +77,12 @@ class Engine:
         # Uses the gang's process group. Sharded loading must know its size before the first engine exists.
         deepspeed.init_distributed(dist_backend=dist.get_backend())
         self.config = deepspeed_config(spec.learner, is_bfloat16=self.is_bfloat16, num_ranks=gang.size)
-        # While this object exists, transformers shards a ZeRO-3 model while loading it, so no rank ever holds all of
-        # it.
-        self._sharded_loading = _sharded_loading(self.config) if spec.learner.zero_stage == 3 else None
-        self.source = locate(spec.model)
+        self._loader = ModelLoader(spec, self.config, device=gang.device, dtype=self._dtype)
         self.loss = loss_of(spec.algorithm)
-        policy = self._token_logprobs(spec.model, merges_adapter=spec.model.lora is None)
+        policy = self._loader.starting_model()
         if spec.allocation.measures_grad_norms:
             require_closed_form(policy, spec.allocation.grad_norm.parameters)
-        self._add_adapter(policy)
+        self._loader.add_adapter(policy)
         if spec.learner.gradient_checkpointing:
             offload = bool(spec.learner.offload_activations) and gang.device.type == "cuda"  # a CPU cannot pin memory
             policy.model.gradient_checkpointing_enable({"use_reentrant": False}, offload=offload)
@@ -113,8 +95,10 @@ class Engine:
         )
         with choosing_optimizer(spec.learner, self.config):
             self.engine, *_ = deepspeed.initialize(model=policy, optimizer=optimizer, config=self.config)
-        self._tuned_reference: TunedReference | None = None
-        self.reference = self._load_reference() if spec.algorithm.kl_coefficient > 0 else None
+        self.reference, self._tuned_reference = self._loader.reference(self.policy)
+        self._measurements = Measurements(
+            policy=self.policy, gang=gang, parameters=spec.allocation.grad_norm.parameters, gathered=self.gathered
+        )
         self._hooks = list(hooks_of(self))
         self.auxiliary_models = [model for hook in self._hooks for model in hook.models]
         self.num_updates = 0
@@ -159,7 +143,7 @@ class Engine:
             loss, stats = self.loss(scores, batch, reference_logprobs)
             logprobs.append(scores.logprobs.detach())
             if is_gated and number == len(shard) and not self._allows_step(gate, shard, samples, logprobs):
-                loss = loss + scores.logprobs.sum() * math.nan  # every kind of optimiser then drops its gradients
+                loss = _cancelling_step(loss, scores)
             self._backward(loss)
             total += torch.cat([loss.detach().double().reshape(1).cpu(), stats.stacked().cpu()])
         grad_norm = self._step()
@@ -171,7 +155,7 @@ class Engine:
             num_samples=len(samples),
             means=LossStats.from_stacked(total[1:]).means(),
             num_computed=shard.num_computed,
-            **{name: self._gather_rows(shard, [batch_rows[name] for batch_rows in rows]) for name in rows[0]},
+            **{name: gather_rows(self.gang, shard, [batch_rows[name] for batch_rows in rows]) for name in rows[0]},
         )
         self.num_updates += not update_stats.is_skipped
         if update_stats.is_skipped:
@@ -182,7 +166,7 @@ class Engine:
         self, gate: UpdateGate, shard: Shard[Batch], samples: Sequence[TokenSequence], logprobs: list[Tensor]
     ) -> bool:
         gathered = self.gang.gather({"logprobs": torch.cat(logprobs).float().cpu()})["logprobs"]
-        return self.gang.decide(self.gang.is_leader and gate.allows_step(_by_sequence(gathered, shard, samples)))
+        return self.gang.decide(self.gang.is_leader and gate.allows_step(by_sequence(gathered, shard, samples)))
 
     def sft_update(self, sequences: Sequence[TokenSequence] | None, rate: float) -> tuple[float, float]:
         """One step on the mean of −log π over all learned tokens, at temperature 1. Returns loss and gradient norm."""
@@ -258,11 +242,11 @@ class Engine:
 
     def _pad_for_models_with_a_state(self) -> None:
         """Stop packing for a model that turns out to mix sequences. The reference is like the policy."""
-        dtype = torch.bfloat16 if self.is_bfloat16 else torch.float32
+        device, dtype = self.gang.device, self._dtype
         for module in (module for module in (self.policy, *self.auxiliary_models) if module.takes_rows):
             self.engine.eval()
             answers = [False] * self.gang.size
-            dist.all_gather_object(answers, carries_state(module, self.gang.device, dtype), group=self.gang.control)
+            dist.all_gather_object(answers, carries_state(module, device, dtype), group=self.gang.control)
             if any(answers):
                 module.pad_sequences()
                 name = type(module.model).__name__
@@ -276,7 +260,7 @@ class Engine:
         if not all(module.takes_rows for module in modules):
             return False
         self.engine.eval()
-        device, dtype = self.gang.device, torch.bfloat16 if self.is_bfloat16 else torch.float32
+        device, dtype = self.gang.device, self._dtype
         for check in [partial(kernel_fault), *(partial(model_fault, module) for module in modules)]:
             faults: list[str | None] = [None] * self.gang.size
             dist.all_gather_object(faults, check(device, dtype), group=self.gang.control)
@@ -289,11 +273,6 @@ class Engine:
         return self._scatter(
             sequences, lambda at: partial(collate_sequences, [sequences[i] for i in at]), may_share=may_share
         )
-
-    def _gather_rows(self, shard: Shard[Batch], rows: Sequence[Tensor]) -> np.ndarray | None:
-        """Leader: one row per sequence, in their order. None on the other ranks."""
-        gathered = self.gang.gather({"rows": torch.cat(list(rows)).cpu()})["rows"]
-        return np.stack(shard.in_order(gathered.numpy())) if self.gang.is_leader else None
 
     def head_sketch(self) -> HeadSketch:
         """The run's random maps, on this rank's device."""
@@ -327,24 +306,9 @@ class Engine:
             lambda at: partial(collate_scoring, [sequences[i] for i in at], columns[at]),
             may_share=not with_norms,
         )
-        signed = self._signed_sum(next(iter(shard)).coefficients.shape[1])
         with dithered(self.policy, dither, seed, self.gang.device):
-            scored = [self._score_batch(batch.to(self.gang.device), signed, with_norms=with_norms) for batch in shard]
-        gathered = self.gang.gather(
-            {name: torch.cat([batch_scores[name] for batch_scores in scored]).cpu() for name in scored[0]}
-        )
-        sums: list[float] = []
-        if signed is not None:
-            dist.reduce(signed.sums, 0)
-            sums = signed.sq_norms().tolist()
-        if not self.gang.is_leader:
-            return [], []
-        logprobs = _by_sequence(gathered["logprobs"], shard, sequences)
-        norms = shard.in_order(gathered["grad_norms"].tolist())
-        rows = zip(logprobs, norms, shard.num_computed, strict=True)
-        return [SequenceScore(row, norm if with_norms else None, num) for row, norm, num in rows], sums
+            return self._measurements.scores(shard, sequences, with_norms=with_norms)
 
-    @torch.no_grad()
     def prompt_features(self, prompts: Sequence[ModelInput] | None) -> np.ndarray | None:
         """Features of each prompt from the final hidden states (the head's inputs), float32 [m, D] with D at most 256.
 
@@ -353,53 +317,16 @@ class Engine:
         """
         self.engine.eval()
         sequences = [TokenSequence(prompt_token_ids=p, response_token_ids=np.empty(0, np.int32)) for p in prompts or ()]
-        shard = self._scatter_tokens(sequences, may_share=False)
-        rows = []
-        for batch in shard:
-            tokens = batch.to(self.gang.device)
-            rows.append(pool_hidden_states(self.policy(tokens, without_head=True), tokens))
-        matrix = projection(rows[0].shape[1], self.gang.device)
-        return self._gather_rows(shard, rows if matrix is None else [features @ matrix for features in rows])
+        return self._measurements.prompt_features(self._scatter_tokens(sequences, may_share=False))
 
-    @torch.no_grad()
     def sketch(self, sequences: Sequence[TokenSequence] | None) -> np.ndarray | None:
         """Sketches [B, K] of the sequences' score gradients, from a forward pass alone. None except on the leader."""
         self.engine.eval()
-        shard = self._scatter_tokens(sequences or ())
-        maps = self.head_sketch()
-        sums = []
-        for batch in shard:
-            sums.append(SketchSum(maps, num_samples=len(batch.lengths)))
-            self.policy(batch.to(self.gang.device), sums[-1])
-        return self._gather_rows(shard, [sketch_sum.sketches() for sketch_sum in sums])
+        return self._measurements.sketches(self._scatter_tokens(sequences or ()), self.head_sketch())
 
     def survey(self) -> list[RankFacts]:
         """What each rank runs on, see `hardware`."""
         return survey(self.gang.device, self.gang.control)
-
-    def _score_batch(self, batch: ScoringBatch, signed: SignedGradientSum | None, *, with_norms: bool) -> Tensors:
-        """Log-probabilities [R], and gradient norms [B], which are NaN unless requested."""
-        if not with_norms:
-            with torch.no_grad():
-                logprobs = self.policy(batch).logprobs
-            return {"logprobs": logprobs, "grad_norms": logprobs.new_full((len(batch.lengths),), math.nan)}
-        scored = score_batch(
-            self.policy,
-            batch,
-            parameters=self.spec.allocation.grad_norm.parameters,
-            gathered=self.gathered,
-            signed_sum=signed,
-            coefficients=None if signed is None else batch.coefficients,
-        )
-        return {"logprobs": scored.logprobs, "grad_norms": scored.sq_norms.sqrt()}
-
-    def _signed_sum(self, num_columns: int) -> SignedGradientSum | None:
-        if not num_columns:
-            return None
-        shape = whole_shape(self.policy.head.weight)
-        if self.spec.allocation.grad_norm.parameters == "adapter":
-            shape = (sum(math.prod(whole_shape(matrix)) for matrix in adapter_parameters(self.policy.model)),)
-        return SignedGradientSum(num_columns=num_columns, shape=shape, device=self.gang.device)
 
     def each_weight(self, trained_only: bool = False) -> Iterator[tuple[str, Tensor]]:
         """Every weight under its Hugging Face name, gathered from all ranks until the next one is requested.
@@ -473,58 +400,9 @@ class Engine:
         for parameter in (p for module in modules for p in module.parameters() if not p.requires_grad):
             parameter.data = parameter.data.to(device)
 
-    def _token_logprobs(self, spec: ModelSpec, *, merges_adapter: bool) -> TokenLogprobs:
-        source = self.source if spec is self.spec.model else locate(spec)
-        model = load_pretrained(spec, source.weights, dtype=torch.bfloat16 if self.is_bfloat16 else torch.float32)
-        if self._sharded_loading is not None:
-            derive_buffers(model)
-        choose_frequencies(model, longest=self.spec.longest_sequence)
-        if merges_adapter and source.adapter is not None:
-            StartingAdapter.read(source.adapter, model).merge_into(model)
-        num_vocab = model.config.get_text_config().vocab_size
-        chunks = head_chunks(num_tokens=self.spec.learner.micro_batch_tokens, num_vocab=num_vocab)
-        vision = Vision(self.spec, model) if self.spec.has_images else None
-        chunk_tokens = None if self.spec.learner.zero_stage == 3 else -(-self.spec.learner.micro_batch_tokens // chunks)
-        return TokenLogprobs(
-            model,
-            head_chunks=chunks,
-            chunk_tokens=chunk_tokens,
-            temperature=self.spec.rollout.temperature,
-            vision=vision,
-        )
-
-    def _add_adapter(self, policy: TokenLogprobs) -> None:
-        lora = self.spec.model.lora
-        if lora is not None and self.source.adapter is not None:
-            StartingAdapter.read(self.source.adapter, policy.model).add_to(policy.model, lora)
-        elif lora is not None:
-            add_adapter(policy.model, lora)
-
-    def _load_reference(self) -> Callable[..., TokenScores]:
-        if self.spec.sft is not None:
-            copy = self._token_logprobs(self.spec.model, merges_adapter=self.spec.model.lora is None)
-            self._add_adapter(copy)
-            if self.spec.learner.zero_stage < 3:
-                share_frozen_weights(self.policy, copy)
-            frozen = self._freeze(copy)
-            self._tuned_reference = TunedReference(self.policy, frozen)
-            return frozen
-        if self.spec.model.lora is not None and self.source.adapter is None:
-            return without_adapter(self.policy)
-        return self.load_frozen(self.spec.model)
-
     def load_frozen(self, spec: ModelSpec) -> TokenLogprobs:
         """Load a model that is not trained, sharded like the policy."""
-        return self._freeze(self._token_logprobs(spec, merges_adapter=True))
-
-    def _freeze(self, model: TokenLogprobs) -> TokenLogprobs:
-        model.eval().requires_grad_(False)
-        if self.spec.learner.zero_stage < 3:
-            return model.to(self.gang.device)
-        config = {key: value for key, value in self.config.items() if key != "gradient_clipping"}
-        engine, *_ = deepspeed.initialize(model=model, config=config)
-        engine.eval()
-        return engine  # type: ignore[no-any-return]  # DeepSpeed has no type hints
+        return self._loader.frozen(spec)
 
     def _reference_logprobs(self, tokens: TokenBatch) -> Tensor | None:
         if self.reference is None:
@@ -537,6 +415,10 @@ class Engine:
     def is_bfloat16(self) -> bool:
         """Whether the policy computes in bfloat16 instead of float32."""
         return resolved.dtype(self.spec.model, on_gpu=self.gang.device.type == "cuda") == "bfloat16"
+
+    @property
+    def _dtype(self) -> torch.dtype:
+        return torch.bfloat16 if self.is_bfloat16 else torch.float32
 
     def _begin_update(self, rate: float) -> None:
         self.engine.train()
@@ -560,22 +442,9 @@ class Engine:
         return deepspeed.zero.GatheredParameters(list(parameters))  # type: ignore[no-any-return]  # no type hints
 
 
-def _by_sequence(logprobs: Tensor, shard: Shard[Batch], sequences: Sequence[TokenSequence]) -> list[Logprobs]:
-    """Leader: divide the log-probabilities of all ranks among their sequences."""
-    lengths = [int(sequences[i].is_scored.sum()) if i >= 0 else 0 for i in shard.order]
-    rows = shard.in_order(torch.split(logprobs, lengths))
-    return [_zero_outside_mask(row, sequence.is_scored) for sequence, row in zip(sequences, rows, strict=True)]
-
-
-def _zero_outside_mask(logprobs: Tensor, mask: Mask) -> Logprobs:
-    """The log-probabilities of the tokens in a mask, with 0 for the others."""
-    whole = np.zeros(len(mask), np.float32)
-    whole[mask] = logprobs.numpy()
-    return whole
-
-
-def _sharded_loading(config: dict[str, Any]) -> object:
-    return HfDeepSpeedConfig(config)  # type: ignore[no-untyped-call]  # transformers has no type hints here
+def _cancelling_step(loss: Tensor, scores: TokenScores) -> Tensor:
+    """A loss whose gradient is NaN. Every kind of optimiser then drops the gradients that it has accumulated."""
+    return loss + scores.logprobs.sum() * math.nan
 
 
 def _parameter_groups(policy: nn.Module, weight_decay: float) -> list[dict[str, Any]]:
@@ -585,8 +454,3 @@ def _parameter_groups(policy: nn.Module, weight_decay: float) -> list[dict[str, 
     vectors = [p for _, p in named if len(whole_shape(p)) < 2]
     groups = [{"params": matrices, "weight_decay": weight_decay}, {"params": vectors, "weight_decay": 0.0}]
     return [group for group in groups if group["params"]]
-
-
-def whole_shape(parameter: Tensor) -> tuple[int, ...]:
-    """A parameter's full shape, even if each rank only has a part of it."""
-    return tuple(getattr(parameter, "ds_shape", parameter.shape))

@@ -19,7 +19,8 @@ from gvm_api.spec import JobSpec
 from gvm_api.trial import Check
 from gvm_host.last_error import last_error
 from gvm_trainer.disk.storage import FEWER_CHECKPOINTS, writing
-from gvm_trainer.engine.engine import Engine, whole_shape
+from gvm_trainer.engine.engine import Engine
+from gvm_trainer.engine.sharding import whole_shape
 from gvm_trainer.images.placement import TokensWithImages, placed_in
 from gvm_trainer.loop import TrainingLoop
 from gvm_trainer.prompts.prompt_set import remarks

@@ -11,8 +11,8 @@ from typing import TypeVar
 from torch import Tensor
 
 from gvm_trainer.engine.collective import Collective
-from gvm_trainer.engine.engine import whole_shape
 from gvm_trainer.engine.model.adapter import weights
+from gvm_trainer.engine.sharding import whole_shape
 from gvm_trainer.weight_sync.contract import WeightShape
 
 T = TypeVar("T")

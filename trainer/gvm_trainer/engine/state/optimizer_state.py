@@ -18,6 +18,7 @@ from safetensors import safe_open
 from torch import Tensor, nn
 
 from gvm_trainer.engine.model.language_part import is_other_part
+from gvm_trainer.engine.sharding import whole_shape
 from gvm_trainer.engine.state.deepspeed_checkpoint import MASTER, MOMENTS, Saved, read_optimizer
 from gvm_trainer.process.termination import InvalidInputError
 
@@ -74,7 +75,7 @@ def load_optimizer(engine: Any, directory: Path, *, num_steps: int, is_linked: b
 
 def load_deepspeed_optimizer(engine: Any, checkpoint: Path, *, num_steps: int) -> None:
     """As `load_optimizer`, from a checkpoint of release 0.1.0."""
-    shapes = {name: _shape(parameter) for name, parameter in _trained_parameters(engine.module)}
+    shapes = {name: whole_shape(parameter) for name, parameter in _trained_parameters(engine.module)}
     _link_round_robin(engine)
     _restore(engine, read_optimizer(checkpoint, shapes), checkpoint, num_steps=num_steps)
 
@@ -103,7 +104,7 @@ def _restore(engine: Any, saved: Iterator[Saved], directory: Path, *, num_steps:
     for name, kind, value in saved:
         if name not in parameters and is_other_part(engine.module.model, name.removeprefix("model.")):
             continue  # earlier releases saved these too
-        if name not in parameters or _shape(parameters[name]) != tuple(value.shape):
+        if name not in parameters or whole_shape(parameters[name]) != tuple(value.shape):
             raise InvalidInputError(
                 "spec.model.path",
                 f"the model has no parameter {name} of shape {list(value.shape)}, which {directory} contains",
@@ -119,11 +120,6 @@ def _restore(engine: Any, saved: Iterator[Saved], directory: Path, *, num_steps:
             f"{directory}: {min(missing)} is missing, perhaps because it was only copied in part",
             "copy the whole checkpoint again, or remove it to resume from the one before",
         )
-
-
-def _shape(parameter: Tensor) -> tuple[int, ...]:
-    """The whole shape, also of a parameter that ZeRO 3 has partitioned."""
-    return tuple(getattr(parameter, "ds_shape", parameter.shape))
 
 
 def _trained_parameters(module: nn.Module) -> Iterator[tuple[str, nn.Parameter]]:
