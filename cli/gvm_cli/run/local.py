@@ -1,10 +1,9 @@
 """Runs a job's processes on this machine, as Deployments and a Job would in a cluster.
 
-Starts what `gvm_operator.children.manifests` renders, and owns restarts, deadlines and the status.
+Starts the processes of a `Layout`, and owns restarts, deadlines and the status.
 """
 
 import contextlib
-import os
 import secrets
 import time
 from collections.abc import Callable
@@ -14,10 +13,7 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-import httpx
-
 from gvm_api import env, names
-from gvm_api.errors import SpecError
 from gvm_api.figures.early_stop import recorded_stop_message
 from gvm_api.figures.health.finding import with_warning
 from gvm_api.figures.health.judgement import findings
@@ -28,16 +24,15 @@ from gvm_api.load import InvalidJobError
 from gvm_api.progress import Progress
 from gvm_api.run_directory import RunDirectory
 from gvm_api.spec import GVMTrainingJob
-from gvm_api.status import JobProgress, JobStatus, RoleStatus
+from gvm_api.status import JobStatus, RoleStatus
 from gvm_api.tokens import read_token
-from gvm_cli import local_gpus
 from gvm_cli.records import run_directory
-from gvm_cli.run import gpus, ports, processes, temporary
+from gvm_cli.run import ports, processes, temporary
+from gvm_cli.run.layout import Layout
+from gvm_cli.run.learner_reports import LearnerReports
 from gvm_cli.run.processes import Process
 from gvm_cli.run.restarts import MAX_RESTARTS, Restarts
 from gvm_host.temporary import TemporaryFolder
-from gvm_operator.children import manifests
-from gvm_operator.children.site import Site
 from gvm_operator.decision.observed import stamp
 
 _POLL_SECONDS = 0.5
@@ -82,73 +77,28 @@ class LocalRun:
     _memory_read_at: float = 0.0
     _restarts_before: int = 0
     """Restarts of earlier runs in this directory. Each resumed run has a new back-off limit."""
-    _learner_id: str = ""
-    """Distinguishes the running gang from earlier ones, whose last report the allocator still has."""
     _gang_awaited: float = 0.0
-    _last_message: str = ""
-    """The last message from the learner that was passed on."""
-    _is_silent: bool = False
-    """Whether the learner has stopped reporting."""
-    _startup_stage: tuple[str, float | None] = ("", None)
-    """The last stage and fraction of a starting learner. A change renews the startup deadline."""
     _is_written: bool = True
     _status: JobStatus = field(default_factory=JobStatus)
     _restarts: dict[str, Restarts] = field(init=False)
     """Restarts of the servers, by name."""
     _gang: Restarts = field(init=False)
     _temporary: TemporaryFolder | None = None
-    _allocator: httpx.Client = field(init=False)
+    _layout: Layout = field(init=False)
+    _reports: LearnerReports = field(init=False)
     _files: RunDirectory = field(init=False)
-    _site: Site = field(init=False)
-    _ports: dict[str, int] = field(init=False)
-    _gpus: dict[str, str] = field(init=False)
-    """CUDA_VISIBLE_DEVICES by name of the process."""
-    _commands: dict[str, tuple[list[str], dict[str, str]]] = field(init=False)
-    """Command and environment by name of the process."""
 
     def __post_init__(self) -> None:
         self.started, self._files = self.clock(), RunDirectory(self.run_dir)
-        learners = [f"{names.LEARNER}-{i}" for i in range(self.job.spec.learner.replicas)]
-        servers = [f"{names.ROLLOUT}-{i}" for i in range(self.job.spec.rollout.replicas)]
-        wanted = [names.ALLOCATOR, *servers, *learners, "weights", "rendezvous"]
-        self._ports = dict(zip(wanted, ports.free_ports(len(wanted)), strict=True))
-        self._site = Site(
-            allocator_url=f"http://127.0.0.1:{self._ports[names.ALLOCATOR]}",
-            rollout_urls=tuple(f"http://127.0.0.1:{self._ports[name]}" for name in servers),
-            weights_host="127.0.0.1",
-            weights_port=self._ports["weights"],
-            rendezvous_host="127.0.0.1",
-            rendezvous_port=self._ports["rendezvous"],
-            run_dir=str(self.run_dir.absolute()),
-            job_file=str(run_directory.job_file(self.run_dir).absolute()),
-            termination_log=str(self._files.termination_log.absolute()),
-        )
-        # With trust_env, the token would go to a proxy.
-        bearer = {"Authorization": f"Bearer {self.token}"}
-        self._allocator = httpx.Client(base_url=self._site.allocator_url, headers=bearer, timeout=2.0, trust_env=False)
-        self._restarts = {
-            name: Restarts(clock=self.clock, most=self.most_restarts) for name in (names.ALLOCATOR, *servers)
-        }
+        self._layout = Layout(self.job, self.run_dir, self.token)
+        self._reports = LearnerReports(self.job, self._files, self._layout.site.allocator_url, self.token)
+        self._restarts = {name: Restarts(clock=self.clock, most=self.most_restarts) for name in self._layout.servers}
         self._gang = Restarts(clock=self.clock, most=None)  # limited by the job's backoffLimit
-        containers = manifests.main_containers(manifests.children(self.job, self._site, token=self.token))
-        self._gpus = self._shared_gpus(servers, learners)
-        self._commands = {}
-        for name in (*self._restarts, *learners):
-            container = containers[name.partition("-")[0]]
-            command = [*container["command"], *container.get("args", [])]
-            self._commands[name] = (command, self._environment(name, container))
-
-    def _shared_gpus(self, servers: list[str], learners: list[str]) -> dict[str, str]:
-        spec, visible = self.job.spec, gpus.visible_gpus()
-        wanted = dict.fromkeys(servers, spec.rollout.resources.num_gpus)
-        if spec.rollout.sleeps:
-            return gpus.in_turns(wanted, learners[0], visible)
-        return gpus.share_gpus(wanted | dict.fromkeys(learners, spec.learner.resources.num_gpus), visible)
 
     @property
     def page_url(self) -> str:
         """The live page. The token only reads, and is in the fragment, which browsers do not send."""
-        return f"{self._site.allocator_url}/#token={read_token(self.token)}"
+        return f"{self._layout.site.allocator_url}/#token={read_token(self.token)}"
 
     def execute(self) -> JobStatus:
         """Run the job to its end.
@@ -163,7 +113,7 @@ class LocalRun:
         run_directory.write_job(self.run_dir, self.job)
         warning = self._clear_up()
         # Of the learner's nodes, only the first one serves metrics.
-        serving = {name: self._ports[name] for name in (*self._restarts, f"{names.LEARNER}-0")}
+        serving = {name: self._layout.ports[name] for name in (*self._restarts, f"{names.LEARNER}-0")}
         run_directory.write_targets(self.run_dir, self.job, serving)
         before, recorded_job = run_directory.read_status(self.run_dir), self._files.job.read_bytes()
         self._restarts_before, self._status = before.restarts, before  # its figures are kept until there are new ones
@@ -175,17 +125,17 @@ class LocalRun:
             message=warning,
         )
         try:
-            Path(self._site.termination_log).unlink(missing_ok=True)
+            Path(self._layout.site.termination_log).unlink(missing_ok=True)
             self._make_temporary_folder()
-            for name in self._commands:
+            for name in self._layout.commands:
                 self._check_port(name)
             self._await_gang()
-            for name in self._commands:
+            for name in self._layout.commands:
                 self._start(name)
             self._gang.note_start()
             while not self._learner_is_done():
                 self._poll()
-            self._set_progress(self._progress())
+            self._set_progress(self._reports.latest())
             lines = self._files.read_metrics().records
             message = unchanged_message(lines) or recorded_stop_message(self.job.spec, lines)
             message = with_warning(message, findings(self.job.spec, lines))
@@ -252,7 +202,7 @@ class LocalRun:
             RunFailedError: a port of this process is in use.
         """
         port_names = [name, "weights", "rendezvous"] if name == f"{names.LEARNER}-0" else [name]
-        for port in (self._ports[key] for key in port_names):
+        for port in (self._layout.ports[key] for key in port_names):
             if not ports.is_free(port):
                 raise RunFailedError(
                     f"{name}: port {port} is used by {ports.holder(port)}; "
@@ -262,15 +212,15 @@ class LocalRun:
 
     def _await_gang(self) -> None:
         """Ignore reports of earlier gangs from now on."""
-        self._learner_id, self._gang_awaited = secrets.token_hex(8), self.clock()
-        self._is_silent = False
+        self._reports.expect_new_gang()
+        self._gang_awaited = self.clock()
 
     def _start(self, name: str) -> None:
         assert self._temporary is not None
-        command, variables = self._commands[name]
+        command, variables = self._layout.commands[name]
         variables = {"TMPDIR": self._temporary.name, **variables}
         if name.startswith(names.LEARNER):
-            variables[env.LEARNER_ID] = self._learner_id
+            variables[env.LEARNER_ID] = self._reports.learner_id
         try:
             self.running[name] = processes.start(name, command, variables, log=self._files.log(name))
         except OSError as error:
@@ -278,33 +228,6 @@ class LocalRun:
         if name in self._restarts:
             self._restarts[name].note_start()
         processes.record(list(self.running.values()), self._files.processes)
-
-    def _environment(self, name: str, container: dict[str, Any]) -> dict[str, str]:
-        """A container's `env`. References to the job's own Secret are resolved; others only exist in a cluster."""
-        role, _, index = name.partition("-")
-        address = {env.HOST: "127.0.0.1", env.PORT: str(self._ports[name])} if name in self._ports else {}
-        variables = {"JOB_COMPLETION_INDEX": index} if role == names.LEARNER else {}
-        if name in self._gpus:
-            variables[local_gpus.VARIABLE] = self._gpus[name]
-        for entry in container["env"]:
-            key, reference = entry["name"], entry.get("valueFrom", {}).get("secretKeyRef", {})
-            if reference.get("name") == names.token_secret(self.job.metadata.name):
-                variables[key] = self.token
-            elif key == env.LEARNER_ID and "fieldRef" in entry.get("valueFrom", {}):
-                continue  # a pod field; `_start` sets one for each gang
-            elif "valueFrom" not in entry:
-                variables[key] = address.get(key) or processes.expand([entry.get("value", "")], variables)[0]
-            elif key not in os.environ:
-                raise InvalidJobError(
-                    [
-                        SpecError(
-                            f"spec.{role}.env",
-                            f"the value of {key} is in the cluster",
-                            f"export {key} before `gvm run`",
-                        )
-                    ]
-                )
-        return variables
 
     def _learner_is_done(self) -> bool:
         if self._gang.is_waiting:
@@ -354,14 +277,14 @@ class LocalRun:
         except RunFailedError as error:
             self._update_status(message=f"{error}; restarting in {self._gang.note_end():.0f} s")
             return
-        Path(self._site.termination_log).unlink(missing_ok=True)  # the next gang writes its own message
+        Path(self._layout.site.termination_log).unlink(missing_ok=True)  # the next gang writes its own message
         for name in [name for name in self.running if name.startswith(names.LEARNER)]:
             self._start(name)
         self._gang.note_start()
 
     def _termination_message(self) -> str:
         """The learner's message about its end. Raises an error if a restart cannot help."""
-        path = Path(self._site.termination_log)
+        path = Path(self._layout.site.termination_log)
         message = path.read_text(errors="replace").strip() if path.exists() else ""
         if message.startswith(env.INVALID_INPUT):
             raise InvalidJobError([message.removeprefix(env.INVALID_INPUT)])
@@ -373,7 +296,7 @@ class LocalRun:
         time.sleep(_POLL_SECONDS)
         self._restart_servers()
         self._check_deadlines()
-        progress = self._progress()
+        progress = self._reports.latest()
         self._set_progress(progress)
         self._read_memory()
         self.on_poll(self._status, progress)
@@ -416,17 +339,6 @@ class LocalRun:
                 f"({policy.startup_deadline_seconds}); see {self._files.logs}"
             )
 
-    def _progress(self) -> Progress | None:
-        """The report of the running learner. None if there is none yet, or if the allocator does not answer."""
-        try:
-            response = self._allocator.get(f"/v1/jobs/{self.job.metadata.name}/progress")
-        except httpx.TransportError:
-            return None  # starting or restarting; see `_restart_servers`
-        if response.status_code != httpx.codes.OK:
-            return None
-        progress = Progress.model_validate(response.json())
-        return progress if progress.is_of(self._learner_id) else None
-
     def _set_progress(self, progress: Progress | None) -> None:
         roles = []
         for role in names.ROLES:
@@ -436,26 +348,10 @@ class LocalRun:
             roles.append(RoleStatus.of(role, desired=len(of_role), ready=alive, failed=failed))
         changes: dict[str, Any] = {"roles": tuple(roles), "replicas": roles[0].ready}
         if progress is not None:
-            if progress.phase != "Starting":  # there are no figures yet, so the old ones are kept
-                figures = {name: value for name, value in progress if name in JobProgress.model_fields}
-                measured = {name: value for name, value in figures.items() if value is not None}
-                changes["progress"] = self._status.progress.updated(**measured)
-            elif progress.stage and (stage := (progress.stage, progress.stage_fraction)) != self._startup_stage:
-                self._startup_stage, self._gang_awaited = stage, self.clock()
-            was_silent, self._is_silent = self._is_silent, progress.silent_since is not None
-            message = progress.message if progress.silent_since is None else self._silence(progress.silent_since)
-            if message != self._last_message and (message or was_silent):
-                self._last_message = changes["message"] = message
-            if progress.phase == "Running":
-                changes["phase"] = "Running"
+            if self._reports.note_startup_stage(progress):
+                self._gang_awaited = self.clock()
+            changes |= self._reports.status_changes(progress, self._status)
         self._update_status(**changes)
-
-    def _silence(self, since: float) -> str:
-        log = self._files.log(f"{names.LEARNER}-0")
-        return (
-            f"the learner has not reported since {datetime.fromtimestamp(since, UTC):%H:%M:%S} UTC; see {log}. If it "
-            "hangs, end its process, and it restarts from its last checkpoint"
-        )
 
     def _update_status(self, **changes: Any) -> None:
         status = self._status.model_copy(update=changes)
@@ -480,7 +376,7 @@ class LocalRun:
     def _stop_all(self) -> None:
         # The last callback runs first, and the others run even if one fails.
         with contextlib.ExitStack() as stack:
-            stack.callback(self._allocator.close)
+            stack.callback(self._reports.close)
             stack.callback(self._set_stopped)
             for path in (self._files.processes, self._files.targets):
                 stack.callback(_remove, path)

@@ -50,7 +50,7 @@ def test_a_gang_whose_port_was_taken_meanwhile_waits_for_it_and_no_restart_is_lo
     def poll(status: JobStatus, _: object) -> None:
         seen.append(status.message)
         if status.restarts and not held:
-            held.append(socket.create_server(("127.0.0.1", run._ports["rendezvous"])))
+            held.append(socket.create_server(("127.0.0.1", run._layout.ports["rendezvous"])))
         elif "is used by" in status.message:
             held[0].close()
 

@@ -1,0 +1,88 @@
+"""Turns what `gvm_operator.children.manifests` renders into ports, GPUs and commands on this machine."""
+
+import os
+from pathlib import Path
+from typing import Any
+
+from gvm_api import env, names
+from gvm_api.errors import SpecError
+from gvm_api.load import InvalidJobError
+from gvm_api.run_directory import RunDirectory
+from gvm_api.spec import GVMTrainingJob
+from gvm_cli import local_gpus
+from gvm_cli.records import run_directory
+from gvm_cli.run import gpus, ports, processes
+from gvm_operator.children import manifests
+from gvm_operator.children.site import Site
+
+
+class Layout:
+    """Where and how each process of a job runs. Processes are named by role and index, such as rollout-0.
+
+    Raises:
+        InvalidJobError: a variable refers to a value in the cluster and is not set in the environment, or the machine
+            has fewer GPUs than the job requests.
+    """
+
+    def __init__(self, job: GVMTrainingJob, run_dir: Path, token: str) -> None:
+        self._job, self._token = job, token
+        learners = [f"{names.LEARNER}-{i}" for i in range(job.spec.learner.replicas)]
+        rollouts = [f"{names.ROLLOUT}-{i}" for i in range(job.spec.rollout.replicas)]
+        self.servers = (names.ALLOCATOR, *rollouts)
+        """The processes that are restarted one by one, unlike the learner's gang."""
+        wanted = [*self.servers, *learners, "weights", "rendezvous"]
+        self.ports = dict(zip(wanted, ports.free_ports(len(wanted)), strict=True))
+        self.site = Site(
+            allocator_url=f"http://127.0.0.1:{self.ports[names.ALLOCATOR]}",
+            rollout_urls=tuple(f"http://127.0.0.1:{self.ports[name]}" for name in rollouts),
+            weights_host="127.0.0.1",
+            weights_port=self.ports["weights"],
+            rendezvous_host="127.0.0.1",
+            rendezvous_port=self.ports["rendezvous"],
+            run_dir=str(run_dir.absolute()),
+            job_file=str(run_directory.job_file(run_dir).absolute()),
+            termination_log=str(RunDirectory(run_dir).termination_log.absolute()),
+        )
+        containers = manifests.main_containers(manifests.children(job, self.site, token=token))
+        self._gpus = self._shared_gpus(rollouts, learners)
+        self.commands: dict[str, tuple[list[str], dict[str, str]]] = {}
+        """Command and environment by name of the process."""
+        for name in (*self.servers, *learners):
+            container = containers[name.partition("-")[0]]
+            command = [*container["command"], *container.get("args", [])]
+            self.commands[name] = (command, self._environment(name, container))
+
+    def _shared_gpus(self, rollouts: list[str], learners: list[str]) -> dict[str, str]:
+        """CUDA_VISIBLE_DEVICES by name of the process."""
+        spec, visible = self._job.spec, gpus.visible_gpus()
+        wanted = dict.fromkeys(rollouts, spec.rollout.resources.num_gpus)
+        if spec.rollout.sleeps:
+            return gpus.in_turns(wanted, learners[0], visible)
+        return gpus.share_gpus(wanted | dict.fromkeys(learners, spec.learner.resources.num_gpus), visible)
+
+    def _environment(self, name: str, container: dict[str, Any]) -> dict[str, str]:
+        """A container's `env`. References to the job's own Secret are resolved; others only exist in a cluster."""
+        role, _, index = name.partition("-")
+        address = {env.HOST: "127.0.0.1", env.PORT: str(self.ports[name])} if name in self.ports else {}
+        variables = {"JOB_COMPLETION_INDEX": index} if role == names.LEARNER else {}
+        if name in self._gpus:
+            variables[local_gpus.VARIABLE] = self._gpus[name]
+        for entry in container["env"]:
+            key, reference = entry["name"], entry.get("valueFrom", {}).get("secretKeyRef", {})
+            if reference.get("name") == names.token_secret(self._job.metadata.name):
+                variables[key] = self._token
+            elif key == env.LEARNER_ID and "fieldRef" in entry.get("valueFrom", {}):
+                continue  # a pod field; `LocalRun` sets one for each gang
+            elif "valueFrom" not in entry:
+                variables[key] = address.get(key) or processes.expand([entry.get("value", "")], variables)[0]
+            elif key not in os.environ:
+                raise InvalidJobError(
+                    [
+                        SpecError(
+                            f"spec.{role}.env",
+                            f"the value of {key} is in the cluster",
+                            f"export {key} before `gvm run`",
+                        )
+                    ]
+                )
+        return variables
