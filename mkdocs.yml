@@ -51,6 +51,7 @@ nav:
   - Your own loss: tutorials/own-loss.md
   - Prompts with images: vision.md
   - Models and adapters: models.md
+  - Learning rate, batch and length: tuning.md
   - Checking a job: doctor.md
   - After training: after-training.md
   - Python client: python-client.md

@@ -423,8 +423,8 @@ spec:
                     default: 3
                   includeThinking:
                     type: boolean
-                    description: 'Whether the reward sees a response''s thoughts (`<think>...</think>`). If not, it gets what follows them, and nothing if they never end. Unset: only the types python and
-                      http see them, and a `pattern` that contains one of the tags.'
+                    description: 'Whether the reward sees a response''s reasoning (`<think>...</think>`). If not, it gets the text after it, or nothing if the reasoning never ends. Unset: only the types
+                      python and http see reasoning, and so does a `pattern` that contains one of the tags.'
                   requireOrder:
                     type: boolean
                     description: 'For the type math: whether the items of a list, such as `1, 2, 3`, must be in the answer''s order. If so, an answer that is an array is one list, and not a choice of correct
@@ -510,8 +510,8 @@ spec:
                           maximum: 10
                         includeThinking:
                           type: boolean
-                          description: 'Whether the reward sees a response''s thoughts (`<think>...</think>`). If not, it gets what follows them, and nothing if they never end. Unset: only the types python
-                            and http see them, and a `pattern` that contains one of the tags.'
+                          description: 'Whether the reward sees a response''s reasoning (`<think>...</think>`). If not, it gets the text after it, or nothing if the reasoning never ends. Unset: only the
+                            types python and http see reasoning, and so does a `pattern` that contains one of the tags.'
                         requireOrder:
                           type: boolean
                           description: 'For the type math: whether the items of a list, such as `1, 2, 3`, must be in the answer''s order. If so, an answer that is an array is one list, and not a choice
@@ -579,19 +579,19 @@ spec:
                     x-kubernetes-list-type: atomic
                   acceptBy:
                     type: string
-                    description: The part that decides whether a response is accepted. Required with several parts, so that a reward for the format cannot make a wrong answer count as right.
+                    description: The part that decides whether a response is accepted. Required with several parts, so that a reward for the format cannot make a wrong answer count as correct.
                     pattern: ^[a-z0-9]([a-z0-9_-]*[a-z0-9])?$
                     minLength: 1
                     maxLength: 40
                   skipSpecialTokens:
                     type: boolean
-                    description: Remove the tokenizer's special tokens from a response before it is judged. Set it to false if your answer tag is one of them. The tags around thoughts, such as `<think>`,
+                    description: Remove the tokenizer's special tokens from a response before it is judged. Set it to false if your answer tag is one of them. The tags around reasoning, such as `<think>`,
                       always stay, and a special token that ends a response never does.
                     default: true
                   requireFinished:
                     type: boolean
                     description: Reject a response that was cut off at the token limit, in training and in evaluations. It gets the reward 0, or its own if that is negative. Set it if the reward takes the
-                      last number, which may be right by luck.
+                      last number, which may be correct by luck.
                     default: false
                   acceptThreshold:
                     type: number

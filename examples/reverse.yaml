@@ -1,4 +1,4 @@
-# The recommended job on a CPU: SmolLM2-135M, downloaded from the Hugging Face hub, learns to reverse a list of words.
+# GRPO with chosen prompts on a CPU: SmolLM2-135M, downloaded from the Hugging Face hub, learns to reverse a list of words.
 # Run it from the repository's root: gvm run examples/reverse.yaml.
 apiVersion: gvm.rlhflow.dev/v1alpha1
 kind: GVMTrainingJob

@@ -41,7 +41,7 @@ whatever its size, not counting vLLM's own.
 
 - Gauges that describe an iteration, such as loss or accuracy, keep their value until the next one. A value that
   was not measured has no series, and NaN is one that is not finite.
-- Most of the learner's counters change once per iteration, so `rate()` is only right over many iterations. See
+- Most of the learner's counters change once per iteration, so `rate()` is only correct over many iterations. See
   [rates in your own queries](monitoring.md#rates-in-your-own-queries). Counters start at 0 when a process restarts.
 - The learner exits after its last iteration, often before Prometheus has seen it. `metrics.jsonl` has all iterations,
   and the job's status the final accuracy."""

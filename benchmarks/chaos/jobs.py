@@ -59,7 +59,7 @@ _SCHEDULES: dict[str, Spec] = {
         "allocation": {"policy": "gvm_select", "cost": "total", "samplesPerPrompt": 0.25},
         "learner": {"zeroStage": 0},
     },
-    # As in the GPU examples: GRPO with gvm_auto and known rates, and the servers sample while the learner trains.
+    # As in the GPU examples: GRPO with gvm_auto and predicted rates, and the servers sample while the learner trains.
     "recommended": {
         "algorithm": {"name": "grpo", "promptsPerIteration": 96, "maxStaleness": 1},
         "allocation": {"policy": POLICY},

@@ -41,8 +41,8 @@ def simulate(
     reward_column: Annotated[
         str | None,
         typer.Option(
-            help="The reward that says if an answer is right. Default: verl's acc or score; TRL's only reward, or the "
-            "one whose name says so.",
+            help="The reward that says if an answer is correct. Default: verl's acc or score; TRL's only reward, or "
+            "the one whose name says so.",
             rich_help_panel=_LOG,
         ),
     ] = None,

@@ -64,9 +64,9 @@ class Judge(SpecPart):
     or 5xx, while the service judges others. If all fail, it is not judged. Attempts during an outage do not count."""
 
     include_thinking: Learning[bool | None] = None
-    """Whether the reward sees a response's thoughts (`<think>...</think>`). If not, it gets what follows them, and
-    nothing if they never end. Unset: only the types python and http see them, and a `pattern` that contains one of the
-    tags."""
+    """Whether the reward sees a response's reasoning (`<think>...</think>`). If not, it gets the text after it, or
+    nothing if the reasoning never ends. Unset: only the types python and http see reasoning, and so does a `pattern`
+    that contains one of the tags."""
 
     require_order: Learning[bool | None] = UNSET
     """For the type math: whether the items of a list, such as `1, 2, 3`, must be in the answer's order. If so, an
@@ -149,16 +149,16 @@ class RewardSpec(Judge):
 
     accept_by: Learning[Label | None] = None
     """The part that decides whether a response is accepted. Required with several parts, so that a reward for the
-    format cannot make a wrong answer count as right."""
+    format cannot make a wrong answer count as correct."""
 
     skip_special_tokens: Learning[bool] = True
     """Remove the tokenizer's special tokens from a response before it is judged. Set it to false if your answer tag is
-    one of them. The tags around thoughts, such as `<think>`, always stay, and a special token that ends a response
+    one of them. The tags around reasoning, such as `<think>`, always stay, and a special token that ends a response
     never does."""
 
     require_finished: Learning[bool] = False
     """Reject a response that was cut off at the token limit, in training and in evaluations. It gets the reward 0, or
-    its own if that is negative. Set it if the reward takes the last number, which may be right by luck."""
+    its own if that is negative. Set it if the reward takes the last number, which may be correct by luck."""
 
     accept_threshold: Learning[float] = 1.0
     """Responses with at least this reward count as accepted; with `parts`, the reward of `acceptBy` counts, before its
