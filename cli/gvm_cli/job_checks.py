@@ -12,6 +12,7 @@ import typer
 from gvm_api.cost import ModelSize
 from gvm_api.errors import SpecError, SpecWarning, as_error
 from gvm_api.job_file.training_warnings import training_warnings
+from gvm_api.job_models import JobModel
 from gvm_api.load import InvalidJobError, one_line
 from gvm_api.run_conventions import CURRENT, RunConventions
 from gvm_api.spec import GVMTrainingJob, JobSpec
@@ -161,12 +162,18 @@ def warn(warnings: Iterable[str]) -> None:
         typer.echo(f"gvm: warning: {printable(warning)}", err=True)
 
 
+def _absent_model_warning(field: str, path: str) -> str:
+    if "://" not in path or JobModel.named_by(path):
+        return cluster_only_warning(field, path)
+    return f"{field} {path!r} is a URL that the learner cannot load; give a hub ID, a folder in its pod, or job://NAME"
+
+
 def _model(job: GVMTrainingJob, *, runs_here: bool, conventions: RunConventions) -> Iterator[str]:
     model = job.spec.model
     if not runs_here and (problem := ambiguous_model(job.spec)):
         yield str(problem)
     if not runs_here and not is_hub_id(model.path) and not Path(model.path).exists():
-        yield cluster_only_warning("spec.model.path", model.path)
+        yield _absent_model_warning("spec.model.path", model.path)
         return
     check_folder(model.path)
     if conventions.checks_starting_models:
@@ -218,7 +225,7 @@ def _teacher(job: GVMTrainingJob, *, runs_here: bool, conventions: RunConvention
     if (model := job.spec.teacher_model) is None:
         return
     if not runs_here and not is_hub_id(model.path) and not Path(model.path).exists():
-        yield cluster_only_warning(f"{TEACHER}.path", model.path)
+        yield _absent_model_warning(f"{TEACHER}.path", model.path)
         return
     with blaming_the_teacher():
         check_folder(model.path)

@@ -10,6 +10,7 @@ from typing import Any
 
 from gvm_api import env
 from gvm_api.errors import SpecError
+from gvm_api.job_models import JobModel
 from gvm_api.spec import EvaluationSpec, JobSpec
 from gvm_host.user_code import is_in_code, mounted_path, relative_to
 
@@ -40,6 +41,12 @@ def check_folder(path: str) -> None:
             "spec.model.path",
             f"{path!r} is below code.path, but the job's code has no such directory",
             "copy it to code.volume with gvm upload",
+        )
+    if JobModel.named_by(path):
+        raise SpecError(
+            "spec.model.path",
+            f"{path!r} names the model of a job in a cluster, which this command cannot read",
+            "give a copy of that model, as gvm export writes it, or the model that the job started from",
         )
     problem = "is not a directory" if Path(path).exists() else "does not exist"
     raise SpecError(

@@ -6,7 +6,7 @@ from typing import Annotated
 import typer
 
 from gvm_api import names
-from gvm_api.job_models import JobModel
+from gvm_api.job_models import COPIES, RUN_DIR, JobModel
 from gvm_api.outages.policy import OutageError
 from gvm_api.run_directory import RunDirectory
 from gvm_api.run_history import History, without_skipped_sft
@@ -15,7 +15,7 @@ from gvm_api.run_models import ChosenModel, NoSuchModelError, RunModels
 from gvm_api.spec import GVMTrainingJob, JobSpec
 from gvm_api.spec.job import POLICY_PATH
 from gvm_cli.export import card, hub, writing
-from gvm_cli.export.base import check_base, find_base
+from gvm_cli.export.base import Base, check_base, find_base
 from gvm_cli.export.serving import adapt_for_serving
 from gvm_cli.export.snippet import frame_notes, snippet
 from gvm_cli.export.writing import Format
@@ -140,6 +140,10 @@ def _write(
     with writing.new_folder(directory) as folder:
         writing.write_model(chosen, folder, job.spec, base, form=form)
         notes = [*adapt_for_serving(folder, job.spec), *frame_notes(job.spec, frame)]
+        if form == "adapter" and (copy := _copy_on_volume(location, base)):
+            writing.name_base(folder, f"{RUN_DIR}/{job.metadata.name}/{copy}")
+            notes.append(missing_base := _missing_base_note(job.metadata.name, copy))
+            warn([missing_base])
         name = repository or directory.resolve().name
         program = snippet(folder, job.spec, name=name, frame=frame)
         text = card.model_card(
@@ -170,6 +174,21 @@ def _write(
         )
     )
     return description
+
+
+def _copy_on_volume(location: Location, base: Base) -> Path | None:
+    """The base model's folder in the run directory, if it is a copy that is only on the job's volume in a cluster."""
+    run_dir, folder = location.directory.absolute(), Path(base.path)
+    is_in_cluster = location.files is not None or JobModel.copied_to(base.path) is not None
+    return folder.relative_to(run_dir) if is_in_cluster and folder.is_relative_to(run_dir / COPIES) else None
+
+
+def _missing_base_note(name: str, copy: Path) -> str:
+    return (
+        "The adapter does not include its base model, which is on the job's volume and may be deleted with the job. "
+        f"Export with --format merged, or get that model with gvm download {name} DIR --path {copy} and write its "
+        "new path into adapter_config.json."
+    )
 
 
 def _as_trained(latest: GVMTrainingJob, history: History) -> GVMTrainingJob:

@@ -10,6 +10,7 @@ from typing import Self
 
 from gvm_api import names
 from gvm_api.spec import GVMTrainingJob
+from gvm_cli.job_checks import warn
 from gvm_cli.records import reader_pod
 from gvm_cli.records.job_files import JobFiles
 from gvm_cli.records.kubectl import ClusterFilesError, Kubectl, Manifest
@@ -56,6 +57,8 @@ def export_to_claim(name: str, namespace: str | None, target: ClaimFolder, optio
             raise ValueError(f"{name}: has not written anything; {files.state}; {files.see_status}")
         job = files.job if files.is_deleted else reader_pod.with_defaults_of(name, files.job, kubectl)
         images = _images(job, files.owner, kubectl)
+        if target.claim == names.run_claim(name) and job.spec.storage.claim_retention_policy != "Retain":
+            warn([f"claim {target.claim} is deleted with its job; export to another claim to keep the model"])
         if kubectl.get("persistentvolumeclaims", target.claim) is None:
             kubectl.create(claim := _claim_like_the_run(job, target.claim, kubectl))
             size = claim["spec"]["resources"]["requests"]["storage"]

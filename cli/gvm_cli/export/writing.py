@@ -69,9 +69,14 @@ def write_model(chosen: ChosenModel, folder: Path, spec: JobSpec, base: Base, *,
     if extracts:
         _extract(chosen, folder, spec, base)
     if form == "adapter":
-        config = json.loads((folder / ADAPTER_CONFIG).read_bytes())
-        config |= {"base_model_name_or_path": base.path, "revision": base.revision}
-        (folder / ADAPTER_CONFIG).write_text(json.dumps(config, indent=2) + "\n")
+        name_base(folder, base.path, base.revision)
+
+
+def name_base(folder: Path, path: str, revision: str | None = None) -> None:
+    """Write into an adapter's configuration which model it belongs to."""
+    config = json.loads((folder / ADAPTER_CONFIG).read_bytes())
+    config |= {"base_model_name_or_path": path, "revision": revision}
+    (folder / ADAPTER_CONFIG).write_text(json.dumps(config, indent=2) + "\n")
 
 
 def _extract(chosen: ChosenModel, folder: Path, spec: JobSpec, base: Base) -> None:

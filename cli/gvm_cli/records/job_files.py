@@ -109,16 +109,16 @@ class JobFiles:
     @cached_property
     def has_started(self) -> bool:
         """Whether the job can have files. A reader must not be a claim's first pod, which decides the volume's zone."""
-        if not self.is_deleted and self._status.start_time is None:
-            return False
         storage = self.job.spec.storage
+        is_waiting = not self.is_deleted and self._status.start_time is None  # as after gvm resume, with earlier files
         if self._status.progress.iteration or storage.volume:
-            return True
+            return not is_waiting
         try:
             claim = self._kubectl.get("persistentvolumeclaims", storage.existing_claim or names.run_claim(self.name))
         except ClusterFilesError:  # reading the files needs no permission to read claims
-            return True
-        return claim is None or claim.get("status", {}).get("phase") != "Pending"
+            return not is_waiting
+        phase = (claim or {}).get("status", {}).get("phase")
+        return phase == "Bound" if is_waiting else phase != "Pending"
 
     @property
     def see_status(self) -> str:

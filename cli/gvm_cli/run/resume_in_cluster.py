@@ -14,6 +14,8 @@ import typer
 from gvm_api import names, yaml_format
 from gvm_api.continuation import STOP_AGAIN, length_obstacle
 from gvm_api.errors import SpecError
+from gvm_api.job_file.changes import Change
+from gvm_api.job_models import SCHEME
 from gvm_api.load import InvalidJobError, validate_job, with_overrides
 from gvm_api.spec import KIND, GVMTrainingJob
 from gvm_api.status import TERMINAL, JobStatus
@@ -134,7 +136,7 @@ def _check(job: GVMTrainingJob, before: GVMTrainingJob, status: JobStatus, *, ha
         for field in _VOLUME_FIELDS
         if has_volume
     )
-    changed = [change.field for change in changes(job, before) if not is_path_of_input(change)]
+    changed = [change.field for change in changes(job, before) if not _may_have_moved(change)]
     if status.phase == "Failed" and not status.progress.iteration:  # e.g. with a wrong path, which has to change
         changed = []
     changed += [] if is_same_run else ["the name or the volume"]
@@ -152,6 +154,11 @@ def _check(job: GVMTrainingJob, before: GVMTrainingJob, status: JobStatus, *, ha
         )
         if has_stopped and job.spec.evaluation.stop == before.spec.evaluation.stop:
             raise InvalidJobError([SpecError("spec.evaluation.stop", f"has ended {name}, and would again", STOP_AGAIN)])
+
+
+def _may_have_moved(change: Change) -> bool:
+    """Another job's model is never the same input in a new place: the run keeps its copy of the first one."""
+    return is_path_of_input(change) and not str(change.now).startswith(SCHEME)
 
 
 def _has_own_claim(job: GVMTrainingJob) -> bool:

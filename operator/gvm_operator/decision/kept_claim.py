@@ -55,11 +55,14 @@ def _unapplied_access_modes(observed: Observed, job: GVMTrainingJob) -> Iterator
     if set(modes) == {"ReadWriteOncePod"}:
         reason = f"claim {name} is ReadWriteOncePod, but both the learner and the allocator have to mount it"
         yield SpecWarning("spec.storage", reason, "use a claim with ReadWriteOnce or ReadWriteMany")
+    elif set(modes) == {"ReadOnlyMany"}:
+        reason = f"claim {name} is ReadOnlyMany, but the job has to write its run directory there"
+        yield SpecWarning("spec.storage", reason, "create the job again, with a claim that can be written")
     elif stored and not job.spec.storage.volume and not _are_met(stored, modes):
         yield SpecWarning(
             "spec.storage.accessModes",
             f"{', '.join(stored)} was not applied, because claim {name} has {', '.join(modes)}",
-            "the pods are placed to suit the claim; write its modes here, or use a new claim",
+            "the pods are placed to suit the claim; for other modes, create the job again with a new claim",
         )
 
 

@@ -283,7 +283,8 @@ def _copy_models(
             ReconcileResult(actions=leftovers, status=observed.status, requeue_at=observed.now) if leftovers else None
         )
     if step.has_failed:
-        return _end(observed, job, step.verdict.reason, step.verdict.message)
+        uncopied = replace(observed, status=job_status.copying_status(observed, acceptance, step.verdict))
+        return _end(uncopied, job, step.verdict.reason, step.verdict.message)
     # The roles only have pods here if the claim with the copies was deleted, or a backup was restored.
     actions = _deletions([*step.delete, *observed.pod_controllers])
     if step.create is not None:

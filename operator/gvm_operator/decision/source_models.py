@@ -106,14 +106,18 @@ def _has_volume(observed: Observed, job: GVMTrainingJob) -> bool:
 def _wanted(observed: Observed, job: GVMTrainingJob, site: Site) -> tuple[Manifest | None, Verdict | None]:
     """The Job that should exist, and why the models cannot be copied now, if they cannot."""
     sources: dict[str, GVMTrainingJob] = {}
-    obstacle = None
+    obstacles = []
     for field, model in model_copy.models_of(job).items():
         source = _source(observed, field, model.job)
         if isinstance(source, Verdict):
-            obstacle = obstacle if obstacle is not None and obstacle.is_trouble else source
+            obstacles.append(source)
         else:
             sources[model.job] = source
-    if obstacle is None:
+    if obstacles:
+        worst = max(obstacles, key=lambda verdict: verdict.is_trouble)
+        message = "; ".join(verdict.message for verdict in obstacles)
+        obstacle = _verdict(worst.reason, message, is_trouble=worst.is_trouble)
+    else:
         try:
             return model_copy.copy_job(job, site, sources), None
         except SpecError as error:
@@ -133,6 +137,9 @@ def _source(observed: Observed, field: str, name: str) -> GVMTrainingJob | Verdi
     if (phase := read_status(manifest).phase) == "Failed":
         message = f"{field}: job {name} has failed; this job starts if that one is resumed and succeeds"
         return _verdict(SOURCE_FAILED, message, is_trouble=True)
+    if phase == "Pending" and Reference(KIND, observed.job["metadata"]["name"]) in references(manifest):
+        message = f"{field}: job {name} waits for this job's model, so neither can start; change one of the two paths"
+        return _verdict(SOURCE_UNUSABLE, message, is_trouble=True)
     if phase != "Succeeded":
         return _verdict(WAITING, f"{field}: waiting for job {name} to succeed; it is {phase}")
     metadata = {key: manifest["metadata"][key] for key in ("name", "namespace")}

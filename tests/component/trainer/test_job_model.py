@@ -3,6 +3,7 @@
 import json
 import shutil
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 import torch
@@ -15,6 +16,8 @@ from typer.testing import CliRunner
 from gvm_api import env
 from gvm_api.errors import SpecError
 from gvm_api.run_inputs import ModelOrigin, RunInputs, SourceJob
+from gvm_cli.export.base import Base
+from gvm_cli.export.command import _copy_on_volume
 from gvm_cli.main import app
 from gvm_host.model_fingerprint import weights_fingerprint
 from gvm_trainer.disk.checksums import SUMS, write_sums
@@ -61,7 +64,17 @@ def test_the_model_of_every_release_is_copied_once():
     expected = weights_fingerprint(LAST / "model")
     assert copy() == SourceJob(job="first", iteration=4, role="")
     shutil.rmtree("volume")
+    _made("second/checkpoints/iteration-000001")
     assert (copy().iteration, weights_fingerprint(COPY)) == (4, expected)
+
+
+def test_a_copy_on_which_nothing_was_trained_is_replaced():
+    copy()
+    expected = weights_fingerprint(COPY)
+    shutil.copyfile(ROOT / "examples/arithmetic/stronger_policy/model.safetensors", COPY / "model.safetensors")
+    assert weights_fingerprint(COPY) != expected
+    copy()
+    assert weights_fingerprint(COPY) == expected
 
 
 def test_the_final_message_is_only_left_if_the_run_has_every_model(monkeypatch):
@@ -134,6 +147,19 @@ def test_the_card_names_the_job_and_the_hub_model_behind_it():
     card = Path("out/README.md").read_text()
     assert "A fine-tuned version of the best model of the job `first` (iteration 4, based on `org/model`)" in card
     assert ("base_model: org/model" in card, "/gvm/run" in card) == (True, False)
+
+
+@pytest.mark.parametrize(
+    ("base", "is_job", "expected"),
+    [
+        ("run/source_models/first/4-base", True, Path("source_models/first/4-base")),
+        ("run/source_models/first/4-base", False, None),
+        ("upload/policy", True, None),
+    ],
+)
+def test_an_exported_adapter_says_if_its_model_stays_in_the_cluster(base, is_job, expected):
+    location = SimpleNamespace(directory=Path("run"), files=object() if is_job else None)
+    assert _copy_on_volume(location, Base(path=str(Path(base).absolute()), revision=None, is_on_hub=False)) == expected
 
 
 def _made(folder):

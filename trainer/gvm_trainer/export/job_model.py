@@ -1,7 +1,7 @@
 """Copies the models that a job names as job://NAME into its run directory, in a pod that runs before the job's own.
 
-A copy appears whole or not at all, and is never replaced. An adapter stays an adapter, and gets a copy of its model
-unless that is on the hub.
+A copy appears whole or not at all, and is never replaced once the run has a checkpoint. An adapter stays an adapter,
+and gets a copy of its model unless that is on the hub.
 """
 
 import json
@@ -46,9 +46,12 @@ class Request(Contract):
 def main() -> None:
     """Copy what is missing. The final message says which models the run has, and is only left if it has all."""
     requests = [Request.model_validate(request) for request in json.loads(env.require(env.MODELS_TO_COPY))]
+    distinct: dict[JobModel, Request] = {}
+    for request in requests:  # the teacher may be the model itself
+        distinct.setdefault(request.model, request)
     run_dir = Path(env.require(env.RUN_DIR))
     with termination_message(), as_invalid_input():
-        sources = [copy_once(request, run_dir) for request in requests]
+        sources = [copy_once(request, run_dir) for request in distinct.values()]
     if None in sources:
         print("the run directory has no earlier copy")
         return
@@ -58,14 +61,16 @@ def main() -> None:
 
 
 def copy_once(request: Request, run_dir: Path) -> SourceJob | None:
-    """The origin of the run's copy, which is made now if there is none. None if the other job is not mounted.
+    """The origin of the run's copy, which is made now unless the run has trained on one. None if it has no copy.
+
+    A job that was deleted before its first checkpoint may have left a copy of weights that have changed since.
 
     Raises:
         SpecError: that job has no such model, or it is damaged.
         StorageError: the run directory cannot be written.
     """
     target = run_dir / request.model.folder
-    if target.is_dir() or request.volume is None:
+    if request.volume is None or (target.is_dir() and RunDirectory(run_dir).find_checkpoints()):
         return SourceJob.read(target)
     try:
         return _copy(request, RunDirectory(request.volume / request.model.job), run_dir)

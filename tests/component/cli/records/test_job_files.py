@@ -35,6 +35,8 @@ elif words[:2] == ["get", "pods"]:
     print(json.dumps({{"items": [{{"metadata": {{"name": "sums-allocator-1"}}, "status": running}}] * has_one}}))
 elif words[:2] == ["get", "configmaps"] and words[-1] == "sums-defaults" and "defaults" in state:
     print(json.dumps({{"data": {{"defaults.json": json.dumps(state["defaults"])}}}}))
+elif words[:2] == ["get", "persistentvolumeclaims"] and "claim" in state:
+    print(json.dumps({{"metadata": {{}}, "status": {{"phase": state["claim"]}}}}))
 elif words[:2] == ["get", "jobs"]:
     print(json.dumps({{"items": state.get("learners", [])}}))
 elif words[:2] == ["get", "pod"]:
@@ -265,6 +267,15 @@ def test_missing_job_or_missing_files_are_reported(cluster):
     )
     cluster.set(status={"startTime": None})
     assert "job sums has not started" in gvm("samples", "sums").stderr
+
+
+def test_a_resumed_job_that_waits_has_the_files_of_its_claim(cluster):
+    waiting = {"phase": "Suspended", "startTime": None}
+    cluster.set(status=waiting, claim="Pending")
+    with pytest.raises(ClusterFilesError, match="has not started"):
+        download("metrics.jsonl")
+    cluster.set(status=waiting, claim="Bound")
+    assert download("metrics.jsonl") == ["metrics.jsonl"]
 
 
 @pytest.mark.usefixtures("no_drawing")

@@ -71,6 +71,7 @@ def test_the_job_runs_again_on_the_same_claim(ended):
     [
         ((), "is 2, and a has done 2; raise it"),
         (("learner.learningRate=0.1",), "spec.learner.learningRate cannot change"),
+        (("model.path=job://other", "algorithm.maxIterations=4"), "spec.model.path cannot change"),
         (("storage.existingClaim=other",), "the name or the volume cannot change"),
     ],
 )

@@ -160,6 +160,12 @@ def test_a_token_key_that_has_changed(cluster, operator, monkeypatch):
     assert cluster.get("Secret", "default", "a-allocator-token")["stringData"] == {"token": "b"}
 
 
+def test_a_claim_that_can_only_be_read(cluster, operator):
+    cluster.add_claim("team", "ReadOnlyMany")
+    cluster.apply(new_job(storage={"existingClaim": "team"}))
+    says(operator, "claim team is ReadOnlyMany, but the job has to write")
+
+
 def test_a_kept_claim_that_is_too_small(cluster, operator):
     start(cluster, operator, new_job, storage=RETAIN | {"accessModes": ["ReadWriteOnce"]})
     create_again(cluster, storage={"size": "1Gi", "storageClassName": "fast", "accessModes": ["ReadWriteMany"]})

@@ -1,6 +1,7 @@
 """A job that names the model of another job: it waits, gets a copy, and then depends on that job no more."""
 
 import json
+import re
 
 import pytest
 from cluster_in_memory import new_job, new_pod
@@ -66,6 +67,20 @@ def test_a_job_waits_with_the_reason_and_without_a_deadline_or_any_object(cluste
         assert (cluster.status()["phase"], cluster.condition("ModelsCopied")["reason"]) == ("Pending", reason)
     assert {kind for kind, *_ in cluster.objects} == {KIND}
     assert [event["reason"] for event in cluster.events if event["type"] == "Warning"] == ["SourceFailed"]
+
+
+def test_the_message_names_every_job_that_is_missing(cluster, operator):
+    second(cluster, **TAUGHT)
+    operator.run(2)
+    assert re.findall(r"waiting for job (\w+)", cluster.status()["message"]) == ["first", "large"]
+
+
+def test_two_jobs_that_wait_for_each_other_say_so(cluster, operator):
+    source(cluster, phase="Pending", model={"path": "job://a"})
+    second(cluster)
+    operator.run(2)
+    assert cluster.condition("ModelsCopied")["reason"] == "SourceUnusable"
+    assert "job first waits for this job's model" in cluster.status()["message"]
 
 
 def test_only_the_copy_mounts_the_other_claims_and_nothing_needs_them_afterwards(cluster, operator):
@@ -162,6 +177,7 @@ def test_a_copy_that_fails_ends_the_job_and_releases_the_other_claim(cluster, op
     operator.run(4)
     assert (cluster.condition("Failed")["reason"], cluster.pods()) == (reason, [])
     assert "no iteration 9" in cluster.status()["message"]
+    assert cluster.condition("ModelsCopied")["reason"] == reason
 
 
 def test_a_copy_that_gets_no_node_says_so_and_fails_at_the_deadline(cluster, operator):
