@@ -44,7 +44,7 @@ NAMES = {
     "transformers.models.qwen2_moe.configuration_qwen2_moe": "layer_types rope_parameters",
     "transformers.models.qwen2_moe.modeling_qwen2_moe": "config",
     "transformers.models.qwen3_vl.modeling_qwen3_vl": "deepstack_features",
-    "transformers.processing_utils": "get_attributes",
+    "transformers.processing_utils": "get_attributes tokenizer",
     "transformers.tokenization_utils_tokenizers": "backend_tokenizer",
     "transformers.trainer": "_get_output_dir _load_optimizer_and_scheduler _remove_unused_columns _save_checkpoint",
     "trl.trainer.grpo_trainer": "_calculate_rewards _generate_and_score_completions _get_train_sampler",

@@ -121,7 +121,9 @@ def _training_operations(spec: JobSpec, shape: ModelShape, work: Workload, assum
     scored = 0.0
     if spec.allocation.measures_grad_norms:  # forwards, and backwards to the embeddings
         scored = 2 * assumed.accept_rate * work.num_samples * length
-    predicted = spec.algorithm.prompts_per_iteration * assumed.prompt_tokens * spec.predicts_accept_rates
+    predicted = 0
+    if spec.predicts_accept_rates and not spec.allocation.is_auto:  # gvm_auto only reads prompts if that repays itself
+        predicted = spec.algorithm.prompts_per_iteration * assumed.prompt_tokens
     return trained + forward_operations(shape, length) * (scored + predicted)
 
 

@@ -133,8 +133,9 @@ def test_the_command_writes_the_recipe_and_validate_names_what_wastes_it(tmp_pat
     assert gvm("validate", file).stderr == ""
     (turns,) = gvm("validate", file, "--set", "algorithm.maxStaleness=0").stderr.splitlines()
     assert "take turns" in turns
-    (rarely,) = gvm("validate", file, "--set", "algorithm.maxIterations=4").stderr.splitlines()
-    assert "1.8 visits each for 900 prompts" in rarely
+    shorter = ("validate", file, "--set", "algorithm.maxIterations=4")
+    assert gvm(*shorter).stderr == ""
+    assert "1.8 visits each for 900 prompts" in gvm(*shorter, "--set", "allocation.policy=gvm_select").stderr
 
 
 @pytest.mark.parametrize(
