@@ -117,7 +117,7 @@ class JobFiles:
             claim = self._kubectl.get("persistentvolumeclaims", storage.existing_claim or names.run_claim(self.name))
         except ClusterFilesError:  # reading the files needs no permission to read claims
             return not is_waiting
-        phase = (claim or {}).get("status", {}).get("phase")
+        phase: str | None = (claim or {}).get("status", {}).get("phase")
         return phase == "Bound" if is_waiting else phase != "Pending"
 
     @property
