@@ -96,9 +96,6 @@ class Engine:
         with choosing_optimizer(spec.learner, self.config):
             self.engine, *_ = deepspeed.initialize(model=policy, optimizer=optimizer, config=self.config)
         self.reference, self._tuned_reference = self._loader.reference(self.policy)
-        self._measurements = Measurements(
-            policy=self.policy, gang=gang, parameters=spec.allocation.grad_norm.parameters, gathered=self.gathered
-        )
         self._hooks = list(hooks_of(self))
         self.auxiliary_models = [model for hook in self._hooks for model in hook.models]
         self.num_updates = 0
@@ -273,6 +270,12 @@ class Engine:
         return self._scatter(
             sequences, lambda at: partial(collate_sequences, [sequences[i] for i in at]), may_share=may_share
         )
+
+    @property
+    def _measurements(self) -> Measurements:
+        """Not kept, because a reference cycle would keep sharded loading switched on after the engine's last use."""
+        parameters = self.spec.allocation.grad_norm.parameters
+        return Measurements(policy=self.policy, gang=self.gang, parameters=parameters, gathered=self.gathered)
 
     def head_sketch(self) -> HeadSketch:
         """The run's random maps, on this rank's device."""
