@@ -38,6 +38,6 @@ class SftSpec(SpecPart):
     """Constant learning rate of these steps. An adapter needs at least ten times the default."""
 
     @property
-    def columns(self) -> list[str]:
+    def columns(self) -> tuple[str, ...]:
         """The columns that this section names."""
-        return list(filter(None, (self.response_field, self.reasoning_field, *(self.context_fields or ()))))
+        return tuple(filter(None, (self.response_field, self.reasoning_field, *(self.context_fields or ()))))

@@ -182,7 +182,8 @@ def test_an_episode_is_played_with_the_tools_in_its_prompt_and_its_state_in_the_
     settings = {"tokenizer_class": "PreTrainedTokenizerFast", "eos_token": "<|im_end|>"}
     Path("model/tokenizer_config.json").write_text(json.dumps(settings | {"chat_template": template.read_text()}))
     config = Path("model/config.json")
-    config.write_text(json.dumps(json.loads(config.read_text()) | {"max_position_embeddings": 8192}))
+    sizes = {"max_position_embeddings": 8192, "vocab_size": backend.get_vocab_size()}
+    config.write_text(json.dumps(json.loads(config.read_text()) | sizes))
     reward = parts("of_state")
     reward["parts"].append({"name": "game", "type": "environment"})
     result = gvm("validate", model={"path": "model"}, environment={"class": "own:Game"}, reward=reward)
