@@ -27,7 +27,7 @@ def unmeasured_remarks(spec: JobSpec, shape: ModelShape) -> Iterator[str]:
 
 
 def gpu_remarks(spec: JobSpec, shape: ModelShape, gpu: str, assumed: Assumptions) -> Iterator[str]:
-    """Those lines, and one with the time that linear attention takes without its kernels."""
+    """Remarks on a plan for GPUs, including the time that linear attention takes without its kernels."""
     yield from unmeasured_remarks(spec, shape)
     if shape.details.linear_attention is None:
         return

@@ -64,7 +64,7 @@ class Site:
     sets_user_id: bool = True
     """False if the cluster assigns user and group IDs, as OpenShift does."""
     access_modes: AccessModes = field(default_factory=dict)
-    """Those of the job's claims that exist, by which its pods are placed."""
+    """The access modes of the job's existing claims, by which its pods are placed."""
 
 
 def cluster_site(job: GVMTrainingJob, images: Images, *, attempt: int = 0, sets_user_id: bool = True) -> Site:

@@ -19,7 +19,7 @@ from gvm_trainer.checkpoints.mirror.restoring import conventions_in_mirror
 def find_conventions(
     spec: JobSpec, run_dir: Path, mirror_outage: Callable[[], AbstractContextManager[Outage]]
 ) -> RunConventions:
-    """Those of the run's checkpoint, which is only in the mirror if the volume was lost. A new run has the current.
+    """The conventions in the run's checkpoint, or in its mirror if the volume was lost. A new run has today's.
 
     Raises:
         InvalidInputError, OutageError: see `conventions_in_mirror`.

@@ -27,7 +27,7 @@ class Request(BaseModel, frozen=True):
     recorded_prompts: str = ""
     """The checksum that the training prompts must have, if the job resumes a run."""
     conventions: RunConventions = CURRENT
-    """Those of the run that the job resumes or evaluates."""
+    """The conventions of the run that the job resumes or evaluates."""
 
 
 class Finding(NamedTuple):

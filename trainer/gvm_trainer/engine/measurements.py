@@ -32,7 +32,7 @@ class Measurements:
     policy: TokenLogprobs
     gang: Gang
     parameters: NormParameters
-    """Those whose gradient is measured."""
+    """The parameters whose gradient norm is measured."""
     gathered: Callable[[Sequence[Tensor]], AbstractContextManager[object]]
     """`Engine.gathered`."""
 
