@@ -23,9 +23,9 @@ _POLICY = Path(__file__).parents[3] / "examples/arithmetic/policy"
 _SOLVED, _OUT_OF_REACH = 2, 7
 LEARNABLE = (3, 4, 5)
 """The kinds that a user who knows the accuracy of each would keep."""
-_NUM_TRAINING, _NUM_SAMPLED = 16_384, 256
-_NUM_EXACT = {3: 32, 4: 32, 5: 32, _OUT_OF_REACH: 4}
-"""Held-out additions of each kind, for the exact accuracy."""
+_NUM_TRAINING, _NUM_SAMPLED = 16_384, 128
+_NUM_EXACT = {"eval": 16, "tune": 48}
+"""A seed's held-out additions of each learnable kind, for the exact accuracy. Tuning has fewer seeds."""
 
 Addition = tuple[int, int]
 
@@ -77,7 +77,8 @@ def exact_figures(mixture: Mixture, sampler: Any, trial: Trial) -> dict[str, flo
     accuracy, mixed = shares.pop(_SOLVED, 0.0), 0.0
     for digits, share in shares.items():
         rng = random.Random(f"{trial.split} {trial.seed} {digits}")
-        pairs = [_draw(rng, digits, is_held_out=True) for _ in range(_NUM_EXACT[digits])]
+        num = _NUM_EXACT[trial.split] if digits in LEARNABLE else 2
+        pairs = [_draw(rng, digits, is_held_out=True) for _ in range(num)]
         rates = np.array(sampler.probabilities(list(map(_tokens, pairs))))
         accuracy += share * float(rates.mean())
         mixed += share * float(np.mean(1 - rates**GROUP - (1 - rates) ** GROUP))
