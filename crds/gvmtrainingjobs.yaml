@@ -651,7 +651,7 @@ spec:
                 - rule: '!(!self.parts.all(a,self.parts.exists_one(b,a.name==b.name)))'
                   message: parts name is used twice; give each part a different name
                 - rule: '!(size(self.parts) > 1&&!(has(self.acceptBy)))'
-                  message: 'parts need acceptBy, the part that says if an answer is right; add acceptBy: NAME'
+                  message: 'parts need acceptBy, the part that says if an answer is correct; add acceptBy: NAME'
                 - rule: '!(has(self.acceptBy)&&!(has(self.parts)&&size(self.parts) > 0))'
                   message: acceptBy is not the name of a part; remove it
                 - rule: '!(has(self.acceptBy)&&has(self.parts)&&size(self.parts) > 0&&!(self.parts.exists(part,part.name==self.acceptBy)))'

@@ -50,7 +50,7 @@ def draw_pair(rng: random.Random, held_out: Set[tuple[int, ...]]) -> tuple[str, 
 
 
 def verify(completion: str, answer: str) -> bool:
-    """Whether the completion ends with the right sum."""
+    """Whether the completion ends with the correct sum."""
     return completion.rpartition("#")[2] == answer
 
 

@@ -12,7 +12,7 @@ TASK = Path(__file__).parents[1] / "arithmetic"
 
 
 def accuracy(completions: list[list[dict[str, str]]], answer: list[str], **_: Any) -> list[float]:
-    """1 if the response ends with the right sum."""
+    """1 if the response ends with the correct sum."""
     return [float(chat[0]["content"].endswith(f"#{right}")) for chat, right in zip(completions, answer, strict=True)]
 
 
@@ -27,7 +27,7 @@ def main() -> None:
         reward_funcs=[accuracy],
         args=config,
         train_dataset=dataset.map(lambda row: {"prompt": [{"role": "user", "content": row["prompt"]}]}),
-        accept_by="accuracy",  # the reward that says whether an answer is right
+        accept_by="accuracy",  # the reward that says whether an answer is correct
     )
     trainer.train(resume_from_checkpoint=config.resume_from_checkpoint)
 

@@ -20,7 +20,7 @@ MAX_RESPONSE_TOKENS = 12
 BATCH_SIZE = 64
 # How often the training shows each operation. Sorting is the hardest to learn.
 WEIGHTS = {"r": 1.0, "s": 1.6, "d": 0.8, "n": 0.8, "m": 0.8}
-# How often the model then chooses the right operation.
+# How often the model then chooses the correct operation.
 RIGHT_SHARES = {"r": 0.5, "s": 0.35, "d": 0.12, "n": 0.05, "m": 0.02}
 # Steps and learning rate of both phases.
 CORRECT_PHASE, MIXED_PHASE = (450, 2e-3), (500, 1e-3)
@@ -41,7 +41,7 @@ def draw_pairs(rng: random.Random, held_out: Set[str], *, is_mixed: bool) -> lis
 
 
 def verify(completion: str, answer: str) -> bool:
-    """Whether the completion has the right digits after its first character."""
+    """Whether the completion has the correct digits after its first character."""
     return completion[1:] == answer
 
 

@@ -51,7 +51,7 @@ def ready() -> bool:
 
 @lru_cache(maxsize=4096)
 def fault_of(tests: str) -> str | None:
-    """Why these tests cannot tell right code from wrong code, and how to fix that."""
+    """Why these tests cannot tell correct code from wrong code, and how to fix that."""
     try:
         module = ast.parse(tests)
     except SyntaxError as error:

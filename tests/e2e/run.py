@@ -88,7 +88,7 @@ def everything(report: Manifest, options: argparse.Namespace, folder: Path) -> N
         return True
 
     with step("deploy", report):
-        install(folder, f"--cluster={Path(options.cluster).absolute()}", *["--no-build"] * options.no_build)
+        install(folder, f"--cluster={Path(options.cluster).absolute()}", *(["--no-build"] if options.no_build else []))
     chosen = options.only or SCENARIOS
     with ThreadPoolExecutor(options.parallel) as pool:
         failed = [name for name, has_passed in zip(chosen, pool.map(passes, chosen), strict=True) if not has_passed]

@@ -78,9 +78,11 @@ class Images:
 
     def _report_kept(self, target: str, image: dict[str, str], old_registry: str) -> None:
         version = f"@{image['digest']}" if image["digest"] else f":{image['tag']}"
-        moved = f", but in {self.registry} instead of {old_registry or 'no registry'}"
+        moved = ""
+        if old_registry != self.registry:
+            moved = f", but in {self.registry} instead of {old_registry or 'no registry'}"
         say(
-            f"images.{target} stays your {image['repository']}{version}{moved * (old_registry != self.registry)}, "
+            f"images.{target} stays your {image['repository']}{version}{moved}, "
             f'unless VALUES changes it. The built one is {{repository: gvm-{target}, tag: {self.tag}, digest: ""}}'
         )
 

@@ -7,7 +7,7 @@ class Frame(NamedTuple):
     """Accompanies the text of a response. `rewards.response_text` makes both."""
 
     opened: str = ""
-    """The tag of thoughts that the row has opened, as in a prefill. It is not part of the text."""
+    """The tag of reasoning that the row has opened, as in a prefill. It is not part of the text."""
     stop: str = ""
     """The end of the text, from its stop text on."""
     trl_text: str | None = None
@@ -16,7 +16,7 @@ class Frame(NamedTuple):
     """The message that the tokenizer's response template reads, if it has one."""
 
     def for_built_in(self, text: str) -> str:
-        """The text with the tag that opened its thoughts, and without its stop text."""
+        """The text with the tag that opened its reasoning, and without its stop text."""
         return self.opened + text.removesuffix(self.stop)
 
 

@@ -1,4 +1,4 @@
-"""Reads from TRL's rewards which answers are right, and warns if the options for that do not fit the rewards."""
+"""Reads from TRL's rewards which answers are correct, and warns if the options for that do not fit the rewards."""
 
 import logging
 from collections.abc import Sequence
@@ -22,7 +22,7 @@ class Acceptance:
         if (not accept_by and len(names) > 1) or any(names.count(name) != 1 for name in deciding):
             raise ValueError(
                 f"accept_by: {accept_by or None!r} does not identify one of the rewards {', '.join(names)}; name the "
-                "one that says whether an answer is right"
+                "one that says whether an answer is correct"
             )
         self.options = {"accept_by": sorted(deciding), "accept_threshold": float(threshold)}
         self.threshold = threshold - _ROUNDING
@@ -54,14 +54,14 @@ class Acceptance:
             if len(values) == 1:
                 logger.warning(
                     "accept_by: every reward from %s so far was %g, so its prompts all look alike; check that it "
-                    "returns different numbers for right and wrong answers, and that the model gives both",
+                    "returns different numbers for correct and wrong answers, and that the model gives both",
                     name,
                     values[0],
                 )
             elif len(set(values >= self.threshold)) == 1:
                 logger.warning(
                     "accept_threshold: %g does not separate the rewards so far, %g to %g from %s, so its prompts all "
-                    "look alike; set it to the lowest reward of a right answer",
+                    "look alike; set it to the lowest reward of a correct answer",
                     self.options["accept_threshold"],
                     values[0],
                     values[-1],

@@ -35,7 +35,7 @@ class GVMTrainer(GRPOTrainer):  # type: ignore[misc]  # TRL has no type hints
     """A GRPOTrainer that chooses its prompts. Takes the arguments of GRPOTrainer, and the following.
 
     Args:
-        accept_by: the name of the reward function that says whether an answer is right. It is required if there are
+        accept_by: the name of the reward function that says whether an answer is correct. It is required if there are
             several. Give a list if each task has its own function, which returns None for the other tasks.
         accept_threshold: the lowest value of that reward, before `reward_weights`, that counts as right.
         known_rates: a column of `train_dataset` with acceptance rates to start from, such as 0.25 or "2/8".

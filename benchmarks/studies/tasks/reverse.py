@@ -48,7 +48,7 @@ def _prepare(folder: Path) -> None:
 
 
 def _initial_rates(answers: Mapping[str, str]) -> Sequence[float]:
-    """The exact probability of each right response, which takes ten minutes of one core."""
+    """The exact probability of each correct response, which takes ten minutes of one core."""
     from benchmarks.lab.tree_sampler import TreeSampler  # reading records needs no torch
     from benchmarks.pretrained.task import end_tokens
     from transformers import AutoTokenizer

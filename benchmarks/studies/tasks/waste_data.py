@@ -69,7 +69,7 @@ def prepare(folder: Path) -> None:
 
 
 def exact_figures(mixture: Mixture, sampler: Any, trial: Trial) -> dict[str, float]:
-    """The probability of the right working on the mixture, and the share of training groups of 4 without a gradient.
+    """The probability of the correct working on the mixture, and the share of training groups of 4 without a gradient.
 
     Each seed has its own held-out additions.
     """
@@ -128,6 +128,6 @@ def _tokenizer() -> Any:
 
 @cache
 def _tokens(pair: Addition) -> tuple[Sequence[int], Sequence[int]]:
-    """The prompt, and the right response without its end token."""
+    """The prompt, and the correct response without its end token."""
     prompt = _tokenizer().encode(f"<|user|>{_row(pair)['prompt']}<|assistant|>")
     return prompt, _tokenizer().encode(_working(*pair))

@@ -64,7 +64,7 @@ def _prompt_findings(
     yield shown_prompt(where, token_ids, tokenizer)
     if tag := thinking.opened_by(renderer.special.unmarked(text)):
         yield Finding(
-            "shown", f"The prompt opens the thoughts, so these responses are what follows {thinking.TAGS[tag]}."
+            "shown", f"The prompt opens the reasoning, so these responses are what follows {thinking.TAGS[tag]}."
         )
     prompt = replace(problems.prompt(row.problem, source=""), text=renderer.special.unmarked(text), token_ids=token_ids)
     yield from map(Finding.of, lost_text(problems, [(row.problem, prompt)], tokenizer))

@@ -20,7 +20,7 @@ def correct_reward_plan(plan: RewardPlan, task: Task) -> RewardPlan:
     """The plan, or a stricter one with the same instruction. Its note ends the sentence "The reward is TYPE".
 
     Raises:
-        ValueError: in most rows a right response gets 0 or an unsolved one gets 1, and no built-in reward does better.
+        ValueError: in most rows correct responses get 0 or unsolved ones get 1, and no built-in reward does better.
     """
     finals = [row.final for row in task.rows]
     has_commas = sum("," in final for final in finals) > _FEW * len(finals)

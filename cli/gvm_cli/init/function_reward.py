@@ -32,7 +32,7 @@ def function_reward(name: str, data: DataPlan) -> RewardPlan:
         note += " It accepted no plain made-up response, and may give partial credit to real ones, so the mean reward"
         note += " chooses the best model."
     if (threshold := _threshold(judged)) is not None:
-        note += f" Wrong responses reach 1 too, so acceptThreshold is {threshold:g}, which only right ones reached."
+        note += f" Wrong responses reach 1 too, so acceptThreshold is {threshold:g}, which only correct ones reached."
     return RewardPlan(
         type="python",
         function=name,
@@ -63,7 +63,7 @@ async def _judge_attempts(reward: RewardSpec, data: DataPlan) -> list[tuple[Atte
 
 
 def _threshold(judged: Sequence[tuple[Attempt, Verdict]]) -> float | None:
-    """The lowest reward of a right response that beats the wrong ones, if the default of 1 would accept one of those.
+    """The lowest reward of a correct response that beats the wrong ones, if the default of 1 would accept one of those.
 
     A near miss that gets the best reward is within the function's tolerance, and does not count as wrong.
     """

@@ -1,4 +1,4 @@
-"""`gvm init` on data in the shapes of public sets: right responses get full reward, or it says what it cannot judge."""
+"""`gvm init` on data shaped like public sets: correct responses get full reward, or it says what it cannot judge."""
 
 import codecs
 import json
@@ -232,7 +232,7 @@ def test_answers_that_no_response_equals_are_named_and_need_a_reward(answer, kin
     assert "give --reward module:function or the URL of a service" in result.stderr
     assert not Path("job.yaml").exists()
     if isinstance(answer, str):
-        assert "a right response will hardly equal the answer" in new_job(rows, "--reward=exact")[1].stderr
+        assert "a correct response will hardly equal the answer" in new_job(rows, "--reward=exact")[1].stderr
 
 
 def test_a_few_programs_among_mathematics_get_a_warning():

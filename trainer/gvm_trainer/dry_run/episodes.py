@@ -28,7 +28,7 @@ if TYPE_CHECKING:
     from transformers import PreTrainedTokenizerBase
 
 ResponseKind = Literal["right", "in the form", "near miss", "wrong", "evasive"]
-"""A right response may have any usual form. One "in the form" is right, and has the form that the job calls for."""
+"""A correct response may have any usual form. One "in the form" is right, and has the form that the job calls for."""
 
 
 class Attempt(NamedTuple):
@@ -65,7 +65,7 @@ async def try_episodes(
 def made_up_attempts(
     examples: Sequence[Example], writer: Writer | None = None, *, is_episode: bool = False
 ) -> list[Attempt]:
-    """Right responses to each example, a wrong one and an evasive one."""
+    """Correct responses to each example, a wrong one and an evasive one."""
     return [
         _attempt(example, text, kind, writer or Writer(), is_episode=is_episode)
         for example in examples
@@ -88,7 +88,7 @@ def _answer(example: Example) -> str:
 
 
 def replies(example: Example) -> dict[str, ResponseKind]:
-    """The texts of `made_up_attempts`, without thoughts and stop texts."""
+    """The texts of `made_up_attempts`, without reasoning and stop texts."""
     text = _answer(example)
     responses: dict[str, ResponseKind] = {example.right_response: "in the form"} if example.right_response else {}
     for usual in (f"The answer is \\boxed{{{inside_tags(text)}}}.", text) if text else ("The answer is 42.",):

@@ -88,7 +88,7 @@ def verdict_findings(reward: RewardSpec, judged_by_part: Mapping[str, Judged]) -
                 f'"I do not know." gets {evasive[0]:g}, which reaches acceptThreshold ({part.threshold:g}), so wrong '
                 "responses count as correct",
                 field=f"spec.reward.parts[{at}]" if reward.parts else "spec.reward",
-                fix="set acceptThreshold to the lowest reward of a right response, or correct the reward",
+                fix="set acceptThreshold to the lowest reward of a correct response, or correct the reward",
             )
     yield _table(first.where, values)
 

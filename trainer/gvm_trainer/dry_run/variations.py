@@ -100,7 +100,7 @@ class Variations:
         )
 
     def _varied_group(self) -> _Group:
-        """The attempts, with longer right ones for a length bonus, and a wrong minority for a vote."""
+        """The attempts, with longer correct ones for a length bonus, and a wrong minority for a vote."""
         example = self.attempts[0].example
         group = [(attempt.rollout, attempt.ending) for attempt in (*self.attempts, self.attempts[0])]
         if self.attempts[0].ending is not None:

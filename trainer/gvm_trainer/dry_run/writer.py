@@ -29,7 +29,7 @@ class Writer:
             self._text = ResponseText(tokenizer, spec.reward, self.stops)
 
     def continuation(self, prompt: Prompt, reply: str) -> str:
-        """The reply, after the end of any thoughts that the prompt has opened."""
+        """The reply, after the end of any reasoning that the prompt has opened."""
         tag = thinking.opening(prompt.text, prompt.messages).tag
         if not tag or thinking.TAGS[tag] in reply:
             return reply.removeprefix(tag)

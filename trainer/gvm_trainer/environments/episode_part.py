@@ -37,5 +37,5 @@ class EpisodePart:
 
 
 def _comparison_key(message: Message) -> Any:
-    """What must be equal for two messages to be the same. Clients drop thoughts, and white space at the ends."""
+    """What must be equal for two messages to be the same. Clients drop reasoning, and white space at the ends."""
     return message["role"], message["content"].strip(), [call["function"] for call in message.get("tool_calls", ())]

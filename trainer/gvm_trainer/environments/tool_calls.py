@@ -35,7 +35,7 @@ class Family(NamedTuple):
     """How a family of models writes calls."""
 
     start: re.Pattern[str]
-    """Where its calls begin. That also ends the thoughts."""
+    """Where its calls begin. That also ends the reasoning."""
     read: Callable[[str, Tools], list[Call]]
     """Takes the rest of the turn. If a call is malformed, raises ValueError, LookupError or TypeError."""
 

@@ -7,15 +7,15 @@ from typing import Any
 from jinja2 import TemplateError
 from transformers import PreTrainedTokenizerBase
 
-_QUESTION, _THOUGHTS, _ANSWER = "Ann has 12 books", "twelve and five", "seventeen"
+_QUESTION, _REASONING, _ANSWER = "Ann has 12 books", "twelve and five", "seventeen"
 _USER, _ASSISTANT = {"role": "user", "content": _QUESTION}, {"role": "assistant", "content": _ANSWER}
-_THINKING = _ASSISTANT | dict.fromkeys(("reasoning_content", "reasoning", "thinking"), _THOUGHTS)
+_THINKING = _ASSISTANT | dict.fromkeys(("reasoning_content", "reasoning", "thinking"), _REASONING)
 
 
 def closing_tokens(tokenizer: PreTrainedTokenizerBase) -> list[int]:
     """The added tokens that follow an answer, of which the last ends the turn. Empty if the template has none.
 
-    A token that also closes the thoughts does not end the turn (Inkling), nor does an EOS that only closes the whole
+    A token that also closes the reasoning does not end the turn (Inkling), nor does an EOS that only closes the whole
     conversation (Phi-3), or the next turn's header, which some templates always write.
     """
     added = {number: token.content.strip() for number, token in tokenizer.added_tokens_decoder.items()}
@@ -28,7 +28,7 @@ def closing_tokens(tokenizer: PreTrainedTokenizerBase) -> list[int]:
     if tokenizer.eos_token:
         tail = "".join(tail.partition(tokenizer.eos_token)[:2])
     closing = tokens_in(tail)
-    inner = tokens_in(_render(tokenizer, [_USER, _THINKING]).partition(_THOUGHTS)[2].rpartition(_ANSWER)[0])
+    inner = tokens_in(_render(tokenizer, [_USER, _THINKING]).partition(_REASONING)[2].rpartition(_ANSWER)[0])
     between = _render(tokenizer, [_USER, _ASSISTANT, _USER]).rpartition(_ANSWER)[2]
     in_every_turn = tokens_in(commonprefix([tail.lstrip(), between.lstrip()]))  # noqa: RUF071 (not paths)
     candidates = [token for token in closing if token not in inner]

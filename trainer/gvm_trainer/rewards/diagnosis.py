@@ -40,7 +40,7 @@ def rejection_causes(
 
 
 def has_other_form(response: str, answer: Any, reward: RewardSpec | RewardPart) -> bool:
-    """Whether the response gives a right answer, but spells it differently.
+    """Whether the response gives a correct answer, but spells it differently.
 
     A user's reward may ask for more than the answer, so only a response that is nothing else counts.
     """
@@ -49,32 +49,32 @@ def has_other_form(response: str, answer: Any, reward: RewardSpec | RewardPart) 
     return stated.strip() not in expected and plain_form(stated) in {plain_form(text) for text in expected} - {""}
 
 
-def thoughts_remark(responses: Iterable[tuple[str, Any]], reward: RewardSpec | RewardPart) -> str | None:
-    """A warning if `reward.pattern` mostly matches these (text, answer) pairs only when thoughts are included."""
-    if not _hides_thoughts(reward):
+def reasoning_remark(responses: Iterable[tuple[str, Any]], reward: RewardSpec | RewardPart) -> str | None:
+    """A warning if `reward.pattern` mostly matches these (text, answer) pairs only when the reasoning is included."""
+    if not _hides_reasoning(reward):
         return None
-    with_thoughts = reward.model_copy(update={"include_thinking": True})
+    with_reasoning = reward.model_copy(update={"include_thinking": True})
     finished = ((text, answer) for text, answer in responses if thinking.reply(text) not in (None, text))
     counts = Counter(
-        (_fits(reward, *response), _fits(with_thoughts, *response)) for response in islice(finished, _MOST_TRIED)
+        (_fits(reward, *response), _fits(with_reasoning, *response)) for response in islice(finished, _MOST_TRIED)
     )
     if counts[False, True] <= counts[True, True] + counts[True, False]:
         return None
     return (
-        f"reward.pattern {reward.pattern!r} matches only if the thoughts are included, and the reward gets what "
+        f"reward.pattern {reward.pattern!r} matches only if the reasoning is included, and the reward gets what "
         "follows them; set includeThinking: true to judge whole responses, or false if this is intended"
     )
 
 
 def unknown_words_remark(rejected: Iterable[tuple[str, Any]], reward: RewardSpec | RewardPart) -> str | None:
-    """A warning that counts the (text, answer) pairs that `math` rejected only for words after the right number."""
+    """A warning that counts the (text, answer) pairs that `math` rejected only for words after the correct number."""
     candidates = (_with_unknown_unit(text, answer, reward) for text, answer in islice(rejected, _MOST_READ))
     affected = list(filter(None, candidates))
     if not affected:
         return None
     return (
         f"math rejected {len(affected)} of the first responses only for words that it does not take for a unit, as in "
-        f"{affected[0]!r:.80}; if they are right, ask for the number alone, or capture it with reward.pattern"
+        f"{affected[0]!r:.80}; if they are correct, ask for the number alone, or capture it with reward.pattern"
     )
 
 
@@ -84,8 +84,8 @@ def _fits(reward: RewardSpec | RewardPart, text: str, answer: Any) -> bool:
     return bool(re.search(reward.pattern or "", text if reward.include_thinking else thinking.reply(text) or ""))
 
 
-def _hides_thoughts(reward: RewardSpec | RewardPart) -> bool:
-    """Whether a pattern does not see the thoughts, although the job has not said so."""
+def _hides_reasoning(reward: RewardSpec | RewardPart) -> bool:
+    """Whether a pattern does not see the reasoning, although the job has not said so."""
     return reward.pattern is not None and reward.include_thinking is None and not thinking.is_included(reward)
 
 
@@ -94,7 +94,7 @@ def _extracts_answer(reward: RewardSpec | RewardPart) -> bool:
 
 
 def _with_unknown_unit(response: str, answer: Any, reward: RewardSpec | RewardPart) -> str | None:
-    """The declared answer, if it is the right number followed by words that `math` does not know."""
+    """The declared answer, if it is the correct number followed by words that `math` does not know."""
     if reward.type != "math" or reward.pattern is not None:
         return None
     for reading in readings((thinking.reply(response) or "")[-1000:])[:1]:
@@ -122,7 +122,7 @@ def _why_unreadable(
     any_answer = re.compile(reward.pattern.replace("{answer}", ".{1,100}?"))
     if any_answer.search(text):
         return None
-    return "answer_in_thoughts" if _hides_thoughts(reward) and any_answer.search(response) else "no_match"
+    return "answer_in_thoughts" if _hides_reasoning(reward) and any_answer.search(response) else "no_match"
 
 
 def _ends_with_one_of(answers: Collection[str], response: str) -> bool:

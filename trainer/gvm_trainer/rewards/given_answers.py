@@ -27,7 +27,7 @@ _MOST_WORDS = 8  # a longer line is a sentence, such as "There are 3 boxes, so s
 
 
 def judged_text(rollout: "Rollout", reward: Judge) -> str:
-    """A response with the tag that opened its thoughts. Its stop text stays unless the reward ignores it."""
+    """A response with the tag that opened its reasoning. Its stop text stays unless the reward ignores it."""
     text, stop = rollout.frame.for_built_in(rollout.text), rollout.frame.stop
     if stop and reward.pattern is not None:
         keeps_stop = not re.search(reward.pattern.replace("{answer}", ".{1,100}?"), text)
@@ -37,7 +37,7 @@ def judged_text(rollout: "Rollout", reward: Judge) -> str:
 
 
 def visible_text(response: str, reward: Judge) -> str | None:
-    """The part of a response that the reward reads. None if the response ends within thoughts that it may not read."""
+    """The part of a response that the reward reads. None if the response ends within reasoning that it may not read."""
     return response if thinking.is_included(reward) else thinking.reply(response)
 
 
@@ -57,7 +57,7 @@ def given_answer(response: str, reward: Judge) -> str:
 
 
 def reference_texts(answer: Any) -> list[str]:
-    """A row's right answers, without the solution around them. Empty for an object, which only users' code knows."""
+    """A row's correct answers, without the solution around them. Empty for an object, which only users' code knows."""
     try:
         return [expected_answer(text).strip() for text in references(answer)]
     except (TypeError, AttributeError):  # the latter for a list of dates, for example

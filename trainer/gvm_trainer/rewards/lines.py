@@ -16,7 +16,7 @@ from gvm_trainer.frame import Frame
 from gvm_trainer.prompts.cells import WrittenFloat, WrittenInt, as_answer, plain, value_of
 from gvm_trainer.rewards import thinking
 from gvm_trainer.rewards.context import Context, Response
-from gvm_trainer.rewards.diagnosis import thoughts_remark, unknown_words_remark
+from gvm_trainer.rewards.diagnosis import reasoning_remark, unknown_words_remark
 from gvm_trainer.rewards.math import reference_remarks
 from gvm_trainer.rewards.stop_texts import final_stop
 from gvm_trainer.rewards.verifier import Verdict, Verifier
@@ -94,7 +94,7 @@ def _prompt_of(template: str, line: tuple[int, Response]) -> object:
 
 
 def _opened(question: Any) -> str:
-    """The tag of thoughts that a prefill has opened."""
+    """The tag of reasoning that a prefill has opened."""
     match question:
         case [*_, {"role": "assistant", "content": str(content)}]:
             return thinking.opening(content, question).by_row
@@ -105,7 +105,7 @@ def _opened(question: Any) -> str:
 def _remarks(judged: list[tuple[str, Any]], reward: RewardSpec) -> Iterator[str]:
     for part in reward.resolved_parts:
         yield from reference_remarks((answer for _, answer in judged), part)
-        if remark := next(filter(None, (thoughts_remark([response], part) for response in judged)), None):
+        if remark := next(filter(None, (reasoning_remark([response], part) for response in judged)), None):
             yield remark
 
 

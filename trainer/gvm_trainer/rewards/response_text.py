@@ -25,10 +25,10 @@ _MOST_TAGS = 2
 
 
 class ResponseText:
-    """Decodes responses as vLLM does, but keeps the tags around thoughts even if they are special tokens.
+    """Decodes responses as vLLM does, but keeps the tags around reasoning even if they are special tokens.
 
     Other special tokens are removed unless `reward.skip_special_tokens` is false. The token that ended the response is
-    removed, unless it completes one of the texts in `stop`. If the chat template opens the thoughts, the text begins
+    removed, unless it completes one of the texts in `stop`. If the chat template opens the reasoning, the text begins
     with what it has written of them.
 
     `keeps_earlier_texts` is for a run without `RunConventions.frames_reward_texts`. All its rewards read the same text,

@@ -1,4 +1,4 @@
-"""Separates the reply of a reasoning model from its thoughts and its tool calls."""
+"""Separates the reply of a reasoning model from its reasoning and its tool calls."""
 
 import re
 from collections.abc import Mapping, Sequence
@@ -16,12 +16,12 @@ TAGS = {
     "<|START_THINKING|>": "<|END_THINKING|>",
     "<|channel>": "<channel|>",
 }
-"""The tags that open thoughts, and those that close them."""
+"""The tags that open reasoning, and those that close it."""
 
 ALL_TAGS = (*TAGS, *TAGS.values())
 
 CHANNEL_MARKS = ("<|channel|>", "<|message|>", "<|end|>", "<|start|>")
-"""The channel tokens of gpt-oss, which writes thoughts and tool calls in channels separate from its reply."""
+"""The channel tokens of gpt-oss, which writes reasoning and tool calls in channels separate from its reply."""
 
 # Tool calls as each model family writes them, up to their closing tag or the end of the reply.
 _TOOL_CALL = re.compile(
@@ -33,12 +33,12 @@ _FINAL_CHANNEL = re.compile(r"final\b.{0,40}?<\|message\|>(.*?)(?:<\|(?:end|retu
 _OPENING = re.compile("|".join(map(re.escape, TAGS)))
 _CLOSING = re.compile("|".join(map(re.escape, TAGS.values())))
 _AT_THE_END = re.compile(rf"(?:{_OPENING.pattern})(?:\s*|\w*\n[^\n<\[◁]*\s*)\Z")
-"""After its tag, a template may name a channel, and write the first words of the thoughts on a new line."""
+"""After its tag, a template may name a channel, and write the first words of the reasoning on a new line."""
 _LONGEST_OPENING = 300
 
 
 class Opening(NamedTuple):
-    """The beginning of thoughts that a response goes on with. At most one of the two is not empty."""
+    """The beginning of reasoning that a response goes on with. At most one of the two is not empty."""
 
     by_template: str = ""
     """What the chat template has written of them, from the tag on."""
@@ -52,14 +52,14 @@ class Opening(NamedTuple):
 
 
 def reply(completion: str) -> str | None:
-    """What follows the last thoughts, or the whole response if it has none. None if it ends inside its thoughts."""
+    """What follows the last reasoning, or the whole response if it has none. None if it ends inside its reasoning."""
     if CHANNEL_MARKS[0] in completion:
         final = _FINAL_CHANNEL.match(completion.rpartition(CHANNEL_MARKS[0])[2])
         return final[1] if final else None
-    *thoughts, text = _CLOSING.split(completion)
+    *reasoning, text = _CLOSING.split(completion)
     if _OPENING.search(text):
         return None
-    return text.lstrip() if thoughts else text
+    return text.lstrip() if reasoning else text
 
 
 def without_tool_calls(text: str) -> str:
@@ -90,7 +90,7 @@ def without_tags(text: str) -> str:
 
 
 def opening(prompt: str, messages: Sequence[Mapping[str, Any]]) -> Opening:
-    """The thoughts that are open after a prompt. `messages` are those that the chat template has rendered, if any."""
+    """The reasoning that is open after a prompt. `messages` are those that the chat template has rendered, if any."""
     if not messages:
         return Opening(by_row=opened_by(prompt))
     content = messages[-1]["content"].strip()
@@ -108,7 +108,7 @@ def _open_tag(text: str) -> str:
 
 
 def is_included(reward: Judge) -> bool:
-    """Whether a reward sees the thoughts. Users' functions and patterns with a tag do, as they may check the format."""
+    """Whether a reward sees the reasoning. Users' functions and patterns with a tag do, to check the format."""
     if reward.include_thinking is not None:
         return reward.include_thinking
     plain = (reward.pattern or "").replace("\\", "").replace("/?", "/")

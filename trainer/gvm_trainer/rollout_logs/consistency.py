@@ -47,7 +47,7 @@ class GroupChecks:
         num_ranked = sum(max(values) - min(values) > 1e-4 for values in unanimous)
         if disagreement := self.disagreement():
             yield (
-                f"{disagreement}, so it is in another order than the rows, or does not say which answers are right; "
+                f"{disagreement}, so it is in another order than the rows, or does not say which answers are correct; "
                 f"{column_fix}"
             )
         elif num_ranked > _TOLERATED * len(unanimous):

@@ -112,7 +112,7 @@ class ResponseReader:
             return replace(acceptance, threshold=self._highest, is_threshold_given=True), (
                 f"{self._column} is always {self._lowest:g} or {self._highest:g}, which the threshold "
                 f"{acceptance.threshold:g} does not separate, so {self._highest:g} counts as accepted; if that is what "
-                f"a right answer gets, {acceptance.threshold_fix} to it, and otherwise do not use this log"
+                f"a correct answer gets, {acceptance.threshold_fix} to it, and otherwise do not use this log"
             )
         if self._kind == "verl" and acceptance.column is None and self._checks.is_reordered():
             return replace(acceptance, column="score"), (
@@ -229,25 +229,25 @@ def _reward_column(kind: str, first: Row, acceptance: Acceptance, warnings: list
     if kind == "verl":
         if likely and _PLAIN_CORRECTNESS.fullmatch(likely[0]):
             warnings.append(
-                f"score counts, although by its name {likely[0]} says whether an answer is right; "
+                f"score counts, although by its name {likely[0]} says whether an answer is correct; "
                 + acceptance.column_fix
             )
         return "score"
     if len(rewards) == 1:
         if _NOT_CORRECTNESS.search(rewards[0]):
-            warnings.append(f"by its name, its only reward {rewards[0]} does not say whether an answer is right")
+            warnings.append(f"by its name, its only reward {rewards[0]} does not say whether an answer is correct")
         return rewards[0]
     if len(likely) == 1:
         if not _PLAIN_CORRECTNESS.fullmatch(likely[0]):
             warnings.append(
                 f"of the rewards {', '.join(rewards)}, only its name suggests that {likely[0]} says whether an answer "
-                f"is right; {acceptance.column_fix}"
+                f"is correct; {acceptance.column_fix}"
             )
         return likely[0]
     if not rewards:
         raise ValueError("has no column with a reward; give a log that TRL wrote with log_completions")
     raise ValueError(
-        f"has the rewards {', '.join(rewards)}, and it is not clear which says that an answer is right; "
+        f"has the rewards {', '.join(rewards)}, and it is not clear which says that an answer is correct; "
         + acceptance.column_fix
     )
 

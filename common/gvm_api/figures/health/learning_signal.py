@@ -37,7 +37,7 @@ def accepts_everything(spec: JobSpec, lines: Sequence[IterationRecord], first: I
         advice = "Read some with `gvm samples RUN`. The model has either solved the task, or found a gap in the reward"
     elif is_graded:
         evidence += f", although their rewards differ ({_rewards(last)}), so the accuracy says nothing"
-        advice = f"Raise reward.acceptThreshold from {spec.reward.deciding.threshold:g} to what a right response gets"
+        advice = f"Raise reward.acceptThreshold from {spec.reward.deciding.threshold:g} to what a correct response gets"
         advice += ", or set evaluation.metric: reward" if spec.counts_rewards else ""
     return Finding(reason="AllAccepted", summary="the reward accepts everything", evidence=evidence, advice=advice)
 
@@ -87,7 +87,7 @@ def _advice_for_failures(spec: JobSpec, share: Share, *, is_explained: bool) -> 
 
 
 def _is_strict(spec: JobSpec) -> bool:
-    """Whether a response can only be accepted for the right answer."""
+    """Whether a response can only be accepted for the correct answer."""
     return all(part.type in ("math", "exact") for part in spec.reward.resolved_parts)
 
 

@@ -17,20 +17,20 @@ CAUSES: dict[RejectionCause, tuple[str, str]] = {
     ),
     "other_form": (
         "differ from the reference only in case, punctuation or the way a number is written",
-        "If they are right, set reward.ignore: [case, fullStop] for exact, use math for numbers, or relax your reward",
+        "If they are correct, set reward.ignore: [case, fullStop] for exact, use math for numbers, or relax the reward",
     ),
     "unknown_unit": (
-        "have the right number, followed by words that math does not take for a unit",
-        "If they are right, ask for the number alone, or capture it with reward.pattern",
+        "have the correct number, followed by words that math does not take for a unit",
+        "If they are correct, ask for the number alone, or capture it with reward.pattern",
     ),
     "decimal_comma": ("have a reference with a decimal comma", "Write 3.5 instead of 3,5 in the data set"),
     "special_token": (
         "had a special token removed before the reward saw them",
         "If it is the answer tag, set reward.skipSpecialTokens: false",
     ),
-    "open_thoughts": ("never close their thoughts", "Check the chat template, or set reward.includeThinking: true"),
+    "open_thoughts": ("never close their reasoning", "Check the chat template, or set reward.includeThinking: true"),
     "answer_in_thoughts": (
-        "match reward.pattern only in their thoughts",
+        "match reward.pattern only in their reasoning",
         "Set reward.includeThinking: true to judge whole responses",
     ),
     "no_match": ("do not match reward.pattern", "Correct reward.pattern, or ask for that format in the prompt"),
@@ -39,8 +39,8 @@ CAUSES: dict[RejectionCause, tuple[str, str]] = {
         rf"Ask for \boxed{{}} in dataset.systemPrompt, or take the last number with reward.pattern '{LAST_NUMBER}'",
     ),
     "within_text": (
-        "have the right answer among other words",
-        "If they are right, ask for the answer alone, or make the reward extract it, e.g. with reward.pattern",
+        "have the correct answer among other words",
+        "If they are correct, ask for the answer alone, or make the reward extract it, e.g. with reward.pattern",
     ),
 }
 """What is true of the responses with each cause, and what to try."""
@@ -56,11 +56,11 @@ _UNREADABLE: tuple[RejectionCause, ...] = (
 _SHARES_OF_RIGHT: dict[RejectionCause, tuple[float, float]] = {
     "other_form": (0.2, 0.08),
     "unknown_unit": (0.2, 0.08),
-    "within_text": (0.75, 0.5),  # a wrong response may mention the right answer too
+    "within_text": (0.75, 0.5),  # a wrong response may mention the correct answer too
 }
-"""`limit` and `healthy` for the rejected share of the responses that have the right answer."""
+"""`limit` and `healthy` for the rejected share of the responses that have the correct answer."""
 _CHANCE = 0.05
-"""Share of all responses that may mention the right answer by chance."""
+"""Share of all responses that may mention the correct answer by chance."""
 
 
 def cut_off(lines: Sequence[IterationRecord]) -> Finding | None:
@@ -78,7 +78,7 @@ def cut_off(lines: Sequence[IterationRecord]) -> Finding | None:
 
 
 def wrong_form(lines: Sequence[IterationRecord]) -> Finding | None:
-    """A finding if the reward rejects many right answers, or cannot find an answer in most responses."""
+    """A finding if the reward rejects many correct answers, or cannot find an answer in most responses."""
     return _right_answers_rejected(lines) or _no_answer_found(lines)
 
 
@@ -94,8 +94,8 @@ def _right_answers_rejected(lines: Sequence[IterationRecord]) -> Finding | None:
             remedy = next((candidate for candidate, num in counts.items() if num >= share.cases / 2), cause)
         return Finding(
             reason="RightAnswersRejected",
-            summary="the reward rejects right answers in another form",
-            evidence=f"{share.text('right-looking response')} were rejected; they {CAUSES[cause][0]}",
+            summary="the reward rejects correct answers in another form",
+            evidence=f"{share.text('correct-looking response')} were rejected; they {CAUSES[cause][0]}",
             advice=CAUSES[remedy][1],
             example=_example(cause, share.lines),
         )

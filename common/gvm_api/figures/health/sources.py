@@ -29,7 +29,7 @@ def never_accepted(spec: JobSpec, lines: Sequence[IterationRecord]) -> Finding |
         reason="SourceNeverAccepted",
         summary=f"no response is accepted for {'source' if len(named) == 1 else 'the sources'} {', '.join(named)}",
         evidence=f"none of at least {_ENOUGH} responses was, although other sources had accepted ones",
-        advice="Read some with `gvm samples RUN --outcome rejected`. If they are right, correct the source's answers "
+        advice="Read some with `gvm samples RUN --outcome rejected`. If they are correct, correct the source's answers "
         "or its reward. If they are wrong, it is too hard for the model so far",
     )
 

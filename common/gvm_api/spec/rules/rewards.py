@@ -107,7 +107,7 @@ REWARD = (
     Rule(
         Expression(lambda reward: len(reward.parts) > 1, "size(self.parts) > 1") & ~has("acceptBy"),
         "parts",
-        "need acceptBy, the part that says if an answer is right",
+        "need acceptBy, the part that says if an answer is correct",
         "add acceptBy: <first|NAME>",
         {"first": lambda reward: reward.parts[0].name},
     ),

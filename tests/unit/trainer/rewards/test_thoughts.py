@@ -10,7 +10,7 @@ from typer.testing import CliRunner
 from gvm_api.spec import RewardSpec
 from gvm_cli.main import app
 from gvm_trainer.prompt import Prompt
-from gvm_trainer.rewards.diagnosis import thoughts_remark
+from gvm_trainer.rewards.diagnosis import reasoning_remark
 from gvm_trainer.rewards.response_text import ResponseText
 from gvm_trainer.rewards.thinking import CHANNEL_MARKS
 from gvm_trainer.rewards.worker import build_reward
@@ -52,9 +52,9 @@ def test_the_marks_are_removed_for_functions_and_for_other_models() -> None:
     ("reward", "text"), [(FORMAT, "<think>2+2</think> 4"), (TAGGED, "<think>so <answer>4</answer></think> Done.")]
 )
 def test_a_pattern_that_needs_the_thoughts_gets_a_warning_until_the_job_decides(reward: RewardSpec, text: str) -> None:
-    assert "includeThinking: true" in str(thoughts_remark([(text, "4")], reward))
+    assert "includeThinking: true" in str(reasoning_remark([(text, "4")], reward))
     for decided in (True, False):
-        assert thoughts_remark([(text, "4")], reward.model_copy(update={"include_thinking": decided})) is None
+        assert reasoning_remark([(text, "4")], reward.model_copy(update={"include_thinking": decided})) is None
 
 
 def test_a_pattern_that_fits_the_replies_gets_no_warning() -> None:
@@ -63,7 +63,7 @@ def test_a_pattern_that_fits_the_replies_gets_no_warning() -> None:
         "<think>a</think><answer>5</answer>",
         *["<think><answer>4</answer>"] * 3,
     ]
-    assert thoughts_remark([(text, "4") for text in texts], TAGGED) is None
+    assert reasoning_remark([(text, "4") for text in texts], TAGGED) is None
 
 
 @pytest.mark.parametrize(

@@ -53,7 +53,7 @@ class AnswerKind(StrEnum):
 
     @property
     def is_comparable(self) -> bool:
-        """Whether a right response can be expected to equal such an answer."""
+        """Whether a correct response can be expected to equal such an answer."""
         return self in (AnswerKind.MATHEMATICS, AnswerKind.PLAIN)
 
 

@@ -21,7 +21,7 @@ _CAPTURING_GROUP = re.compile(r"(?<!\\)\((?!\?[^P])(?:\\.|[^()\\]|\((?:\\.|[^()\
 
 
 def reward_warnings(part: RewardPart, task: Task) -> Iterator[str]:
-    """Warnings about rows in which a right response gets no reward, or a response needs no solving to get it."""
+    """Warnings about rows in which a correct response gets no reward, or a response needs no solving to get it."""
     if task.problems.first_object:  # reading the rows has reported that
         return
     yield from kind_warnings(part, task)
@@ -64,7 +64,7 @@ def _misjudged_rows(part: RewardPart, task: Task) -> Iterator[tuple[list[TaskRow
             obeying,
             SpecWarning(
                 "spec.reward",
-                f"{name} rejects a right response in the form that the prompt asks for {task.where(obeying)} "
+                f"{name} rejects a correct response in the form that the prompt asks for {task.where(obeying)} "
                 f"({right_response(obeying[0], part)!r:.80})",
                 "change the pattern or the prompt" if part.type == "regex" else fix,
             ),
@@ -134,7 +134,7 @@ def _matches(part: RewardPart, text: str) -> bool:
 
 
 def _is_in_pattern(form: Form, part: RewardPart) -> bool:
-    """Whether the pattern has this form and needs more, such as thoughts before it, which no response here has."""
+    """Whether the pattern has this form and needs more, such as reasoning before it, which no response here has."""
     pattern = (part.pattern or "").replace("\\", "")
     return form != BARE and form.before.strip().replace("\\", "") in pattern and not _matches(part, form.around("1"))
 

@@ -25,7 +25,7 @@ def kind_warnings(part: RewardPart, task: Task) -> Iterator[str]:
         kind = unequal[0].kind
         yield SpecWarning(
             "spec.reward",
-            f"a right response will hardly equal the answer {task.where(unequal)}, because the column {column!r} has "
+            f"a correct response will hardly equal the answer {task.where(unequal)}, because the column {column!r} has "
             f"{kind}, such as {unequal[0].final!r:.60}",
             f"set answerField: {column}.items to accept any of their items"
             if kind == AnswerKind.LIST
@@ -38,7 +38,7 @@ def kind_warnings(part: RewardPart, task: Task) -> Iterator[str]:
                 "spec.reward",
                 f"the answer has several words {task.where(worded)} ({worded[0].final!r:.60}), and {part.type} gives 0 "
                 "to any other wording",
-                "if another can be right, use a reward of your own (--reward for gvm init)",
+                "if another can be correct, use a reward of your own (--reward for gvm init)",
             )
     words = [row for row in rows if row.kind == AnswerKind.PLAIN and row.final == references(row.problem.answer)[0]]
     if part.type == "math" and 2 * len(words) > len(rows):
@@ -59,7 +59,7 @@ def kind_warnings(part: RewardPart, task: Task) -> Iterator[str]:
     if part.type != "math" and 2 * len(in_json) > len(rows):
         yield SpecWarning(
             "spec.reward",
-            f"{part.type} compares JSON such as {in_json[0].final!r:.60} as text, so a right response with other "
+            f"{part.type} compares JSON such as {in_json[0].final!r:.60} as text, so a correct response with other "
             "spaces, quotes or order of keys gets 0",
             "show the exact layout in the prompt, or use a reward of your own (--reward for gvm init)",
         )
