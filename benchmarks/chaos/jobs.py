@@ -9,8 +9,6 @@ import numpy as np
 import yaml
 from safetensors.numpy import save_file
 
-from gvm_api.job_file.recommended import POLICY
-
 Spec = dict[str, Any]
 
 _EXAMPLE = Path("examples/arithmetic").absolute()
@@ -59,10 +57,21 @@ _SCHEDULES: dict[str, Spec] = {
         "allocation": {"policy": "gvm_select", "cost": "total", "samplesPerPrompt": 0.25},
         "learner": {"zeroStage": 0},
     },
+    # gvm_select with groups, known rates and overlap.
+    "select_grpo": {
+        "algorithm": {
+            "name": "grpo",
+            "promptsPerIteration": 96,
+            "maxStaleness": 1,
+            "replay": {"responsesPerIteration": 0},
+        },
+        "allocation": {"policy": "gvm_select", "samplesPerPrompt": 0.5, "measureVariance": False},
+        "learner": {"zeroStage": 0, "adamEpsilon": 1e-15, "maxGradNorm": 0.031},
+    },
     # As in the GPU examples: GRPO with gvm_auto and predicted rates, and the servers sample while the learner trains.
-    "recommended": {
+    "gvm_auto": {
         "algorithm": {"name": "grpo", "promptsPerIteration": 96, "maxStaleness": 1},
-        "allocation": {"policy": POLICY},
+        "allocation": {"policy": "gvm_auto"},
         "learner": {"zeroStage": 0},
     },
 }

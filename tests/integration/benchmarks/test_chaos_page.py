@@ -29,12 +29,12 @@ def test_a_repeated_run_replaces_only_its_own_record(tmp_path):
 
 
 def test_runs_of_other_jobs_do_not_count_towards_those_requested(tmp_path, monkeypatch):
-    def record(number, schedule="recommended"):
+    def record(number, schedule="gvm_auto"):
         return {"seed": 0, "run": number, "schedule": schedule, "hits": [{}]}
 
     log = tmp_path / "log.jsonl"
     log.write_text(f"{json.dumps(record(0, 'sequential'))}\n{json.dumps(record(1))}\n")
     monkeypatch.setattr(Campaign, "disturb", lambda _, number: record(number))
-    campaign = Campaign(folder=tmp_path, log=log, schedules=["recommended"])
+    campaign = Campaign(folder=tmp_path, log=log, schedules=["gvm_auto"])
     assert [new["run"] for new in campaign.go_on(100, 3)] == [2, 3]
     assert [new["run"] for new in campaign.go_on(4, 100)] == [4]
