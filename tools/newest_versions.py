@@ -15,6 +15,11 @@ from tools.other_versions import ROOT, TESTS, install, requirements, run_tests
 FOLDER, VLLM_FOLDER = ROOT / "build/newest", ROOT / "build/newest-vllm"
 LIBRARIES = ("transformers", "trl", "peft")
 NAMES_TEST = "tests/component/test_library_names.py"
+INTEGRATION_TESTS = [
+    f"tests/integration/test_{name}.py"
+    for name in ("engine", "sft_engine", "gvm_auto", "after_training", "inside_trl", "trl_arguments")
+]
+"""Those that exercise the learner, `gvm export` and `GVMTrainer` with these libraries."""
 
 
 def excluded(pins: Iterable[str]) -> list[str]:
@@ -29,7 +34,8 @@ def main() -> int:
     pins = install(FOLDER, LIBRARIES, *(f"--upgrade-package={name}" for name in LIBRARIES))
     vllm = install(VLLM_FOLDER, ["vllm"], "--no-deps", "--upgrade")
     print("testing with", *pins, "and reading", *vllm, flush=True)
-    exit_codes = [run_tests(VLLM_FOLDER, [NAMES_TEST, "-k", "vllm"]), run_tests(FOLDER, sys.argv[1:] or TESTS)]
+    tests = sys.argv[1:] or [*TESTS, *INTEGRATION_TESTS]
+    exit_codes = [run_tests(VLLM_FOLDER, [NAMES_TEST, "-k", "vllm"]), run_tests(FOLDER, tests)]
     if too_new := excluded([*pins, *vllm]):
         print(f"pyproject.toml excludes {', '.join(too_new)}; if the tests pass, raise its bounds and run make lock")
     return int(any(exit_codes) or bool(too_new))

@@ -22,6 +22,7 @@ from gvm_trainer.environments import templates
 from gvm_trainer.environments.hosted import MAX_CHARACTERS_PER_TOKEN
 from gvm_trainer.environments.tool_calls import Tools as Tools
 from gvm_trainer.environments.tool_calls import family_of, with_declared_types
+from gvm_trainer.prompts.template_date import TemplateDate
 
 Message = dict[str, Any]
 """As chat templates take it: `content` is text, and the arguments of `tool_calls` are objects."""
@@ -61,7 +62,7 @@ class ChatFormat:
         if self._why_no_tools and spec.environment.agent is None:
             raise self._why_no_tools
         self._tokenizer = copy.deepcopy(tokenizer)  # other threads change the settings of the original
-        self._variables = {"strftime_now": datetime.now().strftime, **spec.model.template_variables}
+        self._date, self._variables = TemplateDate(datetime.now()), spec.model.template_variables
         self._max_result_tokens = spec.environment.max_tool_result_tokens
         self._response_template = templates.compile_response_template(tokenizer.response_template)
         usual = None if spec.model.response_template else trl_template or tokenizer.response_template
@@ -199,9 +200,7 @@ class ChatFormat:
 
     def _render(self, messages: list[Message], variables: Mapping[str, Any]) -> str:
         try:
-            return str(
-                self._tokenizer.apply_chat_template(messages, tokenize=False, **{**self._variables, **variables})
-            )
+            return self._date.render(self._tokenizer, messages, **{**self._variables, **variables})
         except Exception as error:  # a template is a program, and an agent may give it anything
             raise UnrenderableError(
                 "spec.model.chatTemplate", f"the template rejects the messages ({error})"

@@ -23,6 +23,7 @@ from gvm_trainer.prompts.problems import VARIABLES_COLUMN, Problem
 from gvm_trainer.prompts.row_images import as_parts, with_places
 from gvm_trainer.prompts.special_text import SpecialText
 from gvm_trainer.prompts.template import Placeholder, apply_template, with_system_prompt
+from gvm_trainer.prompts.template_date import TemplateDate
 
 if TYPE_CHECKING:
     from gvm_trainer.images.processor import ImageProcessor
@@ -57,8 +58,7 @@ class PromptRenderer:
         self._variables = spec.model.template_variables
         self.variables_field = f"spec.model.chatTemplate{'Args' if spec.model.chat_template_args else 'Kwargs'}"
         self._template, self._system = spec.dataset.prompt_template, spec.dataset.system_prompt
-        # Some templates contain the date, and a prompt must not depend on when it is drawn.
-        self._strftime = datetime.now().strftime
+        self._date = TemplateDate(datetime.now())
         self.has_chat_template = self._chat_template is not None or tokenizer.chat_template is not None
         self.is_chat = spec.dataset.use_chat_template and self.has_chat_template
         self._has_own_tools = spec.environment is not None or "tools" in self._variables
@@ -213,7 +213,7 @@ class PromptRenderer:
         *,
         is_finished: bool = False,
     ) -> str:
-        variables: dict[str, Any] = {"strftime_now": self._strftime, **({"tools": tools} if tools else {})}
+        variables: dict[str, Any] = {"tools": tools} if tools else {}
         variables |= {**self._variables, **row_variables}
         if reserved := sorted(_RESERVED.intersection(variables)):
             place = f"column {VARIABLES_COLUMN}" if reserved[0] in row_variables else self.variables_field
@@ -224,9 +224,7 @@ class PromptRenderer:
             as_parts(message) if self._takes_parts else self._with_placeholders(message) for message in messages
         ]
         try:
-            text = self._tokenizer.apply_chat_template(
-                conversation, chat_template=self._chat_template, tokenize=False, **variables
-            )
+            return self._date.render(self._tokenizer, conversation, self._chat_template, **variables)
         except (TemplateError, TypeError, LookupError) as error:  # a template is a program
             raise SpecError(
                 "spec.model.chatTemplate",
@@ -242,7 +240,6 @@ class PromptRenderer:
                 f"{messages[-1]['content'][:60]!r}, so the model cannot continue it",
                 "remove that message, or use another template",
             ) from error
-        return str(text)
 
     @cached_property
     def _takes_parts(self) -> bool:

@@ -25,7 +25,12 @@ def load_pretrained(spec: ModelSpec, folder: str, *, dtype: torch.dtype, device:
     model: PreTrainedModel
     loader: Any = auto_class(config)  # its hints leave out output_loading_info
     model, loaded = loader.from_pretrained(
-        folder, trust_remote_code=spec.trust_remote_code, dtype=dtype, device_map=device, output_loading_info=True
+        folder,
+        trust_remote_code=spec.trust_remote_code,
+        dtype=dtype,
+        device_map=device,
+        output_loading_info=True,
+        use_kernels=False,  # newer releases would replace layers with kernels that they download from the hub
     )
     parameters = dict(model.named_parameters(remove_duplicate=False))
     if missing := parameters.keys() & loaded["missing_keys"]:

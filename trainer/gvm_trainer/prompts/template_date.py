@@ -1,0 +1,32 @@
+"""Renders chat templates at a fixed time. Some contain the date, and a prompt must not depend on when it is drawn."""
+
+from datetime import datetime
+from typing import Any
+
+_DIRECTIVES = [flag + letter for letter in "aAbBcCdDeFfgGhHIjklmMnpPrRsStTuUVwWxXyYzZ" for flag in ("", "-", "_")]
+_MACRO = """\
+{% macro strftime_now(format) %}
+  {%- for part in format.split("%%") %}
+    {{- ("" if loop.first else "%") ~ part.split("%")[0] }}
+    {%- for piece in part.split("%")[1:] %}
+      {%- set key = piece[:2] if piece[:2] in strftime_directives else piece[:1] %}
+      {{- strftime_directives.get(key, "%" ~ key) ~ piece[key | length :] }}
+    {%- endfor %}
+  {%- endfor %}
+{%- endmacro %}
+"""
+"""Takes the place of transformers' function. Since newer releases only pass plain data to a template, it is Jinja."""
+
+
+class TemplateDate:
+    """The time that templates get from `strftime_now`."""
+
+    def __init__(self, moment: datetime) -> None:
+        self._directives = {directive: moment.strftime(f"%{directive}") for directive in _DIRECTIVES}
+
+    def render(self, tokenizer: Any, messages: Any, /, chat_template: str | None = None, **variables: Any) -> str:
+        """The text of `tokenizer.apply_chat_template`."""
+        if "strftime_now" in f"{chat_template}{tokenizer.chat_template}":
+            chat_template = _MACRO + tokenizer.get_chat_template(chat_template, variables.get("tools"))
+            variables["strftime_directives"] = self._directives
+        return str(tokenizer.apply_chat_template(messages, chat_template=chat_template, tokenize=False, **variables))
