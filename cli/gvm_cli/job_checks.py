@@ -22,6 +22,7 @@ from gvm_cli.model_configuration import cache_configuration, configuration_here,
 from gvm_cli.model_support import (
     check_learner_knows,
     check_servers_know,
+    is_common_type,
     kernel_warnings,
     unless_other_image,
     untried_kernels,
@@ -188,15 +189,16 @@ def _model(job: GVMTrainingJob, *, runs_here: bool, conventions: RunConventions)
     try:
         yield from check_learner_knows(model, configuration)
     except SpecError as error:
-        yield unless_other_image(error, job.spec, runs_here=runs_here)
+        yield unless_other_image(error, job.spec, ["learner", "rollout"], runs_here=runs_here)
         return
-    if not (_is_plain(job.spec, configuration) or model.trust_remote_code):  # checks must not run a model's code
+    runs_own_code = model.trust_remote_code and configuration.get("auto_map")  # which checks must not run
+    if not (_is_plain(job.spec, configuration) or runs_own_code):
         yield from _architecture(job.spec)
     try:
         if not {"hf-overrides", "model-impl"} & job.spec.rollout.engine_args.keys():  # they choose vLLM's code
             yield from check_servers_know(model, configuration)
     except SpecError as error:
-        yield unless_other_image(error, job.spec, runs_here=runs_here)
+        yield unless_other_image(error, job.spec, ["rollout"], runs_here=runs_here)
     yield from kernel_warnings(job.spec, configuration)
     if not runs_here and (untried := untried_kernels(job.spec, configuration)):
         typer.echo(f"not tried: {untried}", err=True)
@@ -237,18 +239,19 @@ def _teacher(job: GVMTrainingJob, *, runs_here: bool, conventions: RunConvention
             try:
                 yield from check_learner_knows(model, configuration)
             except SpecError as error:
-                yield unless_other_image(error.at(f"{TEACHER}.path"), job.spec, runs_here=runs_here)
+                yield unless_other_image(error.at(f"{TEACHER}.path"), job.spec, ["learner"], runs_here=runs_here)
         if not is_hub_id(model.path):
             check_model_files(model.path)
 
 
 def _is_plain(spec: JobSpec, configuration: Mapping[str, Any]) -> bool:
-    """Whether it is a dense causal model, served as it is. Only others are worth the seconds of importing torch."""
+    """Whether it is a common, dense causal model, served as it is. Only others are worth importing torch for."""
     is_causal = str(configuration.get("architectures")).endswith(("ForCausalLM']", "LMHeadModel']"))
     has_experts = any("expert" in key for key in configuration)
     is_special = "quantization_config" in configuration or "linear_num_key_heads" in configuration
     return (
         is_causal
+        and is_common_type(configuration)
         and not (has_experts or is_special)
         and spec.rollout.tensor_parallel_size == 1
         and not spec.serves_adapter

@@ -1,5 +1,6 @@
 """Reads a model's config.json and chat template from its folder, or downloads only these files from the hub."""
 
+import codecs
 import logging
 import os
 from contextlib import suppress
@@ -13,6 +14,10 @@ from gvm_host.model_folder import base_of, check_folder, is_hub_id
 
 _FILE = "config.json"
 _TIMEOUT_SECONDS = 10.0
+
+
+class DamagedFileError(SpecError):
+    """A model's file exists, but no machine could load it."""
 
 
 def read_configuration(model: ModelSpec, *, option: str = "--model") -> dict[str, Any]:
@@ -74,12 +79,20 @@ def without_adapter(model: ModelSpec) -> ModelSpec:
 
 
 def _read_json_object(file: Path) -> dict[str, Any]:
+    field, fix = "spec.model.path", "give the folder of a model"
     try:
-        content = parse_json(file.read_text(encoding="utf-8"))
-    except (OSError, ValueError) as error:
-        raise SpecError("spec.model.path", f"{file} cannot be read ({error})", "give the folder of a model") from error
+        data = file.read_bytes()
+    except OSError as error:
+        raise SpecError(field, f"{file} cannot be read ({error})", fix) from error
+    if data.startswith((codecs.BOM_UTF8, codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)):
+        reason = f"{file} begins with a byte order mark, which transformers and vLLM cannot read"
+        raise DamagedFileError(field, reason, "save it as UTF-8 without BOM")
+    try:
+        content = parse_json(data.decode())
+    except ValueError as error:
+        raise DamagedFileError(field, f"{file} cannot be read ({error})", fix) from error
     if not isinstance(content, dict):
-        raise SpecError("spec.model.path", f"{file} does not contain an object", "give the folder of a model")
+        raise DamagedFileError(field, f"{file} does not contain an object", fix)
     return content
 
 

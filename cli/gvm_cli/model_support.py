@@ -2,15 +2,17 @@
 
 import ast
 import re
-from collections.abc import Iterator, Mapping
+import sys
+from collections.abc import Iterator, Mapping, Sequence
 from importlib.metadata import entry_points
 from importlib.util import find_spec
 from pathlib import Path
-from typing import Any
+from typing import Any, Literal
 
 from gvm_api.errors import SpecError, SpecWarning
 from gvm_api.spec import JobSpec, ModelSpec
 from gvm_cli.local_gpus import detect_gpus
+from gvm_cli.model_configuration import without_adapter
 from gvm_host.linear_attention import COST, KERNELS, has_linear_attention, missing_kernels_warning
 from gvm_trainer.dry_run.findings import not_installed_warning
 
@@ -21,6 +23,8 @@ _COMMON_TYPES = (
 """Types that all supported releases of transformers and vLLM know, so that neither has to be asked."""
 _REGISTRIES = ("_TEXT_GENERATION_MODELS", "_MULTIMODAL_MODELS", "_TRANSFORMERS_SUPPORTED_MODELS")
 """vLLM's tables of the architectures that it samples from."""
+_WITHOUT_ATTENTION = {"linear_attention", "mamba", "conv", "recurrent", "mlp", "moe"}
+"""Entries of a configuration's `layer_types`."""
 
 
 def check_learner_knows(model: ModelSpec, config: Mapping[str, Any]) -> Iterator[str]:
@@ -29,7 +33,7 @@ def check_learner_knows(model: ModelSpec, config: Mapping[str, Any]) -> Iterator
     Raises:
         ValueError: transformers does not know it.
     """
-    if _is_common(config):
+    if is_common_type(config) or "model_type" not in config:  # the check of the architecture refuses the latter
         return
     try:
         from gvm_trainer.engine.model.model_type import check_model_type  # importing transformers takes seconds
@@ -39,6 +43,17 @@ def check_learner_knows(model: ModelSpec, config: Mapping[str, Any]) -> Iterator
         check_model_type(model, config)
 
 
+def check_trainable(model: ModelSpec, config: Mapping[str, Any]) -> None:
+    """Raise ValueError if no job could train this kind of model. Call `check_learner_knows` first."""
+    if is_common_type(config) or config.get("auto_map") or "model_type" not in config:
+        return
+    try:
+        from gvm_trainer.engine.model.model_check import check_kind  # importing torch takes seconds
+    except ModuleNotFoundError:  # installed without the learner; gvm validate says what it cannot check
+        return
+    check_kind(model, _parsed_configuration(model))
+
+
 def check_servers_know(model: ModelSpec, config: Mapping[str, Any]) -> Iterator[str]:
     """Warn if vLLM has no code of its own for the model, or cannot be asked. Call `check_learner_knows` first.
 
@@ -46,7 +61,11 @@ def check_servers_know(model: ModelSpec, config: Mapping[str, Any]) -> Iterator[
         ValueError: vLLM cannot run transformers' code for it either.
     """
     kind, architectures = config.get("model_type"), config.get("architectures")
-    if _is_common(config) or not isinstance(architectures, list) or not architectures or config.get("auto_map"):
+    if (
+        is_common_type(config)
+        or config.get("auto_map")
+        or not (kind and architectures and isinstance(architectures, list))
+    ):
         return
     if (vllm := find_spec("vllm")) is None or vllm.origin is None:
         yield not_installed_warning(f"the servers' support for {kind!r} models was", "vllm")
@@ -60,7 +79,7 @@ def check_servers_know(model: ModelSpec, config: Mapping[str, Any]) -> Iterator[
 
     reason = f"{model.path!r} has the model type {kind!r} ({architecture}), which vLLM {_release(folder)} does not know"
     code = getattr(transformers, architecture, None)
-    if code is not None and (code.is_backend_compatible() or code._can_set_attn_implementation()):
+    if code is not None and _runs_in_vllm(code, model):
         yield SpecWarning("spec.model.path", f"{reason}, so it will run transformers' code", "try that with gvm doctor")
     elif _has_other_plugins():
         yield SpecWarning("spec.model.path", f"{reason}, unless one of its plugins does", "try it with gvm doctor")
@@ -68,10 +87,15 @@ def check_servers_know(model: ModelSpec, config: Mapping[str, Any]) -> Iterator[
         raise SpecError("spec.model.path", reason, NEWER_LIBRARIES)
 
 
-def unless_other_image(error: SpecError, spec: JobSpec, *, runs_here: bool) -> SpecWarning:
-    """Raise the error of these checks, unless the job's pods have a container image whose libraries may be newer."""
-    if runs_here or not (spec.learner.image or spec.rollout.image):
+def unless_other_image(
+    error: SpecError, spec: JobSpec, roles: Sequence[Literal["learner", "rollout"]], *, runs_here: bool
+) -> SpecWarning:
+    """Raise the error of these checks, unless the roles that need newer libraries have their own container images."""
+    images = {"learner": spec.learner.image, "rollout": spec.rollout.image}
+    if runs_here or not any(images.values()):
         raise error
+    if not spec.rollout.colocate and (unchanged := [role for role in roles if not images[role]]):
+        raise SpecError(error.field, f"{error.reason}, and {unchanged[0]}.image names no newer image", error.fix)
     return SpecWarning(error.field, f"{error.reason} here", "try the job's container images with gvm doctor --cluster")
 
 
@@ -95,9 +119,26 @@ def _needs_kernels(spec: JobSpec, config: Mapping[str, Any]) -> bool:
     return spec.learner.resources.num_gpus > 0 and has_linear_attention(config)
 
 
-def _is_common(config: Mapping[str, Any]) -> bool:
-    """Whether all supported releases know the type. Other checks refuse a configuration that has none."""
-    return not isinstance(kind := config.get("model_type"), str) or kind in _COMMON_TYPES
+def is_common_type(config: Mapping[str, Any]) -> bool:
+    """Whether all supported releases know the type."""
+    return config.get("model_type") in _COMMON_TYPES
+
+
+def _runs_in_vllm(code: Any, model: ModelSpec) -> bool:
+    """Whether vLLM can run this model class of transformers. It has to replace the attention of every layer."""
+    if not hasattr(sys.modules[code.__module__], "ALL_ATTENTION_FUNCTIONS"):
+        return False
+    text = _parsed_configuration(model).get_text_config()
+    layer_types = getattr(text, "layer_types", None) or getattr(text, "layers_block_type", None) or ()
+    is_compatible = code.is_backend_compatible() or code._can_set_attn_implementation()
+    return bool(is_compatible) and _WITHOUT_ATTENTION.isdisjoint(layer_types)
+
+
+def _parsed_configuration(model: ModelSpec) -> Any:
+    from gvm_trainer.engine.model.model_check import read_config  # importing torch takes seconds
+
+    base = without_adapter(model)
+    return read_config(model, base.path, revision=base.revision)
 
 
 def _has_other_plugins() -> bool:

@@ -133,7 +133,8 @@ def _fastest_learner(base: JobSpec, shape: ModelShape, machine: Machine, assumed
     states = [state for state in _STATES if state["learner.zeroStage"] < 3 or not base.rollout.colocate]
     if base.learner.processes_per_node == 1 or not assumed.counts_savings:
         states = [state for state in states if _ONCE not in state]
-    sizes = dict.fromkeys(max(tokens, base.longest_sequence) for tokens in _MICRO_BATCHES)
+    micro_batches = [min(_MICRO_BATCHES)] if shape.has_unknown_layers else _MICRO_BATCHES
+    sizes = dict.fromkeys(max(tokens, base.longest_sequence) for tokens in micro_batches)
     ways = _ACTIVATIONS if shape.details.can_recompute else _ACTIVATIONS[:1]
     for state, activations, tokens in itertools.product(states, ways[1:] if shape.needs_checkpointing else ways, sizes):
         fields = {**state, **activations, "learner.microBatchTokens": tokens}

@@ -8,8 +8,8 @@ from typing import Any
 
 from gvm_api.errors import SpecError, SpecWarning
 from gvm_api.spec import DatasetSpec, ModelSpec
-from gvm_cli.model_configuration import read_chat_template, read_configuration, without_adapter
-from gvm_cli.model_support import check_learner_knows, check_servers_know
+from gvm_cli.model_configuration import DamagedFileError, read_chat_template, read_configuration, without_adapter
+from gvm_cli.model_support import check_learner_knows, check_servers_know, check_trainable
 from gvm_cli.plan.model_shape import ModelShape, model_shape
 
 _THINKING_NAME = re.compile(r"(?<![a-z])(think(ing)?|reasoning|r1|qwq|magistral|gpt-oss)(?![a-z\d])", re.IGNORECASE)
@@ -39,7 +39,9 @@ class Model:
         """The warnings about its type. Raises ValueError if the learner or the servers do not know it."""
         model = ModelSpec(path=self.path)
         try:
-            return [*check_learner_knows(model, self.config), *check_servers_know(model, self.config)]
+            warnings = list(check_learner_knows(model, self.config))
+            check_trainable(model, self.config)
+            return [*warnings, *check_servers_know(model, self.config)]
         except SpecError as error:
             if "AutoConfig" in (self.config.get("auto_map") or ()):  # the remedy is a field of the new job
                 return [SpecWarning(error.field, error.reason, error.fix)]
@@ -83,13 +85,19 @@ class Model:
 
 
 def read_model(path: str) -> Model:
-    """Read a model from a folder or the hub. One that cannot be read here may still exist where the job will run."""
+    """Read a model from a folder or the hub. One that is not found here may still exist where the job will run.
+
+    Raises:
+        ValueError: its config.json is damaged.
+    """
     config: Mapping[str, Any] = {}
     problem, template, name = "", None, Path(path).name
     try:
         source = without_adapter(ModelSpec(path=path))
         config, name = read_configuration(source), Path(source.path).name
         template = read_chat_template(source)
+    except DamagedFileError as error:
+        raise error.at("--model") from error
     except ValueError as error:
         problem = error.reason if isinstance(error, SpecError) else str(error)
     is_qwen3 = str(config.get("model_type", name)).lower().startswith("qwen3")

@@ -9,6 +9,7 @@ from typing import Any
 from gvm_api.cost import ModelSize
 from gvm_cli.plan.layer_details import LayerDetails
 
+_OTHER_MODEL = "plan with a model of a similar size (gvm plan --model)"
 _LAYER = re.compile(r"\.(\d+)\.")
 _ALIASED = ("hidden_size", "num_hidden_layers", "num_attention_heads", "num_key_value_heads", "num_experts_per_tok")
 """Sizes that some configurations store under other names."""
@@ -33,7 +34,7 @@ def inspect_model(config: Mapping[str, Any]) -> tuple[dict[str, Any], dict[str, 
 
     kind = config.get("model_type")
     if not isinstance(kind, str) or kind not in CONFIG_MAPPING:
-        raise ValueError(f"model_type {kind!r} is not known to transformers; plan with a model of a similar size")
+        raise ValueError(f"model_type {kind!r} is not known to transformers; {_OTHER_MODEL}")
     try:
         parsed = CONFIG_MAPPING[kind].from_dict(json.loads(json.dumps(config), object_hook=_decode_float))
         with torch.device("meta"):
@@ -48,7 +49,7 @@ def inspect_model(config: Mapping[str, Any]) -> tuple[dict[str, Any], dict[str, 
     text = max(described, key=lambda layer: ModelSize.of(layer).num_kv_heads * ModelSize.of(layer).head_dim)
     text["num_experts_per_tok"] = text["num_experts_per_tok"] or text.get("top_k_experts")  # Gemma 4's name
     if not isinstance(text["num_hidden_layers"], int):
-        raise ValueError(f"model_type {kind!r} is not one stack of layers; plan with a model of a similar size")
+        raise ValueError(f"model_type {kind!r} is not one stack of layers; {_OTHER_MODEL}")
     size, head = ModelSize.of(text), model.get_output_embeddings()
     counts = {name: parameter.numel() for name, parameter in model.named_parameters()}
     trained = {name: count for name, count in counts.items() if not is_other_part(model, name)}

@@ -66,6 +66,8 @@ _OTHER_FAMILY_FACTOR = 2
 """The guess for a known kind of layer in an unmeasured family, relative to the formula for that kind."""
 _OTHER_LAYER_FACTOR = 4
 """The guess for an unknown kind of layer, relative to an ordinary one. Linear attention, for example, needs 3.6."""
+_STATE_SPACE_FACTOR = 10
+"""The guess for a state-space layer. transformers' reference code for Mamba-2 needs about 8 at published sizes."""
 _RECURRENT = ("linear_attention", "mamba", "conv")
 """Types of layers without a KV cache."""
 
@@ -126,6 +128,11 @@ class ModelShape:
         That of linear attention depends on its kernels, and grows with the padding of short sequences to whole chunks.
         """
         return self.details.can_recompute and bool(self.details.unmeasured_factor or self.details.linear_attention)
+
+    @property
+    def has_unknown_layers(self) -> bool:
+        """Whether the plan has no formula for some kind of its layers, so that its guess may be far too low."""
+        return self.details.unmeasured_factor >= _OTHER_LAYER_FACTOR
 
     def in_job(self, spec: JobSpec) -> "ModelShape":
         """The shape as this job's learner runs it."""
@@ -217,7 +224,8 @@ def _with_layer_kinds(details: LayerDetails, kind: str, config: Mapping[str, Any
     linear_attention, factor = LinearAttention.of(config), 0
     has_unknown_layers = others - {"linear_attention"} if linear_attention else others or details.is_padded
     if has_unknown_layers:
-        factor = _OTHER_LAYER_FACTOR
+        has_state_space = any(key.startswith("mamba_") or key == "state_size" for key in config)
+        factor = _STATE_SPACE_FACTOR if has_state_space else _OTHER_LAYER_FACTOR
     elif kind not in (_GATED_DELTA if linear_attention else _FAMILIES):
         factor = _OTHER_FAMILY_FACTOR
     return replace(

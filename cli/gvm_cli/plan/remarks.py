@@ -12,7 +12,13 @@ from gvm_cli.plan.workload import Assumptions, workload
 
 
 def unmeasured_remarks(spec: JobSpec, shape: ModelShape) -> Iterator[str]:
-    """A line if the plan has not measured the model's layers."""
+    """A line for the model and for its teacher, if the plan has not measured their layers."""
+    for teacher in shape.auxiliary:
+        if teacher.details.unmeasured_factor:
+            yield (
+                f"The plan has not measured the layers of {teacher.architecture} models, so the teacher may need more "
+                "memory and time. Try the job with gvm doctor."
+            )
     if not (factor := shape.details.unmeasured_factor):
         return
     advice = "transformers has no gradient checkpointing for them"
@@ -29,7 +35,7 @@ def unmeasured_remarks(spec: JobSpec, shape: ModelShape) -> Iterator[str]:
 def gpu_remarks(spec: JobSpec, shape: ModelShape, gpu: str, assumed: Assumptions) -> Iterator[str]:
     """Remarks on a plan for GPUs, including the time that linear attention takes without its kernels."""
     yield from unmeasured_remarks(spec, shape)
-    if shape.details.linear_attention is None:
+    if not any(model.details.linear_attention for model in (shape, *shape.auxiliary)):
         return
     work = workload(spec, shape, assumed, value_bytes=resolved.value_bytes(spec.model, on_gpu=True))
     fast, slow = (

@@ -15,6 +15,8 @@ SHARE_TAKEN = 0.92
 """vLLM's default for gpu-memory-utilization."""
 _PREFILL_TOKENS = 8192
 """vLLM's default for max-num-batched-tokens on large GPUs."""
+_MAMBA_STATE = 2 * 128
+"""Values in the state of a Mamba-2 layer per unit of the model's width, at its default expansion and state size."""
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -29,7 +31,7 @@ class ServerMemory:
     cache_per_token: float
     """Keys and values of one token, if all layers see everything."""
     cache_per_sequence: float
-    """Keys and values of a sequence of full length."""
+    """Keys and values of a sequence of full length, and its state in recurrent layers."""
 
     @property
     def cache(self) -> int:
@@ -74,8 +76,18 @@ def server_memory(spec: JobSpec, shape: ModelShape, *, longest: int, value_bytes
         weights=weights,
         working_space=working_space,
         cache_per_token=max(1, shape.num_layers - shape.num_recurrent) * per_layer,
-        cache_per_sequence=max(1, shape.keys_seen(longest)) * per_layer,
+        cache_per_sequence=max(1, shape.keys_seen(longest)) * per_layer + _state_bytes(shape) / (tensor * pipeline),
     )
+
+
+def _state_bytes(shape: ModelShape) -> int:
+    """The state of one sequence in all recurrent layers, in float32. An unknown kind of layer counts as Mamba-2."""
+    num_values = 0
+    if heads := shape.details.linear_attention:
+        num_values = heads.num_value_heads * heads.key_dim * heads.value_dim + 3 * heads.convolved_width
+    elif shape.has_unknown_layers:
+        num_values = _MAMBA_STATE * shape.width
+    return 4 * shape.num_recurrent * num_values
 
 
 def _size(args: Mapping[str, object], name: str, default: int) -> int:

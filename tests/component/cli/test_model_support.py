@@ -29,6 +29,8 @@ QWEN3_5 = dict(SHAPES["Qwen3.5-4B"], architectures=["Qwen3_5ForCausalLM"])
 DENSE = dict(SHAPES["Qwen2.5-0.5B"], architectures=["Qwen2ForCausalLM"])
 UNKNOWN = DENSE | {"model_type": "qwen99", "architectures": ["Qwen99ForCausalLM"]}
 NOT_SERVED = {"model_type": "rwkv", "architectures": ["RwkvForCausalLM"], "context_length": 8192}
+HYBRID = {"model_type": "bamba", "architectures": ["BambaForCausalLM"], "attn_layer_indices": [9]}
+NO_ATTENTION = {"model_type": "xlstm", "architectures": ["xLSTMForCausalLM"]}
 
 
 @pytest.fixture(autouse=True)
@@ -84,7 +86,9 @@ def test_a_job_with_linear_attention_fits_and_can_stop_with_and_without_its_kern
 def test_unmeasured_layers_get_gradient_checkpointing_and_a_remark(options):
     config = {"model_type": "mamba", "architectures": ["MambaForCausalLM"], "num_hidden_layers": 2}
     assert "has not measured the layers of mamba models" in init(config, options).stdout
-    assert load_job(Path("job.yaml")).spec.learner.gradient_checkpointing
+    learner = load_job(Path("job.yaml")).spec.learner
+    assert learner.gradient_checkpointing
+    assert not learner.resources.num_gpus or learner.micro_batch_tokens == 4096
     (remark,) = json.loads(gvm("plan", "job.yaml", "--set=learner.gradientCheckpointing=false", "--json").stdout)[
         "remarks"
     ]
@@ -103,7 +107,9 @@ def test_validate_says_what_missing_kernels_cost(tmp_path, monkeypatch):
 
 
 @pytest.mark.parametrize("command", [init, validate])
-@pytest.mark.parametrize(("config", "library"), [(UNKNOWN, "transformers"), (NOT_SERVED, "vLLM")])
+@pytest.mark.parametrize(
+    ("config", "library"), [(UNKNOWN, "transformers"), (NOT_SERVED, "vLLM"), (HYBRID, "vLLM"), (NO_ATTENTION, "vLLM")]
+)
 def test_a_type_that_a_library_does_not_know_is_refused(command, config, library):
     done = command(config)
     assert done.exit_code == 2
@@ -118,6 +124,75 @@ def test_a_job_with_other_container_images_may_know_the_type(config):
     done = validate(config, "learner.image=newest", "rollout.image=newest")
     assert done.exit_code == 0
     assert "does not know here; try the job's container images" in done.stderr
+
+
+@pytest.mark.parametrize(
+    ("config", "given", "missing"),
+    [(UNKNOWN, "learner", "rollout"), (UNKNOWN, "rollout", "learner"), (NOT_SERVED, "learner", "rollout")],
+)
+def test_an_image_for_another_role_does_not_help(config, given, missing):
+    done = validate(config, f"{given}.image=newest")
+    assert (done.exit_code, f"{missing}.image names no newer image" in done.stderr) == (2, True)
+
+
+def test_a_model_with_ordinary_attention_may_run_on_the_code_of_transformers():
+    done = validate({"model_type": "helium", "architectures": ["HeliumForCausalLM"]})
+    assert (done.exit_code, "so it will run transformers' code" in done.stderr) == (0, True)
+
+
+@pytest.mark.parametrize("command", [init, validate])
+@pytest.mark.parametrize(
+    ("config", "words"),
+    [
+        (
+            {"model_type": "mistral3", "architectures": ["Mistral3ForConditionalGeneration"]},
+            "of the type 'mistral3', which the learner cannot train",
+        ),
+        ({"model_type": "llava", "text_config": UNKNOWN}, "model type 'qwen99', which transformers"),
+        ({"model_type": "bert", "architectures": ["BertForMaskedLM"], "max_position_embeddings": 8192}, "not a causal"),
+    ],
+)
+def test_a_model_that_the_learner_would_refuse_is_refused_at_once(command, config, words):
+    done = command(config)
+    assert (done.exit_code, words in done.stderr) == (2, True), done.stderr
+
+
+@pytest.mark.parametrize(
+    ("config", "words"),
+    [
+        ({"model_type": "nemotron_h", "architectures": ["NemotronHForCausalLM"]}, "named differently in vLLM"),
+        ({"model_type": "mixtral", "architectures": ["MixtralForCausalLM"]}, "named differently in vLLM"),
+        ({"architectures": ["Qwen2ForCausalLM"]}, "model_type"),
+    ],
+)
+def test_validate_checks_every_uncommon_architecture_that_has_no_code_of_its_own(config, words):
+    done = validate(config, "model.trustRemoteCode=true")
+    assert (done.exit_code, words in done.stderr) == (2, True), done.stderr
+
+
+@pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])
+def test_a_configuration_with_a_byte_order_mark_is_refused_with_the_fix(encoding):
+    validate(DENSE)
+    Path("model/config.json").write_text(json.dumps(DENSE), encoding=encoding)
+    for done in (
+        gvm("validate", "job.json", "--static"),
+        gvm("init", "--model=model", "--dataset=rows.csv", "--gpus=0"),
+    ):
+        assert (done.exit_code, "save it as UTF-8 without BOM" in done.stderr) == (2, True), done.stderr
+
+
+@pytest.mark.parametrize(("config", "words"), [(HYBRID, "so the teacher may need more"), (QWEN3_5, "fla-core")])
+def test_the_plan_remarks_on_the_layers_of_a_teacher(config, words):
+    validate(DENSE)
+    shutil.copytree("model", "teacher")
+    Path("teacher/config.json").write_text(json.dumps(config))
+    changes = (
+        "--set=allocation={policy: uniform, samplesPerPrompt: 8}",
+        "--set=algorithm.name=grpo",
+        "--set=algorithm.teacher.path=teacher",
+    )
+    (remark,) = json.loads(gvm("plan", "job.json", "--json", *changes).stdout)["remarks"]
+    assert words in remark
 
 
 def test_a_type_that_the_models_own_code_defines_needs_trust():

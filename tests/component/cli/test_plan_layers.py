@@ -19,6 +19,7 @@ from gvm_cli.plan.activations import backward_per_token, kept_by_kind, kept_per_
 from gvm_cli.plan.layer_details import LayerDetails
 from gvm_cli.plan.model_shape import _FAMILIES, _GATED_DELTA, _WITH_IMAGES, model_shape
 from gvm_cli.plan.operations import forward_operations, masked_operations, reference_bytes
+from gvm_cli.plan.servers import server_memory
 from gvm_trainer.engine.model.adapter import add_adapter
 from gvm_trainer.engine.model.language_part import is_other_part
 from gvm_trainer.engine.model.packed_attention import use_packed_attention
@@ -238,6 +239,24 @@ def test_a_layer_that_is_not_measured_gets_more_than_an_ordinary_one(kind):
     ordinary = kept_per_token(replace(shape, details=LayerDetails()), value_bytes=2, length=128)
     assert shape.needs_checkpointing
     assert kept_per_token(shape, value_bytes=2, length=128) >= max(2 * ordinary, max(saved) / 128)
+
+
+@pytest.mark.parametrize("kind", ["mamba2", "bamba", "falcon_h1"])
+def test_the_guess_for_a_state_space_layer_is_not_too_low_at_its_default_size(kind):
+    with torch.device("meta"):
+        model, shape = model_and_shape(kind, {"num_hidden_layers": 1})
+    mixer = next(module for module in model.modules() if type(module).__name__.endswith("Mixer"))
+    with Work([*mixer.parameters()]) as work:
+        mixer(torch.empty(1, 4096, shape.width, dtype=torch.bfloat16, device="meta", requires_grad=True))
+    assert kept_per_token(shape, value_bytes=2, length=4096) >= work.peak / 4096
+
+
+def test_a_sequence_on_a_server_also_needs_the_state_of_its_linear_attention():
+    model, shape = model_and_shape("qwen3_5_text", SMALL | SMALL_HYBRID, torch.float32)
+    recurrent, full = model(torch.zeros(1, 10, dtype=torch.long), use_cache=True).past_key_values.layers
+    spec = JobSpec.model_validate({"model": {"path": "m"}, "dataset": {"path": "d"}})
+    planned = server_memory(spec, shape, longest=10, value_bytes=4, gpu_memory=10**10).cache_per_sequence
+    assert_covers(planned, full.keys.nbytes + full.values.nbytes + recurrent.recurrent_states[0].nbytes)
 
 
 def test_a_measured_family_with_a_new_kind_of_layer_is_not_measured():

@@ -2,6 +2,7 @@
 
 import logging
 import re
+from typing import Any
 
 from transformers import MODEL_FOR_CAUSAL_LM_MAPPING, AutoConfig, PretrainedConfig
 from transformers.models.auto.modeling_auto import MODEL_FOR_CAUSAL_LM_MAPPING_NAMES
@@ -66,14 +67,19 @@ def read_config(model: ModelSpec, path: str, *, revision: str | None = None) -> 
     Raises:
         ValueError: it cannot be read, or its type is not known.
     """
+    written: dict[str, Any] = {}
     try:
-        check_model_type(model, PretrainedConfig.get_config_dict(path, revision=revision)[0])
+        written, _ = PretrainedConfig.get_config_dict(path, revision=revision)
+        check_model_type(model, written)
         config: PretrainedConfig = AutoConfig.from_pretrained(
             path, revision=revision, trust_remote_code=model.trust_remote_code
         )
     except SpecError:
         raise
-    except (ValueError, OSError) as error:
+    except (KeyError, ValueError, OSError) as error:
+        for part in (value for value in written.values() if isinstance(value, dict)):  # such as text_config
+            if (kind := part.get("model_type")) and str(kind) in str(error):
+                check_model_type(model, part)
         raise SpecError(
             "spec.model.path",
             f"cannot read a model from {model.path!r}",
@@ -107,6 +113,12 @@ def check_kind(model: ModelSpec, config: PretrainedConfig) -> None:
         )
     if is_custom or ((is_known or config.model_type in WHOLE) and not _NOT_CAUSAL.search(architecture)):
         return
+    if "vision_config" in config.sub_configs and architecture.endswith("ForConditionalGeneration"):
+        raise SpecError(
+            "spec.model.path",
+            f"{model.path!r} is a vision model of the type {config.model_type!r}, which the learner cannot train",
+            f"give a model for text only, or one of the types gemma3, {', '.join(WHOLE)}",
+        )
     raise SpecError(
         "spec.model.path",
         f"{model.path!r} is not a causal language model but of the type {architecture or config.model_type}",
