@@ -144,6 +144,20 @@ def test_the_weights_are_those_of_the_spelled_out_job(name, allocation):
 
 
 MIXTURE = {"sources": [{"name": name, "path": f"{name}.jsonl"} for name in "ab"], "maxPromptTokens": 16}
+CALCULATOR = Path(__file__).parents[2] / "examples/calculator"
+EPISODES = {
+    "model.path": str(CALCULATOR / "policy"),
+    "dataset": {"path": str(CALCULATOR / "tune.jsonl"), "maxPromptTokens": 32},
+    # One at a time, because the last bits of the sampler's results depend on its batches.
+    "environment": {"class": "examples.calculator.tools:Calculator", "maxTurns": 6, "concurrency": 1},
+    "reward": {"type": "exact", "pattern": r"^#(\d+)$", "workers": 1},
+    "algorithm.maxIterations": 3,
+    "allocation": {"policy": "gvm_auto", "samplesPerPrompt": 1},
+    "rollout.maxResponseTokens": 112,
+    "learner.learningRate": 1e-5,
+    "evaluation": {},
+    "storage.keepLast": 2,
+}
 
 
 @pytest.mark.parametrize(
@@ -172,3 +186,17 @@ def test_a_resumed_run_ends_like_an_uninterrupted_one(settings, reads, monkeypat
     assert [(line.work, line.decisions) for line in resumed] == [(line.work, line.decisions) for line in lines]
     assert lines[-1].prior == "predicted"
     assert not reads or all(line.work.predicted for line in lines[1:3]), "hidden states count as work"
+
+
+def test_it_chooses_prompts_for_episodes_with_tools_and_resumes_exactly():
+    weights, lines = trained(EPISODES)
+    for folder in (RUN.final_model, RUN.checkpoint(3)):
+        shutil.rmtree(folder)
+    (RUN.path / "status.json").unlink()
+
+    resumed_weights, resumed = finished()
+
+    torch.testing.assert_close(resumed_weights, weights, rtol=0, atol=0)
+    assert [(line.work, line.decisions) for line in resumed] == [(line.work, line.decisions) for line in lines]
+    assert (lines[-1].prior, lines[-1].num_samples) == ("predicted", 12)
+    assert all(line.num_with_gradient and line.num_tool_calls for line in lines)

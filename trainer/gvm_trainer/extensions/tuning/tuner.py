@@ -44,6 +44,8 @@ class Tuner:
         """Estimated rates, lengths and shared tokens of the prompts that the last iteration sampled."""
         self._reading_budget = 0.0
         """Cost that has been put aside for trial reads, and not spent yet."""
+        self._considered: tuple[Sequence[Prompt], FloatArray] | None = None
+        """The prompts of the last plan, and their `_prompt_tokens`."""
 
     def for_sampling(self, num_prompts: int) -> SamplingSettings:
         """The settings of a job without a predictor, if the next sampled prompts are like the last ones."""
@@ -59,7 +61,7 @@ class Tuner:
     ) -> tuple[SamplingSettings, Reading]:
         """The settings of a job with a predictor and the prompts to read, from the rates predicted without reading."""
         policy = self._spec.allocation.policy
-        model = self._cost_model(rates, self._prompt_tokens(prompts), len(prompts))
+        model = self._cost_model(rates, self._considered_tokens(prompts), len(prompts))
         is_single = policy == "gvm" and self._estimator != "rloo" and model.num_samples <= FEW * len(prompts)
         settings = self._with_width(model.chosen()) if is_single else SamplingSettings()
         if not BUILT_IN.get(policy, PolicyFacts()).uses_rates:
@@ -80,7 +82,7 @@ class Tuner:
 
     def costs(self, prompts: Sequence[Prompt], width: int) -> wire.SampleCosts:
         """The sample costs to send to the allocator."""
-        lengths, shared = self._prompt_tokens(prompts)
+        lengths, shared = self._considered_tokens(prompts)
         rejected_share = 1.0 if self._baseline is None else self._baseline.rejected_share()
         return sample_costs(self._spec, self._prices, lengths, shared, rejected_share=rejected_share, width=width)
 
@@ -106,6 +108,12 @@ class Tuner:
             self._duplicates = load_arrays(directory / _DUPLICATES_FILE, "alike").get("alike", self._duplicates)
         sampled = load_arrays(directory / _SAMPLED_FILE, "sampled").get("sampled", self._sampled)
         self._sampled = np.pad(sampled, ((0, 3 - len(sampled)), (0, 0)))  # formats up to 6 have no shared tokens
+
+    def _considered_tokens(self, prompts: Sequence[Prompt]) -> FloatArray:
+        """`_prompt_tokens`, which a plan needs twice, and which is its slowest part."""
+        if self._considered is None or self._considered[0] is not prompts:
+            self._considered = prompts, self._prompt_tokens(prompts)
+        return self._considered[1]
 
     def _prompt_tokens(self, prompts: Sequence[Prompt]) -> FloatArray:
         """The prompts' lengths, and how many of their tokens they will share with others in an update, shape (2, m)."""
