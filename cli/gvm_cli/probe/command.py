@@ -92,6 +92,8 @@ def print_probe(console: Console, measured: Probe, advice: Advice) -> None:
     ]
     console.print(f"{_opening_sentences(counts)}\n", soft_wrap=False)
     print_table(console, "", [("responses accepted", "prompts", ""), *rows])
+    unmixed = (counts[0] + counts[-1]) / sum(counts)
+    console.print(f"With GRPO and a reward of 0 or 1, {percent(unmixed)} of these groups have no gradient.\n")
     kinds = {"accepted": measured.accepted, "rejected": measured.rejected}
     described = [
         (name, f"{r.count:,}", _format_quantiles(r.tokens), _format_quantiles(r.grad_norm))

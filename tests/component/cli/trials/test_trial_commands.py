@@ -77,6 +77,7 @@ def test_a_probe_first_says_whether_there_is_something_to_learn_and_calls_a_loss
     print_probe(console, probe_of(ceiling=1.05, realised=0.65), Advice(settings={}, reasons=[]))
     text = console.export_text()
     assert text.startswith("The reward accepts 23 % of the model's responses, and 44 % of the prompts get both")
+    assert "56 % of these groups have no gradient" in text
     assert re.findall(r"saves \d+ %|a loss: .* more|no clear difference", text) == [
         "saves 50 %",
         "a loss: costs 54 % more",
