@@ -73,6 +73,7 @@ nav:
   - Security: security.md
 - Examples:
   - examples/README.md
+  - First job: examples/first/README.md
   - Reasoning: examples/reasoning/README.md
   - Reverse: examples/reverse/README.md
   - Arithmetic: examples/arithmetic/README.md

@@ -16,10 +16,9 @@ FOLDER, VLLM_FOLDER = ROOT / "build/newest", ROOT / "build/newest-vllm"
 LIBRARIES = ("transformers", "trl", "peft")
 NAMES_TEST = "tests/component/test_library_names.py"
 INTEGRATION_TESTS = [
-    f"tests/integration/test_{name}.py"
-    for name in ("engine", "sft_engine", "gvm_auto", "after_training", "inside_trl", "trl_arguments")
+    f"tests/integration/test_{name}.py" for name in ("engine", "sft_engine", "gvm_auto", "inside_trl", "trl_arguments")
 ]
-"""Those that exercise the learner, `gvm export` and `GVMTrainer` with these libraries."""
+"""Those that exercise the learner and `GVMTrainer` with these libraries. `gvm export` is among `TESTS`."""
 
 
 def excluded(pins: Iterable[str]) -> list[str]:

@@ -11,12 +11,13 @@ from gvm_cli.packages import bundled_folder, vllm_needs_gpu
 from gvm_cli.terminal import exit_on_problems
 
 EXAMPLES = {
-    "arithmetic": "a tiny model learns to add numbers; start here",
+    "arithmetic": "a tiny model learns to add numbers, without a download",
     "calculator": "a tiny model learns to use a tool over several turns",
     "countdown": "a tiny model learns to reach a target number, with a reward in Python",
     "distillation": "a tiny model learns to add numbers from a stronger one",
+    "first": "SmolLM2-135M, downloaded from the Hugging Face hub, learns to reverse words; start here",
     "reasoning": "SmolLM2-135M, downloaded from the Hugging Face hub, learns to calculate step by step",
-    "reverse": "SmolLM2-135M, downloaded from the Hugging Face hub, learns to reverse words with the recommended job",
+    "reverse": "the task of first with longer lists, and with the policy gvm_select",
     "shapes": "SmolVLM-256M, downloaded from the Hugging Face hub, learns to count shapes in pictures",
     "skills": "a tiny model learns when to use which of five operations",
     "sorting": "a tiny model learns to sort by swapping, with a reward in Python",
@@ -68,9 +69,17 @@ def example_files(name: str, *, on_a_gpu: bool) -> dict[Path, bytes]:
     sources = [file for path in named for file in sorted((folder / path).glob("*")) or [folder / path]]
     job = job.replace(f"examples/{name}.yaml", f"{name}.yaml").replace("the repository's root", "this folder")
     if on_a_gpu:
-        job = _SERVER_LIMITS.sub(r"\1nvidia.com/gpu: 1, \2" + _WHY_A_GPU, job)
+        job = _with_a_gpu_for_the_server(job)
     files = {"examples" / source.relative_to(folder): source.read_bytes() for source in sources}
     return files | {Path(f"{name}.yaml"): job.encode()}
+
+
+def _with_a_gpu_for_the_server(job: str) -> str:
+    if _SERVER_LIMITS.search(job):
+        return _SERVER_LIMITS.sub(r"\1nvidia.com/gpu: 1, \2" + _WHY_A_GPU, job)
+    return job.replace(
+        "\n  rollout:\n", "\n  rollout:\n    resources: {limits: {nvidia.com/gpu: 1}}" + _WHY_A_GPU + "\n"
+    )
 
 
 def _conflicting_path(path: Path, content: bytes) -> Path | None:

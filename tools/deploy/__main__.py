@@ -77,7 +77,7 @@ def _deploy(release: Release, options: argparse.Namespace) -> None:
     kubectl = shlex.join(["kubectl", "--context", release.context]) if options.context else "kubectl"
     sys.stdout.write(
         "The operator is ready. Start the example, and watch it:\n\n"
-        f"    {kubectl} apply -n {namespace} -f examples/arithmetic.yaml\n"
+        f"    {kubectl} apply -n {namespace} -f examples/first.yaml\n"
         f"    {kubectl} get gvmjobs -n {namespace} --watch\n"
     )
 

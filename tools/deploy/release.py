@@ -12,6 +12,8 @@ from tools.deploy.programs import CHART, DeployError, output, require, run, say
 
 _OLDEST_HELM = (3, 14)
 _JOBS = "gvmtrainingjobs.gvm.rlhflow.dev"
+_LOCAL_PATH = "rancher.io/local-path"
+"""The provisioner of kind and k3d, which refuses ReadWriteMany."""
 
 
 @dataclass(frozen=True)
@@ -51,6 +53,9 @@ class Release:
         """The installed release's settings with new images. It goes on serving the namespaces that it has served."""
         is_installed = self._is_installed()
         values = self._values() if is_installed else {}
+        if not is_installed and images.is_loaded and self._provisioners() == {_LOCAL_PATH}:
+            say("the cluster's storage has no ReadWriteMany, so jobDefaults.accessModes defaults to [ReadWriteOnce]")
+            values["jobDefaults"] = {"accessModes": ["ReadWriteOnce"]}
         if not values.get("rbac", {}).get("clusterWide"):
             served = (values.get("watchNamespaces") or [self.namespace]) if is_installed else []
             values["watchNamespaces"] = sorted({*filter(self._has_namespace, served), job_namespace})
@@ -97,6 +102,9 @@ class Release:
 
     def _has_namespace(self, name: str) -> bool:
         return bool(self.kubectl("get", "namespace", name, "--ignore-not-found"))
+
+    def _provisioners(self) -> set[str]:
+        return set(self.kubectl("get", "storageclasses", "--output=jsonpath={.items[*].provisioner}").split())
 
     def _is_installed(self) -> bool:
         return self.name in self._helm("list", "--short", "--deployed", "--failed", "--pending").split()

@@ -17,6 +17,8 @@ from gvm_cli.main import app
 ROOT = Path(__file__).parents[3]
 EXAMPLES = [*sorted((ROOT / "examples").glob("*.yaml")), *sorted((ROOT / "examples/paper").glob("*/*.yaml"))]
 NAMES = [path.relative_to(ROOT / "examples").with_suffix("").as_posix() for path in EXAMPLES]
+SIZED = [path for path in EXAMPLES if path.stem != "first"]
+"""The first job leaves storage and resources to the cluster's defaults. The cluster tutorial shows how to set them."""
 
 
 def spec_of(name: str) -> JobSpec:
@@ -32,6 +34,7 @@ def test_example_list_is_complete_and_job_names_are_unique() -> None:
         "calculator",
         "countdown",
         "distillation",
+        "first",
         "grpo",
         "nine",
         "private-model",
@@ -83,7 +86,7 @@ def test_an_example_renders(path: Path) -> None:
     assert {"Deployment", "Job", "Service", "ConfigMap"} <= set(kinds)
 
 
-@pytest.mark.parametrize("path", [*EXAMPLES, *sorted(ROOT.glob("examples/*/job.yaml"))], ids=lambda path: path.stem)
+@pytest.mark.parametrize("path", [*SIZED, *sorted(ROOT.glob("examples/*/job.yaml"))], ids=lambda path: path.stem)
 def test_only_claims_shared_across_nodes_are_read_write_many(path: Path) -> None:
     spec = load_job(path).spec
     spans_nodes = spec.learner.replicas > 1 or spec.learner.node_selector != spec.allocator.node_selector
@@ -162,7 +165,7 @@ def test_spot_example_checkpoints_every_iteration_and_tolerates_preemption() -> 
     assert spec.allocator.node_selector == {}
 
 
-@pytest.mark.parametrize("path", [*EXAMPLES, ROOT / "examples/procedural/job.yaml"], ids=lambda path: path.stem)
+@pytest.mark.parametrize("path", [*SIZED, ROOT / "examples/procedural/job.yaml"], ids=lambda path: path.stem)
 def test_an_example_starts_under_default_limits_of_one_cpu_and_512_mebibytes(path: Path) -> None:
     spec = load_job(path).spec
     for role in (spec.rollout, spec.learner, spec.allocator):

@@ -2,18 +2,22 @@
 
 from collections import Counter
 
+import pytest
 from example_scripts import example_rows, run_example
 
 
-def test_the_committed_files_are_what_the_default_seed_writes():
-    with run_example("reverse/generate.py") as generate:
+@pytest.mark.parametrize("name", ["reverse", "first"])
+def test_the_committed_files_are_what_the_default_seed_writes(name):
+    with run_example(f"{name}/generate.py") as generate:
         splits = generate["draw_splits"](0)
-    assert splits == {split: example_rows("reverse", split) for split in ("eval", "train")}
+    assert splits == {split: example_rows(name, split) for split in ("eval", "train")}
 
 
-def test_answers_are_right_and_no_prompt_appears_twice():
-    rows = example_rows("reverse", "train", "eval")
-    assert all(row["answer"].split(" ") == row["prompt"].split(" ")[::-1] for row in rows)
+@pytest.mark.parametrize("name", ["reverse", "first"])
+def test_answers_are_correct_and_no_prompt_appears_twice(name):
+    rows = example_rows(name, "train", "eval")
+    for row in rows:
+        assert row["answer"].split(" ") == row["prompt"].splitlines()[-1].removesuffix(" =>").split(" ")[::-1]
     assert len({row["prompt"] for row in rows}) == len(rows)
 
 

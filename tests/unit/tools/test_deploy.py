@@ -20,6 +20,7 @@ case "$call" in
   "helm version"*) echo "${{HELM:-v3.14.0}}";;
   *current-context*) echo mine;;
   *"get nodes"*) echo "$NODES";;
+  *"get storageclasses"*) echo "$PROVISIONERS";;
   *"get namespace red"*|*"get gvm"*) echo one;;
   *" list "*) echo "${{INSTALLED:+gvm-operator}}";;
   *"get values"*) echo "$INSTALLED";;
@@ -74,7 +75,7 @@ def test_images_are_built_for_the_nodes_and_loaded_into_a_local_cluster(make, ca
     assert (code, calls.count(loader), calls.count("--platform=linux/arm64")) == (0, 4, 4)
     printed = capsys.readouterr()
     assert printed.err.startswith("context mine ")
-    assert "kubectl apply -n default -f examples/arithmetic.yaml" in printed.out
+    assert "kubectl apply -n default -f examples/first.yaml" in printed.out
 
 
 def test_a_cluster_with_gpus_also_gets_their_image_from_the_builder_that_works(make):
@@ -100,6 +101,21 @@ def test_a_problem_is_named_before_anything_is_built_or_changed(make, capsys, gi
     code, calls = make(**given)
     assert (code, [word for word in (" build ", "create", "uninstall") if word in calls]) == (1, [])
     assert message in capsys.readouterr().err
+
+
+@pytest.mark.parametrize(
+    ("cluster", "defaults"),
+    [
+        ({"PROVISIONERS": "rancher.io/local-path"}, {"accessModes": ["ReadWriteOnce"]}),
+        ({"PROVISIONERS": "rancher.io/local-path nfs.csi.k8s.io"}, None),
+        ({"PROVISIONERS": "k8s.io/minikube-hostpath"}, None),
+        ({"PROVISIONERS": ""}, None),
+        ({"PROVISIONERS": "rancher.io/local-path", "INSTALLED": "{}"}, None),
+    ],
+)
+def test_a_first_install_defaults_to_read_write_once_only_if_no_class_offers_more(make, tmp_path, cluster, defaults):
+    assert make(**cluster)[0] == 0
+    assert json.loads((tmp_path / "values").read_text()).get("jobDefaults") == defaults
 
 
 def test_an_upgrade_keeps_the_settings_and_the_namespaces_that_still_exist(make, tmp_path):

@@ -1,0 +1,31 @@
+# SmolLM2-135M, downloaded from the Hugging Face hub, learns to reverse lists of words with GRPO and gvm_auto.
+# Run it from the repository's root: gvm run examples/first.yaml.
+apiVersion: gvm.rlhflow.dev/v1alpha1
+kind: GVMTrainingJob
+metadata:
+  name: first
+spec:
+  model:
+    path: HuggingFaceTB/SmolLM2-135M-Instruct
+    lora:
+      rank: 16
+  dataset:
+    path: examples/first/train.jsonl   # columns: prompt, answer
+    useChatTemplate: false
+  reward:
+    type: exact                        # 1 if the response is the answer
+  algorithm:
+    name: grpo
+    maxIterations: 20
+    promptsPerIteration: 256
+  allocation:
+    policy: gvm_auto                   # picks 32 of the 256, for 4 samples each
+  rollout:
+    maxResponseTokens: 8
+    stop: ["\n"]
+  learner:
+    learningRate: 1.0e-4
+  evaluation:
+    datasets:
+      - name: heldout
+        path: examples/first/eval.jsonl
