@@ -92,6 +92,7 @@ nav:
 - Results:
   - Performance of the examples and tests: results.md
   - Reliability: reliability.md
+  - Measurements of gvm_auto: benchmarks/results/waste.md
   - Measurements of gvm_select and gvm: benchmarks/results/allocation.md
   - Studies of policy gvm: benchmarks/results/studies.md
   - Benchmark results: benchmarks/results/performance.md

@@ -13,7 +13,7 @@ from benchmarks.studies.study import TARGET_SHARES
 
 from gvm_cli.compare.seed_statistics import difference_interval
 
-PAGES = (PUBLISHED.with_name("allocation.md"), PUBLISHED.with_name("studies.md"))
+PAGES = tuple(PUBLISHED.with_name(f"{name}.md") for name in ("waste", "allocation", "studies"))
 
 
 def table(progress: Progress) -> str:

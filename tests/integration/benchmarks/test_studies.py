@@ -10,6 +10,7 @@ from pathlib import Path
 import numpy as np
 import pytest
 from benchmarks.job_files import read_job
+from benchmarks.studies import saving
 from benchmarks.studies.__main__ import chosen_studies, new_parser
 from benchmarks.studies.progress import Progress
 from benchmarks.studies.records import PUBLISHED, Record, read_records
@@ -183,6 +184,12 @@ def test_jobs_are_valid_and_published_tables_follow_from_the_records(study):
         assert not progress.missing
         assert f"<!-- study: {study.name} -->" in pages
         assert with_table(pages, progress) == pages, f"run python -m benchmarks.studies {study.name} --publish"
+
+
+def test_the_manual_s_table_of_savings_follows_from_the_records():
+    page = saving.PAGE.read_text()
+    assert saving.with_savings(page, saving.published_savings()) == page, "run python -m benchmarks.studies.saving"
+    assert saving.with_savings(page, []) != page
 
 
 @pytest.mark.parametrize("page", [*PAGES, ROOT / "examples/own_policy/README.md"], ids=lambda page: page.name)

@@ -1,0 +1,117 @@
+"""Writes the manual's picture and table of gvm_auto's saving against waste, from the published records.
+
+    python -m benchmarks.studies.saving
+
+Each point is a study of `tasks.waste`: the speed-up over its best plain group size, at the later of its two targets.
+"""
+
+import re
+from collections.abc import Sequence
+from functools import partial
+from pathlib import Path
+from statistics import fmean
+from typing import NamedTuple
+
+from benchmarks.studies.progress import Progress
+from benchmarks.studies.records import MEASURES, PUBLISHED, curves_of, read_records
+from benchmarks.studies.speedup import Speedup, intervals, speedups
+from benchmarks.studies.study import TARGET_SHARES
+from benchmarks.studies.tasks import waste
+from matplotlib.axes import Axes
+from matplotlib.figure import Figure
+from matplotlib.ticker import PercentFormatter
+
+PAGE = Path(__file__).parents[2] / "docs/convergence.md"
+_PICTURE = PAGE.parent / "images/saving.png"
+_ALGORITHMS = {"grpo": "GRPO", "raftpp": "RAFT++"}
+_TITLES = {"iterations": "Speed-up in iterations", "cost": "Speed-up in total cost"}
+_ON_MATH = {"Qwen2.5-Math-1.5B": 0.42, "Qwen2.5-1.5B-Instruct": 0.56, "Qwen2.5-7B-Instruct": 0.76}
+"""The share of groups of 4 without a gradient, calculated from the acceptance rates of arXiv 2602.09924."""
+
+
+class Saving(NamedTuple):
+    """The result of one study."""
+
+    algorithm: str
+    is_hidden: bool
+    """Whether the prompts do not show which of them are wasted."""
+    waste: float
+    group_size: str
+    """Of the baseline."""
+    by_measure: dict[str, tuple[Speedup, Speedup, Speedup]]
+    """Each speed-up, and the ends of its interval."""
+
+
+def published_savings() -> list[Saving]:
+    """Those of the studies that are complete."""
+    studies = (Progress(study, read_records(PUBLISHED / f"{study.name}.jsonl")) for study in waste.STUDIES)
+    return sorted(_saving(progress) for progress in studies if not progress.missing)
+
+
+def _saving(progress: Progress) -> Saving:
+    baseline, ours = (curves_of(progress.longest[name]) for name in (progress.reference, "gvm_auto"))
+    target = partial(progress.towards_best, max(TARGET_SHARES.values()))
+    results = zip(MEASURES, speedups(baseline, ours, target()), intervals(baseline, ours, target), strict=True)
+    return Saving(
+        algorithm=_ALGORITHMS[progress.study.job["algorithm.name"]],
+        is_hidden=progress.study.name.endswith("unseen"),
+        waste=fmean(run.final["waste at the start"] for run in progress.runs["gvm_auto"]),
+        group_size=progress.reference.removeprefix("uniform-"),
+        by_measure={measure: (speedup, *ends) for measure, speedup, ends in results if measure in _TITLES},
+    )
+
+
+def with_savings(page: str, savings: Sequence[Saving]) -> str:
+    """The page with their table between `<!-- savings -->` and `<!-- end -->`."""
+    rows = [["algorithm", "groups without a gradient", "best plain group size", *map(str.lower, _TITLES.values())]]
+    rows.append(["---"] * len(rows[0]))
+    for saving in savings:
+        share = f"{100 * saving.waste:.0f} %{', not predictable from the prompt' if saving.is_hidden else ''}"
+        cells = [f"{speedup} ({low} to {high})" for speedup, low, high in saving.by_measure.values()]
+        rows.append([saving.algorithm, share, saving.group_size, *cells])
+    table = "\n".join(f"| {' | '.join(row)} |" for row in rows)
+    return re.sub(r"(?<=<!-- savings -->).*?(?=<!-- end -->)", f"\n\n{table}\n\n", page, count=1, flags=re.DOTALL)
+
+
+def draw(savings: Sequence[Saving], file: Path) -> None:
+    """Write a panel for iterations and one for cost."""
+    figure = Figure(figsize=(10, 4.6), dpi=130, layout="constrained")
+    figure.suptitle(
+        "gvm_auto against the best plain group size: a model with 0.8M parameters, 12 seeds, 95 % intervals"
+    )
+    for axes, (measure, title) in zip(figure.subplots(ncols=len(_TITLES), sharey=True), _TITLES.items(), strict=True):
+        for number, series in enumerate(dict.fromkeys(saving[:2] for saving in savings)):
+            _draw_series(axes, [saving for saving in savings if saving[:2] == series], measure, shift=-0.005 * number)
+        for model, share in _ON_MATH.items():
+            axes.axvline(share, color="grey", linestyle=":", linewidth=1)
+            place = {"transform": axes.get_xaxis_transform(), "ha": "right", "va": "bottom", "rotation": 90}
+            axes.text(share, 0.01, f"{model}\non MATH", place, color="dimgrey", fontsize=7)
+        axes.axhline(1, color="black", linewidth=0.8)
+        axes.set(title=title, xlabel="plain groups of 4 without a gradient", xlim=(0.35, 0.9))
+        axes.xaxis.set_major_formatter(PercentFormatter(1, decimals=0))
+        axes.spines[["top", "right"]].set_visible(False)
+    figure.axes[0].set_ylim(bottom=0)
+    figure.legend(*figure.axes[0].get_legend_handles_labels(), frameon=False, loc="outside lower center", ncols=4)
+    figure.savefig(file)
+
+
+def _draw_series(axes: Axes, savings: Sequence[Saving], measure: str, *, shift: float) -> None:
+    """An arrowhead marks an interval without an upper end. `shift` keeps the intervals of two series apart."""
+    first, results = savings[0], [saving.by_measure[measure] for saving in savings]
+    label = f"{first.algorithm}{', if the prompts do not show which are wasted' if first.is_hidden else ''}"
+    shares, ratios = [saving.waste + shift for saving in savings], [speedup.ratio for speedup, _, _ in results]
+    (line,) = axes.plot(shares, ratios, "s" if first.is_hidden else "o-", label=label)
+    for share, (_, low, high) in zip(shares, results, strict=True):
+        axes.plot([share, share], [low.ratio, high.ratio], marker="_", color=line.get_color(), linewidth=1)
+        if high.is_lower_bound:
+            axes.plot(share, high.ratio, "^", color=line.get_color())
+
+
+def main() -> None:
+    savings = published_savings()
+    PAGE.write_text(with_savings(PAGE.read_text(), savings))
+    draw(savings, _PICTURE)
+
+
+if __name__ == "__main__":
+    main()
