@@ -9,8 +9,9 @@ import yaml
 from harness import ROOT, START_SECONDS, Manifest, apply, gvm, has_ended, kubectl, status, step, until
 from huggingface_hub import snapshot_download
 from storage import only_read_write_once
+from tutorial import add_tutorial_settings
 
-NAME, ITERATIONS, SFT_STEPS = "reasoning", 2, 2
+NAME, ITERATIONS = "first", 2
 
 
 def readme(report: Manifest, folder: Path) -> None:
@@ -21,7 +22,7 @@ def readme(report: Manifest, folder: Path) -> None:
         gvm("upload", "job.yaml", folder=folder)
         final = run_and_delete(job, folder)
         assert (final["phase"], final["restarts"]) == ("Succeeded", 0), final
-        assert (final["progress"]["iteration"], final["progress"]["sft"]["step"]) == (ITERATIONS, SFT_STEPS), final
+        assert final["progress"]["iteration"] == ITERATIONS, final
     rate = job["spec"]["learner"]["learningRate"]
     with step("a changed job on its claim", report):
         job["spec"]["learner"]["learningRate"] = rate / 2
@@ -29,21 +30,20 @@ def readme(report: Manifest, folder: Path) -> None:
         assert (final["phase"], f"its claim {NAME}-run" in final["message"]) == ("Failed", True), final
     gvm("export", NAME, "model", folder=folder)
     card = (folder / "model/README.md").read_text()
-    assert (f"Learning rate: {rate:g}," in card, "- SFT: " in card) == (True, True), card
+    assert f"Learning rate: {rate:g}," in card, card
     kubectl("delete", "pvc", f"{NAME}-run", f"{NAME}-model", "--timeout=120s")
 
 
 def shortened(folder: Path) -> Manifest:
-    """The example with its own storage and memory. Its model is downloaded into `folder`."""
+    """The example, with the tutorial's settings for a namespace with a quota. Its model is downloaded into `folder`."""
     job: Manifest = yaml.safe_load((ROOT / f"examples/{NAME}.yaml").read_text())
     spec, patterns = job["spec"], ["*.json", "*.txt", "*.safetensors"]
     snapshot_download(spec["model"]["path"], local_dir=folder / "task/policy", allow_patterns=patterns)
     spec["model"]["path"] = "task/policy"
     spec["code"] = {"path": "task", "volume": {"persistentVolumeClaim": {"claimName": f"{NAME}-model"}}}
-    spec["sft"]["steps"], spec["algorithm"]["maxIterations"] = SFT_STEPS, ITERATIONS
+    spec["algorithm"]["maxIterations"] = ITERATIONS
     spec["evaluation"]["datasets"][0]["limit"] = 16
-    for role in ("rollout", "learner", "allocator"):  # the namespace's default is a whole core each
-        spec.setdefault(role, {}).setdefault("resources", {}).setdefault("requests", {})["cpu"] = "100m"
+    add_tutorial_settings(job, "storage", "rollout", "learner", "allocator")
     return job
 
 

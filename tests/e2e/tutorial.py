@@ -1,4 +1,4 @@
-"""docs/tutorials/cluster.md with fewer iterations, and what follows it: gvm eval, gvm resume and the Python client.
+"""The upload of docs/tutorials/cluster.md with a tiny model, then gvm eval, gvm resume and the Python client.
 
 The model and a teacher are uploaded along with the data.
 """
@@ -64,9 +64,7 @@ def upload(folder: Path) -> None:
     job["metadata"]["name"], job["spec"]["algorithm"]["maxIterations"] = NAME, FIRST
     (task := folder / "task").mkdir()
     shutil.copy(ROOT / job["spec"]["dataset"]["path"], task)
-    (block,) = re.findall(r"```yaml\n(.*?)```", (ROOT / "docs/tutorials/cluster.md").read_text(), re.DOTALL)
-    for part, fields in yaml.safe_load(block)["spec"].items():
-        job["spec"].setdefault(part, {}).update(fields)
+    add_tutorial_settings(job, "code", "dataset", "storage")
     shutil.copytree(ROOT / "examples/arithmetic/policy", task / "policy")
     shutil.copytree(ROOT / "examples/arithmetic/stronger_policy", task / "teacher")
     job["spec"]["model"]["path"] = "task/policy"
@@ -80,6 +78,13 @@ def upload(folder: Path) -> None:
     job["spec"]["code"]["path"] = str(task)  # this process has another working directory
     gvm_client.upload(job, namespace=NAMESPACE)
     assert f"{num_files + 1} unchanged" in gvm("upload", "job.yaml", folder=folder)
+
+
+def add_tutorial_settings(job: Manifest, *sections: str) -> None:
+    """Set the fields that the page's snippet has in these sections."""
+    (block,) = re.findall(r"```yaml\n(.*?)```", (ROOT / "docs/tutorials/cluster.md").read_text(), re.DOTALL)
+    for section in sections:
+        job["spec"].setdefault(section, {}).update(yaml.safe_load(block)["spec"][section])
 
 
 def until_succeeded(iterations: int) -> None:

@@ -7,7 +7,9 @@ from typing import Any
 
 import pyarrow.parquet as pq
 import pytest
+import yaml
 from datasets import Dataset, load_dataset
+from page_jobs import ROOT, jobs_of_a_reader
 from typer.testing import CliRunner
 
 from gvm_api.load import load_job, load_with_warnings
@@ -54,6 +56,17 @@ def test_init_clips_as_trl_does_and_sets_nothing_without_effect(tmp_path: Path, 
     job, warnings = load_with_warnings(tmp_path / "job.yaml")
     assert (job.spec.learner.max_grad_norm, job.spec.allocation.policy, warnings) == (1, "gvm_auto", [])
     assert not job.spec.rollout.engine_args
+
+
+def test_the_snippets_on_own_data_fit_the_job_that_init_writes(tmp_path: Path) -> None:
+    (tmp_path / "train.jsonl").write_text("".join(f'{{"question": "{n}+7", "answer": {n + 7}}}\n' for n in range(20)))
+    assert init(tmp_path, "--model", "org/model", "--gpus", "0", "--dataset", str(tmp_path / "train.jsonl"))[0] == 0
+    file, page = tmp_path / "job.yaml", (ROOT / "docs/tutorials/own-data.md").read_text()
+    jobs = list(jobs_of_a_reader(page, yaml.safe_load(file.read_text())))
+    assert len(jobs) == page.count("```yaml")
+    for job in jobs:
+        file.write_text(yaml.safe_dump(job))
+        assert load_with_warnings(file)[1] == []
 
 
 @pytest.mark.parametrize(("model", "is_warned"), [("./no-such-model", True), ("org/model", False)])

@@ -10,10 +10,10 @@ from typing import Any
 
 import pytest
 import yaml
+from page_jobs import jobs_of_a_reader
 from tools.command_reference import reference
 
 from gvm_api.cost import ModelSize
-from gvm_api.job_file.recommended import POLICY
 from gvm_api.job_file.training_warnings import allocation_advice, training_warnings
 from gvm_api.job_file.unused_fields import unused_fields
 from gvm_api.load import load_with_warnings, validate_job
@@ -21,54 +21,40 @@ from gvm_cli.job_advice import efficiency_advice
 from gvm_cli.main import COMMANDS, load
 
 ROOT = Path(__file__).parents[3]
+FIRST_JOB = ROOT / "examples/first.yaml"
 PAGES = [ROOT / "README.md", ROOT / "CHANGELOG.md", *sorted((ROOT / "docs").rglob("*.md"))]
-MINIMAL: dict[str, Any] = {
-    "apiVersion": "gvm.rlhflow.dev/v1alpha1",
-    "kind": "GVMTrainingJob",
-    "metadata": {"name": "shown"},
-    "spec": {"model": {"path": "policy"}, "dataset": {"path": "train.jsonl"}},
-}
-RECOMMENDED = {"algorithm": {"name": "grpo"}, "allocation": {"policy": POLICY}}
+SHOWN = [
+    pytest.param(job, id=f"{page.relative_to(ROOT)}-{number}")
+    for page in PAGES
+    for number, job in enumerate(jobs_of_a_reader(page.read_text()))
+]
 
 
-def shown_jobs() -> list[Any]:
-    """Job files, whole or in part, with the page that shows them."""
-    return [
-        pytest.param(job, id=f"{page.relative_to(ROOT)}-{number}")
-        for page in PAGES
-        for number, block in enumerate(re.findall(r"```yaml\n(.*?)```", page.read_text(), flags=re.DOTALL))
-        if "spec" in (job := yaml.safe_load(block)) and job.get("kind") in (None, "GVMTrainingJob")
-    ]
+def test_a_snippet_changes_the_job_that_the_page_has_built_so_far() -> None:
+    snippets = (
+        "spec: {algorithm: {weights: token_mean}, reward: {type: exact}}",
+        "spec:\n  learner: {maxGradNorm: 0.031}\n  reward: {workers: 1}  # replaces the whole section",
+    )
+    _, job = jobs_of_a_reader("".join(f"```yaml\n{snippet}\n```\n" for snippet in snippets))
+    assert job["spec"]["algorithm"] == {"name": "grpo", "weights": "token_mean"}
+    assert job["spec"]["reward"] == {"workers": 1}
+    assert "maxGradNorm" in "".join(training_warnings(validate_job(job).spec, 7_000_000_000))
 
 
-def merged(below: Any, over: Any) -> Any:
-    if not isinstance(below, dict) or not isinstance(over, dict):
-        return over
-    return below | {key: merged(below.get(key), value) for key, value in over.items()}
-
-
-def completed(job: dict[str, Any]) -> Any:
-    whole = merged(MINIMAL, job)
-    if "sources" in job["spec"].get("dataset", {}):  # they take the place of the minimal job's path
-        whole["spec"]["dataset"] = job["spec"]["dataset"]
-    return whole
-
-
-@pytest.mark.parametrize("job", shown_jobs())
+@pytest.mark.parametrize("job", SHOWN)
 def test_a_job_that_a_page_shows_is_valid_and_sets_nothing_without_effect(job: dict[str, Any]) -> None:
-    whole = completed(job)
-    assert unused_fields(validate_job(whole).spec, whole["spec"]) == []
+    assert unused_fields(validate_job(job).spec, job["spec"]) == []
 
 
-@pytest.mark.parametrize("job", [job for job in shown_jobs() if not job.id.startswith("CHANGELOG")])
+@pytest.mark.parametrize("job", [job for job in SHOWN if not job.id.startswith("CHANGELOG")])
 def test_a_job_that_a_page_shows_draws_no_advice_or_training_warning(job: dict[str, Any], monkeypatch) -> None:
-    """A snippet that names no policy is a change to the recommended job. Baselines keep another trainer's settings."""
-    policy = job["spec"].get("allocation", {}).get("policy")
-    spec = validate_job(completed(job if policy else merged({"spec": RECOMMENDED}, job))).spec
+    """Baselines keep another trainer's settings. The page on speculation explains the warning about it."""
+    spec = validate_job(job).spec
     monkeypatch.chdir(ROOT)
     has_data = Path(spec.dataset.path).is_file()  # gvm validate then advises by the number of its rows
     advice = "".join(efficiency_advice(spec, asks_hub=False)) if has_data else allocation_advice(spec)
-    assert policy == "uniform" or (advice, training_warnings(spec, 7_000_000_000)) == ("", [])
+    warnings = [text for text in training_warnings(spec, 7_000_000_000) if ".speculative-config: " not in text]
+    assert spec.allocation.policy == "uniform" or (advice, warnings) == ("", [])
 
 
 @pytest.mark.parametrize(
@@ -87,22 +73,31 @@ def test_an_example_draws_no_advice_or_training_warning(path: Path, monkeypatch:
     assert [*efficiency_advice(spec, asks_hub=False), *training_warnings(spec, num_parameters)] == []
 
 
-def test_the_readme_shows_a_part_of_an_example() -> None:
+def num_settings(value: Any) -> int:
+    if not value or not isinstance(value, dict | list):
+        return 1
+    return sum(map(num_settings, value.values() if isinstance(value, dict) else value))
+
+
+def test_the_readme_shows_the_whole_first_job_which_has_at_most_14_settings() -> None:
     (block,) = re.findall(r"```yaml\n(.*?)```", (ROOT / "README.md").read_text(), flags=re.DOTALL)
-    shown, examples = yaml.safe_load(block), (yaml.safe_load(path.read_text()) for path in ROOT.glob("examples/*.yaml"))
-    (example,) = (job for job in examples if job["metadata"]["name"] == shown["metadata"]["name"])
-    assert merged(example, shown) == example
+    assert block == re.sub(r"\A(#.*\n)+", "", FIRST_JOB.read_text())
+    assert num_settings(yaml.safe_load(block)["spec"]) <= 14
+
+
+def test_the_concepts_explain_the_first_job() -> None:
+    assert list(jobs_of_a_reader((ROOT / "docs/concepts.md").read_text())) == [yaml.safe_load(FIRST_JOB.read_text())]
 
 
 def test_the_laptop_tutorial_compares_jobs_with_the_same_samples_and_replay() -> None:
     page = (ROOT / "docs/tutorials/laptop.md").read_text()
     overrides = re.findall(r"--set (\S+)", page)
-    loaded = [load_with_warnings(ROOT / "examples/reverse.yaml", changes) for changes in ([], overrides)]
-    assert [(job.spec.allocation.policy, warnings) for job, warnings in loaded] == [("gvm_select", []), ("uniform", [])]
+    loaded = [load_with_warnings(FIRST_JOB, changes) for changes in ([], overrides)]
+    assert [(job.spec.allocation.policy, warnings) for job, warnings in loaded] == [("gvm_auto", []), ("uniform", [])]
     for spec in (job.spec for job, _ in loaded):
-        assert spec.allocation.samples_per_prompt * spec.algorithm.prompts_per_iteration == 16 * 4
+        assert spec.allocation.samples_per_prompt * spec.algorithm.prompts_per_iteration == 32 * 4
         assert not spec.replays
-    assert f"considers {loaded[0][0].spec.algorithm.prompts_per_iteration} prompts, chooses 16" in page
+    assert f"considers {loaded[0][0].spec.algorithm.prompts_per_iteration} prompts, chooses 32" in page
 
 
 def test_the_page_about_architecture_names_every_package_and_its_folders() -> None:
