@@ -63,7 +63,7 @@ def _saving(progress: Progress) -> Saving:
 
 def with_savings(page: str, savings: Sequence[Saving]) -> str:
     """The page with their table between `<!-- savings -->` and `<!-- end -->`."""
-    rows = [["algorithm", "groups without a gradient", "best plain group size", *map(str.lower, _TITLES.values())]]
+    rows = [["algorithm", "groups of 4 without a gradient", "best plain group size", *map(str.lower, _TITLES.values())]]
     rows.append(["---"] * len(rows[0]))
     for saving in savings:
         share = f"{100 * saving.waste:.0f} %{', not predictable from the prompt' if saving.is_hidden else ''}"
@@ -77,7 +77,8 @@ def draw(savings: Sequence[Saving], file: Path) -> None:
     """Write a panel for iterations and one for cost."""
     figure = Figure(figsize=(10, 4.6), dpi=130, layout="constrained")
     figure.suptitle(
-        "gvm_auto against the best plain group size: a model with 0.8M parameters, 12 seeds, 95 % intervals"
+        "gvm_auto against the best plain group size: a model with 0.8M parameters, 12 seeds, 95 % intervals\n"
+        "Dotted lines only mark the share that real models have on MATH; those models were not trained"
     )
     for axes, (measure, title) in zip(figure.subplots(ncols=len(_TITLES), sharey=True), _TITLES.items(), strict=True):
         for number, series in enumerate(dict.fromkeys(saving[:2] for saving in savings)):
@@ -85,7 +86,7 @@ def draw(savings: Sequence[Saving], file: Path) -> None:
         for model, share in _ON_MATH.items():
             axes.axvline(share, color="grey", linestyle=":", linewidth=1)
             place = {"transform": axes.get_xaxis_transform(), "ha": "right", "va": "bottom", "rotation": 90}
-            axes.text(share, 0.01, f"{model}\non MATH", place, color="dimgrey", fontsize=7)
+            axes.text(share, 0.01, f"{model}", place, color="dimgrey", fontsize=7)
         axes.axhline(1, color="black", linewidth=0.8)
         axes.set(title=title, xlabel="plain groups of 4 without a gradient", xlim=(0.35, 0.9))
         axes.xaxis.set_major_formatter(PercentFormatter(1, decimals=0))

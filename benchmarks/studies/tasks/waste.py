@@ -2,7 +2,7 @@
 
 No prompt comes back, so only predictions can help; see `waste_data` for the mixtures. Every design draws 64 samples
 per iteration without replay, and has its learning rate tuned in the same way. Curves are the exact probability of the
-correct working, on the mixture that is trained on, so a design pays for any kind of prompt that it neglects.
+correct working, on the mixture that is trained on, so a design pays for any learnable kind that it neglects.
 """
 
 from functools import partial
