@@ -4,7 +4,7 @@ A draft only says which prefixes to compute ahead. It never changes what is draw
 """
 
 from collections.abc import Callable, Iterable, Sequence
-from typing import Any
+from typing import Any, NamedTuple
 
 import numpy as np
 import torch
@@ -20,8 +20,31 @@ Prefix = tuple[int, ...]
 _CAPACITY = 1 << 16
 """Tokens in a tree. Memory is only used as it fills."""
 _PASS_TOKENS = 384
-_COMMON = 1024
-"""Tokenizers number their most common tokens first, so most draws need the probabilities of only this many."""
+_LIKELY = 1e-4
+"""Only tokens above this probability are stored for a prefix. Drawing another one computes the logits again."""
+
+
+class _Likely(NamedTuple):
+    """The likely tokens after a prefix."""
+
+    tokens: np.ndarray
+    logprobs: np.ndarray
+    cumulated: np.ndarray
+    """The cumulative distribution of the whole vocabulary, at each of these tokens."""
+
+    @classmethod
+    def of(cls, logits: Tensor) -> "_Likely":
+        probabilities = logits.softmax(-1)
+        cumulated = probabilities.cumsum(-1, dtype=torch.float64).numpy()
+        tokens = np.flatnonzero(probabilities.numpy() > _LIKELY)
+        return cls(tokens, np.log(probabilities.numpy()[tokens], dtype=float), cumulated[tokens] / cumulated[-1])
+
+    def find(self, temperature: float, number: float) -> int | None:
+        """The position of the token that `drawn` gives, unless it is an unlikely one."""
+        if not temperature:
+            return int(self.logprobs.argmax()) if len(self.tokens) else None
+        at = int(self.cumulated.searchsorted(number, "right"))
+        return at if at < len(self.tokens) and self.cumulated[at] - np.exp(self.logprobs[at]) <= number else None
 
 
 class _Tree:
@@ -108,19 +131,19 @@ class TreeSampler(Sampler):
         AttentionInterface.register("lab_tree", _attention)
         self.model.set_attn_implementation("lab_tree")
         self._ends, self._draft, self._tree = ends, draft, _Tree(self.model)
-        self._common_logprobs: dict[float, dict[Prefix, np.ndarray]] = {}
+        self._likely: dict[float, dict[Prefix, _Likely]] = {}
         """By temperature and prefix."""
 
     def load(self, weights: Iterable[tuple[str, Tensor]], version: int) -> int:
         """See `Sampler.load`."""
         self._tree.clear()
-        self._common_logprobs.clear()
+        self._likely.clear()
         return super().load(weights, version)
 
     @torch.inference_mode()
     def draw(self, rows: Sequence[Row], *, max_tokens: int, temperature: float) -> list[Response]:
         """See `Sampler.draw`."""
-        known = self._common_logprobs.setdefault(temperature or 1.0, {})
+        known = self._likely.setdefault(temperature or 1.0, {})
         numbers = [np.random.default_rng(row.seed).random(max_tokens) for row in rows]
         responses = [Response([], [], is_finished=False) for _ in rows]
         while True:
@@ -141,16 +164,12 @@ class TreeSampler(Sampler):
             for start in range(0, len(new), _PASS_TOKENS):
                 logits = self._tree.logits(part := new[start : start + _PASS_TOKENS])
                 for prefix, row_logits in zip(part, logits, strict=True):
-                    known[prefix] = (row_logits / (temperature or 1.0)).log_softmax(-1)[:_COMMON].double().numpy()
+                    known[prefix] = _Likely.of(row_logits / (temperature or 1.0))
 
-    def _next(
-        self, prefix: Prefix, common_logprobs: np.ndarray, temperature: float, number: float
-    ) -> tuple[int, float]:
+    def _next(self, prefix: Prefix, likely: _Likely, temperature: float, number: float) -> tuple[int, float]:
         """The token that `drawn` gives, and its log-probability."""
-        common = np.exp(common_logprobs)
-        token = int(common.cumsum().searchsorted(number, "right") if temperature else common.argmax())
-        if token < len(common) and (temperature or common[token] > 1 - common.sum()):
-            return token, float(common_logprobs[token])
+        if (at := likely.find(temperature, number)) is not None:
+            return int(likely.tokens[at]), float(likely.logprobs[at])
         logits = self._tree.logits([prefix])
         token = int(drawn(logits, temperature, torch.tensor([number])))
         return token, float((logits / (temperature or 1.0)).log_softmax(-1)[0, token])

@@ -26,9 +26,9 @@ def test_the_probability_of_a_response_is_summed_over_all_end_tokens():
 
 
 @pytest.mark.parametrize("temperature", [0, 1.5])
-@pytest.mark.parametrize(("draft", "num_common", "capacity"), [((), 1024, 9000), ((5, 6), 6, 2000)])
-def test_it_draws_the_responses_of_the_plain_sampler(temperature, draft, num_common, capacity, monkeypatch):
-    monkeypatch.setattr("benchmarks.lab.tree_sampler._COMMON", num_common)
+@pytest.mark.parametrize(("draft", "likely", "capacity"), [((), 1e-4, 9000), ((5, 6), 0.6, 2000)])
+def test_it_draws_the_responses_of_the_plain_sampler(temperature, draft, likely, capacity, monkeypatch):
+    monkeypatch.setattr("benchmarks.lab.tree_sampler._LIKELY", likely)
     monkeypatch.setattr("benchmarks.lab.tree_sampler._CAPACITY", capacity)
     rows = [Row((3, 4, *[5 + seed % 9] * (seed % 20)), seed) for seed in range(70)]
     tree, plain = TreeSampler(POLICY, {1}, lambda _: draft), Sampler(POLICY, end=1)
