@@ -63,7 +63,9 @@ def run_trial(study: Study, trial: Trial, folder: Path, start: Point | None = No
         first = next(iter(lines[0].scores.values()), EvaluationScore())
         final |= {f"{name} at the start": value for name, value in (first.model_extra or {}).items()}
         num_with_gradient = sum(line.num_with_gradient or 0 for line in lines)
-        final["groups with a gradient"] = num_with_gradient / sum(map(sampled_prompts, lines[1:]))
+        final["groups with a gradient"] = num_with_gradient / sum(
+            sampled_prompts(line) for line in lines if line.iteration
+        )
     curve = [_point(line) for line in lines if line.scores]
     return Record(
         trial=trial,

@@ -8,14 +8,14 @@ the learning rate of the width that is closest to its own, so tuning cannot favo
 import importlib
 import random
 import re
-import shutil
 from dataclasses import replace
 from itertools import chain, islice, zip_longest
 from pathlib import Path
 
 from benchmarks.job_files import Settings
 from benchmarks.studies.records import write_rows
-from benchmarks.studies.study import Design, Study, Trial, sampling, usual_settings
+from benchmarks.studies.study import Design, Study, sampling, usual_settings
+from benchmarks.studies.tasks.warm_up import write_warmed_adapter
 
 _MODEL = "HuggingFaceTB/SmolLM2-135M-Instruct"
 _SEEDS = {"tune": range(100, 101), "eval": range(2900, 2906)}
@@ -38,7 +38,7 @@ _JOB: Settings = {
 
 def _prepare(folder: Path) -> None:
     _write_problems(folder)
-    _write_warmed_adapter(folder)
+    write_warmed_adapter(STUDIES[0], folder, _MODEL, steps=12)
 
 
 def _write_problems(folder: Path) -> None:
@@ -56,22 +56,6 @@ def _write_problems(folder: Path) -> None:
         for seed in range(seeds.start, seeds.start + 12):  # so that seeds can be added later
             longer = [next(rows) for rows in by_steps[1:] for _ in one_step]
             write_rows(folder / f"{split}-{seed}.jsonl", one_step + longer)
-
-
-def _write_warmed_adapter(folder: Path) -> None:
-    """The example's supervised steps. A job needs an iteration, so it has one that is too small to change a weight."""
-    from benchmarks.studies.training import train  # reading records needs no torch
-
-    settings = sampling("uniform", 1, 1) | {
-        "model.path": _MODEL,
-        "sft": {"dataset": {"path": "$TASK/sft.jsonl"}, "steps": 12, "batchSize": 16, "learningRate": 5e-4},
-        "learner.maxGradNorm": 1.0,
-        "evaluation": {},
-    }
-    study = replace(STUDIES[0], designs={"sft": Design(settings)})
-    trial = Trial("sft", 1e-30, "eval", 0, 1)
-    train(study.manifest(trial, folder.parent), folder / "sft", study, trial)
-    shutil.copytree(folder / "sft/checkpoints/final", folder / "warmed", dirs_exist_ok=True)
 
 
 def _next_equation(text: str) -> str:
@@ -134,7 +118,12 @@ _PAPER = Design(
 _GVM, _SELECT = (Design(usual_settings("raftpp")[name], "uniform-1") for name in ("gvm", "gvm_select"))
 _SELECT_GROUPS = Design(usual_settings("grpo")["gvm_select"], "uniform-4")
 _PREDICTED = replace(_SELECT_GROUPS, ideas=("free_predictor", "mild_choice"), extends="gvm_select")
+_AUTO = Design(usual_settings("grpo")["gvm_auto"], "uniform-4")
 STUDIES = [
     _study("raftpp", ("uniform-1", "uniform-2"), {"gvm_paper": _PAPER, "gvm": _GVM, "gvm_select": _SELECT}),
-    _study("grpo", ("uniform-4", "uniform-2"), {"gvm_select": _SELECT_GROUPS, "gvm_select+predicted": _PREDICTED}),
+    _study(
+        "grpo",
+        ("uniform-4", "uniform-2"),
+        {"gvm_select": _SELECT_GROUPS, "gvm_select+predicted": _PREDICTED, "gvm_auto": _AUTO},
+    ),
 ]
