@@ -46,6 +46,7 @@ COMPARISON = Study(
     exact=exact_figures,
     final={"sampled": {}},
     first_rate=5e-5,
+    tie=0.002,
     references=_WIDTHS,
     baseline="uniform-8",
     target="best",
