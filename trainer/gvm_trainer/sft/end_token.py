@@ -30,18 +30,18 @@ def end_token_warnings(examples: ExampleTokenizer, weights: str) -> list[str]:
     """A warning if the job trains an adapter that cannot end a response. `weights` is the base model's folder."""
     if examples.spec.model.lora is None or (layer := _output_layer(Path(weights))) is None:
         return []
-    renderer = examples.renderers[0]
-    end = renderer.ending[-1]
-    if end >= len(layer) or not (num_alike := _num_alike(layer, end, ignored=renderer.stop_tokens)):
+    template = examples.renderers[0].template
+    end = template.ending[-1]
+    if end >= len(layer) or not (num_alike := _num_alike(layer, end, ignored=template.stop_tokens)):
         return []
     fix = "remove spec.model.lora to train all weights"
     if (eos := examples.tokenizer.eos_token_id) not in (None, end):
         fix += (
-            f", or end responses with {renderer.spell(eos)}: set spec.dataset.useChatTemplate to false, or a "
+            f", or end responses with {template.spell(eos)}: set spec.dataset.useChatTemplate to false, or a "
             "spec.model.chatTemplate that ends turns with it"
         )
     reason = (
-        f"examples end with {renderer.spell(end)}, which the model's output layer cannot tell from "
+        f"examples end with {template.spell(end)}, which the model's output layer cannot tell from "
         f"{counted(num_alike, 'other token')}. An adapter does not change that layer, so responses would not end"
     )
     return [SpecWarning("spec.model.lora", reason, fix)]

@@ -4,32 +4,20 @@ Each learned turn follows exactly the prompt that the servers would get for the 
 a turn differently once another one follows, most often without its reasoning. The next turn then begins a new sequence.
 """
 
-import re
-from collections.abc import Callable, Iterator, Mapping, Sequence
-from dataclasses import dataclass, field
-from functools import cached_property, partial
-from typing import Any, NamedTuple
+from collections.abc import Sequence
+from typing import NamedTuple
 
 from transformers import PreTrainedTokenizerBase
 
-from gvm_api.errors import SpecError
 from gvm_api.spec import JobSpec
 from gvm_trainer.prompts.cells import Message
-from gvm_trainer.prompts.problems import VARIABLES_COLUMN, Problem
 from gvm_trainer.prompts.rendering import PromptRenderer
-from gvm_trainer.prompts.tokenizer import response_ending, stop_tokens
 from gvm_trainer.rewards import thinking
 from gvm_trainer.sft import earlier_examples
-from gvm_trainer.sft.columns import RESPONSES, WorkedRow
-from gvm_trainer.sft.messages import REASONING, REASONING_KEYS, UnusableError
-
-_USUAL_TAG = "<think>"
-_PROBE = "seventeen\ue004"
-_END_OF_HISTORY = "EndOfTheLastMessage"
-_SWITCHES = ("enable_thinking", "thinking")
-"""The variables with which templates turn reasoning on and off."""
-_OTHER_TEMPLATE = "set another spec.model.chatTemplate"
-_ADD_REASONING = "give the responses their reasoning, as with spec.sft.reasoningField"
+from gvm_trainer.sft.columns import WorkedRow
+from gvm_trainer.sft.messages import REASONING, UnusableError
+from gvm_trainer.sft.template import TurnTemplate
+from gvm_trainer.sft.turn import LearnedTurn
 
 
 class Exchange(NamedTuple):
@@ -53,13 +41,8 @@ class ConversationRenderer:
     """Renders the rows that have the templates of one training set."""
 
     def __init__(self, spec: JobSpec, tokenizer: PreTrainedTokenizerBase, prompts: PromptRenderer) -> None:
-        self.prompts, self.tokenizer, self._stop = prompts, tokenizer, spec.rollout.stop
-        self.ending = response_ending(tokenizer, spec.dataset)
-        if not self.ending:
-            reason = f"{spec.model.path!r} has no end token"
-            raise SpecError("spec.sft", reason, "set eos_token in tokenizer_config.json")
-        self.end_texts = [self.spell(token) for token in self.ending]
-        self.stop_tokens = {self.ending[-1], *spec.rollout.stop_token_ids, *stop_tokens(tokenizer)}
+        self.prompts, self._stop = prompts, spec.rollout.stop
+        self.template = TurnTemplate(spec, tokenizer, prompts)
         self._marked_tags = {mark: tag for tag in thinking.ALL_TAGS if (mark := prompts.special.marked(tag)) != tag}
 
     def render(self, row: WorkedRow) -> RenderedRow:
@@ -74,7 +57,7 @@ class ConversationRenderer:
         messages[first:] = map(self._with_tags, messages[first:])
         rendered, so_far = RenderedRow([], []), ""
         for at in (at for at, turn in enumerate(row.turns, first) if turn.is_learned):
-            turn = _LearnedTurn(self, row.problem, messages[:at], messages[at], row.is_text)
+            turn = LearnedTurn(self.template, row.problem, messages[:at], messages[at], row.is_text)
             response, ending = turn.written()
             rendered.remarks.extend(remark for remark in turn.remarks if remark not in rendered.remarks)
             self._check_stop_texts(response)
@@ -83,53 +66,17 @@ class ConversationRenderer:
             else:
                 rendered.sequences.append([Exchange(turn.prompt, response, ending)])
             messages[at] = turn.as_history()
-            so_far = turn.prompt + response + "".join(map(self.spell, ending))
+            so_far = turn.prompt + response + "".join(map(self.template.spell, ending))
         return rendered
 
     def render_as_earlier(self, row: WorkedRow) -> RenderedRow:
         """`render` for a run without `RunConventions.renders_whole_examples`."""
         prompt, response = self.prompts.text(row.problem), self._without_ending(row.turns[0].message["content"])
         response = self._unmark_tags(earlier_examples.continuation(row, response, self.prompts, prompt))
-        return RenderedRow([[Exchange(prompt, response, self.ending)]], [])
-
-    def spell(self, token: int) -> str:
-        """The text of a token."""
-        return str(self.tokenizer.decode([token]))
-
-    def apply_template(self, problem: Problem, messages: Sequence[Message], *, is_finished: bool) -> str:
-        """`PromptRenderer.chat_text`, with the reasoning under the name that the template reads."""
-        key = self.reasoning_key or REASONING
-        renamed = [{key if name == REASONING else name: value for name, value in m.items()} for m in messages]
-        return self.prompts.chat_text(problem, renamed, is_finished=is_finished)
-
-    @property
-    def reasoning_key(self) -> str:
-        """The entry of a message from which the template takes its reasoning. "" if it has none."""
-        return self._reasoning_probe[0]
-
-    @cached_property
-    def reasoning_frame(self) -> tuple[str, str]:
-        """What the template writes before and after reasoning, from tag to tag. Empty if it writes no known tags."""
-        before, _, after = self._reasoning_probe[1].partition(_PROBE)
-        for tag, closing in thinking.TAGS.items():
-            if tag in before and (end := re.match(rf"\s*{re.escape(closing)}\s*", after)):
-                return before[before.rindex(tag) :], end[0]
-        return "", ""
-
-    @cached_property
-    def _reasoning_probe(self) -> tuple[str, str]:
-        """`reasoning_key`, and a conversation in which the template has written `_PROBE` as the reasoning."""
-        call = {"id": "123456789", "type": "function", "function": {"name": "f", "arguments": {}}}
-        problem = Problem(0, "", "x", (), "", {}, ())
-        for rest in ({"content": "y"}, {"content": "", "tool_calls": [call]}):
-            for key in REASONING_KEYS:
-                messages: list[Message] = [{"role": "user", "content": "x"}, {"role": "assistant", key: _PROBE, **rest}]
-                if _PROBE in (text := _attempt(partial(self.prompts.chat_text, problem, messages, is_finished=True))):
-                    return key, text
-        return "", ""
+        return RenderedRow([[Exchange(prompt, response, self.template.ending)]], [])
 
     def _without_ending(self, text: str) -> str:
-        for end_text in reversed(self.end_texts):
+        for end_text in reversed(self.template.end_texts):
             if text.rstrip().endswith(end_text):
                 text = text.rstrip().removesuffix(end_text)
         return text
@@ -146,285 +93,8 @@ class ConversationRenderer:
         return text
 
     def _check_stop_texts(self, response: str) -> None:
-        text = self.prompts.special.unmarked(response).removesuffix("".join(self.end_texts[:-1]))
+        text = self.prompts.special.unmarked(response).removesuffix("".join(self.template.end_texts[:-1]))
         if stop := next((stop for stop in self._stop if text.partition(stop)[2].strip()), None):
             raise UnusableError(
                 f"because text follows {stop!r}, where sampling ends", "remove it there, or from rollout.stop"
             )
-
-
-class _Reply(NamedTuple):
-    """An assistant's text, divided at the end of its reasoning."""
-
-    lead: str
-    """The reasoning with its tags and the white space after them, as it is written. Empty if the text has no tags."""
-    reasoning: str
-    text: str
-
-
-@dataclass
-class _LearnedTurn:
-    """One message of the assistant, after the messages that it responds to."""
-
-    renderer: ConversationRenderer
-    problem: Problem
-    history: Sequence[Message]
-    message: Message
-    is_text: bool
-    remarks: list[tuple[str, str]] = field(default_factory=list)
-
-    def written(self) -> tuple[str, Sequence[int]]:
-        """The response and its ending. Raises UnusableError like `ConversationRenderer.render`."""
-        reply = self._reply
-        self.remarks += self._markup(reply)
-        if not self._is_own_turn or self._keeps_its_text(reply):
-            if self._calls:
-                raise UnusableError("because a tool call cannot continue the prompt's last message", "remove that one")
-            return self._after_prompt(self._lead(reply)) + reply.text, self.renderer.ending
-        if reply.reasoning and self.renderer.reasoning_key:
-            whole = self._finished(reply.text, reply.reasoning)
-        else:
-            whole = self._finished(self._lead(reply) + reply.text)
-        turn = whole[len(self.prompt) :] if whole.startswith(self.prompt) else ""
-        is_closed = not self._opened or thinking.TAGS[self._opened] in turn
-        if turn and is_closed and reply.reasoning in turn and reply.text.strip() in turn:
-            self.remarks += self._skipped_reasoning(reply, turn)
-            return self._until_end(turn)
-        return self._assembled(reply)
-
-    def _assembled(self, reply: _Reply) -> tuple[str, Sequence[int]]:
-        """`written`, if the template begins a finished turn unlike its prompt, or writes it without its reasoning."""
-        opening, closing = self.renderer.reasoning_frame
-        is_framed = reply.reasoning and opening and opening.startswith(self._opened)
-        lead = self._after_prompt(opening + reply.reasoning + closing if is_framed else self._lead(reply))
-        whole, before = self._finished(reply.text), self._frame[0]
-        if not whole or not self._continues(before):
-            fault = "the chat template does not write the response after its own prompt"
-            if any("tool_calls" in message for message in self.history):
-                raise UnusableError(f"because {fault}", f"remove any text beside the tool calls, or {_OTHER_TEMPLATE}")
-            self.remarks.append((f"appended to the prompt as plain text, because {fault}", _OTHER_TEMPLATE))
-        if before and whole.startswith(before) and reply.text.strip() in whole[len(before) :]:
-            return self._until_end(lead + whole[len(before) :])
-        if self._calls:
-            raise UnusableError(
-                "because the chat template cannot write all parts of a turn with tool calls",
-                f"remove the text beside the calls, or {_OTHER_TEMPLATE}",
-            )
-        return lead + reply.text, self.renderer.ending
-
-    def _continues(self, before: str) -> bool:
-        """Whether the prompt has all that the template writes `before` a turn's text, and has not ended that turn."""
-        prompt, before = ("".join(thinking.without_tags(text).split()) for text in (self.prompt, before))
-        return not before or (prompt.startswith(before) and self.renderer.end_texts[-1] not in prompt[len(before) :])
-
-    def _skipped_reasoning(self, reply: _Reply, turn: str) -> Iterator[tuple[str, str]]:
-        """A remark if the template gives a response empty reasoning, which the file does not ask for."""
-        if reply.reasoning or reply.lead:
-            return
-        in_turn = _divided(turn, thinking.TAGS, self._opened)
-        if in_turn.lead and not in_turn.reasoning:
-            switch = self._switch(lambda prompt: bool(thinking.closed_by(prompt)), is_on=False)
-            yield (
-                "without reasoning, although the prompt asks for it, so the model learns to leave its reasoning empty",
-                f"{switch or f'{_OTHER_TEMPLATE} that has no reasoning'}, or {_ADD_REASONING}",
-            )
-
-    def as_history(self) -> Message:
-        """The message as later prompts have it: with its reasoning where the template looks for it."""
-        reply = self._reply
-        if not reply.reasoning:
-            return self.message
-        if self.renderer.reasoning_key:
-            return self.message | {"content": reply.text, REASONING: reply.reasoning}
-        return self.message | {"content": self._lead(reply) + reply.text}
-
-    @cached_property
-    def prompt(self) -> str:
-        """What the servers would get for the messages before this one."""
-        return self._prompt_with({})
-
-    def _prompt_with(self, variables: Mapping[str, Any]) -> str:
-        if not self.renderer.prompts.is_chat:
-            return self.renderer.prompts.text(self.problem)
-        problem = self.problem._replace(variables={**self.problem.variables, **variables})
-        try:
-            return self.renderer.apply_template(problem, self.history, is_finished=False)
-        except SpecError as error:
-            raise UnusableError(f"because {error.reason}", error.fix) from error
-
-    @property
-    def _is_own_turn(self) -> bool:
-        """False if the response continues plain text, or an assistant message at the end of the prompt."""
-        return self.renderer.prompts.is_chat and self.history[-1]["role"] != "assistant"
-
-    @property
-    def _calls(self) -> list[Message]:
-        return list(self.message.get("tool_calls", ()))
-
-    @cached_property
-    def _opened(self) -> str:
-        return self._opened_by(self.prompt)
-
-    def _opened_by(self, prompt: str) -> str:
-        prompts = self.renderer.prompts
-        last = {**self.history[-1], "content": prompts.special.unmarked(self.history[-1]["content"])}
-        return thinking.opening(prompts.special.unmarked(prompt), [last] if prompts.is_chat else ()).tag
-
-    @cached_property
-    def _reply(self) -> _Reply:
-        """The message's reasoning and text, if they fit the prompt."""
-        closed = thinking.closed_by(self.renderer.prompts.special.unmarked(self.prompt[-200:]))
-        reply = _divided(self.message["content"], thinking.TAGS if self._opened else (_USUAL_TAG, closed), self._opened)
-        if apart := self.message.get(REASONING, "").strip():
-            apart = _divided(apart, thinking.TAGS, _USUAL_TAG).reasoning or apart
-            if reply.reasoning not in ("", apart):
-                raise UnusableError("because it has reasoning both in the text and apart from it", "remove one of them")
-            if not reply.reasoning and self._has_place_for_reasoning():
-                reply = _Reply("", apart, reply.text.lstrip())
-        if thinking.is_open(reply.text):
-            raise UnusableError(
-                "because the reasoning is never closed, so rewards find no reply", "complete or remove these rows"
-            )
-        if closed and reply.reasoning:
-            fix = self._switch(lambda prompt: not thinking.closed_by(prompt), is_on=True)
-            raise UnusableError(
-                f"because the response has reasoning, but the prompt ends with {thinking.TAGS[closed]}",
-                f"{fix or f'remove that tag from {self._source_of_tag}'}, or remove the reasoning",
-            )
-        return reply._replace(lead="") if closed else reply
-
-    def _has_place_for_reasoning(self) -> bool:
-        """A job that names a message's text gets its reasoning only if the template asks for it."""
-        if not self.is_text or self._opened or self.renderer.reasoning_key:
-            return True
-        fix = f"to learn it between {_USUAL_TAG} and {thinking.TAGS[_USUAL_TAG]}, remove .answer from {RESPONSES}"
-        self.remarks.append(("with reasoning that is not learned, because the chat template does not read it", fix))
-        return False
-
-    def _keeps_its_text(self, reply: _Reply) -> bool:
-        """A text with tags is learned as it is written, unless the template's turns need a header."""
-        is_tagged = bool(reply.lead) or any(tag in reply.text for tag in thinking.ALL_TAGS)
-        if not (self.is_text and is_tagged) or self._calls or (reply.reasoning and not reply.lead):
-            return False
-        before = self._frame[0]
-        return not before.startswith(self.prompt) or not thinking.without_tags(before[len(self.prompt) :]).strip()
-
-    def _lead(self, reply: _Reply) -> str:
-        """The reasoning between tags, for a template that does not write it."""
-        tag = self._opened or _USUAL_TAG
-        if reply.lead.rstrip().endswith(thinking.TAGS[tag]):
-            return reply.lead
-        return f"{tag}\n{reply.reasoning}\n{thinking.TAGS[tag]}\n\n" if reply.reasoning or reply.lead else ""
-
-    def _after_prompt(self, lead: str) -> str:
-        """The reasoning, without what the prompt has written of it."""
-        if not (tag := self._opened):
-            return lead
-        if not lead:
-            fix = self._switch(lambda prompt: not self._opened_by(prompt), is_on=False)
-            raise UnusableError(
-                f"because the response has no reasoning, but the prompt opens it with {tag}",
-                f"{fix or f'remove that tag from {self._source_of_tag}'}, or {_ADD_REASONING}",
-            )
-        if not lead.lstrip().startswith(tag):
-            return lead
-        return lead.lstrip().removeprefix(tag).removeprefix(self.prompt.rpartition(tag)[2])
-
-    @property
-    def _source_of_tag(self) -> str:
-        if self._is_own_turn:
-            return "the end of the chat template, in spec.model.chatTemplate"
-        return "the prompt's last message" if self.renderer.prompts.is_chat else "spec.dataset.promptTemplate"
-
-    def _switch(self, is_wanted: Callable[[str], bool], *, is_on: bool) -> str:
-        """The setting with which the template writes the wanted prompt. "" if there is none."""
-        for name in _SWITCHES if self._is_own_turn else ():
-            if is_wanted(self._prompt_with({name: is_on})):
-                is_in_row = name in self.problem.variables
-                place = f"the column {VARIABLES_COLUMN}" if is_in_row else self.renderer.prompts.variables_field
-                return f"set {place} to {{{name}: {str(is_on).lower()}}}"
-        return ""
-
-    def _finished(self, content: str, reasoning: str = "") -> str:
-        """The conversation up to the end of this turn, with another text. "" if the template rejects it."""
-        message = {key: value for key, value in self.message.items() if key != REASONING} | {"content": content}
-        if reasoning:
-            message[REASONING] = reasoning
-        if not self._calls:
-            return _attempt(lambda: self._ending_with(message))
-        try:
-            whole = self._ending_with(message)
-        except SpecError as error:
-            raise UnusableError(f"because {error.reason}", _OTHER_TEMPLATE) from error
-        fewer = {key: value for key, value in message.items() if key != "tool_calls"}
-        if others := self._calls[:-1]:
-            fewer["tool_calls"] = others
-        if whole == _attempt(lambda: self._ending_with(fewer)):
-            raise UnusableError("because the chat template leaves out a tool call", _OTHER_TEMPLATE)
-        return whole
-
-    def _ending_with(self, message: Message) -> str:
-        """The conversation with this turn, in which the earlier messages are written as in the prompt.
-
-        A template may rewrite them once the turn follows, as gpt-oss drops the reasoning before its tool calls.
-        """
-        render = partial(self.renderer.apply_template, self.problem)
-        whole = render([*self.history, message], is_finished=True)
-        if whole.startswith(self.prompt):
-            return whole
-        *earlier, last = self.history
-        marked = [*earlier, {**last, "content": last["content"] + _END_OF_HISTORY}]
-        _, is_in_prompt, header = _attempt(lambda: render(marked, is_finished=False)).rpartition(_END_OF_HISTORY)
-        _, is_in_whole, rest = _attempt(lambda: render([*marked, message], is_finished=True)).rpartition(
-            _END_OF_HISTORY
-        )
-        is_aligned = is_in_prompt and is_in_whole and self.prompt.endswith(header)
-        return self.prompt.removesuffix(header) + rest if is_aligned else whole
-
-    @cached_property
-    def _frame(self) -> tuple[str, str]:
-        """What the template writes before and after the text of a plain turn."""
-        whole = _attempt(lambda: self._ending_with({"role": "assistant", "content": _PROBE}))
-        before, is_there, after = whole.rpartition(_PROBE)
-        return (before, after) if is_there else ("", "")
-
-    def _until_end(self, turn: str) -> tuple[str, Sequence[int]]:
-        """Divides the template's text at the token where the servers stop, and drops what follows that token."""
-        renderer = self.renderer
-        response, is_there, _ = turn.rpartition(renderer.end_texts[-1])
-        if is_there:
-            return response, renderer.ending[-1:]
-        if renderer.end_texts[-1] not in self._frame[1]:  # the template leaves the end of a turn to the model
-            return turn.removesuffix(self._frame[1]), renderer.ending
-        *_, last = renderer.prompts.special.token_ids([turn.rstrip()])[0]
-        if last not in renderer.tokenizer.added_tokens_decoder:
-            return turn, renderer.ending
-        if last not in renderer.stop_tokens:
-            raise UnusableError(
-                f"because a turn ends with {renderer.spell(last)}, where sampling does not end",
-                f"add {last} to spec.rollout.stopTokenIds",
-            )
-        return turn.rstrip().removesuffix(renderer.spell(last)), [last]
-
-    def _markup(self, reply: _Reply) -> Iterator[tuple[str, str]]:
-        if markup := self.renderer.prompts.special.first_marked(reply.reasoning + reply.text):
-            yield f"with {markup}, which is learned as text, not as a special token", "remove it"
-
-
-def _divided(content: str, tags: Sequence[str] | Mapping[str, str], opened: str) -> _Reply:
-    """Finds reasoning that begins with one of `tags`, or without a tag if the prompt has `opened` it."""
-    begun = content.lstrip()
-    tag = next((tag for tag in tags if tag and begun.startswith(tag)), opened)
-    reasoning, is_closed, text = begun.removeprefix(tag).partition(thinking.TAGS[tag]) if tag else ("", "", "")
-    if not is_closed:
-        return _Reply("", "", content)
-    text = text.lstrip()
-    return _Reply(content[: len(content) - len(text)], reasoning.strip(), text)
-
-
-def _attempt(render: Callable[[], str]) -> str:
-    """The text, or "" if the template rejects the messages."""
-    try:
-        return render()
-    except SpecError:
-        return ""

@@ -76,7 +76,7 @@ class ExampleTokenizer:
         """Each text after the first prompt, with the text before it."""
         yield sequence[0].prompt, sequence[0].response
         for before, exchange in itertools.pairwise(sequence):
-            yield self.renderers[0].spell(before.ending[-1]), exchange.prompt
+            yield self.renderers[0].template.spell(before.ending[-1]), exchange.prompt
             yield exchange.prompt, exchange.response
 
     def _continuations(self, pairs: Sequence[tuple[str, str]]) -> list[list[int]]:
