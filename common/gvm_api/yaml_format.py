@@ -3,6 +3,7 @@
 Plain PyYAML reads 1e-6 as text and 2024-01-01 as a date, and silently keeps the last of two equal keys.
 """
 
+import math
 import re
 from typing import Any, NamedTuple
 
@@ -125,6 +126,15 @@ _Loader.add_implicit_resolver(_TAG + "float", _EXPONENT, list("-+.0123456789"))
 _Dumper.add_implicit_resolver(_TAG + "float", _EXPONENT, list("-+.0123456789"))
 
 
+class _QuotingDumper(_Dumper):
+    def represent_text(self, text: str) -> yaml.ScalarNode:
+        """Writes line breaks as escapes."""
+        return self.represent_scalar(_TAG + "str", text, style='"' if "\n" in text else None)
+
+
+_QuotingDumper.add_representer(str, _QuotingDumper.represent_text)
+
+
 def _error(problem: str, node: Any) -> yaml.MarkedYAMLError:
     return yaml.MarkedYAMLError(problem=problem, problem_mark=node.start_mark)
 
@@ -154,3 +164,8 @@ def load_all(text: str, *, max_values: int = limits.MAX_JOB_VALUES) -> list[Any]
 def dump(*documents: Any, width: int = 80) -> str:
     """Write documents as YAML, with keys in their order."""
     return yaml.dump_all(documents, Dumper=_Dumper, sort_keys=False, width=width)
+
+
+def dump_quoted(document: Any) -> str:
+    """Like `dump`, but with visible line breaks, for texts whose exact white space matters to the reader."""
+    return yaml.dump(document, Dumper=_QuotingDumper, sort_keys=False, width=math.inf)

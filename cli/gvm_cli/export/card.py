@@ -92,7 +92,7 @@ def model_card(
         "\n".join(f"- {line}" for line in facts),
         "## Prompts",
         "It was trained on prompts of this form, and may do worse on others.",
-        _code_block(yaml_format.dump(_prompts(spec)), "yaml"),
+        _code_block(yaml_format.dump_quoted(_prompts(spec)), "yaml"),
         *(["## Use", _code_block(program, "python")] if program else []),
         "## Sampling",
         " ".join(notes),

@@ -46,3 +46,10 @@ def test_merged_keys_may_be_overridden_but_not_repeated() -> None:
     assert yaml_format.load_all(nested) == [{"x": {"p": {"q": 1}}, "y": {"p": {"q": 1}}, "z": {"q": 7}}]
     with pytest.raises(ValueError, match="line 2: key 'q' is given twice; remove one"):
         yaml_format.load_all("z: {q: 1,\n q: 2}\n")
+
+
+def test_quoted_yaml_shows_line_breaks_and_reads_back_the_same():
+    document = {"promptTemplate": "Q: {prompt}\nA:", "stop": ["\n", "1e3"]}
+    text = yaml_format.dump_quoted(document)
+    assert text.splitlines() == [r'promptTemplate: "Q: {prompt}\nA:"', "stop:", r'- "\n"', "- '1e3'"]
+    assert yaml_format.load_all(text) == [document]
