@@ -78,7 +78,9 @@ def _deploy(release: Release, options: argparse.Namespace) -> None:
     sys.stdout.write(
         "The operator is ready. Start the example, and watch it:\n\n"
         f"    {kubectl} apply -n {namespace} -f examples/first.yaml\n"
-        f"    {kubectl} get gvmjobs -n {namespace} --watch\n"
+        f"    {kubectl} get gvmjobs -n {namespace} --watch\n\n"
+        "With a cloud's block storage, a quota or default memory limits, first add the storage and resources\n"
+        "from docs/tutorials/cluster.md, step 5.\n"
     )
 
 
