@@ -9,15 +9,18 @@ from collections.abc import Iterator
 from itertools import pairwise
 from typing import NamedTuple
 
+from pydantic import BaseModel
+
 from gvm_api import names
+from gvm_api.base import section_of
 from gvm_api.job_file.changes import ON_RESUME, WHILE_SUSPENDED
 from gvm_api.job_file.recommended import POLICY
-from gvm_api.spec import API_VERSION, KIND, PodSpec
+from gvm_api.spec import API_VERSION, KIND, JobSpec, PodSpec
 from gvm_api.spec.affects import Affects
 from tools.crd.definition import schema
 from tools.crd.immutability import fields
 from tools.crd.rules import declared_rules
-from tools.crd.structural import Schema
+from tools.crd.structural import Schema, at
 
 _HEAD = f"""\
 # Job reference
@@ -81,10 +84,22 @@ class Row(NamedTuple):
 
 def text() -> str:
     """The whole page as Markdown."""
-    job = schema()["properties"]
+    whole = schema()
+    _add_defaults_in_lists(whole)
+    job = whole["properties"]
     rows = [row for row in _rows(job["status"], "") if row.top not in names.ROLES or "." not in row.path]  # as roles[]
     status = _section("status", job["status"]["description"], rows, has_defaults=False)
     return "\n\n".join((_HEAD, _main_fields(), *_sections(job["spec"]), status, _conflicts(), _changing())) + "\n"
+
+
+def _add_defaults_in_lists(job: Schema, model: type[BaseModel] = JobSpec, path: str = "spec") -> None:
+    """The CRD has no defaults in the entries of lists, but the models apply them."""
+    for field in model.model_fields.values():
+        place = f"{path}.{field.alias}"
+        if section := section_of(field):
+            _add_defaults_in_lists(job, section, f"{place}[]" if "items" in at(job, place) else place)
+        elif "[]" in path and isinstance(field.default, str | int | float):
+            at(job, place)["default"] = field.default
 
 
 def _main_fields() -> str:

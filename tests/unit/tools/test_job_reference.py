@@ -68,3 +68,7 @@ def test_what_may_change_is_listed() -> None:
 
 def test_what_does_not_combine_is_listed() -> None:
     assert ["`environment`", "does not work with images"] in [row[:2] for row in tables()["What does not combine"]]
+
+
+def test_it_has_the_defaults_of_entries_of_lists():
+    assert "| `sources[].weight` | number > 0 | `1.0` |" in text()
