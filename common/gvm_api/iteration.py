@@ -189,7 +189,7 @@ class Work(Figures):
     """Prompt and response tokens of forward and backward passes for gradient norms, under schedule `two_stage`."""
 
     trained: int = 0
-    """Prompt and response tokens of the new responses in updates."""
+    """Prompt and response tokens of the new responses in updates. Shared prefixes count once."""
 
     replayed: int = 0
     """Prompt and response tokens of the stored responses in updates."""

@@ -12,6 +12,7 @@ from gvm_api.figures.health.judgement import findings
 from gvm_api.figures.intervals import score_text
 from gvm_api.figures.sft import sft_summary, start_label
 from gvm_api.figures.stages import largest_stages
+from gvm_api.figures.summary import task_facts
 from gvm_api.figures.wording import counted, percent
 from gvm_api.iteration import METRICS, IterationRecord, Metric
 from gvm_api.run_directory import RunDirectory
@@ -43,7 +44,7 @@ def closing_rows(
         **_held_out_rows(run, job.spec, lines),
         "warning": "\n".join(finding.text for finding in findings(job.spec, lines)),
         **baseline_facts(job, lines),
-        **(_training_rows(trained, has_one_reward=not code_change(lines)) if trained else {}),
+        **(_training_rows(job.spec, trained, has_one_reward=not code_change(lines)) if trained else {}),
         "time, memory": "\n".join([*_time(trained), *restarts, f"peak memory {peak_memory_bytes / 2**30:.1f} GiB"]),
         "checkpoint": str(run.final_model),
         "best checkpoint": _best(run, job.spec, lines),
@@ -91,7 +92,7 @@ def _describe_change(run: RunDirectory, lines: Sequence[IterationRecord], name: 
     return "\n".join(parts)
 
 
-def _training_rows(lines: Sequence[IterationRecord], *, has_one_reward: bool) -> dict[str, str]:
+def _training_rows(spec: JobSpec, lines: Sequence[IterationRecord], *, has_one_reward: bool) -> dict[str, str]:
     last = lines[-1]
     num_samples = last.samples_total or total(lines, lambda line: line.num_samples)
     num_tokens = last.tokens_total or total(lines, lambda line: line.tokens_generated)
@@ -100,6 +101,10 @@ def _training_rows(lines: Sequence[IterationRecord], *, has_one_reward: bool) ->
         parts.append(f"{percent(with_gradient)} of the sampled groups gave a gradient")
     if has_one_reward and len(rewards := [line.reward_mean for line in lines if line.reward_mean is not None]) > 1:
         parts.append(f"mean reward {rewards[0]:.3f} at first, {rewards[-1]:.3f} at the end")
+        if spec.allocation.policy != "uniform":
+            parts.append("(this also depends on which prompts were sampled)")
+    if sources := task_facts(lines).get("sources"):
+        parts += sources.split("; ")
     return {
         "training samples": "\n".join(parts),
         "optimiser steps": "" if last.step is None else f"{last.step:,} in {counted(last.iteration, 'iteration')}",

@@ -98,7 +98,8 @@ def _evaluations(line: IterationRecord) -> list[str]:
 def _overview(line: IterationRecord) -> list[str]:
     spent = spending(line)
     shares = [f"{percent(share)} {PARTS[part]}" for part, share in (spent.shares if spent else {}).items() if share]
-    facts = {**task_facts([line]), "cost so far": ", ".join(shares)}
+    facts = {f"{name} in this iteration": text for name, text in task_facts([line]).items()}
+    facts["cost so far"] = ", ".join(shares)
     return [f"{name}: {text}" for name, text in facts.items() if text]
 
 

@@ -54,7 +54,7 @@ def choose_focus(entropy: float, *, num_responses: float) -> Decision:
     """The focus for `entropy`, the mean of −log π over `num_responses` accepted responses."""
     focus = round(min(max((entropy - _ALIKE) / (_VARIED - _ALIKE), 0.0), 1.0), 2)
     if num_responses < _FEW_RESPONSES:
-        reason = "a first guess, because few responses have been correct"
+        reason = "a first guess, until the run has collected more correct responses"
     elif focus < 0.5:
         reason = "correct responses hardly vary, so a new prompt teaches more than a repeated one"
     else:

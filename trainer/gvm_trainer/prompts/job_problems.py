@@ -70,7 +70,7 @@ class JobProblems:
                     f"training prompts contain {counted(len(asked_in), 'question')} of the evaluation set {name}, "
                     f"inside other text or in another spelling: {problems.rows.where(trained)} has that of "
                     f"{self.evaluation[name].rows.where(held_out)}",
-                    "remove these rows, or the scores will be too high",
+                    "if they ask the same, remove these rows, or the scores will be too high",
                 )
 
 

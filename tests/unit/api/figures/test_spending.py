@@ -36,9 +36,9 @@ def test_missing_or_zero_work_has_no_shares():
 
 def test_the_first_iteration_and_every_tenth_get_an_overview():
     overview = [
-        "reward parts: correct 0.500, format 0.900",
-        "sources: code 25 % of prompts, 5.0 % of samples; math 75 % of prompts, 95 % of samples",
-        "per episode: 2.5 turns, 1.5 calls, 12 tool tokens, 0.05 s in tools",
+        "reward parts in this iteration: correct 0.500, format 0.900",
+        "sources in this iteration: code 25 % of prompts, 5.0 % of samples; math 75 % of prompts, 95 % of samples",
+        "per episode in this iteration: 2.5 turns, 1.5 calls, 12 tool tokens, 0.05 s in tools",
         "cost so far: 11 % prefill, 22 % generation, 44 % training on new responses, 22 % training on stored responses",
     ]
     assert remarks(line(1, decisions=None)) == remarks(line(20), [line(19)]) == overview

@@ -7,7 +7,7 @@ import pytest
 from graded_runs import write_graded_run
 from rich.console import Console
 
-from gvm_api.iteration import EvaluationScore, IterationRecord
+from gvm_api.iteration import EvaluationScore, IterationRecord, Source
 from gvm_api.spec import SftSpec
 from gvm_cli.run import results
 
@@ -48,6 +48,22 @@ def test_it_says_how_many_of_the_sampled_groups_gave_a_gradient(tmp_path):
     line = IterationRecord(iteration=1, num_samples_main=64, num_sampled=16, zero_gradient_fraction=0.75)
     rows = rows_of(write_graded_run(tmp_path, [-8, -6]), [line])
     assert rows["training samples"] == "64 responses\n25 % of the sampled groups gave a gradient"
+
+
+def test_the_shares_of_the_sources_are_those_of_the_whole_run(tmp_path):
+    def line(iteration, reward, **samples):
+        sources = {name: Source(num_prompts=8, num_samples=num) for name, num in samples.items()}
+        return IterationRecord(iteration=iteration, num_samples_main=8, reward_mean=reward, sources=sources)
+
+    rows = rows_of(
+        write_graded_run(tmp_path, [-8, -6]), [line(1, 0.25, long=4, short=4), line(2, 0.5, long=0, short=8)]
+    )
+    assert rows["training samples"].splitlines()[1:] == [
+        "mean reward 0.250 at first, 0.500 at the end",
+        "(this also depends on which prompts were sampled)",
+        "long 50 % of prompts, 25 % of samples",
+        "short 50 % of prompts, 75 % of samples",
+    ]
 
 
 def test_the_mean_reward_chooses_the_best_checkpoint(tmp_path):
