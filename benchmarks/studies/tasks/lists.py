@@ -12,6 +12,7 @@ from benchmarks.studies.tasks.lists_data import LENGTHS, MODEL, TEMPLATE, exact_
 from benchmarks.studies.tasks.warm_up import write_warmed_adapter
 
 _WIDTHS = ("uniform-4", "uniform-2", "uniform-8")
+_LOW_RATE = 5e-5
 _JOB: Settings = {
     "model": {"path": "$TASK/warmed", "dtype": "float32", "lora": {"rank": 16, "export": "adapter"}},
     "dataset": {"path": "$TASK/train.jsonl", "useChatTemplate": False, "promptTemplate": TEMPLATE},
@@ -45,7 +46,7 @@ COMPARISON = Study(
     sampler="tree",
     exact=exact_figures,
     final={"sampled": {}},
-    first_rate=5e-5,
+    first_rate=_LOW_RATE,
     tie=0.002,
     references=_WIDTHS,
     baseline="uniform-8",
@@ -56,8 +57,8 @@ _DOUBLED = replace(
     name="lists-doubled",
     job=_JOB | {"evaluation.everyIterations": 16, "evaluation.beforeTraining": False},
     designs={
-        "uniform-4": Design(sampling("uniform", 4), 5e-5),
-        "uniform-4+doubled": Design(sampling("uniform", 4, 2 * NUM_SAMPLES), 5e-5),
+        "uniform-4": Design(sampling("uniform", 4), _LOW_RATE),
+        "uniform-4+doubled": Design(sampling("uniform", 4, 2 * NUM_SAMPLES), _LOW_RATE),
     },
     seeds=range(100, 106),
     final={},
@@ -65,5 +66,14 @@ _DOUBLED = replace(
     baseline=None,
     target=None,
 )
-"""Whether the task can tell designs apart: twice the samples must be clearly ahead, on seeds that are not the results'."""
-STUDIES = [_DOUBLED, COMPARISON]
+"""Whether the task can tell designs apart: twice the samples must be clearly ahead, on tuning seeds."""
+_AT_LOW_RATE = replace(
+    COMPARISON,
+    name="lists-low-rate",
+    designs={name: Design(usual_settings("grpo")[name], _LOW_RATE) for name in ("uniform-4", "gvm_auto")},
+    seeds=range(3400, 3406),
+    references=["uniform-4"],
+    baseline="uniform-4",
+)
+"""At the rate of `_DOUBLED`, where runs vary far less than at the tuned rates, and all plain widths tie in tuning."""
+STUDIES = [_DOUBLED, COMPARISON, _AT_LOW_RATE]
