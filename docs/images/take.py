@@ -1,6 +1,6 @@
 """Takes the pictures of a run: `python docs/images/take.py RUN_DIR` writes live-page.png and report.png.
 
-The published ones are from `gvm run examples/reasoning.yaml`.
+The published ones are from `gvm run examples/first.yaml` with seed 2, whose result is the median of three.
 
 The run directory is served by the allocator, from a copy of its database, so that nothing in RUN_DIR changes. The
 report is the one that `gvm run` wrote. Needs Chromium and Playwright.
