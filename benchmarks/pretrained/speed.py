@@ -2,10 +2,10 @@
 
     python -m benchmarks.pretrained.speed [--iterations 20] [--trl-iterations 4] [--seeds 0 1 2] [--release CLONE]
 
-All three draw four samples for each of 16 prompts, and make one update of the same adapter. Ours is `gvm run`, with
-vLLM, the allocator, weight syncs, checks and records, but without evaluations and checkpoints. They run one after the
-other for each seed. A run's figure is the mean of its iterations after the first, and the table has their median and
-range over the seeds.
+All three draw four samples for each of 16 prompts, and make one update of the same adapter. Ours is `gvm run` with
+gvm_auto, vLLM, the allocator, weight syncs, checks and records, but without evaluations and checkpoints. They run one
+after the other for each seed. A run's figure is the mean of its iterations after the first, and the table has their
+median and range over the seeds.
 """
 
 import argparse
@@ -34,6 +34,7 @@ _STAGES = {"main": "of which sampling", "train": "training", "sync": "weight syn
 def measure(folder: Path, seed: int, iterations: int, trl_iterations: int, release: Path | None) -> dict[str, float]:
     """Seconds per iteration by name."""
     settings: Settings = {"algorithm.seed": seed, "algorithm.maxIterations": iterations}
+    settings["allocation.policy"] = "gvm_auto" if release is None else "gvm_select"
     # A run writes a checkpoint after its last iteration.
     job = write_job(folder / "ours.yaml", settings | {"algorithm.maxIterations": iterations + 1})
     seconds = _run(job, folder / "run", ROOT)
@@ -81,7 +82,9 @@ def main() -> None:
         "--trl-iterations", type=int, default=4, help="its iterations all take the same time; 0 skips it"
     )
     parser.add_argument("--seeds", type=int, nargs="+", default=[0, 1, 2])
-    parser.add_argument("--release", type=Path, help="a clone of another release, to time it too")
+    parser.add_argument(
+        "--release", type=Path, help="a clone of another release, to time it too. Both then use gvm_select"
+    )
     options = parser.parse_args()
     runs = []
     for seed in options.seeds:
