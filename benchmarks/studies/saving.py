@@ -2,12 +2,13 @@
 
     python -m benchmarks.studies.saving
 
-Each point is a study of GRPO in `tasks.waste`: the speed-up over its best plain group size, at the later target.
+Each point is a study of GRPO: the speed-up over its best plain group size, at the later target.
 """
 
 import re
 from collections.abc import Sequence
 from functools import partial
+from itertools import groupby
 from pathlib import Path
 from statistics import fmean
 from typing import NamedTuple
@@ -16,7 +17,7 @@ from benchmarks.studies.progress import Progress
 from benchmarks.studies.records import MEASURES, PUBLISHED, curves_of, read_records
 from benchmarks.studies.speedup import Speedup, intervals, speedups
 from benchmarks.studies.study import TARGET_SHARES
-from benchmarks.studies.tasks import waste
+from benchmarks.studies.tasks import lists, waste
 from matplotlib.axes import Axes
 from matplotlib.figure import Figure
 from matplotlib.ticker import PercentFormatter
@@ -24,6 +25,8 @@ from matplotlib.ticker import PercentFormatter
 PAGE = Path(__file__).parents[2] / "docs/convergence.md"
 _PICTURE = PAGE.parent / "images/saving.png"
 _TITLES = {"iterations": "Speed-up in iterations", "cost": "Speed-up in total cost"}
+_MODELS = {"waste": "0.8M parameters", "lists": "SmolLM2-135M"}
+"""By task."""
 _ON_MATH = {"Qwen2.5-Math-1.5B": 0.42, "Qwen2.5-1.5B-Instruct": 0.56, "Qwen2.5-7B-Instruct": 0.76}
 """The share of groups of 4 without a gradient, calculated from the acceptance rates of arXiv 2602.09924."""
 
@@ -31,6 +34,7 @@ _ON_MATH = {"Qwen2.5-Math-1.5B": 0.42, "Qwen2.5-1.5B-Instruct": 0.56, "Qwen2.5-7
 class Saving(NamedTuple):
     """The result of one study."""
 
+    model: str
     is_hidden: bool
     """Whether the prompts do not show which of them are wasted."""
     waste: float
@@ -42,7 +46,7 @@ class Saving(NamedTuple):
 
 def published_savings() -> list[Saving]:
     """Those of the studies of GRPO, in the order of the table."""
-    studies = (study for study in waste.STUDIES if study.job["algorithm.name"] == "grpo")
+    studies = (study for study in (*waste.STUDIES, lists.COMPARISON) if study.job["algorithm.name"] == "grpo")
     return sorted(_saving(Progress(study, read_records(PUBLISHED / f"{study.name}.jsonl"))) for study in studies)
 
 
@@ -51,6 +55,7 @@ def _saving(progress: Progress) -> Saving:
     target = partial(progress.towards_best, max(TARGET_SHARES.values()))
     results = zip(MEASURES, speedups(baseline, ours, target()), intervals(baseline, ours, target), strict=True)
     return Saving(
+        model=_MODELS[progress.study.task],
         is_hidden=progress.study.name.endswith("unseen"),
         waste=fmean(run.final["waste at the start"] for run in progress.runs["gvm_auto"]),
         group_size=progress.reference.removeprefix("uniform-"),
@@ -60,12 +65,12 @@ def _saving(progress: Progress) -> Saving:
 
 def with_savings(page: str, savings: Sequence[Saving]) -> str:
     """The page with their table between `<!-- savings -->` and `<!-- end -->`."""
-    rows = [["groups of 4 without a gradient", "best plain group size", *map(str.lower, _TITLES.values())]]
+    rows = [["model", "groups of 4 without a gradient", "best plain group size", *map(str.lower, _TITLES.values())]]
     rows.append(["---"] * len(rows[0]))
     for saving in savings:
         share = f"{100 * saving.waste:.0f} %{', not predictable from the prompt' if saving.is_hidden else ''}"
         cells = [f"{speedup} ({low} to {high})" for speedup, low, high in saving.by_measure.values()]
-        rows.append([share, saving.group_size, *cells])
+        rows.append([saving.model, share, saving.group_size, *cells])
     table = "\n".join(f"| {' | '.join(row)} |" for row in rows)
     return re.sub(r"(?<=<!-- savings -->).*?(?=<!-- end -->)", f"\n\n{table}\n\n", page, count=1, flags=re.DOTALL)
 
@@ -74,12 +79,13 @@ def draw(savings: Sequence[Saving], file: Path) -> None:
     """Write a panel for iterations and one for cost."""
     figure = Figure(figsize=(10, 4.6), dpi=130, layout="constrained")
     figure.suptitle(
-        "GRPO with gvm_auto against the best plain group size: 0.8M parameters, 12 seeds, 95 % intervals\n"
+        "GRPO with gvm_auto against the best plain group size, with 95 % intervals\n"
         "Dotted lines only mark the share that real models have on MATH; those models were not trained"
     )
     for axes, (measure, title) in zip(figure.subplots(ncols=len(_TITLES), sharey=True), _TITLES.items(), strict=True):
-        for is_hidden in (False, True):
-            _draw_series(axes, [saving for saving in savings if saving.is_hidden == is_hidden], measure)
+        by_series = groupby(savings, key=lambda saving: (saving.model, saving.is_hidden))
+        for marker, (_, series) in zip("osD", by_series, strict=True):
+            _draw_series(axes, list(series), measure, marker)
         for model, share in _ON_MATH.items():
             axes.axvline(share, color="grey", linestyle=":", linewidth=1)
             place = {"transform": axes.get_xaxis_transform(), "ha": "right", "va": "bottom", "rotation": 90}
@@ -93,13 +99,13 @@ def draw(savings: Sequence[Saving], file: Path) -> None:
     figure.savefig(file)
 
 
-def _draw_series(axes: Axes, savings: Sequence[Saving], measure: str) -> None:
+def _draw_series(axes: Axes, savings: Sequence[Saving], measure: str, marker: str) -> None:
     """An arrowhead marks an interval without an upper end."""
     first, results = savings[0], [saving.by_measure[measure] for saving in savings]
-    label = f"the prompts {'do not show' if first.is_hidden else 'show'} which groups are wasted"
+    label = f"{first.model}, waste not predictable from the prompt" if first.is_hidden else first.model
     shift = 0.006 if first.is_hidden else 0.0  # or two intervals would hide each other
     shares, ratios = [saving.waste + shift for saving in savings], [speedup.ratio for speedup, _, _ in results]
-    (line,) = axes.plot(shares, ratios, "s" if first.is_hidden else "o-", label=label)
+    (line,) = axes.plot(shares, ratios, marker=marker, label=label)
     for share, (_, low, high) in zip(shares, results, strict=True):
         axes.plot([share, share], [low.ratio, high.ratio], marker="_", color=line.get_color(), linewidth=1)
         if high.is_lower_bound:
