@@ -46,7 +46,7 @@ class Saving(NamedTuple):
 
 def published_savings() -> list[Saving]:
     """Those of the studies of GRPO, in the order of the table."""
-    studies = (study for study in (*waste.STUDIES, lists.COMPARISON) if study.job["algorithm.name"] == "grpo")
+    studies = [*(study for study in waste.STUDIES if study.job["algorithm.name"] == "grpo"), lists.COMPARISON]
     return sorted(_saving(Progress(study, read_records(PUBLISHED / f"{study.name}.jsonl"))) for study in studies)
 
 
