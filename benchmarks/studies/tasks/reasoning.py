@@ -118,11 +118,12 @@ _PAPER = Design(
 _GVM, _SELECT = (Design(usual_settings("raftpp")[name], "uniform-1") for name in ("gvm", "gvm_select"))
 _SELECT_GROUPS = Design(usual_settings("grpo")["gvm_select"], "uniform-4")
 _PREDICTED = replace(_SELECT_GROUPS, ideas=("free_predictor", "mild_choice"), extends="gvm_select")
+_AUTO = Design(usual_settings("grpo")["gvm_auto"], "uniform-4")
 STUDIES = [
     _study("raftpp", ("uniform-1", "uniform-2"), {"gvm_paper": _PAPER, "gvm": _GVM, "gvm_select": _SELECT}),
     _study(
         "grpo",
         ("uniform-4", "uniform-2"),
-        {"gvm_select": _SELECT_GROUPS, "gvm_select+predicted": _PREDICTED},
+        {"gvm_select": _SELECT_GROUPS, "gvm_select+predicted": _PREDICTED, "gvm_auto": _AUTO},
     ),
 ]
