@@ -75,5 +75,5 @@ _AT_LOW_RATE = replace(
     references=["uniform-4"],
     baseline="uniform-4",
 )
-"""At the rate of `_DOUBLED`, where runs vary far less than at the tuned rates, and all plain widths tie in tuning."""
+"""At the rate of `_DOUBLED`, where runs vary far less than at the tuned rates, and plain widths hardly differ."""
 STUDIES = [_DOUBLED, COMPARISON, _AT_LOW_RATE]
