@@ -72,6 +72,8 @@ def _hints(fields: Fields) -> Iterator[tuple[str, str]]:
     """Fields that the user may want to add, commented out, by section."""
     if fields["reward.type"] == "exact" and "reward.pattern" not in fields:
         yield "reward", "    # pattern: '#### (.+)'          # finds the answer; unset: all of the response"
+    if "algorithm.replay" not in fields:
+        yield "algorithm", "    # This job replays stored responses. A fair baseline needs replay.responsesPerIteration"
     if "allocation.knownRates" not in fields:
         yield "allocation", "    # knownRates: {column: pass_rate}  # or path: an earlier run of gvm, verl or TRL"
     if "learner.resources.limits" not in fields:

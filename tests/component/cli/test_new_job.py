@@ -58,6 +58,13 @@ def test_init_clips_as_trl_does_and_sets_nothing_without_effect(tmp_path: Path, 
     assert not job.spec.rollout.engine_args
 
 
+@pytest.mark.parametrize("algorithm", ["grpo", "raftpp"])
+def test_a_job_that_replays_says_that_its_baseline_must_too(tmp_path, algorithm):
+    assert init(tmp_path, "--model", "org/model", "--gpus", "0", "--algorithm", algorithm)[0] == 0
+    file = tmp_path / "job.yaml"
+    assert ("A fair baseline needs replay" in file.read_text()) == load_job(file).spec.replays == (algorithm != "grpo")
+
+
 def test_the_snippets_on_own_data_fit_the_job_that_init_writes(tmp_path: Path) -> None:
     (tmp_path / "train.jsonl").write_text("".join(f'{{"question": "{n}+7", "answer": {n + 7}}}\n' for n in range(20)))
     assert init(tmp_path, "--model", "org/model", "--gpus", "0", "--dataset", str(tmp_path / "train.jsonl"))[0] == 0
