@@ -12,7 +12,7 @@ from gvm_api.figures.health.judgement import findings
 from gvm_api.figures.intervals import score_text
 from gvm_api.figures.sft import sft_summary, start_label
 from gvm_api.figures.stages import largest_stages
-from gvm_api.figures.summary import task_facts
+from gvm_api.figures.summary import source_facts
 from gvm_api.figures.wording import counted, percent
 from gvm_api.iteration import METRICS, IterationRecord, Metric
 from gvm_api.run_directory import RunDirectory
@@ -103,8 +103,7 @@ def _training_rows(spec: JobSpec, lines: Sequence[IterationRecord], *, has_one_r
         parts.append(f"mean reward {rewards[0]:.3f} at first, {rewards[-1]:.3f} at the end")
         if spec.allocation.policy != "uniform":
             parts.append("(this also depends on which prompts were sampled)")
-    if sources := task_facts(lines).get("sources"):
-        parts += sources.split("; ")
+    parts += source_facts(lines)
     return {
         "training samples": "\n".join(parts),
         "optimiser steps": "" if last.step is None else f"{last.step:,} in {counted(last.iteration, 'iteration')}",

@@ -105,7 +105,7 @@ def _overview(line: IterationRecord) -> list[str]:
 
 def task_facts(lines: Sequence[IterationRecord]) -> dict[str, str]:
     """Reward parts, sources and episodes of these iterations together, as far as the job has them."""
-    facts = {"reward parts": _parts(lines), "sources": _sources(lines), "per episode": _episodes(lines)}
+    facts = {"reward parts": _parts(lines), "sources": "; ".join(source_facts(lines)), "per episode": _episodes(lines)}
     return {name: text for name, text in facts.items() if text}
 
 
@@ -135,11 +135,12 @@ def source_shares(lines: Sequence[IterationRecord]) -> dict[str, tuple[float, fl
     }
 
 
-def _sources(lines: Sequence[IterationRecord]) -> str:
-    shares = source_shares(lines).items()
-    return "; ".join(
-        f"{name} {percent(prompts)} of prompts, {percent(samples)} of samples" for name, (prompts, samples) in shares
-    )
+def source_facts(lines: Sequence[IterationRecord]) -> list[str]:
+    """`source_shares` in words, one text for each source."""
+    return [
+        f"{name} {percent(prompts)} of prompts, {percent(samples)} of samples"
+        for name, (prompts, samples) in source_shares(lines).items()
+    ]
 
 
 def _episodes(lines: Sequence[IterationRecord]) -> str:
