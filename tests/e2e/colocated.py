@@ -1,10 +1,13 @@
-"""A job with server and learner in one pod succeeds, although first the server is killed, and then the learner."""
+"""A job with server and learner in one pod succeeds, although first the server is killed, and then the learner.
+
+It begins with supervised fine-tuning.
+"""
 
 from pathlib import Path
 
 from harness import Manifest, apply, has_ended, kubectl, short_example, status, step, until, workloads
 
-NAME, ITERATIONS = "colocated", 5
+NAME, ITERATIONS, SFT_STEPS = "colocated", 5, 2
 KILL = """
 import os, pathlib, psutil, sys, time, urllib.request
 while not pathlib.Path(os.environ["GVM_RUN_DIR"], "checkpoints", sys.argv[1]).exists():
@@ -23,6 +26,7 @@ def colocated(report: Manifest, folder: Path) -> None:
     job["spec"]["algorithm"] |= {"maxIterations": ITERATIONS, "promptsPerIteration": 48}
     job["spec"]["evaluation"]["datasets"][0]["limit"] = 32
     job["spec"]["rollout"]["colocate"] = True
+    job["spec"]["sft"] = {"responseField": "answer", "steps": SFT_STEPS, "learningRate": 1e-6}
     with step("a colocated job loses its server, then its learner", report):
         apply(job, folder)
         assert "server 0 was stopped by SIGKILL" in kill(0, "vllm.entrypoints.launchers.api_server.entry")
@@ -30,6 +34,7 @@ def colocated(report: Manifest, folder: Path) -> None:
         assert "rank 0 was ended by SIGKILL" in kill(1, "gvm_trainer")
         until(lambda: has_ended(NAME), 900, "the job to end")
         assert [status(NAME)[key] for key in ("phase", "restarts", "iteration")] == ["Succeeded", 2, ITERATIONS]
+        assert status(NAME)["progress"]["sft"]["step"] == SFT_STEPS, status(NAME)
         kubectl("delete", "gvmjob", NAME, "--cascade=foreground", "--timeout=120s")
 
 
