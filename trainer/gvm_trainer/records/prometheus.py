@@ -179,9 +179,7 @@ class LearnerMetrics:
         self._show("gvm_last_iteration_timestamp_seconds", line.time)
         self._count_stage("pilot", line.num_samples_pilot, line.tokens_prompt_pilot, line.tokens_generated_pilot)
         self._count_stage("main", line.num_samples_main, line.tokens_prompt_main, line.tokens_generated_main)
-        for score in line.scores.values():
-            self._count_stage("evaluate", score.num_samples, score.tokens_prompt, score.tokens_generated)
-            self._count_failures(score.num_timeouts, score.num_errors)
+        self.count_evaluations(line)
         pods = dict(self._pods)
         if line.num_servers is not None:
             pods[names.ROLLOUT] = line.num_servers  # the number of servers can change
@@ -190,6 +188,12 @@ class LearnerMetrics:
         self._count_seconds("other", other_seconds(line), pods)
         self._count_failures(line.num_timeouts, line.num_errors)
         self.registry.observe("gvm_response_tokens", response_lengths, *self._job)
+
+    def count_evaluations(self, line: IterationRecord) -> None:
+        """Count the samples, tokens and failures of a record's evaluations."""
+        for score in line.scores.values():
+            self._count_stage("evaluate", score.num_samples, score.tokens_prompt, score.tokens_generated)
+            self._count_failures(score.num_timeouts, score.num_errors)
 
     def _count_seconds(self, stage: str, seconds: float, pods: Mapping[str, int]) -> None:
         self._add("gvm_stage_seconds_total", seconds, stage)

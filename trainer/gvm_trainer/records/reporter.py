@@ -297,17 +297,9 @@ class Reporter:
             line: the iteration's record.
             response_lengths: length of each training sample, in tokens.
         """
-        self._records.write_metrics(line)
-        earlier_reasons = {finding.reason for finding in self._progress.findings}
-        self.show(line)
+        self._write_and_log(line)
         self._metrics.count(line, response_lengths)
         self._trackers.log(line)
-        summary = summary_line(line, self._progress.max_iterations)
-        for text in (summary, *remarks(line, self._recent)):
-            logger.info("%s", text)
-        for finding in self._progress.findings:
-            if finding.reason not in earlier_reasons:
-                logger.warning("%s", finding.public_text)
         if (trouble := shortened(self._episode_fault) or tool_trouble(line)) or line.num_tool_calls is not None:
             self.trouble("EnvironmentWorking", trouble)
 
@@ -315,8 +307,20 @@ class Reporter:
         """Complete the newest record, whose evaluation a stop had interrupted."""
         line = self._recent.pop().model_copy(update={"eval": scores})
         self._records.resume(after_iteration=line.iteration - 1)
+        self._write_and_log(line)
+        self._metrics.count_evaluations(line)
+        self._trackers.log(IterationRecord.of(iteration=line.iteration, eval=scores))  # they have the other figures
+
+    def _write_and_log(self, line: IterationRecord) -> None:
         self._records.write_metrics(line)
+        earlier_reasons = {finding.reason for finding in self._progress.findings}
         self.show(line)
+        summary = summary_line(line, self._progress.max_iterations)
+        for text in (summary, *remarks(line, self._recent)):
+            logger.info("%s", text)
+        for finding in self._progress.findings:
+            if finding.reason not in earlier_reasons:
+                logger.warning("%s", finding.public_text)
 
     def retries(self) -> RetryCounts:
         """Number of requests that were repeated since the last call."""

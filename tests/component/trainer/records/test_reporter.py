@@ -73,10 +73,10 @@ class Servers:
 
 class Sink:
     def __init__(self) -> None:
-        self.logged: list[tuple[int, float]] = []
+        self.logged: list[tuple[int, Mapping[str, float]]] = []
 
     def log(self, figures: Mapping[str, float], iteration: int) -> None:
-        self.logged.append((iteration, figures["train/loss"]))
+        self.logged.append((iteration, figures))
 
     def close(self, *, has_succeeded: bool) -> None:
         pass
@@ -116,7 +116,7 @@ def test_iteration_is_reported_to_the_file_metrics_sinks_and_log(
     assert told.value("gvm_iteration") == 4
     assert told.value("gvm_samples_total", stage="main") == 512
     assert told.value("gvm_response_tokens_count") == 2
-    assert told.sink.logged == [(4, -0.4)]
+    assert [(iteration, figures["train/loss"]) for iteration, figures in told.sink.logged] == [(4, -0.4)]
     (record,) = caplog.records
     assert "4/20" in record.message
 
@@ -142,6 +142,21 @@ def test_a_resumed_run_shows_where_it_stands_without_counting_it_again(tmp_path:
     assert told.value("gvm_samples_total", stage="main") == 0
     assert told.sink.logged == []
     assert not (tmp_path / "metrics.jsonl").exists()
+
+
+def test_an_evaluation_that_a_resumed_run_makes_up_for_is_reported_everywhere(tmp_path, caplog):
+    Told(tmp_path).reporter.write(IterationRecord(**LINE), [10, 20])
+    told = Told(tmp_path)
+    told.reporter.show(IterationRecord(**LINE))
+    caplog.clear()
+    score = {"accuracy": 0.75, "tokens_generated": 8}
+    with caplog.at_level(logging.INFO):
+        told.reporter.add_scores(IterationRecord(iteration=4, eval={"heldout": score}).scores)
+    assert json.loads((tmp_path / "metrics.jsonl").read_text()) == LINE | {"eval": {"heldout": score}}
+    assert told.value("gvm_samples_total", stage="main") == 0
+    assert told.value("gvm_generated_tokens_total", stage="evaluate") == 8
+    assert told.sink.logged == [(4, {"eval/heldout/accuracy": 0.75, "eval/heldout/tokens_generated": 8})]
+    assert "accuracy 0.750" in caplog.text
 
 
 def test_allocator_receives_stage_progress_metrics_and_completion(tmp_path: Path) -> None:
