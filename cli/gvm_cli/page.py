@@ -149,4 +149,5 @@ class _Forwarder:
                 self.port = int(forwarding[1])
                 self.num_connections += 1
                 typer.echo(f"live page: http://127.0.0.1:{self.port}/#token={token}")
-            self.last_output = line.strip() or self.last_output
+            is_routine = line.startswith(("Forwarding from", "Handling connection"))
+            self.last_output = "the connection has ended" if is_routine else line.strip() or self.last_output

@@ -147,7 +147,7 @@ def _head(job: Manifest, status: JobStatus, now: datetime) -> list[Text]:
     figures = {
         "iteration": _iterations(status),
         "accuracy": _number(status.progress.accuracy, ".3f"),
-        **({"mean reward": status.progress.eval_reward.text} if status.progress.eval_reward else {}),
+        **({"held-out mean reward": status.progress.eval_reward.text} if status.progress.eval_reward else {}),
         "accept rate": _number(status.progress.accept_rate, ".3f"),
         "variance ratio": _variance_ratio(status),
         "samples/s": _number(status.progress.samples_per_second, ".0f"),

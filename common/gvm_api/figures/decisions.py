@@ -4,9 +4,9 @@ from gvm_api.figures.wording import MISSING, shortened, without_numbers
 from gvm_api.iteration import Decision, IterationRecord
 
 _DECISION_NAMES = {
-    "predictor": "prompts read by the model, to predict from hidden states too",
+    "predictor": "prompts whose hidden states are used to predict difficulty",
     "width": "samples per chosen prompt",
-    "focus": "focus on repeating useful prompts rather than new ones, from 0 to 1",
+    "focus": "preference for repeating useful prompts (0 to 1)",
     "replay": "stored responses trained on again",
     "baseline": "baseline for the advantages",
 }
