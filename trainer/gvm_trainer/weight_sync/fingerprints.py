@@ -77,8 +77,9 @@ class ExpectedWeights:
         votes: defaultdict[_Kind, int] = defaultdict(int)
         comparisons = list(self._compare(workers))
         experts = {(of_all_experts(name), served.bits) for name, _, served, _, _ in comparisons if ".experts." in name}
-        for name, kind, _, expected, agrees in comparisons:
-            if expected.bits:  # zeros agree in any layout
+        for name, kind, served, expected, agrees in comparisons:
+            # Zeros agree in any layout. A weight that is smaller than its sources only shares a name with some of them.
+            if expected.bits and served.size >= expected.size:
                 # Experts in the wrong order are a fault, even if all layers have them so.
                 votes[kind] += 1 if agrees or (of_all_experts(name), expected.bits) in experts else -1
         self._comparable |= {kind for kind, margin in votes.items() if margin > 0}

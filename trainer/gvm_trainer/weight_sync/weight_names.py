@@ -5,7 +5,8 @@ from collections import defaultdict
 from collections.abc import Collection
 
 _IN_LAYER = re.compile(r"(?<=\.)\d+\..*")
-_ENCODER = re.compile("vision|visual|audio")
+_ENCODER = re.compile("vision|visual|audio|projector|connector")
+"""Encoders and what joins them to the decoder. Their weights' names may end like the decoder's."""
 _EXPERT = re.compile(r"(?P<layer>.*?\.\d+)\.(\w+\.)*?experts\.(?P<number>\d+\.)?(routed_experts\.)?(?P<matrix>[\w.]+)")
 _EXPERT_NUMBER = re.compile(r"(?<=\.experts\.)\d+\.")
 _IN_VLLM = {
@@ -38,8 +39,9 @@ def common_name(name: str) -> str:
     name = expert_name(name.replace(".base_layer.", "."))
     in_layer = _IN_LAYER.search(name)
     if in_layer is None:
-        return ".".join(name.split(".")[-2:])
-    is_encoder = _ENCODER.search(name[: in_layer.start()])  # its layers may have the same names as the decoder's
+        end = ".".join(name.split(".")[-2:])
+        return f"encoder.{end}" if _ENCODER.search(name) else end
+    is_encoder = _ENCODER.search(name[: in_layer.start()])
     return in_layer[0].replace(".", ".encoder.", 1) if is_encoder else in_layer[0]
 
 

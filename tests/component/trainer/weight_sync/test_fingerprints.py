@@ -69,3 +69,20 @@ def test_both_fused_inputs_of_linear_attention_are_compared():
     expected.learn_layout(right)
     assert expected.fault(right) == ""
     assert expected.fault(wrong).startswith("2 of 2 weights")
+
+
+@pytest.mark.parametrize("start", [0.0, 0.3])
+@pytest.mark.parametrize(
+    ("frozen", "is_told_apart"), [("visual.merger", True), ("multi_modal_projector", True), ("unknown_part", False)]
+)
+def test_the_final_norm_is_not_taken_for_a_frozen_norm_of_the_same_name(frozen, is_told_apart, start):
+    def norms(decoder, prefix, value):
+        values = {f"{decoder}.norm.weight": value, f"{prefix}{frozen}.norm.weight": 1.0}
+        return fingerprints({name: torch.full((7,), value).bfloat16() for name, value in values.items()})
+
+    before, after = ([{"parameters": norms("language_model.model", "", value)}] for value in (start, 0.7))
+    expected = ExpectedWeights(norms("model.language_model", "model.", start))
+    expected.learn_layout(before)
+    expected.sent = norms("model.language_model", "model.", 0.7)
+    assert expected.fault(after) == ""
+    assert ("first language_model.model.norm.weight" in expected.fault(before)) == (is_told_apart and start != 0)
