@@ -194,9 +194,10 @@ def traffic(folder: Path, gang: Gang) -> list[tuple[JobSpec, dict[str, int]]]:
         fields["learner"] |= {"processesPerNode": gang.size, "offload": "none", "microBatchTokens": 40, **learner}
         job = JobSpec.model_validate(fields)
         engine, longest = build_engine(job, gang), samples(job)[1]  # no two fit in a micro-batch
-        engine.update([longest])  # from which ZeRO 3 learns the order of the weights
+        batch = [longest] * 3 * gang.size
+        engine.update(batch)  # ZeRO 3 needs more than one micro-batch to learn the order of the weights
         pretend_cuda.TRAFFIC.clear()
-        engine.update([longest] * 3 * gang.size)
+        engine.update(batch)
         counted.append((job, pretend_cuda.TRAFFIC.copy()))
         del engine
         gc.collect()

@@ -85,7 +85,11 @@ def check(name: str, report: dict) -> None:
     assert first
     assert all(each == first for each in others)
     assert (report["flash_attention"] > 0) == (name != "qwen3_5")  # its linear attention needs padding
-    assert report["warnings"] == []
+    if name == "qwen3_5":  # its kernels are only installed for real GPUs
+        (warning,) = report["warnings"]
+        assert "fla-core is not installed" in warning
+    else:
+        assert report["warnings"] == []
     assert report["shared_flash_attention"] > 0 or name == "qwen3_5" or name.startswith("images")  # too long to share
     shared, separate = report["group_grad_norms"]
     assert shared == pytest.approx(separate, rel=0.02)
