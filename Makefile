@@ -78,7 +78,7 @@ test-integration: $(READY) ## tests on real servers and in a browser; benchmarks
 test-cluster: $(READY) ## the operator, the chart and the commands on a Kubernetes control plane, one test at a time
 	$(BIN)/python -m pytest -m "$(APART)" tests/cluster
 
-test-slow: $(READY) $(MLFLOW) $(AGENTS) $(OPENENV) ## real architectures and init's jobs in bfloat16, one at a time: about two hours, and most of 24 GB of memory
+test-slow: $(READY) $(MLFLOW) $(AGENTS) $(OPENENV) ## real architectures and init's jobs in bfloat16, one at a time: about two hours, most of 24 GB of memory, and over 20 GB of temporary files
 	GVM_TEST_MLFLOW=$(CURDIR)/$(MLFLOW) GVM_TEST_AGENTS=$(CURDIR)/$(AGENTS) GVM_TEST_OPENENV=$(CURDIR)/$(dir $(OPENENV))python $(BIN)/python -m pytest -m slow tests
 
 test-lowest: $(READY) ## tests and a real run with the lowest versions that pyproject.toml allows
