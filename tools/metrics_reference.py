@@ -5,7 +5,8 @@ The descriptions come from `gvm_metrics.catalogue`. Only vLLM's own metrics are 
 
 from collections.abc import Sequence
 
-from gvm_metrics.catalogue import BY_PROCESS, DIFFICULTIES, STAGES, Family
+from gvm_metrics.catalogue import BY_PROCESS
+from gvm_metrics.family import DIFFICULTIES, STAGES, Family
 from tools.markdown import code_list, table
 
 VLLM = {
@@ -45,6 +46,10 @@ whatever its size, not counting vLLM's own.
   [rates in your own queries](monitoring.md#rates-in-your-own-queries). Counters start at 0 when a process restarts.
 - The learner exits after its last iteration, often before Prometheus has seen it. `metrics.jsonl` has all iterations,
   and the job's status the final accuracy."""
+
+_KEYS = """\
+These gauges show a [key of `metrics.jsonl`](metrics-jsonl.md) for the last iteration. If the key was not measured, the
+gauge has no series."""
 
 _SCRAPING = """\
 ## A run on one machine
@@ -91,7 +96,13 @@ def _section(process: str, families: Sequence[Family]) -> str:
     shared = [label for label in families[0].labels if all(label in family.labels for family in families)]
     if shared:
         head += f"All have the labels {code_list(shared)}. Further ones are in braces.\n\n"
-    return head + table(("metric", "type", "description"), [_row(family, shared) for family in families])
+    rows = [_row(family, shared) for family in families if not family.key]
+    return head + table(("metric", "type", "description"), rows) + _keys(families)
+
+
+def _keys(families: Sequence[Family]) -> str:
+    rows = [(f"`{family.name}`", f"`{family.key}`", family.meaning) for family in families if family.key]
+    return f"\n\n{_KEYS}\n\n" + table(("metric", "key", "description"), rows) if rows else ""
 
 
 def _row(family: Family, shared: Sequence[str]) -> tuple[str, ...]:

@@ -7,7 +7,8 @@ written by other releases can be read too: missing fields are None, and unknown 
 import json
 import math
 from collections.abc import Mapping
-from typing import Any, Literal, Self
+from dataclasses import dataclass
+from typing import Annotated, Any, Literal, Self
 
 from pydantic import BaseModel, ConfigDict, Field, StrictInt, ValidationError, model_validator
 
@@ -28,6 +29,14 @@ RejectionCause = Literal[
     "undeclared",
 ]
 """Why a response may have been rejected, other than for a wrong answer. See `gvm_api.figures.health.rejections`."""
+
+
+@dataclass(frozen=True, slots=True)
+class Gauge:
+    """Marks a field of the line that the learner also exports to Prometheus. The field's docstring is its meaning."""
+
+    name: str
+    unit: str = "1"
 
 
 class Figures(BaseModel):
@@ -315,16 +324,16 @@ class Mirror(Figures):
 class RunPosition(Figures):
     """Position in the run."""
 
-    iteration: StrictInt
+    iteration: Annotated[StrictInt, Gauge("gvm_iteration", unit="iterations")]
     """Number of completed iterations, including this one."""
 
-    step: int | None = None
+    step: Annotated[int | None, Gauge("gvm_step", unit="steps")] = None
     """Number of optimiser steps since the start of the run."""
 
     policy_version: int | None = None
     """Version of the weights at the end of the iteration."""
 
-    staleness: int | None = None
+    staleness: Annotated[int | None, Gauge("gvm_sample_staleness_iterations", unit="iterations")] = None
     """How many policy versions the learner was ahead of the servers that drew the samples, when training on these
     samples began. 0 unless `algorithm.maxStaleness` allows more."""
 
@@ -332,10 +341,10 @@ class RunPosition(Figures):
 class Sampled(Figures):
     """The samples, and how they were judged."""
 
-    accept_rate: float | None = None
+    accept_rate: Annotated[float | None, Gauge("gvm_accept_rate")] = None
     """Share of judged samples that were accepted; null if none was judged."""
 
-    reward_mean: float | None = None
+    reward_mean: Annotated[float | None, Gauge("gvm_reward_mean")] = None
     """Mean reward of the judged samples."""
 
     reward_std: float | None = None
@@ -344,7 +353,7 @@ class Sampled(Figures):
     response_tokens_mean: float | None = None
     """Mean length of a response, in tokens."""
 
-    truncated_fraction: float | None = None
+    truncated_fraction: Annotated[float | None, Gauge("gvm_truncated_fraction")] = None
     """Share of samples cut off at `rollout.maxResponseTokens`."""
 
     num_prompts: int | None = None
@@ -374,10 +383,10 @@ class Sampled(Figures):
     tokens_generated_main: int | None = None
     """Response tokens generated in the main stage."""
 
-    samples_per_second: float | None = None
+    samples_per_second: Annotated[float | None, Gauge("gvm_samples_per_second", unit="samples/second")] = None
     """Samples divided by the time it took to generate them."""
 
-    tokens_per_second: float | None = None
+    tokens_per_second: Annotated[float | None, Gauge("gvm_tokens_per_second", unit="tokens/second")] = None
     """Response tokens divided by the time it took to generate them."""
 
     reward_parts: dict[str, RewardPart] | None = None
@@ -389,7 +398,7 @@ class Sampled(Figures):
     sources: dict[str, Source] | None = None
     """The samples from each source of a mixture, by name, if the job has `dataset.sources`."""
 
-    turns_mean: float | None = None
+    turns_mean: Annotated[float | None, Gauge("gvm_episode_turns", unit="turns")] = None
     """Mean number of the policy's turns in an episode."""
 
     num_tool_calls: int | None = None
@@ -427,30 +436,30 @@ class Planned(Figures):
     num_samples_main: int | None = None
     """Samples drawn in the main stage; under schedule `sequential`, all samples."""
 
-    predicted_variance: float | None = None
+    predicted_variance: Annotated[float | None, Gauge("gvm_predicted_variance")] = None
     """Under `two_stage`: the gradient's variance expected from the plan, (1/m²) Σ G²/(n p), pilot included. Null under
     `sequential`, which has `predicted_error` instead."""
 
-    predicted_variance_uniform: float | None = None
+    predicted_variance_uniform: Annotated[float | None, Gauge("gvm_predicted_variance_uniform")] = None
     """`predicted_variance` if all prompts got equally many samples at the same cost."""
 
-    predicted_error: float | None = None
+    predicted_error: Annotated[float | None, Gauge("gvm_predicted_error")] = None
     """Under `sequential`: expected squared error of the gradient, in units of one prompt's ‖δ‖²."""
 
-    predicted_error_uniform: float | None = None
+    predicted_error_uniform: Annotated[float | None, Gauge("gvm_predicted_error_uniform")] = None
     """`predicted_error` if all prompts got equally many samples at the same cost."""
 
-    realised_variance: float | None = None
+    realised_variance: Annotated[float | None, Gauge("gvm_realised_variance")] = None
     """Under `two_stage`: the gradient's variance, estimated from the samples with random signs. Under `sequential`:
     `predicted_error` recomputed from the actual results and the measured gradients. Null if not measured."""
 
-    realised_variance_uniform: float | None = None
+    realised_variance_uniform: Annotated[float | None, Gauge("gvm_realised_variance_uniform")] = None
     """`realised_variance` for equal sample sizes, estimated from the same samples."""
 
     sample_size_max: int | None = None
     """Largest number of samples of one prompt in the main stage."""
 
-    sample_size_gini: float | None = None
+    sample_size_gini: Annotated[float | None, Gauge("gvm_allocation_gini")] = None
     """Gini coefficient of the prompts' sample sizes, all stages together; 0 if they are all equal."""
 
     num_at_floor: int | None = None
@@ -460,10 +469,10 @@ class Planned(Figures):
     """Under `two_stage`: prompts that got `allocation.maxSamples`. Under `sequential`: prompts that were allowed as
     many samples as the iteration permits."""
 
-    price: float | None = None
+    price: Annotated[float | None, Gauge("gvm_allocation_price")] = None
     """Smallest expected benefit per unit of cost for which a sample was drawn; null under `two_stage`."""
 
-    gradient_noise: float | None = None
+    gradient_noise: Annotated[float | None, Gauge("gvm_gradient_noise")] = None
     """Ratio σ²/‖δ‖² used to value samples: how much the gradients of a prompt's accepted responses differ. Null under
     `two_stage` and until it has been measured."""
 
@@ -479,7 +488,7 @@ class Planned(Figures):
     prior_strength: float | None = None
     """Number of samples that this prior counts for."""
 
-    belief_log_loss: float | None = None
+    belief_log_loss: Annotated[float | None, Gauge("gvm_belief_log_loss_nats", unit="nats")] = None
     """Log loss of the acceptance rates assumed before sampling, in nats per judged sample of the first rounds. Null
     under `two_stage`."""
 
@@ -496,60 +505,60 @@ class Planned(Figures):
 class Replayed(Figures):
     """Stored responses from earlier iterations."""
 
-    num_replayed: int | None = None
+    num_replayed: Annotated[int | None, Gauge("gvm_replayed_responses", unit="responses")] = None
     """Stored responses that were trained on."""
 
-    replay_size: int | None = None
+    replay_size: Annotated[int | None, Gauge("gvm_replay_stored_responses", unit="responses")] = None
     """Responses in the store."""
 
-    replay_age_mean: float | None = None
+    replay_age_mean: Annotated[float | None, Gauge("gvm_replay_age_iterations", unit="iterations")] = None
     """Mean age of the responses that were trained on, in iterations; null if there were none."""
 
 
 class Updated(Figures):
     """The optimiser steps, averaged over the iteration's updates; null if there were none."""
 
-    num_updates_skipped: int | None = None
+    num_updates_skipped: Annotated[int | None, Gauge("gvm_updates_skipped")] = None
     """Updates skipped because their loss or gradient was NaN or infinite."""
 
-    loss: float | None = None
+    loss: Annotated[float | None, Gauge("gvm_loss")] = None
     """Training loss."""
 
-    grad_norm: float | None = None
+    grad_norm: Annotated[float | None, Gauge("gvm_grad_norm")] = None
     """L2 norm of the gradient before clipping."""
 
-    gradient_signal: float | None = None
+    gradient_signal: Annotated[float | None, Gauge("gvm_gradient_signal")] = None
     """Share of the gradient's squared norm on which the new samples of different prompts agree, 0 to 1. Near 1, fewer
     samples would suffice; near 0, updates mostly follow noise. Null if not measured."""
 
-    learning_rate: float | None = None
+    learning_rate: Annotated[float | None, Gauge("gvm_learning_rate")] = None
     """Learning rate of the last update."""
 
-    kl: float | None = None
+    kl: Annotated[float | None, Gauge("gvm_policy_kl_nats", unit="nats")] = None
     """KL(π_old, π) before each optimiser step, in nats per token. With one update on fresh samples it is only rounding
     noise."""
 
-    reference_kl: float | None = None
+    reference_kl: Annotated[float | None, Gauge("gvm_reference_kl_nats", unit="nats")] = None
     """KL(π, π_ref), in nats per token. Only measured if `algorithm.klCoefficient` is above 0; otherwise 0, or null in
     runs of releases 0.3 and 0.4."""
 
-    teacher_kl: float | None = None
+    teacher_kl: Annotated[float | None, Gauge("gvm_teacher_kl_nats", unit="nats")] = None
     """KL(π, π_teacher), in nats per token, at the positions of the samples. Null without `algorithm.teacher`."""
 
-    entropy: float | None = None
+    entropy: Annotated[float | None, Gauge("gvm_entropy_nats", unit="nats")] = None
     """Entropy of the policy, in nats per token."""
 
-    clip_fraction: float | None = None
+    clip_fraction: Annotated[float | None, Gauge("gvm_clip_fraction")] = None
     """Share of tokens whose importance ratio was clipped. 0 if the loss has no ratio."""
 
-    importance_weight: float | None = None
+    importance_weight: Annotated[float | None, Gauge("gvm_importance_weight")] = None
     """Mean weight of a token in the correction for differences between learner and server; at most
     `algorithm.importanceCap`. 1 without the correction."""
 
-    importance_truncated_fraction: float | None = None
+    importance_truncated_fraction: Annotated[float | None, Gauge("gvm_importance_truncated_fraction")] = None
     """Share of tokens whose weight was cut off at `algorithm.importanceCap`."""
 
-    masked_fraction: float | None = None
+    masked_fraction: Annotated[float | None, Gauge("gvm_masked_fraction")] = None
     """Share of the responses in the updates that were left out for being too far off policy. Null unless
     `algorithm.maskMismatchAbove` is set."""
 
@@ -557,12 +566,12 @@ class Updated(Figures):
 class RandomGroups(Figures):
     """What randomly chosen groups would have shown, estimated from the chosen ones."""
 
-    reward_mean_uniform: float | None = None
+    reward_mean_uniform: Annotated[float | None, Gauge("gvm_reward_mean_uniform")] = None
     """Estimate of `reward_mean` if every prompt had been equally likely to be sampled: the mean reward on the whole
     data set. Only under `gvm_auto` and `gvm_select`, with an `allocation.exploration` of at least 0.01, and since
     release 0.10.0."""
 
-    zero_gradient_fraction_uniform: float | None = None
+    zero_gradient_fraction_uniform: Annotated[float | None, Gauge("gvm_zero_gradient_fraction_uniform")] = None
     """The same estimate of `zero_gradient_fraction`, for groups of the same size."""
 
 
@@ -646,7 +655,7 @@ class IterationRecord(Synced, RetryCounts, Updated, Replayed, RandomGroups, Plan
     num_with_gradient: int | None = None
     """Sampled prompts that contributed a gradient, apart from a KL penalty's. Null in runs of releases before 0.7.0."""
 
-    zero_gradient_fraction: float | None = None
+    zero_gradient_fraction: Annotated[float | None, Gauge("gvm_zero_gradient_fraction")] = None
     """Share of the sampled prompts that contributed no gradient."""
 
     rejections: dict[str, Rejection] | None = None
@@ -702,7 +711,7 @@ class IterationRecord(Synced, RetryCounts, Updated, Replayed, RandomGroups, Plan
     idle_learner: float | None = None
     """Share of the iteration's time in which the learner was idle."""
 
-    unused_rollout: float | None = None
+    unused_rollout: Annotated[float | None, Gauge("gvm_rollout_unused_fraction")] = None
     """Estimated share of the servers' time that fully loaded servers would not have needed for the iteration's samples:
     idle time, weight syncs, and decoding only a few stragglers."""
 

@@ -4,7 +4,7 @@ from collections.abc import Callable, Sequence
 
 from prometheus_client import CollectorRegistry, Counter, Gauge, Histogram, disable_created_metrics, generate_latest
 
-from gvm_metrics.catalogue import Family
+from gvm_metrics.family import Family
 
 
 class Registry:

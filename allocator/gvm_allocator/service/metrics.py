@@ -7,7 +7,7 @@ how samples were divided between stages.
 from typing import get_args
 
 from gvm_api.wire import ObserveRequest, Plan, Rules
-from gvm_metrics.catalogue import ALLOCATOR
+from gvm_metrics.allocator import ALLOCATOR
 from gvm_metrics.registry import Registry
 
 

@@ -9,7 +9,7 @@ from numpy.typing import NDArray
 from gvm_api.figures.calibration import Tenth, calibration
 from gvm_cli.records.figures import Table
 from gvm_cli.records.run import RecordedPlan
-from gvm_metrics.catalogue import DIFFICULTIES, DIFFICULTY_BOUNDS
+from gvm_metrics.family import DIFFICULTIES, DIFFICULTY_BOUNDS
 
 FloatArray = NDArray[np.float64]
 

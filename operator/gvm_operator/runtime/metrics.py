@@ -9,7 +9,7 @@ from pydantic import ValidationError
 from gvm_api import names
 from gvm_api.spec.roles import ResourcesSpec
 from gvm_api.status import TERMINAL, JobStatus, Phase
-from gvm_metrics.catalogue import OPERATOR
+from gvm_metrics.operator import OPERATOR
 from gvm_metrics.registry import Registry
 from gvm_operator.decision import conditions
 from gvm_operator.decision.observed import Manifest, time_of

@@ -19,62 +19,10 @@ from gvm_api.iteration import IterationRecord, VarianceKind
 from gvm_api.spec import GVMTrainingJob
 from gvm_api.status import SftProgress
 from gvm_api.wire import PriorSource
-from gvm_metrics.catalogue import DIFFICULTIES, DIFFICULTY_BOUNDS, LEARNER, STAGES
+from gvm_metrics.family import DIFFICULTIES, DIFFICULTY_BOUNDS, STAGES
+from gvm_metrics.iteration_gauges import ITERATION_GAUGES, share
+from gvm_metrics.learner import LEARNER
 from gvm_metrics.registry import Registry
-
-_Read = Callable[[IterationRecord], float | None]
-
-_GAUGES: dict[str, _Read] = {
-    "gvm_step": lambda line: line.step,
-    "gvm_iteration_seconds": lambda line: line.stage_seconds("total"),
-    "gvm_accept_rate": lambda line: line.accept_rate,
-    "gvm_reward_mean": lambda line: line.reward_mean,
-    "gvm_reward_mean_uniform": lambda line: line.reward_mean_uniform,
-    "gvm_loss": lambda line: line.loss,
-    "gvm_policy_kl_nats": lambda line: line.kl,
-    "gvm_reference_kl_nats": lambda line: line.reference_kl,
-    "gvm_teacher_kl_nats": lambda line: line.teacher_kl,
-    "gvm_entropy_nats": lambda line: line.entropy,
-    "gvm_clip_fraction": lambda line: line.clip_fraction,
-    "gvm_importance_weight": lambda line: line.importance_weight,
-    "gvm_importance_truncated_fraction": lambda line: line.importance_truncated_fraction,
-    "gvm_sample_staleness_iterations": lambda line: line.staleness,
-    "gvm_grad_norm": lambda line: line.grad_norm,
-    "gvm_gradient_signal": lambda line: line.gradient_signal,
-    "gvm_updates_skipped": lambda line: line.num_updates_skipped,
-    "gvm_learning_rate": lambda line: line.learning_rate,
-    "gvm_truncated_fraction": lambda line: line.truncated_fraction,
-    "gvm_zero_gradient_fraction": lambda line: line.zero_gradient_fraction,
-    "gvm_zero_gradient_fraction_uniform": lambda line: line.zero_gradient_fraction_uniform,
-    "gvm_replayed_responses": lambda line: line.num_replayed,
-    "gvm_replay_stored_responses": lambda line: line.replay_size,
-    "gvm_replay_age_iterations": lambda line: line.replay_age_mean,
-    "gvm_allocation_price": lambda line: line.price,
-    "gvm_gradient_noise": lambda line: line.gradient_noise,
-    "gvm_belief_log_loss_nats": lambda line: line.belief_log_loss,
-    "gvm_allocation_gini": lambda line: line.sample_size_gini,
-    "gvm_predicted_variance": lambda line: line.predicted_variance,
-    "gvm_predicted_variance_uniform": lambda line: line.predicted_variance_uniform,
-    "gvm_predicted_error": lambda line: line.predicted_error,
-    "gvm_predicted_error_uniform": lambda line: line.predicted_error_uniform,
-    "gvm_realised_variance": lambda line: line.realised_variance,
-    "gvm_realised_variance_uniform": lambda line: line.realised_variance_uniform,
-    "gvm_samples_per_second": lambda line: line.samples_per_second,
-    "gvm_tokens_per_second": lambda line: line.tokens_per_second,
-    "gvm_rollout_unused_fraction": lambda line: line.unused_rollout,
-    "gvm_sampled_fraction": lambda line: _share(line.num_sampled, line.num_prompts),
-    "gvm_explored_fraction": lambda line: _share(line.num_explored, line.num_prompts),
-    "gvm_solved_sample_fraction": lambda line: _share(line.num_samples_solved, line.num_samples),
-    "gvm_masked_fraction": lambda line: line.masked_fraction,
-    "gvm_episode_turns": lambda line: line.turns_mean,
-    "gvm_episode_tool_calls": lambda line: _share(line.num_tool_calls, line.num_samples),
-    "gvm_episode_tool_errors": lambda line: _share(line.num_tool_errors, line.num_samples),
-    "gvm_episode_tool_tokens": lambda line: _share(line.tokens_tool, line.num_samples),
-    "gvm_episode_tool_seconds": lambda line: _share(line.tool_seconds, line.num_samples),
-    "gvm_mirror_iteration": lambda line: None if line.mirror is None else line.mirror.iteration or 0,
-    "gvm_mirror_failing": lambda line: None if line.mirror is None else float(bool(line.mirror.message)),
-}
-"""Gauges set from one iteration's record; None means that the value was not measured."""
 
 Stop = Callable[[], None]
 
@@ -139,13 +87,12 @@ class LearnerMetrics:
 
         A value that was not measured has no series, whereas NaN is a value that went wrong. Alerts distinguish the two.
         """
-        self._set("gvm_iteration", line.iteration)
-        for name, read in _GAUGES.items():
-            self._show(name, read(line))
+        for gauge, read in ITERATION_GAUGES.items():
+            self._show(gauge.name, read(line))
         for source in get_args(PriorSource):
             self._show("gvm_prior_strength", line.prior_strength if line.prior == source else None, source)
         for kind in VARIANCES:
-            self._show("gvm_variance_ratio", _share(*line.variances(kind)), kind)
+            self._show("gvm_variance_ratio", share(*line.variances(kind)), kind)
         self._show("gvm_idle_fraction", line.idle_rollout, names.ROLLOUT)
         self._show("gvm_idle_fraction", line.idle_learner, names.LEARNER)
         for name, score in line.scores.items():
@@ -173,8 +120,8 @@ class LearnerMetrics:
 
     def set_variance_saved(self, shares: Mapping[VarianceKind, float | None]) -> None:
         """Set the share of the variance that recent plans saved, realised and predicted."""
-        for kind, share in shares.items():
-            self._show("gvm_variance_saved", share, kind)
+        for kind, saved in shares.items():
+            self._show("gvm_variance_saved", saved, kind)
 
     def count(self, line: IterationRecord, response_lengths: Sequence[int]) -> None:
         """Count a finished iteration, given its record and the lengths of its training samples in tokens."""
@@ -278,8 +225,8 @@ def _labelled_gauges(line: IterationRecord) -> dict[tuple[str, ...], float | Non
     values |= {("gvm_reward_part_mean", name): part.mean for name, part in (line.reward_parts or {}).items()}
     values |= {("gvm_reward_metric_mean", name): mean for name, mean in (line.reward_metrics or {}).items()}
     for name, source in (line.sources or {}).items():
-        values["gvm_source_prompt_share", name] = _share(source.num_prompts, line.num_prompts)
-        values["gvm_source_sample_share", name] = _share(source.num_samples, line.num_samples)
+        values["gvm_source_prompt_share", name] = share(source.num_prompts, line.num_prompts)
+        values["gvm_source_sample_share", name] = share(source.num_samples, line.num_samples)
         values["gvm_source_accept_rate", name] = source.accept_rate
     return values
 
@@ -298,7 +245,3 @@ def serve(registry: Registry, *, host: str, port: int) -> Stop:
         thread.join()
 
     return stop
-
-
-def _share(part: float | None, whole: float | None) -> float | None:
-    return part / whole if part is not None and whole else None

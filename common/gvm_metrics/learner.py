@@ -1,0 +1,195 @@
+"""The learner's metrics. Those that show a single number of an iteration come from `iteration_gauges`."""
+
+from gvm_metrics.family import of_job
+from gvm_metrics.iteration_gauges import ITERATION_GAUGES
+
+_SIZES = (0, 1, 2, 4, 8, 16, 32, 64, 128, 256)
+_LENGTHS = (16, 32, 64, 128, 256, 512, 1024, 2048, 4096, 8192, 16384, 32768)
+_LONG_SECONDS = (0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0, 30.0, 60.0, 120.0, 300.0)
+
+LEARNER = (
+    *ITERATION_GAUGES,
+    # Where the run stands.
+    of_job("gvm_max_iterations", "gauge", "iterations", "Iterations in the whole run."),
+    of_job("gvm_stage", "gauge", "1", "1 for the stage that the training loop is in, 0 for the others.", "stage"),
+    of_job(
+        "gvm_last_iteration_timestamp_seconds",
+        "gauge",
+        "seconds",
+        "Unix time at which the last iteration ended, or training began.",
+    ),
+    # Convergence, for the last iteration.
+    of_job("gvm_accuracy", "gauge", "1", "Latest accuracy on a held-out set.", "set"),
+    of_job("gvm_eval_reward", "gauge", "1", "Latest mean reward on a held-out set.", "set"),
+    of_job("gvm_eval_reward_bound", "gauge", "1", "Low and high end of that mean's 95 % interval.", "set", "bound"),
+    of_job("gvm_pass_at", "gauge", "1", "Latest pass@k on a held-out set, if the job asks for it.", "set", "k"),
+    of_job("gvm_sft_loss_nats", "gauge", "nats", "Loss per response token in the last step of sft."),
+    of_job("gvm_sft_accuracy", "gauge", "1", "Accuracy on the first held-out set, before or after sft.", "when"),
+    of_job("gvm_response_tokens", "histogram", "tokens", "Length of the training samples.", buckets=_LENGTHS),
+    # Reward parts and sources, for the last iteration. Jobs without them have no series.
+    of_job("gvm_reward_part_mean", "gauge", "1", "Mean score of one of reward.parts, before its weight.", "part"),
+    of_job("gvm_reward_metric_mean", "gauge", "1", "Mean of a further number that the reward returned.", "metric"),
+    of_job("gvm_source_prompt_share", "gauge", "1", "Share of the prompts from one of dataset.sources.", "source"),
+    of_job("gvm_source_sample_share", "gauge", "1", "Share of the samples that went to a source.", "source"),
+    of_job("gvm_source_accept_rate", "gauge", "1", "Share of a source's judged samples that were accepted.", "source"),
+    # How the newest plan or stopping rules distribute the samples.
+    of_job(
+        "gvm_prior_strength",
+        "gauge",
+        "samples",
+        "Number of samples that the prior on a prompt's acceptance rate counts for. The label source is predicted, "
+        "population or fixed. Absent under two_stage.",
+        "source",
+    ),
+    of_job(
+        "gvm_allocation_sample_size",
+        "histogram",
+        "samples",
+        "Samples per prompt in an iteration, all stages together; 0 for prompts that were skipped.",
+        buckets=_SIZES,
+    ),
+    of_job(
+        "gvm_allocation_sample_share",
+        "gauge",
+        "1",
+        "Share of the last iteration's samples that went to prompts in a class of estimated acceptance rates.",
+        "accept_rate",
+    ),
+    of_job(
+        "gvm_allocation_prompt_share",
+        "gauge",
+        "1",
+        "Share of the last iteration's prompts in a class of estimated acceptance rates.",
+        "accept_rate",
+    ),
+    # Variance of the gradient, for the last iteration over all stages.
+    of_job(
+        "gvm_variance_ratio",
+        "gauge",
+        "1",
+        "Variance of the gradient divided by that of equal sample sizes in the last iteration alone, which scatters "
+        "widely. The label kind is predicted or realised. The variance ratio that is shown elsewhere is "
+        "1 − gvm_variance_saved.",
+        "kind",
+    ),
+    of_job(
+        "gvm_variance_saved",
+        "gauge",
+        "1",
+        "1 − the variance ratio: the variance of the gradient divided by that of equal sample sizes, each summed over "
+        "the last 10 iterations. Kind realised is measured and also shown in the status; kind predicted is what the "
+        "allocator expected. Skipping prompts can raise it even if they are chosen at random.",
+        "kind",
+    ),
+    # Cost.
+    of_job(
+        "gvm_cost_tokens",
+        "gauge",
+        "tokens",
+        "Cost of the whole run so far at the job's prices, in generated tokens, by part: prefill, generation, training "
+        "(on new responses), replay or teacher. Absent if a release before 0.4.0 started the run.",
+        "part",
+    ),
+    of_job("gvm_iteration_cost_tokens", "gauge", "tokens", "The same for the last iteration.", "part"),
+    of_job(
+        "gvm_no_gradient_token_fraction",
+        "gauge",
+        "1",
+        "Share of the generated tokens that produced no gradient, by span: run (so far) or iteration (the last one).",
+        "span",
+    ),
+    of_job(
+        "gvm_lever_setting",
+        "gauge",
+        "1",
+        "What the run chose in the last iteration, by lever: predictor (prompts read), width (samples per sampled "
+        "prompt) or replay (responses).",
+        "lever",
+    ),
+    of_job(
+        "gvm_lever_choice",
+        "gauge",
+        "1",
+        "Always 1. For levers without a number, such as baseline, the label choice is what the run chose.",
+        "lever",
+        "choice",
+    ),
+    of_job(
+        "gvm_samples_total",
+        "counter",
+        "samples",
+        "Samples drawn, by stage: pilot (two_stage only), main or evaluate.",
+        "stage",
+    ),
+    of_job(
+        "gvm_prompt_tokens_total",
+        "counter",
+        "tokens",
+        "Prompt tokens, by stage. Each prompt counts once per stage, because its samples share the prefill.",
+        "stage",
+    ),
+    of_job("gvm_generated_tokens_total", "counter", "tokens", "Response tokens generated, by stage.", "stage"),
+    of_job(
+        "gvm_stage_seconds_total",
+        "counter",
+        "seconds",
+        "Time spent in each stage of the training loop. Stage other is an iteration's time between its stages.",
+        "stage",
+    ),
+    of_job(
+        "gvm_gpu_seconds_total",
+        "counter",
+        "GPU-seconds",
+        "GPUs held by a role × time, by stage of the training loop; 0 on CPUs. Shared GPUs count as the learner's.",
+        "role",
+        "stage",
+    ),
+    of_job(
+        "gvm_idle_fraction",
+        "gauge",
+        "1",
+        "Share of the last iteration in which a role (rollout or learner) was idle.",
+        "role",
+    ),
+    # Weight sync.
+    of_job(
+        "gvm_weight_sync_seconds", "histogram", "seconds", "Time needed to update all servers.", buckets=_LONG_SECONDS
+    ),
+    of_job("gvm_weight_sync_bytes_total", "counter", "bytes", "Size of the weights sent, counted once per sync."),
+    of_job(
+        "gvm_parity_mean_abs_nats",
+        "gauge",
+        "nats",
+        "Mean absolute difference of log-probabilities between learner and the worst server in the latest comparison.",
+    ),
+    of_job(
+        "gvm_parity_max_abs_nats",
+        "gauge",
+        "nats",
+        "Largest absolute difference of log-probabilities between servers and learner in the latest comparison.",
+    ),
+    of_job("gvm_parity_tolerance_nats", "gauge", "nats", "Mean difference above which the learner fails."),
+    # Health.
+    of_job("gvm_retries_total", "counter", "1", "Repeated requests, by target: rollout or allocator.", "target"),
+    of_job(
+        "gvm_verifier_failures_total",
+        "counter",
+        "samples",
+        "Samples that could not be judged, by cause: timeout or error.",
+        "cause",
+    ),
+    of_job(
+        "gvm_dropped_prompts",
+        "gauge",
+        "prompts",
+        "Training prompts dropped because they are longer than maxPromptTokens.",
+    ),
+    of_job(
+        "gvm_queue_depth",
+        "gauge",
+        "samples",
+        "Samples waiting or in progress, by queue: rollout or verifier.",
+        "queue",
+    ),
+)
+"""Exported by rank 0 of a job's learner."""
