@@ -72,8 +72,10 @@ def _run() -> None:
         conventions = find_conventions(job.spec, settings.run_dir, partial(_mirror_outage, job, settings))
         if conventions.checks_starting_models:
             _check_starting_models(job.spec)
-        check_model(job.spec, folder=locate(job.spec.model).weights)
+        remarks = check_model(job.spec, folder=locate(job.spec.model).weights)
     gang = Gang(collective_timeout_seconds=job.spec.learner.collective_timeout_seconds)
+    for remark in remarks if gang.is_leader else ():
+        logger.warning("%s", remark)
     stopping_ranks = dist.new_group(backend="gloo", timeout=_ALL_STOPPING)
     measures = LearnerMetrics(job) if gang.is_leader else None
     stop_serving = _serve_metrics(measures, settings) if measures else None

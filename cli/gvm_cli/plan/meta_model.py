@@ -2,6 +2,7 @@
 
 import json
 import re
+import sys
 from collections import Counter
 from collections.abc import Mapping
 from typing import Any
@@ -100,6 +101,7 @@ def _has_ordinary_layers(model: Any, config: Mapping[str, Any]) -> bool:
             or not any(name.endswith(".v_proj.weight") for name in weights)
             or len(norms) != 2
             or not all(_keeps_one_float32_copy(norm, size.width) for norm in norms)
+            or not _rotates_without_copies(layer)
         ):
             return False
     return len(layers) == size.num_layers
@@ -114,6 +116,24 @@ def _keeps_one_float32_copy(norm: Any, width: int) -> bool:
     with torch.enable_grad(), torch.autograd.graph.saved_tensors_hooks(saved.append, lambda nothing: nothing):
         norm.bfloat16()(inputs)
     return len({id(tensor) for tensor in saved if tensor.shape == inputs.shape and tensor.dtype == torch.float32}) == 1
+
+
+def _rotates_without_copies(layer: Any) -> bool:
+    """Whether rotary embeddings keep only the angles that all layers share. ERNIE's keep a copy in each layer."""
+    import torch
+
+    rotate = getattr(sys.modules[type(layer).__module__], "apply_rotary_pos_emb", None)
+    if rotate is None:
+        return False
+    angles = torch.empty(1, 1, 8, dtype=torch.bfloat16, device="meta")
+    heads = torch.empty(1, 1, 1, 8, dtype=torch.bfloat16, device="meta", requires_grad=True)
+    saved: list[torch.Tensor] = []
+    with torch.enable_grad(), torch.autograd.graph.saved_tensors_hooks(saved.append, lambda nothing: nothing):
+        try:
+            rotate(heads, heads, angles, angles)
+        except (TypeError, RuntimeError):  # it takes other arguments than Llama's
+            return False
+    return all(tensor._base is angles for tensor in saved)
 
 
 def _decode_float(entries: dict[str, Any]) -> Any:

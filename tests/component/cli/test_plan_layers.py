@@ -247,6 +247,7 @@ UNMEASURED = {
     "glm4": {},
     "olmo2": {},
     "helium": {},
+    "ernie4_5": {},
     "phi": {},
     "cohere2": {},
     "olmoe": {"num_experts": 4, "num_experts_per_tok": 2},

@@ -21,8 +21,8 @@ logging.getLogger("transformers.configuration_utils").addFilter(
 )
 
 
-def check_model(spec: JobSpec, *, folder: str | None = None) -> None:
-    """Check that the model's configuration can be read and supports the job's settings.
+def check_model(spec: JobSpec, *, folder: str | None = None) -> list[str]:
+    """Check that the model's configuration can be read and supports the job's settings. Returns any remarks.
 
     `folder` contains the configuration, if the model has been downloaded.
 
@@ -34,11 +34,12 @@ def check_model(spec: JobSpec, *, folder: str | None = None) -> None:
     path, revision = (folder, None) if folder else base_of(model.path) or (model.path, model.revision)
     config = read_config(model, path, revision=revision)
     check_kind(model, config)
-    verdict_on(model, config.to_dict(), spec)
+    verdict = verdict_on(model, config.to_dict(), spec)
     if spec.serves_adapter:
         _check_served(config)
     _check_split(spec, config)
     check_positions(spec, config.to_dict())
+    return verdict.remarks
 
 
 def read_config(model: ModelSpec, path: str, *, revision: str | None = None) -> PretrainedConfig:
