@@ -7,7 +7,7 @@ from gvm_api.job_file.small_data import fitted
 from gvm_api.job_file.training_warnings import allocation_advice
 from gvm_api.model_size import ModelSize
 from gvm_api.rounds import usual_width
-from gvm_api.spec import BUILT_IN, DataSpec, JobSpec, PolicyFacts
+from gvm_api.spec import DataSpec, JobSpec
 from gvm_api.spec.training import MAX_PROMPTS
 from gvm_cli.model_configuration import configuration_here
 
@@ -73,14 +73,13 @@ def _are_visits_rare(spec: JobSpec, num_prompts: int) -> bool:
 
 def _predicts_for_raft(spec: JobSpec) -> bool:
     """Whether the job is RAFT with predicted rates, which beat small groups without repeats or known rates."""
-    return spec.algorithm.family == "raft" and spec.allocation.policy == "gvm" and spec.predicts_accept_rates
+    return spec.algorithm.family == "raft" and spec.allocation.facts.has_price and spec.predicts_accept_rates
 
 
 def _needs_repeats(spec: JobSpec) -> bool:
-    policy = spec.allocation.policy
-    if spec.allocation.is_auto and spec.predicts_accept_rates:
+    if spec.allocation.predicts_groups:
         return False
-    uses_history = BUILT_IN.get(policy, PolicyFacts()).uses_rates or policy == "greso"
+    uses_history = spec.allocation.facts.uses_rates or spec.allocation.facts.remembers_prompts
     return uses_history and spec.allocation.known_rates is None
 
 
@@ -93,7 +92,7 @@ def _num_visits(spec: JobSpec) -> float:
 
 def _fix(spec: JobSpec) -> str:
     known = "if you have known rates from a column or an earlier run, set allocation.knownRates"
-    if spec.allocation.is_auto:
+    if spec.allocation.policy == POLICY:
         return f"remove allocation.prior.source, so that similar prompts count; {known}"
     return f"allocation.policy: {POLICY} also learns from similar prompts; {known} with it"
 

@@ -3,7 +3,7 @@
 import math
 from typing import Any, TypeVar, cast
 
-from gvm_api.spec import BUILT_IN, AllocationSpec, JobSpec, PolicyFacts
+from gvm_api.spec import AllocationSpec, JobSpec
 from gvm_api.spec.policies import GROUP as GROUP
 from gvm_api.spec.policies import EstimatorKind, estimator_kind
 
@@ -55,7 +55,7 @@ def selection_uses_prices(spec: JobSpec) -> bool:
 def usual_width(spec: JobSpec, mean_size: float) -> int:
     """Roughly how many samples a prompt gets in an iteration, if it gets any."""
     allocation, algorithm = spec.allocation, spec.algorithm
-    policy = BUILT_IN.get(allocation.policy, PolicyFacts())
+    policy = allocation.facts
     if policy.needs_integer_budget:
         return max(1, round(mean_size))
     if policy.has_group:
@@ -104,13 +104,13 @@ def largest_size(first_round: int, mean_size: float, allocation: AllocationSpec)
 def most_rounds(spec: JobSpec, mean_size: float) -> int:
     """The most rounds in which a prompt is sampled in an iteration. A custom policy is counted like `policy: gvm`."""
     allocation, algorithm = spec.allocation, spec.algorithm
-    if BUILT_IN.get(allocation.policy, PolicyFacts()).is_settled:
+    if allocation.facts.is_settled:
         return 1
     if allocation.schedule == "two_stage":
         return 2 if allocation.pilot_samples + allocation.revisit_pilot_samples > 0 else 1
-    if allocation.policy == "pilot_commit":
+    if allocation.facts.rounds == "pilot":
         return 2
-    if allocation.policy == "first_accept":
+    if allocation.facts.rounds == "single_samples":
         return largest_size(1, mean_size, allocation)
     first = first_size(estimator_kind(algorithm.family, fits_baseline=algorithm.fits_baseline), mean_size, allocation)
     if algorithm.fits_baseline or (first == 1 and mean_size <= FEW):

@@ -110,7 +110,7 @@ class Updater:
             mini_batches.append(MiniBatch(training_samples(groups, estimator, focus=batch.plan.focus), len(groups)))
         for extension in self._extensions:
             mini_batches = extension.weigh(batch, mini_batches)
-        if not self._spec.allocation.is_auto:
+        if not self._spec.allocation.facts.has_trl_scale:
             return mini_batches
         replayed = [sample for mini_batch in mini_batches for sample in mini_batch.samples if sample.is_replayed]
         scale = trl_scale(batch.groups, replayed, estimator, width=batch.plan.width)

@@ -42,7 +42,7 @@ class Posterior(Observations):
     def observe(self, request: ObserveRequest, allocation: AllocationSpec) -> None:
         """Record results. A prompt may occur twice. Late results count towards the newest visit."""
         at = self._place(request.outcomes)
-        if allocation.is_auto and allocation.uses_predictions:
+        if allocation.predicts_groups:
             self._fitted.learn_trust(self._rows.subset(at), request)
         self._rates(allocation).learn_and_discount(self._rows, at, request)
         self._add_results(at, request, allocation)
@@ -78,9 +78,9 @@ class Posterior(Observations):
         rows["source"][:] = source_numbers(sources) if sources else 0
         rates, unpredicted = self._rates(allocation), None
         hints = Hints(predicted_rates, known, predicted_disagreements)
-        if allocation.selects and not allocation.uses_predictions:
+        if allocation.facts.selects and not allocation.uses_predictions:
             hints = Hints(known=known)
-        elif allocation.selects and predicted_rates:
+        elif allocation.facts.selects and predicted_rates:
             unpredicted = rates.forecast(rows, policy_version, Hints(known=known))[:2]
         a, b, prior = rates.forecast(rows, policy_version, hints)
         return BetaBelief(
@@ -97,4 +97,4 @@ class Posterior(Observations):
         )
 
     def _rates(self, allocation: AllocationSpec) -> RateEstimator:
-        return self._fitted if allocation.selects else DiscountedRates(self.visit_log, allocation)
+        return self._fitted if allocation.facts.selects else DiscountedRates(self.visit_log, allocation)

@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from gvm_api.gpu_time.lengths import assumed_lengths
 from gvm_api.gpu_time.speed import BANDWIDTH_SHARE, COMPUTE_SHARE, STEP_SECONDS
 from gvm_api.rounds import most_rounds, usual_width
-from gvm_api.spec import BUILT_IN, JobSpec, PolicyFacts
+from gvm_api.spec import JobSpec
 from gvm_cli.plan.learner import num_trained
 from gvm_cli.plan.model_shape import ModelShape
 from gvm_cli.plan.shared_prompts import COPY_SIZE, shared_tokens
@@ -115,7 +115,7 @@ def synced_bytes(spec: JobSpec, shape: ModelShape, *, value_bytes: int) -> int:
 
 def always_reads_prompts(spec: JobSpec) -> bool:
     """Whether the learner reads prompts before each iteration samples. gvm_auto only does so if that repays itself."""
-    return spec.predicts_accept_rates and not spec.allocation.is_auto
+    return spec.predicts_accept_rates and not spec.allocation.predicts_groups
 
 
 def _num_hand_overs(spec: JobSpec, mean_size: float) -> int:
@@ -139,7 +139,7 @@ def _trained_share(spec: JobSpec, mean_size: float, accept_rate: float) -> float
         _unanimous_probability(spec, accept_rate, width),
         _unanimous_probability(spec, 1 - accept_rate, width),
     )
-    filters = BUILT_IN.get(allocation.policy, PolicyFacts()).needs_both_verdicts
+    filters = allocation.facts.needs_both_verdicts
     if algorithm.family == "raft":
         return kept * (accept_rate - filters * all_accepted)
     is_graded = spec.counts_rewards and (len(spec.reward.parts) > 1 or spec.evaluation.metric == "reward")
@@ -159,7 +159,7 @@ def _trained_per_prompt(spec: JobSpec, mean_size: float, accept_rate: float) -> 
 
 def _unanimous_probability(spec: JobSpec, rate: float, width: int) -> float:
     """Probability that all samples of a prompt get the verdict whose mean rate is given."""
-    chooses = BUILT_IN.get(spec.allocation.policy, PolicyFacts()).uses_rates
+    chooses = spec.allocation.facts.uses_rates
     concentration = _CHOSEN_PROMPTS if chooses else _RANDOM_PROMPTS
     return math.prod((concentration * rate + drawn) / (concentration + drawn) for drawn in range(width))
 

@@ -37,7 +37,7 @@ def advise(job: GVMTrainingJob, probe: Probe) -> Advice:
     if spec.reward.compares_groups and not algorithm.needs_groups:
         return Advice(settings={}, reasons=["the reward has scope group, so savings from single samples do not apply"])
     reasons = ["for a pretrained model, we recommend algorithm.name: grpo"] if algorithm.family == "raft" else []
-    if allocation.is_auto and not allocation_advice(spec, probe.num_training_prompts):
+    if allocation.policy == POLICY and not allocation_advice(spec, probe.num_training_prompts):
         reasons += ["the job already has the recommended allocation", *_remarks(job, {}, probe.num_training_prompts)]
         return Advice(settings={}, reasons=reasons)
     num_samples = _num_samples(spec, probe)
@@ -102,7 +102,7 @@ def _remarks(job: GVMTrainingJob, settings: dict[str, Fields], num_prompts: int)
         spec = validate_job(manifest).spec
     except InvalidJobError as error:
         return [f"with these settings, {problem}" for problem in error.problems]
-    advice = repeats_advice(spec, num_prompts) if spec.allocation.selects else ""
+    advice = repeats_advice(spec, num_prompts) if spec.allocation.facts.selects else ""
     return [advice] if advice else []
 
 

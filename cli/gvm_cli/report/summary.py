@@ -157,7 +157,7 @@ def _variance_tile(run: Run) -> tuple[str, str, str]:
     remarks = [] if realised is None else [f"{variance_verdict(realised)}, {variance_basis(lines)}"]
     if predicted is not None:
         remarks.append(f"predicted {predicted:.2f}")
-    if realised is not None and allocation.policy == "uniform":
+    if realised is not None and allocation.facts.is_uniform:
         remarks.append("this run samples uniformly")
     elif remarks and skips_prompts(lines):
         remarks.append(VARIANCE_CAVEAT)

@@ -105,7 +105,7 @@ def _training_rows(spec: JobSpec, lines: Sequence[IterationRecord], *, has_one_r
         parts.append(f"mean reward {rewards[0]:.3f} at first, {rewards[-1]:.3f} at the end")
         if has_estimated_reward(lines):
             parts.append("(estimated for the whole data set)")
-        elif spec.allocation.policy != "uniform":
+        elif not spec.allocation.facts.is_uniform:
             parts.append("(this also depends on which prompts were sampled)")
     parts += source_facts(lines)
     return {

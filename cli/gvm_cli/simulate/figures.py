@@ -9,7 +9,7 @@ import numpy as np
 
 from gvm_allocator.allocation.arrays import BoolArray, FloatArray, IntArray
 from gvm_cli.simulate.run import Outcome
-from gvm_metrics.catalogue import DIFFICULTIES, DIFFICULTY_BOUNDS
+from gvm_metrics.family import DIFFICULTIES, DIFFICULTY_BOUNDS
 
 _NOTHING = 1e-9
 """Errors of an iteration below this value, in units of ‖δ‖², have no ratio: every prompt is solved, or none can be."""

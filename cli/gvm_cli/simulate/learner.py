@@ -94,7 +94,8 @@ class Learner:
         estimated = p * np.nan if rules is None else np.array(rules.accept_rates)[at]
         if self._estimator == "raft":
             is_filtered = (k == n) & (rules is not None and rules.needs_both_verdicts)
-            right = (k > 0) * ~is_filtered * (accepted_weight(estimated) if self._spec.allocation.selects else 1.0)
+            weight = accepted_weight(estimated) if self._spec.allocation.facts.selects else 1.0
+            right = (k > 0) * ~is_filtered * weight
             wrong, num_wrong = np.zeros(at.size), np.zeros_like(n)
         elif self._estimator == "rloo":
             right = wrong = _per_prompt(_CONTRASTS[self._spec.algorithm.name], rules, at, n, k) * ((k > 0) & (k < n))
@@ -149,7 +150,7 @@ class Learner:
         """Choose the next iterations' width from this one's prompts, assuming that accepted responses differ."""
         allocation = self._spec.allocation
         size = allocation.tokens_per_prompt / tokens if allocation.tokens_per_prompt else allocation.samples_per_prompt
-        is_single = allocation.selects or (allocation.policy == "gvm" and size <= FEW)
+        is_single = allocation.facts.selects or (allocation.facts.has_price and size <= FEW)
         if not is_single or selected_width(self._estimator, size, allocation) > 1:
             return
         sampled = CostModel(

@@ -15,7 +15,7 @@ import numpy as np
 
 from gvm_allocator.allocation.estimates.beliefs import BetaBelief
 from gvm_allocator.allocation.posterior import Posterior
-from gvm_api.spec import BUILT_IN, AllocationSpec, JobSpec, PolicyFacts, PriorSpec
+from gvm_api.spec import AllocationSpec, JobSpec, PriorSpec
 from gvm_api.wire import PromptOutcome
 from gvm_cli.simulate.allocator import InMemoryAllocator
 from gvm_cli.simulate.experiment import play
@@ -188,7 +188,7 @@ def _in_groups(spec: JobSpec, num_samples: float, pool: int) -> JobSpec:
 def _using_rates(spec: JobSpec, num_samples: float, pool: int) -> JobSpec:
     """The job itself if its policy uses rates. Otherwise gvm_select, which chooses one prompt in eight if it can."""
     allocation = spec.allocation
-    if allocation.schedule == "sequential" and BUILT_IN.get(allocation.policy, PolicyFacts()).uses_rates:
+    if allocation.schedule == "sequential" and allocation.facts.uses_rates:
         return spec
     considered = min(pool, math.ceil(num_samples * (2 if spec.algorithm.needs_groups else 8)))
     size = num_samples / considered

@@ -15,7 +15,7 @@ from gvm_cli.records.figures import Table
 from gvm_cli.simulate.figures import Policy, samples_by_difficulty
 from gvm_cli.simulate.run import Outcome
 from gvm_cli.simulate.tables import CAPTION, band_table, mean_shares, result_table
-from gvm_metrics.catalogue import DIFFICULTIES
+from gvm_metrics.family import DIFFICULTIES
 
 FloatArray = NDArray[np.float64]
 

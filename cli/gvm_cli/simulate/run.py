@@ -11,7 +11,7 @@ import numpy as np
 
 from gvm_allocator.allocation.arrays import FloatArray, IntArray
 from gvm_api import wire
-from gvm_api.spec import BUILT_IN, JobSpec, PolicyFacts
+from gvm_api.spec import JobSpec
 from gvm_api.spec.policies import EstimatorKind, estimator_kind
 from gvm_cli.simulate.allocator import InMemoryAllocator
 from gvm_cli.simulate.drawing import accepted_after, follow
@@ -151,7 +151,7 @@ class _Run:
 
     @property
     def _uses_gradients(self) -> bool:
-        return BUILT_IN.get(self.spec.allocation.policy, PolicyFacts()).uses_gradients
+        return self.spec.allocation.facts.uses_gradients
 
     def _in_stages(self, batch: PromptBatch, iteration: int) -> _IterationSamples:
         allocation, generator = self.spec.allocation, self._generator(iteration, _VERDICTS)

@@ -18,7 +18,7 @@ from gvm_cli.simulate.figures import (
 )
 from gvm_cli.simulate.jobs import SimulatedJob
 from gvm_cli.simulate.run import Outcome
-from gvm_metrics.catalogue import DIFFICULTIES
+from gvm_metrics.family import DIFFICULTIES
 
 CAPTION = (
     "± is the standard deviation between seeds. Solved: share of samples of prompts that got at least two, of which "

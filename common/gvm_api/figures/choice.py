@@ -112,7 +112,7 @@ def choice_warning(spec: JobSpec, lines: Sequence[IterationRecord]) -> str:
 def _likely_cause(spec: JobSpec, choice: Choice, *, is_behind: bool) -> str:
     allocation = spec.allocation
     is_graded = any(line.reward_mean is not None and not accept_rate_repeats_reward(line) for line in choice.lines)
-    if is_behind and is_graded and allocation.is_auto:
+    if is_behind and is_graded and allocation.facts.predicts == "groups":
         return (
             "small differences between rewards, such as those of a length penalty, give a gradient but are not sought; "
             "if they matter to you, raise allocation.exploration"
@@ -127,7 +127,7 @@ def _likely_cause(spec: JobSpec, choice: Choice, *, is_behind: bool) -> str:
         return "nearly every group has one anyway, so there is little to gain"
     if choice.random <= _TOO_RARE:
         return "hardly any prompt gives one, so there is nothing to choose"
-    if not (allocation.is_auto and allocation.uses_predictions):
+    if not allocation.predicts_groups:
         return "prompts probably come back too rarely; use gvm_auto with its predictions, or allocation.knownRates"
     return (
         "probably too few prompts are clearly useless, or their difficulty does not show in their text; "

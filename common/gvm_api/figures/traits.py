@@ -2,7 +2,7 @@
 
 from typing import Literal
 
-from gvm_api.spec import BUILT_IN, AllocationSpec, PolicyFacts
+from gvm_api.spec import BUILT_IN, AllocationSpec
 
 Trait = Literal["skips_prompts", "has_price", "varies_sizes", "has_pilot"]
 """skips_prompts: a considered prompt may get no sample. has_price: a sample is drawn only if it is worth a price.
@@ -11,10 +11,10 @@ varies_sizes: sampled prompts may get different numbers of samples. has_pilot: i
 
 def policy_traits(allocation: AllocationSpec) -> tuple[Trait, ...]:
     """The traits of a job's policy. A user's own policy has all that its schedule allows."""
-    facts = BUILT_IN.get(allocation.policy, PolicyFacts(has_price=True))
+    facts = allocation.facts
     traits: dict[Trait, bool] = {
         "skips_prompts": allocation.schedule == "sequential" and not facts.needs_integer_budget,
-        "has_price": allocation.schedule == "sequential" and facts.has_price,
+        "has_price": allocation.schedule == "sequential" and (facts.has_price or allocation.policy not in BUILT_IN),
         "varies_sizes": not facts.has_one_width,
         "has_pilot": allocation.schedule == "two_stage",
     }

@@ -10,7 +10,6 @@ from gvm_api.errors import SpecWarning
 from gvm_api.figures.wording import counted
 from gvm_api.rounds import usual_width
 from gvm_api.spec import AlgorithmSpec, JobSpec
-from gvm_api.spec.policies import CHOSEN_SHARE, GROUP, usual_size
 
 
 def fits_itself(spec: JobSpec, max_prompts: int) -> bool:
@@ -25,7 +24,9 @@ def fitted(spec: JobSpec, max_prompts: int) -> JobSpec:
     if not fits_itself(spec, max_prompts):
         return spec
     size = spec.allocation.samples_per_prompt
-    return _resized(spec, max_prompts, _keeping_size(spec, max_prompts) if size == _default_size(spec) else size)
+    if size == spec.allocation.default_size(needs_groups=spec.algorithm.needs_groups):
+        size = _keeping_size(spec, max_prompts)
+    return _resized(spec, max_prompts, size)
 
 
 def fitting_warnings(spec: JobSpec, max_prompts: int) -> list[str]:
@@ -76,14 +77,6 @@ def _keeping_size(spec: JobSpec, num_prompts: int) -> float:
         return size
     needed = math.ceil(1000 * size * spec.algorithm.prompts_per_iteration / num_prompts) / 1000
     return max(size, min(needed, float(usual_width(spec, size))))
-
-
-def _default_size(spec: JobSpec) -> float:
-    allocation = spec.allocation
-    if not allocation.is_auto:
-        return usual_size(allocation.policy)
-    width = GROUP if spec.algorithm.needs_groups else 1
-    return min(max(width, allocation.min_samples), allocation.max_samples) * CHOSEN_SHARE
 
 
 def _resized(spec: JobSpec, num_prompts: int, size: float) -> JobSpec:

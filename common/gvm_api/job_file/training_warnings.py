@@ -42,18 +42,18 @@ def allocation_advice(spec: JobSpec, max_prompts: int = MAX_PROMPTS) -> str:
     width = GROUP if algorithm.needs_groups else 1
     if spec.reward.compares_groups and max(width, allocation.min_samples) == 1:
         return ""  # a smaller budget would leave single samples
-    if allocation.selects:
+    if allocation.facts.selects:
         width = max(width, allocation.min_samples)
         if allocation.samples_per_prompt < width and (allocation.cost == "total" or not selection_uses_prices(spec)):
             return ""
-    elif allocation.policy != "gvm":
+    elif not allocation.facts.has_price:
         return ""
     per_prompt = min(width * CHOSEN_SHARE, allocation.samples_per_prompt)
     num_samples = algorithm.prompts_per_iteration * allocation.samples_per_prompt
     num_prompts = min(round(num_samples / per_prompt), max_prompts, MAX_PROMPTS)
     if allocation.tokens_per_prompt is None and num_prompts < round(num_samples / per_prompt):
         per_prompt = round(num_samples / num_prompts, 3)
-        if allocation.selects and per_prompt >= width:  # every prompt would still be sampled
+        if allocation.facts.selects and per_prompt >= width:  # every prompt would still be sampled
             return ""
     fields = f"allocation: {{policy: {POLICY}, samplesPerPrompt: {per_prompt:g}}}"
     if allocation.tokens_per_prompt is None and num_prompts != algorithm.prompts_per_iteration:
@@ -106,11 +106,13 @@ def _wide_bounds(spec: JobSpec) -> Iterator[str]:
 def _tight_clip(spec: JobSpec) -> Iterator[str]:
     """A limit that was meant for a loss that averages over skipped prompts and the whole response limit."""
     allocation, limit = spec.allocation, spec.learner.max_grad_norm
-    if not allocation.is_auto and spec.algorithm.weighting != "token_mean":
+    if not allocation.facts.has_trl_scale and spec.algorithm.weighting != "token_mean":
         return
     chosen_share = min(allocation.samples_per_prompt / usual_width(spec, allocation.samples_per_prompt), 1.0)
     if 0 < limit < _TIGHT_CLIP or (chosen_share < 1 and limit == max_grad_norm(chosen_share)):
-        cause = "allocation.policy gvm_auto" if allocation.is_auto else "algorithm.weights token_mean"
+        cause = "algorithm.weights token_mean"
+        if allocation.facts.has_trl_scale:
+            cause = f"allocation.policy {allocation.policy}"
         yield SpecWarning(
             "spec.learner.maxGradNorm",
             f"{limit:g} clips {1 / limit:.2g} times as tightly as TRL's default, because the loss already has TRL's "
@@ -177,7 +179,7 @@ def median_gradient(spec: JobSpec, num_parameters: int) -> float:
         limit * TYPICAL_LENGTH_SHARE,
     )
     size = allocation.tokens_per_prompt / length if allocation.tokens_per_prompt else allocation.samples_per_prompt
-    if allocation.is_auto:  # a mean over the sampled tokens
+    if allocation.facts.has_trl_scale:  # a mean over the sampled tokens
         return _MEDIAN_ENTRY / math.sqrt(num_prompts * size * length * num_parameters)
     # Independent terms add up as a root. Several samples of a prompt are averaged, and fewer than one leave it out.
     noise = math.sqrt(num_prompts * length * min(size, 1 / size))

@@ -14,7 +14,6 @@ from gvm_api import resolved
 from gvm_api.errors import SpecWarning
 from gvm_api.rounds import selection_uses_prices
 from gvm_api.spec import BUILT_IN, JobSpec, PodSpec
-from gvm_api.spec.allocation import AUTO_SETTINGS
 from gvm_api.spec.training import WITH_BASELINES
 
 _OF_TWO_STAGES = "pilotSamples revisitPilotSamples pilotReuse minSamples alpha beta gradNorm"
@@ -40,10 +39,9 @@ def unused_fields(spec: JobSpec, written: dict[str, Any]) -> list[str]:
     has_defaults = isinstance(written.get("allocation"), dict) and written["allocation"].keys() >= _ALWAYS_WRITTEN
     unreported = set(_set_paths(spec, written, has_defaults=has_defaults))
     warnings: list[str] = []
-    if spec.allocation.is_auto:
-        unreported -= {f"allocation.{to_camel(name)}" for name in AUTO_SETTINGS}
-        if not has_defaults:
-            warnings += _overruled_by_gvm_auto(written["allocation"])
+    unreported -= {f"allocation.{to_camel(name)}" for name in spec.allocation.facts.fixed_settings}
+    if not has_defaults:
+        warnings += _overruled_by_the_policy(spec, written)
     for group in (*_allocation(spec), *_algorithm(spec), *_model(spec), *_roles(spec), *_storage(spec)):
         paths = [path for name in group.names.split() if (path := f"{group.section}.{name}") in unreported]
         unreported -= {pending for pending in unreported for path in paths if f"{pending}.".startswith(f"{path}.")}
@@ -54,12 +52,14 @@ def unused_fields(spec: JobSpec, written: dict[str, Any]) -> list[str]:
     return warnings
 
 
-def _overruled_by_gvm_auto(written: dict[str, Any]) -> Iterator[str]:
-    for name, fixed in AUTO_SETTINGS.items():
-        if (value := written.get(to_camel(name), fixed)) not in (fixed, None):
+def _overruled_by_the_policy(spec: JobSpec, written: dict[str, Any]) -> Iterator[str]:
+    policy = spec.allocation.policy
+    for name, fixed in spec.allocation.facts.fixed_settings.items():
+        value = written["allocation"].get(to_camel(name))
+        if value not in (fixed, None):
             yield SpecWarning(
                 f"spec.allocation.{to_camel(name)}",
-                f"{str(value).lower()} has no effect with policy gvm_auto, which always uses {str(fixed).lower()}",
+                f"{str(value).lower()} has no effect with policy {policy}, which always uses {str(fixed).lower()}",
                 "remove it, or set policy: gvm_select",
             )
 
@@ -102,16 +102,14 @@ def _allocation(spec: JobSpec) -> Iterator[_UnusedFields]:
             f"sequentially ({_budget(spec)})",
             "for two stages write policy: gvm_paper and schedule: two_stage",
         )
-    elif allocation.is_auto:
-        fitted = "prior.accepted prior.rejected discount discountPer memory"
-        yield unused(fitted, "with policy gvm_auto, which fits these to the results")
-    elif allocation.selects:
-        yield unused("prior discount discountPer memory", "with policy gvm_select, which fits these to the results")
+    elif facts.selects:
+        prior = "prior" if facts.predicts == "nothing" else "prior.accepted prior.rejected"
+        yield unused(f"{prior} discount discountPer memory", f"with policy {policy}, which fits these to the results")
         if allocation.cost == "total" and not selection_uses_prices(spec):
-            yield unused("cost", "with policy gvm_select, because this job fixes the group size and the replay")
+            yield unused("cost", f"with policy {policy}, because this job fixes the group size and the replay")
     else:
         yield unused("exploration", f"with policy {policy}, only with gvm_auto, gvm_select and gvm")
-    weighs_costs = policy == "gvm" or allocation.selects or spec.predicts_accept_rates or spec.algorithm.fits_baseline
+    weighs_costs = facts.has_price or facts.selects or spec.predicts_accept_rates or spec.algorithm.fits_baseline
     if allocation.cost == "total" and not weighs_costs:
         yield unused("cost", f"with policy {policy}, which weighs no costs and predicts no acceptance rates here")
     if not facts.has_group:
@@ -120,8 +118,8 @@ def _allocation(spec: JobSpec) -> Iterator[_UnusedFields]:
         yield from (unused(names, why) for names, why in _paper(spec))
     else:
         used = {
-            "pilotSamples": policy == "pilot_commit",
-            "minSamples": allocation.selects,
+            "pilotSamples": facts.rounds == "pilot",
+            "minSamples": facts.selects,
             "gradNorm": allocation.measures_grad_norms,
         }
         names = " ".join(name for name in _OF_TWO_STAGES.split() if not used.get(name))
@@ -138,7 +136,7 @@ def _allocation(spec: JobSpec) -> Iterator[_UnusedFields]:
 def _is_never_capped(spec: JobSpec) -> bool:
     """Whether maxSamples is not needed, not even to allow a size above its default."""
     allocation = spec.allocation
-    size = allocation.samples_per_prompt if allocation.policy == "uniform" else allocation.group_size
+    size = allocation.samples_per_prompt if allocation.facts.is_uniform else allocation.group_size
     return bool(size <= type(allocation).model_fields["max_samples"].default)
 
 

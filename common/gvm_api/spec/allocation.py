@@ -1,18 +1,15 @@
 """How the sampling budget is divided among the prompts."""
 
-from typing import Annotated, Literal, Self
+from typing import Annotated, Literal
 
-from pydantic import Field, model_validator
+from pydantic import Field, ValidationInfo, field_validator
 
 from gvm_api.base import UNSET, SpecPart
 from gvm_api.spec.affects import Inputs, Learning
 from gvm_api.spec.known_rates import KnownRatesSpec
-from gvm_api.spec.policies import POLICY_NAME, SELECTING, usual_size
+from gvm_api.spec.policies import CHOSEN_SHARE, GROUP, POLICY_NAME, PolicyFacts, facts_of
 from gvm_api.spec.rules.allocation import ALLOCATION
 from gvm_api.spec.values import Fraction, Positive
-
-AUTO_SETTINGS = {"cost": "total", "measure_variance": False}
-"""The fields that have these values with policy gvm_auto, whatever the job says."""
 
 
 class PriorSpec(SpecPart):
@@ -77,7 +74,7 @@ class AllocationSpec(SpecPart):
     pilot, then a plan, then the remaining samples, as in the paper."""
 
     samples_per_prompt: Learning[Annotated[float, Field(gt=0, le=4096)]] = Field(
-        default_factory=lambda earlier: usual_size(earlier.get("policy", ""))
+        default_factory=lambda earlier: facts_of(earlier.get("policy", "")).usual_size
     )
     """Average number of samples per considered prompt. Unset: with policy gvm_auto, enough for one prompt in eight,
     which is 0.5 with GRPO's groups of 4 and 0.125 with RAFT; 0.25 with gvm_select, 0.5 with gvm, otherwise 8. uniform
@@ -165,32 +162,38 @@ class AllocationSpec(SpecPart):
     """reference: reproduce the plans of the paper's code exactly (no prior, no minimum, its rounding). For comparisons
     only."""
 
-    @model_validator(mode="after")
-    def _with_fixed_settings_of_gvm_auto(self) -> Self:
+    @field_validator("cost", "measure_variance")
+    @classmethod
+    def _as_the_policy_fixes_it(cls, value: object, info: ValidationInfo) -> object:
         # The API server fills in the defaults of both fields, so a job's own choice could not be told from them.
-        if self.is_auto:
-            self.__dict__.update(AUTO_SETTINGS)  # the model is frozen
-        return self
+        return facts_of(info.data.get("policy", "")).fixed_settings.get(str(info.field_name), value)
 
     @property
-    def is_auto(self) -> bool:
-        """Whether the policy is gvm_auto, which has defaults and a scale of the loss of its own."""
-        return self.policy == "gvm_auto"
+    def facts(self) -> PolicyFacts:
+        """What the policy fixes, defaults and needs."""
+        return facts_of(self.policy)
 
-    @property
-    def selects(self) -> bool:
-        """Whether the policy is gvm_auto or gvm_select, which have estimates and weights of their own."""
-        return self.policy in SELECTING
+    def default_size(self, *, needs_groups: bool) -> float:
+        """The default of `samplesPerPrompt` in a job whose algorithm needs groups, or does not."""
+        if not self.facts.sizes_by_algorithm:
+            return self.facts.usual_size
+        width = GROUP if needs_groups else 1
+        return min(max(width, self.min_samples), self.max_samples) * CHOSEN_SHARE
 
     @property
     def uses_predictions(self) -> bool:
         """Whether predicted acceptance rates are used if there are any."""
-        return self.prior.source == "predicted" and self.policy != "gvm_select"
+        return self.prior.source == "predicted" and self.facts.predicts != "nothing"
+
+    @property
+    def predicts_groups(self) -> bool:
+        """Whether similar prompts also predict if a prompt's group will be mixed."""
+        return self.uses_predictions and self.facts.predicts == "groups"
 
     @property
     def measures_grad_norms(self) -> bool:
         """Whether exact gradient norms are computed, either for the plan or to report its variance."""
-        return self.schedule == "two_stage" and (self.measure_variance or self.policy != "uniform")
+        return self.schedule == "two_stage" and (self.measure_variance or not self.facts.is_uniform)
 
     @property
     def sketches_gradients(self) -> bool:

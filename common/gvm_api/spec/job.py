@@ -14,7 +14,6 @@ from gvm_api.spec.data import DatasetSpec, EvaluationSpec
 from gvm_api.spec.environment import EnvironmentSpec
 from gvm_api.spec.metadata import CommonMetadataSpec
 from gvm_api.spec.model import ModelSpec
-from gvm_api.spec.policies import BUILT_IN, CHOSEN_SHARE, GROUP, PolicyFacts
 from gvm_api.spec.reward import RewardSpec
 from gvm_api.spec.roles import AllocatorSpec, LearnerSpec, RolloutSpec
 from gvm_api.spec.rules import ACROSS_SECTIONS
@@ -97,14 +96,13 @@ class JobSpec(SpecPart):
 
     @field_validator("allocation")
     @classmethod
-    def _with_budget_of_gvm_auto(cls, allocation: AllocationSpec, info: ValidationInfo) -> AllocationSpec:
+    def _with_budget_for_the_algorithm(cls, allocation: AllocationSpec, info: ValidationInfo) -> AllocationSpec:
         algorithm: AlgorithmSpec | None = info.data.get("algorithm")
-        if not allocation.is_auto or algorithm is None or "samples_per_prompt" in allocation.model_fields_set:
+        is_set = "samples_per_prompt" in allocation.model_fields_set
+        if algorithm is None or is_set or not allocation.facts.sizes_by_algorithm:
             return allocation
-        width = min(max(GROUP if algorithm.needs_groups else 1, allocation.min_samples), allocation.max_samples)
-        sized = allocation.model_copy()
-        sized.__dict__["samples_per_prompt"] = width * CHOSEN_SHARE  # as a default, which does not count as set
-        return sized
+        fields = dict(allocation, samples_per_prompt=allocation.default_size(needs_groups=algorithm.needs_groups))
+        return AllocationSpec.model_construct(set(allocation.model_fields_set), **fields)  # the size stays a default
 
     @property
     def has_images(self) -> bool:
@@ -185,8 +183,7 @@ class JobSpec(SpecPart):
     @property
     def stops_by_verdicts(self) -> bool:
         """Whether a prompt's own results can decide how often it is sampled."""
-        is_settled = BUILT_IN.get(self.allocation.policy, PolicyFacts()).is_settled
-        return self.allocation.schedule == "sequential" and not is_settled
+        return self.allocation.schedule == "sequential" and not self.allocation.facts.is_settled
 
     @property
     def counts_rewards(self) -> bool:
@@ -209,9 +206,7 @@ class JobSpec(SpecPart):
         chosen = self.algorithm.replay.responses_per_iteration
         if chosen is not None:
             return chosen
-        if self.allocation.policy in BUILT_IN.keys() - {"gvm", "gvm_auto", "gvm_select"}:
-            return 0
-        if self.allocation.is_auto and self.algorithm.family != "raft":
+        if self.algorithm.family not in self.allocation.facts.replays_for:
             return 0
         if self.algorithm.loss == "gspo":  # its narrow bounds would clip nearly every stored response
             return 0
@@ -223,9 +218,8 @@ class JobSpec(SpecPart):
     def predicts_accept_rates(self) -> bool:
         """Whether the learner predicts acceptance rates from the prompts, for the policy or for a baseline."""
         allocation = self.allocation
-        uses_rates = BUILT_IN.get(allocation.policy, PolicyFacts()).uses_rates
         return (
-            (uses_rates or self.algorithm.fits_baseline)
+            (allocation.facts.uses_rates or self.algorithm.fits_baseline)
             and allocation.schedule == "sequential"
             and allocation.uses_predictions
         )
@@ -236,7 +230,7 @@ class JobSpec(SpecPart):
         allocation = self.allocation
         if allocation.parity == "reference":
             return "discard"
-        if allocation.schedule == "sequential" or allocation.policy == "uniform":
+        if allocation.schedule == "sequential" or allocation.facts.is_uniform:
             return "pooled"  # without a pilot, this has no effect
         if allocation.pilot_reuse != "auto":
             return allocation.pilot_reuse

@@ -5,7 +5,7 @@ allocator checks them.
 """
 
 from collections.abc import Mapping
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from types import MappingProxyType
 from typing import Final, Literal
 
@@ -29,7 +29,7 @@ def estimator_kind(family: Family, *, fits_baseline: bool) -> EstimatorKind:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class PolicyFacts:
-    """What other code needs to know about a policy."""
+    """What a policy fixes, defaults and needs. Other code asks `AllocationSpec.facts` instead of comparing names."""
 
     families: tuple[Family, ...] = BOTH
     """Families of algorithms for which it is sound."""
@@ -38,7 +38,34 @@ class PolicyFacts:
     """Why it does not work with the others."""
 
     usual_size: float = 8.0
-    """The default of `allocation.samplesPerPrompt`. In a job, that of gvm_auto also depends on the algorithm."""
+    """The default of `allocation.samplesPerPrompt`."""
+
+    sizes_by_algorithm: bool = False
+    """Whether a job replaces that default by `CHOSEN_SHARE` of the samples that its algorithm needs of a prompt."""
+
+    fixed_settings: Mapping[str, object] = field(default_factory=dict)
+    """The fields of `allocation` that have these values, whatever the job says."""
+
+    replays_for: tuple[Family, ...] = ()
+    """Families of algorithms that replay stored responses by default."""
+
+    has_trl_scale: bool = False
+    """Whether the loss is a mean over the sampled tokens, as in TRL."""
+
+    selects: bool = False
+    """Whether it chooses prompts by fitted estimates, with known chances, and samples all of them equally often."""
+
+    predicts: Literal["nothing", "rates", "groups"] = "rates"
+    """What it can take from similar prompts: their acceptance rates, or also whether their groups are mixed."""
+
+    is_uniform: bool = False
+    """Whether every prompt gets samplesPerPrompt."""
+
+    rounds: Literal["growing", "pilot", "single_samples"] = "growing"
+    """How it samples a prompt unless `is_settled`: in growing rounds, a pilot and the rest, or one at a time."""
+
+    remembers_prompts: bool = False
+    """Whether it keeps a history of its own for each prompt."""
 
     is_two_stage: bool = False
     """Whether it also supports schedule two_stage."""
@@ -87,10 +114,9 @@ _EQUAL_GROUPS = PolicyFacts(
 _UNEQUAL_GROUPS = PolicyFacts(
     families=("rloo",), why_not=_CONTRAST, is_settled=True, has_group=True, counts_tokens=False
 )
-_CHOSEN_PROMPTS = PolicyFacts(is_settled=True, counts_tokens=False, uses_gradients=False, has_one_width=True)
-
-SELECTING: Final = ("gvm_auto", "gvm_select")
-"""The policies that choose prompts, and sample all of them equally often."""
+_CHOSEN_PROMPTS = PolicyFacts(
+    selects=True, is_settled=True, counts_tokens=False, uses_gradients=False, has_one_width=True
+)
 
 GROUP: Final = 4
 """Samples of a prompt for algorithms that compare them with each other. Fewer would too often all be alike."""
@@ -100,13 +126,22 @@ CHOSEN_SHARE: Final = 1 / 8
 
 BUILT_IN: Final[Mapping[str, PolicyFacts]] = MappingProxyType(
     {
-        "gvm_auto": replace(_CHOSEN_PROMPTS, usual_size=GROUP * CHOSEN_SHARE),
-        "gvm_select": replace(_CHOSEN_PROMPTS, usual_size=0.25),
-        "gvm": PolicyFacts(usual_size=0.5, has_price=True),
+        "gvm_auto": replace(
+            _CHOSEN_PROMPTS,
+            usual_size=GROUP * CHOSEN_SHARE,
+            sizes_by_algorithm=True,
+            fixed_settings={"cost": "total", "measure_variance": False},
+            replays_for=("raft",),
+            has_trl_scale=True,
+            predicts="groups",
+        ),
+        "gvm_select": replace(_CHOSEN_PROMPTS, usual_size=0.25, replays_for=BOTH, predicts="nothing"),
+        "gvm": PolicyFacts(usual_size=0.5, replays_for=BOTH, has_price=True),
         "gvm_paper": PolicyFacts(
             is_two_stage=True, is_sequential=False, counts_tokens=False, needs_integer_budget=True, uses_rates=False
         ),
         "uniform": PolicyFacts(
+            is_uniform=True,
             is_two_stage=True,
             counts_tokens=False,
             needs_integer_budget=True,
@@ -115,21 +150,24 @@ BUILT_IN: Final[Mapping[str, PolicyFacts]] = MappingProxyType(
             uses_rates=False,
             has_one_width=True,
         ),
-        "first_accept": PolicyFacts(families=("raft",), why_not=_ONE_VERDICT),
+        "first_accept": PolicyFacts(families=("raft",), why_not=_ONE_VERDICT, rounds="single_samples"),
         "dapo_filter": replace(_EQUAL_GROUPS, needs_both_verdicts=True),
-        "greso": _EQUAL_GROUPS,
+        "greso": replace(_EQUAL_GROUPS, remembers_prompts=True),
         "cures": _UNEQUAL_GROUPS,
         "bernoulli": _UNEQUAL_GROUPS,
         "knapsack": _UNEQUAL_GROUPS,
-        "pilot_commit": PolicyFacts(has_group=True, fills_groups=True),
+        "pilot_commit": PolicyFacts(has_group=True, fills_groups=True, rounds="pilot"),
     }
 )
 """By the name used in `allocation.policy`."""
 
+INSTALLED: Final = PolicyFacts(replays_for=BOTH)
+"""What is assumed about a policy from an installed package."""
 
-def usual_size(policy: str) -> float:
-    """The default of `allocation.samplesPerPrompt`."""
-    return BUILT_IN.get(policy, PolicyFacts()).usual_size
+
+def facts_of(policy: str) -> PolicyFacts:
+    """The facts of the policy with this name."""
+    return BUILT_IN.get(policy, INSTALLED)
 
 
 POLICY_NAME = r"^[A-Za-z][A-Za-z0-9_.-]*$"

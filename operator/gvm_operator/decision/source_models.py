@@ -106,10 +106,8 @@ def _copies(job: GVMTrainingJob) -> CopiedModels:
 
 def _are_copied(observed: Observed, job: GVMTrainingJob) -> bool:
     status = observed.status
-    is_recorded = conditions.is_true(status.conditions, conditions.MODELS_COPIED) and status.copied_models == _copies(
-        job
-    )
-    return is_recorded and _has_volume(observed, job)
+    has_copies = conditions.is_true(status.conditions, conditions.MODELS_COPIED)
+    return has_copies and status.copied_models == _copies(job) and _has_volume(observed, job)
 
 
 def _has_volume(observed: Observed, job: GVMTrainingJob) -> bool:

@@ -17,7 +17,7 @@ from contextlib import redirect_stdout
 from pathlib import Path
 from typing import Any
 
-from benchmarks.job_files import Settings, read_job, set_fields
+from tests.support.job_files import Settings, read_job, set_fields
 
 from gvm_api import yaml_format
 from gvm_api.load import load_job
@@ -36,6 +36,7 @@ _SELECT: Settings = {
     "allocation": {"policy": "gvm_select", "samplesPerPrompt": 0.25, "measureVariance": False},
 }
 _SKETCHES: Settings = {"allocation.measureVariance": True}
+_AUTO: Settings = {"algorithm.name": "grpo", "allocation": {"policy": "gvm_auto", "samplesPerPrompt": 0.25}}
 _GVM: Settings = {
     "algorithm.name": "raftpp",
     "allocation": {"policy": "gvm", "samplesPerPrompt": 0.25, "maxSamples": 8, "measureVariance": False},
@@ -56,7 +57,9 @@ _PREFILL_IS_COSTLY: Settings = {
 _TOTAL_COST: Settings = {"allocation.cost": "total"}
 
 JOBS: dict[str, Settings] = {
-    "recommended": _SELECT | _SKETCHES,
+    "auto": _AUTO,
+    "auto_raft": _AUTO | {"algorithm.name": "raftpp"} | _REPLAY | _PREFILL_IS_COSTLY,
+    "select_sketches": _SELECT | _SKETCHES,
     "select": _SELECT,
     "select_raft": _SELECT | {"algorithm.name": "raftpp"} | _REPLAY | _PREFILL_IS_COSTLY,
     "known_rates": _SELECT | {"allocation.knownRates.column": "rate"},
@@ -82,10 +85,10 @@ JOBS: dict[str, Settings] = {
 }
 """Changes to examples/arithmetic.yaml. No two jobs may end with the same weights, except for `_ONLY_MEASURES`."""
 
-_ONLY_MEASURES = "recommended"
+_ONLY_MEASURES = "select_sketches"
 """Under gvm_select, sketches only provide metrics."""
 
-_RESUMED = {"recommended", "known_rates", "token", "overlap", "predictor", "tuner", "combined", "teacher"}
+_RESUMED = {"auto", "select_sketches", "known_rates", "token", "overlap", "predictor", "tuner", "combined", "teacher"}
 """These jobs end half way, and continue from the checkpoint in a new process."""
 
 
@@ -118,8 +121,8 @@ def _faults(hashes: dict[str, dict[str, str]], expected: dict[str, dict[str, str
 
 def _import_once() -> None:
     """Import what every run needs before forking. Not at the top, because reward workers import this module."""
-    import benchmarks.lab.run  # noqa: F401
     import deepspeed.runtime.zero.muon.muon_optimizer  # noqa: F401
+    import tests.support.lab.run  # noqa: F401
     import transformers.models.llama.modeling_llama  # noqa: F401
 
 
@@ -153,8 +156,8 @@ def _with_rates(prompts: Path, folder: Path) -> Path:
 
 def _train(job_file: Path, run_dir: Path) -> None:
     import torch
-    from benchmarks.lab.run import one_rank, run_around
-    from benchmarks.lab.sampler import Sampler
+    from tests.support.lab.run import one_rank, run_around
+    from tests.support.lab.sampler import Sampler
     from transformers import AutoTokenizer
 
     from gvm_trainer.factory.engine import build_engine

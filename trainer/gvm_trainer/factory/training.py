@@ -13,10 +13,13 @@ from gvm_api.run_conventions import CURRENT, RunConventions
 from gvm_api.spec import JobSpec
 from gvm_trainer.allocation.client import AllocatorClient
 from gvm_trainer.allocation.focus import Focus
+from gvm_trainer.allocation.known_rates import KnownRates
 from gvm_trainer.allocation.reward_spread import RewardSpread
 from gvm_trainer.allocation.uniform_estimates import LEAST_EXPLORATION
 from gvm_trainer.checkpoints.parts import Part
+from gvm_trainer.engine.collective import Collective
 from gvm_trainer.engine.engine import Engine
+from gvm_trainer.environments.base import Environment
 from gvm_trainer.estimator.choice import estimator_of
 from gvm_trainer.estimator.weighting import Estimator
 from gvm_trainer.extension import Extension
@@ -25,17 +28,21 @@ from gvm_trainer.extensions.baselines.extension import BaselineFitting
 from gvm_trainer.extensions.baselines.token import Token
 from gvm_trainer.extensions.baselines.weighted import Weighted
 from gvm_trainer.extensions.earlier_accounting import EarlierAccounting
-from gvm_trainer.extensions.predictor.schedules import AutoSchedule, BudgetedPredictorSchedule, FullPredictorSchedule
+from gvm_trainer.extensions.predictor.cost_aware import CostAwarePredictor
+from gvm_trainer.extensions.predictor.groups import GroupPredictor
+from gvm_trainer.extensions.predictor.prediction import BudgetedPrediction, FullPrediction, PromptReader
 from gvm_trainer.extensions.random_groups import RandomGroupsEstimate
 from gvm_trainer.extensions.replay.extension import Replay
 from gvm_trainer.extensions.sketches.reports import GradientReporter
 from gvm_trainer.extensions.teacher.extension import Distillation
 from gvm_trainer.extensions.teacher.objective import with_teacher
 from gvm_trainer.extensions.teacher.server import TeacherServer
-from gvm_trainer.extensions.tuning.schedule import TunedSchedule
 from gvm_trainer.extensions.tuning.tuner import Tuner
 from gvm_trainer.prompts.prompt_set import PromptSet
+from gvm_trainer.records.reporter import Reporter
+from gvm_trainer.rollouts.client import RolloutClient
 from gvm_trainer.schedules.base import Schedule
+from gvm_trainer.schedules.parts import Prediction
 from gvm_trainer.schedules.requests import chooses_by_spread
 from gvm_trainer.schedules.sequential import Sequential
 from gvm_trainer.schedules.two_stage.schedule import TwoStage
@@ -57,24 +64,61 @@ def build_estimator(spec: JobSpec, prices: Prices | None = None) -> Estimator:
     return estimator if algorithm.teacher is None else with_teacher(estimator, algorithm)
 
 
-def choose_schedule(
-    spec: JobSpec, estimator: Estimator, prices: Prices, conventions: RunConventions = CURRENT
-) -> tuple[Callable[..., Schedule], list[Part]]:
-    """The constructor of the job's schedule, which takes the fields of `Schedule`, and the parts to save with it."""
+def build_schedule(
+    spec: JobSpec,
+    estimator: Estimator,
+    prices: Prices,
+    conventions: RunConventions = CURRENT,
+    *,
+    client: RolloutClient,
+    environment: Environment,
+    allocator: AllocatorClient,
+    collective: Collective,
+    reporter: Reporter,
+    known_rates: KnownRates | None = None,
+) -> tuple[Schedule, list[Part]]:
+    """The job's schedule, and the parts to save with it."""
     is_tuned = spec.allocation.cost == "total"
     focus, tuner = Focus(), Tuner(spec, prices, _baseline(estimator))
     # Checkpoints of gvm_select have the tuner's files even if it is idle, and the focus shares one of them.
-    parts: list[Part] = [focus, tuner] if is_tuned or spec.allocation.selects else []
-    if spec.allocation.schedule == "two_stage":
-        return TwoStage, parts
+    parts: list[Part] = [focus, tuner] if is_tuned or spec.allocation.facts.selects else []
     spread = RewardSpread() if chooses_by_spread(spec, conventions) else None
     if spread is not None:
         parts.append(spread)
-    if is_tuned:
-        predicting = AutoSchedule if spec.allocation.is_auto else BudgetedPredictorSchedule
-        tuned = predicting if spec.predicts_accept_rates else TunedSchedule
-        return partial(tuned, focus=focus, tuner=tuner, spread=spread, conventions=conventions), parts
-    return partial(FullPredictorSchedule if spec.predicts_accept_rates else Sequential, focus=focus), parts
+    kind: Callable[..., Schedule] = TwoStage
+    if spec.allocation.schedule == "sequential":
+        kind = partial(
+            Sequential,
+            focus=focus,
+            spread=spread,
+            tuner=tuner if is_tuned else None,
+            predictor=_prediction(spec, conventions, tuner, PromptReader(collective), reporter),
+            conventions=conventions,
+        )
+    schedule = kind(
+        spec=spec,
+        client=client,
+        environment=environment,
+        allocator=allocator,
+        collective=collective,
+        reporter=reporter,
+        known_rates=known_rates,
+    )
+    return schedule, parts
+
+
+def _prediction(
+    spec: JobSpec, conventions: RunConventions, tuner: Tuner, reader: PromptReader, reporter: Reporter
+) -> Prediction | None:
+    if not spec.predicts_accept_rates:
+        return None
+    if spec.allocation.cost != "total":
+        return FullPrediction(reader, reporter)
+    sources = [source.name for source in spec.dataset.sources]
+    predictor = CostAwarePredictor(sources)
+    if spec.allocation.predicts_groups:
+        predictor = GroupPredictor(sources, has_length_bands=chooses_by_spread(spec, conventions))
+    return BudgetedPrediction(predictor, tuner, reader, reporter, is_colocated=spec.rollout.sleeps)
 
 
 async def open_extensions(
@@ -104,7 +148,7 @@ async def open_extensions(
     if (teacher := spec.algorithm.teacher) is not None:
         server = await stack.enter_async_context(TeacherServer(spec, tokenizer, services)) if teacher.url else None
         extensions.append(Distillation(spec, engine, server, warn))
-    if spec.allocation.selects and spec.allocation.exploration >= LEAST_EXPLORATION:
+    if spec.allocation.facts.selects and spec.allocation.exploration >= LEAST_EXPLORATION:
         extensions.append(RandomGroupsEstimate(needs_advantage=not spec.algorithm.trains_on_every_sample))
     return extensions
 

@@ -12,7 +12,7 @@ def iteration_budget(num_prompts: int, spec: AllocationSpec) -> float:
 
 def pilot_sizes(ids: Sequence[str], known: Container[str], spec: AllocationSpec) -> list[int]:
     """Number of pilot samples for each prompt. Uniform sampling has none, and known prompts have their own setting."""
-    if spec.policy == "uniform":
+    if spec.facts.is_uniform:
         return [0] * len(ids)
     if spec.parity == "reference":
         return [spec.pilot_samples] * len(ids)

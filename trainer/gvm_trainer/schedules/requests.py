@@ -12,7 +12,7 @@ from gvm_trainer.schedules.budgets import iteration_budget, main_budget
 
 def chooses_by_spread(spec: JobSpec, conventions: RunConventions) -> bool:
     """Whether the run chooses broadly among the prompts whose rewards are likely to differ."""
-    return conventions.chooses_by_spread and spec.allocation.is_auto and spec.algorithm.needs_groups
+    return conventions.chooses_by_spread and spec.allocation.facts.predicts == "groups" and spec.algorithm.needs_groups
 
 
 @dataclass(frozen=True, slots=True)
@@ -54,7 +54,7 @@ class Requests:
             fits_baseline=self.spec.algorithm.fits_baseline,
             costs=costs,
             sources=tuple(sources) if any(sources) else (),
-            focus=focus if self.spec.allocation.selects else 1.0,
+            focus=focus if self.spec.allocation.facts.selects else 1.0,
             is_broad=chooses_by_spread(self.spec, self.conventions),
             known_accepted=tuple(map(float, known[0])),
             known_samples=tuple(map(float, known[1])),

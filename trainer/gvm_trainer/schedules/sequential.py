@@ -3,34 +3,21 @@
 import logging
 import math
 from collections.abc import Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, replace
+from pathlib import Path
 
 from gvm_api import wire
-from gvm_api.iteration import Decision, EvaluationScore
+from gvm_api.iteration import EvaluationScore
 from gvm_api.run_conventions import CURRENT, RunConventions
 from gvm_trainer.allocation.focus import Focus
 from gvm_trainer.allocation.reward_spread import RewardSpread
 from gvm_trainer.prompt import Prompt
 from gvm_trainer.samples import Group, PlanFigures, SampledBatch, Variances
 from gvm_trainer.schedules.base import SamplingPlan, Schedule
+from gvm_trainer.schedules.parts import Prediction, SamplingSettings, Tuning
 from gvm_trainer.schedules.requests import Requests
 
 logger = logging.getLogger(__name__)
-
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class SamplingSettings:
-    """What the learner tells the allocator about an iteration, besides its prompts. See `wire.RulesRequest`."""
-
-    focus: float = 0.0
-    """0 under other policies than gvm_auto and gvm_select."""
-    width: int = 1
-    """How many samples to ask for where the policy would draw a single one."""
-    costs: wire.SampleCosts | None = None
-    predicted_rates: Sequence[float] = ()
-    predicted_disagreements: Sequence[float] = ()
-    decisions: dict[str, Decision] = field(default_factory=dict)
-    """The decisions behind these settings, for the iteration's record."""
 
 
 @dataclass(kw_only=True)
@@ -40,6 +27,8 @@ class Sequential(Schedule):
     focus: Focus
     spread: RewardSpread | None = None
     """None if prompts are chosen by their accepted samples."""
+    tuner: Tuning | None = None
+    predictor: Prediction | None = None
     conventions: RunConventions = CURRENT
 
     async def plan(
@@ -52,7 +41,13 @@ class Sequential(Schedule):
     ) -> SamplingPlan:
         """See `Schedule.plan`."""
         requests = Requests(self.spec, iteration, policy_version, self.conventions)
-        return await self._plan(prompts, self._settings(prompts), requests, first_score)
+        settings = self._settings(len(prompts))
+        if self.predictor is not None:
+            settings = await self.predictor.predict(prompts, settings, iteration)
+        if self.tuner is not None:
+            settings = replace(settings, costs=self.tuner.costs(prompts, settings.width))
+        plan = await self._plan(prompts, settings, requests, first_score)
+        return plan if self.predictor is None else await self.predictor.follow(plan)
 
     async def finish(self, batch: SampledBatch) -> SampledBatch:
         """See `Schedule.finish`."""
@@ -61,7 +56,19 @@ class Sequential(Schedule):
             await self.reporter.record_plan(batch.iteration, batch.plan, batch.groups)
             await self._report(batch.groups, "main", batch.iteration, batch.policy_version)
             self.focus.observe(batch.groups)
-        return batch
+            if self.tuner is not None:
+                self.tuner.observe_samples(batch.groups)
+        return batch if self.predictor is None else await self.predictor.learn(batch)
+
+    def save(self, directory: Path) -> None:
+        """See `Schedule.save`."""
+        if self.predictor is not None:
+            self.predictor.save(directory)
+
+    def load(self, directory: Path) -> None:
+        """See `Schedule.load`."""
+        if self.predictor is not None:
+            self.predictor.load(directory)
 
     def _with_num_better(self, batch: SampledBatch) -> SampledBatch:
         if self.spread is None:
@@ -73,12 +80,15 @@ class Sequential(Schedule):
         ]
         return replace(batch, groups=groups)
 
-    def _settings(self, _prompts: Sequence[Prompt], /) -> SamplingSettings:
-        if not self.spec.allocation.selects:
-            return SamplingSettings()
-        if (decision := self.focus.decide()) is None:
-            return SamplingSettings(focus=1.0)
-        return SamplingSettings(focus=float(decision.value or 0.0), decisions={"focus": decision})
+    def _settings(self, num_prompts: int) -> SamplingSettings:
+        """The width and the focus."""
+        settings = SamplingSettings() if self.tuner is None else self.tuner.for_sampling(num_prompts)
+        if not self.spec.allocation.facts.selects:
+            return settings
+        decision = self.focus.decide()
+        if decision is None:
+            return replace(settings, focus=1.0)
+        return replace(settings, focus=float(decision.value or 0.0), decisions=settings.decisions | {"focus": decision})
 
     async def _plan(
         self,

@@ -96,7 +96,7 @@ async def _pool(spec: JobSpec, groups: Sequence[Group], collective: Collective) 
 def _width(spec: JobSpec) -> int:
     """The size of the job's groups, if it samples in groups."""
     size = spec.allocation.samples_per_prompt
-    width = usual_width(spec, size) if spec.allocation.selects else round(size)
+    width = usual_width(spec, size) if spec.allocation.facts.selects else round(size)
     return width if width > 1 else _USUAL_WIDTH
 
 

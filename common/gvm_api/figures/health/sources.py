@@ -8,7 +8,7 @@ from collections.abc import Iterator, Sequence
 
 from gvm_api.figures.health.finding import Finding
 from gvm_api.iteration import IterationRecord, Source
-from gvm_api.spec import BUILT_IN, JobSpec, PolicyFacts
+from gvm_api.spec import JobSpec
 
 _ENOUGH = 64
 """Responses without a single accepted one, after which a source is named."""
@@ -16,7 +16,7 @@ _ENOUGH = 64
 
 def never_accepted(spec: JobSpec, lines: Sequence[IterationRecord]) -> Finding | None:
     """A finding if some sources have had accepted responses, and others enough responses but no accepted one."""
-    if spec.counts_rewards and not BUILT_IN.get(spec.allocation.policy, PolicyFacts()).uses_rates:
+    if spec.counts_rewards and not spec.allocation.facts.uses_rates:
         is_graded = any(line.reward_mean != line.accept_rate for line in lines)
         if is_graded:  # the source is sampled as usual, and its rewards may still teach
             return None

@@ -1,15 +1,17 @@
 """Rules for `allocation`, and for which algorithms work with which policy."""
 
 from gvm_api.rule import Expression, Rule, equals, has, number, value
-from gvm_api.spec.policies import BUILT_IN, SELECTING, only_for, policies_with, usual_size
+from gvm_api.spec.policies import BUILT_IN, only_for, policies_with
 
+_USUAL = {name: facts.usual_size for name, facts in BUILT_IN.items()}
 _SIZE = Expression(
     value("samplesPerPrompt").evaluate,  # its default depends on the policy, so the API server does not fill it in
-    f"(has(self.samplesPerPrompt) ? self.samplesPerPrompt : self.policy == 'gvm_select' ? {usual_size('gvm_select')} "
-    f": self.policy in ['gvm', 'gvm_auto'] ? {usual_size('gvm')} : {usual_size('uniform')})",
+    f"(has(self.samplesPerPrompt) ? self.samplesPerPrompt : self.policy == 'gvm_select' ? {_USUAL['gvm_select']} "
+    f": self.policy in ['gvm', 'gvm_auto'] ? {_USUAL['gvm']} : {_USUAL['uniform']})",
 )
 _IS_FRACTION = Expression(lambda part: part.samples_per_prompt % 1, f"{_SIZE.cel} != double(int({_SIZE.cel}))")
 _IS_REFERENCE = equals("parity", "reference")
+_SELECTING = policies_with("selects")
 _HAS_MINIMUM = equals("policy", "gvm_paper") & ~_IS_REFERENCE
 _HAS_PILOT = _HAS_MINIMUM & (number("pilotSamples") + number("revisitPilotSamples") > 0)
 _COUNT_SAMPLES, _WHOLE = policies_with("counts_tokens", value=False), policies_with("needs_integer_budget")
@@ -53,13 +55,13 @@ ALLOCATION = (
         "set schedule: two_stage",
     ),
     Rule(
-        has("knownRates") & ~equals("policy", *SELECTING),
+        has("knownRates") & ~equals("policy", *_SELECTING),
         "knownRates",
         "does not work with policy <policy|other than gvm_auto or gvm_select>",
         "set policy: gvm_auto",
     ),
     Rule(
-        (equals("policy", *SELECTING) | _HAS_MINIMUM) & (number("maxSamples") < number("minSamples")),
+        (equals("policy", *_SELECTING) | _HAS_MINIMUM) & (number("maxSamples") < number("minSamples")),
         "maxSamples",
         "<maxSamples> is less than minSamples <minSamples>",
         "raise it",
@@ -123,7 +125,7 @@ _SAMPLES_ONCE = (
     & has("allocation.samplesPerPrompt")
     & equals("allocation.samplesPerPrompt", 1.0)
 )
-_SELECTS_SINGLES = equals("allocation.policy", *SELECTING) & (
+_SELECTS_SINGLES = equals("allocation.policy", *_SELECTING) & (
     equals("allocation.maxSamples", 1)
     | (_IS_RAFT | _FITS_BASELINE)
     & (number("allocation.minSamples") < 2)
@@ -192,7 +194,7 @@ ACROSS_SECTIONS = (
         admits_first_release=True,
     ),
     Rule(
-        equals("allocation.policy", *SELECTING) & _NEEDS_GROUPS & equals("allocation.maxSamples", 1),
+        equals("allocation.policy", *_SELECTING) & _NEEDS_GROUPS & equals("allocation.maxSamples", 1),
         "allocation.maxSamples",
         "1 leaves <algorithm.name|this algorithm> nothing to compare a sample with",
         "raise it to 4",

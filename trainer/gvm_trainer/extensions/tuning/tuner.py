@@ -10,7 +10,7 @@ import numpy as np
 from gvm_api import wire
 from gvm_api.cost import Prices
 from gvm_api.rounds import FEW, GROUP, selected_width
-from gvm_api.spec import BUILT_IN, JobSpec, PolicyFacts
+from gvm_api.spec import JobSpec
 from gvm_api.spec.policies import estimator_kind
 from gvm_trainer.allocation.prompt_work import sample_costs
 from gvm_trainer.allocation.saved_arrays import FloatArray, add_arrays, load_arrays, save_arrays
@@ -22,7 +22,7 @@ from gvm_trainer.extensions.tuning.reading import Reading, choose_reading, trial
 from gvm_trainer.extensions.tuning.width import choose_width
 from gvm_trainer.losses.prefixes import expected_shared
 from gvm_trainer.samples import Group, Prompt
-from gvm_trainer.schedules.sequential import SamplingSettings
+from gvm_trainer.schedules.parts import SamplingSettings
 
 _KEPT = 0.9
 """Discount factor applied to the measurements at each iteration."""
@@ -50,24 +50,24 @@ class Tuner:
     def for_sampling(self, num_prompts: int) -> SamplingSettings:
         """The settings of a job without a predictor, if the next sampled prompts are like the last ones."""
         allocation, rates, prompt_tokens = self._spec.allocation, self._sampled[0], self._sampled[1:]
-        if not allocation.selects or not rates.size:
+        if not allocation.facts.selects or not rates.size:
             return SamplingSettings()
         if selected_width(self._estimator, allocation.samples_per_prompt, allocation) > 1:
             return SamplingSettings()
         return self._with_width(self._cost_model(np.clip(rates, 0.01, 0.99), prompt_tokens, num_prompts))
 
     def for_predicted(
-        self, prompts: Sequence[Prompt], rates: FloatArray, evidence: Evidence
+        self, prompts: Sequence[Prompt], settings: SamplingSettings, rates: FloatArray, evidence: Evidence
     ) -> tuple[SamplingSettings, Reading]:
-        """The settings of a job with a predictor and the prompts to read, from the rates predicted without reading."""
-        policy = self._spec.allocation.policy
+        """The settings, perhaps with another width, and the prompts to read. `rates` are predicted without reading."""
+        allocation = self._spec.allocation
         model = self._cost_model(rates, self._considered_tokens(prompts), len(prompts))
-        is_single = policy == "gvm" and self._estimator != "rloo" and model.num_samples <= FEW * len(prompts)
-        settings = self._with_width(model.chosen()) if is_single else SamplingSettings()
-        if not BUILT_IN.get(policy, PolicyFacts()).uses_rates:
-            return settings, Reading(reason=f"policy {policy} does not choose prompts by their rates")
+        if allocation.facts.has_price and self._estimator != "rloo" and model.num_samples <= FEW * len(prompts):
+            settings = self._with_width(model.chosen())  # a budget this small would otherwise buy single samples
+        if not allocation.facts.uses_rates:
+            return settings, Reading(reason=f"policy {allocation.policy} does not choose prompts by their rates")
         width = GROUP if self._estimator == "rloo" else settings.width
-        if (allocation := self._spec.allocation).selects:
+        if allocation.facts.selects:
             width = selected_width(self._estimator, allocation.samples_per_prompt, allocation)
         model = replace(model, width=width)
         return settings, choose_reading(model, evidence)

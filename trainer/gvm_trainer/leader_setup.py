@@ -1,0 +1,227 @@
+"""What rank 0 reads and opens before the loop. Each step reports its progress and failures to the allocator."""
+
+import asyncio
+import logging
+import os
+from collections.abc import Awaitable, Callable
+from contextlib import AsyncExitStack
+from dataclasses import dataclass, replace
+from functools import cached_property, partial
+from typing import TypeVar
+
+from transformers import PreTrainedTokenizerBase
+
+from gvm_api import env
+from gvm_api.continuation import check_continuation
+from gvm_api.cost import Prices
+from gvm_api.figures.choice import choice_warning
+from gvm_api.figures.health.judgement import findings
+from gvm_api.run_conventions import RunConventions
+from gvm_api.run_directory import RunDirectory
+from gvm_api.run_inputs import RunInputs
+from gvm_api.spec import GVMTrainingJob, JobSpec
+from gvm_api.status import LearnerCondition
+from gvm_api.trial import TRIAL
+from gvm_host import hub
+from gvm_host.model_source import locate
+from gvm_trainer.allocation.stored_rates import StoredRates
+from gvm_trainer.checkpointing import prepare, uploader_of
+from gvm_trainer.checkpoints import Checkpoints
+from gvm_trainer.checkpoints.mirror.uploading import Uploader
+from gvm_trainer.checkpoints.prices import run_prices
+from gvm_trainer.engine.collective import Collective
+from gvm_trainer.environments.base import Environment
+from gvm_trainer.environments.choice import open_environment
+from gvm_trainer.peers import Peers
+from gvm_trainer.process.termination import as_invalid_input
+from gvm_trainer.prompts.prompt_set import PromptSet
+from gvm_trainer.records.inputs import complete_inputs, describe_inputs, with_recorded_overlap
+from gvm_trainer.records.prometheus import LearnerMetrics
+from gvm_trainer.records.reporter import Reporter
+from gvm_trainer.records.run_directory import Records
+from gvm_trainer.records.startup import Startup
+from gvm_trainer.records.trackers import open_trackers
+from gvm_trainer.rewards import Verifier
+from gvm_trainer.rewards.response_text import ResponseText
+from gvm_trainer.sft.end_token import end_token_warnings
+from gvm_trainer.sft.examples import Examples, choose_examples, example_tokenizer, read_examples
+from gvm_trainer.sft.resuming import resumed_examples
+from gvm_trainer.sft.rows import WorkedRows
+from gvm_trainer.sft.tokens import ExampleTokenizer
+from gvm_trainer.workers.services import Services
+from gvm_trainer.workers.setup import when_available
+
+logger = logging.getLogger(__name__)
+
+_T = TypeVar("_T")
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class RunData:
+    """What a run trains and evaluates on, besides its training prompts."""
+
+    inputs: RunInputs
+    held_out: dict[str, PromptSet]
+    examples: Examples | None
+    warning: str
+    """From restoring the run directory. Empty if there is nothing to say."""
+
+
+@dataclass(kw_only=True)
+class LeaderSetup:
+    """The steps in the order of their use. Whatever they open lasts as long as the stack."""
+
+    job: GVMTrainingJob
+    spec: JobSpec
+    """The job's spec, fitted to the size of its data."""
+    settings: env.LearnerEnv
+    conventions: RunConventions
+    tokenizer: PreTrainedTokenizerBase
+    training: PromptSet
+    collective: Collective
+    peers: Peers
+    records: Records
+    stack: AsyncExitStack
+
+    def __post_init__(self) -> None:
+        storage, run_dir = self.spec.storage, self.settings.run_dir
+        self.checkpoints = Checkpoints(run_dir, keep_last=storage.keep_last, keep_best=storage.keep_best)
+        self._startup = Startup(self.job, self.settings.learner_id)
+        self._troubles: dict[LearnerCondition, str] = {}
+
+    @cached_property
+    def services(self) -> Services | None:
+        """The outage handling of the run's judges and tools. None under `gvm doctor`, which fails at once."""
+        if os.environ.get(TRIAL) == "doctor":
+            return None
+        deadline = self.spec.run_policy.outage_seconds
+        return Services(self.settings.run_dir, deadline_seconds=deadline, troubles=self._troubles)
+
+    async def prepare_run(self, held_out: dict[str, PromptSet]) -> RunData:
+        """Read the examples of `sft`, and check that the run directory can begin or continue with these inputs."""
+        spec, run_dir, examples = self.spec, self.settings.run_dir, None
+        async with self._startup.reporting(self.peers.allocator):
+            with as_invalid_input():
+                rows = await self._worked_rows(held_out)
+                checksum = rows.checksum if rows else None
+                inputs = await asyncio.to_thread(describe_inputs, spec, run_dir, self.training, held_out, sft=checksum)
+            warning = await prepare(self.job, run_dir, self.checkpoints, self._startup, inputs)
+            if rows is not None:
+                with as_invalid_input():
+                    encoder = example_tokenizer(spec, self.tokenizer, self.training, self.conventions)
+                    examples = await asyncio.to_thread(self._examples, rows, encoder)
+        if self.checkpoints.latest() is None:  # a resumed run records its job once the checkpoint has loaded
+            self.records.keep_history(self.job)
+            self.records.keep_job(self.settings.job_file)
+        elif examples:
+            held_out = with_recorded_overlap(held_out, run_dir)
+        return RunData(inputs=inputs, held_out=held_out, examples=examples, warning=warning)
+
+    async def open_reward(self) -> Verifier:
+        """Start the reward's workers, and wait for any service that they need."""
+
+        async def start() -> Verifier:
+            return self.stack.enter_context(Verifier(self.spec.reward, self.spec, self.services))
+
+        return await self._when_available(start, "the reward", "RewardJudging")
+
+    async def open_reporter(self, metrics: LearnerMetrics) -> tuple[Reporter, Prices, Uploader | None]:
+        """Open the trackers and the mirror. Returns the reporter with the run's prices and its mirror."""
+        spec, run_dir, engine = self.spec, self.settings.run_dir, self.collective.engine
+        with as_invalid_input():
+            trackers = open_trackers(self.job, run_dir, first_iteration=self.checkpoints.next_iteration)
+        self.stack.callback(trackers.close)
+        mirror = uploader_of(spec, run_dir, self.checkpoints, self._troubles)
+        if mirror is not None:
+            await self.stack.enter_async_context(mirror.in_background())
+        config = engine.policy.model.config.to_dict()
+        prices = run_prices(spec, config, self.checkpoints, self.conventions, shares_prefixes=engine.shares_prefixes)
+        reporter = Reporter(
+            max_iterations=spec.algorithm.max_iterations,
+            learner_id=self.settings.learner_id,
+            allocator=self.peers.allocator,
+            client=self.peers.client,
+            records=self.records,
+            metrics=metrics,
+            trackers=trackers,
+            prices=prices,
+            mirror=lambda: None if mirror is None else mirror.state(),
+            best_iteration=lambda: self.checkpoints.linked,
+            troubles=self._troubles,
+            judge=partial(findings, spec),
+            judge_choice=partial(choice_warning, spec),
+        )
+        return reporter, prices, mirror
+
+    async def open_environment(
+        self, text: ResponseText, reward: Verifier, reporter: Reporter
+    ) -> tuple[Environment, str]:
+        """Start the environment's workers. Returns it with the checksum of the user's code."""
+        start = partial(
+            open_environment,
+            self.stack,
+            self.spec,
+            self.tokenizer,
+            text,
+            reward,
+            self.services,
+            warn=reporter.warn,
+            date=self.conventions.template_date,
+        )
+        return await self._when_available(start, "the environment", "EnvironmentWorking")
+
+    async def complete_inputs(
+        self, data: RunData, reward: Verifier, environment_checksum: str
+    ) -> tuple[RunInputs, list[str]]:
+        """The inputs with the user's code, which is only known once it has been loaded, and warnings about them."""
+        with as_invalid_input():
+            inputs, warnings = await asyncio.to_thread(
+                complete_inputs,
+                self.spec,
+                data.inputs,
+                self.checkpoints.latest(),
+                self.training,
+                data.held_out,
+                code=reward.checksum + environment_checksum,
+                columns=reward.columns,
+            )
+            if inputs.code:
+                await asyncio.to_thread(check_continuation, self.job, RunDirectory(self.settings.run_dir), inputs)
+        return inputs, warnings
+
+    async def known_rates(self, reporter: Reporter) -> StoredRates | None:
+        """The job's `allocation.knownRates`, or those with which the run began."""
+        with as_invalid_input():
+            stored = await asyncio.to_thread(StoredRates.of, self.spec, self.checkpoints.latest())
+        if stored is not None:
+            logger.info("%s", stored.rates.summary)
+            if stored.rates.warnings:
+                reporter.warn("; ".join(stored.rates.warnings))
+        return stored
+
+    async def _when_available(self, start: Callable[[], Awaitable[_T]], what: str, condition: LearnerCondition) -> _T:
+        outage = self._startup.outage(what, has_worked=self.records.metrics.exists(), condition=condition)
+        with as_invalid_input():
+            async with self._startup.reporting(self.peers.allocator):
+                return await when_available(start, outage)
+
+    async def _worked_rows(self, held_out: dict[str, PromptSet]) -> WorkedRows | None:
+        if not self.spec.sft:
+            return None
+        outage = self._startup.outage(hub.HUB, has_worked=self.checkpoints.latest() is not None)
+        read = partial(read_examples, self.spec, self.training, held_out, self.conventions, self._startup.stage)
+        return await asyncio.to_thread(hub.patiently, read, outage)
+
+    def _examples(self, rows: WorkedRows, tokenizer: ExampleTokenizer) -> Examples:
+        """The examples with which the run began. Only a run without a record of them tokenises any."""
+        checkpoint = self.checkpoints.latest()
+        if checkpoint is not None:
+            line = self.checkpoints.load(checkpoint).metrics_line
+            is_finished = line.iteration > 0 or line.sft is None or line.sft.is_finished
+            resumed = resumed_examples(rows, tokenizer, checkpoint, is_finished=is_finished)
+            if resumed:
+                return resumed
+        num_vocab = self.collective.engine.policy.model.config.get_text_config().vocab_size
+        examples = choose_examples(rows, tokenizer, num_vocab=num_vocab, on_progress=self._startup.stage)
+        warnings = end_token_warnings(tokenizer, locate(tokenizer.spec.model).weights)
+        return replace(examples, warnings=[*warnings, *examples.warnings])
