@@ -20,9 +20,9 @@ import httpx
 import torch
 from benchmarks.devices import add_device
 from benchmarks.figures import spread, tell
-from benchmarks.real_shapes import write_policy
 from benchmarks.servers import rollout_server
 from benchmarks.weight_sync import LoadedWeights, server_job
+from tests.support.real_shapes import write_policy
 from transformers import AutoModelForCausalLM
 
 from gvm_api.spec import LoraSpec

@@ -25,9 +25,9 @@ from typing import Any
 import torch
 from benchmarks import rehearsal
 from benchmarks.devices import Device, add_device
-from benchmarks.job_files import Settings, set_fields
-from benchmarks.real_shapes import write_policy
 from benchmarks.servers import ONE_GPU, SHARED_GPU
+from tests.support.job_files import Settings, set_fields
+from tests.support.real_shapes import write_policy
 
 from gvm_api.spec import API_VERSION, KIND
 from gvm_cli.local_gpus import VARIABLE

@@ -1,6 +1,6 @@
 """Compares TRL's GRPOTrainer with gvm_trl.GVMTrainer at equal samples, on the studies' task of sorting digits.
 
-    python -m benchmarks.inside_trl --folder build/epochs/varied
+    python -m benchmarks.inside_trl --folder build/digits
 
 Prints a JSON line for each run, and then the mean and its standard error for each trainer. `gvm_known` starts from the
 results of eight samples of each prompt, which are not counted. Times are processor seconds. `selection_share` is the
@@ -116,7 +116,7 @@ def main() -> None:
     parser.add_argument("--split", choices=("tune", "eval"), default="eval")
     options = parser.parse_args()
     torch.set_num_threads(1)
-    prepare(options.folder, "varied")
+    prepare(options.folder)
     torch.manual_seed(0)
     tokenizer = AutoTokenizer.from_pretrained(options.folder / "policy", padding_side="left")
     model = AutoModelForCausalLM.from_pretrained(options.folder / "policy")

@@ -19,7 +19,7 @@ from pathlib import Path
 
 import numpy as np
 import torch
-from benchmarks.real_shapes import write_policy
+from tests.support.real_shapes import write_policy
 from torch.profiler import ProfilerActivity, profile
 
 from gvm_api.spec import JobSpec

@@ -18,9 +18,9 @@ from pathlib import Path
 from typing import TypeVar
 
 import numpy as np
-from benchmarks.job_files import read_job, set_fields
-from benchmarks.lab.run import one_rank
 from benchmarks.servers import rollout_server
+from tests.support.job_files import read_job, set_fields
+from tests.support.lab.run import one_rank
 from torch import Tensor
 from transformers import AutoTokenizer, PreTrainedTokenizerBase
 

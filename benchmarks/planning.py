@@ -18,9 +18,9 @@ from typing import Any
 from unittest import mock
 
 from benchmarks.figures import spread, tell
-from benchmarks.job_files import read_job, set_fields
-from benchmarks.lab import stand_ins
 from benchmarks.studies.records import write_rows
+from tests.support.job_files import read_job, set_fields
+from tests.support.lab import stand_ins
 
 from gvm_api import yaml_format
 from gvm_trainer.prompt import Prompt

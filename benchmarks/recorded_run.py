@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 import numpy as np
-from benchmarks.job_files import Settings, read_job
+from tests.support.job_files import Settings, read_job
 
 from gvm_allocator.allocation.arrays import FloatArray
 from gvm_api.load import validate_job

@@ -20,10 +20,10 @@ from typing import Any
 
 import torch
 from benchmarks.devices import Device, add_device
-from benchmarks.job_files import Settings, read_job, set_fields
-from benchmarks.plan.models import CONFIGS
 from peft import PeftModel
 from safetensors.torch import load_file
+from tests.support.job_files import Settings, read_job, set_fields
+from tests.support.public_configs import CONFIGS
 from transformers import AutoModelForCausalLM
 from typer.testing import CliRunner
 

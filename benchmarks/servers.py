@@ -7,7 +7,7 @@ from pathlib import Path
 
 import httpx
 from benchmarks.devices import Device
-from benchmarks.job_files import set_fields
+from tests.support.job_files import set_fields
 
 from gvm_api import env
 from gvm_api.spec import GVMTrainingJob

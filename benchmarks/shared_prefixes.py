@@ -14,7 +14,7 @@ from concurrent.futures import ProcessPoolExecutor
 from statistics import median
 
 import numpy as np
-from benchmarks.lab.run import one_rank
+from tests.support.lab.run import one_rank
 
 from gvm_api.spec import JobSpec
 from gvm_trainer.factory.engine import build_engine

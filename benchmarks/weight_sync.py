@@ -27,8 +27,8 @@ from typing import Any, TypeVar
 import torch
 from benchmarks.devices import add_device
 from benchmarks.figures import spread, tell
-from benchmarks.real_shapes import SHAPES, write_policy
 from benchmarks.servers import rollout_server
+from tests.support.real_shapes import SHAPES, write_policy
 from torch import Tensor
 from transformers import AutoModelForCausalLM
 

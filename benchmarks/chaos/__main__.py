@@ -20,7 +20,7 @@ from benchmarks.chaos.campaign import Campaign, Record
 from benchmarks.chaos.jobs import SCHEDULES
 from benchmarks.chaos.page import log_file, replace_record, write_table
 from benchmarks.chaos.services import Services, running_services
-from benchmarks.chaos.warm import fork_python_modules
+from tests.support.forking import fork_python_modules
 
 
 def main() -> None:

@@ -8,9 +8,9 @@ from collections.abc import Sequence
 from pathlib import Path
 
 import numpy as np
-from benchmarks.sampler_app import Response
 from numpy.typing import NDArray
 from safetensors.numpy import load_file
+from tests.support.lab.sampler_app import Response
 
 
 class Engine:

@@ -18,11 +18,11 @@ from pathlib import Path
 from typing import Any
 
 import uvicorn
-from benchmarks import sampler_app
 from benchmarks.chaos.engine import Engine
 from starlette.requests import Request
 from starlette.responses import JSONResponse, PlainTextResponse, Response
 from starlette.routing import Route
+from tests.support.lab import sampler_app
 
 from gvm_api import env
 from gvm_vllm.samples_wire import Call

@@ -11,9 +11,9 @@ from collections import Counter
 from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
-from benchmarks.plan.models import CONFIGS
 from benchmarks.plan.published_prices import highest_prices, median_prices
 from benchmarks.plan.records import Record
+from tests.support.public_configs import CONFIGS
 
 from gvm_api.gpu_time.prices import gpu_seconds, priced_gpu
 from gvm_api.gpu_time.speed import BANDWIDTH_SHARE, COMPUTE_SHARE, Speed

@@ -2,7 +2,7 @@
 
 from dataclasses import replace
 
-from benchmarks.plan.models import CONFIGS
+from tests.support.public_configs import CONFIGS
 
 from gvm_api import yaml_format
 from gvm_api.job_file.overrides import apply_overrides

@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from functools import cached_property
 from pathlib import Path
 
-from benchmarks.plan.models import CONFIGS
+from tests.support.public_configs import CONFIGS
 
 from gvm_api.cost import Prices
 from gvm_api.gpu_time.gpus import GB, GPUS, Gpu

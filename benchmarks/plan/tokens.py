@@ -5,9 +5,9 @@ import tempfile
 from collections.abc import Iterator
 from pathlib import Path
 
-from benchmarks.job_files import read_job
-from benchmarks.lab.run import one_rank, run_around
-from benchmarks.lab.sampler import Sampler
+from tests.support.job_files import read_job
+from tests.support.lab.run import one_rank, run_around
+from tests.support.lab.sampler import Sampler
 from transformers import AutoTokenizer
 
 from gvm_api import yaml_format

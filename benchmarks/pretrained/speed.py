@@ -20,9 +20,9 @@ from pathlib import Path
 from statistics import fmean, median
 
 import psutil
-from benchmarks.job_files import Settings
 from benchmarks.pretrained.task import NUM_SAMPLES, ROOT, write_job
 from benchmarks.versus_trl.process import lines, trl
+from tests.support.job_files import Settings
 
 _GROUPS_OF_FOUR: Settings = {
     "allocation": {"policy": "uniform", "samplesPerPrompt": 4},

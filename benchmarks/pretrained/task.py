@@ -3,7 +3,7 @@
 from pathlib import Path
 from typing import Any
 
-from benchmarks.job_files import Settings, read_job, set_fields
+from tests.support.job_files import Settings, read_job, set_fields
 from transformers import PreTrainedTokenizerBase
 
 from gvm_api import yaml_format

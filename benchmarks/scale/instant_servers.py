@@ -7,7 +7,7 @@ from typing import Any
 
 import numpy as np
 import uvicorn
-from benchmarks.sampler_app import Response, SamplerApp
+from tests.support.lab.sampler_app import Response, SamplerApp
 
 from gvm_vllm.samples_wire import Call, EndLine, SampleLine, pack_logprobs, write_line
 

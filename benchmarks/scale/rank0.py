@@ -25,10 +25,10 @@ from typing import Any, cast
 from unittest import mock
 
 import psutil
-from benchmarks.job_files import read_job, set_fields
-from benchmarks.lab import stand_ins
-from benchmarks.lab.run import run_around
 from benchmarks.scale import instant_servers
+from tests.support.job_files import read_job, set_fields
+from tests.support.lab import stand_ins
+from tests.support.lab.run import run_around
 from transformers import AutoConfig, AutoTokenizer
 
 from gvm_api import yaml_format

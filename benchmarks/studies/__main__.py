@@ -1,6 +1,6 @@
 """Runs what a study's records lack, and prints its table. Call it again to continue after an interruption.
 
-    python -m benchmarks.studies reverse --parallel 2     # every study whose name begins like this
+    python -m benchmarks.studies choice --parallel 2      # every study whose name begins like this
     python -m benchmarks.studies overlap --records runs/overlap     # repeat one, without the published records
     python -m benchmarks.studies overlap --records runs/overlap --variant 'eager:allocation.exploration=0.3'
 
@@ -13,13 +13,13 @@ from collections.abc import Sequence
 from dataclasses import replace
 from pathlib import Path
 
-from benchmarks.job_files import parse_settings
 from benchmarks.studies.progress import Progress
 from benchmarks.studies.records import PUBLISHED, curves_of, read_records
 from benchmarks.studies.runner import complete
 from benchmarks.studies.study import Design, Study, Trial
 from benchmarks.studies.tables import PAGES, table, with_table
 from benchmarks.studies.tasks import STUDIES
+from tests.support.job_files import parse_settings
 
 from gvm_api.spec import GVMTrainingJob
 

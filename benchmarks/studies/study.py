@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, Literal, NamedTuple
 
-from benchmarks.job_files import Settings, set_fields
+from tests.support.job_files import Settings, set_fields
 
 from gvm_api.spec import API_VERSION, KIND
 
@@ -61,9 +61,8 @@ class Study:
     """The spec. In its texts and those of the designs, $TASK is that folder, and $SPLIT and $SEED are the trial's."""
     designs: Mapping[str, Design]
     seeds: Sequence[int]
-    sampler: Literal["lab", "tree", "lockstep", "vllm"] = "lab"
-    """tree and lockstep are the lab's faster samplers, for adapters and for tiny models. vllm uses `gvm run`, where
-    ideas, `exact` and `final` have no effect."""
+    sampler: Literal["lab", "tree", "lockstep"] = "lab"
+    """tree and lockstep are the faster `samplers`, for adapters and for tiny models."""
     exact: Callable[[Any, Trial], Mapping[str, float]] | None = None
     """Replaces the job's evaluation. From the lab's sampler, it calculates `accuracy` and perhaps other figures."""
     draft: Callable[[str], str] | None = None
@@ -150,5 +149,4 @@ def usual_settings(algorithm: str) -> dict[str, Settings]:
         "gvm": sampling("gvm", 4 if has_groups else 0.5) | {"allocation.cost": "total", "allocation.maxSamples": 16},
         "gvm_auto": sampling("gvm_auto", 0.5 if has_groups else 0.125),
         "gvm_select": select,
-        "gvm_select+known": select | {"allocation.knownRates": {"column": "pass_rate"}},
     }

@@ -13,7 +13,7 @@ from benchmarks.studies.study import TARGET_SHARES
 
 from gvm_cli.compare.seed_statistics import difference_interval
 
-PAGES = tuple(PUBLISHED.with_name(f"{name}.md") for name in ("choice", "waste", "allocation", "studies"))
+PAGES = tuple(PUBLISHED.with_name(f"{name}.md") for name in ("choice", "waste", "allocation"))
 
 
 def table(progress: Progress) -> str:
@@ -65,7 +65,7 @@ def _row(progress: Progress, name: str) -> dict[str, str]:
         if name != other and (reference := progress.runs.get(other)):
             pairs = list(zip(runs, reference, strict=False))
             row[f"lead over {other}"] = _lead([(ours.accuracy, theirs.accuracy) for ours, theirs in pairs])
-            if progress.study.compares_curves:
+            if progress.study.compares_curves and other == progress.reference:
                 row["lead over the curve"] = _lead(
                     [(ours.mean_accuracy, theirs.mean_accuracy) for ours, theirs in pairs]
                 )

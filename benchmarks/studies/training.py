@@ -2,8 +2,6 @@
 
 import gc
 import shutil
-import subprocess
-import sys
 import time
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
@@ -11,15 +9,15 @@ from pathlib import Path
 from typing import Any
 
 import torch
-from benchmarks.job_files import Settings
-from benchmarks.lab import run as lab
-from benchmarks.lab.lockstep_sampler import LockstepSampler
-from benchmarks.lab.sampler import Sampler
-from benchmarks.lab.tree_sampler import TreeSampler
 from benchmarks.pretrained.task import end_tokens
 from benchmarks.studies import ideas
 from benchmarks.studies.records import Point, Record, Tokens
+from benchmarks.studies.samplers.lockstep_sampler import LockstepSampler
+from benchmarks.studies.samplers.tree_sampler import TreeSampler
 from benchmarks.studies.study import Study, Trial
+from tests.support.job_files import Settings
+from tests.support.lab import run as lab
+from tests.support.lab.sampler import Sampler
 from transformers import AutoTokenizer
 
 from gvm_api import yaml_format
@@ -77,7 +75,7 @@ def run_trial(study: Study, trial: Trial, folder: Path, start: Point | None = No
         curve=curve,
         tokens=tokens,
         final={name: round(value, 4) for name, value in final.items() if value is not None},
-        cpu_seconds=None if study.sampler == "vllm" else round(time.process_time(), 1),
+        cpu_seconds=round(time.process_time(), 1),
         accounting=lines[-1].accounting,
         fingerprint=fingerprint,
     )
@@ -90,9 +88,7 @@ def train(manifest: Mapping[str, Any], run_dir: Path, study: Study, trial: Trial
     gc.set_threshold(50_000)
     run_dir.mkdir(parents=True, exist_ok=True)
     (job := Path(f"{run_dir}.yaml")).write_text(yaml_format.dump(dict(manifest)))
-    if study.sampler == "vllm":
-        subprocess.run([sys.executable, "-m", "gvm_cli", "run", "--quiet", job, "--run-dir", run_dir], check=True)
-    elif study.sampler == "lab":
+    if study.sampler == "lab":
         lab.run(job, run_dir)
     else:
         spec = load_job(job).spec

@@ -96,7 +96,7 @@ def _trl(spec: JobSpec, batches: Sequence[Sequence[TokenSequence]], on_step: OnS
 
 
 def _gvm(spec: JobSpec, batches: Sequence[Sequence[TokenSequence]], on_step: OnStep) -> None:
-    from benchmarks.lab.run import one_rank
+    from tests.support.lab.run import one_rank
 
     from gvm_trainer.factory.engine import build_engine
 

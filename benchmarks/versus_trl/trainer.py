@@ -20,12 +20,12 @@ from typing import Any, NamedTuple
 
 import httpx
 import torch
-from benchmarks.lab.sampler import Sampler
-from benchmarks.lab.server import SamplerServer
 from benchmarks.pretrained.task import end_tokens
 from benchmarks.versus_trl.job import reward_of
 from datasets import Dataset
 from peft import LoraConfig, PeftModel
+from tests.support.lab.sampler import Sampler
+from tests.support.lab.server import SamplerServer
 from transformers import AutoTokenizer, TrainerCallback
 from trl import GRPOConfig, GRPOTrainer
 from trl.trainer import grpo_trainer

@@ -9,11 +9,11 @@ from pathlib import Path
 from typing import Any
 
 import numpy as np
-from benchmarks.lab.run import one_rank
-from benchmarks.lab.sampler import Row, Sampler
 from benchmarks.versus_trl.job import WIDTH, reward_of
 from benchmarks.versus_trl.process import lines, trl
 from benchmarks.versus_trl.times import Times, compared, spread
+from tests.support.lab.run import one_rank
+from tests.support.lab.sampler import Row, Sampler
 from transformers import AutoTokenizer
 
 from gvm_api.load import load_job

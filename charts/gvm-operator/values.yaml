@@ -136,6 +136,7 @@ kueue:
 # Additional environment variables for the operator, as in a pod's spec.
 extraEnv: []
 
+# The operator uses about 170 MiB with 40 jobs, and 600 MiB with 500.
 resources:
   requests:
     cpu: 100m

@@ -4,8 +4,8 @@ import json
 from pathlib import Path
 
 import torch
-from benchmarks.real_shapes import byte_tokenizer
 from peft import LoraConfig, get_peft_model
+from tests.support.real_shapes import byte_tokenizer
 from transformers import AutoConfig, AutoModelForCausalLM, AutoModelForImageTextToText
 
 NUM_VOCAB = 512

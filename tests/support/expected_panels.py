@@ -15,7 +15,9 @@ import simulated_days as sim
 from scraped_history import SCRAPE_SECONDS, last_scrape, scrapes
 from simulated_days import GPUS, HOUR, MAX_ITERATIONS, MINUTE
 
-from gvm_metrics.catalogue import ALLOCATOR, DIFFICULTIES, LEARNER
+from gvm_metrics.allocator import ALLOCATOR
+from gvm_metrics.family import DIFFICULTIES
+from gvm_metrics.learner import LEARNER
 
 _BUCKETS = {family.name: family.buckets for family in (*LEARNER, *ALLOCATOR)}
 _STAGES = ("pilot", "grad_norms", "plan", "main", "score", "train", "sync", "evaluate", "records", "checkpoint", "sft")

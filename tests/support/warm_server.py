@@ -25,8 +25,8 @@ def serve(listener: socket.socket) -> None:
     """Import once, and then fork a supervisor for each connection."""
     import gc
 
-    from benchmarks.chaos.warm import fork_python_modules
     from session_end import MARK
+    from tests.support.forking import fork_python_modules
 
     from gvm_host.parent_end import signal_at_parent_end
 

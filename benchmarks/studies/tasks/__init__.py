@@ -1,9 +1,5 @@
 """The studies, by the task on which they train."""
 
-from benchmarks.studies.tasks import choice, digits, lists, reasoning, reverse, waste, word_problems
+from benchmarks.studies.tasks import choice, digits, reasoning, waste
 
-STUDIES = {
-    study.name: study
-    for task in (choice, waste, lists, reasoning, reverse, digits, word_problems)
-    for study in task.STUDIES
-}
+STUDIES = {study.name: study for task in (choice, waste, reasoning, digits) for study in task.STUDIES}

@@ -4,12 +4,11 @@ from collections.abc import Sequence
 from dataclasses import replace
 from functools import partial
 
-from benchmarks.job_files import Settings, read_job
 from benchmarks.studies.study import Design, Study, sampling
 from benchmarks.studies.tasks import first_data, waste
+from tests.support.job_files import Settings
 
 _PLAIN = "uniform-4"
-_FIRST = read_job(first_data.EXAMPLE.with_suffix(".yaml"))["spec"]
 _IN_THE_LAB: Settings = {
     "model.dtype": "float32",
     "model.lora.export": "adapter",
@@ -21,13 +20,13 @@ _IN_THE_LAB: Settings = {
 
 def _on_lists(name: str, lengths: Sequence[int], seeds: range, changes: Settings) -> Study:
     """The example's job, at its own learning rate. With token_mean, the plain groups' loss has the same scale."""
-    rate = _FIRST["learner"]["learningRate"]
+    rate = first_data.SPEC["learner"]["learningRate"]
     plain = sampling("uniform", 4, num_samples=128) | {"algorithm.weights": "token_mean"}
     return Study(
         name=f"choice-{name}",
         task="first",
         prepare=first_data.prepare,
-        job=_FIRST | _IN_THE_LAB | changes,
+        job=first_data.SPEC | _IN_THE_LAB | changes,
         designs={_PLAIN: Design(plain, rate), "gvm_auto": Design({}, rate)},
         seeds=seeds,
         sampler="tree",
@@ -53,6 +52,12 @@ def _on_sums(name: str, mixture: str, changes: Settings) -> Study:
     )
 
 
+def _with_the_sharp_choice(study: Study) -> Study:
+    """Adds the rule that the broad choice has replaced, to show what that costs where a sharp choice does best."""
+    sharp = Design(study.designs["gvm_auto"].settings, "gvm_auto", ["sharp_choice"], extends="gvm_auto")
+    return replace(study, designs={**study.designs, "gvm_auto+sharp": replace(sharp, sets_targets=False)})
+
+
 def _files(training: str, held_out: str) -> Settings:
     return {
         "dataset.path": f"$TASK/{training}",
@@ -73,6 +78,7 @@ STUDIES = [
         _files("train.jsonl", "eval.jsonl") | {"evaluation.everyIterations": 5},
     ),
     _on_lists("wide", first_data.WIDE_LENGTHS, range(3700, 3708), _files("wide.jsonl", "wide-eval.jsonl") | _WIDE),
-    *(_on_sums(mixture, mixture, {}) for mixture in ("high", "middle", "low", "unseen")),
+    _with_the_sharp_choice(_on_sums("high", "high", {})),
+    *(_on_sums(mixture, mixture, {}) for mixture in ("middle", "low", "unseen")),
     _on_sums("partial", "middle", {"reward.function": "benchmarks.studies.waste_reward:partial_credit"}),
 ]

@@ -12,11 +12,12 @@ from typing import Any
 import numpy as np
 from benchmarks.studies.records import write_rows
 from benchmarks.studies.study import Trial
-from benchmarks.studies.tasks.lists_data import MODEL
+from tests.support.job_files import read_job
 
 from gvm_api.rounds import GROUP
 
 EXAMPLE = Path(__file__).parents[3] / "examples/first"
+SPEC = read_job(EXAMPLE.with_suffix(".yaml"))["spec"]
 LENGTHS, WIDE_LENGTHS = range(2, 6), range(2, 10)
 _NUM_TRAINING, _NUM_SAMPLED = 256, 16
 """Lists of each length."""
@@ -76,7 +77,7 @@ def _draw(rng: random.Random, length: int) -> Row:
 def _tokenizer() -> Any:
     from transformers import AutoTokenizer  # reading records needs no torch
 
-    return AutoTokenizer.from_pretrained(MODEL)
+    return AutoTokenizer.from_pretrained(SPEC["model"]["path"])
 
 
 def _tokens(row: Row) -> tuple[tuple[int, ...], tuple[int, ...]]:

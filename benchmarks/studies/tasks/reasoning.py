@@ -8,14 +8,13 @@ the learning rate of the width that is closest to its own, so tuning cannot favo
 import importlib
 import random
 import re
-from dataclasses import replace
 from itertools import chain, islice, zip_longest
 from pathlib import Path
 
-from benchmarks.job_files import Settings
 from benchmarks.studies.records import write_rows
 from benchmarks.studies.study import Design, Study, sampling, usual_settings
 from benchmarks.studies.tasks.warm_up import write_warmed_adapter
+from tests.support.job_files import Settings
 
 _MODEL = "HuggingFaceTB/SmolLM2-135M-Instruct"
 _SEEDS = {"tune": range(100, 101), "eval": range(2900, 2906)}
@@ -117,13 +116,7 @@ _PAPER = Design(
 """As in the authors' code: a pilot of 8 that is not trained on, then 8 more on average, and the mean over tokens."""
 _GVM, _SELECT = (Design(usual_settings("raftpp")[name], "uniform-1") for name in ("gvm", "gvm_select"))
 _SELECT_GROUPS = Design(usual_settings("grpo")["gvm_select"], "uniform-4")
-_PREDICTED = replace(_SELECT_GROUPS, ideas=("free_predictor", "mild_choice"), extends="gvm_select")
-_AUTO = Design(usual_settings("grpo")["gvm_auto"], "uniform-4")
 STUDIES = [
     _study("raftpp", ("uniform-1", "uniform-2"), {"gvm_paper": _PAPER, "gvm": _GVM, "gvm_select": _SELECT}),
-    _study(
-        "grpo",
-        ("uniform-4", "uniform-2"),
-        {"gvm_select": _SELECT_GROUPS, "gvm_select+predicted": _PREDICTED, "gvm_auto": _AUTO},
-    ),
+    _study("grpo", ("uniform-4", "uniform-2"), {"gvm_select": _SELECT_GROUPS}),
 ]

@@ -7,9 +7,9 @@ correct working, on the mixture that is trained on, so a design pays for any lea
 
 from functools import partial
 
-from benchmarks.job_files import Settings
 from benchmarks.studies.study import Design, Study, usual_settings
 from benchmarks.studies.tasks.waste_data import MIXTURES, exact_figures, prepare
+from tests.support.job_files import Settings
 
 _WIDTHS = {"grpo": ("uniform-4", "uniform-2", "uniform-8"), "raftpp": ("uniform-1", "uniform-2", "uniform-8")}
 _JOB: Settings = {

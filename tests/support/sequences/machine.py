@@ -13,8 +13,8 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from benchmarks.sequences import project
-from benchmarks.sequences.commands import Outcome, Weights, gvm
+from tests.support.sequences import project
+from tests.support.sequences.commands import Outcome, Weights, gvm
 
 from gvm_api.run_directory import RunDirectory
 

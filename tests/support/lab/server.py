@@ -8,8 +8,8 @@ from collections.abc import AsyncIterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 
-from benchmarks.lab.sampler import Row, Sampler
-from benchmarks.sampler_app import Response, SamplerApp
+from tests.support.lab.sampler import Row, Sampler
+from tests.support.lab.sampler_app import Response, SamplerApp
 from transformers import PreTrainedTokenizerBase
 
 from gvm_vllm.samples_wire import Call

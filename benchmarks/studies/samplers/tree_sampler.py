@@ -8,8 +8,8 @@ from typing import Any, NamedTuple
 
 import numpy as np
 import torch
-from benchmarks.lab.sampler import Row, Sampler, drawn
-from benchmarks.sampler_app import Response
+from tests.support.lab.sampler import Row, Sampler, drawn
+from tests.support.lab.sampler_app import Response
 from torch import Tensor
 from torch.nn.functional import scaled_dot_product_attention
 from torch.nn.utils.rnn import pad_sequence

@@ -15,9 +15,9 @@ from typing import Any, cast
 import numpy as np
 import torch
 import yaml
-from benchmarks.lab.run import run_around
-from benchmarks.lab.sampler import Row, Sampler
-from benchmarks.sampler_app import Response
+from tests.support.lab.run import run_around
+from tests.support.lab.sampler import Row, Sampler
+from tests.support.lab.sampler_app import Response
 from transformers import AutoConfig, AutoTokenizer, PretrainedConfig, PreTrainedTokenizerBase
 
 from gvm_api.load import load_job
@@ -29,7 +29,7 @@ from gvm_trainer.losses.stats import LossStats
 from gvm_trainer.samples import SequenceScore, TrainingSample
 from gvm_trainer.weight_sync.probes import PROBE_TOKENS
 
-ROOT = Path(__file__).parents[2]
+ROOT = Path(__file__).parents[3]
 UPDATES = 2
 """Updates per iteration."""
 LOGPROB = -0.5
@@ -111,7 +111,7 @@ class Learner:
         assert not self._is_amid_updates, "prompt features were requested during the updates of an iteration"
         return np.stack([np.random.default_rng((self.number, *prompt)).normal(size=4) for prompt in prompts])
 
-    def each_weight(self, trained_only: bool) -> Iterator[tuple[str, torch.Tensor]]:  # noqa: ARG002 (there is no adapter)
+    def each_weight(self, trained_only: bool) -> Iterator[tuple[str, torch.Tensor]]:
         """The number."""
         self._send()
         yield "policy", torch.tensor(self.number, dtype=torch.uint64)

@@ -8,9 +8,9 @@ from pathlib import Path
 from typing import Any
 
 import torch
-from benchmarks.job_files import set_fields
-from benchmarks.sequences.commands import EVALUATION_TEMPERATURE, Weights
 from safetensors.torch import load_file
+from tests.support.job_files import set_fields
+from tests.support.sequences.commands import EVALUATION_TEMPERATURE, Weights
 from transformers import AutoModelForCausalLM, Qwen2Config
 from transformers.utils.logging import disable_progress_bar
 
@@ -18,7 +18,7 @@ from gvm_api import yaml_format
 from gvm_api.spec import API_VERSION, KIND
 
 NUM_ROWS, NUM_HELD_OUT = 18, 6
-_POLICY = Path(__file__).parents[2] / "examples/arithmetic/policy"
+_POLICY = Path(__file__).parents[3] / "examples/arithmetic/policy"
 _IMPORTED_LATE = ("deepspeed.runtime.zero.muon.muon_optimizer", "transformers.models.qwen2.tokenization_qwen2")
 
 

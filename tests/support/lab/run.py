@@ -14,8 +14,8 @@ from functools import partial
 from pathlib import Path
 
 import httpx
-from benchmarks.lab.sampler import Sampler
-from benchmarks.lab.server import SamplerServer
+from tests.support.lab.sampler import Sampler
+from tests.support.lab.server import SamplerServer
 from torch import Tensor
 from transformers import PreTrainedTokenizerBase
 
@@ -32,7 +32,8 @@ from gvm_trainer.engine.collective import open_collective
 from gvm_trainer.engine.engine import Engine
 from gvm_trainer.engine.gang import Gang
 from gvm_trainer.factory.engine import build_engine
-from gvm_trainer.leader import Peers, Wake, lead
+from gvm_trainer.leader import lead
+from gvm_trainer.peers import Peers, Wake
 from gvm_trainer.prompts.prompt_set import load_prompts
 from gvm_trainer.prompts.template_date import with_date
 from gvm_trainer.prompts.tokenizer import load_tokenizer
@@ -50,7 +51,7 @@ class InProcessSync:
         self._sampler = sampler
         self._ahead: list[tuple[str, Tensor]] = []
 
-    async def send_ahead(self, weights: Weights, version: int) -> None:  # noqa: ARG002 (the next push has it)
+    async def send_ahead(self, weights: Weights, version: int) -> None:
         """See `WeightSync.send_ahead`."""
         self._ahead = await weights.read(
             lambda named: [(name, tensor.clone()) for name, tensor in named], trained_only=True

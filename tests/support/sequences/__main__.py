@@ -1,6 +1,6 @@
 """Plays random sequences of run, interrupt, extend, append rows, change the base, move the folder, eval and export.
 
-python -m benchmarks.sequences --sequences 200
+python -m tests.support.sequences --sequences 200
 """
 
 import argparse
@@ -12,8 +12,8 @@ import traceback
 from collections import Counter
 from pathlib import Path
 
-from benchmarks.sequences.machine import Machine
-from benchmarks.sequences.project import warm_up
+from tests.support.sequences.machine import Machine
+from tests.support.sequences.project import warm_up
 
 
 def main() -> None:

@@ -8,7 +8,7 @@ from typing import Any, NamedTuple
 
 import numpy as np
 import torch
-from benchmarks.sampler_app import Response
+from tests.support.lab.sampler_app import Response
 from torch import Tensor
 from transformers import AutoModelForCausalLM
 

@@ -12,8 +12,8 @@ import logging
 from pathlib import Path
 
 import torch
-from benchmarks.job_files import parse_settings, read_job, set_fields
-from benchmarks.lab.run import run
+from tests.support.job_files import parse_settings, read_job, set_fields
+from tests.support.lab.run import run
 
 from gvm_api import yaml_format
 

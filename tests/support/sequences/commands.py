@@ -18,10 +18,10 @@ from pathlib import Path
 from typing import Any
 from unittest import mock
 
-from benchmarks.lab.run import one_rank, run_around
-from benchmarks.lab.sampler import Row, Sampler
-from benchmarks.sampler_app import Response
 from safetensors.torch import load_file, save_file
+from tests.support.lab.run import one_rank, run_around
+from tests.support.lab.sampler import Row, Sampler
+from tests.support.lab.sampler_app import Response
 from torch import Tensor
 from typer.testing import CliRunner
 

@@ -6,9 +6,9 @@ Prompts are read in the same passes, so nothing is padded. That only pays if the
 from collections.abc import Iterator, Sequence
 
 import numpy as np
-from benchmarks.lab.sampler import Row, Sampler
-from benchmarks.lab.tiny_decoder import TinyDecoder
-from benchmarks.sampler_app import Response
+from benchmarks.studies.samplers.tiny_decoder import TinyDecoder
+from tests.support.lab.sampler import Row, Sampler
+from tests.support.lab.sampler_app import Response
 
 
 class LockstepSampler(Sampler):
