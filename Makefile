@@ -23,8 +23,11 @@ AGENTS := build/openai-agents
 
 # What `make test` and `make test-integration` leave out because it takes long, or a GPU.
 APART := not slow and not gpu
+REHEARSALS := tests/integration/test_rehearsal.py
+# The slow tests write models of many gigabytes. Only the files of a failed test are kept.
+TIDY := -o tmp_path_retention_policy=failed
 
-.PHONY: setup run deploy undeploy test test-quick test-component test-integration test-cluster test-slow test-lowest test-newest gpu lint fix generate docs lock bench chaos e2e release-check release-compare release-golden clean help
+.PHONY: setup run deploy undeploy test test-quick test-component test-integration test-larger test-cluster test-slow test-rehearsal test-lowest test-newest gpu lint fix generate docs lock bench chaos e2e release-check release-compare release-golden clean help
 
 help: ## list the commands
 	@grep -hE '^[a-z0-9-]+:.*##' $(MAKEFILE_LIST) | sed 's/:.*##/\t/' | expand -t 18
@@ -72,14 +75,20 @@ test-quick: $(READY) ## the unit tests alone
 test-component: $(READY) ## tests of larger parts: the trainer with torch, commands, the chart
 	$(BIN)/python -m pytest $(PARALLEL) -m "$(APART)" tests/component
 
-test-integration: $(READY) ## tests on real servers and in a browser; benchmarks and examples
+test-integration: $(READY) ## tests on real servers and in a browser
 	$(BIN)/python -m pytest $(PARALLEL) -m "$(APART)" tests/integration
+
+test-larger: $(READY) ## the last two in one session, which imports the libraries only once
+	$(BIN)/python -m pytest $(PARALLEL) -m "$(APART)" tests/integration tests/component
 
 test-cluster: $(READY) ## the operator, the chart and the commands on a Kubernetes control plane, one test at a time
 	$(BIN)/python -m pytest -m "$(APART)" tests/cluster
 
-test-slow: $(READY) $(MLFLOW) $(AGENTS) $(OPENENV) ## real architectures and init's jobs in bfloat16, one at a time: about two hours, most of 24 GB of memory, and over 20 GB of temporary files
-	GVM_TEST_MLFLOW=$(CURDIR)/$(MLFLOW) GVM_TEST_AGENTS=$(CURDIR)/$(AGENTS) GVM_TEST_OPENENV=$(CURDIR)/$(dir $(OPENENV))python $(BIN)/python -m pytest -m slow tests
+test-slow: $(READY) $(MLFLOW) $(AGENTS) $(OPENENV) ## real architectures, studies, and the rarer cases of the other tiers, one at a time: about two hours, and most of 24 GB of memory
+	GVM_TEST_MLFLOW=$(CURDIR)/$(MLFLOW) GVM_TEST_AGENTS=$(CURDIR)/$(AGENTS) GVM_TEST_OPENENV=$(CURDIR)/$(dir $(OPENENV))python $(BIN)/python -m pytest $(TIDY) -m slow --ignore=$(REHEARSALS) tests
+
+test-rehearsal: $(READY) ## the jobs that gvm init writes for GPUs: a small model trains in bfloat16, is interrupted, resumes and is exported
+	$(BIN)/python -m pytest $(TIDY) -m slow $(REHEARSALS)
 
 test-lowest: $(READY) ## tests and a real run with the lowest versions that pyproject.toml allows
 	$(BIN)/python -m tools.lowest_versions
@@ -132,10 +141,9 @@ generate: $(READY) ## write generated files: crds/, the chart's copy and dashboa
 docs: $(READY) ## build the documentation as a site in build/site, and check its links
 	NO_MKDOCS_2_WARNING=1 $(BIN)/mkdocs build --strict
 
-bench: $(READY) ## every benchmark, one JSON object each (the operator's where KUBECONFIG names a cluster)
-	for name in data_loading rollout sampling weight_sync adapter observability; do $(BIN)/python -m benchmarks.$$name --json || exit 1; done
+bench: $(READY) ## the benchmarks of sampling and weight syncs, one JSON object each
+	for name in rollout sampling weight_sync adapter; do $(BIN)/python -m benchmarks.$$name --json || exit 1; done
 	$(BIN)/python -m benchmarks.weight_sync --folder /dev/shm --json
-	@test -z "$$KUBECONFIG" || $(BIN)/python -m benchmarks.operator_load --json
 
 chaos: $(READY) ## kill and freeze processes of runs, interrupt judge and store, and write benchmarks/results/chaos.md (resumable)
 	$(BIN)/python -m benchmarks.chaos

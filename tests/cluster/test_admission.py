@@ -46,6 +46,7 @@ def refusal(request: Callable[[], Any]) -> str:
     return ""
 
 
+@pytest.mark.slow
 def test_a_wrong_value_anywhere_is_refused_and_its_field_is_named(create: Refuse) -> None:
     definition = yaml.safe_load((ROOT / "crds/gvmtrainingjobs.yaml").read_text())
     schema = definition["spec"]["versions"][0]["schema"]["openAPIV3Schema"]

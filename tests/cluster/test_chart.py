@@ -172,6 +172,7 @@ def test_the_operator_may_do_its_work_and_never_read_secrets(
             assert not allowed(namespace, home, verb, resource), (namespace, verb, resource)
 
 
+@pytest.mark.slow
 def test_a_second_operator_for_a_namespace_is_refused(helm: helm_python.Config, plain: Values) -> None:
     helm.install(CHART, RELEASE, plain)
     with pytest.raises(helm_python.HelmReleaseError, match=f"release {RELEASE} in namespace .* already runs the jobs"):
@@ -179,6 +180,7 @@ def test_a_second_operator_for_a_namespace_is_refused(helm: helm_python.Config, 
     helm.upgrade(CHART, RELEASE, plain)
 
 
+@pytest.mark.slow
 def test_editors_of_a_namespace_may_write_training_jobs_and_viewers_read_them(
     helm: helm_python.Config, namespaces: list[str], plain: Values
 ) -> None:
@@ -229,6 +231,7 @@ def test_an_upgrade_keeps_the_token_key_and_the_objects(
     assert identities() == before
 
 
+@pytest.mark.slow
 def test_token_key_survives_uninstall_and_is_reused_on_reinstall(
     helm: helm_python.Config, namespaces: list[str], plain: Values
 ) -> None:
@@ -264,6 +267,7 @@ def own_definition(tmp_path: Path) -> Iterator[tuple[Path, str]]:
     kubectl("delete", "crd", name, "--ignore-not-found", "--timeout=120s")
 
 
+@pytest.mark.slow
 def test_crd_survives_uninstall_and_is_reused_on_reinstall(
     helm: helm_python.Config, namespaces: list[str], own_definition: tuple[Path, str], watching: Values
 ) -> None:
@@ -292,6 +296,7 @@ def test_upgrade_updates_the_crd(
     assert "Age" not in columns
 
 
+@pytest.mark.slow
 def test_uninstall_deletes_the_crd_if_keep_is_false(
     helm: helm_python.Config, namespaces: list[str], own_definition: tuple[Path, str], watching: Values
 ) -> None:
@@ -303,6 +308,7 @@ def test_uninstall_deletes_the_crd_if_keep_is_false(
     assert not exists("crd", name)
 
 
+@pytest.mark.slow
 def test_crd_not_installed_by_helm_is_not_adopted_silently(
     helm: helm_python.Config, namespaces: list[str], own_definition: tuple[Path, str], watching: Values
 ) -> None:

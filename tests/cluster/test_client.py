@@ -22,6 +22,7 @@ JOB = {
 }
 
 
+@pytest.mark.slow
 def test_the_client_follows_a_job_through_a_stop_to_its_end(bench, operator, wait) -> None:
     job = gvm_client.submit(JOB, namespace=bench.namespace)
     assert bench.job("a")["metadata"]["labels"] == {"team": "math"}

@@ -69,6 +69,7 @@ def test_each_command_answers_or_names_the_next_step(bench, operator, gvm, monke
     check("Deleted")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("command", ["upload job.yaml", "doctor job.yaml --json --timeout=120"])
 def test_a_command_that_waits_for_a_claim_gives_its_cause_and_remedy(
     bench, operator, gvm, tmp_path, monkeypatch, command
@@ -87,6 +88,7 @@ def test_a_command_that_waits_for_a_claim_gives_its_cause_and_remedy(
     assert "--timeout" not in result.output
 
 
+@pytest.mark.slow
 def test_the_client_says_once_that_it_waits_for_a_claim(bench, operator, capsys):
     bench.apply("a", spec={"storage": {"storageClassName": "absent"}})
     bench.until_condition("a", "LearnerRunning", reason="StorageUnsupported")

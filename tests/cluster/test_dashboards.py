@@ -19,8 +19,10 @@ from prometheus_client import start_http_server
 from tools.dashboards.substitution import targets
 
 from gvm_api import env
-from gvm_metrics.catalogue import LEARNER
+from gvm_metrics.learner import LEARNER
 from gvm_metrics.registry import Registry
+
+pytestmark = pytest.mark.slow
 
 ROOT = Path(__file__).parents[2]
 GPUS = {

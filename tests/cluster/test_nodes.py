@@ -8,6 +8,8 @@ from datetime import UTC, datetime, timedelta
 
 import pytest
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture
 def nodes(bench):
@@ -110,7 +112,6 @@ def test_a_server_that_keeps_crashing_leaves_its_node(bench, operator, wait, nod
     assert wait(lambda: bench.status("a").get("failedNodes")) == nodes[:1]
 
 
-@pytest.mark.slow
 def test_a_learner_that_is_starting_on_a_dead_node_restarts_elsewhere(bench, operator, wait, nodes) -> None:
     dead = {"status": {"conditions": [{"type": "Ready", "status": "Unknown"}]}}
     bench.kubectl("patch", "node", nodes[0], "--subresource=status", "-p", json.dumps(dead))

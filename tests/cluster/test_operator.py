@@ -190,6 +190,7 @@ def test_a_learner_that_fails_is_restarted_as_a_gang_up_to_the_limit(bench, oper
     assert condition["observedGeneration"] == 1
 
 
+@pytest.mark.slow
 def test_restarted_gang_is_running_only_after_its_new_learner_reports(bench, operator, allocator, wait) -> None:
     allocator.start("a")
     bench.apply("a")
@@ -234,6 +235,7 @@ def test_terminating_pod_does_not_count_against_the_resumed_job(bench, operator,
     bench.release(name)
 
 
+@pytest.mark.slow
 def test_a_container_that_outlives_the_learner_neither_stops_a_restart_nor_the_end(
     bench, operator, allocator, wait
 ) -> None:
@@ -297,6 +299,7 @@ def test_a_job_that_is_suspended_from_the_start_makes_no_pods(bench, operator, w
     wait(lambda: bench.has_all_objects("a"))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("policy", "reason"),
     [
@@ -342,6 +345,7 @@ def test_servers_are_scaled_while_the_job_runs_and_nothing_restarts(bench, opera
     )
 
 
+@pytest.mark.slow
 def test_change_to_an_immutable_field_is_ignored_and_reported(bench, operator, drop_rules) -> None:
     bench.apply("a")
     bench.run_all("a")
@@ -404,6 +408,7 @@ PHASES = [to_pending, to_starting, to_running, to_restarting, to_suspended, to_f
 ids = [step.__name__.removeprefix("to_") for step in PHASES]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("reach", PHASES, ids=ids)
 def test_a_job_deleted_in_any_phase_leaves_nothing(bench, operator, wait, reach: Callable[..., None]) -> None:
     bench.apply("a")
@@ -414,6 +419,7 @@ def test_a_job_deleted_in_any_phase_leaves_nothing(bench, operator, wait, reach:
     wait(lambda: not any('job="a"' in series for series in operator.metrics()), what="its metrics are gone")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("reach", PHASES, ids=ids)
 def test_an_operator_killed_in_any_phase_goes_on_where_it_was(bench, operator, wait, reach) -> None:
     bench.apply("a")

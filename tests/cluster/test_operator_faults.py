@@ -15,6 +15,8 @@ import yaml
 from gvm_cli.run.ports import free_ports, is_free
 from gvm_operator.clients.cluster import ClusterError
 
+pytestmark = pytest.mark.slow
+
 
 def test_a_job_that_others_change_all_the_time_still_gets_its_status(bench, operator, wait) -> None:
     """Every status is written against the version that was read: each change in between is a 409."""
@@ -152,7 +154,6 @@ def test_a_job_that_no_operator_has_seen_does_not_look_ready(bench) -> None:
     assert bench.status("a") == {"observedGeneration": -1}
 
 
-@pytest.mark.slow
 def test_a_hundred_jobs_at_once_are_all_served(bench, operator, wait) -> None:
     names = [f"j{number:03}" for number in range(100)]
     for start in range(0, 100, 20):  # kubectl creates them one by one anyway, and has a deadline for each call

@@ -16,6 +16,8 @@ from cluster_in_memory import new_job
 from gvm_cli.run.ports import free_ports
 from gvm_host import gpus
 
+pytestmark = pytest.mark.slow
+
 
 def ended(container: str, **end) -> dict:
     return {

@@ -10,6 +10,8 @@ from gvm_api.spec import API_VERSION, KIND
 from gvm_cli.records import kubectl, reader_pod
 from gvm_cli.records.job_files import JobFiles
 
+pytestmark = pytest.mark.slow
+
 CLAIM = "PersistentVolumeClaim"
 JOB = {
     "apiVersion": API_VERSION,

@@ -43,7 +43,7 @@ STAGES = {"zero0-64": 3, "zero2-64": 0, "zero3-64": 2, "lora2": 3}
 def main(step: str, out: Path) -> None:
     gc.freeze()  # DeepSpeed and the cases collect garbage some fifty times, and would look at all modules each time
     gang = Gang(collective_timeout_seconds=120.0)
-    {"train": run_cases, "resume": resume_cases}[step](out, gang)
+    {"train": run_cases, "typical": typical_cases, "resume": resume_cases}[step](out, gang)
     gang.close()
 
 
@@ -54,6 +54,16 @@ def resume_cases(out: Path, gang: Gang) -> None:
     }
     if gang.is_leader:
         torch.save(resumed, out / "resumed.pt")
+
+
+def typical_cases(out: Path, gang: Gang) -> None:
+    policy = out / "policy"
+    cases = {
+        "zero3-64": whole_case(spec(policy, 3, 64), gang, out / "zero3-64"),
+        "checkpointing2": case(build_engine(spec(policy, 2, 64, gradientCheckpointing=True), gang)),
+    }
+    if gang.is_leader:
+        torch.save({"cases": cases, "samples": samples(), "coefficients": coefficients()}, out / "results.pt")
 
 
 def run_cases(out: Path, gang: Gang) -> None:

@@ -5,7 +5,7 @@ import sys
 import traceback
 from pathlib import Path
 
-from benchmarks.lab.run import run
+from tests.support.lab.run import run
 
 
 def main() -> None:

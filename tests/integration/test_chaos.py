@@ -14,7 +14,7 @@ import json, sys
 from pathlib import Path
 from benchmarks.chaos.campaign import Campaign
 from benchmarks.chaos.points import ALLOCATOR, ENGINE, RANK_0, RUNNER, Blow, Point
-from benchmarks.chaos.warm import fork_python_modules
+from tests.support.forking import fork_python_modules
 
 def killed(stage, *victims):
     return Point(stage=stage, blows=tuple(Blow(victim=victim, signal="SIGKILL") for victim in victims))

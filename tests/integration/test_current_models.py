@@ -6,10 +6,10 @@ from pathlib import Path
 import pytest
 import torch
 import yaml
-from benchmarks.real_shapes import byte_tokenizer
 from current_models import write_adapter, write_glm4, write_model
 from real_runs import finish, metrics, start
 from safetensors.torch import load_file
+from tests.support.real_shapes import byte_tokenizer
 from tools.architectures.tiny_model import write_tiny_model
 from transformers import AutoModelForCausalLM, AutoModelForImageTextToText
 

@@ -19,6 +19,8 @@ from real_runs import check_records, metrics
 from short_run import gvm_run
 from tools.dashboards.substitution import targets
 
+pytestmark = pytest.mark.slow
+
 __all__ = ["gvm_run"]
 
 OF_OTHER_JOBS = (

@@ -1,9 +1,9 @@
 """The learner gives a run of release 0.7.0 the reward texts with which it began, and a new run the corrected ones."""
 
 import pyarrow.parquet as pq
-from benchmarks.sequences import project
-from benchmarks.sequences.commands import gvm
 from earlier_releases import ROOT, unpack
+from tests.support.sequences import project
+from tests.support.sequences.commands import gvm
 
 from gvm_trainer.rewards import thinking
 

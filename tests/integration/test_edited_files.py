@@ -14,8 +14,8 @@ from unittest import mock
 
 import pytest
 import torch
-from benchmarks.sequences import project
-from benchmarks.sequences.commands import gvm
+from tests.support.sequences import project
+from tests.support.sequences.commands import gvm
 
 from gvm_api.run_directory import RunDirectory
 from gvm_trainer.process import stopping

@@ -47,7 +47,11 @@ Results = dict[str, Any]
 
 
 @pytest.fixture(
-    scope="module", params=[pytest.param(1, id="one_rank", marks=pytest.mark.slow), pytest.param(2, id="two_ranks")]
+    scope="module",
+    params=[
+        pytest.param(1, id="one_rank", marks=pytest.mark.slow),
+        pytest.param(2, id="two_ranks", marks=pytest.mark.slow),
+    ],
 )
 def run(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> tuple[Path, Results]:
     """Every case of one gang: the folder and what came of it. A gang of the other size resumes its states."""
@@ -485,3 +489,16 @@ def test_test_samples_are_distinct_and_have_mixed_advantages(run: tuple[Path, Re
     assert len({repr(s) for s in samples}) == len(samples) == 21
     assert {s.advantages[0] for s in samples} == {-1.0, 1.0}
     assert np.abs(run[1]["coefficients"]).min() > 0
+
+
+def test_two_ranks_match_plain_pytorch_in_the_typical_cases(tmp_path):
+    """All other cases are slow."""
+    save_policy(tmp_path / "policy")
+    torchrun(2, "typical", str(tmp_path))
+    run = tmp_path, torch.load(tmp_path / "results.pt", weights_only=False)
+    plain = trained(run, PlainTraining(tmp_path / "policy"))
+    for case in ("zero3-64", "checkpointing2"):
+        test_updates_match_plain_pytorch_for_every_sharding(run, plain, {}, case)
+        test_scores_and_signed_sums_equal_autograds(run, case)
+    test_an_update_after_loading_a_state_is_the_uninterrupted_one_to_the_bit(run, "zero3-64")
+    test_a_saved_model_is_a_plain_folder_that_scores_as_the_engine_does(run, "zero3-64")

@@ -8,9 +8,9 @@ import numpy as np
 import pyarrow.parquet as pq
 import pytest
 import yaml
-from benchmarks.job_files import set_fields
 from real_runs import ROOT, check_records, finish, kill_after, metrics, processes_of, start
 from safetensors.numpy import load_file
+from tests.support.job_files import set_fields
 
 pytestmark = [pytest.mark.servers, pytest.mark.slow]
 

@@ -10,9 +10,9 @@ import pyarrow as pa
 import pyarrow.parquet as pq
 import pytest
 import yaml
-from benchmarks.job_files import set_fields
 from example_scripts import example_rows
 from real_runs import ROOT, TIMEOUT_SECONDS, metrics
+from tests.support.job_files import set_fields
 
 pytestmark = pytest.mark.slow
 

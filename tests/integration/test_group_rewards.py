@@ -7,9 +7,9 @@ import subprocess
 import sys
 
 import pytest
-from benchmarks.job_files import read_job, set_fields
 from job_cases import ROOT
 from real_runs import metrics
+from tests.support.job_files import read_job, set_fields
 from warm_python import warm_python
 
 from gvm_api.run_directory import RunDirectory

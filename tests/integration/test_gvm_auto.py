@@ -6,9 +6,9 @@ from pathlib import Path
 
 import pytest
 import torch
-from benchmarks.sequences import project
-from benchmarks.sequences.commands import gvm
 from drawn_samples import rollout_of
+from tests.support.sequences import project
+from tests.support.sequences.commands import gvm
 
 from gvm_api.run_directory import RunDirectory
 from gvm_api.spec import JobSpec
@@ -120,6 +120,7 @@ def finished():
     return project.read_weights(RUN.final_model), RUN.read_metrics().records[1:]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("name", "allocation"), [("grpo", {"samplesPerPrompt": 2}), ("raftpp", {"samplesPerPrompt": 0.5, "cost": "total"})]
 )
@@ -192,6 +193,7 @@ def test_a_resumed_run_ends_like_an_uninterrupted_one(settings, reads, monkeypat
     assert not reads or all(line.work.predicted for line in lines[1:3]), "hidden states count as work"
 
 
+@pytest.mark.slow
 def test_it_chooses_prompts_for_episodes_with_tools_and_resumes_exactly():
     weights, lines = trained(EPISODES)
     for folder in (RUN.final_model, RUN.checkpoint(3)):

@@ -8,11 +8,13 @@ from pathlib import Path
 
 import pytest
 import yaml
-from benchmarks.job_files import read_job, set_fields
+from tests.support.job_files import read_job, set_fields
 from warm_python import warm_python
 
 from gvm_api.figures.health.judgement import findings
 from gvm_api.run_directory import RunDirectory
+
+pytestmark = pytest.mark.slow
 
 ROOT = Path(__file__).parents[2]
 POLICY = ROOT / "examples/arithmetic/policy"

@@ -240,6 +240,7 @@ def test_the_variance_ratio_is_that_of_the_recent_iterations_together(run: Run, 
         assert "saved" not in page.locator(card).inner_text()
 
 
+@pytest.mark.slow
 def test_the_distance_from_the_reference_is_drawn_only_if_it_was_measured(run: Run, open_page: Open) -> None:
     run.fill(1)
     with run.served():
@@ -271,6 +272,7 @@ def selected_line(iteration: int) -> dict[str, Any]:
     )
 
 
+@pytest.mark.slow
 def test_gvm_select_run_shows_skipped_prompts_and_hides_unused_sections(run: Run, open_page: Open) -> None:
     (run.folder / "job.yaml").write_text(re.sub(r"allocation: .*", "allocation: {policy: gvm_select}", JOB))
     (run.folder / "metrics.jsonl").write_text("".join(json.dumps(selected_line(i)) + "\n" for i in range(3)))
@@ -317,6 +319,7 @@ def test_convergence_is_shown_by_tokens_and_time_too(run: Run, open_page: Open) 
         assert [row[0] for row in table_of(page, "accuracy")] == ["minutes since the start", "0.5", "1.57"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("width", [360, 768])
 def test_a_phone_shows_all_of_it_without_scrolling_sideways(run: Run, open_page: Open, width: int) -> None:
     run.fill(8)
@@ -332,6 +335,7 @@ def test_a_phone_shows_all_of_it_without_scrolling_sideways(run: Run, open_page:
         assert page.evaluate("document.documentElement.scrollWidth") <= width
 
 
+@pytest.mark.slow
 def test_plots_fill_their_cards_also_when_the_window_changes(run: Run, open_page: Open) -> None:
     run.fill(4)
     fits = """() => [...document.querySelectorAll(".plot")].filter((plot) => plot.clientWidth > 0).every((plot) => {
@@ -349,6 +353,7 @@ def test_plots_fill_their_cards_also_when_the_window_changes(run: Run, open_page
         page.wait_for_function(fits)
 
 
+@pytest.mark.slow
 def test_a_long_run_is_thinned_and_still_quick(run: Run, open_page: Open) -> None:
     run.append(*range(2500))
     with run.served():
@@ -383,6 +388,7 @@ def test_reduced_motion_preference_is_respected(run: Run, open_page: Open) -> No
         assert page.evaluate("getComputedStyle(document.documentElement).scrollBehavior") == "auto"
 
 
+@pytest.mark.slow
 def test_all_controls_work_by_keyboard(run: Run, open_page: Open) -> None:
     run.fill(4)
     with run.served():
@@ -445,6 +451,7 @@ def focused_by_tab(page: Any, most: int) -> list[str]:
     return names
 
 
+@pytest.mark.slow
 def test_every_chart_has_an_accessible_label_axis_titles_and_a_table(run: Run, open_page: Open) -> None:
     run.fill(4)
     with run.served():
@@ -633,6 +640,7 @@ def test_job_selector_switches_between_jobs(run: Run, open_page: Open) -> None:
         assert page.locator("#recorded").is_hidden()
 
 
+@pytest.mark.slow
 def test_cost_decisions_sources_and_episodes_are_shown(run: Run, open_page: Open) -> None:
     run.fill(2)
     with run.served():

@@ -38,6 +38,7 @@ def run_in(server, tmp_path, monkeypatch):
     return run
 
 
+@pytest.mark.slow
 def test_a_checkpoint_of_several_parts_comes_back(run_in):
     weights = os.urandom(20 * 2**20 + 1)
     run = run_in("a", {name: f"{value}\n" for name, value in KEYS.items()})  # as in a Secret made from files

@@ -5,12 +5,15 @@ import time
 from contextlib import suppress
 from pathlib import Path
 
+import pytest
 from real_runs import ROOT, TIMEOUT_SECONDS, finish, short_job, start
 
 from gvm_api.load import load_job
 from gvm_cli.init.resources import disk_bytes
 from gvm_cli.model_configuration import read_configuration
 from gvm_cli.plan.model_shape import model_shape
+
+pytestmark = pytest.mark.slow
 
 HEADERS = 1.05
 """Files of so small a model are this much larger than its weights."""

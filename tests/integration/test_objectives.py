@@ -8,9 +8,9 @@ from pathlib import Path
 
 import pytest
 import yaml
-from benchmarks.job_files import read_job, set_fields
 from real_runs import metrics
 from safetensors.torch import load_file
+from tests.support.job_files import read_job, set_fields
 from warm_python import warm_python
 
 ROOT = Path(__file__).parents[2]

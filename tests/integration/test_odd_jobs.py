@@ -17,6 +17,8 @@ import yaml
 from benchmarks.chaos.jobs import write_job
 from warm_python import warm_python
 
+pytestmark = pytest.mark.slow
+
 ROOT = Path(__file__).parents[2]
 ONE = {"promptsPerIteration": 1, "updatesPerIteration": 1}
 TOKEN, WEIGHTED = ({"name": "grpo", "baseline": each} for each in ("token", "weighted"))

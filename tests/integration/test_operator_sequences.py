@@ -11,10 +11,10 @@ from pathlib import Path
 
 import pytest
 import yaml
-from benchmarks.job_files import set_fields
-from benchmarks.sequences import project
-from benchmarks.sequences.commands import gvm, learner_pod
 from cluster_in_memory import FakeCluster, FakeOperator, new_job
+from tests.support.job_files import set_fields
+from tests.support.sequences import project
+from tests.support.sequences.commands import gvm, learner_pod
 
 from gvm_api import env
 from gvm_api.spec import KIND

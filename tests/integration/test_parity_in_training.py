@@ -5,10 +5,10 @@ from pathlib import Path
 
 import pytest
 import torch
-from benchmarks.lab.sampler import Sampler
-from benchmarks.sequences import project
-from benchmarks.sequences.commands import gvm
 from real_runs import ROOT, finish, metrics, short_job, start
+from tests.support.lab.sampler import Sampler
+from tests.support.sequences import project
+from tests.support.sequences.commands import gvm
 from transformers import AutoModelForCausalLM
 
 from gvm_api.run_directory import RunDirectory
@@ -61,6 +61,7 @@ def test_a_suspicion_that_is_cleared_does_not_change_the_result(monkeypatch):
     torch.testing.assert_close(project.read_weights(RUN.final_model), trusting, rtol=0, atol=0)
 
 
+@pytest.mark.slow
 @pytest.mark.servers
 def test_a_model_that_rounds_badly_trains_an_adapter_in_bfloat16_on_vllm(tmp_path):
     """Its logits have a large common offset, as those of GPT-2 and Pythia do."""

@@ -21,8 +21,8 @@ from typing import Any
 
 import pytest
 import yaml
-from benchmarks.job_files import read_job, set_fields
-from benchmarks.real_shapes import write_policy
+from tests.support.job_files import read_job, set_fields
+from tests.support.real_shapes import write_policy
 
 pytestmark = [pytest.mark.slow, pytest.mark.servers]
 

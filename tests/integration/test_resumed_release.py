@@ -25,22 +25,25 @@ from gvm_trainer.checkpoints import FORMAT
 pytestmark = pytest.mark.servers
 
 
-@pytest.fixture(scope="module")
-def resumed(tmp_path_factory: pytest.TempPathFactory) -> dict[Path, Path]:
-    """By archive, a folder in which its run has done three more iterations."""
-    folders = {archive: unpack(archive, tmp_path_factory.mktemp("resumed")) for archive in ARCHIVES}
-    for folder in folders.values():
-        job = yaml.safe_load((folder / "job.yaml").read_text())
-        job["spec"]["algorithm"]["maxIterations"] = iterations_done(folder / "run") + 3
-        job["spec"]["learner"]["processesPerNode"] = 1  # the run of 0.1.0 had two
-        (folder / "job.yaml").write_text(yaml.safe_dump(job))
+RELEASES = [
+    pytest.param(archive, id=release_of(archive), marks=() if archive in (FIRST, *ARCHIVES[-2:]) else pytest.mark.slow)
+    for archive in ARCHIVES
+]
+
+
+def resumed(archive: Path, folder: Path) -> Path:
+    """A folder in which the archive's run has done three more iterations."""
+    folder = unpack(archive, folder)
+    job = yaml.safe_load((folder / "job.yaml").read_text())
+    job["spec"]["algorithm"]["maxIterations"] = iterations_done(folder / "run") + 3
+    job["spec"]["learner"]["processesPerNode"] = 1  # the run of 0.1.0 had two
+    (folder / "job.yaml").write_text(yaml.safe_dump(job))
     command = [*warm_python(), ROOT / "tests/support/no_drawing.py", "run", "job.yaml", "--run-dir", "run"]
     variables = {**os.environ, "PYTHONPATH": os.pathsep.join([str(ROOT), *sys.path])}
-    for folder in folders.values():
-        with (folder / "output.txt").open("w") as output:
-            code = subprocess.call(command, cwd=folder, env=variables, stdout=output, stderr=output, timeout=600)
-        (folder / "code.txt").write_text(str(code))
-    return folders
+    with (folder / "output.txt").open("w") as output:
+        code = subprocess.call(command, cwd=folder, env=variables, stdout=output, stderr=output, timeout=600)
+    assert code == 0, (folder / "output.txt").read_text()
+    return folder
 
 
 def iterations_done(run_dir: Path) -> int:
@@ -65,9 +68,9 @@ def shape(checkpoint: Path) -> dict[str, Any]:
     return {**layout, "loop.json": {"parts": sorted(loop), **state}}
 
 
-@pytest.mark.parametrize("archive", ARCHIVES, ids=release_of)
+@pytest.mark.parametrize("archive", RELEASES)
 def test_a_run_of_an_earlier_release_is_resumed_and_finishes(
-    archive: Path, resumed: dict[Path, Path], tmp_path: Path
+    archive: Path, tmp_path: Path, tmp_path_factory: pytest.TempPathFactory
 ) -> None:
     left = unpack(archive, tmp_path) / "run"
     before, done, used = records(left), iterations_done(left), RunDirectory(left).read_job().spec
@@ -75,8 +78,8 @@ def test_a_run_of_an_earlier_release_is_resumed_and_finishes(
     has_this_format = json.loads((newest / "loop.json").read_text()).get("format") == FORMAT
     recorded = shape(newest) if archive == NEWEST and has_this_format else None
 
-    folder, run_dir = resumed[archive], resumed[archive] / "run"
-    assert (folder / "code.txt").read_text() == "0", (folder / "output.txt").read_text()
+    folder = resumed(archive, tmp_path_factory.mktemp("resumed"))
+    run_dir = folder / "run"
     after = records(run_dir)
     assert [line["iteration"] for line in after] == list(range(done + 4)), "each iteration stands once"
     assert after[:done] == before[:done]

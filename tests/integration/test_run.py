@@ -74,6 +74,7 @@ def test_killed_lora_run_on_vllm_resumes_from_the_checkpoint_before_a_damaged_on
     assert metrics(run_dir)[-1]["sync_bytes"] < 0.2 * weights.stat().st_size, "only the adapter is sent"
 
 
+@pytest.mark.slow
 def test_reward_that_always_raises_exits_2_with_its_message_and_no_restart(tmp_path: Path) -> None:
     (tmp_path / "my_rewards.py").write_text("def score(completion, answer):\n    raise ValueError('no digits in it')\n")
     run_dir = tmp_path / "run"

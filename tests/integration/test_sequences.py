@@ -10,10 +10,10 @@ from functools import partial
 from pathlib import Path
 
 import pytest
-from benchmarks.sequences import project
-from benchmarks.sequences.commands import gvm
-from benchmarks.sequences.machine import Machine
 from earlier_releases import ARCHIVES, ROOT, release_of, unpack
+from tests.support.sequences import project
+from tests.support.sequences.commands import gvm
+from tests.support.sequences.machine import Machine
 from typer.testing import CliRunner
 
 from gvm_api.run_directory import RunDirectory
@@ -49,6 +49,7 @@ def train(settings=None):
     return succeeds("run", "job.yaml")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(3))
 def test_a_random_sequence_gives_the_named_model_and_held_out_rows_or_is_refused(seed, tmp_path):
     machine = Machine(seed, tmp_path)
@@ -122,6 +123,7 @@ def test_an_edited_reward_and_a_replaced_initial_model_are_named_by_later_comman
     assert "base has other weights than when the run started" in succeeds("eval", RUN.path, "--model=./base").stderr
 
 
+@pytest.mark.slow
 def test_a_run_from_a_trained_model_reports_held_out_rows_that_the_model_was_trained_on():
     first = train({"algorithm.maxIterations": 1})
     shutil.copy("sums.jsonl", "more.jsonl")
@@ -136,6 +138,7 @@ def test_a_run_from_a_trained_model_reports_held_out_rows_that_the_model_was_tra
     assert "may include the rows held out" in succeeds("run", "job.yaml", *more, "--set=model.path=./out").log
 
 
+@pytest.mark.slow
 def test_eval_uses_held_out_rows_of_the_newest_run_and_reports_trained_rows():
     train({"algorithm.maxIterations": 1})
     project.append_rows(Path("sums.jsonl"), range(30, 35))
@@ -170,6 +173,7 @@ def test_an_adapter_needs_the_weights_that_it_was_trained_on_wherever_they_are()
     assert project.are_equal(resumed.weights[2], trained.weights[2])
 
 
+@pytest.mark.slow
 def test_scores_on_an_earlier_evaluation_set_affect_neither_stopping_nor_the_best_model():
     def write_set(answer):
         Path("test.jsonl").write_text("".join(f'{{"prompt": "{n}+2=", "answer": "{answer}"}}\n' for n in range(40)))
@@ -191,6 +195,7 @@ def test_scores_on_an_earlier_evaluation_set_affect_neither_stopping_nor_the_bes
     assert list(RUN.find_checkpoints()) == [1, 4], "the best on the earlier set is not lost"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_of_earlier_release", [False, True])
 def test_scores_of_a_lenient_reward_count_for_nothing_once_it_is_corrected(is_of_earlier_release, monkeypatch):
     monkeypatch.syspath_prepend(Path.cwd())
@@ -209,6 +214,7 @@ def test_scores_of_a_lenient_reward_count_for_nothing_once_it_is_corrected(is_of
     assert list(RUN.find_checkpoints()) == [1, 3]
 
 
+@pytest.mark.slow
 def test_a_changed_column_prevents_resuming_only_if_the_reward_reads_it(monkeypatch):
     def write_rows(**columns):
         rows = [{"prompt": f"{n}+1=", "answer": "x", **columns} for n in range(project.NUM_ROWS)]

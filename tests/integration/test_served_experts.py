@@ -6,8 +6,8 @@ import signal
 
 import pytest
 import torch
-from benchmarks.real_shapes import byte_tokenizer
 from listed_weights import ListedWeights
+from tests.support.real_shapes import byte_tokenizer
 from transformers import AutoConfig, AutoModelForCausalLM
 from vllm_servers import start_server
 

@@ -584,6 +584,7 @@ def lora_server(servers: Servers) -> Iterator[OwnServer]:
         server.process.wait()
 
 
+@pytest.mark.slow
 def test_vllm_s_lora_support_samples_with_the_adapter_of_each_version(
     servers: Servers, lora_server: OwnServer, tmp_path: Path
 ) -> None:
@@ -610,6 +611,7 @@ def test_vllm_s_lora_support_samples_with_the_adapter_of_each_version(
         assert (completion.policy_version, completion.logprobs.tolist()) == (2, pytest.approx(expected, abs=1e-4))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("name", "rank", "says"),
     [
@@ -660,9 +662,9 @@ def test_fingerprints_find_any_change_of_the_weights(servers, tmp_path, fault, n
         sync_and_check(servers.filesystem, open_sync("filesystem", servers, tmp_path), new, new | changes[fault])
 
 
-@pytest.mark.parametrize("is_merged", [True, False])
-def test_fingerprints_find_a_dropped_adapter_and_another_base_model(servers, lora_server, tmp_path, is_merged):
-    url = servers.http if is_merged else lora_server.url
+@pytest.mark.parametrize("is_merged", [True, pytest.param(False, marks=pytest.mark.slow)])
+def test_fingerprints_find_a_dropped_adapter_and_another_base_model(servers, request, tmp_path, is_merged):
+    url = servers.http if is_merged else request.getfixturevalue("lora_server").url
     adapter = {w.name: 1e-3 * w.read() for w in weights(with_adapter(servers.path, seed=0), trained_only=True)}
     dropped = adapter | {name: torch.zeros_like(matrix) for name, matrix in adapter.items() if "lora_B" in name}
     base, other = (dict(load_policy(servers.path, noise=noise).named_parameters()) for noise in (0.0, 1e-6))
@@ -676,6 +678,7 @@ def test_fingerprints_find_a_dropped_adapter_and_another_base_model(servers, lor
                 sync_and_check(url, sync, adapter, {n: w.detach() for n, w in base.items()}, base, is_merged=True)
 
 
+@pytest.mark.slow
 def test_a_server_that_is_stopped_exits_although_a_request_waits_for_its_engine(lora_server: OwnServer) -> None:
     """Its engine is gone by then, so the request would never end."""
     httpx.post(f"{lora_server.url}/pause", params={"mode": "keep"}, timeout=60).raise_for_status()

@@ -12,9 +12,9 @@ from pathlib import Path
 import pytest
 import torch
 import yaml
-from benchmarks.sequences import project
-from benchmarks.sequences.commands import gvm
 from real_runs import check_records, finish, kill_after, metrics, short_job, start
+from tests.support.sequences import project
+from tests.support.sequences.commands import gvm
 from warm_python import warm_python
 
 from gvm_api.run_directory import RunDirectory
@@ -81,6 +81,7 @@ def stop_lose_the_volume_and_kill():
         assert interrupt(lambda: os._exit(137), after_steps=2) == 3
 
 
+@pytest.mark.slow
 def test_stops_kills_and_a_lost_volume_do_not_change_the_result(whole, tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     # The lab's learners are forks, in which the mirror's client would hang if another test had started its threads.

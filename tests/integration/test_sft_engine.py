@@ -8,9 +8,9 @@ from pathlib import Path
 
 import pytest
 import torch
-from benchmarks.sequences import project
 from benchmarks.versus_trl.sft import train_with_trl
 from peft import PeftModel
+from tests.support.sequences import project
 from transformers import AutoModelForCausalLM
 from warm_python import warm_python
 

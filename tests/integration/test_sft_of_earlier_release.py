@@ -9,9 +9,9 @@ from pathlib import Path
 from unittest import mock
 
 import pytest
-from benchmarks.sequences import project
-from benchmarks.sequences.commands import gvm
 from earlier_releases import ROOT, unpack
+from tests.support.sequences import project
+from tests.support.sequences.commands import gvm
 
 from gvm_api.run_directory import RunDirectory
 from gvm_trainer.prompts import template_date

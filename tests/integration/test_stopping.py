@@ -13,8 +13,8 @@ from pathlib import Path
 
 import pytest
 import torch
-from benchmarks.sequences import project
-from benchmarks.sequences.commands import gvm
+from tests.support.sequences import project
+from tests.support.sequences.commands import gvm
 
 from gvm_api.progress import Waiting
 from gvm_api.run_directory import RunDirectory
@@ -121,10 +121,11 @@ def assert_same(resumed, expected, *, atol=0.0):
     [
         ("grpo", [("sampling", 3, 2), ("update", 1, 3), ("evaluation", 1, 4), ("sync", 3, 6)]),
         ("overlap", [("update", 2, 1), ("checkpoint", 1, 4), ("sync", 2, 5)]),
-        ("long updates", [("update", 3, 1), ("update", 2, 2)]),  # only an iteration's first update is abandoned
-        ("long updates with overlap", [("update", 3, 1)]),
-        ("rare syncs", [("update", 1, 2)]),
-        ("predictor and replay", [("sampling", 4, 3), ("sampling", 3, 5)]),
+        # Only an iteration's first update is abandoned.
+        pytest.param("long updates", [("update", 3, 1), ("update", 2, 2)], marks=pytest.mark.slow),
+        pytest.param("long updates with overlap", [("update", 3, 1)], marks=pytest.mark.slow),
+        pytest.param("rare syncs", [("update", 1, 2)], marks=pytest.mark.slow),
+        pytest.param("predictor and replay", [("sampling", 4, 3), ("sampling", 3, 5)], marks=pytest.mark.slow),
     ],
 )
 def test_a_stopped_run_keeps_its_iterations_and_ends_like_an_uninterrupted_one(job, stops, uninterrupted):
@@ -137,6 +138,7 @@ def test_a_stopped_run_keeps_its_iterations_and_ends_like_an_uninterrupted_one(j
     assert_same(finish(), uninterrupted(job), atol=1e-4 if "replay" in job else 0.0)
 
 
+@pytest.mark.slow
 def test_a_kill_during_the_checkpoint_of_a_stop_leaves_the_previous_one(uninterrupted):
     project.write_project(Path(), COMMON)
     stop_at("sampling", 2)
@@ -152,6 +154,7 @@ def test_with_overlap_a_run_on_cpus_saves_nothing_that_would_change_its_samples(
     assert_same(finish(), uninterrupted("overlap"))
 
 
+@pytest.mark.slow
 def test_with_overlap_a_run_on_gpus_saves_its_iteration_and_draws_the_same_prompts_again(monkeypatch):
     def prompts():
         return [json.loads(RUN.plan_file(iteration).read_text())["prompt_ids"] for iteration in range(1, 7)]

@@ -159,6 +159,7 @@ def test_validate_says_ok_and_names_the_job() -> None:
     assert (result.exit_code, result.stdout) == (0, f"{EXAMPLE}: OK (arithmetic)\n")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("changes", "lines"),
     [

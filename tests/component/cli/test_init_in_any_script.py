@@ -47,6 +47,7 @@ def validate(folder, *options):
     return CliRunner().invoke(app, ["validate", f"{folder}/job.yaml", "--static", *options])
 
 
+@pytest.mark.slow
 @settings(max_examples=20, deadline=None)
 @given(
     kinds=st.lists(st.tuples(st.sampled_from(WORDS), st.integers(1, 120), st.integers(1, 15)), min_size=1, max_size=3),

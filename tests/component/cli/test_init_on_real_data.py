@@ -14,6 +14,8 @@ from gvm_trainer.dry_run.task import Task, task_remarks, task_warnings
 from gvm_trainer.prompts.job_problems import read_problems
 from gvm_trainer.rewards.worker import build_reward
 
+pytestmark = pytest.mark.slow
+
 CITIES = ["Lima", "Oslo", "Rome", "New York", "Cairo", "Quito", "Paris", "São Paulo", "Hanoi", "Bern", "Kyiv", "Doha"]
 NUMBERS = [str(40 + at) for at in range(12)]
 TEAMS = ["billing", "shipping", "technical"] * 4

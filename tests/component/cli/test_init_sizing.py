@@ -9,9 +9,9 @@ from pathlib import Path
 
 import pytest
 import yaml
-from benchmarks.plan.models import CONFIGS
 from benchmarks.plan.peer import against_peer
 from nvidia_stand_in import nvidia_smi
+from tests.support.public_configs import CONFIGS
 from typer.testing import CliRunner
 
 from gvm_api.grace_period import stop_seconds
@@ -127,6 +127,7 @@ def test_shorter_responses_move_gpus_from_the_servers_to_the_learner(tmp_path):
         assert (refused.exit_code, fault in refused.stderr) == (2, True)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("name", "num_gpus", "gpu", "num_rows"),
     # Every seventh case still has each pair of model and number of GPUs.

@@ -10,10 +10,10 @@ from importlib.util import find_spec
 from pathlib import Path
 
 import pytest
-from benchmarks.real_shapes import SHAPES
 from flaky_hub import FlakyHub
 from job_cases import ROOT
 from nvidia_stand_in import nvidia_smi
+from tests.support.real_shapes import SHAPES
 from transformers import CONFIG_MAPPING
 from typer.testing import CliRunner
 
@@ -61,6 +61,7 @@ def validate(config, *overrides):
     return gvm("validate", "job.json", "--static", *(f"--set={override}" for override in overrides))
 
 
+@pytest.mark.slow
 def test_a_job_with_linear_attention_fits_and_can_stop_with_and_without_its_kernels():
     said = init(QWEN3_5, "--gpus=8 --gpu=H200").stdout
     learner = load_job(Path("job.yaml")).spec.learner
@@ -80,6 +81,7 @@ def test_a_job_with_linear_attention_fits_and_can_stop_with_and_without_its_kern
     assert "gradientCheckpointing: true" in without.stderr
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("options", ["--gpus=2 --gpu=H200", "--gpus=0"])
 def test_unmeasured_layers_get_gradient_checkpointing_and_a_remark(options):
     config = {"model_type": "mamba", "architectures": ["MambaForCausalLM"], "num_hidden_layers": 2}
@@ -197,6 +199,7 @@ def test_the_plan_remarks_on_the_layers_of_a_teacher(config, words):
     assert words in remark
 
 
+@pytest.mark.slow
 def test_a_type_that_the_models_own_code_defines_needs_trust():
     config = UNKNOWN | {"auto_map": {"AutoConfig": "code.Config", "AutoModelForCausalLM": "code.Model"}}
     written, refused = init(config), validate(config)
@@ -241,8 +244,17 @@ def test_both_libraries_know_every_type_that_is_not_looked_up():
     assert verdicts().keys() <= set(CONFIG_MAPPING)
 
 
-@pytest.mark.parametrize("options", ["--gpus=0", "--gpus=8 --gpu=H100"])
-@pytest.mark.parametrize("kind", ["mixtral", "ernie4_5_moe", "glm4_moe", "gpt_oss", "qwen3_5_text", "zamba2"])
+@pytest.mark.parametrize("options", ["--gpus=0", pytest.param("--gpus=8 --gpu=H100", marks=pytest.mark.slow)])
+@pytest.mark.parametrize(
+    "kind",
+    [
+        "mixtral",
+        *(
+            pytest.param(kind, marks=pytest.mark.slow)
+            for kind in ("ernie4_5_moe", "glm4_moe", "gpt_oss", "qwen3_5_text", "zamba2")
+        ),
+    ],
+)
 def test_validate_accepts_the_job_that_init_writes(kind, options):
     verdict, layers = verdicts()[kind], {} if kind == "zamba2" else {"num_hidden_layers": 4}
     config = json.loads(CONFIG_MAPPING[kind](**layers).to_json_string()) | {"architectures": [verdict.architecture]}

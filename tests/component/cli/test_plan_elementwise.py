@@ -2,7 +2,7 @@
 
 import pytest
 import torch
-from benchmarks.plan.models import CONFIGS
+from tests.support.public_configs import CONFIGS
 from torch.utils._python_dispatch import TorchDispatchMode
 from torch.utils._pytree import tree_leaves
 from transformers import AutoConfig, AutoModel

@@ -18,7 +18,9 @@ import yaml
 from dashboards import alert_groups, rules
 from needed import HAS_PROMETHEUS, NO_PROMETHEUS
 
-from gvm_metrics.catalogue import ALLOCATOR, LEARNER, OPERATOR
+from gvm_metrics.allocator import ALLOCATOR
+from gvm_metrics.learner import LEARNER
+from gvm_metrics.operator import OPERATOR
 
 ROOT = Path(__file__).parents[3]
 JOB = {"namespace": "ml", "job": "a"}

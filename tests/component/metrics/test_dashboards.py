@@ -24,7 +24,10 @@ from tools.dashboards import __main__ as command
 from tools.dashboards.promql import Scope, hours
 from tools.dashboards.substitution import View, panels, targets
 
-from gvm_metrics.catalogue import ALLOCATOR, BY_PROCESS, LEARNER, OPERATOR
+from gvm_metrics.allocator import ALLOCATOR
+from gvm_metrics.catalogue import BY_PROCESS
+from gvm_metrics.learner import LEARNER
+from gvm_metrics.operator import OPERATOR
 
 ROOT = Path(__file__).parents[3]
 FOLDER = ROOT / "charts/gvm-operator/dashboards"
@@ -299,9 +302,11 @@ def test_the_page_has_every_metric_under_its_process() -> None:
         rows = re.findall(r"^\| `(\w+)\{?([\w,]*)\}?` \| (\w+) \| (.*) \|$", section, flags=re.MULTILINE)
         shared = re.findall(r"`(\w+)`", section.partition("All have the labels")[2].partition(".")[0])
         assert [(name, kind, {*shared, *re.findall(r"\w+", labels)}) for name, labels, kind, _ in rows] == [
-            (family.name, family.kind, set(family.labels)) for family in families
+            (family.name, family.kind, set(family.labels)) for family in families if not family.key
         ]
         assert all(len(meaning) > 5 for *_, meaning in rows)
+        keys = re.findall(r"^\| `(\w+)` \| `(\w+)` \| (.*) \|$", section, flags=re.MULTILINE)
+        assert keys == [(family.name, family.key, family.meaning) for family in families if family.key]
 
 
 def page_s_configuration() -> dict[str, Any]:

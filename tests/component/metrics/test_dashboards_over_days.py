@@ -16,6 +16,8 @@ from scraped_history import SCRAPE_SECONDS
 from simulated_days import DAY, END, HOUR, MINUTE, NAMESPACE, START
 from tools.dashboards.substitution import View, panels
 
+pytestmark = pytest.mark.slow
+
 RANGES = {"1 hour": HOUR, "3 days": 3 * DAY, "30 days": 30 * DAY}
 SCREEN_PIXELS = 1920
 INTERVALS = (30, *(minutes * MINUTE for minutes in (1, 2, 5, 10, 15, 20, 30, 60, 120, 180, 360, 720)), DAY)

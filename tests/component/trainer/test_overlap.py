@@ -22,7 +22,7 @@ from typing import Any
 import pyarrow.parquet as pq
 import pytest
 import yaml
-from benchmarks.lab.stand_ins import run, write_job
+from tests.support.lab.stand_ins import run, write_job
 
 from gvm_api.iteration import IterationRecord, read_record
 from gvm_trainer.checkpoints import Checkpoints

@@ -7,6 +7,8 @@ import pytest
 from benchmarks.chaos.campaign import Campaign
 from benchmarks.chaos.page import PAGE, log_file, replace_record, tables
 
+pytestmark = pytest.mark.slow
+
 ROOT = Path(__file__).parents[3]
 
 

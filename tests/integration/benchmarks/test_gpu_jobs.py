@@ -4,14 +4,16 @@ from pathlib import Path
 
 import pytest
 from benchmarks.gpu import JOBS, OWN_MODELS, manifest
-from benchmarks.job_files import set_fields
-from benchmarks.real_shapes import SHAPES
+from tests.support.job_files import set_fields
+from tests.support.real_shapes import SHAPES
 
 from gvm_api.load import validate_job
 from gvm_cli.plan.estimate import estimate
 from gvm_cli.plan.gpus import GPUS
 from gvm_cli.plan.model_shape import model_shape
 from gvm_cli.plan.workload import Assumptions
+
+pytestmark = pytest.mark.slow
 
 
 @pytest.mark.parametrize("part", JOBS)

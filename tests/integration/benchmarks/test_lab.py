@@ -10,13 +10,15 @@ from pathlib import Path
 import httpx
 import pytest
 import torch
-from benchmarks.job_files import parse_settings, set_fields
-from benchmarks.lab.sampler import Row, Sampler
-from benchmarks.lab.server import SamplerServer
+from tests.support.job_files import parse_settings, set_fields
+from tests.support.lab.sampler import Row, Sampler
+from tests.support.lab.server import SamplerServer
 from transformers import AutoTokenizer, PreTrainedTokenizerBase
 
 from gvm_trainer.rollouts.client import RolloutClient
 from gvm_trainer.rollouts.messages import SampleRequest
+
+pytestmark = pytest.mark.slow
 
 POLICY = str(Path(__file__).parents[3] / "examples" / "arithmetic" / "policy")
 

@@ -9,6 +9,8 @@ from gvm_api.iteration import IterationRecord
 from gvm_api.spec import JobSpec
 from gvm_cli.report.balance import Size, seconds_with
 
+pytestmark = pytest.mark.slow
+
 
 def test_with_a_thousand_samples_each_servers_stay_busy_through_long_responses_and_later_rounds() -> None:
     measurement = idle.measure("gvm", num_prompts=256, num_servers=2, seed=0)

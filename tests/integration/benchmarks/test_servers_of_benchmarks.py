@@ -9,6 +9,8 @@ from benchmarks.servers import rollout_server
 from gvm_api.load import load_job
 from gvm_operator.children import containers
 
+pytestmark = pytest.mark.slow
+
 
 def test_a_server_that_ends_while_starting_shows_its_log(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     dying = {"env": [], "command": [sys.executable, "-c", "raise SystemExit('out of memory')"]}

@@ -9,7 +9,6 @@ from pathlib import Path
 
 import numpy as np
 import pytest
-from benchmarks.job_files import read_job
 from benchmarks.studies import saving
 from benchmarks.studies.__main__ import chosen_studies, new_parser
 from benchmarks.studies.progress import Progress
@@ -20,8 +19,11 @@ from benchmarks.studies.study import Design, Study, Trial, sampling
 from benchmarks.studies.tables import PAGES, table, towards_best, with_table
 from benchmarks.studies.tasks import STUDIES
 from job_cases import ROOT
+from tests.support.job_files import read_job
 
 from gvm_api.spec import GVMTrainingJob
+
+pytestmark = pytest.mark.slow
 
 ITERATIONS = np.arange(0, 41, 5)
 
@@ -176,9 +178,8 @@ def test_overcharged_costs_are_left_out(target):
 
 @pytest.mark.parametrize("study", STUDIES.values(), ids=STUDIES)
 def test_jobs_are_valid_and_published_tables_follow_from_the_records(study):
-    for name, design in study.designs.items():
-        if "without_rules" not in design.ideas:
-            GVMTrainingJob.model_validate(study.manifest(Trial(name, 1e-4, "eval", 0, study.iterations(name)), Path()))
+    for name in study.designs:
+        GVMTrainingJob.model_validate(study.manifest(Trial(name, 1e-4, "eval", 0, study.iterations(name)), Path()))
     if records := read_records(PUBLISHED / f"{study.name}.jsonl"):
         progress, pages = Progress(study, records), "".join(page.read_text() for page in PAGES)
         assert not progress.missing
@@ -192,7 +193,9 @@ def test_the_manual_s_table_of_savings_follows_from_the_records():
     assert saving.with_savings(page, []) != page
 
 
-@pytest.mark.parametrize("page", [*PAGES, ROOT / "examples/own_policy/README.md"], ids=lambda page: page.name)
+@pytest.mark.parametrize(
+    "page", [*PAGES, PUBLISHED.with_suffix(".md"), ROOT / "examples/own_policy/README.md"], ids=lambda page: page.name
+)
 def test_documented_commands_name_studies(page):
     calls = re.findall(r"^    python -m benchmarks.studies (.*)", page.read_text().replace("\\\n", ""), re.MULTILINE)
     assert calls
@@ -210,7 +213,7 @@ def test_a_real_run_continues_from_its_checkpoint_and_is_never_repeated(tmp_path
         prepare=os.listdir,
         job=read_job(ROOT / "examples/arithmetic.yaml")["spec"] | job,
         designs={
-            "idea": Design(sampling("gvm_select", 0.25, 8), 1e-5, ("free_predictor", "mild_choice")),
+            "idea": Design(sampling("gvm_auto", 0.25, 8), 1e-5, ("sharp_choice",)),
             "paper": replace(STUDIES["reasoning-raftpp"].designs["gvm_paper"], learning_rate=1e-5),
         },
         has_common_start=True,

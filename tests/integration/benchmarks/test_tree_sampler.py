@@ -2,11 +2,13 @@
 
 import pytest
 import torch
-from benchmarks.lab.lockstep_sampler import LockstepSampler
-from benchmarks.lab.sampler import Row, Sampler
-from benchmarks.lab.tree_sampler import TreeSampler
+from benchmarks.studies.samplers.lockstep_sampler import LockstepSampler
+from benchmarks.studies.samplers.tree_sampler import TreeSampler
 from job_cases import ROOT
+from tests.support.lab.sampler import Row, Sampler
 from transformers import AutoModelForCausalLM
+
+pytestmark = pytest.mark.slow
 
 POLICY = str(ROOT / "examples/arithmetic/policy")
 
@@ -28,8 +30,8 @@ def test_the_probability_of_a_response_is_summed_over_all_end_tokens():
 @pytest.mark.parametrize("temperature", [0, 1.5])
 @pytest.mark.parametrize(("draft", "likely", "capacity"), [((), 1e-4, 9000), ((5, 6), 0.6, 2000)])
 def test_it_draws_the_responses_of_the_plain_sampler(temperature, draft, likely, capacity, monkeypatch):
-    monkeypatch.setattr("benchmarks.lab.tree_sampler._LIKELY", likely)
-    monkeypatch.setattr("benchmarks.lab.tree_sampler._CAPACITY", capacity)
+    monkeypatch.setattr("benchmarks.studies.samplers.tree_sampler._LIKELY", likely)
+    monkeypatch.setattr("benchmarks.studies.samplers.tree_sampler._CAPACITY", capacity)
     rows = [Row((3, 4, *[5 + seed % 9] * (seed % 20)), seed) for seed in range(70)]
     tree, plain = TreeSampler(POLICY, {1}, lambda _: draft), Sampler(POLICY, end=1)
     tree.draw(rows, max_tokens=2, temperature=temperature)  # new weights must make it forget these

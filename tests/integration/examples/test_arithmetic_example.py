@@ -4,7 +4,10 @@ import random
 import re
 from typing import Any
 
+import pytest
 from example_scripts import example_rows
+
+pytestmark = pytest.mark.slow
 
 EXAMPLE = "arithmetic"
 

@@ -6,6 +6,8 @@ import pytest
 from example_scripts import EXAMPLES, example_rows
 from transformers import AutoModelForCausalLM, AutoTokenizer
 
+pytestmark = pytest.mark.slow
+
 EXAMPLE = "calculator"
 
 

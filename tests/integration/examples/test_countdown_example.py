@@ -9,6 +9,8 @@ from example_scripts import EXAMPLES, example_rows
 
 from gvm_api.load import load_job
 
+pytestmark = pytest.mark.slow
+
 EXAMPLE = "countdown"
 SPLITS = ("train", "tune", "eval")
 PUZZLE = "16:753"

@@ -36,7 +36,6 @@ def test_example_list_is_complete_and_job_names_are_unique() -> None:
         "distillation",
         "first",
         "grpo",
-        "nine",
         "private-model",
         "queue",
         "qwen2.5-math-1.5b",

@@ -19,6 +19,8 @@ from gvm_api.spec import DataSpec, JobSpec
 from gvm_trainer.prompts.rows import read_rows
 from gvm_trainer.rewards.math import MathReward
 
+pytestmark = pytest.mark.slow
+
 ROOT = Path(__file__).parents[3]
 PAPER = ROOT / "examples" / "paper"
 FILES = sorted(path.relative_to(PAPER).as_posix() for path in PAPER.glob("*/*.yaml"))

@@ -1,6 +1,9 @@
 """The calculations in steps: the committed files, and pools of any size."""
 
+import pytest
 from example_scripts import example_rows, run_example
+
+pytestmark = pytest.mark.slow
 
 SPLITS = ("eval", "sft", "train")
 

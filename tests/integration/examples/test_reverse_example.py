@@ -5,6 +5,8 @@ from collections import Counter
 import pytest
 from example_scripts import example_rows, run_example
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.mark.parametrize("name", ["reverse", "first"])
 def test_the_committed_files_are_what_the_default_seed_writes(name):

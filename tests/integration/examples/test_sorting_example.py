@@ -10,6 +10,8 @@ from example_scripts import EXAMPLES, example_rows
 
 from gvm_api.load import load_job
 
+pytestmark = pytest.mark.slow
+
 EXAMPLE = "sorting"
 SPLITS = ("train", "tune", "eval")
 RIGHT = "16345278>12345678"  # of 61345278

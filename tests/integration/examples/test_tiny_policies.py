@@ -17,12 +17,11 @@ from gvm_trainer.rewards.worker import build_reward
 SOLVED = {
     "arithmetic": ("47+85=", "7+5+0=12;4+8+1=13;#132"),
     "sorting": ("61345278", "16345278>12345678"),
-    "nine": ("213456798", "123456798>123456789"),
     "countdown": ("16:753", "7*3=21,21-5=16"),
     "skills": ("r12345678=", "r87654321"),
 }
 each_example = pytest.mark.parametrize("name", SOLVED)
-each_with_a_verifier = pytest.mark.parametrize("name", ["sorting", "nine", "countdown"])
+each_with_a_verifier = pytest.mark.parametrize("name", ["sorting", "countdown"])
 
 
 @pytest.fixture(scope="module")
@@ -35,6 +34,7 @@ def tokenizer_of(name: str) -> Any:
     return AutoTokenizer.from_pretrained(EXAMPLES / name / "policy")
 
 
+@pytest.mark.slow
 @each_example
 def test_the_committed_files_are_what_the_default_seed_writes(
     name: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
@@ -60,7 +60,6 @@ def test_another_seed_draws_other_prompts(name: str) -> None:
     [
         ("arithmetic", {"train": 8192, "tune": 256, "eval": 256}),
         ("sorting", {"train": 8192, "tune": 256, "eval": 256}),
-        ("nine", {"train": 8200, "tune": 260, "eval": 260}),
         ("countdown", {"train": 4096, "tune": 256, "eval": 256}),
         ("skills", {"train": 8000, "eval": 250}),
     ],

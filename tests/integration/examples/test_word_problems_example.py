@@ -9,6 +9,8 @@ from example_scripts import EXAMPLES, example_rows, run_example
 from gvm_api.load import load_job
 from gvm_trainer.rewards.worker import build_reward
 
+pytestmark = pytest.mark.slow
+
 NAME = "word-problems"
 
 

@@ -118,6 +118,7 @@ def test_a_threshold_that_long_correct_responses_miss_is_named():
     assert "set it to 0.5" in result.stderr
 
 
+@pytest.mark.slow
 def test_a_policy_and_a_teacher_with_a_missing_weight_are_refused():
     shutil.copytree(ROOT / "examples/arithmetic/policy", "model")
     weights = load_file("model/model.safetensors")
@@ -136,6 +137,7 @@ def test_a_policy_and_a_teacher_with_a_missing_weight_are_refused():
         assert f"{field}: 'model' lacks 1 of" in result.stderr
 
 
+@pytest.mark.slow
 def test_a_teacher_with_other_tokens_and_a_faulty_advantage_are_refused():
     policy, teacher = (str(ROOT / f"examples/{name}/policy") for name in ("arithmetic", "sorting"))
     algorithm = {"name": "grpo", "teacher": {"path": teacher}, "advantage": "own:strict"}
@@ -164,6 +166,7 @@ def test_each_part_judges_real_rows_and_an_error_on_a_made_up_response_is_only_a
     assert "elsewhere" not in said, "a part that does not apply has not failed"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("command", ["validate", "run"])
 def test_a_reward_that_needs_a_missing_column_is_refused_before_anything_starts(command):
     result = gvm(command, model={"path": "org/model"}, reward=parts("correct", "misnamed"))
@@ -192,6 +195,7 @@ def test_a_tool_that_cannot_be_described_is_refused():
     assert "gvm: spec.environment.tools: own:undescribed has the tool undescribed, which cannot be" in result.stderr
 
 
+@pytest.mark.slow
 def test_an_episode_is_played_with_the_tools_in_its_prompt_and_its_state_in_the_rewards():
     shutil.copytree(ROOT / "examples/arithmetic/policy", "model", ignore=shutil.ignore_patterns("*token*", "*.jinja"))
     backend = Tokenizer(models.BPE({t: n for n, t in enumerate(sorted(pre_tokenizers.ByteLevel.alphabet()))}, []))

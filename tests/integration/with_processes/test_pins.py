@@ -18,6 +18,8 @@ from wheels import pin, wheel
 from gvm_cli.setup import pins, uv
 from gvm_cli.setup.system import SetupError
 
+pytestmark = pytest.mark.slow
+
 ROOT = Path(__file__).parents[3]
 REQUIREMENTS = ROOT / "requirements"
 PIP = Path(PathFinder.find_spec("pip").origin).parent  # importlib's own search would make setuptools drop distutils

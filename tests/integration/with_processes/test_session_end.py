@@ -6,6 +6,9 @@ import sys
 from pathlib import Path
 
 import psutil
+import pytest
+
+pytestmark = pytest.mark.slow
 
 SUPPORT = Path(__file__).parents[2] / "support"
 

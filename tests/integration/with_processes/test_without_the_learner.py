@@ -41,6 +41,7 @@ def gvm(*arguments: object, stdin: str = "") -> subprocess.CompletedProcess[str]
     return subprocess.run(command, cwd=ROOT, env=variables, input=stdin, capture_output=True, text=True, timeout=300)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "arguments",
     [

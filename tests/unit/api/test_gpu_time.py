@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import numpy as np
 import pytest
-from benchmarks.plan.models import CONFIGS
+from tests.support.public_configs import CONFIGS
 
 from gvm_api.gpu_time.gpus import GPUS
 from gvm_api.gpu_time.lengths import ResponseLengths

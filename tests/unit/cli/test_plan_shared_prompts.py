@@ -3,7 +3,7 @@
 from dataclasses import replace
 
 import pytest
-from benchmarks.plan.models import CONFIGS
+from tests.support.public_configs import CONFIGS
 
 from gvm_api.spec import JobSpec
 from gvm_cli.plan.duration import training

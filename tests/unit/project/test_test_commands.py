@@ -17,7 +17,9 @@ def selection(target: str) -> tuple[str, list[Path]]:
     variables = dict(re.findall(r"^(\w+) := (.*)", makefile, flags=re.MULTILINE))
     (arguments,) = re.findall(rf"^{target}:.*\n\t.* -m pytest (.*)", makefile, flags=re.MULTILINE)
     words = shlex.split(re.sub(r"\$\((\w+)\)", lambda reference: variables[reference[1]], arguments))
-    assert not [word for word in words if word.startswith(("-k", "--ignore", "--deselect"))]
+    assert not [word for word in words if word.startswith(("-k", "--deselect"))]
+    ignored = [word for word in words if word.startswith("--ignore")]
+    assert ignored == ([f"--ignore={variables['REHEARSALS']}"] if target == "test-slow" else [])
     return words[words.index("-m") + 1], [ROOT / word for word in words if Path(word).parts[0] == "tests"]
 
 
@@ -31,16 +33,23 @@ def test_every_file_of_tests_is_run_by_exactly_one_command() -> None:
 def test_only_slow_tests_and_those_for_gpus_are_left_out() -> None:
     assert [selection(target)[0] for target in TARGETS] == ["not slow and not gpu"] * len(TARGETS)
     assert selection("test-slow") == ("slow", [ROOT / "tests"])
+    assert selection("test-rehearsal") == ("slow", [ROOT / "tests/integration/test_rehearsal.py"])
 
 
-@pytest.mark.parametrize("target", ["lint", *TARGETS])
+def test_the_larger_tiers_together_are_the_two_alone() -> None:
+    markers, folders = selection("test-larger")
+    assert markers == "not slow and not gpu"
+    assert folders == [*selection("test-integration")[1], *selection("test-component")[1]]
+
+
+@pytest.mark.parametrize("target", ["lint", "test", "test-larger", "test-cluster"])
 def test_ci_runs_the_make_target(target: str) -> None:
     # The exit status of a command in the background counts only if it is waited for.
     in_the_background = r"(?: >\S+ 2>&1)? &.*\n(\w+)=\$!\n(?s:.*)^wait \$\1"
     assert re.search(rf"^make {target}(?:{in_the_background})?$", (ROOT / ".ci/run").read_text(), flags=re.MULTILINE)
 
 
-def test_github_runs_each_of_those_targets_through_the_same_script() -> None:
+def test_github_runs_each_tier_through_the_same_script() -> None:
     (job,) = yaml.safe_load((ROOT / ".github/workflows/ci.yml").read_text())["jobs"].values()
     assert job["strategy"]["matrix"] == {"target": ["lint", *TARGETS]}
     assert job["steps"][-1]["run"].endswith(".ci/run ${{ matrix.target }}")

@@ -130,6 +130,7 @@ def uniform_error(world: World, family: str, size: float) -> float:
     return at(low) + (size - low) * (at(low + 1) - at(low))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("noise", "mean_size"), [(0.05, 0.75), (0.4, 2.0), (0.4, 4.0)])
 def test_variance_meter_matches_the_actual_error_of_raft_blocks(noise: float, mean_size: float) -> None:
     """Uses the fourth block of each of four simulations, when pairs outweigh the prior. Units are ‖δ‖²."""

@@ -771,6 +771,7 @@ def test_an_iteration_repeated_after_a_restart_counts_once(tmp_path: Path) -> No
     assert run.lines[3].samples_total == 384
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("lines", [[before_training(0.1)], [line(1)], [line(1, 0.2)]])
 def test_a_run_that_got_no_further_than_its_first_line_has_a_report(
     tmp_path: Path, lines: list[dict[str, Any]], request: pytest.FixtureRequest

@@ -39,6 +39,8 @@ from gvm_cli.simulate.worlds import (
 )
 from gvm_trainer.schedules.budgets import iteration_budget
 
+pytestmark = pytest.mark.slow
+
 STILL = Nature(learning_rate=0.0)
 
 

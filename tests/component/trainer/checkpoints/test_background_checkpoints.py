@@ -6,7 +6,7 @@ from concurrent.futures import Future
 from pathlib import Path
 
 import pytest
-from benchmarks.lab import stand_ins
+from tests.support.lab import stand_ins
 
 from gvm_api.run_directory import RunDirectory
 from gvm_trainer.checkpoints import background

@@ -6,9 +6,9 @@ import shutil
 import time
 
 import pytest
-from benchmarks.lab import stand_ins
 from job_cases import job_with
 from mirrored_runs import MirroredRun, checkpoint_names
+from tests.support.lab import stand_ins
 
 from gvm_api import yaml_format
 from gvm_api.load import InvalidJobError, validate_job

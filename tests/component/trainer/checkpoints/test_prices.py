@@ -2,7 +2,7 @@
 
 from pathlib import Path
 
-from benchmarks.plan.models import CONFIGS
+from tests.support.public_configs import CONFIGS
 
 from gvm_api.cost import prices_of
 from gvm_api.load import load_with_warnings

@@ -20,7 +20,7 @@ from gvm_cli.simulate.allocator import InMemoryAllocator
 from gvm_trainer.extensions.predictor.correction import Correction, Evidence
 from gvm_trainer.extensions.tuning.cost_model import CostModel
 from gvm_trainer.extensions.tuning.reading import EXPLORATION, LEAST_EXPLORATION, best_stride, choose_reading
-from gvm_trainer.factory.training import build_estimator, choose_schedule
+from gvm_trainer.factory.training import build_estimator, build_schedule
 from gvm_trainer.samples import Group, Prompt, SampledBatch
 
 CHEAP, DEAR = Prices(prefilled=0.05, trained=0.4), Prices(prefilled=2.0, trained=0.4)
@@ -67,17 +67,17 @@ class Run:
         async def observe(request):
             self.allocator.observe(request)
 
-        build_schedule, self.parts = choose_schedule(self.spec, build_estimator(self.spec), self.prices)
-        self.schedule = build_schedule(
-            spec=self.spec,
+        engine = SimpleNamespace(prompt_features=None)
+        self.schedule, self.parts = build_schedule(
+            self.spec,
+            build_estimator(self.spec),
+            self.prices,
             client=None,
             environment=None,
             allocator=SimpleNamespace(rules=rules, observe=observe),
-            collective=None,
+            collective=SimpleNamespace(engine=engine, call=lambda _, token_ids: self.read(token_ids)),
             reporter=SimpleNamespace(timed=lambda *_, **__: nullcontext(), record_plan=lambda *_: asyncio.sleep(0)),
         )
-        features = SimpleNamespace(prompt_features=None)
-        self.schedule.collective = SimpleNamespace(engine=features, call=lambda _, token_ids: self.read(token_ids))
 
     def resume(self, directory):
         for part in (self.schedule, *self.parts):

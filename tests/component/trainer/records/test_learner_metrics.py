@@ -14,7 +14,8 @@ from prometheus_client.parser import text_string_to_metric_families
 from gvm_api.iteration import IterationRecord
 from gvm_api.spec import GVMTrainingJob
 from gvm_api.status import SftProgress
-from gvm_metrics.catalogue import DIFFICULTIES, LEARNER
+from gvm_metrics.family import DIFFICULTIES
+from gvm_metrics.learner import LEARNER
 from gvm_metrics.registry import Registry
 from gvm_trainer.records import prometheus
 from gvm_trainer.records.prometheus import LearnerMetrics

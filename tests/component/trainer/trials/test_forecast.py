@@ -56,6 +56,7 @@ def true_ceiling(world, family):
     return noise.mean() * cost.mean() / np.sqrt(noise * cost).mean() ** 2
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("world", "family"),
     [("alike", "raft"), ("mostly hard", "raft"), ("one solution", "rloo"), ("some hopeless", "raft")],

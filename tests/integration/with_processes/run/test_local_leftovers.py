@@ -120,7 +120,9 @@ def test_a_run_in_the_background_outlives_its_terminal_and_still_stops_on_sigint
     assert all(is_gone(pid) for pid in pids)
 
 
-@pytest.mark.parametrize("pause", [0.001, 0.01, 0.05, 0.2])
+@pytest.mark.parametrize(
+    "pause", [0.01, *(pytest.param(pause, marks=pytest.mark.slow) for pause in (0.001, 0.05, 0.2))]
+)
 @pytest.mark.parametrize("second", [signal.SIGINT, signal.SIGTERM, signal.SIGHUP])
 def test_a_second_signal_after_ctrl_c_leaves_nothing_either(
     running: tuple[subprocess.Popen[str], Path, list[int]], second: signal.Signals, pause: float

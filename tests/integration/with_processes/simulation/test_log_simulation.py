@@ -20,6 +20,8 @@ from gvm_cli.simulate.logged_rates import RATES, LoggedRates
 from gvm_cli.simulate.logged_world import LoggedPool, measured_at_the_start
 from gvm_trainer.rollout_logs import Acceptance, RolloutLog, read_log
 
+pytestmark = pytest.mark.slow
+
 TRUTH = np.tile([0.002, 0.002, 0.3, 0.9], 100)
 SELECT = {"policy": "gvm_select", "samplesPerPrompt": 0.25}
 

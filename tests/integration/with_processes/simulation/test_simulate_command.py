@@ -51,6 +51,7 @@ def test_the_tables_name_policies_figures_and_what_was_assumed() -> None:
     assert "predicted log odds have a correlation of 0.7 to the true ones" in out
 
 
+@pytest.mark.slow
 @pytest.mark.skipif((os.cpu_count() or 1) < 2, reason="one processor runs all in one process")
 @pytest.mark.parametrize(
     ("number", "wait_for"),

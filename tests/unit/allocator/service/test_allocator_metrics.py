@@ -19,7 +19,7 @@ from prometheus_client.parser import text_string_to_metric_families
 
 from gvm_allocator.app import create_app
 from gvm_allocator.service.store import Store
-from gvm_metrics.catalogue import ALLOCATOR
+from gvm_metrics.allocator import ALLOCATOR
 
 ALLOCATION = {"policy": "gvm_paper", "schedule": "two_stage", "samplesPerPrompt": 8, "minSamples": 1, "maxSamples": 32}
 Call = Callable[..., httpx.Response]

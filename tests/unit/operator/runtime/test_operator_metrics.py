@@ -14,7 +14,7 @@ import pytest
 from prometheus_client import generate_latest
 
 from gvm_api.status import Condition, JobProgress, JobStatus, Phase, RoleStatus
-from gvm_metrics.catalogue import OPERATOR
+from gvm_metrics.operator import OPERATOR
 from gvm_operator.runtime.metrics import Metrics
 
 A = ("default", "a")

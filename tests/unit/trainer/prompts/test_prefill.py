@@ -4,7 +4,7 @@ import json
 from pathlib import Path
 
 import pytest
-from benchmarks.real_shapes import byte_tokenizer
+from tests.support.real_shapes import byte_tokenizer
 
 from gvm_api.spec import JobSpec, RewardSpec
 from gvm_trainer.prompt import Prompt

@@ -15,7 +15,7 @@ from gvm_api.spec import JobSpec
 from gvm_cli.simulate.allocator import InMemoryAllocator
 from gvm_trainer.estimator.weighting import training_samples
 from gvm_trainer.extensions.random_groups import RandomGroupsEstimate
-from gvm_trainer.factory.training import build_estimator, choose_schedule
+from gvm_trainer.factory.training import build_estimator, build_schedule
 from gvm_trainer.prompt import Prompt
 from gvm_trainer.records.iteration_metrics import Trained
 from gvm_trainer.samples import Rollout, SampledBatch
@@ -59,8 +59,11 @@ def run(reward, *, conventions=CURRENT, policy="gvm_auto", num_iterations=14, is
     async def answer(function, *arguments):
         return function(*arguments)
 
-    schedule = choose_schedule(spec, estimator, GPU_LIKE, conventions)[0](
-        spec=spec,
+    schedule, _ = build_schedule(
+        spec,
+        estimator,
+        GPU_LIKE,
+        conventions,
         client=None,
         environment=None,
         allocator=SimpleNamespace(

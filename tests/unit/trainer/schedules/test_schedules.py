@@ -21,7 +21,7 @@ from gvm_trainer.allocation.client import AllocatorClient
 from gvm_trainer.allocation.known_rates import KnownRates
 from gvm_trainer.engine.collective import Collective
 from gvm_trainer.extensions.predictor.regression import Predictor
-from gvm_trainer.factory.training import build_estimator, choose_schedule
+from gvm_trainer.factory.training import build_estimator, build_schedule
 from gvm_trainer.records.reporter import Reporter
 from gvm_trainer.rewards import Verdict
 from gvm_trainer.rollout_logs import key_of
@@ -186,9 +186,10 @@ def schedule_of(allocation: dict[str, Any], **algorithm: Any) -> tuple[Schedule,
     async def call(function: Callable[..., Any], *arguments: Any) -> Any:
         return function(*arguments)
 
-    build_schedule, _ = choose_schedule(spec, build_estimator(spec), GPU_LIKE)
-    schedule = build_schedule(
-        spec=spec,
+    schedule, _ = build_schedule(
+        spec,
+        build_estimator(spec),
+        GPU_LIKE,
         client=cast(RolloutClient, Servers()),
         environment=single_turn(EvenVerifier()),
         allocator=cast(AllocatorClient, allocator),

@@ -5,8 +5,8 @@ import sys
 
 import pytest
 import torch
-from benchmarks.real_shapes import SHAPES
 from layer_costs import saved_by_layer
+from tests.support.real_shapes import SHAPES
 from transformers import AutoConfig, AutoModelForCausalLM
 
 from gvm_cli.plan.activations import kept_per_token
