@@ -320,3 +320,11 @@ def test_the_copy_gets_no_devices_and_waits_for_no_gang(cluster, operator):
     operator.run(2)
     text = json.dumps(cluster.objects[COPY]["spec"]["template"])
     assert [word for word in ("nvidia", "volcano", "rack", "sidecar", "gang", "1Gi") if word in text] == ["1Gi"]
+
+
+def test_release_0_9_can_read_the_copy_from_the_message_after_a_rollback(cluster, operator):
+    source(cluster)
+    second(cluster)
+    copy_and_run(cluster, operator)
+    expected = "copied job://first to persistentvolumeclaim/a-run: "
+    assert cluster.condition("ModelsCopied")["message"].startswith(expected)
