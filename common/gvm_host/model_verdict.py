@@ -79,7 +79,7 @@ def verdict_on(model: ModelSpec, config: Mapping[str, Any], job: JobSpec | None 
         raise SpecError(_FIELD, reason, "choose one of the types that docs/models.md lists")
     if job is not None:
         _check_way(job, verdict)
-        _check_dtype(job, config)
+        _check_cpu_kernels(job, config)
     return verdict
 
 
@@ -159,9 +159,17 @@ def _check_way(job: JobSpec, verdict: Verdict) -> None:
         raise SpecError("spec.weightSync.backend", reason, "set http or filesystem")
 
 
-def _check_dtype(job: JobSpec, config: Mapping[str, Any]) -> None:
-    is_on_cpus = not job.rollout.resources.num_gpus
-    if is_on_cpus and needs_bfloat16_on_cpus(config) and resolved.dtype(job.model, on_gpu=False) != "bfloat16":
+def _check_cpu_kernels(job: JobSpec, config: Mapping[str, Any]) -> None:
+    if job.rollout.resources.num_gpus:
+        return
+    has_experts = "moe" in (config.get("layers_block_type") or ()) or "E" in str(config.get("hybrid_override_pattern"))
+    if config.get("model_type") == "nemotron_h" and has_experts:
+        raise SpecError(
+            _FIELD,
+            f"{job.model.path!r} is a Nemotron-H with experts, for which vLLM has no kernel on CPUs",
+            "give the servers a GPU, or choose a model without experts",
+        )
+    if needs_bfloat16_on_cpus(config) and resolved.dtype(job.model, on_gpu=False) != "bfloat16":
         raise SpecError(
             "spec.model.dtype",
             f"is {job.model.dtype}, but on CPUs vLLM runs the linear attention of {config['model_type']} models only "

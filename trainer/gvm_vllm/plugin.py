@@ -11,6 +11,7 @@ from types import ModuleType, SimpleNamespace
 
 from gvm_host.tokenizer_file import read_tokenizer
 from gvm_vllm.private_names import replace
+from gvm_vllm.recurrent_states import cache_only_between_chunks
 from gvm_vllm.without_torchvision import use_pillow
 
 _MODELS = {
@@ -38,6 +39,7 @@ def register() -> None:
 
     use_pillow()
     follow_tokenizer_files()
+    cache_only_between_chunks()
     setattr(WorkerBase, WORKER_METHOD, of_worker)  # --worker-extension-cls stays the user's
     for module, model in _MODELS.items():
         ModelRegistry.register_model(model, f"gvm_vllm.models.{module}:{model}")

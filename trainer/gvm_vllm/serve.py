@@ -9,7 +9,6 @@ import os
 import sys
 import traceback
 from collections.abc import Sequence
-from pathlib import Path
 
 from gvm_api.outages import DEADLINE_SECONDS, Outage
 from gvm_api.spec.model import SERVED_RANKS, ModelSpec
@@ -72,14 +71,7 @@ def serve_arguments(arguments: Sequence[str]) -> list[str]:
     if parsed.max_lora_rank is not None:
         rank = max(parsed.max_lora_rank, read_adapter_config(source.adapter)["r"] if source.adapter else 0)
         resolved += ["--max-lora-rank", str(next((served for served in SERVED_RANKS if served >= rank), rank))]
-    if "--no-enable-chunked-prefill" in passed_on and _has_linear_attention(source.weights):
-        resolved.append("--no-enable-prefix-caching")  # vLLM can only cache such states between chunks
     return [*resolved, *passed_on]
-
-
-def _has_linear_attention(folder: str) -> bool:
-    config = Path(folder, "config.json")
-    return config.is_file() and b'"linear_num_key_heads"' in config.read_bytes()
 
 
 if __name__ == "__main__":

@@ -183,7 +183,11 @@ def _layout_notes(recipe: Recipe, fields: Fields, shape: ModelShape, machine: Ma
     split = f"sampling on {counted(planned.num_server_gpus, 'GPU')} overlaps training on {planned.num_learner_gpus}"
     if planned.is_shared:
         split = f"servers and learner share {counted(planned.num_gpus, 'GPU')}"
-    why = "vLLM cannot receive this model's weights" if recipe.model.needs_adapter else "that is this type's default"
+    why = (
+        "vLLM can only receive an adapter for this type"
+        if recipe.model.needs_adapter
+        else "that is this type's default"
+    )
     if spec.model.lora and not (recipe.lora or recipe.model.gets_adapter):
         with_room = _first_that_fits(recipe, shape, replace(machine, host_memory=_UNLIMITED))
         fits_gpus = with_room is not None and "model.lora" not in with_room

@@ -48,3 +48,12 @@ def test_the_manual_shows_the_table():
     page = PAGE.read_text()
     assert "`llama`" in page
     assert with_table(page, verdicts().values()) == page, "run python -m tools.architectures"
+
+
+@pytest.mark.parametrize("layers", [{"layers_block_type": ["mamba", "moe"]}, {"hybrid_override_pattern": "ME*"}])
+def test_nemotron_h_with_experts_needs_gpus(layers):
+    with pytest.raises(ValueError, match="no kernel on CPUs; give the servers a GPU"):
+        verdict("nemotron_h", layers)
+    on_gpu = {"resources": {"limits": {"nvidia.com/gpu": 1}}}
+    assert verdict("nemotron_h", layers, rollout=on_gpu, learner=on_gpu).remarks == []
+    assert verdict("nemotron_h", {"hybrid_override_pattern": "M-*"}).remarks == []
