@@ -5,6 +5,7 @@ from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from gvm_api.errors import SpecWarning
+from gvm_api.figures.wording import quoted
 from gvm_api.spec import JobSpec
 from gvm_api.spec.reward import RewardPart
 from gvm_cli.init.plan import RewardPlan
@@ -42,7 +43,7 @@ def check_new_job(
     yield from (Finding("shown", remark) for remark in alternatives_remarks(task, [part]))
     yield from map(Finding.of, task_warnings(task, [part]))
     if sentence := reward.unread_sentence:
-        doubt = f"cannot tell which form of the answer the prompts ask for, if any, with {sentence!r:.160}"
+        doubt = f"cannot tell which form of the answer the prompts ask for, if any, with {quoted(sentence, 160)}"
         yield Finding.of(SpecWarning("spec.reward", doubt, "if it asks for one, set reward.pattern"))
 
 

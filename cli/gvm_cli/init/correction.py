@@ -3,6 +3,7 @@
 import re
 from dataclasses import replace
 
+from gvm_api.figures.wording import quoted
 from gvm_api.spec import RewardSpec
 from gvm_cli.init.answer_form import marked_pattern
 from gvm_cli.init.plan import RewardPlan
@@ -30,7 +31,7 @@ def correct_reward_plan(plan: RewardPlan, task: Task) -> RewardPlan:
         plan = replace(exact, note=", because math would ignore the answers' leading zeros")
     elif plan.type == "math" and has_commas and (decimal := decimal_comma_example(finals)):
         note = (
-            f" with requireOrder, because it reads {decimal!r:.40} as two numbers. If that is a decimal comma, a "
+            f" with requireOrder, because it reads {quoted(decimal, 40)} as two numbers. If that is a decimal comma, a "
             "response with a point gets 0 until the data has points; if the order is free, set requireOrder: false"
         )
         plan = replace(ordered, note=note)

@@ -44,6 +44,14 @@ def shortened(text: str) -> str:
     return text if len(text) <= _LONGEST_MESSAGE else f"{text[: _LONGEST_MESSAGE - 1]}…"
 
 
+def quoted(value: object, limit: int) -> str:
+    """Its `repr` in about `limit` characters at most. A text that is cut off says so, and keeps its closing quote."""
+    text = repr(value)
+    if len(text) <= limit:
+        return text
+    return f"{text[: limit - 2]}…{text[-1]}"
+
+
 def finite(value: float | None) -> float | None:
     """The value, or None if it is NaN or infinite."""
     return value if value is not None and math.isfinite(value) else None

@@ -6,6 +6,7 @@ from collections.abc import Collection, Iterable, Iterator
 from itertools import islice
 from typing import Any
 
+from gvm_api.figures.wording import quoted
 from gvm_api.iteration import RejectionCause
 from gvm_api.spec.reward import RewardPart, RewardSpec
 from gvm_trainer.rewards import thinking
@@ -79,7 +80,7 @@ def unknown_words_remark(rejected: Iterable[tuple[str, Any]], reward: RewardSpec
         return None
     return (
         f"math rejected {len(affected)} of the first responses only for words that it does not take for a unit, as in "
-        f"{affected[0]!r:.80}; if they are correct, ask for the number alone, or capture it with reward.pattern"
+        f"{quoted(affected[0], 80)}; if they are correct, ask for the number alone, or capture it with reward.pattern"
     )
 
 

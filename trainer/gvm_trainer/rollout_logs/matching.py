@@ -5,6 +5,7 @@ import re
 from collections.abc import Iterator, Sequence
 from functools import cached_property
 
+from gvm_api.figures.wording import quoted
 from gvm_trainer.prompts.logged_text import TextMatcher, contains, words_of
 from gvm_trainer.prompts.problems import Problem, Problems
 from gvm_trainer.rollout_logs.log import RolloutLog, key_of
@@ -130,7 +131,7 @@ class LogMatcher:
         if 2 * len(differing) > len(pairs):
             self.warnings.append(
                 f"{len(differing):,} of {len(pairs):,} prompts compared had another answer (gts) in that run, first "
-                f"{differing[0][1]!r:.40} for {differing[0][0]!r:.40}; if its template changed the task, "
+                f"{quoted(differing[0][1], 40)} for {quoted(differing[0][0], 40)}; if its template changed the task, "
                 "do not use this log"
             )
 

@@ -20,6 +20,7 @@ from gvm_allocator.allocation.policies.pilot_commit import PilotCommit
 from gvm_allocator.allocation.policies.uniform import Uniform
 from gvm_allocator.allocation.rounds.policy import Gvm
 from gvm_allocator.allocation.select.policy import GvmAuto, GvmSelect
+from gvm_api.figures.wording import quoted
 from gvm_api.spec import BUILT_IN, AllocationSpec, Family
 
 GROUP = "gvm.policies"
@@ -115,7 +116,9 @@ def _load_policy(point: EntryPoint) -> Policy:
     except (Exception, SystemExit) as error:  # a package that exits must not end the allocator
         raise ValueError(f"{where} cannot be imported: {_describe(error)}; fix the package") from error
     if not (isinstance(policy_class, type) and issubclass(policy_class, Policy)):
-        raise ValueError(f"{where} is {policy_class!r:.80}; let the entry point name a subclass of {_path(Policy)}")
+        raise ValueError(
+            f"{where} is {quoted(policy_class, 80)}; let the entry point name a subclass of {_path(Policy)}"
+        )
     missing = [field for field in ("name", "families") if not hasattr(policy_class, field)]
     if missing or getattr(policy_class, "__abstractmethods__", None):
         raise ValueError(

@@ -15,6 +15,7 @@ import numpy.typing as npt
 
 from gvm_allocator.allocation.arrays import BoolArray
 from gvm_allocator.allocation.interface import Block, Decision, Policy
+from gvm_api.figures.wording import quoted
 from gvm_api.spec import BUILT_IN
 
 _MOST_MEMORY = 64
@@ -37,7 +38,7 @@ def decide(policy: Policy, block: Block, *, longest_seconds: float = _LONGEST_SE
         cause = f"{type(error).__name__}: {error}{_place(error)}"
         raise ValueError(f"policy {policy.name} could not decide on {block.num_prompts} prompts: {cause}") from error
     if not isinstance(decision, Decision):
-        raise ValueError(f"{decided} {decision!r:.80}; return a Decision")
+        raise ValueError(f"{decided} {quoted(decision, 80)}; return a Decision")
     _check_arrays(decided, block, decision)
     _check_rules(decided, policy, block, decision)
     _check_numbers(decided, decision)
@@ -109,16 +110,16 @@ def _check_rules(decided: str, policy: Policy, block: Block, decision: Decision)
 def _check_numbers(decided: str, decision: Decision) -> None:
     for name, amount in (("price", decision.price), ("noise", 0.0 if decision.noise is None else decision.noise)):
         if not _are_finite([amount]) or amount < 0:
-            raise ValueError(f"{decided} {name} {amount!r:.80}; give a finite number of at least 0")
+            raise ValueError(f"{decided} {name} {quoted(amount, 80)}; give a finite number of at least 0")
     if not isinstance(decision.bound, str):
-        raise ValueError(f"{decided} bound {decision.bound!r:.80}; use a string, which may be empty")
+        raise ValueError(f"{decided} bound {quoted(decision.bound, 80)}; use a string, which may be empty")
     if (
         not isinstance(decision.memory, Sequence)
         or len(decision.memory) > _MOST_MEMORY
         or not _are_finite(decision.memory)
     ):
         raise ValueError(
-            f"{decided} memory {decision.memory!r:.80}; give a tuple of at most {_MOST_MEMORY} finite numbers"
+            f"{decided} memory {quoted(decision.memory, 80)}; give a tuple of at most {_MOST_MEMORY} finite numbers"
         )
 
 
@@ -128,7 +129,7 @@ def _check_reach(decided: str, block: Block, decision: Decision) -> None:
     are_sizes = isinstance(looks, tuple) and all(isinstance(size, int | np.integer) for size in looks)
     if not are_sizes or any(later <= size for size, later in pairwise((0, *looks))) or max(looks, default=0) > most:
         raise ValueError(
-            f"{decided} looks {looks!r:.80}; give a tuple of ascending whole numbers from 1 to maxSamples {most}"
+            f"{decided} looks {quoted(looks, 80)}; give a tuple of ascending whole numbers from 1 to maxSamples {most}"
         )
     beyond = np.where(decision.first_rounds > 0, decision.limits.max(axis=1, initial=0), 0)
     if (beyond > decision.max_samples).any():

@@ -2,7 +2,7 @@
 
 from collections.abc import Iterator, Sequence
 
-from gvm_api.figures.wording import counted
+from gvm_api.figures.wording import counted, quoted
 from gvm_api.spec.reward import RewardPart
 from gvm_trainer.dry_run.task.answers import reward_warnings
 from gvm_trainer.dry_run.task.form_requests import recurring_sentence, requested_form
@@ -43,4 +43,5 @@ def task_remarks(task: Task, parts: Sequence[RewardPart]) -> Iterator[str]:
     if not any(row.form for row in task.rows):
         yield f"cannot tell which form of the answer the prompts of {source} ask for, if any"
     elif not any(requested_form(text, task.forms) for text in written) and (shared := recurring_sentence(written)):
-        yield f"cannot tell whether the rows of {source} ask for another form than the job does, with {shared!r:.160}"
+        example = quoted(shared, 160)
+        yield f"cannot tell whether the rows of {source} ask for another form than the job does, with {example}"

@@ -5,6 +5,7 @@ from collections.abc import Iterator, Sequence
 from importlib.util import find_spec
 
 from gvm_api.errors import SpecWarning
+from gvm_api.figures.wording import quoted
 from gvm_api.spec.reward import RewardPart
 from gvm_trainer.dry_run.task.copies import copies_of_question
 from gvm_trainer.dry_run.task.forms import BARE, BOX, HASHES, Form, pattern_for
@@ -38,7 +39,7 @@ def main_fault(part: RewardPart, task: Task) -> str:
 
 def _misjudged_rows(part: RewardPart, task: Task) -> Iterator[tuple[list[TaskRow], SpecWarning]]:
     rows, reward, forms = judgeable_rows(part, task.rows), build_reward(part), accepted_forms(part)
-    name = part.type + (f" with the pattern {part.pattern!r:.80}" if part.pattern else "")
+    name = part.type + (f" with the pattern {quoted(part.pattern, 80)}" if part.pattern else "")
     rejected = [
         row
         for row in rows
@@ -50,7 +51,8 @@ def _misjudged_rows(part: RewardPart, task: Task) -> Iterator[tuple[list[TaskRow
             rejected,
             SpecWarning(
                 "spec.reward",
-                f"{name} rejects the row's own answer {task.where(rejected)} ({rejected[0].problem.answer!r:.60})",
+                f"{name} rejects the row's own answer {task.where(rejected)} "
+                f"({quoted(rejected[0].problem.answer, 60)})",
                 f"keep only the final answer in the column {task.problems.data.answer_field!r}, or change the reward's "
                 "pattern or type",
             ),
@@ -65,7 +67,7 @@ def _misjudged_rows(part: RewardPart, task: Task) -> Iterator[tuple[list[TaskRow
             SpecWarning(
                 "spec.reward",
                 f"{name} rejects a correct response in the form that the prompt asks for {task.where(obeying)} "
-                f"({right_response(obeying[0], part)!r:.80})",
+                f"({quoted(right_response(obeying[0], part), 80)})",
                 "change the pattern or the prompt" if part.type == "regex" else fix,
             ),
         )
@@ -78,8 +80,8 @@ def _misjudged_rows(part: RewardPart, task: Task) -> Iterator[tuple[list[TaskRow
             copied,
             SpecWarning(
                 "spec.reward",
-                f"{name} accepts a copy of the question {task.where(copied)} ({copies[0][1]!r:.60}), so the model can "
-                "learn to repeat it",
+                f"{name} accepts a copy of the question {task.where(copied)} ({quoted(copies[0][1], 60)}), so the "
+                "model can learn to repeat it",
                 "use a reward of your own, or type exact with a pattern for a marked answer, or remove such rows",
             ),
         )

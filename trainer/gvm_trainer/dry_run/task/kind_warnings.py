@@ -5,6 +5,7 @@ from collections.abc import Iterator, Sequence
 from typing import Any
 
 from gvm_api.errors import SpecWarning
+from gvm_api.figures.wording import quoted
 from gvm_api.spec.reward import RewardPart
 from gvm_trainer.dry_run.task.answer_kinds import AnswerKind, are_padded_digits, has_free_wording, need_all_items
 from gvm_trainer.dry_run.task.sample import Task, TaskRow
@@ -26,7 +27,7 @@ def kind_warnings(part: RewardPart, task: Task) -> Iterator[str]:
         yield SpecWarning(
             "spec.reward",
             f"a correct response will hardly equal the answer {task.where(unequal)}, because the column {column!r} has "
-            f"{kind}, such as {unequal[0].final!r:.60}",
+            f"{kind}, such as {quoted(unequal[0].final, 60)}",
             f"set answerField: {column}.items to accept any of their items"
             if kind == AnswerKind.LIST
             else "remove such rows, or use a reward of your own (--reward for gvm init)",
@@ -36,8 +37,8 @@ def kind_warnings(part: RewardPart, task: Task) -> Iterator[str]:
         if 3 * len(worded) > len(rows):
             yield SpecWarning(
                 "spec.reward",
-                f"the answer has several words {task.where(worded)} ({worded[0].final!r:.60}), and {part.type} gives 0 "
-                "to any other wording",
+                f"the answer has several words {task.where(worded)} ({quoted(worded[0].final, 60)}), and "
+                f"{part.type} gives 0 to any other wording",
                 "if another can be correct, use a reward of your own (--reward for gvm init)",
             )
     words = [row for row in rows if row.kind == AnswerKind.PLAIN and row.final == references(row.problem.answer)[0]]
@@ -54,13 +55,13 @@ def kind_warnings(part: RewardPart, task: Task) -> Iterator[str]:
         yield SpecWarning("spec.reward", fault, fix)
     if part.type == "math" and are_padded_digits([row.final for row in rows]):
         padded = max((row.final for row in rows if int(row.final[0]) == 0), key=len)
-        yield SpecWarning("spec.reward", f"math ignores the leading zeros of {padded!r:.60}", "use type exact")
+        yield SpecWarning("spec.reward", f"math ignores the leading zeros of {quoted(padded, 60)}", "use type exact")
     in_json = [row for row in rows if row.kind.is_comparable and _JSON.fullmatch(row.final)]
     if part.type != "math" and 2 * len(in_json) > len(rows):
         yield SpecWarning(
             "spec.reward",
-            f"{part.type} compares JSON such as {in_json[0].final!r:.60} as text, so a correct response with other "
-            "spaces, quotes or order of keys gets 0",
+            f"{part.type} compares JSON such as {quoted(in_json[0].final, 60)} as text, so a correct response with "
+            "other spaces, quotes or order of keys gets 0",
             "show the exact layout in the prompt, or use a reward of your own (--reward for gvm init)",
         )
     for row in rows[:1] if part.type != "regex" and part.pattern is None else ():
@@ -79,8 +80,8 @@ def alternatives_remarks(task: Task, parts: Sequence[RewardPart]) -> Iterator[st
     array, column = next(filter(None, map(as_array, task.rows)), None), task.problems.data.answer_field
     if array and not column.endswith(ITEMS) and any(part.needs_answer and part.type != "math" for part in parts):
         yield (
-            f"answers such as {array!r:.60} are arrays, and any one of their items counts as correct; to ask for all "
-            "of them, write each array as one text, or use a reward of your own"
+            f"answers such as {quoted(array, 60)} are arrays, and any one of their items counts as correct; to ask "
+            "for all of them, write each array as one text, or use a reward of your own"
         )
 
 
@@ -98,5 +99,5 @@ def partial_list_fault(part: RewardPart, rows: Sequence[TaskRow]) -> str:
         return ""
     return (
         f"the prompts ask for a list, but {part.type} accepts any one item of an answer such as "
-        f"{next(filter(None, arrays))!r:.60}, and not the whole list"
+        f"{quoted(next(filter(None, arrays)), 60)}, and not the whole list"
     )

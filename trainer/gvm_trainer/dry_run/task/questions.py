@@ -5,7 +5,7 @@ from collections import Counter
 from collections.abc import Iterator
 
 from gvm_api.errors import SpecWarning
-from gvm_api.figures.wording import counted
+from gvm_api.figures.wording import counted, quoted
 from gvm_trainer.dry_run.task.kind_warnings import CHANCE
 from gvm_trainer.dry_run.task.sample import Task, TaskRow
 from gvm_trainer.prompts.cells import folded
@@ -49,7 +49,7 @@ def form_warnings(task: Task) -> Iterator[str]:
     if request := task.unclear_request:
         yield SpecWarning(
             "spec.reward",
-            f"cannot tell which form of the answer the prompts ask for with {request!r:.160}",
+            f"cannot tell which form of the answer the prompts ask for with {quoted(request, 160)}",
             "try such a response with gvm score --job; if it is rejected, set reward.pattern, or give gvm init a "
             "--reward of your own",
         )
@@ -62,7 +62,7 @@ def label_warnings(task: Task) -> Iterator[str]:
         yield SpecWarning(
             field,
             f"the answer is not among those that the prompt offers {task.where(unmatched)} "
-            f"({unmatched[0].final!r:.60})",
+            f"({quoted(unmatched[0].final, 60)})",
             "write the answers as the model is asked to, or use a reward of your own (--reward for gvm init)",
         )
     elif len(rows) >= _FEWEST_ROWS:
@@ -87,7 +87,8 @@ def _recurring_answers(task: Task, rows: list[TaskRow], field: str) -> Iterator[
     if len(labels) == 1:
         yield SpecWarning(
             field,
-            f"all {len(rows)} rows tried have the answer {rows[0].final!r:.60}, so the model can ignore the question",
+            f"all {len(rows)} rows tried have the answer {quoted(rows[0].final, 60)}, so the model can ignore the "
+            "question",
             "check the column",
         )
         return
@@ -98,6 +99,6 @@ def _recurring_answers(task: Task, rows: list[TaskRow], field: str) -> Iterator[
         yield SpecWarning(
             field,
             f"the answers look like codes for {len(labels)} classes, which the prompt does not name "
-            f"{task.where(unnamed)} ({unnamed[0].final!r:.60})",
+            f"{task.where(unnamed)} ({quoted(unnamed[0].final, 60)})",
             "list them with their meanings in promptTemplate, or use a reward of your own (--reward for gvm init)",
         )

@@ -6,6 +6,7 @@ from contextlib import suppress
 from itertools import islice
 from typing import Any
 
+from gvm_api.figures.wording import quoted
 from gvm_api.spec.reward import Judge
 from gvm_trainer.rewards.built_in import references
 from gvm_trainer.rewards.math.answers import expected_answer
@@ -40,7 +41,8 @@ def reference_remarks(answers: Iterable[Any], reward: Judge) -> list[str]:
         )
     arrays = [answer for answer in answers if isinstance(answer, list | tuple) and len(answer) > 1]
     return [
-        f"answers such as {matches[0]!r:.60} are {kind}; set reward.requireOrder: true {fix}, or false if that is right"
+        f"answers such as {quoted(matches[0], 60)} are {kind}; set reward.requireOrder: true {fix}, "
+        "or false if that is right"
         for matches, kind, fix in (
             (written, *listed),
             (arrays, "arrays, and math accepts any one of their items", "to ask for all items in their order"),
