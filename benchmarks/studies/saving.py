@@ -27,8 +27,8 @@ from gvm_api.cost import Prices
 
 PAGE = Path(__file__).parents[2] / "docs/convergence.md"
 _PICTURE = PAGE.parent / "images/saving.png"
-_STUDIES = ("choice-sums-low", "choice-sums-middle", "choice-sums-high", "choice-sums-unseen")
-_MODELS = {"waste": "0.8M parameters"}
+_STUDIES = ("choice-sums-low", "choice-sums-middle", "choice-sums-high", "choice-sums-unseen", "choice-first")
+_MODELS = {"waste": "0.8M parameters", "first": "SmolLM2-135M"}
 """By task."""
 _COLUMNS = {
     "in iterations": ("iterations", MEDIAN),
@@ -94,7 +94,7 @@ def draw(savings: Sequence[Saving], file: Path) -> None:
     )
     for axes, column in zip(figure.subplots(ncols=len(_DRAWN), sharey=True), _DRAWN, strict=True):
         by_series = groupby(savings, key=lambda saving: (saving.model, saving.is_hidden))
-        for marker, (_, series) in zip("os", by_series, strict=True):
+        for marker, (_, series) in zip("osD", by_series, strict=True):
             _draw_series(axes, list(series), column, marker)
         for model, share in _ON_MATH.items():
             axes.axvline(share, color="grey", linestyle=":", linewidth=1)
