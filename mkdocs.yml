@@ -80,7 +80,6 @@ nav:
   - Sorting: examples/sorting/README.md
   - Countdown: examples/countdown/README.md
   - Skills: examples/skills/README.md
-  - Nine: examples/nine/README.md
   - Calculator: examples/calculator/README.md
   - Word problems: examples/word-problems/README.md
   - Shapes: examples/shapes/README.md
@@ -90,18 +89,18 @@ nav:
   - Training objectives: objectives.md
   - Architecture: architecture.md
 - Results:
-  - Performance of the examples and tests: results.md
   - Reliability: reliability.md
   - gvm_auto against plain GRPO: benchmarks/results/choice.md
-  - Further measurements of gvm_auto: benchmarks/results/waste.md
+  - gvm_auto with RAFT++: benchmarks/results/waste.md
   - Measurements of gvm_select and gvm: benchmarks/results/allocation.md
-  - Studies of policy gvm: benchmarks/results/studies.md
+  - Method of the studies: benchmarks/results/studies.md
   - Benchmark results: benchmarks/results/performance.md
   - Results of killing processes: benchmarks/results/chaos.md
   - Benchmark programs: benchmarks/README.md
 - Reference:
   - Job fields: job-reference.md
   - Rules for worked examples: sft-reference.md
+  - Other policies and options: allocation-options.md
   - Commands: commands.md
   - Chart values: charts/gvm-operator/README.md
   - Prometheus metrics: metrics.md

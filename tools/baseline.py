@@ -50,7 +50,7 @@ def baseline(spec: JobSpec, runs: Sequence[Run]) -> Baseline:
 def _check(spec: JobSpec, run: Run) -> None:
     run_spec = run.job.spec
     others = [key for key in differences(spec, run_spec) if not key.startswith(_OF_THE_ALLOCATION)]
-    if run_spec.allocation.policy != "uniform" or others:
+    if not run_spec.allocation.facts.is_uniform or others:
         raise ValueError(f"{run.directory}: is not the job with uniform sampling; see {others or 'allocation.policy'}")
     if _batch(run_spec) != _batch(spec):
         raise ValueError(

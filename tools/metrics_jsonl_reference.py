@@ -42,8 +42,8 @@ _SECTIONS = {
     "`sequential` and `two_stage` are the values of\n[`allocation.schedule`](job-reference.md#specallocation).",
     "reward_mean_uniform": "## Random groups\n\nThese keys [estimate](algorithm.md#what-random-groups-would-show) what "
     "the iteration would have shown with randomly chosen prompts.",
-    "num_replayed": "## Replay\n\nWith [replay](algorithm.md#replay), updates also train on stored responses from "
-    "earlier iterations.",
+    "num_replayed": "## Replay\n\nWith [replay](allocation-options.md#replay), updates also train on stored "
+    "responses from earlier iterations.",
     "num_updates_skipped": "## Updates\n\nMeasurements of the optimiser steps are averaged over the iteration's "
     "updates, and are null if there were none.",
     "num_retries_rollout": "## Servers and weight sync\n\nThe weights are synced at the end of an iteration. With "
