@@ -46,7 +46,7 @@ class Selector:
     def _begin(self, *, chooses_by_spread: bool) -> None:
         """A run that began before 0.10.0 chooses sharply, and by its accepted samples."""
         self._spread = RewardSpread() if chooses_by_spread else None
-        self._predictor = GroupPredictor(sources=(), has_length_bands=chooses_by_spread)
+        self._predictor = GroupPredictor(sources=(), is_broad=chooses_by_spread)
         self._uniform, self.open_choices = UniformEstimates(), OpenChoices()
 
     @property

@@ -117,7 +117,7 @@ def _prediction(
     sources = [source.name for source in spec.dataset.sources]
     predictor = CostAwarePredictor(sources)
     if spec.allocation.predicts_groups:
-        predictor = GroupPredictor(sources, has_length_bands=chooses_by_spread(spec, conventions))
+        predictor = GroupPredictor(sources, is_broad=chooses_by_spread(spec, conventions))
     return BudgetedPrediction(predictor, tuner, reader, reporter, is_colocated=spec.rollout.sleeps)
 
 

@@ -12,8 +12,9 @@ import numpy as np
 from gvm_trainer.allocation.saved_arrays import FloatArray
 from gvm_trainer.extensions.predictor.correction import Correction, Evidence
 from gvm_trainer.extensions.predictor.feature_store import FeatureStore
+from gvm_trainer.extensions.predictor.outlines import outlines
 from gvm_trainer.extensions.predictor.regression import Predictor
-from gvm_trainer.extensions.predictor.token_features import outlines, token_counts
+from gvm_trainer.extensions.predictor.token_counts import TokenCounts
 from gvm_trainer.samples import Group, Prompt
 
 Read = Callable[[Sequence[Prompt]], Awaitable[np.ndarray]]
@@ -44,8 +45,8 @@ class Forecast:
 class CostAwarePredictor:
     """The three regressions, and the hidden states of recent prompts. `sources` are the names in a mixture."""
 
-    def __init__(self, sources: Sequence[str]) -> None:
-        self._sources = sources
+    def __init__(self, sources: Sequence[str], *, selects_tokens: bool = False) -> None:
+        self._sources, self._counts = sources, TokenCounts(may_select=selects_tokens)
         self._outline = Predictor("predictor-outline")
         self._tokens, self._hidden = Correction("tokens"), Correction("hidden")
         self._store = FeatureStore()
@@ -61,7 +62,7 @@ class CostAwarePredictor:
             iteration=iteration,
             prompts=prompts,
             outlines=self._outlines(prompts),
-            counts=token_counts(prompts),
+            counts=self._counts.of(prompts),
         )
         forecast.by_outline = self._outline.predict(forecast.outlines)
         if forecast.by_outline is not None:
@@ -116,12 +117,12 @@ class CostAwarePredictor:
 
     def save(self, directory: Path) -> None:
         """Add the state to a checkpoint."""
-        for part in (self._outline, self._tokens, self._hidden, self._store):
+        for part in (self._outline, self._counts, self._tokens, self._hidden, self._store):
             part.save(directory)
 
     def load(self, directory: Path) -> None:
         """Restore what `save` wrote."""
-        for part in (self._outline, self._tokens, self._hidden, self._store):
+        for part in (self._outline, self._counts, self._tokens, self._hidden, self._store):
             part.load(directory)
 
     def _outlines(self, prompts: Sequence[Prompt]) -> FloatArray:

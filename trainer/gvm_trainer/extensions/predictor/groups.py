@@ -12,8 +12,8 @@ import numpy as np
 from gvm_trainer.allocation.saved_arrays import FloatArray
 from gvm_trainer.extensions.predictor.correction import Correction, log_odds
 from gvm_trainer.extensions.predictor.cost_aware import CostAwarePredictor, Forecast
+from gvm_trainer.extensions.predictor.outlines import length_bands
 from gvm_trainer.extensions.predictor.regression import Predictor
-from gvm_trainer.extensions.predictor.token_features import length_bands
 from gvm_trainer.prompt import Prompt
 
 _CORRELATION = 0.5
@@ -27,11 +27,14 @@ _SPREAD = 1.0
 
 
 class GroupPredictor(CostAwarePredictor):
-    """The predictor of policy gvm_auto. A broad choice needs the `length_bands`; a saved state has them or not."""
+    """The predictor of policy gvm_auto.
 
-    def __init__(self, sources: Sequence[str], *, has_length_bands: bool = False) -> None:
-        super().__init__(sources)
-        self._has_length_bands = has_length_bands
+    For a broad choice, it also has `length_bands` and selected `TokenCounts`. A saved state is for one kind of choice.
+    """
+
+    def __init__(self, sources: Sequence[str], *, is_broad: bool = False) -> None:
+        super().__init__(sources, selects_tokens=is_broad)
+        self._is_broad = is_broad
         self._pairs_by_outline = Predictor("predictor-pairs-outline", spread=_SPREAD)
         self._pairs_by_tokens = Correction("pairs-tokens")
 
@@ -69,7 +72,7 @@ class GroupPredictor(CostAwarePredictor):
 
     def _outlines(self, prompts: Sequence[Prompt]) -> FloatArray:
         outlines = super()._outlines(prompts)
-        return np.hstack([outlines, length_bands(prompts)]) if self._has_length_bands else outlines
+        return np.hstack([outlines, length_bands(prompts)]) if self._is_broad else outlines
 
     def _disagreements_by_outline(self, forecast: Forecast, rates: FloatArray | None) -> FloatArray | None:
         return None if rates is None else self._pairs_by_outline.predict(forecast.outlines, offsets=_offsets(rates))

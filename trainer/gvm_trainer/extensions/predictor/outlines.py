@@ -1,4 +1,4 @@
-"""Features of prompts that need no pass through the model: their lengths, their sources, and the tokens in them."""
+"""Features of prompts that need no pass through the model: their lengths and their sources."""
 
 import math
 from collections.abc import Sequence
@@ -8,7 +8,6 @@ import numpy as np
 from gvm_trainer.allocation.saved_arrays import FloatArray
 from gvm_trainer.prompt import Prompt
 
-_TOKEN_BUCKETS = 61
 _LENGTH_BANDS = 5
 
 
@@ -29,12 +28,3 @@ def length_bands(prompts: Sequence[Prompt]) -> FloatArray:
     distances = np.abs(quantiles[:, None] * (_LENGTH_BANDS - 1) - np.arange(_LENGTH_BANDS))
     memberships: FloatArray = np.maximum(1.0 - distances, 0.0)
     return memberships
-
-
-def token_counts(prompts: Sequence[Prompt]) -> FloatArray:
-    """Square roots of how often tokens occur in each prompt, with the vocabulary folded into a few buckets; [m, 61]."""
-    counts = [
-        np.bincount(np.fromiter(p.token_ids, np.int64) % _TOKEN_BUCKETS, minlength=_TOKEN_BUCKETS) for p in prompts
-    ]
-    roots: FloatArray = np.sqrt(np.stack(counts))
-    return roots
