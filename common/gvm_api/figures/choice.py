@@ -104,7 +104,9 @@ def choice_warning(spec: JobSpec, lines: Sequence[IterationRecord]) -> str:
     if not is_behind and not (is_level and len(choice.lines) == JUDGED_ITERATIONS):
         return ""
     shares = f"{percent(choice.chosen)} against {percent(choice.random)} in {_span(choice.lines)}"
-    verdict = "fewer" if is_behind else "no more"
+    verdict = "no more" if choice.chosen <= choice.random else "hardly more"
+    if is_behind:
+        verdict = "fewer"
     cause = _likely_cause(spec, choice, is_behind=is_behind)
     return f"choosing prompts has found {verdict} groups with a gradient than chance would ({shares}): {cause}"
 

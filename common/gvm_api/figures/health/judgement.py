@@ -53,7 +53,7 @@ def relevant_records(lines: Sequence[IterationRecord]) -> list[IterationRecord]:
 def _reward_findings(
     spec: JobSpec, lines: Sequence[IterationRecord], *, first: IterationRecord
 ) -> Iterator[Finding | None]:
-    causes = [_unjudged_finding(lines), cut_off(lines), wrong_form(lines)]
+    causes = [_unjudged_finding(lines), cut_off(lines), wrong_form(spec.reward, lines)]
     yield from causes
     yield accepts_everything(spec, lines, first) or no_gradient(spec, lines, is_explained=any(causes))
 

@@ -3,10 +3,12 @@
 from collections.abc import Sequence
 from functools import partial
 
+from gvm_api.figures.derived import accept_rate_repeats_reward
 from gvm_api.figures.health.finding import Finding
 from gvm_api.figures.health.shares import Count, high_share
 from gvm_api.figures.wording import percent
 from gvm_api.iteration import IterationRecord, RejectionCause
+from gvm_api.spec.reward import RewardSpec
 
 LAST_NUMBER = r"(-?\d+(?:,\d{3})*(?:\.\d+)?)\D*$"
 
@@ -77,12 +79,12 @@ def cut_off(lines: Sequence[IterationRecord]) -> Finding | None:
     )
 
 
-def wrong_form(lines: Sequence[IterationRecord]) -> Finding | None:
+def wrong_form(reward: RewardSpec, lines: Sequence[IterationRecord]) -> Finding | None:
     """A finding if the reward rejects many correct answers, or cannot find an answer in most responses."""
-    return _right_answers_rejected(lines) or _no_answer_found(lines)
+    return _right_answers_rejected(reward, lines) or _no_answer_found(lines)
 
 
-def _right_answers_rejected(lines: Sequence[IterationRecord]) -> Finding | None:
+def _right_answers_rejected(reward: RewardSpec, lines: Sequence[IterationRecord]) -> Finding | None:
     for cause, (limit, healthy) in _SHARES_OF_RIGHT.items():
         if (share := high_share(lines, partial(_count_among_right, cause), limit=limit, healthy=healthy)) is None:
             continue
@@ -92,14 +94,29 @@ def _right_answers_rejected(lines: Sequence[IterationRecord]) -> Finding | None:
                 continue
             counts = {candidate: sum(_num_with(candidate, line) for line in share.lines) for candidate in _UNREADABLE}
             remedy = next((candidate for candidate, num in counts.items() if num >= share.cases / 2), cause)
+        summary, advice = "the reward rejects correct answers in another form", CAUSES[remedy][1]
+        if hint := _threshold_hint(reward, share.lines):
+            summary, advice = "correct answers are not accepted", f"{hint}. Otherwise, look at their form. {advice}"
         return Finding(
             reason="RightAnswersRejected",
-            summary="the reward rejects correct answers in another form",
+            summary=summary,
             evidence=f"{share.text('correct-looking response')} were rejected; they {CAUSES[cause][0]}",
-            advice=CAUSES[remedy][1],
+            advice=advice,
             example=_example(cause, share.lines),
         )
     return None
+
+
+def _threshold_hint(reward: RewardSpec, lines: Sequence[IterationRecord]) -> str:
+    """Advice if a user's graded reward decides, since that may recognise an answer without accepting it."""
+    names = [part.name for part in reward.resolved_parts]
+    index = names.index(reward.deciding_first[0])
+    part = reward.resolved_parts[index]
+    is_graded = any(line.reward_mean is not None and not accept_rate_repeats_reward(line) for line in lines)
+    if part.is_built_in or not is_graded:
+        return ""
+    field = f"reward.parts[{index}]" if reward.parts else "reward"
+    return f"If they score higher than wrong answers, lower {field}.acceptThreshold from {part.threshold:g}"
 
 
 def _no_answer_found(lines: Sequence[IterationRecord]) -> Finding | None:

@@ -58,6 +58,7 @@ def test_the_interval_covers_the_truth_if_estimates_are_noisier_than_random_grou
     ("spec", "lines", "verdict", "cause"),
     [
         (job(), run(0.3, 0.3), "no more", "does not show in their text"),
+        (job(), [line(at, 0.3, 0.19 + 0.2 * (at % 2)) for at in range(1, 21)], "hardly more", "text"),
         (job(), run(0.93, 0.93), "no more", "little to gain"),
         (job(policy="gvm_select"), run(0.3, 0.3), "no more", "come back too rarely"),
         (job(), run(0.2, 0.4, num=5), "fewer", "raise allocation.exploration"),

@@ -11,6 +11,7 @@ from gvm_api.iteration import IterationRecord
 GRPO, RAFT, OWN_REWARD = job_spec(), job_spec("raftpp"), job_spec(reward=PYTHON)
 FAILING, PASSING = {"accepted": 0.0, "tied": 1.0}, {"accepted": 1.0, "tied": 1.0}
 MARKS = {"accepted": 1.0, "tied": 0.0, "reward_mean": 6.0, "reward_std": 4.0}
+NEAR_MISSES = {"accepted": 0.02, "reward_mean": 0.5, "causes": {"within_text": 0.5}}
 CUT_OFF = FAILING | {"causes": {"cut_off": 1.0}}
 
 
@@ -32,6 +33,8 @@ FAULTS = [
     (GRPO, CUT_OFF, ["CutOff", "AllRejected"], "rollout.maxResponseTokens"),
     (GRPO, {"accepted": 0.06, "causes": {"other_form": 0.04}}, ["RightAnswersRejected"], "as in 'Yes.' for 'yes'"),
     (GRPO, {"accepted": 0.02, "causes": {"within_text": 0.3, "undeclared": 0.9}}, ["RightAnswersRejected"], "boxed"),
+    (OWN_REWARD, NEAR_MISSES, ["RightAnswersRejected"], "lower reward.acceptThreshold from 1"),
+    (OWN_REWARD, NEAR_MISSES | {"reward_mean": 0.02}, ["RightAnswersRejected"], "in another form"),
     (GRPO, {"accepted": 0.1, "causes": {"no_match": 0.8}}, ["NoAnswerFound"], "Correct reward.pattern"),
     (GRPO, {"num_errors": 32}, ["ManyUnjudged"], "50 % of 192 responses"),
 ]
