@@ -3340,7 +3340,7 @@ spec:
           message: spec.algorithm.partialCredit cannot be changed after the job has started; change it back or use another name. A forced apply deletes unretained checkpoints
         - rule: '!has(oldSelf.status.startTime)||(self.spec.algorithm.maxIterations==oldSelf.spec.algorithm.maxIterations)'
           message: 'spec.algorithm.maxIterations cannot be changed after the job has started; change it back or use another name. A forced apply deletes unretained checkpoints. To train further, use gvm
-            resume, or set storage.claimRetentionPolicy: Retain and create the job again. To start anew, delete the job and its claim'
+            resume, or first apply only storage.claimRetentionPolicy: Retain, then create the job again. To start anew, delete the job and its claim'
         - rule: '!has(oldSelf.status.startTime)||(self.spec.algorithm.promptsPerIteration==oldSelf.spec.algorithm.promptsPerIteration)'
           message: spec.algorithm.promptsPerIteration cannot be changed after the job has started; change it back or use another name. A forced apply deletes unretained checkpoints
         - rule: '!has(oldSelf.status.startTime)||(self.spec.algorithm.updatesPerIteration==oldSelf.spec.algorithm.updatesPerIteration)'
@@ -3427,7 +3427,7 @@ spec:
           message: 'spec.rollout.podTemplate cannot be changed while the job runs; set suspend: true first'
         - rule: '!has(oldSelf.status.startTime)||(self.spec.rollout.colocate==oldSelf.spec.rollout.colocate)'
           message: 'spec.rollout.colocate cannot be changed after the job has started; change it back or use another name. A forced apply deletes unretained checkpoints. To train further, use gvm resume,
-            or set storage.claimRetentionPolicy: Retain and create the job again. To start anew, delete the job and its claim'
+            or first apply only storage.claimRetentionPolicy: Retain, then create the job again. To start anew, delete the job and its claim'
         - rule: '!has(oldSelf.status.startTime)||(self.spec.rollout.maxResponseTokens==oldSelf.spec.rollout.maxResponseTokens)'
           message: spec.rollout.maxResponseTokens cannot be changed after the job has started; change it back or use another name. A forced apply deletes unretained checkpoints
         - rule: '!has(oldSelf.status.startTime)||(self.spec.rollout.temperature==oldSelf.spec.rollout.temperature)'
@@ -3563,41 +3563,41 @@ spec:
         - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||has(self.spec.weightSync.parityTolerance)==has(oldSelf.spec.weightSync.parityTolerance)&&(!has(self.spec.weightSync.parityTolerance)||self.spec.weightSync.parityTolerance==oldSelf.spec.weightSync.parityTolerance))'
           message: 'spec.weightSync.parityTolerance cannot be changed while the job runs; set suspend: true first'
         - rule: '!has(oldSelf.status.startTime)||(self.spec.evaluation==oldSelf.spec.evaluation)'
-          message: 'spec.evaluation cannot be changed after the job has started; change it back or use another name. A forced apply deletes unretained checkpoints. To train further, use gvm resume, or set
-            storage.claimRetentionPolicy: Retain and create the job again. To start anew, delete the job and its claim'
+          message: 'spec.evaluation cannot be changed after the job has started; change it back or use another name. A forced apply deletes unretained checkpoints. To train further, use gvm resume, or first
+            apply only storage.claimRetentionPolicy: Retain, then create the job again. To start anew, delete the job and its claim'
         - rule: '!has(oldSelf.status.startTime)||(has(self.spec.storage.existingClaim)==has(oldSelf.spec.storage.existingClaim)&&(!has(self.spec.storage.existingClaim)||self.spec.storage.existingClaim==oldSelf.spec.storage.existingClaim))'
           message: 'spec.storage.existingClaim cannot be changed after the job has started; change it back or use another name. A forced apply deletes unretained checkpoints. To train further, use gvm resume,
-            or set storage.claimRetentionPolicy: Retain and create the job again. To start anew, delete the job and its claim'
+            or first apply only storage.claimRetentionPolicy: Retain, then create the job again. To start anew, delete the job and its claim'
         - rule: '!has(oldSelf.status.startTime)||(self.spec.storage.size==oldSelf.spec.storage.size)'
           message: 'spec.storage.size cannot be changed after the job has started; change it back or use another name. A forced apply deletes unretained checkpoints. To train further, use gvm resume, or
-            set storage.claimRetentionPolicy: Retain and create the job again. To start anew, delete the job and its claim'
+            first apply only storage.claimRetentionPolicy: Retain, then create the job again. To start anew, delete the job and its claim'
         - rule: '!has(oldSelf.status.startTime)||(has(self.spec.storage.storageClassName)==has(oldSelf.spec.storage.storageClassName)&&(!has(self.spec.storage.storageClassName)||self.spec.storage.storageClassName==oldSelf.spec.storage.storageClassName))'
           message: 'spec.storage.storageClassName cannot be changed after the job has started; change it back or use another name. A forced apply deletes unretained checkpoints. To train further, use gvm
-            resume, or set storage.claimRetentionPolicy: Retain and create the job again. To start anew, delete the job and its claim'
+            resume, or first apply only storage.claimRetentionPolicy: Retain, then create the job again. To start anew, delete the job and its claim'
         - rule: '!has(oldSelf.status.startTime)||((has(self.spec.storage.accessModes)?self.spec.storage.accessModes:[''ReadWriteMany''])==(has(oldSelf.spec.storage.accessModes)?oldSelf.spec.storage.accessModes:[''ReadWriteMany'']))'
           message: 'spec.storage.accessModes cannot be changed after the job has started; change it back or use another name. A forced apply deletes unretained checkpoints. To train further, use gvm resume,
-            or set storage.claimRetentionPolicy: Retain and create the job again. To start anew, delete the job and its claim'
+            or first apply only storage.claimRetentionPolicy: Retain, then create the job again. To start anew, delete the job and its claim'
         - rule: '!has(oldSelf.status.startTime)||(self.spec.storage.volume==oldSelf.spec.storage.volume)'
           message: 'spec.storage.volume cannot be changed after the job has started; change it back or use another name. A forced apply deletes unretained checkpoints. To train further, use gvm resume,
-            or set storage.claimRetentionPolicy: Retain and create the job again. To start anew, delete the job and its claim'
+            or first apply only storage.claimRetentionPolicy: Retain, then create the job again. To start anew, delete the job and its claim'
         - rule: '!has(oldSelf.status.startTime)||(self.spec.storage.checkpointEveryIterations==oldSelf.spec.storage.checkpointEveryIterations)'
           message: 'spec.storage.checkpointEveryIterations cannot be changed after the job has started; change it back or use another name. A forced apply deletes unretained checkpoints. To train further,
-            use gvm resume, or set storage.claimRetentionPolicy: Retain and create the job again. To start anew, delete the job and its claim'
+            use gvm resume, or first apply only storage.claimRetentionPolicy: Retain, then create the job again. To start anew, delete the job and its claim'
         - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||self.spec.storage.keepLast==oldSelf.spec.storage.keepLast)'
           message: 'spec.storage.keepLast cannot be changed while the job runs; set suspend: true first'
         - rule: '!has(oldSelf.status.startTime)||(self.spec.storage.keepBest==oldSelf.spec.storage.keepBest)'
           message: 'spec.storage.keepBest cannot be changed after the job has started; change it back or use another name. A forced apply deletes unretained checkpoints. To train further, use gvm resume,
-            or set storage.claimRetentionPolicy: Retain and create the job again. To start anew, delete the job and its claim'
+            or first apply only storage.claimRetentionPolicy: Retain, then create the job again. To start anew, delete the job and its claim'
         - rule: '!has(oldSelf.status.startTime)||(self.spec.storage.saveSamples==oldSelf.spec.storage.saveSamples)'
           message: 'spec.storage.saveSamples cannot be changed after the job has started; change it back or use another name. A forced apply deletes unretained checkpoints. To train further, use gvm resume,
-            or set storage.claimRetentionPolicy: Retain and create the job again. To start anew, delete the job and its claim'
+            or first apply only storage.claimRetentionPolicy: Retain, then create the job again. To start anew, delete the job and its claim'
         - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||has(self.spec.storage.mirror)==has(oldSelf.spec.storage.mirror)&&(!has(self.spec.storage.mirror)||self.spec.storage.mirror==oldSelf.spec.storage.mirror))'
           message: 'spec.storage.mirror cannot be changed while the job runs; set suspend: true first'
         - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||has(self.spec.commonMetadata)==has(oldSelf.spec.commonMetadata)&&(!has(self.spec.commonMetadata)||self.spec.commonMetadata==oldSelf.spec.commonMetadata))'
           message: 'spec.commonMetadata cannot be changed while the job runs; set suspend: true first'
         - rule: '!has(oldSelf.status.startTime)||(has(self.spec.managedBy)==has(oldSelf.spec.managedBy)&&(!has(self.spec.managedBy)||self.spec.managedBy==oldSelf.spec.managedBy))'
-          message: 'spec.managedBy cannot be changed after the job has started; change it back or use another name. A forced apply deletes unretained checkpoints. To train further, use gvm resume, or set
-            storage.claimRetentionPolicy: Retain and create the job again. To start anew, delete the job and its claim'
+          message: 'spec.managedBy cannot be changed after the job has started; change it back or use another name. A forced apply deletes unretained checkpoints. To train further, use gvm resume, or first
+            apply only storage.claimRetentionPolicy: Retain, then create the job again. To start anew, delete the job and its claim'
         - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||!self.spec.rollout.colocate||self.spec.rollout.replicas==oldSelf.spec.rollout.replicas)'
           message: 'spec.rollout.replicas with colocate cannot be changed while the job runs; set suspend: true first'
         - rule: '!has(oldSelf.status.startTime)||(self.spec.evaluation.datasets.map(d,d.name)==oldSelf.spec.evaluation.datasets.map(d,d.name))'

@@ -26,6 +26,7 @@ from gvm_cli.model_support import (
     unless_other_image,
     untried_kernels,
 )
+from gvm_cli.queue_checks import queue_warnings
 from gvm_cli.terminal import printable, progress
 from gvm_host.model_folder import (
     ambiguous_model,
@@ -109,6 +110,7 @@ def check_job(
         _acceptance,
         _training_warnings,
         _one_node_warnings,
+        queue_warnings,
     )
     if not (is_static(static) or problems):
         request = Request(

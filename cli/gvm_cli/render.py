@@ -11,12 +11,12 @@ from gvm_api import yaml_format
 from gvm_api.load import InvalidJobError, load_with_warnings, one_line
 from gvm_cli.job_argument import JobFile, Overrides
 from gvm_cli.job_checks import warn
+from gvm_cli.queue_checks import workload_of
 from gvm_operator.children import manifests
 from gvm_operator.children.defaults import JobDefaults, config_map
 from gvm_operator.children.site import cluster_site
+from gvm_operator.children.topology import misspelt_annotations
 from gvm_operator.children.unknown_keys import refuse_unknown_keys
-from gvm_operator.children.workload import workload
-from gvm_operator.decision.queueing import queue_of
 from gvm_operator.settings import read_job_defaults, read_settings
 
 
@@ -60,8 +60,9 @@ def render(
     children = manifests.children(job, site, token="<generated>", neighbours=settings.neighbours, defaults=defaults)
     if defaults != JobDefaults():
         children.insert(0, config_map(job, defaults))
-    if queue := queue_of({"metadata": job.metadata.model_dump()}):
-        children.insert(0, workload(job, children, queue=queue))
+    if queued := workload_of(job, children):
+        warn(misspelt_annotations(queued["spec"]["podSets"]))
+        children.insert(0, queued)
     typer.echo(yaml_format.dump(*children), nl=False)
 
 

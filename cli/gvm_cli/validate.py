@@ -22,9 +22,9 @@ def validate(
     """Check a job file.
 
     Prints OK, or one line per problem with the field, its value and how to fix it.
-    A dry run shows a prompt as the model will read it, loads the tools, and has the
-    rewards judge made-up responses to a few rows. It downloads no weights, and says
-    what it could not try on this machine.
+    A dry run shows a prompt as the model will read it, loads the tools, resets an
+    environment, and has the rewards judge made-up responses to a few rows. It
+    downloads no weights, and says what it could not try on this machine.
     Old spellings, and fields that have no effect in this job, get a warning.
 
     Example: gvm validate arithmetic.yaml

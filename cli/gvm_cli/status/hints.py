@@ -37,7 +37,7 @@ _HINTS = {
     "message names, or in another namespace that the operator serves",
     "InvalidJobDefaults": "ask the operator's administrator to correct jobDefaults; the job then starts by itself",
     "LostFields": "the operator's administrator has to upgrade it again; see docs/install.md",
-    "SourceFailed": "see gvm status of that job, and continue it with gvm resume; or name another model",
+    "SourceFailed": "see gvm status of the job that has failed, and continue it with gvm resume; or name another model",
     "ModelNotCopied": "remove the cause; {how}",
     "InvalidQueue": "correct the label: kubectl label gvmjob -n {namespace} {name} --overwrite …",
     "FailedCreate": "scale back, or change spec.{role} as the message says ({how}), or ask for more quota: "

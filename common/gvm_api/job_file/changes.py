@@ -30,8 +30,8 @@ START_ANEW = (
     "unretained checkpoints"
 )
 NEVER = (
-    f"{START_ANEW}. To train further, use gvm resume, or set storage.claimRetentionPolicy: Retain and create the job "
-    "again. To start anew, delete the job and its claim"
+    f"{START_ANEW}. To train further, use gvm resume, or first apply only storage.claimRetentionPolicy: Retain, then "
+    "create the job again. To start anew, delete the job and its claim"
 )
 
 

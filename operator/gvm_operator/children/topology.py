@@ -4,14 +4,15 @@ Users write Kueue's own annotations on a role's pods. Kueue's webhooks do not se
 rules for the annotations are checked here. See https://kueue.sigs.k8s.io/docs/concepts/topology_aware_scheduling.
 """
 
+import difflib
 import json
 import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from itertools import pairwise
 from typing import Any
 
 from gvm_api import names
-from gvm_api.errors import SpecError
+from gvm_api.errors import SpecError, SpecWarning
 from gvm_api.load import one_line
 from gvm_operator.children.labels import ROLE_LABEL
 
@@ -56,6 +57,17 @@ def requests(pod_sets: Sequence[Manifest]) -> dict[str, Manifest]:
             by_role[role]["podIndexLabel"] = _RANK_LABEL
     _check_groups(by_role, {pod_set["name"]: pod_set["count"] for pod_set in pod_sets})
     return by_role
+
+
+def misspelt_annotations(pod_sets: Sequence[Manifest]) -> Iterator[str]:
+    """A warning for each annotation that begins like one of Kueue's, and is very close to one."""
+    for pod_set in pod_sets:
+        for key in pod_set["template"]["metadata"].get("annotations", {}):
+            name = key.removeprefix(PREFIX)
+            nearest = difflib.get_close_matches(name, _KNOWN, n=1, cutoff=0.8)
+            if key.startswith(PREFIX) and nearest and name not in _KNOWN:
+                reason = one_line(f"{key} is not known, and has no effect")
+                yield SpecWarning(_field(pod_set["name"]), reason, f"did you mean '{PREFIX}{nearest[0]}'?")
 
 
 def gated(template: Manifest, workload_name: str) -> Manifest:

@@ -128,7 +128,8 @@ def _accept_with_warnings(observed: Observed, job: GVMTrainingJob, manifest: Man
 
 
 def _accepted(job: GVMTrainingJob, warnings: list[str]) -> Acceptance:
-    message = one_line(f"{VALID}, but {'. '.join(warnings)}", 1000) if warnings else VALID
+    text = ". ".join(warnings).replace("?. ", "? ")  # a warning may end with "did you mean ...?"
+    message = one_line(f"{VALID}, but {text}", 1000) if warnings else VALID
     return Acceptance(job=job, message=message, warnings=tuple(warnings))
 
 

@@ -201,6 +201,32 @@ def test_render_prints_the_children_with_the_images_asked_for_and_no_token() -> 
     assert secret["stringData"] == {"token": "<generated>"}
 
 
+def queued_job(folder, *annotations):
+    metadata = {"annotations": {f"kueue.x-k8s.io/podset-{key}": "example.com/rack" for key in annotations}}
+    job = yaml.safe_load(
+        job_text(learner={"podTemplate": {"metadata": metadata}}, storage={"accessModes": ["ReadWriteMany"]})
+    )
+    job["metadata"]["labels"] = {"kueue.x-k8s.io/queue-name": "team"}
+    (folder / "job.yaml").write_text(yaml.safe_dump(job))
+    return str(folder / "job.yaml")
+
+
+@pytest.mark.parametrize("command", [["render"], ["validate", "--static"]])
+@pytest.mark.parametrize(
+    ("annotations", "code", "words"),
+    [
+        (["required-topology"], 0, ""),
+        (["required-topology", "preferred-topology"], 2, "cannot be combined; remove one"),
+        (["requried-topology"], 0, "did you mean 'kueue.x-k8s.io/podset-required-topology'?"),
+    ],
+)
+def test_topology_annotations_are_checked_without_a_cluster(tmp_path, command, annotations, code, words):
+    result = CliRunner().invoke(app, [*command, queued_job(tmp_path, *annotations)])
+    assert result.exit_code == code, result.output
+    assert words in result.stderr
+    assert ("kueue.x-k8s.io/podset-" in result.stderr) == bool(words)
+
+
 def test_help_names_the_commands_the_exit_codes_and_where_to_start() -> None:
     result = CliRunner().invoke(app, ["--help"])
     assert result.exit_code == 0

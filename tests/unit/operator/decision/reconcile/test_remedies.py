@@ -64,7 +64,7 @@ def label(cluster, queue):
 
 
 @pytest.mark.parametrize(
-    "advice", ["change it back", "delete the job and its claim", "Retain and create the job again"]
+    "advice", ["change it back", "delete the job and its claim", "Retain, then create the job again"]
 )
 def test_a_field_that_never_changes(cluster, operator, advice):
     start(cluster, operator, new_job)
