@@ -27,7 +27,7 @@ from gvm_api.cost import Prices
 
 PAGE = Path(__file__).parents[2] / "docs/convergence.md"
 _PICTURE = PAGE.parent / "images/saving.png"
-_STUDIES = ("choice-sums-low", "choice-sums-middle", "choice-sums-high", "choice-sums-unseen", "choice-first")
+_STUDIES = (*(f"choice-sums-{name}" for name in ("low", "middle", "high", "unseen")), "choice-first", "choice-wide")
 _MODELS = {"waste": "0.8M parameters", "first": "SmolLM2-135M"}
 """By task."""
 _COLUMNS = {
