@@ -91,6 +91,7 @@ nav:
 - Results:
   - Reliability: reliability.md
   - gvm_auto against plain GRPO: benchmarks/results/choice.md
+  - Prediction on real word problems: benchmarks/results/prediction.md
   - gvm_auto with RAFT++: benchmarks/results/waste.md
   - Measurements of gvm_select and gvm: benchmarks/results/allocation.md
   - Method of the studies: benchmarks/results/studies.md
