@@ -55,8 +55,12 @@ class Step:
 
 
 def without_stale_copies(status: JobStatus, job: GVMTrainingJob) -> JobStatus:
-    """Forget about other jobs' models if the job has been edited to name none."""
-    if model_copy.models_of(job):
+    """Forget about other jobs' models if the job has been edited to name none, or is suspended without its copies.
+
+    A suspended job does not follow its sources, so the reason for which it last waited would go out of date.
+    """
+    has_copies = conditions.is_true(status.conditions, conditions.MODELS_COPIED)
+    if model_copy.models_of(job) and (has_copies or not job.spec.suspend):
         return status
     kept = tuple(condition for condition in status.conditions if condition.type != conditions.MODELS_COPIED)
     return status.model_copy(update={"conditions": kept, "copied_models": None})

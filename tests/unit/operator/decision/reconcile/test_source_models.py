@@ -136,6 +136,21 @@ def test_the_model_of_a_suspended_job_is_not_copied(cluster, operator):
     assert (cluster.condition("ModelsCopied")["reason"], cluster.names("Job")) == ("WaitingForJob", [])
 
 
+def test_a_suspended_job_does_not_keep_the_reason_for_which_it_waited(cluster, operator):
+    source(cluster, phase="Failed")
+    second(cluster)
+    operator.run(2)
+    second(cluster, suspend=True)
+    operator.run(2)
+    assert "ModelsCopied" not in [condition["type"] for condition in cluster.status()["conditions"]]
+    source(cluster)
+    second(cluster, suspend=False)
+    copy_and_run(cluster, operator)
+    second(cluster, suspend=True)
+    operator.run(4)
+    assert cluster.condition("ModelsCopied")["status"] == "True"
+
+
 @pytest.mark.parametrize(("exit_code", "later"), [(0, {"conditions": [COPIED]}), (1, {"phase": "Failed"})])
 def test_the_time_to_live_waits_for_jobs_that_need_the_model(cluster, operator, exit_code, later):
     start(cluster, operator, new_job, runPolicy={"ttlSecondsAfterFinished": 0, "backoffLimit": 0})
