@@ -7,12 +7,14 @@ from pathlib import Path
 import pytest
 import torch
 from drawn_samples import rollout_of
+from safetensors.numpy import load_file
 from tests.support.sequences import project
 from tests.support.sequences.commands import gvm
 
 from gvm_api.run_directory import RunDirectory
 from gvm_api.spec import JobSpec
 from gvm_trainer.estimator.choice import estimator_of
+from gvm_trainer.extensions.predictor import token_counts
 from gvm_trainer.extensions.tuning import tuner
 from gvm_trainer.extensions.tuning.reading import Reading
 from gvm_trainer.samples import Group, PlanFigures, Prompt, SampledBatch
@@ -191,6 +193,24 @@ def test_a_resumed_run_ends_like_an_uninterrupted_one(settings, reads, monkeypat
     assert [(line.work, line.decisions) for line in resumed] == [(line.work, line.decisions) for line in lines]
     assert lines[-1].prior == "predicted"
     assert not reads or all(line.work.predicted for line in lines[1:3]), "hidden states count as work"
+
+
+@pytest.mark.slow
+def test_a_resumed_run_counts_the_tokens_that_its_first_prompts_selected(monkeypatch):
+    monkeypatch.setattr(token_counts, "_NUM_SELECTED", 4)  # the sums have only ten tokens that vary
+    allocation = {"policy": "gvm_auto", "samplesPerPrompt": 2}
+    weights, lines = trained({"allocation": allocation, "algorithm.maxIterations": 8, "storage.keepLast": 3})
+    for folder in (RUN.final_model, RUN.checkpoint(6), RUN.checkpoint(8)):
+        shutil.rmtree(folder)
+    (RUN.path / "status.json").unlink()
+
+    resumed_weights, resumed = finished()
+
+    torch.testing.assert_close(resumed_weights, weights, rtol=0, atol=0)
+    assert [line.decisions for line in resumed] == [line.decisions for line in lines]
+    first, last = (load_file(next(RUN.checkpoint(at).rglob("predictor-vocabulary.*")))["selected"] for at in (4, 8))
+    assert len(first) == 4
+    assert first.tolist() == last.tolist()
 
 
 @pytest.mark.slow
