@@ -1343,13 +1343,13 @@ spec:
                     - reference
                     default: none
                 x-kubernetes-validations:
-                - rule: '!(!(has(self.tokensPerPrompt))&&!(self.parity in [''reference''])&&double(self.maxSamples) < (has(self.samplesPerPrompt)?self.samplesPerPrompt:self.policy==''gvm_select''?0.25:self.policy
-                    in [''gvm'',''gvm_auto'']?0.5:8.0))'
+                - rule: '!(!(has(self.tokensPerPrompt))&&!(self.parity in [''reference''])&&double(self.maxSamples) < (has(self.samplesPerPrompt)?self.samplesPerPrompt:self.policy in [''gvm_auto'',''gvm'']?0.5:self.policy
+                    in [''gvm_select'']?0.25:8.0))'
                   message: samplesPerPrompt exceeds maxSamples; raise maxSamples
                 - rule: '!(has(self.tokensPerPrompt)&&self.policy in [''gvm_auto'',''gvm_select'',''gvm_paper'',''uniform'',''cures'',''bernoulli'',''knapsack''])'
                   message: 'tokensPerPrompt does not work with policy gvm_auto, gvm_select, gvm_paper, uniform, cures, bernoulli, knapsack, which counts samples; remove it, or set policy: gvm'
-                - rule: '!((has(self.samplesPerPrompt)?self.samplesPerPrompt:self.policy==''gvm_select''?0.25:self.policy in [''gvm'',''gvm_auto'']?0.5:8.0)!=double(int((has(self.samplesPerPrompt)?self.samplesPerPrompt:self.policy==''gvm_select''?0.25:self.policy
-                    in [''gvm'',''gvm_auto'']?0.5:8.0)))&&self.policy in [''gvm_paper'',''uniform''])'
+                - rule: '!((has(self.samplesPerPrompt)?self.samplesPerPrompt:self.policy in [''gvm_auto'',''gvm'']?0.5:self.policy in [''gvm_select'']?0.25:8.0)!=double(int((has(self.samplesPerPrompt)?self.samplesPerPrompt:self.policy
+                    in [''gvm_auto'',''gvm'']?0.5:self.policy in [''gvm_select'']?0.25:8.0)))&&self.policy in [''gvm_paper'',''uniform''])'
                   message: 'samplesPerPrompt is not a whole number, which policy gvm_paper or uniform needs; round it, or set policy: gvm_auto'
                 - rule: '!(self.schedule in [''two_stage'']&&!(self.policy in [''gvm_paper'',''uniform'']))'
                   message: 'policy other than gvm_paper or uniform does not support schedule two_stage; set schedule: sequential, or policy: gvm_paper'
@@ -1361,15 +1361,15 @@ spec:
                   message: maxSamples is less than minSamples; raise it
                 - rule: '!(self.policy in [''dapo_filter'',''greso'',''cures'',''bernoulli'',''knapsack'',''pilot_commit'']&&double(self.maxSamples) < double(self.groupSize))'
                   message: groupSize exceeds maxSamples; lower it, or raise maxSamples
-                - rule: '!(self.policy in [''dapo_filter'',''greso'',''pilot_commit'']&&!(has(self.tokensPerPrompt))&&double(self.groupSize) < (has(self.samplesPerPrompt)?self.samplesPerPrompt:self.policy==''gvm_select''?0.25:self.policy
-                    in [''gvm'',''gvm_auto'']?0.5:8.0))'
+                - rule: '!(self.policy in [''dapo_filter'',''greso'',''pilot_commit'']&&!(has(self.tokensPerPrompt))&&double(self.groupSize) < (has(self.samplesPerPrompt)?self.samplesPerPrompt:self.policy
+                    in [''gvm_auto'',''gvm'']?0.5:self.policy in [''gvm_select'']?0.25:8.0))'
                   message: groupSize is the most that policy dapo_filter, greso or pilot_commit samples from one prompt, but less than samplesPerPrompt; raise groupSize, or lower samplesPerPrompt
                 - rule: '!(self.policy in [''pilot_commit'']&&!(1.0 < double(self.pilotSamples)&&double(self.pilotSamples) < double(self.groupSize)))'
                   message: pilotSamples does not work with policy pilot_commit and groupSize as it is; set it to at least 2, and less than groupSize
-                - rule: '!(self.policy in [''gvm_paper'']&&!(self.parity in [''reference''])&&(has(self.samplesPerPrompt)?self.samplesPerPrompt:self.policy==''gvm_select''?0.25:self.policy in [''gvm'',''gvm_auto'']?0.5:8.0)
+                - rule: '!(self.policy in [''gvm_paper'']&&!(self.parity in [''reference''])&&(has(self.samplesPerPrompt)?self.samplesPerPrompt:self.policy in [''gvm_auto'',''gvm'']?0.5:self.policy in [''gvm_select'']?0.25:8.0)
                     < double(self.pilotSamples) + double(self.minSamples))'
                   message: pilotSamples and minSamples exceed samplesPerPrompt, which includes both; lower them or raise samplesPerPrompt
-                - rule: '!(self.policy in [''gvm_paper'']&&!(self.parity in [''reference''])&&(has(self.samplesPerPrompt)?self.samplesPerPrompt:self.policy==''gvm_select''?0.25:self.policy in [''gvm'',''gvm_auto'']?0.5:8.0)
+                - rule: '!(self.policy in [''gvm_paper'']&&!(self.parity in [''reference''])&&(has(self.samplesPerPrompt)?self.samplesPerPrompt:self.policy in [''gvm_auto'',''gvm'']?0.5:self.policy in [''gvm_select'']?0.25:8.0)
                     < double(self.revisitPilotSamples) + double(self.minSamples))'
                   message: revisitPilotSamples and minSamples exceed samplesPerPrompt, which includes both; lower them or raise samplesPerPrompt
                 - rule: '!(self.policy in [''gvm_paper'']&&!(self.parity in [''reference''])&&0.0 < double(self.pilotSamples) + double(self.revisitPilotSamples)&&self.pilotReuse in [''pooled'']&&self.gradNorm.source

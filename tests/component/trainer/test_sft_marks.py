@@ -51,8 +51,9 @@ def value(kind, words):
 def test_a_row_that_its_format_marks_as_bad_is_left_out(suffix, column, values, mark):
     examples = saved_as(suffix, marked(column, values))
     assert spelled(examples) == [f"u:q<turn>\na:⟦{city}<turn>⟧" for city in ("Lima", "Cusco")]
-    (warning,) = examples.warnings
+    warning, *about_halves = examples.warnings
     assert f"1 example left out because of the mark {mark} (saved.{suffix}: row 1)" in warning
+    assert ["0.5" in other for other in about_halves] == [True] * column.casefold().endswith("weight")
 
 
 @pytest.mark.parametrize(
@@ -74,9 +75,19 @@ def test_any_other_verdict_is_named_and_counted(column, values, mark):
     assert f"2 examples learned in spite of the mark {mark} (saved.jsonl: row 1, row 3)" in warning
 
 
+@pytest.mark.parametrize("column", ["weight", "sample_weight", "loss_scale"])
+def test_a_weight_that_would_scale_a_row_is_named_and_counted(column):
+    examples = saved_as("jsonl", marked(column, [0.5, 1.0, 2]))
+    (warning,) = examples.warnings
+    assert len(examples.used) == 3
+    assert f"2 examples learned like all others, although their {column} is not 1" in warning
+    assert "row 1, row 3" in warning
+
+
 @pytest.mark.parametrize(
     "rows",
     [
+        marked("weight", [1, 1.0, None]),
         marked("label", [0, 1, 2]),
         marked("label", ["geography", "history", ""]),
         marked("label", [False, True, False], ["No, it is not.", "Yes.", "False"]),

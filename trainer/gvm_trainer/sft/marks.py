@@ -34,6 +34,7 @@ _TRUTHS = {
     **dict.fromkeys(("good", "correct", "desirable", "chosen"), True),
     **dict.fromkeys(("bad", "incorrect", "wrong", "undesirable", "rejected"), False),
 }
+_UNSIGNED_NUMBER = r"\d[\d.e+-]*"
 _NUM_SEARCHED = 1000
 
 
@@ -84,7 +85,18 @@ class RowMarks:
                 raise UnusableError(f"because of the mark {mark}", "if that column means something else, rename it")
 
     def remarks(self, cells: Row) -> Iterator[Remark]:
-        """The marks that no format defines. `is_correct`, for example, may be about a solution in the question."""
+        """The marks that have no effect: weights other than 0 and 1, and those that no format defines.
+
+        `is_correct`, for example, may be about a solution in the question.
+        """
+        for name in self._binding:
+            word = _word(value_of(cells, name))
+            if _key(name) in _WEIGHTS and word != "1" and re.fullmatch(_UNSIGNED_NUMBER, word):
+                yield Remark(
+                    f"learned like all others, although their {name} is not 1",
+                    "a row is learned fully or not at all, so repeat the rows that should count more",
+                    word,
+                )
         for name in self._doubtful:
             if mark := bad_mark(name, value_of(cells, name)):
                 yield Remark(
@@ -101,7 +113,7 @@ def is_verdict(key: str) -> bool:
 def bad_mark(name: str, value: Any) -> str:
     """How a warning names a judgement, such as "label: false". "" unless it is a bad one."""
     word = _word(value)
-    if re.fullmatch(r"-\d[\d.e-]*", word):
+    if re.fullmatch(f"-{_UNSIGNED_NUMBER}", word):
         return f"{name} < 0"
     is_bad = _truth(word) is bool(_OPPOSITE_VERDICT.fullmatch(_key(name)))
     return f"{name}: {word}" if is_bad else ""

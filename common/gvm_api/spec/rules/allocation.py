@@ -1,13 +1,21 @@
 """Rules for `allocation`, and for which algorithms work with which policy."""
 
 from gvm_api.rule import Expression, Rule, equals, has, number, value
-from gvm_api.spec.policies import BUILT_IN, only_for, policies_with
+from gvm_api.spec.policies import BUILT_IN, INSTALLED, only_for, policies_with
 
-_USUAL = {name: facts.usual_size for name, facts in BUILT_IN.items()}
+
+def _usual_size_in_cel() -> str:
+    """The default of samplesPerPrompt. It depends on the policy, so the API server does not fill it in."""
+    by_size: dict[float, list[str]] = {}
+    for name, facts in BUILT_IN.items():
+        if facts.usual_size != INSTALLED.usual_size:
+            by_size.setdefault(facts.usual_size, []).append(name)
+    cases = (f"{equals('policy', *names).cel} ? {float(size)}" for size, names in by_size.items())
+    return " : ".join([*cases, str(INSTALLED.usual_size)])
+
+
 _SIZE = Expression(
-    value("samplesPerPrompt").evaluate,  # its default depends on the policy, so the API server does not fill it in
-    f"(has(self.samplesPerPrompt) ? self.samplesPerPrompt : self.policy == 'gvm_select' ? {_USUAL['gvm_select']} "
-    f": self.policy in ['gvm', 'gvm_auto'] ? {_USUAL['gvm']} : {_USUAL['uniform']})",
+    value("samplesPerPrompt").evaluate, f"(has(self.samplesPerPrompt) ? self.samplesPerPrompt : {_usual_size_in_cel()})"
 )
 _IS_FRACTION = Expression(lambda part: part.samples_per_prompt % 1, f"{_SIZE.cel} != double(int({_SIZE.cel}))")
 _IS_REFERENCE = equals("parity", "reference")
