@@ -121,10 +121,8 @@ nav:
     - Observability: adr/0006-observability.md
     - A separate endpoint for samples: adr/0007-samples-endpoint.md
     - Choosing prompts: adr/0008-sequential-allocation.md
-    - Measured gradients and predicted acceptance rates: adr/0009-measured-gradients-and-predicted-rates.md
-    - Allocation policies by name: adr/0010-policies-by-name.md
-    - Queues and gangs: adr/0011-queues-and-gangs.md
-    - Low-rank adapters: adr/0012-low-rank-adapters.md
-    - A mirror in an object store: adr/0013-mirror.md
-    - Shared prefixes: adr/0014-shared-prefixes.md
-    - Models of other jobs: adr/0015-models-of-other-jobs.md
+    - Queues and gangs: adr/0009-queues-and-gangs.md
+    - Low-rank adapters: adr/0010-low-rank-adapters.md
+    - A mirror in an object store: adr/0011-mirror.md
+    - Shared prefixes: adr/0012-shared-prefixes.md
+    - Models of other jobs: adr/0013-models-of-other-jobs.md

@@ -4,6 +4,12 @@ An iteration draws rollouts, trains on them and sends the new policy to the serv
 servers draw the next rollouts while the learner trains on the current ones, and they only stop to load the new weights.
 Above 1, some iterations have no weight sync.
 
+    servers   sample 1 | sample 2        | load 1 | sample 3        | load 2 | sample 4
+    learner            | train 1, send 1 |        | train 2, send 2 |        | train 3, send 3
+
+The servers load at these fixed points, so the weights that draw a sample do not depend on which side finishes first.
+A checkpoint also contains the next iteration's samples, because the ledger has counted them.
+
 A request to stop abandons sampling, a sync, an evaluation and an iteration's first update, but lets its later updates
 finish. So the weights are those of a whole iteration, and are saved.
 """

@@ -1,5 +1,9 @@
 """What an iteration is made of: rollouts, their groups, and the sequences that the learner trains on.
 
+The environment turns a server's `Completion` into a `Rollout` with a loss mask, and has the reward judge it. An episode
+of several turns is one rollout. The estimator turns that into a `TrainingSample` with an advantage for each token, and
+each rank packs its share into the tensors of a `TrainingBatch`.
+
 Tokens and log-probabilities are arrays from the server's answer to the optimiser. A rollout is identified by
 (iteration, prompt, stage, index), so that repeated requests are recognised and nothing counts twice.
 """

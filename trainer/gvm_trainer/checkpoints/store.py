@@ -33,7 +33,19 @@ logger = logging.getLogger(__name__)
 
 FORMAT = 9
 """Version of a checkpoint's files, kept in loop.json. Raise it with every change to them, and let the functions that
-load them accept the older ones too."""
+load them accept the older ones too. Each format lacks what the later ones have added:
+
+    format  release  added
+    9       0.10.0   the content hashes of sft's examples, a template's date, and prompts' tools and template arguments
+    8       0.9.0    `conventions` in gvm_checkpoint.json
+    7       0.8.0    sft and history.json
+    6       0.7.0    checkpoints from a stop, and findings about answers
+    5       0.6.0    recorded inputs, and the known rates themselves instead of their checksum
+    4       0.5.0    job.yaml and run-id
+    3       0.4.0    episodes, parts of rewards, mixtures, and another layout of stored responses
+    2       0.3.0    the loss mask of rollouts
+    1       0.2.0    a state by parameter name, instead of DeepSpeed's own files and ranks.pt
+"""
 
 _LOOP, _DAMAGED = "loop.json", ".damaged"
 

@@ -5,7 +5,7 @@
 Δ is the expected reduction of the mean squared error of the prompt's gradient estimate (see `gains`), c the
 expected cost of a sample, λ the price at which the expected total meets the budget, and f a random factor for each
 prompt. Part of the budget explores, and a little of it compares gradients. Our own method, following GVM
-(arXiv 2505.02391), which plans in two stages (policy gvm_paper). docs/algorithm.md derives it.
+(arXiv 2505.02391), which plans in two stages (policy gvm_paper). docs/allocation-options.md says when to use it.
 
 Sound for both families: a rule depends on earlier visits, random numbers and the prompt's own results.
 """

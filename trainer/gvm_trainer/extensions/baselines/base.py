@@ -2,7 +2,8 @@
 
 Any baseline that does not depend on a response itself leaves the expected gradient at ∇ E[r], however poor its fit, and
 only changes the variance. Until something is fitted it is p̂/(p̂ + ρq̂), where p̂ is the acceptance rate that was expected
-of the prompt, and ρ is `FIRST_NORM_RATIO`.
+of the prompt, and ρ is `FIRST_NORM_RATIO`. A sample that could not be judged is left out, as if its reward equalled the
+baseline. The clip and `maskMismatchAbove` add a bias under any baseline, but not on samples of the current policy.
 
 GRPO divides by the standard deviation of a group. Here it is √(p̂(1 − p̂)), with p̂ between 1/8 and 7/8: a group of eight
 shows no smaller spread either, and without a limit a lucky answer to a hopeless prompt would be the whole update.

@@ -1,8 +1,10 @@
 """Predicts a prompt's acceptance rate from its features: an online Bayesian logistic regression.
 
 Prompts that were not sampled recently resemble others that were, if features such as the model's hidden states show
-what makes a prompt hard.
-Uses only NumPy and no random numbers, so that a resumed run repeats its predictions.
+what makes a prompt hard. Other layers and random Fourier features predict about as well as the final layer.
+
+Uses only NumPy and no random numbers, so that a resumed run repeats its predictions. scikit-learn's solvers do not
+carry the posterior's precision matrix from one batch to the next.
 """
 
 import logging

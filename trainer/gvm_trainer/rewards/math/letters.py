@@ -1,4 +1,8 @@
-"""Further readings of the letters in two answers, for where one answer alone does not show what they mean."""
+"""Further readings of the letters in two answers, for where one answer alone does not show what they mean.
+
+`GM` is a product inside a formula, unless the answers look like matrices, line segments or abbreviations such as
+`TCP/IP`. `AB` alone differs from `BA`.
+"""
 
 import re
 from collections.abc import Iterator
