@@ -27,7 +27,9 @@ from gvm_trainer.weight_sync.probes import PROBE_TOKENS, Sampled, draw_probes, p
 logger = logging.getLogger(__name__)
 
 _ROUNDING_FACTOR = 4.0
-"""How many times the learner's own rounding error a server may differ by. docs/reliability.md has the margins."""
+"""How many times the learner's own rounding error a server may differ by. `benchmarks.parity` measures the margins.
+
+Healthy servers of three small models reached about half of the resulting tolerance at most."""
 _EARLY_SUSPICION = 0.75
 """Share of the tolerance at which the rounding error is first measured: before the alert GVMParityLost would fire."""
 _MOST_DITHERS = 3
