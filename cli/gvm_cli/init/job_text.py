@@ -106,11 +106,11 @@ def _comment(path: str, fields: Fields) -> str:
         width = group_size(fields["algorithm.name"])
         num_samples = fields["algorithm.promptsPerIteration"] * fields["allocation.samplesPerPrompt"]
         num_prompts = max(1, round(num_samples / width))
-        settings = [f"samplesPerPrompt: {width}", f"promptsPerIteration: {num_prompts}"]
-        if facts_of(fields[path]).has_trl_scale and "algorithm.weights" not in fields:
-            settings.append("weights: token_mean")  # for the same scale of the loss
+        budget = f"samplesPerPrompt: {width} and promptsPerIteration: {num_prompts}"
+        loses_scale = facts_of(fields[path]).has_trl_scale and "algorithm.weights" not in fields
+        scale = ", plus weights: token_mean" if loses_scale else ""
         rates = ", without knownRates" if "allocation.knownRates" in fields else ""
-        return f"the baseline is uniform, with {', '.join(settings)}{rates}"
+        return f"the baseline is uniform, with {budget}{scale}{rates}"
     if path == "learner.microBatchTokens":
         least = fields["dataset.maxPromptTokens"] + fields["rollout.maxResponseTokens"]
         return f"lower it to save memory, down to {least}" if fields[path] > least else "the longest sequence must fit"

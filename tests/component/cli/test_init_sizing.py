@@ -304,7 +304,10 @@ def test_the_changes_that_the_comments_suggest_are_valid(tmp_path, algorithm, ho
     text = re.sub(r"(?m)^ +knownRates: .*", "", text)
     for name, value in changes.items():
         text = re.sub(rf"(?m)^( +{name}): \S+", rf"\1: {value}", text)
-    assert parse_job(text, source="job").spec.allocation.policy == "uniform"
+    assert "plus weights: token_mean" in text
+    text = text.replace("\n  algorithm:\n", "\n  algorithm:\n    weights: token_mean\n")
+    spec = parse_job(text, source="job").spec
+    assert (spec.allocation.policy, spec.algorithm.weights) == ("uniform", "token_mean")
 
 
 def sized_hub_model(config, machine):
