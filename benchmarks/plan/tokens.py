@@ -23,7 +23,7 @@ from gvm_trainer.factory.engine import build_engine
 _SHORT = ("algorithm.maxIterations=4", "algorithm.promptsPerIteration=512", "evaluation=null")
 _GRPO = ("algorithm.name=grpo", "algorithm.replay.responsesPerIteration=0")
 RECIPES = {
-    "GRPO, as gvm init writes it": (
+    "GRPO with gvm_select": (
         *_GRPO,
         *("algorithm.maxStaleness=1", "learner.warmupSteps=10"),
         "allocation={policy: gvm_select, cost: total, samplesPerPrompt: 0.5}",

@@ -22,11 +22,14 @@ class InstantServers(SamplerApp):
         super().__init__(max_model_len=2 * MOST_TOKENS, vocab_size=2**31)
         self._version = version
         drawn = np.sort(np.random.default_rng(0).lognormal(0, 0.8, 1000 * _NUM_KINDS))[500::1000]
-        self._rests = []
+        self._logprob = logprob
+        self._ids: list[list[int]] = []
+        self._rests: list[bytes] = []
         for number, length in enumerate(drawn * MEAN_TOKENS / drawn.mean()):
             ending = endings[number % 2]
             ids = [*np.resize(text, min(round(length), MOST_TOKENS) - len(ending)).tolist(), *ending]
             line = write_line(SampleLine(0, ids, pack_logprobs([logprob] * len(ids)), "stop", ["0"]))
+            self._ids.append(ids)
             self._rests.append(line.removeprefix(b'{"row":0'))
 
     @property
@@ -40,7 +43,13 @@ class InstantServers(SamplerApp):
 
     async def _lines(self, call: Call) -> AsyncIterator[bytes]:
         for row, (_, seed) in enumerate(call.rows):
-            yield b'{"row":%d' % row + self._rests[seed * 24 % _NUM_KINDS]
+            kind = seed * 24 % _NUM_KINDS
+            limit = call.limit(row)
+            if len(self._ids[kind]) <= limit:
+                yield b'{"row":%d' % row + self._rests[kind]
+            else:  # the parity check asks for only a few tokens
+                logprobs = pack_logprobs([self._logprob] * limit)
+                yield write_line(SampleLine(row, self._ids[kind][:limit], logprobs, "length", [self.version]))
         yield write_line(EndLine(len(call.rows)))
 
 
