@@ -84,7 +84,7 @@ test-larger: $(READY) ## the last two in one session, which imports the librarie
 test-cluster: $(READY) ## the operator, the chart and the commands on a Kubernetes control plane, one test at a time
 	$(BIN)/python -m pytest -m "$(APART)" tests/cluster
 
-test-slow: $(READY) $(MLFLOW) $(AGENTS) $(OPENENV) ## real architectures, studies, and the rarer cases of the other tiers, one at a time: about two hours, and most of 24 GB of memory
+test-slow: $(READY) $(MLFLOW) $(AGENTS) $(OPENENV) ## real architectures, studies, and the rarer cases of the other tiers, one at a time: about three hours on two cores, and most of 24 GB of memory
 	GVM_TEST_MLFLOW=$(CURDIR)/$(MLFLOW) GVM_TEST_AGENTS=$(CURDIR)/$(AGENTS) GVM_TEST_OPENENV=$(CURDIR)/$(dir $(OPENENV))python $(BIN)/python -m pytest $(TIDY) -m slow --ignore=$(REHEARSALS) tests
 
 test-rehearsal: $(READY) ## the jobs that gvm init writes for GPUs: a small model trains in bfloat16, is interrupted, resumes and is exported
