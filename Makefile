@@ -24,6 +24,8 @@ AGENTS := build/openai-agents
 # What `make test` and `make test-integration` leave out because it takes long, or a GPU.
 APART := not slow and not gpu
 REHEARSALS := tests/integration/test_rehearsal.py
+# These need most of the memory, so nothing runs beside them.
+REAL_SHAPES := tests/integration/test_real_shapes.py
 # The slow tests write models of many gigabytes. Only the files of a failed test are kept.
 TIDY := -o tmp_path_retention_policy=failed
 
@@ -84,8 +86,9 @@ test-larger: $(READY) ## the last two in one session, which imports the librarie
 test-cluster: $(READY) ## the operator, the chart and the commands on a Kubernetes control plane, one test at a time
 	$(BIN)/python -m pytest -m "$(APART)" tests/cluster
 
-test-slow: $(READY) $(MLFLOW) $(AGENTS) $(OPENENV) ## real architectures, studies, and the rarer cases of the other tiers, one at a time: about three hours on two cores, and most of 24 GB of memory
-	GVM_TEST_MLFLOW=$(CURDIR)/$(MLFLOW) GVM_TEST_AGENTS=$(CURDIR)/$(AGENTS) GVM_TEST_OPENENV=$(CURDIR)/$(dir $(OPENENV))python $(BIN)/python -m pytest $(TIDY) -m slow --ignore=$(REHEARSALS) tests
+test-slow: $(READY) $(MLFLOW) $(AGENTS) $(OPENENV) ## real architectures, studies, and the rarer cases of the other tiers: about two and a half hours on two cores, and most of 24 GB of memory
+	GVM_TEST_MLFLOW=$(CURDIR)/$(MLFLOW) GVM_TEST_AGENTS=$(CURDIR)/$(AGENTS) GVM_TEST_OPENENV=$(CURDIR)/$(dir $(OPENENV))python $(BIN)/python -m pytest $(TIDY) --numprocesses 2 --no-loadscope-reorder -m slow --ignore=$(REHEARSALS) --ignore=$(REAL_SHAPES) tests
+	$(BIN)/python -m pytest $(TIDY) -m slow $(REAL_SHAPES)
 
 test-rehearsal: $(READY) ## the jobs that gvm init writes for GPUs: a small model trains in bfloat16, is interrupted, resumes and is exported
 	$(BIN)/python -m pytest $(TIDY) -m slow $(REHEARSALS)

@@ -3,6 +3,7 @@
 import re
 import shlex
 from pathlib import Path
+from typing import NamedTuple
 
 import pytest
 import yaml
@@ -11,16 +12,34 @@ ROOT = Path(__file__).parents[3]
 TARGETS = ("test", "test-component", "test-integration", "test-cluster")
 
 
-def selection(target: str) -> tuple[str, list[Path]]:
-    """The markers and the folders that a target gives to pytest."""
+class Selection(NamedTuple):
+    """What one call of pytest runs."""
+
+    markers: str
+    paths: list[Path]
+    ignored: list[Path]
+
+
+def selections(target: str) -> list[Selection]:
+    """One for each time that a target calls pytest."""
     makefile = (ROOT / "Makefile").read_text()
     variables = dict(re.findall(r"^(\w+) := (.*)", makefile, flags=re.MULTILINE))
-    (arguments,) = re.findall(rf"^{target}:.*\n\t.* -m pytest (.*)", makefile, flags=re.MULTILINE)
-    words = shlex.split(re.sub(r"\$\((\w+)\)", lambda reference: variables[reference[1]], arguments))
-    assert not [word for word in words if word.startswith(("-k", "--deselect"))]
-    ignored = [word for word in words if word.startswith("--ignore")]
-    assert ignored == ([f"--ignore={variables['REHEARSALS']}"] if target == "test-slow" else [])
-    return words[words.index("-m") + 1], [ROOT / word for word in words if Path(word).parts[0] == "tests"]
+    (recipe,) = re.findall(rf"^{target}:.*\n((?:\t.*\n)+)", makefile, flags=re.MULTILINE)
+    calls = []
+    for arguments in re.findall(r" -m pytest (.*)", recipe):
+        words = shlex.split(re.sub(r"\$\((\w+)\)", lambda reference: variables[reference[1]], arguments))
+        assert not [word for word in words if word.startswith(("-k", "--deselect"))]
+        paths = [ROOT / word for word in words if Path(word).parts[0] == "tests"]
+        ignored = [ROOT / word.removeprefix("--ignore=") for word in words if word.startswith("--ignore")]
+        calls.append(Selection(words[words.index("-m") + 1], paths, ignored))
+    return calls
+
+
+def selection(target: str) -> tuple[str, list[Path]]:
+    """The markers and the folders of a target that calls pytest once, and ignores nothing."""
+    (call,) = selections(target)
+    assert call.ignored == []
+    return call.markers, call.paths
 
 
 def test_every_file_of_tests_is_run_by_exactly_one_command() -> None:
@@ -32,8 +51,16 @@ def test_every_file_of_tests_is_run_by_exactly_one_command() -> None:
 
 def test_only_slow_tests_and_those_for_gpus_are_left_out() -> None:
     assert [selection(target)[0] for target in TARGETS] == ["not slow and not gpu"] * len(TARGETS)
-    assert selection("test-slow") == ("slow", [ROOT / "tests"])
-    assert selection("test-rehearsal") == ("slow", [ROOT / "tests/integration/test_rehearsal.py"])
+
+
+def test_every_slow_test_is_run_once() -> None:
+    rehearsals = ROOT / "tests/integration/test_rehearsal.py"
+    real_shapes = ROOT / "tests/integration/test_real_shapes.py"
+    assert selections("test-slow") == [
+        Selection("slow", [ROOT / "tests"], ignored=[rehearsals, real_shapes]),
+        Selection("slow", [real_shapes], ignored=[]),
+    ]
+    assert selection("test-rehearsal") == ("slow", [rehearsals])
 
 
 def test_the_larger_tiers_together_are_the_two_alone() -> None:
