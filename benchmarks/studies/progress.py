@@ -44,7 +44,7 @@ class Progress:
         for names in [untuned] if study.shares_rate else [[name] for name in untuned]:
             self.tuned |= self._tune(names)
         self.reference, self.target = study.references[0], None if isinstance(study.target, str) else study.target
-        if self.missing:
+        if self.missing or not study.seeds:
             return
         if len(study.references) > 1:
             best = max(self.tuned[name].accuracy for name in study.references)

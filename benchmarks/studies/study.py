@@ -59,7 +59,7 @@ class Study:
     """Fills that folder."""
     job: Settings
     """The spec. In its texts and those of the designs, $TASK is that folder, and $SPLIT and $SEED are the trial's."""
-    designs: Mapping[str, Design]
+    designs: Mapping[str, Design] = field(default_factory=dict)
     seeds: Sequence[int]
     sampler: Literal["lab", "tree", "lockstep"] = "lab"
     """tree and lockstep are the faster `samplers`, for adapters and for tiny models."""
@@ -79,7 +79,7 @@ class Study:
     """Accuracies in tuning tie if they are closer than this."""
     shares_rate: bool = False
     """Whether the tuned designs all get the rate that is best on average, because single runs are too noisy."""
-    references: Sequence[str]
+    references: Sequence[str] = ()
     """Accuracies are compared with the best of these in tuning, or the first in a tie. The others are only tuned."""
     baseline: str | None = None
     """The design over which speed-ups are measured. They need a constant learning rate."""
@@ -105,7 +105,7 @@ class Study:
         settings: Settings = {
             "algorithm.seed": trial.seed,
             "algorithm.maxIterations": trial.iterations,
-            "allocation.prices": RECORDED_PRICES,
+            "allocation.prices": spec["allocation"].get("prices", RECORDED_PRICES),
             "learner.learningRate": trial.learning_rate,
             "storage": {"checkpointEveryIterations": usual, "keepLast": 1, "keepBest": False, "saveSamples": False},
         }

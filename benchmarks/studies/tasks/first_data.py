@@ -4,7 +4,7 @@ import importlib
 import json
 import random
 import shutil
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from functools import cache
 from pathlib import Path
 from typing import Any
@@ -34,6 +34,16 @@ def prepare(folder: Path) -> None:
     write_rows(folder / "wide.jsonl", _wide_training_rows())
     rng = random.Random("wide")
     write_rows(folder / "wide-eval.jsonl", (row for n in WIDE_LENGTHS for row in _held_out(rng, n, _NUM_SAMPLED)))
+
+
+def write_lists(seeds: Mapping[str, Sequence[int]], folder: Path) -> None:
+    """Write the example's training file, and held-out lists for each seed of each split."""
+    shutil.copy(EXAMPLE / "train.jsonl", folder)
+    for split, per_length in (("tune", 64), ("eval", 32)):
+        for seed in seeds[split]:
+            rng = random.Random(f"{split} {seed}")
+            rows = [row for length in LENGTHS for row in _held_out(rng, length, per_length)]
+            write_rows(folder / f"{split}-{seed}.jsonl", rows)
 
 
 def exact_figures(lengths: Sequence[int], sampler: Any, trial: Trial) -> dict[str, float]:
