@@ -574,6 +574,13 @@ class RandomGroups(Figures):
     zero_gradient_fraction_uniform: Annotated[float | None, Gauge("gvm_zero_gradient_fraction_uniform")] = None
     """The same estimate of `zero_gradient_fraction`, for groups of the same size."""
 
+    useful_fraction: Annotated[float | None, Gauge("gvm_useful_fraction")] = None
+    """Share of the sampled groups whose rewards differ clearly, and not just by a small term such as a length penalty.
+    Null unless the algorithm compares a group's samples, and before release 0.11.0."""
+
+    useful_fraction_uniform: Annotated[float | None, Gauge("gvm_useful_fraction_uniform")] = None
+    """The estimate of `useful_fraction` for random groups."""
+
 
 class RetryCounts(Figures):
     """Repeated requests."""

@@ -163,7 +163,8 @@ def test_graded_rewards_are_chosen_by_their_spread_and_the_estimates_are_those_o
         penalties = 0.01 * generator.integers(1, 3, size=32)
         rewards = np.choose(kinds[rows], [1 - penalties, np.zeros(32), 0.6 * generator.integers(2, size=32)])
         chosen.append(np.mean(kinds[rows] == 2))
-        estimates.append(selector.observe(rows, rewards, rewards, threshold=1.0))
+        figures = selector.observe(rows, rewards, rewards, threshold=1.0)
+        estimates.append((figures.reward_mean_uniform, figures.zero_gradient_fraction_uniform))
 
     assert np.mean(chosen[50:]) > 0.6
     assert np.mean(estimates, axis=0) == pytest.approx([(0.985 + 0.3) / 3, (1 / 8 + 1 + 1 / 8) / 3], abs=0.06)

@@ -121,7 +121,7 @@ def test_a_run_is_shown_and_a_new_iteration_appears_by_itself(run: Run, open_pag
         expect(page, "#numbers", "50.0 %95 % interval 43.9 % to 56.1 %")
         names = [
             "Accuracy, heldout",
-            "Groups with a gradient",
+            "Prompts with a gradient",
             "Reward",
             "Response length",
             "Entropy",

@@ -35,7 +35,7 @@ def test_the_groups_with_a_gradient_are_those_with_both_verdicts(run) -> None:
         verdicts[row["iteration"], row["prompt_id"]].add(row["outcome"])
     mixed = Counter(iteration for (iteration, _), seen in verdicts.items() if seen >= {"accepted", "rejected"})
     assert [line["num_with_gradient"] for line in metrics(run.run_dir)[1:]] == [mixed[at] for at in (1, 2, 3, 4)]
-    assert f"{percent(mixed.total() / len(verdicts))} of groups gave a gradient; random groups would" in run.output
+    assert f"{percent(mixed.total() / len(verdicts))} of groups gave a useful gradient; random groups" in run.output
 
 
 def test_the_estimates_for_random_groups_begin_with_a_random_choice(run) -> None:

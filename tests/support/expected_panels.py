@@ -515,7 +515,7 @@ TRAINING = {
     "Time left": [_time_left],
     "Accuracy": [_status(lambda state: state.accuracy)],
     "Held-out reward": [_status(_reward)],
-    "Groups with a gradient": [last_in_range(_WITH_GRADIENT)],
+    "Prompts with a gradient": [last_in_range(_WITH_GRADIENT)],
     "Training reward": [last_in_range(of_field("reward_mean_uniform"))],
     "Length": [_latest_length],
     "Entropy now": [last_in_range(of_field("entropy"))],
@@ -578,9 +578,10 @@ TRAINING = {
     "Samples relative to equal shares": [now(of_latest("plan", _relative_shares))],
     "Inequality of n_i (Gini)": [field("sample_size_gini")],
     "Prompts at minSamples and maxSamples": [_per_plan("num_at_floor"), _per_plan("num_at_cap")],
-    "Groups with a gradient over time": [
+    "Prompts with a gradient over time": [
         now(_WITH_GRADIENT),
-        line(lambda each: 1 - each.zero_gradient_fraction_uniform),
+        field("useful_fraction"),
+        field("useful_fraction_uniform"),
     ],
     "Ledger": [
         in_range("trained", lambda each: {"pilot": each.line.num_samples_pilot, "main": each.line.num_samples_main}),

@@ -49,7 +49,8 @@ _RANDOM_FIELDS = """accept_rate reward_mean loss kl reference_kl teacher_kl entr
 importance_truncated_fraction masked_fraction grad_norm gradient_signal learning_rate truncated_fraction price
 zero_gradient_fraction replay_age_mean gradient_noise belief_log_loss sample_size_gini prior_strength turns_mean
 tool_seconds realised_variance realised_variance_uniform unused_rollout idle_rollout idle_learner samples_per_second
-tokens_per_second no_gradient_token_fraction reward_mean_uniform zero_gradient_fraction_uniform"""
+tokens_per_second no_gradient_token_fraction reward_mean_uniform zero_gradient_fraction_uniform useful_fraction
+useful_fraction_uniform"""
 _RANDOM_COUNTS = """num_sampled num_explored num_samples_solved num_replayed replay_size num_tool_calls num_tool_errors
 tokens_tool num_timeouts num_errors num_at_floor num_at_cap"""
 

@@ -181,6 +181,8 @@ class Group:
     """The probability that it had of being chosen; None if the policy does not say."""
     num_better: float | None = None
     """See `wire.PromptOutcome.num_better`; None unless prompts are chosen by the spread of their rewards."""
+    is_useful: bool | None = None
+    """See `Spread.is_useful`; None unless prompts are chosen, and a group's samples are compared."""
     planned_size: int = 0
     """Number of rollouts of the main stage."""
     rule: StoppingRule | None = None

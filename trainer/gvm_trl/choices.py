@@ -3,6 +3,7 @@
 from collections import deque
 from collections.abc import Mapping
 from dataclasses import dataclass, field
+from typing import NamedTuple
 
 import numpy as np
 
@@ -11,6 +12,14 @@ from gvm_trainer.allocation.uniform_estimates import ChosenGroup
 from gvm_trainer.extensions.predictor.cost_aware import Forecast
 
 _MOST_AWAITED = 256
+
+
+class Result(NamedTuple):
+    """A row's group."""
+
+    rewards: FloatArray
+    """NaN stands for a sample that was not judged."""
+    is_useful: bool
 
 
 @dataclass(eq=False)
@@ -27,22 +36,21 @@ class Choice:
     """Each candidate's estimated rate, and its chance of being chosen."""
     rows: list[int] = field(default_factory=list)
     """The chosen rows, in the batch's order."""
-    rewards: dict[int, FloatArray] = field(default_factory=dict)
+    results: dict[int, Result] = field(default_factory=dict)
     """The first group of each chosen row that has had one."""
 
     @property
     def awaited(self) -> list[int]:
         """The chosen rows that have had no rewards."""
-        return [row for row in self.rows if row not in self.rewards]
+        return [row for row in self.rows if row not in self.results]
 
     def groups(self) -> list[ChosenGroup]:
-        """The results so far, in which NaN stands for a sample that was not judged."""
-        positions = {row: at for at, row in enumerate(self.candidates)}
-        judged = {row: group[~np.isnan(group)].tolist() for row, group in self.rewards.items()}
-        return [
-            ChosenGroup(positions[row], self.rewards[row].size, rewards, has_gradient=len(set(rewards)) > 1)
-            for row, rewards in judged.items()
-        ]
+        """The results so far."""
+        positions, groups = {row: at for at, row in enumerate(self.candidates)}, []
+        for row, (rewards, is_useful) in self.results.items():
+            judged = rewards[~np.isnan(rewards)].tolist()
+            groups.append(ChosenGroup(positions[row], rewards.size, judged, len(set(judged)) > 1, is_useful))
+        return groups
 
 
 class OpenChoices:
@@ -58,16 +66,16 @@ class OpenChoices:
     @property
     def unscored(self) -> list[list[int]]:
         """The rows of each batch that has had no rewards at all, oldest first."""
-        return [choice.rows for choice in self._choices if not choice.rewards]
+        return [choice.rows for choice in self._choices if not choice.results]
 
-    def claim(self, rewards: Mapping[int, FloatArray]) -> Choice:
+    def claim(self, results: Mapping[int, Result]) -> Choice:
         """Give the groups of some rows to the batch that awaits most of them. An empty batch if none awaits any."""
-        waiting = [choice for choice in self._choices if rewards.keys() & choice.awaited]
+        waiting = [choice for choice in self._choices if results.keys() & choice.awaited]
         if not waiting:
             return Choice(candidates=[])
-        choice = max(waiting, key=lambda each: len(rewards.keys() & each.awaited))
-        choice.rewards |= {row: rewards[row] for row in choice.awaited if row in rewards}
+        choice = max(waiting, key=lambda each: len(results.keys() & each.awaited))
+        choice.results |= {row: results[row] for row in choice.awaited if row in results}
         for each in list(self._choices):  # the missing rows of a batch before this one have been dropped for good
-            if each.rewards and (each is not choice or not each.awaited):
+            if each.results and (each is not choice or not each.awaited):
                 self._choices.remove(each)
         return choice

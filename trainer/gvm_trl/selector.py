@@ -15,13 +15,14 @@ from gvm_allocator.service.ledger import Ledger
 from gvm_allocator.service.snapshots import restore_snapshot, take_snapshot
 from gvm_allocator.service.state import JobState
 from gvm_api import wire
+from gvm_api.iteration import RandomGroups
 from gvm_api.spec import AllocationSpec
-from gvm_trainer.allocation.reward_spread import RewardSpread
-from gvm_trainer.allocation.uniform_estimates import Uniform, UniformEstimates
+from gvm_trainer.allocation.reward_spread import JudgedGroup, RewardSpread
+from gvm_trainer.allocation.uniform_estimates import UniformEstimates
 from gvm_trainer.extensions.predictor.groups import GroupPredictor
 from gvm_trainer.prompt import Prompt
 from gvm_trainer.prompts.order import PromptOrder
-from gvm_trl.choices import Choice, OpenChoices
+from gvm_trl.choices import Choice, OpenChoices, Result
 
 Tokenise = Callable[[list[int]], Sequence[Sequence[int]]]
 """From row numbers to the tokens of their prompts."""
@@ -45,14 +46,9 @@ class Selector:
 
     def _begin(self, *, chooses_by_spread: bool) -> None:
         """A run that began before 0.10.0 chooses sharply, and by its accepted samples."""
-        self._spread = RewardSpread() if chooses_by_spread else None
+        self.chooses_by_spread, self._spread = chooses_by_spread, RewardSpread()
         self._predictor = GroupPredictor(sources=(), is_broad=chooses_by_spread)
         self._uniform, self.open_choices = UniformEstimates(), OpenChoices()
-
-    @property
-    def chooses_by_spread(self) -> bool:
-        """Whether the threshold for acceptance plays no part."""
-        return self._spread is not None
 
     def choose(self, num_rows: int, *, num_candidates: int) -> list[int]:
         """Choose distinct rows among the next `num_candidates` of a shuffled order."""
@@ -99,7 +95,9 @@ class Selector:
         """Mild if the choice mainly rests on predictions, and sharp if it rests on each row's own results."""
         return 0.0 if self.chooses_by_spread and self._tokenise is not None and not self._known.any() else 1.0
 
-    def observe(self, rows: IntArray, deciding: FloatArray, totals: FloatArray, threshold: float) -> Uniform | None:
+    def observe(
+        self, rows: IntArray, deciding: FloatArray, totals: FloatArray, threshold: float
+    ) -> RandomGroups | None:
         """Record samples of any rows, chosen or not. All arrays have the shape (samples,), and NaN means unjudged.
 
         Args:
@@ -112,13 +110,16 @@ class Selector:
             What random groups would have shown, if these were the last rewards that a chosen batch awaited.
         """
         members = {row: rows == row for row in dict.fromkeys(rows.tolist())}
-        choice = self.open_choices.claim({row: totals[mask] for row, mask in members.items()})
         judged = {row: deciding[mask & ~np.isnan(deciding)] for row, mask in members.items()}
-        accepted = {row: int((rewards >= threshold).sum()) for row, rewards in judged.items()}
+        groups = [JudgedGroup(rewards.tolist(), (rewards >= threshold).tolist()) for rewards in judged.values()]
+        spreads = dict(zip(judged, self._spread.measure(groups), strict=True))
+        choice = self.open_choices.claim(
+            {row: Result(totals[mask], spreads[row].is_useful) for row, mask in members.items()}
+        )
+        accepted = {row: sum(group.is_accepted) for row, group in zip(judged, groups, strict=True)}
         better: Mapping[int, float] = accepted
-        if self._spread is not None:
-            counts = self._spread.count_better([rewards.tolist() for rewards in judged.values()])
-            better = dict(zip(judged, counts, strict=True))
+        if self.chooses_by_spread:
+            better = {row: spread.num_better for row, spread in spreads.items()}
         outcomes = tuple(
             wire.PromptOutcome(
                 id=str(row),
@@ -139,6 +140,8 @@ class Selector:
         )
         self._posterior.observe(request, self._allocation)
         if choice.forecast is not None:
+            if self.chooses_by_spread and self._spread.has_widened:
+                self._predictor.forget(choice.forecast)
             results = [(len(judged.get(row, ())), better.get(row, 0)) for row in choice.candidates]
             num_judged, num_better = np.array(results, dtype=np.float64).T
             self._predictor.learn(choice.forecast, num_judged, num_better)  # it warns if it has to start again

@@ -45,8 +45,8 @@ class GVMTrainer(GRPOTrainer):  # type: ignore[misc]  # TRL has no type hints
     Args:
         accept_by: the name of the reward function whose differences within a group decide the choice. Give a list if
             each task has its own function, which returns None for the other tasks. Unset: the weighted sum of all.
-        accept_threshold: the lowest value of that reward, before `reward_weights`, that counts as right. It only
-            matters to a run that began before 0.10.0.
+        accept_threshold: the lowest value of that reward, before `reward_weights`, that counts as right. It keeps
+            extreme rewards from hiding the difference between right and wrong.
         known_rates: a column of `train_dataset` with acceptance rates to start from, such as 0.25 or "2/8".
         candidates_per_prompt: how many prompts are considered for each one that is sampled.
         predict_rates: also choose by the results of prompts with a similar length and similar tokens, as gvm_auto
@@ -176,11 +176,9 @@ class GVMTrainer(GRPOTrainer):  # type: ignore[misc]  # TRL has no type hints
         totals = np.where(np.isnan(rewards).all(axis=1), np.nan, np.nansum(weighted, axis=1))  # as in TRL's `reward`
         uses_threshold = not self._selector.chooses_by_spread
         deciding = self._acceptance.deciding_rewards(rewards, totals, numbers, uses_threshold=uses_threshold)
-        uniform = self._selector.observe(numbers, deciding, totals, self._acceptance.threshold)
-        if uniform is not None:
-            logged = self._metrics["train"]
-            logged["reward_mean_uniform"].append(np.nan if uniform.reward_mean is None else uniform.reward_mean)
-            logged["zero_gradient_fraction_uniform"].append(uniform.zero_gradient_fraction)
+        estimates = self._selector.observe(numbers, deciding, totals, self._acceptance.threshold)
+        for name, value in estimates or ():
+            self._metrics["train"][name].append(np.nan if value is None else value)
 
     def _by_position(self, rows: list[int | None]) -> list[int | None]:
         """Take unknown rows for the chosen ones in their places, unless the batch's size or other rows disprove it."""

@@ -28,7 +28,7 @@ def report(
 
     Writes RUN_DIR/report.html and its plots as PNG files to RUN_DIR/plots. The page
     is a single file that works offline. It shows accuracy, reward, the share of
-    groups with a gradient, responses before and after training, how samples were divided among
+    prompts with a gradient, responses before and after training, how samples were divided among
     prompts, cost, failures, and how to reproduce the run. Runs that are still going
     or were stopped are reported as far as they got.
 

@@ -15,9 +15,9 @@ _TERMS = (
         "1. A response that could not be judged counts as 0, or as the lowest reward if that is negative.",
     ),
     (
-        "groups with a gradient",
-        "A group is all samples of one prompt in an iteration. It gives no gradient if none was accepted (RAFT) or if "
-        "all had the same reward (GRPO). A KL penalty does not count.",
+        "prompts with a gradient",
+        "A prompt gives no gradient if all samples of its group had the same reward (GRPO), or if none was accepted "
+        "(RAFT). A fitted baseline also trains on some rejected ones. A KL penalty does not count.",
     ),
     (
         "cost",

@@ -89,7 +89,7 @@ def tiles(run: Run, compared: Compared = NONE) -> list[tuple[str, str, str]]:
         remark = _change(compared.get(name), metric) if later else "measured once"
         shown.append((f"{scored[-1][1].label(metric)}, {name}", " → ".join([before, *later[-1:]]), remark))
     if (with_gradient := gradient_share(run.trained)) is not None:
-        shown.append(("groups with a gradient", percent(with_gradient), "of all sampled groups"))
+        shown.append(("prompts with a gradient", percent(with_gradient), "of all sampled prompts"))
     rewarded = [line for line in since_code_change(run.lines) if line.iteration > 0]
     about_reward = (
         "estimate for the whole data set" if has_estimated_reward(rewarded) else "mean of the training samples"

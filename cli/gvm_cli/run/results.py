@@ -100,7 +100,9 @@ def _training_rows(spec: JobSpec, lines: Sequence[IterationRecord], *, has_one_r
     parts = [counted(num_samples, "response") + (f" with {counted(num_tokens, 'token')}" if num_tokens else "")]
     compared, with_gradient, rewards = choice_facts(spec, lines), gradient_share(lines), reward_curve(lines)
     if not compared and with_gradient is not None:
-        parts.append(f"{percent(with_gradient)} of the sampled groups gave a gradient")
+        parts.append(f"{percent(with_gradient)} of the sampled prompts gave a gradient")
+    if num_replayed := total(lines, lambda line: line.num_replayed):
+        parts.append(f"{counted(num_replayed, 'stored response')} replayed")
     if has_one_reward and len(rewards) > 1:
         parts.append(f"mean reward {rewards[0]:.3f} at first, {rewards[-1]:.3f} at the end")
         if has_estimated_reward(lines):

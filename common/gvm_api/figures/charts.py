@@ -77,14 +77,19 @@ CHARTS = (
         section="convergence",
         on_page="gradient-share",
         in_report="groups_with_gradient",
-        title="Groups with a gradient",
-        caption="Sampled prompts that the model learned from: under GRPO their rewards must differ, and under RAFT a "
-        "sample must be accepted. It falls once most prompts are solved or hopeless.",
-        unit="share of the sampled groups",
+        title="Prompts with a gradient",
+        caption="Sampled prompts that the model learned from: a group's rewards must differ, and a single sample must "
+        "be accepted, or be among the rejected ones that a fitted baseline trains on.",
+        unit="share of the sampled prompts",
         scale="whole",
         only_if="derived.values.gradient_share_differs",
         series=(
             Series("derived.values.gradient_share", "with a gradient"),
+            Series(
+                "derived.values.useful_share",
+                "useful groups",
+                remark="A group is useful if its rewards differ by more than a small term.",
+            ),
             Series("derived.values.random_gradient_share", "random groups (estimate)", style="dotted", colour=GREY),
         ),
     ),

@@ -1,4 +1,4 @@
-"""What choosing prompts has gained: the share of groups with a gradient, against that of random groups. Pure.
+"""What choosing prompts has gained: the share of useful groups, against that of random groups. Pure.
 
 More such groups are not a speed-up, so no text here calls them one. Each iteration is one observation. Its estimate is
 unbiased given the earlier ones, and real changes during the run only make the intervals wider.
@@ -9,7 +9,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from statistics import fmean, stdev
 
-from gvm_api.figures.derived import accept_rate_repeats_reward, gradient_share
+from gvm_api.figures.derived import accept_rate_repeats_reward, useful_shares
 from gvm_api.figures.health.shares import wilson_interval
 from gvm_api.figures.wording import percent
 from gvm_api.iteration import IterationRecord
@@ -23,7 +23,7 @@ _FEWEST_FOR_SPREAD = 4
 _CLEAR_GAIN = 1.15
 """A ratio of shares above which a run is never told that it has found no more, however uncertain that ratio is."""
 _LITTLE_ROOM, _TOO_RARE = 0.85, 0.02
-"""Shares of random groups with a gradient, above and below which no choice can do much."""
+"""Shares of useful groups at random, above and below which no choice can do much."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -31,26 +31,30 @@ class Choice:
     """The iterations in which prompts were chosen with known chances."""
 
     lines: Sequence[IterationRecord]
+    chosen_shares: Sequence[float]
+    random_shares: Sequence[float]
+    """Each iteration's `useful_shares`."""
 
     @classmethod
     def of(cls, lines: Sequence[IterationRecord]) -> "Choice | None":
         """None if there are no such iterations, or if every prompt was sampled."""
-        estimated = [
-            line
-            for line in lines
-            if line.zero_gradient_fraction_uniform is not None and gradient_share([line]) is not None
-        ]
-        return cls(estimated) if any(line.num_sampled != line.num_prompts for line in estimated) else None
+        if any(line.useful_fraction is not None for line in lines):  # release 0.10.0 counted in another way
+            lines = [line for line in lines if line.useful_fraction is not None]
+        estimated = [line for line in lines if useful_shares(line)]
+        if all(line.num_sampled == line.num_prompts for line in estimated):
+            return None
+        chosen, random = zip(*filter(None, map(useful_shares, estimated)), strict=True)
+        return cls(estimated, chosen, random)
 
     @property
     def chosen(self) -> float:
-        """The share of the sampled groups that gave a gradient."""
-        return gradient_share(self.lines) or 0.0
+        """The share of the sampled groups that were useful."""
+        return fmean(self.chosen_shares, [line.num_sampled or 1 for line in self.lines])
 
     @property
     def random(self) -> float:
         """The estimate of that share for random groups."""
-        return fmean(self._random_shares(), [line.num_sampled or 1 for line in self.lines])
+        return fmean(self.random_shares, [line.num_sampled or 1 for line in self.lines])
 
     @property
     def random_text(self) -> str:
@@ -66,38 +70,55 @@ class Choice:
         if len(self.lines) < _FEWEST_FOR_SPREAD:  # with unequal chances, three groups can say as little as one
             return wilson_interval(self.random, num_groups / 3, z=1.96)
         low, high = wilson_interval(self.random, num_groups, z=1.96)
-        half = _half_width(self._random_shares(), 0.975)
+        half = _half_width(self.random_shares, 0.975)
         return max(min(low, self.random - half), 0.0), min(max(high, self.random + half), 1.0)
 
     def lead(self, quantile: float) -> tuple[float, float]:
         """The interval of `chosen` minus `random`, whose upper end is this quantile."""
-        leads = [(gradient_share([line]) or 0.0) - s for line, s in zip(self.lines, self._random_shares(), strict=True)]
+        leads = [chosen - random for chosen, random in zip(self.chosen_shares, self.random_shares, strict=True)]
         half = _half_width(leads, quantile)
         return fmean(leads) - half, fmean(leads) + half
 
-    def _random_shares(self) -> list[float]:
-        return [1.0 - (line.zero_gradient_fraction_uniform or 0.0) for line in self.lines]
-
 
 def choice_facts(spec: JobSpec, lines: Sequence[IterationRecord]) -> list[str]:
-    """The comparison with random groups over a whole run, in one or two clauses. Empty if there is none."""
+    """What choosing prompts has done in a whole run, in one or two clauses. Empty if nothing is known about that."""
+    if not spec.algorithm.needs_groups:
+        return _facts_without_groups(lines)
     if (choice := Choice.of(lines)) is None:
         return []
-    facts = [f"{percent(choice.chosen)} of groups gave a gradient; {choice.random_text}"]
+    fact = f"{percent(choice.chosen)} of groups gave a useful gradient; {choice.random_text}"
     if len(choice.lines) < sum(line.iteration > 0 for line in lines):
-        facts[0] += f", in {_span(choice.lines)}"
-    if spec.algorithm.family == "raft":
-        facts.append("under RAFT, solved prompts also give a gradient, but are avoided because they teach little")
-    return facts
+        fact += f", in {_span(choice.lines)}"
+    return [fact]
+
+
+def _facts_without_groups(lines: Sequence[IterationRecord]) -> list[str]:
+    """A solved prompt also gives a gradient then, although it teaches little. So counting gradients says nothing."""
+    estimated = [line for line in lines if line.reward_mean_uniform is not None]
+    num_sampled = sum(line.num_sampled or 0 for line in estimated)
+    num_considered = sum(line.num_prompts or 0 for line in estimated)
+    if num_sampled == num_considered:
+        return []
+    last = estimated[-_FEWEST_FOR_SPREAD:]
+    chosen = fmean(line.reward_mean or 0.0 for line in last)
+    overall = fmean(line.reward_mean_uniform or 0.0 for line in last)
+    return [
+        f"{percent(num_sampled / num_considered)} of the considered prompts were sampled, avoiding those that seemed "
+        "solved or hopeless",
+        f"in {_span(last)}, their mean reward was {chosen:.2f}, and that of all prompts about {overall:.2f}",
+    ]
 
 
 def choice_warning(spec: JobSpec, lines: Sequence[IterationRecord]) -> str:
-    """Says why choosing has lately found fewer groups with a gradient than chance, or no more. Usually empty."""
+    """Says why choosing has lately found fewer useful groups than chance, or no more. Usually empty."""
     if not spec.algorithm.needs_groups or spec.algorithm.trains_on_every_sample:
         return ""  # the choice does not aim at such groups
     choice = Choice.of(lines[-JUDGED_ITERATIONS:])
     if choice is None or len(choice.lines) < _FEWEST_FOR_SPREAD:
         return ""
+    is_graded = any(line.reward_mean is not None and not accept_rate_repeats_reward(line) for line in choice.lines)
+    if is_graded and choice.lines[-1].useful_fraction is None:
+        return ""  # release 0.10.0 also counted differences that the choice ignores
     # A run is judged after every iteration, so a single test may err only about once in a thousand times.
     is_behind = choice.lead(0.999)[1] < 0 and choice.chosen < choice.random - _TOO_RARE
     is_level = choice.lead(0.975)[0] <= 1e-9 and choice.chosen <= _CLEAR_GAIN * choice.random
@@ -107,26 +128,20 @@ def choice_warning(spec: JobSpec, lines: Sequence[IterationRecord]) -> str:
     verdict = "no more" if choice.chosen <= choice.random else "hardly more"
     if is_behind:
         verdict = "fewer"
-    cause = _likely_cause(spec, choice, is_behind=is_behind)
-    return f"choosing prompts has found {verdict} groups with a gradient than chance would ({shares}): {cause}"
+    cause = _likely_cause(spec, choice, is_behind=is_behind, is_graded=is_graded)
+    return f"choosing prompts has found {verdict} useful groups than chance would ({shares}): {cause}"
 
 
-def _likely_cause(spec: JobSpec, choice: Choice, *, is_behind: bool) -> str:
+def _likely_cause(spec: JobSpec, choice: Choice, *, is_behind: bool, is_graded: bool) -> str:
     allocation = spec.allocation
-    is_graded = any(line.reward_mean is not None and not accept_rate_repeats_reward(line) for line in choice.lines)
-    if is_behind and is_graded and allocation.facts.predicts == "groups":
-        return (
-            "small differences between rewards, such as those of a length penalty, give a gradient but are not sought; "
-            "if they matter to you, raise allocation.exploration"
-        )
-    if is_behind and is_graded:
+    if is_behind and is_graded and allocation.facts.predicts != "groups":
         return "rewards differ, but gvm_select only sees whether they reach reward.acceptThreshold; use gvm_auto"
     if is_behind and allocation.known_rates is not None:
         return "allocation.knownRates probably do not fit this model; remove them"
     if is_behind:
         return "the model probably changes faster than the estimates can follow; raise allocation.exploration"
     if choice.random >= _LITTLE_ROOM:
-        return "nearly every group has one anyway, so there is little to gain"
+        return "nearly every group is useful anyway, so there is little to gain"
     if choice.random <= _TOO_RARE:
         return "hardly any prompt gives one, so there is nothing to choose"
     if not allocation.predicts_groups:

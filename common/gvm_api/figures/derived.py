@@ -38,10 +38,11 @@ def derive(recent: Sequence[IterationRecord]) -> Derived:
 
 def chart_values(line: IterationRecord) -> dict[str, float | None]:
     """The figures that a chart in `gvm_api.figures.charts` can read as derived.values.NAME."""
-    no_gradient_at_random = line.zero_gradient_fraction_uniform
+    useful, useful_at_random = useful_shares(line) or (None, None)
     return {
         "gradient_share": gradient_share([line]),
-        "random_gradient_share": None if no_gradient_at_random is None else 1.0 - no_gradient_at_random,
+        "useful_share": useful,
+        "random_gradient_share": useful_at_random,
         "chosen_reward": line.reward_mean if has_estimated_reward([line]) else None,
         "sampled_reward": None if has_estimated_reward([line]) else line.reward_mean,
         "sampled_share": _share(line.num_sampled, line.num_prompts),
@@ -80,6 +81,19 @@ def gradient_share(lines: Iterable[IterationRecord]) -> float | None:
     """
     counts = [count for line in lines if (count := _count_groups(line))]
     return _share(sum(num_useful for num_useful, _ in counts), sum(num_sampled for _, num_sampled in counts))
+
+
+def useful_shares(line: IterationRecord) -> tuple[float, float] | None:
+    """The share of the sampled groups whose rewards differ clearly, and its estimate for random groups."""
+    if line.useful_fraction is not None and line.useful_fraction_uniform is not None:
+        return line.useful_fraction, line.useful_fraction_uniform
+    if "useful_fraction" in line.model_fields_set or line.num_samples == line.num_sampled:
+        return None  # samples are not compared
+    # Release 0.10.0 counted any difference, which is the same unless rewards have a small term.
+    with_gradient, without_at_random = gradient_share([line]), line.zero_gradient_fraction_uniform
+    if with_gradient is None or without_at_random is None:
+        return None
+    return with_gradient, 1.0 - without_at_random
 
 
 def has_moved_since_sampling(line: IterationRecord) -> bool:

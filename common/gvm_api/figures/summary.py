@@ -27,7 +27,7 @@ LEGEND = (
     "accuracy is measured on held-out prompts; reward and len (tokens) are means\n"
     "over the training samples, and entropy only over those that were trained on;\n"
     "under gvm_auto and gvm_select, reward is an estimate for the whole data set;\n"
-    "gradient: share of sampled groups that gave one"
+    "gradient: share of sampled prompts that gave one"
 )
 _BEFORE = "before training"
 _NUM_STAGES = 3

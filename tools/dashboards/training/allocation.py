@@ -208,13 +208,14 @@ def _bounds() -> tuple[panels.Lines | panels.Bars | panels.Number, ...]:
         ),
         lines(
             small(
-                "Groups with a gradient over time",
-                "Share of the sampled prompts that the model learned from: under GRPO their rewards must differ, and "
-                "under RAFT a sample must be accepted. Normal: well above 0, until most prompts are solved.",
+                "Prompts with a gradient over time",
+                "Share of the sampled prompts that the model learned from: it includes the useful groups, whose "
+                "rewards differ by more than a small term. Normal: well above 0, until most prompts are solved.",
                 panels.SHARE,
             ),
             Query(f"1 - {JOB.newest('gvm_zero_gradient_fraction')}", "with a gradient"),
-            Query(f"1 - {JOB.newest('gvm_zero_gradient_fraction_uniform')}", "random groups (estimate)"),
+            Query(JOB.newest("gvm_useful_fraction"), "useful groups"),
+            Query(JOB.newest("gvm_useful_fraction_uniform"), "random groups (estimate)"),
             low=0,
             high=1,
         ),

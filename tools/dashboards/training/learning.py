@@ -114,8 +114,8 @@ def _standing() -> tuple[panels.Number, ...]:
             number(small(title, says, unit, width=6, height=3), Query(query), steps=((None, "text"),))
             for title, says, unit, query in (
                 (
-                    "Groups with a gradient",
-                    "Share of the sampled groups. Normal: well above 0.",
+                    "Prompts with a gradient",
+                    "Share of the sampled prompts. Normal: well above 0.",
                     panels.SHARE,
                     f"1 - {JOB.last_known('gvm_zero_gradient_fraction')}",
                 ),

@@ -21,7 +21,7 @@ def add_arrays(file: Path, **arrays: np.ndarray) -> None:
 
 
 def load_arrays(file: Path, *names: str) -> dict[str, np.ndarray]:
-    """Copies of these arrays. Empty if there is no such file, because the run had nothing to save in it.
+    """Copies of these arrays, or of all. Empty if there is no such file, because the run had nothing to save in it.
 
     Raises:
         ValueError: the file is damaged.
@@ -30,6 +30,6 @@ def load_arrays(file: Path, *names: str) -> dict[str, np.ndarray]:
         return {}
     try:
         with safe_open(file, framework="numpy") as content:
-            return {name: np.array(content.get_tensor(name)) for name in names}
+            return {name: np.array(content.get_tensor(name)) for name in names or content.offset_keys()}
     except (OSError, KeyError, ValueError, SafetensorError) as error:
         raise ValueError(f"{file} is damaged: {error}") from error

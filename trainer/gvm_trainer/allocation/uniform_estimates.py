@@ -15,6 +15,7 @@ from typing import NamedTuple
 
 import numpy as np
 
+from gvm_api.iteration import RandomGroups
 from gvm_trainer.allocation.saved_arrays import FloatArray, load_arrays, save_arrays
 
 LEAST_EXPLORATION = 0.01
@@ -37,23 +38,17 @@ class ChosenGroup(NamedTuple):
     rewards: Sequence[float]
     """The rewards of the judged samples."""
     has_gradient: bool
-
-
-class Uniform(NamedTuple):
-    """The estimates for groups of the same size, with every prompt equally likely."""
-
-    reward_mean: float | None
-    """None if no sample was judged."""
-    zero_gradient_fraction: float
+    is_useful: bool | None = None
+    """See `Spread.is_useful`. None if the group's samples are not compared."""
 
 
 class UniformEstimates:
     """Makes each iteration's estimates, and learns from its results how to forecast the next ones."""
 
     def __init__(self) -> None:
-        self._means = {"no_gradient": _Mean(), "judged": _Mean(), "reward": _Mean()}
+        self._means = {"no_gradient": _Mean(), "judged": _Mean(), "reward": _Mean(), "useful": _Mean()}
 
-    def estimate(self, chances: Sequence[float], rates: Sequence[float], groups: Sequence[ChosenGroup]) -> Uniform:
+    def estimate(self, chances: Sequence[float], rates: Sequence[float], groups: Sequence[ChosenGroup]) -> RandomGroups:
         """The estimates for an iteration with at least one group. Call it once per iteration.
 
         Args:
@@ -71,15 +66,15 @@ class UniformEstimates:
             "judged": [len(group.rewards) / group.size for group in groups],
             "reward": [sum(group.rewards) / group.size for group in groups],
         }
-        means = {name: mean.estimate(np.array(results[name]), features, weights) for name, mean in self._means.items()}
-        # As in `reward_mean`, a prompt counts by its judged samples.
-        if not any(results["judged"]) or not means["judged"]:
-            return Uniform(None, means["no_gradient"])
-        reward = means["reward"] / means["judged"]
-        if means["judged"] < 1:  # a ratio of two estimates can be far off
-            rewards = [value for group in groups for value in group.rewards]
-            reward = min(max(reward, min(rewards)), max(rewards))
-        return Uniform(reward, means["no_gradient"])
+        if all(group.is_useful is not None for group in groups):
+            results["useful"] = [float(bool(group.is_useful)) for group in groups]
+        means = {name: self._means[name].estimate(np.array(results[name]), features, weights) for name in results}
+        return RandomGroups(
+            reward_mean_uniform=_reward_mean(means["reward"], means["judged"], groups),
+            zero_gradient_fraction_uniform=means["no_gradient"],
+            useful_fraction=float(np.mean(results["useful"])) if "useful" in results else None,
+            useful_fraction_uniform=means.get("useful"),
+        )
 
     def save(self, directory: Path) -> None:
         """See `Part.save`."""
@@ -87,8 +82,19 @@ class UniformEstimates:
 
     def load(self, directory: Path) -> None:
         """See `Part.load`."""
-        for name, numbers in load_arrays(directory / _FILE, *self._means).items():
+        for name, numbers in load_arrays(directory / _FILE).items():  # format 9 lacks "useful"
             self._means[name].restore(numbers)
+
+
+def _reward_mean(per_sample: float, judged_share: float, groups: Sequence[ChosenGroup]) -> float | None:
+    """As in `reward_mean`, a prompt counts by its judged samples. None if there are none."""
+    rewards = [value for group in groups for value in group.rewards]
+    if not rewards or not judged_share:
+        return None
+    mean = per_sample / judged_share
+    if judged_share < 1:  # a ratio of two estimates can be far off
+        return min(max(mean, min(rewards)), max(rewards))
+    return mean
 
 
 class _Mean:

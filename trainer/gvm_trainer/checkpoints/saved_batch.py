@@ -29,7 +29,7 @@ def _write(batch: SampledBatch) -> dict[str, Any]:
 
 def _write_group(group: Group) -> dict[str, Any]:
     entries = _entries(group)
-    for name in ("predicted_disagreement", "chance", "num_better"):
+    for name in ("predicted_disagreement", "chance", "num_better", "is_useful"):
         if entries[name] is None:
             del entries[name]
     return entries | {

@@ -3,7 +3,6 @@
 from dataclasses import replace
 from pathlib import Path
 
-from gvm_api.iteration import RandomGroups
 from gvm_trainer.allocation.uniform_estimates import ChosenGroup, UniformEstimates
 from gvm_trainer.extension import Extension
 from gvm_trainer.records.iteration_metrics import Trained
@@ -22,16 +21,13 @@ class RandomGroupsEstimate(Extension):
         chances = [group.chance for group in batch.groups if group.chance is not None]
         with_gradient = prompts_with_gradient(updates, needs_advantage=self._needs_advantage)
         chosen = [
-            ChosenGroup(position, len(group.rollouts), group.rewards, group.prompt.id in with_gradient)
+            ChosenGroup(position, len(group.rollouts), group.rewards, group.prompt.id in with_gradient, group.is_useful)
             for position, group in enumerate(batch.groups)
             if group.rollouts
         ]
         if not chances or not chosen:  # rollouts that an earlier release drew ahead have no chances
             return trained
-        uniform = self._estimates.estimate(chances, [group.accept_rate for group in batch.groups], chosen)
-        figures = RandomGroups(
-            reward_mean_uniform=uniform.reward_mean, zero_gradient_fraction_uniform=uniform.zero_gradient_fraction
-        )
+        figures = self._estimates.estimate(chances, [group.accept_rate for group in batch.groups], chosen)
         return replace(trained, random_groups=figures)
 
     def save(self, directory: Path) -> None:

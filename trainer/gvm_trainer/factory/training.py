@@ -82,7 +82,7 @@ def build_schedule(
     focus, tuner = Focus(), Tuner(spec, prices, _baseline(estimator))
     # Checkpoints of gvm_select have the tuner's files even if it is idle, and the focus shares one of them.
     parts: list[Part] = [focus, tuner] if is_tuned or spec.allocation.facts.selects else []
-    spread = RewardSpread() if chooses_by_spread(spec, conventions) else None
+    spread = RewardSpread() if spec.allocation.facts.selects and spec.algorithm.needs_groups else None
     if spread is not None:
         parts.append(spread)
     kind: Callable[..., Schedule] = TwoStage

@@ -49,5 +49,8 @@ class Prediction(Part, Protocol):
     async def follow(self, plan: SamplingPlan) -> SamplingPlan:
         """The plan with what the predictions have cost."""
 
+    def forget(self) -> None:
+        """Drop what earlier iterations have taught. Only called if their results have turned out to be misleading."""
+
     async def learn(self, batch: SampledBatch) -> SampledBatch:
         """Learn from the results. Returns the batch with any remark for the iteration's record."""

@@ -10,12 +10,12 @@ from gvm_api import wire
 from gvm_api.iteration import EvaluationScore
 from gvm_api.run_conventions import CURRENT, RunConventions
 from gvm_trainer.allocation.focus import Focus
-from gvm_trainer.allocation.reward_spread import RewardSpread
+from gvm_trainer.allocation.reward_spread import JudgedGroup, RewardSpread
 from gvm_trainer.prompt import Prompt
 from gvm_trainer.samples import Group, PlanFigures, SampledBatch, Variances
 from gvm_trainer.schedules.base import SamplingPlan, Schedule
 from gvm_trainer.schedules.parts import Prediction, SamplingSettings, Tuning
-from gvm_trainer.schedules.requests import Requests
+from gvm_trainer.schedules.requests import Requests, chooses_by_spread
 
 logger = logging.getLogger(__name__)
 
@@ -26,7 +26,7 @@ class Sequential(Schedule):
 
     focus: Focus
     spread: RewardSpread | None = None
-    """None if prompts are chosen by their accepted samples."""
+    """None unless prompts are chosen, and a group's samples are compared."""
     tuner: Tuning | None = None
     predictor: Prediction | None = None
     conventions: RunConventions = CURRENT
@@ -52,7 +52,7 @@ class Sequential(Schedule):
     async def finish(self, batch: SampledBatch) -> SampledBatch:
         """See `Schedule.finish`."""
         with self.reporter.timed("plan", shown_as="main"):
-            batch = self._with_num_better(batch)
+            batch = self._with_spreads(batch)
             await self.reporter.record_plan(batch.iteration, batch.plan, batch.groups)
             await self._report(batch.groups, "main", batch.iteration, batch.policy_version)
             self.focus.observe(batch.groups)
@@ -70,14 +70,16 @@ class Sequential(Schedule):
         if self.predictor is not None:
             self.predictor.load(directory)
 
-    def _with_num_better(self, batch: SampledBatch) -> SampledBatch:
+    def _with_spreads(self, batch: SampledBatch) -> SampledBatch:
         if self.spread is None:
             return batch
-        counts = self.spread.count_better([group.rewards for group in batch.groups])
-        groups = [
-            replace(group, num_better=num) if group.rollouts else group
-            for group, num in zip(batch.groups, counts, strict=True)
-        ]
+        sampled = {at: group for at, group in enumerate(batch.groups) if group.rollouts}
+        spreads = self.spread.measure([_judged(group) for group in sampled.values()])
+        groups, decides = list(batch.groups), chooses_by_spread(self.spec, self.conventions)
+        for at, (num_better, is_useful) in zip(sampled, spreads, strict=True):
+            groups[at] = replace(groups[at], is_useful=is_useful, num_better=num_better if decides else None)
+        if decides and self.spread.has_widened and self.predictor is not None:
+            self.predictor.forget()
         return replace(batch, groups=groups)
 
     def _settings(self, num_prompts: int) -> SamplingSettings:
@@ -143,6 +145,10 @@ class Sequential(Schedule):
             expected_sizes=answer.expected_sizes,
             figures=figures,
         )
+
+
+def _judged(group: Group) -> JudgedGroup:
+    return JudgedGroup(group.rewards, [rollout.is_accepted for rollout in group.rollouts if rollout.reward is not None])
 
 
 def groups_with_rules(

@@ -46,7 +46,7 @@ function numbers(state) {
   if (!lines.length) return results;
   const since = codeChange(state);
   const rewarded = lines.filter((line) => line.iteration >= since);
-  const gradient = trainingNumber(lines, "Groups with a gradient", derivedValue("gradient_share"), "of those sampled in the last iteration", percent);
+  const gradient = trainingNumber(lines, "Prompts with a gradient", derivedValue("gradient_share"), "of those sampled in the last iteration", percent);
   const cards = [
     ...(lines.some(derivedValue("gradient_share_differs")) ? [gradient] : []),
     rewarded.some((line) => isNumber(line.reward_mean_uniform))

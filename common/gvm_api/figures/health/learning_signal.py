@@ -108,6 +108,8 @@ def _without_gradient(spec: JobSpec, line: IterationRecord) -> Count:
     """Count prompts without a gradient. Failing ones count even with a fitted baseline, which is not enough."""
     num = sampled_prompts(line)
     without = (line.zero_gradient_fraction or 0.0) * num
+    if line.useful_fraction is not None and spec.algorithm.advantage is None:
+        without = max(without, (1 - line.useful_fraction) * num)  # a small term's gradient does not teach the task
     is_binary = line.reward_mean == line.accept_rate or line.reward_std == 0
     if is_binary and line.accept_rate is not None and spec.algorithm.advantage is None:
         without = max(without, num - _count_accepted(line).cases)  # at least this many have no accepted response

@@ -457,7 +457,7 @@ def test_the_recommended_job_shows_what_its_policy_does_and_no_rounding_noise(tm
     assert {"groups_with_gradient", "prompts_sampled"} <= written
     assert written.isdisjoint({"floor_and_cap", "price", "gini", "sample_sizes", "kl"})
     shown = {name: value for name, value, _ in tiles(read_run(run_dir))}
-    assert shown["groups with a gradient"] == "60 %"
+    assert shown["prompts with a gradient"] == "60 %"
     assert "KL to old policy" not in shown
     glossary = html_of(run_dir).partition("Glossary</h2>")[2]
     assert "considered and sampled prompts" in glossary

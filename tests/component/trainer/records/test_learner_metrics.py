@@ -53,6 +53,8 @@ LINE: dict[str, Any] = {
     "truncated_fraction": 0.0,
     "zero_gradient_fraction": 0.08,
     "zero_gradient_fraction_uniform": 0.4,
+    "useful_fraction": 0.55,
+    "useful_fraction_uniform": 0.35,
     "reward_mean_uniform": 0.3,
     "sample_size_gini": 0.25,
     "num_prompts": 1024,

@@ -20,6 +20,7 @@ def line(iteration, chosen, random, **fields):
     figures |= {"zero_gradient_fraction": 1 - chosen, "reward_mean": 0.5, "accept_rate": 0.5}
     if random is not None:
         figures |= {"zero_gradient_fraction_uniform": 1 - random, "reward_mean_uniform": 0.25}
+        figures |= {"useful_fraction": chosen, "useful_fraction_uniform": random}
     return IterationRecord(iteration=iteration, **figures | fields)
 
 
@@ -29,7 +30,7 @@ def run(chosen, random, num=20, **fields):
 
 def test_the_comparison_has_an_interval_and_claims_no_speed_up():
     assert choice_facts(job(), run(0.28, 0.2)) == [
-        "28 % of groups gave a gradient; random groups would have given 20 % (95 % interval: 18 % to 22 %)"
+        "28 % of groups gave a useful gradient; random groups would have given 20 % (95 % interval: 18 % to 22 %)"
     ]
     assert choice_warning(job(), run(0.28, 0.2)) == ""
 
@@ -62,14 +63,13 @@ def test_the_interval_covers_the_truth_if_estimates_are_noisier_than_random_grou
         (job(), run(0.93, 0.93), "no more", "little to gain"),
         (job(policy="gvm_select"), run(0.3, 0.3), "no more", "come back too rarely"),
         (job(), run(0.2, 0.4, num=5), "fewer", "raise allocation.exploration"),
-        (job(), run(0.2, 0.4, num=5, reward_mean=0.47), "fewer", "length penalty"),
         (job(policy="gvm_select"), run(0.2, 0.4, reward_mean=0.7), "fewer", "reward.acceptThreshold"),
         (job(knownRates={"column": "rate"}), run(0.2, 0.4), "fewer", "knownRates probably do not fit"),
     ],
 )
 def test_a_choice_that_does_not_pay_is_reported_with_its_likely_cause(spec, lines, verdict, cause):
     warning = choice_warning(spec, lines)
-    assert f"has found {verdict} groups with a gradient than chance" in warning
+    assert f"has found {verdict} useful groups than chance" in warning
     assert cause in warning
 
 
@@ -92,3 +92,21 @@ def test_the_terminal_and_the_charts_show_the_estimate_first():
     values = chart_values(line(1, 0.3, 0.2))
     assert (values["chosen_reward"], values["sampled_reward"]) == (0.5, None)
     assert values["random_gradient_share"] == pytest.approx(0.2)
+
+
+def test_a_run_of_0_10_is_compared_by_its_gradients_but_only_warned_if_its_rewards_are_0_and_1():
+    def as_recorded(lines):
+        return [IterationRecord(**{k: v for k, v in each.figures().items() if "useful" not in k}) for each in lines]
+
+    assert choice_facts(job(), as_recorded(run(0.28, 0.2))) == choice_facts(job(), run(0.28, 0.2))
+    assert "no more" in choice_warning(job(), as_recorded(run(0.93, 0.93)))
+    assert choice_warning(job(), as_recorded(run(0.93, 0.93, reward_mean=0.51))) == ""
+
+
+def test_single_samples_are_not_described_as_groups():
+    lines = run(0.58, 0.71, useful_fraction=None, useful_fraction_uniform=None, num_prompts=200)
+    assert choice_facts(job("raftpp"), lines) == [
+        "50 % of the considered prompts were sampled, avoiding those that seemed solved or hopeless",
+        "in iterations 17 to 20, their mean reward was 0.50, and that of all prompts about 0.25",
+    ]
+    assert chart_values(lines[0])["random_gradient_share"] is None

@@ -47,7 +47,7 @@ def test_unrecorded_figures_have_no_row(tmp_path):
 def test_it_says_how_many_of_the_sampled_groups_gave_a_gradient(tmp_path):
     line = IterationRecord(iteration=1, num_samples_main=64, num_sampled=16, zero_gradient_fraction=0.75)
     rows = rows_of(write_graded_run(tmp_path, [-8, -6]), [line])
-    assert rows["training samples"] == "64 responses\n25 % of the sampled groups gave a gradient"
+    assert rows["training samples"] == "64 responses\n25 % of the sampled prompts gave a gradient"
 
 
 def test_the_shares_of_the_sources_are_those_of_the_whole_run(tmp_path):

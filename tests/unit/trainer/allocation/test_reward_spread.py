@@ -5,20 +5,26 @@ from itertools import product
 import numpy as np
 import pytest
 
-from gvm_trainer.allocation.reward_spread import RewardSpread
+from gvm_trainer.allocation.reward_spread import JudgedGroup, RewardSpread
+from gvm_trainer.allocation.saved_arrays import save_arrays
 
 ENDS = [[0.0] * 4, [1.0] * 4]
 
 
+def count_better(spread, groups):
+    judged = [JudgedGroup(group, [reward >= 1 for reward in group]) for group in groups]
+    return [each.num_better for each in spread.measure(judged)]
+
+
 def counts(*groups):
-    return RewardSpread().count_better([*ENDS, *groups])[2:]
+    return count_better(RewardSpread(), [*ENDS, *groups])[2:]
 
 
 @pytest.mark.parametrize("size", [2, 3, 4, 7])
 @pytest.mark.parametrize(("wrong", "right"), [(0, 1), (-1, 1), (-1, 0), (0, 100), (0.1, 1.1), (10, 11), (-5, 0.5)])
 def test_two_rewards_count_the_higher_one(size, wrong, right):
     groups = list(product((wrong, right), repeat=size))
-    assert RewardSpread().count_better(groups) == [group.count(right) for group in groups]
+    assert count_better(RewardSpread(), groups) == [group.count(right) for group in groups]
 
 
 @pytest.mark.parametrize("rate", [0.0, 0.002, 0.3, 0.998, 1.0])
@@ -26,7 +32,7 @@ def test_rewards_of_0_and_1_always_count_the_accepted_samples(rate):
     rng, spread = np.random.default_rng(0), RewardSpread()
     for iteration in range(120):
         rewards = (rng.random((64, 4)) < (0.5 if iteration == 10 else rate)).astype(float)
-        assert spread.count_better(rewards.tolist()) == rewards.sum(axis=1).tolist()
+        assert count_better(spread, rewards.tolist()) == rewards.sum(axis=1).tolist()
 
 
 @pytest.mark.parametrize("scale", [1, 0.01, 100])
@@ -34,13 +40,13 @@ def test_a_small_length_penalty_changes_nothing(scale):
     rng = np.random.default_rng(0)
     is_right = rng.random((64, 4)) < rng.choice([0, 0.5, 1], (64, 1))
     rewards = scale * (is_right - 0.04 * rng.random(is_right.shape))
-    assert RewardSpread().count_better(rewards.tolist()) == is_right.sum(axis=1).tolist()
+    assert count_better(RewardSpread(), rewards.tolist()) == is_right.sum(axis=1).tolist()
 
 
 def test_a_batch_without_a_correct_answer_is_measured_against_earlier_ones():
     spread = RewardSpread()
-    spread.count_better(ENDS)
-    assert spread.count_better([[-0.01, -0.02, 0.0, -0.03]]) == [0]
+    count_better(spread, ENDS)
+    assert count_better(spread, [[-0.01, -0.02, 0.0, -0.03]]) == [0]
 
 
 def test_partial_credit_counts_by_its_spread_although_no_sample_is_perfect():
@@ -54,18 +60,32 @@ def test_partial_credit_counts_by_its_spread_although_no_sample_is_perfect():
 @pytest.mark.parametrize(("outlier", "num"), [(-100.0, 20), (100.0, 1)])
 def test_outliers_do_not_hide_the_difference_between_right_and_wrong(outlier, num):
     groups = [[1.0, 0.0, 0.0, 0.0]] * 40 + [[outlier, 0.0, 0.0, 0.0]] * num
-    assert RewardSpread().count_better(groups)[:40] == [1] * 40
+    assert count_better(RewardSpread(), groups)[:40] == [1] * 40
 
 
 def test_groups_without_judged_samples_count_nothing():
-    assert RewardSpread().count_better([[], []]) == [0, 0]
+    assert count_better(RewardSpread(), [[], []]) == [0, 0]
     assert counts([], [1.0], [0.0]) == [0, 1, 0]
 
 
 def test_a_resumed_run_keeps_its_range(tmp_path):
     spread, resumed = RewardSpread(), RewardSpread()
-    spread.count_better(ENDS)
+    count_better(spread, ENDS)
     spread.save(tmp_path)
     resumed.load(tmp_path)
     groups = [[0.0, 0.01, 0.0, 0.1]]
-    assert resumed.count_better(groups) == spread.count_better(groups) != RewardSpread().count_better(groups)
+    assert count_better(resumed, groups) == count_better(spread, groups) != count_better(RewardSpread(), groups)
+
+
+def test_a_run_of_0_10_resumes_with_the_range_that_it_saved(tmp_path):
+    save_arrays(tmp_path / "reward-range.safetensors", range=np.array([0.0, 1.0]))
+    (resumed := RewardSpread()).load(tmp_path)
+    assert count_better(resumed, [[0.0, 0.01, 0.0, 0.02]]) == [0]
+
+
+def test_a_threshold_among_the_values_of_a_small_term_does_not_make_that_term_count():
+    rng = np.random.default_rng(0)
+    for _ in range(50):
+        is_right = np.arange(256).reshape(64, 4) > 0
+        rewards = is_right + 0.02 * (rng.random(is_right.shape) - 0.5)
+        assert count_better(RewardSpread(), rewards.tolist()) == is_right.sum(axis=1).tolist()

@@ -142,11 +142,14 @@ def test_kinds_whose_rewards_differ_share_the_samples_evenly_whatever_the_thresh
     assert {len(batch.rollouts) for batch in batches} == {100}
 
 
-def test_a_small_length_penalty_does_not_change_the_choice():
-    def chosen(reward):
-        return [[bool(group.rollouts) for group in batch.groups] for batch in run(reward, num_iterations=5)[0]]
+@pytest.mark.parametrize(("scale", "shift"), [(1, 0), (1, -1), (0.01, 0), (30, 7)])
+def test_a_small_length_penalty_changes_neither_choice_nor_estimates_at_any_scale(scale, shift):
+    def outcome(reward):
+        batches, estimates = run(reward, num_iterations=5)
+        chosen = [[bool(group.rollouts) for group in batch.groups] for batch in batches]
+        return chosen, [(each.useful_fraction, each.useful_fraction_uniform) for each in estimates]
 
-    assert chosen(with_length_penalty) == chosen(binary)
+    assert outcome(lambda *arguments: scale * with_length_penalty(*arguments) + shift) == outcome(binary)
 
 
 def test_the_focus_is_measured_even_if_no_sample_reaches_the_threshold():
@@ -178,6 +181,7 @@ def test_the_estimates_are_those_of_random_groups(reward, options):
     for name, truth in (
         ("reward_mean", groups.mean()),
         ("zero_gradient_fraction", np.mean(np.ptp(groups, axis=1) == 0)),
+        ("useful_fraction", np.mean(np.ptp(groups, axis=1) > 0)),
     ):
         values = np.array([getattr(estimate, f"{name}_uniform") for estimate in estimates])
         assert abs(values.mean() - truth) < min(3 * values.std() / np.sqrt(len(values)) + 0.005, 0.06), name

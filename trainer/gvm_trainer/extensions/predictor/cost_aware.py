@@ -47,9 +47,17 @@ class CostAwarePredictor:
 
     def __init__(self, sources: Sequence[str], *, selects_tokens: bool = False) -> None:
         self._sources, self._counts = sources, TokenCounts(may_select=selects_tokens)
+        self._store = FeatureStore()
+        self._new_regressions()
+
+    def _new_regressions(self) -> None:
         self._outline = Predictor("predictor-outline")
         self._tokens, self._hidden = Correction("tokens"), Correction("hidden")
-        self._store = FeatureStore()
+
+    def forget(self, forecast: Forecast) -> None:
+        """Start again, so that the results of this forecast count as the first."""
+        self._new_regressions()
+        forecast.by_outline = forecast.by_tokens = None
 
     @property
     def evidence(self) -> Evidence:

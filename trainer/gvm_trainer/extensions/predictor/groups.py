@@ -35,6 +35,9 @@ class GroupPredictor(CostAwarePredictor):
     def __init__(self, sources: Sequence[str], *, is_broad: bool = False) -> None:
         super().__init__(sources, selects_tokens=is_broad)
         self._is_broad = is_broad
+
+    def _new_regressions(self) -> None:
+        super()._new_regressions()
         self._pairs_by_outline = Predictor("predictor-pairs-outline", spread=_SPREAD)
         self._pairs_by_tokens = Correction("pairs-tokens")
 

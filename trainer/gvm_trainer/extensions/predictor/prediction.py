@@ -72,6 +72,10 @@ class FullPrediction:
         """See `Prediction.follow`."""
         return self._reader.charge(plan)
 
+    def forget(self) -> None:
+        """See `Prediction.forget`."""
+        self._predictor = Predictor()
+
     async def learn(self, batch: SampledBatch) -> SampledBatch:
         """See `Prediction.learn`."""
         with self._reporter.timed("plan", shown_as="main"):
@@ -139,6 +143,11 @@ class BudgetedPrediction:
         measured = self._predictor.statistics(forecast) | {"expected_saving": reading.saving}
         num_read = len(forecast.features) + len(self._postponed) - forecast.num_reused
         return self._reader.charge(plan, predictor=Decision(value=num_read, reason=reading.reason, measured=measured))
+
+    def forget(self) -> None:
+        """See `Prediction.forget`."""
+        assert self._forecast is not None, "predict comes first"
+        self._predictor.forget(self._forecast)
 
     async def learn(self, batch: SampledBatch) -> SampledBatch:
         """See `Prediction.learn`."""
