@@ -7,7 +7,7 @@ metadata:
   name: queued
   labels:
     kueue.x-k8s.io/queue-name: research     # the LocalQueue
-    # kueue.x-k8s.io/priority-class: urgent # a WorkloadPriorityClass; without one, priority 0
+    # kueue.x-k8s.io/priority-class: urgent # a WorkloadPriorityClass; overrides priorityClassName
 spec:
   model:
     path: Qwen/Qwen2.5-Math-1.5B

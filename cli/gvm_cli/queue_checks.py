@@ -4,33 +4,42 @@ from collections.abc import Iterator
 
 from gvm_api.errors import InvalidJobError, SpecError
 from gvm_api.spec import GVMTrainingJob
-from gvm_operator.children import manifests, topology
+from gvm_operator.children import manifests, queue_labels, topology
 from gvm_operator.children.site import Images, cluster_site
-from gvm_operator.children.workload import Manifest, workload
-from gvm_operator.decision.queueing import queue_of
+from gvm_operator.children.workload import Manifest, pod_sets, workload
 
 
 def workload_of(job: GVMTrainingJob, children: list[Manifest]) -> Manifest | None:
     """The job's Workload. None if it names no queue.
 
     Raises:
-        InvalidJobError: Kueue would refuse its annotations, or could not honour them.
+        InvalidJobError: Kueue would refuse its annotations.
     """
-    queue = _queue(job)
+    stored = _stored(job)
+    queue = queue_labels.queue_of(stored)
+    if not queue:
+        return None
     try:
-        return workload(job, children, queue=queue) if queue else None
+        requested = topology.with_requests(pod_sets(children))
     except SpecError as error:
         raise InvalidJobError([error]) from error
+    return workload(job, requested, queue=queue, time_limit=queue_labels.time_limit(stored))
+
+
+def workload_warnings(job: GVMTrainingJob, queued: Manifest) -> Iterator[str]:
+    """The job's settings for Kueue that its Workload does not honour."""
+    yield from topology.warnings(queued["spec"]["podSets"])
+    yield from queue_labels.warnings(_stored(job))
 
 
 def queue_warnings(job: GVMTrainingJob, *, runs_here: bool) -> Iterator[str]:
-    """The warnings of `topology.misspelt_annotations`. Raises like `workload_of`."""
-    if runs_here or not _queue(job):
+    """The `workload_warnings` of a job for a cluster. Raises like `workload_of`."""
+    if runs_here or not queue_labels.queue_of(_stored(job)):
         return
     children = manifests.children(job, cluster_site(job, Images()), token="")
     if queued := workload_of(job, children):
-        yield from topology.misspelt_annotations(queued["spec"]["podSets"])
+        yield from workload_warnings(job, queued)
 
 
-def _queue(job: GVMTrainingJob) -> str:
-    return queue_of({"metadata": job.metadata.model_dump()})
+def _stored(job: GVMTrainingJob) -> Manifest:
+    return {"metadata": job.metadata.model_dump()}

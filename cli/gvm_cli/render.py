@@ -11,11 +11,10 @@ from gvm_api import yaml_format
 from gvm_api.load import InvalidJobError, load_with_warnings, one_line
 from gvm_cli.job_argument import JobFile, Overrides
 from gvm_cli.job_checks import warn
-from gvm_cli.queue_checks import workload_of
+from gvm_cli.queue_checks import workload_of, workload_warnings
 from gvm_operator.children import manifests
 from gvm_operator.children.defaults import JobDefaults, config_map
 from gvm_operator.children.site import cluster_site
-from gvm_operator.children.topology import misspelt_annotations
 from gvm_operator.children.unknown_keys import refuse_unknown_keys
 from gvm_operator.settings import read_job_defaults, read_settings
 
@@ -61,7 +60,7 @@ def render(
     if defaults != JobDefaults():
         children.insert(0, config_map(job, defaults))
     if queued := workload_of(job, children):
-        warn(misspelt_annotations(queued["spec"]["podSets"]))
+        warn(workload_warnings(job, queued))
         children.insert(0, queued)
     typer.echo(yaml_format.dump(*children), nl=False)
 

@@ -237,6 +237,34 @@ class CopiedModels(Contract):
     """The volume, as in `checkpoints`."""
 
 
+class QueueStatus(Contract):
+    """What the job's next admission by Kueue depends on."""
+
+    excluded_nodes: tuple[str, ...] = ()
+    """Assigned nodes that had a hardware fault."""
+
+    had_nodes: bool = False
+    """Whether all pods have had a node. If they then lack one, the job queues again instead of failing."""
+
+    learner_follows_volume: bool = False
+    """Whether the learner ignores assigned nodes, because one could not mount its volume."""
+
+    abandoned_workload: str = ""
+    """UID of a Workload that is being replaced."""
+
+    spent_seconds: int = 0
+    """Execution time of the replaced Workloads."""
+
+    inherited_topology: tuple[str, ...] = ()
+    """Topology annotations from before an upgrade."""
+
+    ignores_topology: bool = False
+    """Whether the job goes on without them."""
+
+    ignored_time_limit: int | None = None
+    """A maximum execution time that an earlier release ignored."""
+
+
 FLAT_FIGURES = ("iteration", "maxIterations", "step", "accuracy", "acceptRate", "samplesPerSecond", "varianceReduction")
 """Fields of `progress` that release 0.1.0 had at the top of the status, next to one field for each role."""
 
@@ -292,6 +320,9 @@ class JobStatus(Contract):
 
     copied_models: CopiedModels | None = UNSET
     """Set once the models of other jobs have been copied."""
+
+    queue: QueueStatus | None = UNSET
+    """Set if the operator uses Kueue."""
 
     lost_fields: tuple[str, ...] = Field(default=(), exclude_if=lambda value: not value)
     """Fields that the job has lost in a rollback of the operator."""

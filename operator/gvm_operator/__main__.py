@@ -12,8 +12,8 @@ from prometheus_client import start_http_server
 from gvm_operator.children.tokens import read_key
 from gvm_operator.clients import cluster
 from gvm_operator.clients.progress import ProgressReader
+from gvm_operator.decision.configuration import Operator
 from gvm_operator.decision.own_namespace import Credentials
-from gvm_operator.decision.reconcile import Operator
 from gvm_operator.runtime import handlers
 from gvm_operator.runtime.controller import Controller
 from gvm_operator.runtime.metrics import Metrics

@@ -446,6 +446,20 @@ def test_an_operator_killed_in_any_phase_goes_on_where_it_was(bench, operator, w
         bench.until_phase("a", "Failed")
 
 
+def test_a_killed_operator_finds_what_happened_meanwhile_and_keeps_the_pods(bench, operator, wait) -> None:
+    bench.apply("a")
+    to_running(bench, wait)
+    started, learner = bench.status("a")["startTime"], bench.pods("a", "learner")[0]["metadata"]["uid"]
+    operator.kill()
+    bench.patch("a", {"rollout": {"replicas": 3}})
+    operator.start()
+    bench.run_pods("a", "rollout", 3)
+    wait(lambda: bench.role("a", "rollout")["ready"] == 3)
+    status = bench.status("a")
+    assert (status["phase"], status["startTime"], status["restarts"]) == ("Running", started, 0)
+    assert [pod["metadata"]["uid"] for pod in bench.pods("a", "learner")] == [learner]
+
+
 def test_a_job_deleted_while_no_operator_runs_leaves_nothing(bench, operator, wait) -> None:
     bench.apply("a")
     to_running(bench, wait)

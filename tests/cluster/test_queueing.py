@@ -148,3 +148,24 @@ def test_a_topology_is_requested_and_the_pods_wait_for_their_nodes(bench, flavor
             assert pod["spec"]["schedulingGates"] == [{"name": f"{GROUP}/topology"}]
             assert pod["metadata"]["labels"][f"{GROUP}/podset"] == name
             assert pod["metadata"]["annotations"][f"{GROUP}/workload"] == NAME
+
+
+def test_a_job_leaves_its_queue_while_invalid_and_reports_lost_pods(bench, flavor, operator_with_kueue, wait) -> None:
+    labels = {f"{GROUP}/queue-name": "research", f"{GROUP}/max-exec-time-seconds": "3600"}
+    bench.apply("a", spec={"learner": {"priorityClassName": "system-cluster-critical"}}, labels=labels)
+    wait(lambda: bench.exists("Workload", NAME))
+    spec = bench.cluster.get("Workload", bench.namespace, NAME)["spec"]
+    assert (spec["priority"], spec["maximumExecutionTimeSeconds"]) == (2_000_000_000, 3600)
+
+    bench.patch("a", {"learner": {"env": [{"name": "A", "vaule": "b"}]}})
+    wait(lambda: not bench.exists("Workload", NAME), what="the invalid job leaves the queue")
+    bench.patch("a", {"learner": {"env": None, "priorityClassName": None}})
+    wait(lambda: bench.exists("Workload", NAME))
+    admit(bench, flavor)
+    bench.run_all("a")
+    wait(lambda: said(bench, "PodsReady") == "True Started" and bench.status("a")["queue"]["hadNodes"])
+
+    bench.kubectl("delete", "pods", "-l", "app.kubernetes.io/component=rollout")
+    wait(lambda: said(bench, "PodsReady") == "False WaitForRecovery")
+    bench.run_pods("a", "rollout", 2)
+    wait(lambda: said(bench, "PodsReady") == "True Recovered")

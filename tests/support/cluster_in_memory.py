@@ -17,9 +17,11 @@ from gvm_operator.children.network import Neighbours
 from gvm_operator.children.site import Images
 from gvm_operator.children.workload import KUEUE_WORKLOAD
 from gvm_operator.clients.cluster import CHILD_KINDS, ClusterError, Listing
+from gvm_operator.decision.configuration import Operator
 from gvm_operator.decision.observed import CLAIM, Observed, is_active, is_finished, read_status, stamp
-from gvm_operator.decision.reconcile import Operator, ReconcileResult, desired
+from gvm_operator.decision.reconcile import desired
 from gvm_operator.decision.references import references, with_referenced
+from gvm_operator.decision.result import ReconcileResult
 from gvm_operator.runtime.cache import Cache
 from gvm_operator.runtime.reconciliation import carry_out
 

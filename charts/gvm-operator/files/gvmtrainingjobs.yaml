@@ -3138,6 +3138,40 @@ spec:
                 required:
                 - paths
                 - volume
+              queue:
+                type: object
+                description: Set if the operator uses Kueue.
+                properties:
+                  excludedNodes:
+                    type: array
+                    description: Assigned nodes that had a hardware fault.
+                    items:
+                      type: string
+                    x-kubernetes-list-type: atomic
+                  hadNodes:
+                    type: boolean
+                    description: Whether all pods have had a node. If they then lack one, the job queues again instead of failing.
+                  learnerFollowsVolume:
+                    type: boolean
+                    description: Whether the learner ignores assigned nodes, because one could not mount its volume.
+                  abandonedWorkload:
+                    type: string
+                    description: UID of a Workload that is being replaced.
+                  spentSeconds:
+                    type: integer
+                    description: Execution time of the replaced Workloads.
+                  inheritedTopology:
+                    type: array
+                    description: Topology annotations from before an upgrade.
+                    items:
+                      type: string
+                    x-kubernetes-list-type: atomic
+                  ignoresTopology:
+                    type: boolean
+                    description: Whether the job goes on without them.
+                  ignoredTimeLimit:
+                    type: integer
+                    description: A maximum execution time that an earlier release ignored.
               lostFields:
                 type: array
                 description: Fields that the job has lost in a rollback of the operator.

@@ -98,17 +98,17 @@ def constrain(job: GVMTrainingJob, role: str, spec: Manifest, modes: AccessModes
     """
     tied, has_claim = followers(job, modes), bool(single_node_claims(job, modes)[role])
     if role in tied:
-        _require_node_of(spec, _selector(job, [names.LEARNER]))
+        _require_node_of(spec, _selector(job.metadata.name, [names.LEARNER]))
         tolerate_learner_nodes(job, spec)
     elif role == names.LEARNER and (tied or has_claim):
-        _require_node_of(spec, _selector(job, [names.LEARNER, *tied[:1]]))
+        _require_node_of(spec, _selector(job.metadata.name, [names.LEARNER, *tied[:1]]))
     elif role == names.ROLLOUT and has_claim:  # also a single server, because they can be scaled at any time
         _require_node_of(spec, {"matchLabels": {JOB_LABEL: job.metadata.name, ROLE_LABEL: role}})
 
 
-def _selector(job: GVMTrainingJob, roles: list[str]) -> Manifest:
+def _selector(job_name: str, roles: list[str]) -> Manifest:
     expressions = [{"key": ROLE_LABEL, "operator": "In", "values": roles}]
-    return {"matchLabels": {JOB_LABEL: job.metadata.name}, "matchExpressions": expressions}
+    return {"matchLabels": {JOB_LABEL: job_name}, "matchExpressions": expressions}
 
 
 def _require_node_of(spec: Manifest, selector: Manifest) -> None:
@@ -148,6 +148,35 @@ def is_beside_learner(spec: Manifest) -> bool:
         for selector in selectors
         for expression in selector.get("matchExpressions") or ()
     )
+
+
+def depends_on_other_pods(template: Manifest, *, except_allocator: bool = False) -> bool:
+    """Whether pods require a pod affinity or anti-affinity, optionally apart from the learner's to its allocator."""
+    affinity = template["spec"].get("affinity") or {}
+    terms = [
+        term for kind in ("podAffinity", "podAntiAffinity") for term in (affinity.get(kind) or {}).get(_REQUIRED) or ()
+    ]
+    if except_allocator:
+        selector = _selector(template["metadata"]["labels"][JOB_LABEL], [names.LEARNER, names.ALLOCATOR])
+        terms = [term for term in terms if term.get("labelSelector") != selector]
+    return bool(terms)
+
+
+def other_nodes_than(nodes: Sequence[str]) -> list[Manifest]:
+    """The `matchFields` of a node selector that rules out these nodes. Each field may only have one value."""
+    return [{"key": "metadata.name", "operator": "NotIn", "values": [node]} for node in nodes]
+
+
+def without_nodes(spec: Manifest, nodes: Sequence[str]) -> Manifest:
+    """A pod's spec with a required affinity that rules out these nodes, in each of the user's alternatives."""
+    if not nodes:
+        return spec
+    affinity = spec.get("affinity") or {}
+    node_affinity = affinity.get("nodeAffinity") or {}
+    terms = (node_affinity.get(_REQUIRED) or {}).get("nodeSelectorTerms") or [{}]
+    terms = [{**term, "matchFields": [*(term.get("matchFields") or ()), *other_nodes_than(nodes)]} for term in terms]
+    node_affinity = {**node_affinity, _REQUIRED: {"nodeSelectorTerms": terms}}
+    return {**spec, "affinity": {**affinity, "nodeAffinity": node_affinity}}
 
 
 def one_node_warnings(job: GVMTrainingJob, modes: AccessModes = UNKNOWN, *, is_default: bool = False) -> Iterator[str]:

@@ -15,6 +15,7 @@ from gvm_api import names
 from gvm_api.errors import SpecError, SpecWarning
 from gvm_api.load import one_line
 from gvm_operator.children.labels import ROLE_LABEL
+from gvm_operator.children.placement import depends_on_other_pods, is_beside_learner
 
 Manifest = dict[str, Any]
 
@@ -26,40 +27,77 @@ _GROUP = "group-name"
 _KNOWN = (*_MODES, _SLICE_LEVEL, _SLICE_SIZE, _LAYERS, _GROUP)
 _NODE_LABEL = re.compile(r"(?=.{1,63}$)([a-z0-9]([-a-z0-9.]*[a-z0-9])?/)?[A-Za-z0-9]([-\w.]*[A-Za-z0-9])?", re.ASCII)
 _TRUE, _FALSE = ("true", "True", "TRUE", "t", "T", "1"), ("false", "False", "FALSE", "f", "F", "0")
+UNTIE = "give the job's claims accessModes: [ReadWriteMany], and remove any required podAffinity or podAntiAffinity"
+_DIVIDE = "use a slice size that divides the number of pods"
 _RANK_LABEL = "batch.kubernetes.io/job-completion-index"
 
 
+def settings_of(template: Manifest) -> dict[str, Any]:
+    """Kueue's annotations in a pod template, without their prefix."""
+    annotations = (template.get("metadata") or {}).get("annotations") or {}
+    return {key: annotations[PREFIX + key] for key in _KNOWN if PREFIX + key in annotations}
+
+
+def pinned_roles(pod_sets: Sequence[Manifest]) -> frozenset[str]:
+    """The roles that can go to the nodes which Kueue assigns. It chooses them without regard to pod affinity.
+
+    A single learner can take its allocator along, but not its servers, for whose GPUs the node may have no room.
+    """
+    by_role = {pod_set["name"]: pod_set for pod_set in pod_sets}
+    servers_follow = names.ROLLOUT in by_role and is_beside_learner(by_role[names.ROLLOUT]["template"]["spec"])
+    learner_leads = by_role[names.LEARNER]["count"] == 1 and not servers_follow
+    return frozenset(
+        role
+        for role, pod_set in by_role.items()
+        if not depends_on_other_pods(pod_set["template"], except_allocator=learner_leads)
+    )
+
+
+def with_requests(pod_sets: Sequence[Manifest]) -> list[Manifest]:
+    """The pod sets with their `topologyRequest`. Raises like `requests`."""
+    by_role = requests(pod_sets)
+    return [
+        {**pod_set, "topologyRequest": by_role[pod_set["name"]]} if pod_set["name"] in by_role else pod_set
+        for pod_set in pod_sets
+    ]
+
+
 def requests(pod_sets: Sequence[Manifest]) -> dict[str, Manifest]:
-    """The `topologyRequest` of each pod set whose template asks for one, by its name.
+    """The `topologyRequest` of each of the `pinned_roles` whose template asks for one.
 
     Raises:
-        SpecError: Kueue would refuse the annotations, or could not honour them.
+        SpecError: Kueue would refuse the annotations, or would never start all of the learner's pods.
     """
-    by_role = {}
-    for pod_set in pod_sets:
-        role, template = pod_set["name"], pod_set["template"]
-        annotations = template["metadata"].get("annotations", {})
-        settings = {key: annotations[PREFIX + key] for key in _KNOWN if PREFIX + key in annotations}
-        if not settings:
-            continue
-        try:
-            by_role[role] = _request(settings, pod_set["count"])
-        except SpecError as error:
-            raise SpecError(_field(role), one_line(error.reason), error.fix) from None
-        if _depends_on_other_pods(template):
-            raise SpecError(
-                _field(role),
-                "Kueue chooses a topology's nodes without regard to pod affinity, which these pods require",
-                "give the job's claims accessModes: [ReadWriteMany] and remove any required podAffinity or "
-                "podAntiAffinity, or remove Kueue's annotations",
-            )
-        if role == names.LEARNER:  # neighbouring ranks then get neighbouring nodes
-            by_role[role]["podIndexLabel"] = _RANK_LABEL
+    by_role = {pod_set["name"]: _role_request(pod_set) for pod_set in pod_sets if settings_of(pod_set["template"])}
     _check_groups(by_role, {pod_set["name"]: pod_set["count"] for pod_set in pod_sets})
+    for role in by_role.keys() - pinned_roles(pod_sets):
+        if "podSetGroupName" in by_role.pop(role):  # three roles can only form one group
+            for request in by_role.values():
+                request.pop("podSetGroupName", None)
     return by_role
 
 
-def misspelt_annotations(pod_sets: Sequence[Manifest]) -> Iterator[str]:
+def warnings(pod_sets: Sequence[Manifest]) -> Iterator[str]:
+    """A warning for each annotation that will not have its effect. Raises like `requests`."""
+    by_role = requests(pod_sets)
+    left_out = [pod_set for pod_set in pod_sets if pod_set["name"] not in by_role]
+    yield from ignored(left_out, "Kueue ignores the pod affinity that these pods require", UNTIE)
+    for pod_set in pod_sets:
+        if problem := _incomplete_slice(by_role.get(pod_set["name"], {}), pod_set["count"]):
+            yield SpecWarning(_field(pod_set["name"]), problem, _DIVIDE)
+    yield from _misspelt_annotations(pod_sets)
+
+
+def ignored(pod_sets: Sequence[Manifest], reason: str, fix: str) -> Iterator[str]:
+    """A warning for each of these pod sets that asks for a topology."""
+    for pod_set in pod_sets:
+        if settings := settings_of(pod_set["template"]):
+            key, value = next(iter(settings.items()))
+            setting = one_line(f"{PREFIX}{key}: {value!r}")
+            yield SpecWarning(_field(pod_set["name"]), f"{setting} has no effect, because {reason}", fix)
+
+
+def _misspelt_annotations(pod_sets: Sequence[Manifest]) -> Iterator[str]:
     """A warning for each annotation that begins like one of Kueue's, and is very close to one."""
     for pod_set in pod_sets:
         for key in pod_set["template"]["metadata"].get("annotations", {}):
@@ -71,13 +109,7 @@ def misspelt_annotations(pod_sets: Sequence[Manifest]) -> Iterator[str]:
 
 
 def gated(template: Manifest, workload_name: str) -> Manifest:
-    """The template of pods with a `topologyAssignment`. Kueue gives each pod its node, and then removes the gate.
-
-    A queue that only has topologies also assigns nodes to pods that did not ask. If those must join other pods, they
-    are left to the scheduler, because they could never start on a node of their own.
-    """
-    if _depends_on_other_pods(template):
-        return template
+    """The template of pods with a `topologyAssignment`. Kueue gives each pod its node, and then removes the gate."""
     metadata, spec = template["metadata"], template["spec"]
     annotations = {**metadata["annotations"], "kueue.x-k8s.io/workload": workload_name}
     if not any(PREFIX + mode in annotations for mode in _MODES):  # without one, Kueue ignores the pod
@@ -89,6 +121,27 @@ def gated(template: Manifest, workload_name: str) -> Manifest:
         "metadata": {**metadata, "annotations": annotations, "labels": labels},
         "spec": {**spec, "schedulingGates": gates},
     }
+
+
+def _role_request(pod_set: Manifest) -> Manifest:
+    role = pod_set["name"]
+    try:
+        request = _request(settings_of(pod_set["template"]), pod_set["count"])
+    except SpecError as error:
+        raise SpecError(_field(role), one_line(error.reason), error.fix) from None
+    if role != names.LEARNER:
+        return request
+    if problem := _incomplete_slice(request, pod_set["count"]):
+        raise SpecError(_field(role), problem, _DIVIDE)
+    return {**request, "podIndexLabel": _RANK_LABEL}  # neighbouring ranks then get neighbouring nodes
+
+
+def _incomplete_slice(request: Manifest, num_pods: int) -> str:
+    """Kueue only places whole slices, but admits the Workload all the same."""
+    layers = request.get("podsetSliceRequiredTopologyConstraints")
+    key, size = (_LAYERS, layers[0]["size"]) if layers else (_SLICE_SIZE, request.get("podSetSliceSize", 1))
+    num_left = num_pods % size
+    return f"{PREFIX}{key}: slices of {size} leave {num_left} of {num_pods} pods without a node" if num_left else ""
 
 
 def _request(settings: Mapping[str, Any], num_pods: int) -> Manifest:
@@ -169,12 +222,6 @@ def _level(key: str, value: object) -> str:
     if not isinstance(value, str) or not _NODE_LABEL.fullmatch(value):
         raise _invalid(key, value, "name a node label that is a level of the queue's Topology")
     return value
-
-
-def _depends_on_other_pods(template: Manifest) -> bool:
-    affinity = template["spec"].get("affinity") or {}
-    kinds = (affinity.get(kind) or {} for kind in ("podAffinity", "podAntiAffinity"))
-    return any(kind.get("requiredDuringSchedulingIgnoredDuringExecution") for kind in kinds)
 
 
 def _invalid(key: str, value: object, fix: str) -> SpecError:

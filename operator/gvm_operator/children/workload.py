@@ -5,77 +5,67 @@ Kueue reads the Workload and decides when the job may run. The operator creates 
 
 import hashlib
 import json
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from typing import Any
 
 from gvm_api import names
 from gvm_api.spec import GVMTrainingJob
 from gvm_operator.children import topology
-from gvm_operator.children.labels import ROLE_LABEL, metadata
+from gvm_operator.children.labels import JOB_LABEL, ROLE_LABEL, metadata
 from gvm_operator.children.manifests import WORKLOADS
-from gvm_operator.children.placement import is_beside_learner
+from gvm_operator.children.placement import is_beside_learner, without_nodes
+from gvm_operator.children.queue_labels import TIME_LIMIT_LABEL
 
 Manifest = dict[str, Any]
 
 KUEUE_WORKLOAD = "Workload"
-QUEUE_LABEL = "kueue.x-k8s.io/queue-name"
-"""Label on a GVMTrainingJob: the LocalQueue in which it waits."""
-PRIORITY_LABEL = "kueue.x-k8s.io/priority-class"
-"""Label on a GVMTrainingJob: the WorkloadPriorityClass that decides its position in the queue."""
 ADMITTED = {"gvm.rlhflow.dev/admitted": "true"}
 """Label on the Deployments and Jobs of a job that Kueue has admitted."""
 REQUEST_LABEL = "gvm.rlhflow.dev/request"
 """Label on a Workload: a checksum of what it requests, which shows whether it is up to date."""
 
 
+def pod_sets(children: Sequence[Manifest], *, excluded_nodes: Sequence[str] = ()) -> list[Manifest]:
+    """One pod set for each role among a job's children."""
+    return [_pod_set(child, excluded_nodes) for child in children if has_pods(child)]
+
+
 def workload(
-    job: GVMTrainingJob,
-    children: Sequence[Manifest],
-    *,
-    queue: str,
-    priority_class: Manifest | None = None,
-    with_topology: bool = True,
+    job: GVMTrainingJob, pod_sets: Sequence[Manifest], *, queue: str, time_limit: int | None, spent_seconds: int = 0
 ) -> Manifest:
-    """One pod set per role, admitted together or not at all.
+    """The Workload without its priority, which has to be read from the cluster.
 
     Args:
         job: the validated job.
-        children: all of its children.
+        pod_sets: its pods, which are admitted together or not at all.
         queue: name of the LocalQueue.
-        priority_class: the WorkloadPriorityClass; without one the priority is 0.
-        with_topology: whether to pass on what the pods' annotations ask for.
-
-    Raises:
-        SpecError: see `topology.requests`.
+        time_limit: the job's maximum execution time in seconds.
+        spent_seconds: how much of that time its earlier Workloads have used.
     """
-    pod_sets = [_pod_set(child) for child in children if has_pods(child)]
-    topologies = topology.requests(pod_sets) if with_topology else {}
-    for pod_set in pod_sets:
-        if pod_set["name"] in topologies:
-            pod_set["topologyRequest"] = topologies[pod_set["name"]]
-    spec: Manifest = {"queueName": queue, "podSets": pod_sets}
-    if priority_class is not None:
-        name = priority_class["metadata"]["name"]
-        reference = {"group": "kueue.x-k8s.io", "kind": "WorkloadPriorityClass", "name": name}
-        spec |= {"priorityClassRef": reference, "priority": priority_class["value"]}
+    spec: Manifest = {"queueName": queue, "podSets": list(pod_sets)}
     workload_metadata = metadata(job, names.workload(job.metadata.name), "queue")
-    checksum = hashlib.sha256(json.dumps(spec, sort_keys=True).encode()).hexdigest()[:16]
-    workload_metadata["labels"] = {**workload_metadata["labels"], REQUEST_LABEL: checksum}
+    labels = workload_metadata["labels"]
+    if time_limit is not None:
+        spec["maximumExecutionTimeSeconds"] = max(1, time_limit - spent_seconds)
+        labels[TIME_LIMIT_LABEL] = str(time_limit)
+    labels[REQUEST_LABEL] = hashlib.sha256(json.dumps(spec, sort_keys=True).encode()).hexdigest()[:16]
     return {"apiVersion": "kueue.x-k8s.io/v1beta2", "kind": KUEUE_WORKLOAD, "metadata": workload_metadata, "spec": spec}
 
 
-def with_placement(child: Manifest, admitted: Manifest, flavors: Mapping[str, Manifest]) -> Manifest:
+def with_placement(
+    child: Manifest, status: Manifest, flavors: Mapping[str, Manifest], pinned_roles: Collection[str]
+) -> Manifest:
     """A child with the placement that the admission chose for its pods, and no more pods than it allows.
 
     Args:
         child: one of the job's children.
-        admitted: the admitted Workload.
+        status: status of the admitted Workload.
         flavors: the ResourceFlavors that the admission refers to, by name.
+        pinned_roles: see `topology.pinned_roles`.
     """
     if not has_pods(child):
         return child
     role, template = child["metadata"]["labels"][ROLE_LABEL], child["spec"]["template"]
-    status = admitted["status"]
     assignments = {assignment["name"]: assignment for assignment in status["admission"]["podSetAssignments"]}
     host = names.LEARNER if is_beside_learner(template["spec"]) else role  # the role whose nodes the pods use
     chosen = dict.fromkeys((assignments[host].get("flavors") or {}).values())
@@ -92,8 +82,8 @@ def with_placement(child: Manifest, admitted: Manifest, flavors: Mapping[str, Ma
     pod_metadata = {key: merge_maps(template["metadata"], key) for key in ("labels", "annotations")}
     spec = {**pods, "nodeSelector": merge_maps(pods, "nodeSelector"), "tolerations": tolerations}
     placed = {"metadata": {**template["metadata"], **pod_metadata}, "spec": spec}
-    if assignments[role].get("topologyAssignment"):
-        placed = topology.gated(placed, admitted["metadata"]["name"])
+    if role in pinned_roles and assignments[role].get("topologyAssignment"):
+        placed = topology.gated(placed, names.workload(child["metadata"]["labels"][JOB_LABEL]))
     changed = {**child["spec"], "template": placed}
     if child["kind"] == "Deployment":
         changed["replicas"] = min(changed["replicas"], assignments[role].get("count", changed["replicas"]))
@@ -106,7 +96,8 @@ def has_pods(child: Manifest) -> bool:
     return child["kind"] in WORKLOADS
 
 
-def _pod_set(child: Manifest) -> Manifest:
+def _pod_set(child: Manifest, excluded_nodes: Sequence[str]) -> Manifest:
     spec = child["spec"]
     count = spec["replicas"] if child["kind"] == "Deployment" else spec["parallelism"]
-    return {"name": child["metadata"]["labels"][ROLE_LABEL], "count": count, "template": spec["template"]}
+    template = {**spec["template"], "spec": without_nodes(spec["template"]["spec"], excluded_nodes)}
+    return {"name": child["metadata"]["labels"][ROLE_LABEL], "count": count, "template": template}

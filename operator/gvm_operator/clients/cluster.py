@@ -41,6 +41,7 @@ RESOURCES = {
     "Job": "apis/batch/v1/jobs",
     "NetworkPolicy": "apis/networking.k8s.io/v1/networkpolicies",
     "PodDisruptionBudget": "apis/policy/v1/poddisruptionbudgets",
+    "PriorityClass": "apis/scheduling.k8s.io/v1/priorityclasses",
     "Workload": "apis/kueue.x-k8s.io/v1beta2/workloads",
     "ResourceFlavor": "apis/kueue.x-k8s.io/v1beta2/resourceflavors",
     "WorkloadPriorityClass": "apis/kueue.x-k8s.io/v1beta2/workloadpriorityclasses",

@@ -6,6 +6,7 @@ Pure. The CRD checks most of this on admission, but the cluster may be too old f
 than the rules.
 """
 
+from collections.abc import Sequence
 from dataclasses import dataclass
 from functools import lru_cache
 
@@ -26,6 +27,7 @@ VALID = "the spec is valid"
 INVALID_SPEC = "InvalidSpec"
 IMMUTABLE_FIELD = "ImmutableField"
 INVALID_JOB_DEFAULTS = "InvalidJobDefaults"
+INVALID_QUEUE = "InvalidQueue"
 LOST_FIELDS = "LostFields"
 OPERATOR_NAMESPACE = "OperatorNamespace"
 
@@ -51,7 +53,7 @@ def is_managed(job: Manifest) -> bool:
 
 def accept(observed: Observed, default_access_modes: tuple[str, ...] = ()) -> Acceptance:
     """Check the job's spec against the models, and against the one with which it was started."""
-    started = _started_job(observed)
+    started = started_job(observed)
     metadata = {key: value for key, value in observed.job["metadata"].items() if key != "managedFields"}
     manifest = {key: value for key, value in observed.job.items() if key != "status"} | {"metadata": metadata}
     try:
@@ -91,7 +93,13 @@ def with_placement_warnings(observed: Observed, acceptance: Acceptance, defaults
         return acceptance
     job, stored = defaults.applied_to(acceptance.job), observed.job["spec"].get("storage") or {}
     is_default = "accessModes" not in stored and job.spec.storage.access_modes == defaults.access_modes
-    if not (warnings := list(placement.one_node_warnings(job, observed.access_modes, is_default=is_default))):
+    warnings = placement.one_node_warnings(job, observed.access_modes, is_default=is_default)
+    return with_warnings(acceptance, list(warnings))
+
+
+def with_warnings(acceptance: Acceptance, warnings: Sequence[str]) -> Acceptance:
+    """Put more warnings first in the message of a job that is accepted."""
+    if acceptance.job is None or acceptance.reason != "Accepted" or not warnings:
         return acceptance
     return _accepted(acceptance.job, [*warnings, *acceptance.warnings])
 
@@ -133,7 +141,8 @@ def _accepted(job: GVMTrainingJob, warnings: list[str]) -> Acceptance:
     return Acceptance(job=job, message=message, warnings=tuple(warnings))
 
 
-def _started_job(observed: Observed) -> GVMTrainingJob | None:
+def started_job(observed: Observed) -> GVMTrainingJob | None:
+    """The job as its pods read it. None before its first start."""
     config = observed.child("ConfigMap", names.config(observed.job["metadata"]["name"]))
     return job_in(config) if config is not None else None
 

@@ -1,5 +1,6 @@
 """Changes to the cluster, as values that `reconcile` returns and `execution` carries out."""
 
+from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Any
 
@@ -50,6 +51,15 @@ class DeleteJob:
 
 
 Action = Create | Patch | Adopt | Delete | DeleteJob
+
+
+def deletions(children: Sequence[dict[str, Any]]) -> list[Action]:
+    """Delete those of the objects that are not being deleted yet."""
+    return [
+        Delete(kind=child["kind"], name=child["metadata"]["name"], uid=child["metadata"]["uid"])
+        for child in children
+        if "deletionTimestamp" not in child["metadata"]
+    ]
 
 
 def describe(action: Action) -> str:

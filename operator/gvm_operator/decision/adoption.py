@@ -1,6 +1,9 @@
-"""Takes over a job's objects after they have lost their owner, as in a restore from a backup. Pure."""
+"""Makes a job the owner of its objects: of new ones, and of those that a restore has left without one. Pure."""
 
 from gvm_api import names
+from gvm_api.spec import GVMTrainingJob
+from gvm_operator.children.labels import UID_LABEL
+from gvm_operator.children.manifests import WORKLOADS
 from gvm_operator.decision.actions import Action, Adopt, Delete
 from gvm_operator.decision.observed import Manifest, Observed, is_active, is_finished, is_leaving, role_of
 
@@ -15,6 +18,19 @@ def owner_reference(job: Manifest) -> Manifest:
         "controller": True,
         "blockOwnerDeletion": True,
     }
+
+
+def with_owner(manifest: Manifest, job: Manifest, spec: GVMTrainingJob) -> Manifest:
+    """The manifest with the job as its owner, so that both are deleted together."""
+    if manifest["kind"] == "PersistentVolumeClaim" and spec.spec.storage.claim_retention_policy == "Retain":
+        return manifest
+    owned = {**manifest, "metadata": {**manifest["metadata"], "ownerReferences": [owner_reference(job)]}}
+    if manifest["kind"] not in WORKLOADS:
+        return owned
+    template = manifest["spec"]["template"]
+    labels = {**template["metadata"]["labels"], UID_LABEL: job["metadata"]["uid"]}
+    template = {**template, "metadata": {**template["metadata"], "labels": labels}}
+    return {**owned, "spec": {**manifest["spec"], "template": template}}
 
 
 def adoptions(observed: Observed) -> list[Adopt]:

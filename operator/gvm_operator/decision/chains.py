@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from gvm_api.job_models import JobModel
 from gvm_api.status import TERMINAL
 from gvm_operator.decision import conditions
-from gvm_operator.decision.acceptance import is_managed
+from gvm_operator.decision.acceptance import INVALID_SPEC, LOST_FIELDS, OPERATOR_NAMESPACE, is_managed
 from gvm_operator.decision.observed import Manifest, Observed, is_leaving, read_status
 
 
@@ -42,6 +42,23 @@ def failed_source(observed: Observed, source: str) -> str | None:
         job = observed.jobs.get(link.name)
         if job is not None and not is_leaving(job) and read_status(job).phase == "Failed":
             return link.name
+    return None
+
+
+def refused_source(observed: Observed, source: str) -> tuple[str, str] | None:
+    """Like `failed_source`, for a job that only starts once its author has corrected it: its name, and the cause."""
+    for link in _upstream(observed, source):
+        job = observed.jobs.get(link.name)
+        if job is None or is_leaving(job):
+            continue
+        status = read_status(job)
+        accepted = conditions.find(status.conditions, conditions.ACCEPTED)
+        if accepted is None or accepted.reason not in (INVALID_SPEC, LOST_FIELDS, OPERATOR_NAMESPACE):
+            continue
+        was_edited_since = accepted.observed_generation not in (None, job["metadata"].get("generation"))
+        goes_on = status.phase != "Pending" or any(role.desired for role in status.roles)  # with its earlier spec
+        if not (was_edited_since or goes_on):
+            return link.name, accepted.message
     return None
 
 

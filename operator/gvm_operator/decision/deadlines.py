@@ -11,7 +11,11 @@ from gvm_operator.decision.gang import Gang
 from gvm_operator.decision.observed import Observed, is_leaving, stamp, time_of
 
 _WAITING_FOR_NODE = "waiting for a lost node"
+_LACKING_NODES = "waiting for free nodes"
+_WITHOUT_DEADLINE = (_WAITING_FOR_NODE, _LACKING_NODES)
 _STARTING = "starting"
+_KUEUE_FIRST = timedelta(minutes=1)
+"""Kueue's timeouts have the same default as the startup deadline, and its eviction is better: it backs off."""
 
 
 class Deadline(NamedTuple):
@@ -29,10 +33,12 @@ def startup(observed: Observed, learner: Gang) -> Startup | None:
     awaits_server = not all(map(is_leaving, nodes.lost_pods(observed, names.ROLLOUT)))
     if awaits_server or nodes.lost_pods(observed, names.LEARNER, names.ALLOCATOR):
         stage = _WAITING_FOR_NODE
+    elif nodes.lacks_nodes_in_queue(observed):
+        stage = _LACKING_NODES
     elif progress is not None and progress.phase == "Starting" and progress.stage:
         fraction = progress.stage_fraction
         stage = progress.stage if fraction is None else f"{progress.stage}: {100 * fraction:.2f} %"
-    elif recorded is not None and recorded.stage == _WAITING_FOR_NODE:
+    elif recorded is not None and recorded.stage in _WITHOUT_DEADLINE:
         stage = _STARTING
     else:
         return recorded
@@ -58,7 +64,7 @@ def deadlines(observed: Observed, job: GVMTrainingJob, status: JobStatus, learne
     if (seconds := policy.active_deadline_seconds) is not None:
         message = f"the job ran longer than runPolicy.activeDeadlineSeconds ({seconds})"
         applicable.append(Deadline(began + timedelta(seconds=seconds), "DeadlineExceeded", message))
-    if not is_training and (status.startup is None or status.startup.stage != _WAITING_FOR_NODE):
+    if not is_training and (status.startup is None or status.startup.stage not in _WITHOUT_DEADLINE):
         renewals = (
             began,
             conditions.changed_at(status.conditions, conditions.LEARNER_RUNNING),
@@ -70,6 +76,15 @@ def deadlines(observed: Observed, job: GVMTrainingJob, status: JobStatus, learne
         message = f"the job did not start training within runPolicy.startupDeadlineSeconds ({seconds}){why}"
         applicable.append(Deadline(at, "StartupDeadlineExceeded", message))
     return applicable
+
+
+def readmission_at(job: GVMTrainingJob, status: JobStatus) -> datetime | None:
+    """When a job that has lost its nodes returns to its queue, in place of failing at the startup deadline."""
+    began = _earliest_of_run(status)
+    if began is None or status.startup is None or status.startup.stage != _LACKING_NODES:
+        return None
+    since = max(began, datetime.fromisoformat(status.startup.since))
+    return since + timedelta(seconds=job.spec.run_policy.startup_deadline_seconds) + _KUEUE_FIRST
 
 
 def _gang_starts(observed: Observed, learner: Gang) -> datetime | None:

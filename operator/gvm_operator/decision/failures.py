@@ -62,7 +62,8 @@ def failure_of(observed: Observed, attempt: int) -> LearnerFailure | None:
             return recorded
         # The node is back, or the eviction was called off.
         return None if sum(map(is_active, staying)) == job["spec"]["completions"] else recorded
-    is_disruption = cause.reason in DISRUPTIONS or _never_ran(observed, attempt)
+    servers_lost_nodes = nodes.lacks_nodes_in_queue(observed) and _lacked_servers(observed, cause, staying)
+    is_disruption = cause.reason in DISRUPTIONS or _never_ran(observed, attempt) or servers_lost_nodes
     # A node is only declared lost after its peers have failed. Other causes get vaguer once pods are gone.
     is_better = cause.reason in (REMOVED, NODE_NOT_READY, *FATAL) or failure(staying) is not None
     is_settled = (

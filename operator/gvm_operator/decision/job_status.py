@@ -13,6 +13,7 @@ from gvm_api.spec import GVMTrainingJob
 from gvm_api.status import TERMINAL, CopiedModels, JobStatus, Phase, RoleStatus
 from gvm_operator.children.labels import JOB_LABEL, ROLE_LABEL
 from gvm_operator.children.placement import followers
+from gvm_operator.children.site import Images
 from gvm_operator.decision import claims, conditions, earlier_messages, nodes, reports
 from gvm_operator.decision.acceptance import Acceptance
 from gvm_operator.decision.actions import Refusal
@@ -58,6 +59,10 @@ def refused_status(observed: Observed, acceptance: Acceptance) -> JobStatus:
     ran = conditions.find(observed.status.conditions, conditions.LEARNER_RUNNING) is not None
     has_stopped = ran and not any(map(is_active, observed.own_pods))
     verdicts = [_accepted_verdict(acceptance), *(_not_running_verdicts("Suspended") if has_stopped else ())]
+    suspended = conditions.find(observed.status.conditions, conditions.SUSPENDED)
+    if suspended is not None and suspended.reason == "Queued":
+        message = "the job has left its queue"
+        verdicts.append(Verdict(type=conditions.SUSPENDED, status=True, reason="Suspended", message=message))
     counts = _counts(observed, _none_desired(observed)) if has_stopped else {}
     return _update_status(
         observed, verdicts, phase="Pending", message=acceptance.message, lost_fields=acceptance.lost_fields, **counts
@@ -219,6 +224,16 @@ def with_pod_counts(observed: Observed, *, keeps_servers: bool = False) -> JobSt
             role = role_of(child)
             roles[role] = _count(role, observed.pods_of(role), child["spec"].get("replicas", 1))
     return _update_status(observed, [], **_counts(observed, roles))
+
+
+def with_images(status: JobStatus, job: GVMTrainingJob, images: Images) -> JobStatus:
+    """Add the images with which `gvm` starts pods that read the job's volume."""
+    for_readers = {
+        "allocator_image": job.spec.allocator.image or images.allocator,
+        "learner_image": job.spec.learner.image or images.for_job(job).learner,
+        "pull_secrets": images.pull_secrets,
+    }
+    return status.model_copy(update=for_readers)
 
 
 def with_refusals(observed: Observed, status: JobStatus, refusals: Sequence[Refusal]) -> JobStatus:

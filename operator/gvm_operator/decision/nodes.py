@@ -7,7 +7,9 @@ from datetime import datetime, timedelta
 from gvm_api import names
 from gvm_api.spec import GVMTrainingJob
 from gvm_api.status import JobStatus
-from gvm_operator.children.placement import UNKNOWN, AccessModes, followers
+from gvm_operator.children.placement import UNKNOWN, AccessModes, followers, other_nodes_than
+from gvm_operator.children.queue_labels import queue_of
+from gvm_operator.children.workload import has_pods
 from gvm_operator.decision import conditions
 from gvm_operator.decision.actions import Action, Delete
 from gvm_operator.decision.observed import (
@@ -15,8 +17,11 @@ from gvm_operator.decision.observed import (
     Manifest,
     Observed,
     condition_of,
+    end_of,
     is_active,
+    is_finished,
     is_out_of_reach,
+    is_placed,
     is_ready,
     node_of,
     role_of,
@@ -108,6 +113,32 @@ def nodes_of_crashing_servers(observed: Observed) -> list[str]:
     return sorted(faulty)
 
 
+def with_hardware_faults(observed: Observed, role: str, *, since: datetime | None) -> set[str]:
+    """The nodes whose hardware has ended the current learner, or keeps crashing a server."""
+    if role == names.LEARNER:
+        # A failed pod only counts once its Job has ended, because stopping that Job would delete the pod's log.
+        has_ended = is_finished(observed.learner_jobs.get(observed.attempt, {}))
+        pods = [pod for pod in observed.learners_of(observed.attempt) if has_ended or is_active(pod)]
+        ends = [(pod, end_of(pod, role)) for pod in pods]
+    else:
+        ends = [(pod, _last_crash(pod)) for pod in observed.pods_of(role)]
+    faulty = set()
+    for pod, end in ends:
+        if end and end.get("exitCode") and node_of(pod) and HARDWARE_FAULT.search(end.get("message") or ""):
+            ended_at = time_of(end.get("finishedAt"))
+            if since is None or ended_at is None or ended_at >= since:
+                faulty.add(node_of(pod))
+    return faulty
+
+
+def lacks_nodes_in_queue(observed: Observed) -> bool:
+    """Whether a job of a queue has pods without a node, although it has shown that it fits into the cluster."""
+    record = observed.status.queue
+    if record is None or not record.had_nodes or not queue_of(observed.job):
+        return False
+    return not all(map(is_placed, observed.active_role_pods))
+
+
 def _last_crash(pod: Manifest) -> Manifest | None:
     """How a server last ended, if it keeps crashing. OOM kills are ignored: the limit is the same on any node."""
     for container in pod["status"].get("containerStatuses") or ():
@@ -134,26 +165,26 @@ def avoid_failed_nodes(
     if not (failed := status.failed_nodes):
         return list(children)
     terms = [_avoidance_term(failed, weight=100), *([_avoidance_term(failed[-1:], weight=50)] if failed[1:] else [])]
-    movable = _movable_children(job, status, modes)
+    movable = movable_roles(job, status, modes)
     return [
-        _with_preferences(child, terms) if (child["kind"], role_of(child)) in movable else child for child in children
+        _with_preferences(child, terms) if has_pods(child) and role_of(child) in movable else child
+        for child in children
     ]
 
 
-def _movable_children(job: GVMTrainingJob, status: JobStatus, modes: AccessModes) -> list[tuple[str, str]]:
-    """Kind and role of the children that may change their node.
+def movable_roles(job: GVMTrainingJob, status: JobStatus, modes: AccessModes) -> set[str]:
+    """The roles that may leave a node that has failed.
 
     On another node, a hostPath may be an empty folder, in which the run would silently start again. A learner on
     several nodes has checked that they share it.
     """
-    storage, movable = job.spec.storage, []
+    storage, movable = job.spec.storage, set()
     may_be_local = "hostPath" in storage.volume and job.spec.learner.replicas == 1
     if not (may_be_local and storage.mirror is None and (status.progress.iteration or status.progress.sft)):
-        movable.append(("Job", names.LEARNER))
-    if not (may_be_local and job.spec.weight_sync.backend == "filesystem") and names.ROLLOUT not in followers(
-        job, modes
-    ):
-        movable.append(("Deployment", names.ROLLOUT))
+        movable.add(names.LEARNER)
+    reads_local_weights = may_be_local and job.spec.weight_sync.backend == "filesystem"
+    if not reads_local_weights and names.ROLLOUT not in followers(job, modes):
+        movable.add(names.ROLLOUT)
     return movable
 
 
@@ -175,8 +206,7 @@ def _avoided_nodes(deployment: Manifest) -> set[str]:
 
 
 def _avoidance_term(nodes: Sequence[str], *, weight: int) -> Manifest:
-    fields = [{"key": "metadata.name", "operator": "NotIn", "values": [node]} for node in nodes]  # one value each
-    return {"weight": weight, "preference": {"matchFields": fields}}
+    return {"weight": weight, "preference": {"matchFields": other_nodes_than(nodes)}}
 
 
 def _with_preferences(child: Manifest, terms: Sequence[Manifest]) -> Manifest:

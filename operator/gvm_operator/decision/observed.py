@@ -51,7 +51,7 @@ class Observed:
     uncreated: str = ""
     """Why Kubernetes cannot create the learner's pods. A Job only reports this in its Events."""
     shared: Mapping[Reference, Manifest] = field(default_factory=dict)
-    """The existing objects among those that `references` names."""
+    """The existing objects among those that `references` names. One that the operator may not read is empty."""
     jobs: Mapping[str, Manifest] = field(default_factory=dict)
     """All jobs of the namespace, by name."""
     missing_claims: tuple[str, ...] = ()
@@ -104,6 +104,16 @@ class Observed:
     def pod_controllers(self) -> list[Manifest]:
         """The children that create the roles' pods: Deployments, and Jobs that have not ended."""
         return self.of_kind("Deployment") + [job for job in self.learner_jobs.values() if not is_finished(job)]
+
+    @property
+    def active_role_pods(self) -> list[Manifest]:
+        """The pods of servers, allocator and learner that have not ended."""
+        return [pod for pod in self.own_pods if role_of(pod) != names.MODEL_COPY and is_active(pod)]
+
+    @property
+    def is_started(self) -> bool:
+        """Whether the job has pods of its roles, or anything that creates them."""
+        return bool(self.pod_controllers or self.active_role_pods)
 
     @property
     def unfilled_job(self) -> Manifest | None:

@@ -156,13 +156,20 @@ def _source(observed: Observed, field: str, name: str) -> GVMTrainingJob | Verdi
         subject = f"job {name}" if failed == name else f"job {name} cannot start, because job {failed}"
         message = f"{field}: {subject} has failed; this job goes on if that one is resumed and succeeds"
         return _verdict(SOURCE_FAILED, message, is_trouble=True)
+    refusal = chains.refused_source(observed, name)
+    if refusal is not None:
+        refused, cause = refusal
+        subject = f"job {name}" if refused == name else f"job {name} cannot start, because job {refused}"
+        return _verdict(SOURCE_UNUSABLE, f"{field}: {subject} is not accepted: {cause}", is_trouble=True)
     cycle = chains.cycle(observed, name)
     if cycle:
         message = f"{field}: the jobs {' → '.join(cycle)} wait for each other, so none can start; change one path"
         return _verdict(SOURCE_UNUSABLE, message, is_trouble=True)
-    phase = read_status(manifest).phase
-    if phase != "Succeeded":
-        return _verdict(WAITING, f"{field}: waiting for job {name} to succeed; it is {phase}")
+    status = read_status(manifest)
+    if status.phase != "Succeeded":
+        is_stalled = conditions.is_true(status.conditions, conditions.STALLED)
+        state = f"{status.phase}: {status.message}" if is_stalled else status.phase
+        return _verdict(WAITING, f"{field}: waiting for job {name} to succeed; it is {state}")
     metadata = {key: manifest["metadata"][key] for key in ("name", "namespace")}
     content = {key: manifest[key] for key in ("apiVersion", "kind", "spec")} | {"metadata": metadata}
     try:

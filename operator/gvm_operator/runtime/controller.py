@@ -23,6 +23,7 @@ from gvm_operator.clients.cluster import CHILD_KINDS, Cluster, ClusterError
 from gvm_operator.clients.progress import ProgressReader
 from gvm_operator.decision import chains
 from gvm_operator.decision.acceptance import is_managed
+from gvm_operator.decision.configuration import Operator
 from gvm_operator.decision.observed import (
     CLAIM,
     Manifest,
@@ -34,9 +35,10 @@ from gvm_operator.decision.observed import (
     runs,
     stop_message,
 )
-from gvm_operator.decision.reconcile import Operator, desired
+from gvm_operator.decision.queueing.priority import POD_CLASS
+from gvm_operator.decision.reconcile import desired
 from gvm_operator.decision.references import references, with_referenced
-from gvm_operator.runtime import diagnosis
+from gvm_operator.runtime import diagnosis, figures
 from gvm_operator.runtime.cache import Cache, JobKey
 from gvm_operator.runtime.metrics import Metrics
 from gvm_operator.runtime.reconciliation import carry_out
@@ -91,6 +93,7 @@ class Controller:
         self._cache = Cache()
         self._diagnosis = diagnosis.Diagnosis(cluster)
         self._queue: WorkQueue[JobKey] = WorkQueue()
+        self._backlog = figures.Backlog()
         self._progress: dict[JobKey, tuple[str, Progress | None]] = {}
         """The latest report of each learner, with the UID of its job, because a new job may have the same name."""
         self._progress_errors: dict[JobKey, tuple[int, str]] = {}
@@ -114,6 +117,7 @@ class Controller:
         self._tasks = [
             asyncio.create_task(self._repeat("resync", self._resync, self._resync_seconds)),
             asyncio.create_task(self._repeat("progress", self._read_all_progress, self._progress_seconds)),
+            asyncio.create_task(self._repeat("figures", self._write_next_figures, figures.TURN_SECONDS)),
             *(asyncio.create_task(self._work()) for _ in range(self._num_workers)),
         ]
 
@@ -226,8 +230,20 @@ class Controller:
         self._progress[key] = job["metadata"]["uid"], response if isinstance(response, Progress) else previous
         if (error := self._progress_error(key)) and error != previous_error:
             logger.warning("%s/%s: progress cannot be read from the allocator: %s", *key, error)
-        if error != previous_error or self._last_progress(key, job) != previous:
+        latest = self._last_progress(key, job)
+        if error == previous_error and latest == previous:
+            return
+        if error == previous_error and figures.is_mere_progress(previous, latest):
+            self._backlog.add(key)
+        else:
             self._wake(key)
+
+    async def _write_next_figures(self) -> None:
+        """Give one job of the backlog its turn, unless other work is waiting."""
+        key = self._backlog.first()
+        if key is not None and len(self._queue) == 0:
+            self._backlog.discard(key)
+            self._queue.add(key)
 
     def _progress_error(self, key: JobKey) -> str:
         """Why progress cannot be read. Empty after a single failure, which a busy allocator may cause."""
@@ -292,7 +308,9 @@ class Controller:
         try:
             manifest = await asyncio.to_thread(self._cluster.get, reference.kind, namespace, reference.name)
         except ClusterError as error:
-            if error.code != 404:
+            if error.code == 403 and reference.kind == POD_CLASS:  # roles written for release 0.10.0 do not allow it
+                manifest = {}
+            elif error.code != 404:
                 raise
         self._shared[namespace, reference] = manifest
         return manifest
@@ -322,6 +340,7 @@ class Controller:
         self._queue.add_after(key, min(_MAX_RETRY_SECONDS, 0.5 * 2 ** min(self._failures[key], 10)))
 
     async def _reconcile(self, key: JobKey) -> None:
+        self._backlog.discard(key)
         observed = await self._observe(key)
         if observed is None:
             self._forget(key)

@@ -9,7 +9,7 @@ from gvm_api.status import TERMINAL, JobStatus
 from gvm_operator.clients.cluster import Cluster, ClusterError
 from gvm_operator.decision import events, job_status
 from gvm_operator.decision.observed import Manifest, Observed
-from gvm_operator.decision.reconcile import ReconcileResult
+from gvm_operator.decision.result import ReconcileResult
 from gvm_operator.runtime.execution import Executor, status_patch
 
 logger = logging.getLogger(__name__)

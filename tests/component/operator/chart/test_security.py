@@ -103,6 +103,7 @@ def test_with_kueue_the_operator_may_queue_jobs_and_see_where_they_are_admitted(
     assert rights(role) == {
         ("kueue.x-k8s.io", "resourceflavors"): "get",
         ("kueue.x-k8s.io", "workloadpriorityclasses"): "get",
+        ("scheduling.k8s.io", "priorityclasses"): "get",
     }
     assert the("ClusterRoleBinding", manifests)["roleRef"]["name"] == role["metadata"]["name"]
 

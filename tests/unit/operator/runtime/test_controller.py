@@ -25,7 +25,7 @@ from gvm_operator.children.network import Neighbours
 from gvm_operator.children.site import Images
 from gvm_operator.children.tokens import token
 from gvm_operator.clients.cluster import ClusterError
-from gvm_operator.decision.reconcile import Operator
+from gvm_operator.decision.configuration import Operator
 from gvm_operator.runtime import controller
 from gvm_operator.runtime.controller import Controller
 from gvm_operator.runtime.metrics import Metrics
@@ -85,13 +85,15 @@ def queue(monkeypatch: pytest.MonkeyPatch) -> HeldQueue:
 class Scene:
     """A controller, and all that it has around it."""
 
-    def __init__(self, cluster: Any, reader: FakeReader | None = None, *, resync_seconds: float = 0.05) -> None:
+    def __init__(
+        self, cluster: Any, reader: FakeReader | None = None, *, resync_seconds: float = 0.05, **settings: Any
+    ) -> None:
         self.cluster = cluster
         self.reader = reader or FakeReader()
         self.metrics = Metrics()
         self.controller = Controller(
             cluster,
-            operator=Operator(images=Images(), neighbours=Neighbours(operator="gvm-system")),
+            operator=Operator(images=Images(), neighbours=Neighbours(operator="gvm-system"), **settings),
             token_key=KEY,
             progress=self.reader,  # type: ignore[arg-type]
             metrics=self.metrics,
@@ -688,3 +690,38 @@ def test_stopping_leaves_no_task_behind(cluster, make_job) -> None:
         assert "status" not in cluster.job("b")
 
     asyncio.run(whole())
+
+
+def test_mere_progress_waits_for_its_turn_but_a_warning_does_not(cluster, make_job, monkeypatch) -> None:
+    monkeypatch.setattr(controller.figures, "TURN_SECONDS", 3600)
+    cluster.apply(make_job())
+
+    async def story(scene: Scene) -> None:
+        async def report(**news: Any) -> None:
+            scene.reader.says, num_reads = WORKING.model_copy(update=news), len(scene.reader.asked)
+            await scene.until(lambda: len(scene.reader.asked) > num_reads + 10)
+
+        await scene.until_phase("Running", step=True)
+        await report()
+        await report(iteration=4)
+        assert cluster.status()["iteration"] == 3
+        await scene.controller._write_next_figures()
+        await scene.until(lambda: cluster.status()["iteration"] == 4)
+        await report(iteration=5, message="the disk is nearly full")
+        await scene.until(lambda: cluster.status()["iteration"] == 5)
+
+    play(Scene(cluster, FakeReader(WORKING)), story)
+
+
+def test_a_job_is_queued_although_the_operator_may_not_read_its_priority_class(cluster, make_job) -> None:
+    def forbid(verb: str, kind: str, name: str) -> None:
+        if kind == "PriorityClass":
+            raise ClusterError(403, "Forbidden", f"cannot {verb} {name}")
+
+    job = make_job(learner={"priorityClassName": "gold"})
+    job["metadata"]["labels"] = {"kueue.x-k8s.io/queue-name": "research"}
+    cluster.apply(job)
+    cluster.fault = forbid
+    play(Scene(cluster, serves_queues=True), lambda scene: scene.until_phase("Suspended"))
+    assert cluster.names("Workload") == ["gvmtrainingjob-a"]
+    assert "allow the operator to get priorityclasses" in cluster.condition("Accepted")["message"]

@@ -8,6 +8,7 @@ always      one gang at a time · nothing is made after the end, which stays the
             backoffLimit · the status is one that JSON and the API server take
             · what the job reads back is what its pods and claims have, or its status says why not
 in the end  all settles: nothing more to do or to say, and nothing runs that should not
+in a queue  admissions, evictions, edits and lost nodes as well; see QueuedLife
 messages    are only for people: with every one replaced by nonsense, the operator decides the same
 """
 
@@ -15,14 +16,17 @@ from collections.abc import Callable
 from dataclasses import replace
 from typing import Any
 
+import pytest
 from hypothesis import Phase, settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, rule, run_state_machine_as_test
+from played_kueue import PRIORITY, QUEUE, TIME_LIMIT, Kueue, drain
 
 from gvm_api import env
 from gvm_api.progress import Progress
 from gvm_api.status import JobStatus
 from gvm_operator.children.defaults import JobDefaults
+from gvm_operator.decision.observed import is_ready, phase_of, role_of
 from gvm_operator.decision.reconcile import desired
 
 TERMINAL = ("Succeeded", "Failed")
@@ -341,7 +345,137 @@ class LifeWithoutWords(Life):
         self.live_on(2, 0)
 
 
-def live(make_life: Callable[[], Life], num_lives: int) -> None:
+OBSTACLES = (
+    ("learner", "env", [{"name": "A", "vaule": "b"}], None),
+    ("rollout", "replicas", 0, 2),
+    ("model", "path", "job://other", "m"),
+    ("storage", "existingClaim", "missing", None),
+)
+"""Section, field, a value with which a job cannot start, and one with which it can."""
+LABELS = ((PRIORITY, "low"), (PRIORITY, "high"), (PRIORITY, None), (TIME_LIMIT, "99999"), (QUEUE, "other"))
+ROLES = ("learner", "rollout", "allocator")
+
+
+class QueuedLife(RuleBasedStateMachine):
+    """A job in a queue. Events may pile up, and the promises hold whenever the operator has caught up."""
+
+    def __init__(self, make_cluster: Any, make_operator: Any, make_job: Any) -> None:
+        super().__init__()
+        self.cluster, self.make_job = make_cluster(), make_job
+        self.operator = make_operator(self.cluster, serves_queues=True)
+        self.kueue = Kueue(self.cluster)
+        self.kueue.make("ResourceFlavor", "h100")
+        self.kueue.make("WorkloadPriorityClass", "low", value=1)
+        self.kueue.make("WorkloadPriorityClass", "high", value=100)
+        self.cluster.nodes = ["n1", "n2"]
+
+    @initialize(
+        cleanup=st.sampled_from(["Running", "All", "None"]),
+        modes=st.sampled_from([ONCE, MANY]),
+        has_topology=st.booleans(),
+        starts=st.booleans(),
+    )
+    def begin(self, cleanup: str, modes: list[str], has_topology: bool, starts: bool) -> None:
+        self.has_topology = has_topology
+        self.cluster.apply(
+            self.make_job(runPolicy={"cleanupPolicy": cleanup, "backoffLimit": 30}, storage={"accessModes": modes})
+        )
+        self.kueue.label(QUEUE, "research")
+        self.operator.run(0)
+        if starts:
+            self.admit(catches_up=True)
+
+    @property
+    def has_quota(self) -> bool:
+        return "admission" in self.kueue.status and not self.kueue.condition("Finished")
+
+    @rule(catches_up=st.booleans())
+    def admit(self, catches_up: bool) -> None:
+        if self.cluster.names("Workload") and not self.has_quota and not self.kueue.condition("Finished"):
+            self.kueue.admit(with_topology=self.has_topology)
+        if catches_up:
+            self.catch_up()
+
+    @rule(catches_up=st.booleans())
+    def evict(self, catches_up: bool) -> None:
+        if self.has_quota:
+            self.kueue.evict()
+        if catches_up:
+            self.catch_up()
+
+    @rule(obstacle=st.sampled_from(OBSTACLES))
+    def obstruct(self, obstacle: tuple[str, str, Any, Any]) -> None:
+        section, field, value, _ = obstacle
+        self.cluster.edit(section, **{field: value})
+
+    @rule()
+    def repair(self) -> None:
+        self.cluster.suspend(False)
+        for section, field, _, value in OBSTACLES:
+            self.cluster.edit(section, **{field: value})
+
+    @rule()
+    def suspend(self) -> None:
+        self.cluster.suspend(True)
+
+    @rule(label=st.sampled_from(LABELS))
+    def relabel(self, label: tuple[str, str | None]) -> None:
+        self.kueue.label(*label)
+
+    @rule(message=st.sampled_from(["KeyError", "uncorrectable ECC error", "InvalidInput: no", ""]))
+    def end_the_learner(self, message: str) -> None:
+        self.cluster.end("learner", 1 if message else 0, message=message)
+
+    @rule(is_stale=st.booleans())
+    def look_once(self, is_stale: bool) -> None:
+        (self.operator if is_stale else self.operator.refresh()).look()
+        self.cluster.step()
+
+    @rule(is_drained=st.booleans())
+    def a_job_that_loses_its_nodes_queues_again(self, is_drained: bool) -> None:
+        self.catch_up()
+        if self.cluster.condition("LearnerRunning").get("status") != "True":
+            return
+        if not is_drained:
+            for node in self.cluster.nodes:
+                self.cluster.lose_node(node)
+        drain(self.cluster, *ROLES)
+        for seconds in (0, 400, 2000):
+            self.cluster.wait(seconds)
+            self.catch_up()
+        assert (self.cluster.status()["phase"], self.has_quota) == ("Suspended", False)
+        self.cluster.stuck, self.cluster.lost_nodes = {}, {}
+
+    @rule()
+    def catch_up(self) -> None:
+        self.operator.run(4)
+        pods, status = self.cluster.active_pods(), self.cluster.status()
+        if not self.has_quota:
+            return
+        assert self.kueue.condition("Evicted")["status"] == "False", "an evicted job returns its quota"
+        assert self.cluster.names("Deployment"), "a job that cannot start holds no quota"
+        if status["phase"] not in TERMINAL:
+            working = [*filter(is_ready, pods), *(pod for pod in self.cluster.pods() if phase_of(pod) == "Succeeded")]
+            can_train = set(map(role_of, working)) == set(ROLES)
+            assert (self.kueue.condition("PodsReady").get("status") == "True") == can_train
+
+    @invariant()
+    def pods_have_quota(self) -> None:
+        assert self.has_quota or not self.cluster.active_pods()
+
+    def teardown(self) -> None:
+        """Whatever has happened, the job trains again unless its learner has ended it."""
+        if not self.cluster.names("GVMTrainingJob"):
+            return
+        self.repair()
+        for _ in range(3):
+            self.cluster.wait(300)
+            self.admit(catches_up=True)
+        has_ended_itself = self.cluster.condition("Failed").get("reason") == "InvalidInput"
+        assert has_ended_itself or self.cluster.status()["phase"] in ("Running", "Succeeded")
+
+
+def live(make_life: Callable[[], RuleBasedStateMachine], num_lives: int) -> None:
     phases = (Phase.reuse, Phase.generate)  # shrinking a life takes more than five minutes
     limits = settings(max_examples=num_lives, stateful_step_count=30, phases=phases)
     run_state_machine_as_test(make_life, settings=limits)
@@ -359,3 +493,8 @@ def test_job_finishes_under_random_events_with_two_operators(make_cluster, make_
 
 def test_the_same_actions_follow_if_every_message_is_nonsense(make_cluster, make_operator, make_job, make_pod) -> None:
     live(lambda: LifeWithoutWords(make_cluster, make_operator, make_job, make_pod, num_operators=1), 12)
+
+
+@pytest.mark.parametrize("num_lives", [20, pytest.param(300, marks=pytest.mark.slow)])
+def test_a_queued_job_only_holds_quota_that_it_uses(make_cluster, make_operator, make_job, num_lives) -> None:
+    live(lambda: QueuedLife(make_cluster, make_operator, make_job), num_lives)

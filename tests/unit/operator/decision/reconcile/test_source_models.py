@@ -10,6 +10,7 @@ from job_lives import DONE, WORKING, start
 from gvm_api import env
 from gvm_api.spec import KIND
 from gvm_operator.decision import chains
+from gvm_operator.decision.reconcile import desired
 
 CLAIM, COPY = "PersistentVolumeClaim", ("Job", "default", "a-model-copy")
 ONE_NODE = {"accessModes": ["ReadWriteOnce"]}
@@ -343,3 +344,19 @@ def test_release_0_9_can_read_the_copy_from_the_message_after_a_rollback(cluster
     copy_and_run(cluster, operator)
     expected = "copied job://first to persistentvolumeclaim/a-run: "
     assert cluster.condition("ModelsCopied")["message"].startswith(expected)
+
+
+@pytest.mark.parametrize("source", ["typo", "between"])
+def test_an_invalid_source_stalls_the_chain_until_it_is_corrected(cluster, operator, make_job, source) -> None:
+    cluster.apply(make_job("typo", learner={"env": [{"name": "A", "vaule": "b"}]}))
+    refused = desired(operator.refresh().observed("typo"), operator=operator.settings, token="t").status
+    cluster.set_status(cluster.job("typo"), refused.model_dump(mode="json"))
+    cluster.apply(make_job("between", model={"path": "job://typo"}))
+    cluster.apply(make_job(model={"path": f"job://{source}"}))
+    operator.run(1)
+    stalled = cluster.condition("Stalled")
+    assert (stalled["status"], stalled["reason"]) == ("True", "SourceUnusable")
+    assert f"job typo is not accepted: {refused.message}" in stalled["message"]
+    cluster.edit("learner", "typo", env=None)
+    operator.run(1)
+    assert cluster.condition("Stalled")["status"] == "False"

@@ -12,83 +12,10 @@ import json
 from typing import Any
 
 import pytest
+from job_lives import WORKING
+from played_kueue import GPU_NODES, NO_NODE, PRIORITY, QUEUE, annotated, run
 
-from gvm_api.progress import Progress
 from gvm_operator.decision.actions import describe
-
-QUEUE, PRIORITY = "kueue.x-k8s.io/queue-name", "kueue.x-k8s.io/priority-class"
-WORKING = Progress(phase="Running", iteration=3, max_iterations=20, step=12, accuracy=0.5)
-GPU_NODES = {"nodeLabels": {"gpu": "h100"}, "tolerations": [{"key": "gpu", "operator": "Exists"}]}
-
-
-class Kueue:
-    """What Kueue does to the Workload of job a."""
-
-    def __init__(self, cluster: Any) -> None:
-        self.cluster = cluster
-
-    def make(self, kind: str, name: str, **fields: Any) -> None:
-        """Make an object of the whole cluster."""
-        self.cluster.create({"kind": kind, "metadata": {"name": name, "namespace": ""}, **fields})
-
-    @property
-    def workload(self) -> Any:
-        return self.cluster.get("Workload", "default", "gvmtrainingjob-a")
-
-    def condition(self, kind: str) -> Any:
-        return next((c for c in self.workload["status"]["conditions"] if c["type"] == kind), {})
-
-    def say(self, kind: str, status: str, reason: str = "Kueue", message: str = "", **fields: Any) -> None:
-        """Set a condition, and other fields of the status."""
-        told = {"type": kind, "status": status, "reason": reason, "message": message}
-        before = self.workload.get("status", {}).get("conditions", [])
-        kept = [each for each in before if each["type"] != kind]
-        conditions = [*kept, {**told, "lastTransitionTime": "2026-03-02T12:00:00Z"}]
-        change = {"status": {**fields, "conditions": conditions}}
-        self.cluster.patch("Workload", "default", "gvmtrainingjob-a", change, subresource="status")
-
-    def admit(self, *, with_topology: bool = False, **counts: int) -> None:
-        """Let the job in, on nodes of the flavour h100."""
-        nodes = {"topologyAssignment": {"levels": ["kubernetes.io/hostname"]}} if with_topology else {}
-        assigned = [
-            {"name": each["name"], "flavors": {"cpu": "h100"}, "count": counts.get(each["name"], each["count"])} | nodes
-            for each in self.workload["spec"]["podSets"]
-        ]
-        for kind, status in (("QuotaReserved", "True"), ("Evicted", "False"), ("Admitted", "True")):
-            self.say(kind, status, admission={"clusterQueue": "all", "podSetAssignments": assigned})
-
-
-@pytest.fixture
-def kueue(cluster: Any) -> Kueue:
-    kueue = Kueue(cluster)
-    kueue.make("ResourceFlavor", "h100", spec=GPU_NODES)
-    return kueue
-
-
-@pytest.fixture
-def operator(cluster: Any, make_operator: Any) -> Any:
-    return make_operator(cluster, serves_queues=True)
-
-
-@pytest.fixture
-def queue(cluster: Any, operator: Any, make_job: Any) -> Any:
-    """Applies job a with the label of queue research."""
-
-    def apply(labels: dict[str, str] | None = None, **spec: Any) -> None:
-        job = make_job(**spec)
-        job["metadata"]["labels"] = {QUEUE: "research", **(labels or {})}
-        cluster.apply(job)
-        operator.refresh().look()
-
-    return apply
-
-
-def run(cluster: Any, operator: Any) -> None:
-    """Bring an admitted job to Running."""
-    operator.run(3)
-    operator.progress = WORKING
-    operator.run(2)
-    assert cluster.status()["phase"] == "Running"
 
 
 def test_a_queued_job_is_a_workload_with_a_pod_set_for_each_role_and_nothing_else(cluster, kueue, queue) -> None:
@@ -435,12 +362,6 @@ def test_a_colocated_job_asks_for_its_gpus_once(cluster, operator, kueue, queue)
     assert (cluster.status()["phase"], kueue.condition("PodsReady")["status"]) == ("Running", "True")
 
 
-def annotated(replicas: int = 1, **annotations: Any) -> dict[str, Any]:
-    """A role with Kueue's annotations, such as required_topology="rack"."""
-    named = {f"kueue.x-k8s.io/podset-{key.replace('_', '-')}": value for key, value in annotations.items()}
-    return {"replicas": replicas, "podTemplate": {"metadata": {"annotations": named}}}
-
-
 def gates(cluster: Any) -> dict[str, Any]:
     templates = {
         name: each["spec"].get("template") for (kind, _, name), each in cluster.objects.items() if kind in PODS
@@ -487,17 +408,18 @@ def test_pods_with_assigned_nodes_wait_until_kueue_releases_them(cluster, operat
         assert ("kueue.x-k8s.io/podset-unconstrained-topology" in metadata["annotations"]) == (role == "allocator")
 
 
-def test_pods_that_share_a_claim_and_asked_for_no_topology_stay_together(cluster, operator, kueue, queue) -> None:
+def test_an_allocator_that_shares_a_claim_follows_the_learner_to_its_node(cluster, operator, kueue, queue) -> None:
     queue(storage={"accessModes": ["ReadWriteOnce"]})
     kueue.admit(with_topology=True)
     run(cluster, operator)
-    assert gates(cluster) == {"a-allocator": None, "a-rollout": GATE, "a-learner-0": None}
+    assert gates(cluster) == {"a-allocator": None, "a-rollout": GATE, "a-learner-0": GATE}
 
 
 @pytest.mark.parametrize(
     ("spec", "words"),
     [
-        ({"learner": annotated(required_topology="r"), "storage": {"accessModes": ["ReadWriteOnce"]}}, "ReadWriteMany"),
+        ({"learner": annotated(3, slice_required_topology="r", slice_size="2")}, "leave 1 of 3 pods"),
+        ({"learner": annotated(6, slice_required_topology_constraints=LAYERS)}, "leave 2 of 6 pods"),
         ({"learner": annotated(required_topology="r", preferred_topology="b")}, "cannot be combined"),
         ({"learner": annotated(required_topology="a rack")}, "name a node label"),
         ({"learner": annotated(unconstrained_topology="yes")}, 'write "true"'),
@@ -516,12 +438,49 @@ def test_what_kueue_cannot_combine_is_refused(cluster, queue, spec, words) -> No
     assert words in cluster.status()["message"]
 
 
-def test_a_job_that_an_earlier_release_has_admitted_keeps_its_pods(
-    cluster, operator, kueue, queue, monkeypatch
-) -> None:
-    with monkeypatch.context() as earlier:
-        earlier.setattr("gvm_operator.children.topology.requests", lambda _: {})
-        queue(learner=annotated(required_topology="rack"), storage={"accessModes": ["ReadWriteOnce"]})
-        kueue.admit()
-        run(cluster, operator)
-    assert (operator.run(1).actions, cluster.status()["phase"]) == ((), "Running")
+ONE_NODE = {"storage": {"accessModes": ["ReadWriteOnce"]}}
+GROUPED = annotated(required_topology="r", group_name="g")
+
+
+@pytest.mark.parametrize(
+    ("spec", "requested", "gated", "words"),
+    [
+        ({"learner": annotated(required_topology="r"), **ONE_NODE}, ["learner"], ["a-learner-0", "a-rollout"], "valid"),
+        ({"learner": annotated(2, required_topology="r"), **ONE_NODE}, [], ["a-rollout"], "'r' has no effect"),
+        ({"weightSync": {"backend": "filesystem"}, **ONE_NODE}, [], [], "spec.learner: a claim or a pod affinity"),
+        (
+            {"learner": GROUPED, "allocator": {"podTemplate": GROUPED["podTemplate"]}, **ONE_NODE},
+            ["learner"],
+            ["a-learner-0", "a-rollout"],
+            "spec.allocator.podTemplate",
+        ),
+        (
+            {"rollout": annotated(3, slice_required_topology="r", slice_size="2")},
+            ["rollout"],
+            ["a-allocator", "a-learner-0", "a-rollout"],
+            "leave 1 of 3 pods",
+        ),
+    ],
+)
+def test_a_topology_is_honoured_where_possible_and_named_otherwise(
+    cluster, operator, kueue, queue, spec, requested, gated, words
+):
+    queue(**spec)
+    kueue.admit(with_topology=True)
+    run(cluster, operator)
+    assert list(kueue.topologies) == requested
+    assert not any("podSetGroupName" in request for request in kueue.topologies.values())
+    assert sorted(name for name, gate in gates(cluster).items() if gate) == gated
+    assert words in cluster.condition("Accepted")["message"]
+
+
+def test_a_learner_leaves_its_assigned_node_if_its_volume_is_in_another_zone(cluster, operator, kueue, queue):
+    conflict = NO_NODE["conditions"][0] | {"message": "1 node(s) didn't match PersistentVolume's node affinity"}
+    cluster.stuck = {"learner": NO_NODE | {"conditions": [conflict]}}
+    queue(**ONE_NODE)
+    kueue.admit(with_topology=True)
+    operator.run(7)
+    cluster.stuck = {}
+    kueue.admit(with_topology=True)
+    run(cluster, operator)
+    assert gates(cluster) == {"a-allocator": None, "a-rollout": GATE, "a-learner-0": None}

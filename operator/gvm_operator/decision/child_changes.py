@@ -1,0 +1,104 @@
+"""Creates the missing children of a running job, and applies what users may change while it runs. Pure.
+
+Children are otherwise left alone, so a new version of the operator restarts nothing. If a learner has to be restarted,
+servers and allocator get the images of its version too, because the protocol between them may have changed, unless the
+job names the learner's image itself.
+"""
+
+from collections.abc import Sequence
+
+from gvm_api import names
+from gvm_api.spec import GVMTrainingJob
+from gvm_operator.children import manifests
+from gvm_operator.children.labels import ATTEMPT_LABEL
+from gvm_operator.children.placement import followers
+from gvm_operator.children.site import JOB_FILE_NAME
+from gvm_operator.decision import (
+    adoption,
+    nodes,
+)
+from gvm_operator.decision.acceptance import (
+    job_in,
+)
+from gvm_operator.decision.actions import Action, Create, Delete, Patch
+from gvm_operator.decision.gang import Gang, stop
+from gvm_operator.decision.observed import (
+    Manifest,
+    Observed,
+    role_of,
+)
+
+
+def actions(observed: Observed, job: GVMTrainingJob, learner: Gang, wanted: Sequence[Manifest]) -> list[Action]:
+    """What brings the job's children closer to the `wanted` ones."""
+    return [action for manifest in wanted for action in _child_actions(observed, job, learner, manifest)]
+
+
+def _child_actions(observed: Observed, job: GVMTrainingJob, learner: Gang, wanted: Manifest) -> list[Action]:
+    kind, name = wanted["kind"], wanted["metadata"]["name"]
+    if kind == "Secret":
+        return _secret_actions(observed, job, wanted)
+    child = observed.child(kind, name)
+    if kind == "Job" and learner.state == "wait":
+        change = stop(child) if child is not None else {}
+    elif child is not None:
+        renewal = _renewal(child, wanted, observed, job, learner)
+        change = renewal or _change(child, wanted) or nodes.server_move(observed, child, wanted)
+    elif kind in manifests.WORKLOADS and observed.missing_claims:
+        return []
+    else:
+        return [Create(manifest=adoption.with_owner(wanted, observed.job, job))]
+    return [Patch(kind=kind, name=name, change=change)] if change else []
+
+
+def _secret_actions(observed: Observed, job: GVMTrainingJob, secret: Manifest) -> list[Action]:
+    """The Secret cannot be read, so it is created whenever a pod might need it."""
+    creation = Create(manifest=adoption.with_owner(secret, observed.job, job))
+    is_orphaned = any(adopt.kind == "ConfigMap" for adopt in adoption.adoptions(observed))
+    if is_orphaned:  # a patch would need the permission to read it
+        return [Delete(kind="Secret", name=secret["metadata"]["name"]), creation]
+    return [creation] if _may_lack_secret(observed, job) else []
+
+
+def _may_lack_secret(observed: Observed, job: GVMTrainingJob) -> bool:
+    name = job.metadata.name
+    if observed.child("Deployment", names.child(name, names.ALLOCATOR)) is None:
+        return True
+    reasons = [
+        ((container.get("state") or {}).get("waiting") or {}).get("reason")
+        for pod in observed.own_pods
+        for container in (pod.get("status") or {}).get("containerStatuses") or ()
+    ]
+    return "CreateContainerConfigError" in reasons
+
+
+def _renewal(child: Manifest, wanted: Manifest, observed: Observed, job: GVMTrainingJob, learner: Gang) -> Manifest:
+    """The change that gives a Deployment new pods when the learner restarts, if they must not stay."""
+    is_restart_due = learner.state == "run" and learner.attempt not in observed.learner_jobs
+    if child["kind"] != "Deployment" or not is_restart_due:
+        return {}
+    # An image that the user chose for the learner stays as it is, so those around it do, too.
+    if _image(child) != _image(wanted) and job.spec.learner.image is None:
+        template = adoption.with_owner(wanted, observed.job, job)["spec"]["template"]
+        strategy = {**wanted["spec"]["strategy"], "rollingUpdate": None}  # `nodes.server_move` may have changed it
+        return {"spec": {"replicas": wanted["spec"]["replicas"], "strategy": strategy, "template": template}}
+    if role_of(child) == names.ALLOCATOR and followers(job, observed.access_modes) == (names.ALLOCATOR,):
+        # On its node the learner's GPUs may be taken by now. The new pod follows the learner to another one.
+        return {"spec": {"template": {"metadata": {"annotations": {ATTEMPT_LABEL: str(learner.attempt)}}}}}
+    return {}
+
+
+def _image(deployment: Manifest) -> str:
+    return str(deployment["spec"]["template"]["spec"]["containers"][0]["image"])
+
+
+def _change(child: Manifest, wanted: Manifest) -> Manifest:
+    """Changes by the user that a child has to follow: the number of servers, and the job file."""
+    if child["kind"] == "Deployment" and child["spec"].get("replicas") != wanted["spec"]["replicas"]:
+        return {"spec": {"replicas": wanted["spec"]["replicas"]}}
+    if child["kind"] == "ConfigMap":
+        # A file of an earlier release stays while it means the same, because that release's pods still read it.
+        file = wanted["data"][JOB_FILE_NAME]
+        is_same = (child.get("data") or {}).get(JOB_FILE_NAME) == file or job_in(child) == job_in(wanted)
+        return {} if is_same else {"data": {JOB_FILE_NAME: file}}
+    return {}

@@ -1,0 +1,99 @@
+"""Compares what Kueue has granted with what the job requests. Pure."""
+
+from collections.abc import Iterator, Sequence
+
+from gvm_api import names
+from gvm_operator.children import topology, workload
+from gvm_operator.children.queue_labels import QUEUE_LABEL, TIME_LIMIT_LABEL, queue_of
+from gvm_operator.children.workload import REQUEST_LABEL
+from gvm_operator.decision.observed import (
+    Manifest,
+    Observed,
+)
+from gvm_operator.decision.queueing import priority
+from gvm_operator.decision.queueing.request import Request
+from gvm_operator.decision.queueing.state import WorkloadState
+
+_LATER = "only applies from the job's next admission; to get one now, suspend and resume the job"
+
+
+def may_run(observed: Observed, request: Request) -> bool:
+    """Whether the job may have pods: Kueue has admitted it, and neither side has withdrawn.
+
+    A job that has no pods yet must also want what was admitted, because it could be changed in the meantime.
+    """
+    if not WorkloadState.of(observed).is_admitted or _is_abandoned(observed):
+        return False
+    return bool(observed.of_kind("Deployment")) or is_usable(observed, request)
+
+
+def is_usable(observed: Observed, request: Request) -> bool:
+    """Whether the job can start with the quota that is reserved for it."""
+    existing = WorkloadState.of(observed)
+    if request.missing or lost_flavors(observed) or _is_abandoned(observed):
+        return False
+    is_current = existing.label(REQUEST_LABEL) == request.label(REQUEST_LABEL)
+    return is_current and not priority.is_blocked(existing, request.priority)
+
+
+def lost_flavors(observed: Observed) -> list[str]:
+    """Resource flavours of the job's admission that do not exist any more."""
+    return [flavor.name for flavor in WorkloadState.of(observed).flavors if flavor not in observed.shared]
+
+
+def with_placement(observed: Observed, children: Sequence[Manifest], request: Request) -> Sequence[Manifest]:
+    """The children, with the placement that Kueue chose for their pods.
+
+    Without those that create pods if the placement cannot be read any more.
+    """
+    if lost_flavors(observed):
+        return [child for child in children if not workload.has_pods(child)]
+    existing = WorkloadState.of(observed)
+    flavors = {flavor.name: observed.shared[flavor] for flavor in existing.flavors}
+    return [workload.with_placement(child, existing.status, flavors, request.pinned_roles) for child in children]
+
+
+def waiting_message(observed: Observed, request: Request) -> str:
+    """What the job is waiting for, including Kueue's explanation if there is one."""
+    existing, queue, record = WorkloadState.of(observed), queue_of(observed.job), observed.status.queue
+    if request.missing:
+        return f"{request.missing[0]} not found; the job enters queue {queue} once you create it"
+    if existing.spec.get("active") is False:
+        cause = existing.condition("Evicted").get("message") or "The workload is deactivated"
+        return f"stopped in queue {queue}: {cause}; to queue the job again, suspend and resume it"
+    message = f"waiting in queue {queue}"
+    if explanation := existing.condition("QuotaReserved").get("message"):
+        message += f": {explanation}"
+    if record is not None and record.excluded_nodes:
+        message += (
+            f"; hardware faults rule out {', '.join(record.excluded_nodes)}, unless you suspend and resume the job now"
+        )
+    return message
+
+
+def unapplied_settings(observed: Observed, request: Request) -> Iterator[str]:
+    """A warning for each setting of a running job that its admission does not honour."""
+    existing, wanted = WorkloadState.of(observed), request.manifest["spec"]
+    if not existing.is_admitted or not observed.pod_controllers:
+        return
+    if existing.spec.get("queueName") != wanted["queueName"]:
+        yield f"label {QUEUE_LABEL}: {wanted['queueName']!r} {_LATER}"
+    if existing.label(TIME_LIMIT_LABEL) != request.label(TIME_LIMIT_LABEL):
+        yield f"label {TIME_LIMIT_LABEL}: {request.label(TIME_LIMIT_LABEL) or 'its removal'} {_LATER}"
+    if priority.is_blocked(existing, request.priority):
+        yield f"{priority.describe(request.priority)} {_LATER}"
+    for pod_set in wanted["podSets"]:
+        role, count = pod_set["name"], pod_set["count"]
+        num_admitted = existing.assignments.get(role, {}).get("count", count)
+        if num_admitted != count:
+            yield f"spec.{role}.replicas: the job holds quota for {num_admitted}, and a quota for {count} {_LATER}"
+        if existing.topology_levels(role) and role not in request.pinned_roles and role != names.ALLOCATOR:
+            yield (
+                f"spec.{role}: a claim or a pod affinity keeps these pods from the nodes that Kueue's topology has "
+                f"assigned, so they may block other jobs; {topology.UNTIE}"
+            )
+
+
+def _is_abandoned(observed: Observed) -> bool:
+    record = observed.status.queue
+    return record is not None and record.abandoned_workload == WorkloadState.of(observed).metadata.get("uid")

@@ -1,0 +1,47 @@
+"""Holds back reports in which only a run's figures have changed.
+
+The API server checks all of the CRD's rules whenever a status is written. Hundreds of running jobs would keep it busy,
+and delay the jobs that need something done.
+"""
+
+from gvm_api.progress import Progress
+from gvm_operator.runtime.cache import JobKey
+
+TURN_SECONDS = 0.25
+"""Time between two jobs whose figures are written."""
+_FIGURES = {
+    *("stage", "stage_fraction", "iteration", "step", "sft", "best_iteration", "accuracy", "eval_reward"),
+    *("accept_rate", "samples_per_second", "variance_reduction", "realised_variance_reduction"),
+}
+
+
+def is_mere_progress(before: Progress | None, after: Progress | None) -> bool:
+    """Whether two reports are of a running learner, and differ in nothing but figures."""
+    if before is None or after is None or after.phase != "Running":
+        return False
+    return _state(before) == _state(after)
+
+
+def _state(report: Progress) -> dict[str, object]:
+    """The share of unjudged samples and the wording of findings also change with every iteration."""
+    coarse = {"unjudged_fraction": bool(report.unjudged_fraction), "findings": len(report.findings)}
+    return report.model_dump(exclude=_FIGURES) | coarse
+
+
+class Backlog:
+    """The jobs whose status lacks their latest figures, in the order in which they began to wait."""
+
+    def __init__(self) -> None:
+        self._keys: dict[JobKey, None] = {}
+
+    def add(self, key: JobKey) -> None:
+        """Add a job. One that waits already keeps its place."""
+        self._keys[key] = None
+
+    def discard(self, key: JobKey) -> None:
+        """Remove a job, if it waits."""
+        self._keys.pop(key, None)
+
+    def first(self) -> JobKey | None:
+        """The job that has waited longest."""
+        return next(iter(self._keys), None)
