@@ -151,6 +151,8 @@ class ModelInput(Contract):
     """Fingerprint of the adapter in `path`."""
     files: dict[str, str] = Field(default_factory=dict)
     """Checksums of the configuration and the tokenizer, by file name."""
+    num_parameters: int | None = UNSET
+    """Of the weights in `base`. None if they are not safetensors, and up to release 0.10.0."""
 
     def has_weights_of(self, other: "ModelInput") -> bool:
         """Whether both have the same weights and adapter, regardless of their paths."""

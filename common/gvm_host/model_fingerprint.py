@@ -6,6 +6,7 @@ further training, but not a single damaged byte.
 
 import hashlib
 import json
+import math
 from collections.abc import Mapping
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
@@ -31,6 +32,7 @@ class _Tensor(NamedTuple):
     size: int
     name: str = ""
     """Empty for a file without a safetensors header."""
+    num_values: int = 0
 
 
 def describe_model(model: ModelSpec) -> ModelInput:
@@ -55,13 +57,13 @@ def describe_model(model: ModelSpec) -> ModelInput:
         weights=weights,
         adapter=source.adapter and weights_fingerprint(Path(source.adapter)),
         files=settings_checksums(Path(source.weights)),
+        num_parameters=sum(tensor.num_values for tensor in _weights(Path(source.weights))) or None,
     )
 
 
 def weights_fingerprint(folder: Path) -> str:
     """The fingerprint of a model's or an adapter's weights. It reads about 512 MiB at most."""
-    files = next(filter(None, (list(folder.glob(pattern)) for pattern in _WEIGHTS)), [])
-    tensors = sorted(tensor for file in files if not file.name.startswith(".") for tensor in _tensors(file))
+    tensors = _weights(folder)
     is_small = sum(tensor.size for tensor in tensors) <= _BLOCK_BYTES * _NUM_BLOCKS
     num_blocks = _NUM_BLOCKS if is_small else max(_NUM_BLOCKS // len(tensors), 1)
     with ThreadPoolExecutor(16) as threads:  # network volumes answer each read slowly
@@ -93,6 +95,11 @@ def tensors_differ(folder: Path, *names: str) -> bool:
     return len({_digest(tensor._replace(description=""), num_blocks=64) for tensor in tensors}) > 1
 
 
+def _weights(folder: Path) -> list[_Tensor]:
+    files = next(filter(None, (list(folder.glob(pattern)) for pattern in _WEIGHTS)), [])
+    return sorted(tensor for file in files if not file.name.startswith(".") for tensor in _tensors(file))
+
+
 def _tensors(file: Path) -> list[_Tensor]:
     """The tensors in a file. A file without a safetensors header counts as one tensor."""
     with file.open("rb") as content:
@@ -103,7 +110,14 @@ def _tensors(file: Path) -> list[_Tensor]:
     except ValueError:
         return [_Tensor(file.name, file, 0, file.stat().st_size)]
     return [
-        _Tensor(f"{name} {entry['dtype']} {entry['shape']}", file, 8 + length + start, end - start, name)
+        _Tensor(
+            f"{name} {entry['dtype']} {entry['shape']}",
+            file,
+            8 + length + start,
+            end - start,
+            name,
+            math.prod(entry["shape"]),
+        )
         for name, entry in entries.items()
         for start, end in [entry["data_offsets"]]
     ]

@@ -13,6 +13,8 @@ from kubernetes.utils import parse_quantity
 
 from gvm_api import names, resolved
 from gvm_api.model_size import ModelSize
+from gvm_api.run_inputs import RunInputs
+from gvm_api.run_models import RunModels
 from gvm_api.spec import GVMTrainingJob, JobSpec
 from gvm_cli.job_checks import warn
 from gvm_cli.model_configuration import configuration_here
@@ -58,7 +60,7 @@ def export_to_claim(name: str, namespace: str | None, target: ClaimFolder, optio
         ValueError: the job has no files.
         ClusterFilesError: the cluster refuses something, or the pod does not start.
     """
-    recorded = _recorded_spec(name, namespace)
+    recorded, num_parameters = _records(name, namespace)
     with JobFiles(name, namespace) as files, Kubectl(namespace) as kubectl:
         if not files.has_started:
             raise ValueError(f"{name}: has not written anything; {files.state}; {files.see_status}")
@@ -73,7 +75,9 @@ def export_to_claim(name: str, namespace: str | None, target: ClaimFolder, optio
         if files.is_deleted:  # its claim has only recorded how the allocator mounted it
             learner = job.spec.learner.model_copy(update=dict(job.spec.allocator) | {"image": None})
             job = job.model_copy(update={"spec": job.spec.model_copy(update={"learner": learner})})
-        pod = partial(exporter, job, images, target, options, owner=files.owner, recorded=recorded)
+        pod = partial(
+            exporter, job, images, target, options, owner=files.owner, recorded=recorded, num_parameters=num_parameters
+        )
         code, log = kubectl.run(lambda sets_user_id: pod(sets_user_id=sets_user_id), f"exports job {name}")
     log = log.replace(f"{_MOUNT}/{target.folder}", str(target)).replace(cluster_site(job, images).run_dir, name)
     for line in log.splitlines():
@@ -81,13 +85,24 @@ def export_to_claim(name: str, namespace: str | None, target: ClaimFolder, optio
     return code
 
 
-def _recorded_spec(name: str, namespace: str | None) -> JobSpec | None:
-    """The spec on the claim of a deleted job. The pod that reads it ends before the exporter needs that claim."""
+def _records(name: str, namespace: str | None) -> tuple[JobSpec | None, int | None]:
+    """The spec of a deleted job, and the number of parameters of an adapter's model, as far as they are known.
+
+    The pod that reads them ends before the exporter needs the claim.
+    """
     with JobFiles(name, namespace) as files:
-        if not files.is_deleted:
-            return None
+        if not files.is_deleted and files.job.spec.model.lora is None:
+            return None, None
         with files.models() as models:
-            return models.spec if models else None
+            if models is None:
+                return None, None
+            return models.spec if files.is_deleted else None, recorded_parameters(models)
+
+
+def recorded_parameters(models: RunModels) -> int | None:
+    """The size of the model that a run has trained. None for runs up to release 0.10.0."""
+    inputs = RunInputs.read(models.run.path)
+    return inputs.initial_model.num_parameters if inputs is not None else None
 
 
 def _images(job: GVMTrainingJob, owner: Manifest, kubectl: Kubectl) -> Images:
@@ -119,10 +134,11 @@ def exporter(
     owner: Manifest,
     sets_user_id: bool,
     recorded: JobSpec | None = None,
+    num_parameters: int | None = None,
 ) -> Manifest:
     """The learner's pod without its GPUs. It only gets the learner's volumes and variables for an adapter's model.
 
-    `recorded` is the spec with which a deleted job has trained.
+    `recorded` is the spec with which a deleted job has trained, and `num_parameters` the model's recorded size.
     """
     spec, learner = job.spec, job.spec.learner
     needs_base = spec.model.lora is not None
@@ -134,7 +150,8 @@ def exporter(
     job = job.model_copy(update={"spec": spec.model_copy(update={"learner": learner, "code": code})})
     site = cluster_site(job, images, sets_user_id=sets_user_id)
     command = ["python", "-m", "gvm_cli.main", "export", site.run_dir, f"{_MOUNT}/{target.folder}", *options]
-    resources = _resources(recorded or spec, form="adapter" if "--format=adapter" in options else "merged")
+    form = "adapter" if "--format=adapter" in options else "merged"
+    resources = _resources(recorded or spec, num_parameters, form=form)
     template = helper_template(job, _ROLE, containers.like_learner(job, site, command), site, resources=resources)
     pod, container = template["spec"], template["spec"]["containers"][0]
     volume = next((v["name"] for v in pod["volumes"] if placement.claim_in(v) == target.claim), None)
@@ -145,7 +162,7 @@ def exporter(
     return reader_pod.standalone(job, template, role=_ROLE, owner=owner)
 
 
-def _resources(spec: JobSpec, *, form: str) -> Manifest:
+def _resources(spec: JobSpec, num_parameters: int | None, *, form: str) -> Manifest:
     """An adapter's model is downloaded as by the learner, and has to be loaded if the format changes."""
     learner, lora = spec.learner.resources, spec.model.lora
     amounts = {**learner.limits, **learner.requests}  # as in Kubernetes, a limit alone is also the request
@@ -153,21 +170,28 @@ def _resources(spec: JobSpec, *, form: str) -> Manifest:
     if lora is not None and _DISK in amounts:
         requests[_DISK] = amounts[_DISK]
     if lora is not None and lora.export != form:
-        enough = [amount for amount in (amounts.get("memory"), _model_memory(spec)) if amount is not None]
+        enough = [
+            amount for amount in (amounts.get("memory"), _model_memory(spec, num_parameters)) if amount is not None
+        ]
         requests["memory"] = min(enough, key=parse_quantity, default=_REQUESTS["memory"])
     return {"requests": requests, "limits": learner.limits}
 
 
-def _model_memory(spec: JobSpec) -> str | None:
-    """An estimate: 1.5 times the weights, and 2 GiB for the process. None if this machine has no config.json."""
+def _model_memory(spec: JobSpec, num_parameters: int | None) -> str | None:
+    """An estimate: 1.5 times the weights, and 2 GiB for the process. None if the model's size is not known."""
+    num_parameters = num_parameters or _parameters_here(spec)
+    if num_parameters is None:
+        return None
+    value_bytes = resolved.value_bytes(spec.model, on_gpu=spec.learner.resources.num_gpus > 0)
+    return f"{math.ceil(1.5 * value_bytes * num_parameters / 2**30) + 2}Gi"
+
+
+def _parameters_here(spec: JobSpec) -> int | None:
     try:
         configuration = configuration_here(spec.model)
     except ValueError:  # the path only exists in the job's pods
         return None
-    if configuration is None:
-        return None
-    value_bytes = resolved.value_bytes(spec.model, on_gpu=spec.learner.resources.num_gpus > 0)
-    return f"{math.ceil(1.5 * value_bytes * ModelSize.of(configuration).num_parameters / 2**30) + 2}Gi"
+    return None if configuration is None else ModelSize.of(configuration).num_parameters
 
 
 def _without_volumes(pod: Manifest) -> Manifest:
