@@ -1,8 +1,10 @@
 """Reads a model's config.json and chat template from its folder, or downloads only these files from the hub."""
 
 import codecs
+import json
 import logging
 import os
+from collections.abc import Mapping
 from contextlib import suppress
 from pathlib import Path
 from typing import Any
@@ -76,6 +78,35 @@ def without_adapter(model: ModelSpec) -> ModelSpec:
     """The model that the adapter in the folder `model.path` belongs to, or the same model if there is none."""
     base = base_of(model.path)
     return model if base is None else model.model_copy(update={"path": base[0], "revision": base[1]})
+
+
+def meta_model(config: Mapping[str, Any]) -> Any:
+    """The model that a config.json describes, on the meta device, which takes no memory. Its own code is never run.
+
+    Raises:
+        ValueError: transformers cannot build it.
+    """
+    # Imported here, because the command line works without the learner's packages.
+    import torch
+    from transformers import CONFIG_MAPPING
+
+    from gvm_trainer.engine.model.language_part import auto_class
+
+    kind = config.get("model_type")
+    if not isinstance(kind, str) or kind not in CONFIG_MAPPING:
+        raise ValueError(f"model_type {kind!r} is not known to transformers")
+    try:
+        parsed = CONFIG_MAPPING[kind].from_dict(json.loads(json.dumps(config), object_hook=_decode_float))
+        with torch.device("meta"):
+            return auto_class(parsed).from_config(parsed, trust_remote_code=False)  # type: ignore[no-untyped-call]  # partly untyped
+    except Exception as error:  # each architecture validates its configuration in its own way
+        cause = " ".join(str(error).split())[:150]
+        raise ValueError(f"transformers cannot build a causal model of model_type {kind!r}: {cause}") from error
+
+
+def _decode_float(entries: dict[str, Any]) -> Any:
+    """An object of a config.json, in which transformers writes infinity as {"__float__": "Infinity"}."""
+    return float(entries["__float__"]) if entries.keys() == {"__float__"} else entries
 
 
 def _read_json_object(file: Path) -> dict[str, Any]:

@@ -13,9 +13,9 @@ from typing import Any, Literal
 from gvm_api.errors import SpecError, SpecWarning
 from gvm_api.spec import JobSpec, ModelSpec
 from gvm_cli.local_gpus import detect_gpus
-from gvm_cli.model_configuration import without_adapter
+from gvm_cli.model_configuration import meta_model, without_adapter
 from gvm_host.linear_attention import COST, KERNELS, has_linear_attention, missing_kernels_warning
-from gvm_host.model_folder import check_positions
+from gvm_host.model_folder import base_of, check_positions
 from gvm_host.model_verdict import OTHER_CODE, architecture_of, verdict_on, verdicts
 from gvm_trainer.dry_run.findings import not_installed_warning
 
@@ -43,6 +43,8 @@ def check_job_model(spec: JobSpec, config: Mapping[str, Any], *, runs_here: bool
     needs_sizes = spec.rollout.tensor_parallel_size > 1 or spec.serves_adapter
     if not runs_own_code and (needs_sizes or not _is_as_tried(config)):
         yield from _check_with_transformers(spec)
+    if not runs_own_code:
+        yield from _check_adapter_targets(model, config)
     try:
         doubts = [] if OTHER_CODE & spec.rollout.engine_args.keys() else list(check_servers_know(model, config))
     except SpecError as error:
@@ -57,6 +59,22 @@ def _check_with_transformers(spec: JobSpec) -> Iterator[str]:
         yield not_installed_warning("the model's architecture was", error.name)
     else:
         check_model(spec)
+
+
+def _check_adapter_targets(model: ModelSpec, config: Mapping[str, Any]) -> Iterator[str]:
+    """Ask the learner's own code, on a model without weights. A starting adapter has its own check."""
+    if model.lora is None or not model.lora.target_modules or base_of(model.path):
+        return
+    try:
+        from gvm_trainer.engine.model.adapter import adapted_layers  # importing torch takes seconds
+
+        built = meta_model(config)
+    except ModuleNotFoundError as error:
+        yield not_installed_warning("model.lora.targetModules were", error.name)
+    except ValueError as error:
+        yield SpecWarning("spec.model.lora.targetModules", f"were not checked, because {error}", "try gvm doctor")
+    else:
+        adapted_layers(built, model.lora)
 
 
 def _is_as_tried(config: Mapping[str, Any]) -> bool:

@@ -66,7 +66,7 @@ class Job(ABC):
             self._copy(copy.metrics.name, copy.path)
             return [json.loads(text) for text, _ in copy.read_metrics().lines]
 
-    def download(self, destination: str | os.PathLike[str], path: str = "checkpoints/final") -> Path:
+    def download(self, destination: str | os.PathLike[str], path: str | None = None) -> Path:
         """Copy a folder or file of the run directory, by default the trained model, to `destination`, and return that.
 
         Raises:
@@ -82,7 +82,7 @@ class Job(ABC):
             raise FileNotFoundError(str(error)) from error
         with progress("downloading") as on_progress:
             if not download_whole(source, target, lambda inside, folder: self._copy(inside, folder, on_progress)):
-                raise FileNotFoundError(f"job {self.name} has no {path}; {self._phase()}")
+                raise FileNotFoundError(f"job {self.name} has no {path or source}; {self._phase()}")
         print(f"downloaded {named} to {target}", file=sys.stderr)
         return target
 

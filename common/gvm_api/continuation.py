@@ -4,7 +4,7 @@ from collections.abc import Sequence
 
 from gvm_api import names
 from gvm_api.errors import SpecError
-from gvm_api.figures.early_stop import stop_reason
+from gvm_api.figures.early_stop import collapse_stop_message, stop_reason
 from gvm_api.iteration import IterationRecord
 from gvm_api.job_file.changes import Change
 from gvm_api.job_file.recorded import with_recorded_defaults
@@ -16,6 +16,7 @@ from gvm_api.run_models import RunModels
 from gvm_api.spec import GVMTrainingJob, JobSpec
 
 STOP_AGAIN = "change it, or remove it with --set evaluation.stop=null"
+_STOP_ON_COLLAPSE = "spec.learner.stopOnCollapse"
 
 
 def length_obstacle(spec: JobSpec, *, iteration: int, name: str) -> SpecError | None:
@@ -26,15 +27,27 @@ def length_obstacle(spec: JobSpec, *, iteration: int, name: str) -> SpecError | 
     return SpecError("spec.algorithm.maxIterations", f"is {most}, and {name} has done {iteration}", fix)
 
 
+def collapse_obstacle(name: str, checkpoint: int | None = None) -> SpecError:
+    """The error for a run that `learner.stopOnCollapse` has ended. `checkpoint` is the last good one, if it is known."""
+    return SpecError(
+        _STOP_ON_COLLAPSE,
+        f"would end {name} at once, because its model has collapsed",
+        f"go back with gvm resume --iteration {'N' if checkpoint is None else checkpoint} and a lower "
+        "learner.learningRate, or go on regardless with --set learner.stopOnCollapse=false",
+    )
+
+
 def obstacle(spec: JobSpec, run: RunDirectory, inputs: RunInputs | None, *, name: str) -> SpecError | None:
     """Why the job would train nothing after the run's last checkpoint. None if it would, or may.
 
     `inputs` are the job's, as far as they are known. Scores on an evaluation set that has changed stop no run.
     """
     iteration = max(run.find_checkpoints(), default=0)
-    if (error := length_obstacle(spec, iteration=iteration, name=name)) or spec.evaluation.stop is None:
+    if error := length_obstacle(spec, iteration=iteration, name=name):
         return error
     lines = [line for line in RunModels(run, spec).saved_lines if line.iteration <= iteration]
+    if collapse_stop_message(spec, lines):
+        return collapse_obstacle(name, lines[-1].last_good_checkpoint or 0)
     if (why := stop_reason(spec, lines)) and _has_current_score(spec, lines, inputs):
         return SpecError("spec.evaluation.stop", f"would end {name} at once, because {why}", STOP_AGAIN)
     return None
@@ -74,8 +87,9 @@ def check_continuation(job: GVMTrainingJob, run: RunDirectory, inputs: RunInputs
         RunInputs.read(checkpoints[iteration]) or inputs,
         job.spec.algorithm.max_iterations > iteration,
     )
-    if has_stopped and inputs.code_warnings(before):  # the scores that stopped the run may no longer count
-        return
+    has_collapsed = end.field == _STOP_ON_COLLAPSE
+    if has_stopped and not has_collapsed and inputs.code_warnings(before):
+        return  # the scores that stopped the run may no longer count
     trained = history_to_resume(job, run).job
     changes = learning_changes(trained.spec, with_recorded_defaults(job, trained).spec)
     changes = [change for change in changes if before is inputs or not _has_same_weights(change, before, inputs)]
@@ -83,6 +97,8 @@ def check_continuation(job: GVMTrainingJob, run: RunDirectory, inputs: RunInputs
     edited = _edited_inputs(before, inputs) if RunModels(run, trained.spec).has_finished else []
     if not (differences := ", ".join(filter(None, [changes_text(changes), *edited]))):
         return
+    if has_collapsed:
+        raise end
     fix = f"to start anew, {_ways_to_start_anew(job, run)}"
     if before.training == inputs.training and not any(c.field.startswith("spec.model.lora") for c in changes):
         longer = "remove evaluation.stop" if has_stopped else f"raise algorithm.maxIterations above {iteration}"

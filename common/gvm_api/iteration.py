@@ -669,6 +669,17 @@ class IterationRecord(Synced, RetryCounts, Updated, Replayed, RandomGroups, Plan
     """Samples that were rejected for their length or form, by cause, such as `cut_off` or `other_form`. A sample can
     have several causes. Null before release 0.7.0."""
 
+    task: str | None = None
+    """Identifies the code and the settings that decide a given model's mean reward. A fall between iterations that
+    differ in it is no collapse. Null before release 0.11.0."""
+
+    last_good_iteration: int | None = None
+    """The newest iteration whose model has proved to be about as good as the run's best. Only with
+    `learner.stopOnCollapse`."""
+
+    last_good_checkpoint: int | None = None
+    """Only while the model has collapsed: the newest checkpoint from before that, or null if none was kept."""
+
     samples_total: int | None = None
     """Samples since the start of the run, without evaluations."""
 

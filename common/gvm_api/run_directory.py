@@ -52,6 +52,7 @@ class RunDirectory:
         self.checkpoints = path / "checkpoints"
         self.final_model = self.checkpoints / "final"
         self.best_model = self.checkpoints / "best"
+        self.abandoned = path / "abandoned"
         self.database = path / "allocator.sqlite"
         self.tensorboard = path / "tensorboard"
         self.report = path / "report.html"

@@ -10,6 +10,7 @@ from typing import Self
 
 from gvm_api.figures.best import best_of
 from gvm_api.figures.early_stop import has_ended
+from gvm_api.figures.health.collapse import Collapse, find_collapse, newest_until
 from gvm_api.iteration import IterationRecord, read_object, read_record
 from gvm_api.load import load_job
 from gvm_api.run_directory import RunDirectory
@@ -29,7 +30,7 @@ class ChosenModel:
 
     iteration: int
     role: str
-    """best, final, latest (of a run that has not finished), or empty if it was chosen by its number."""
+    """best, final, last good, latest (of a run that has not finished), or empty if it was chosen by its number."""
     model: Path
     checkpoint: Path | None
     """The checkpoint that contains the model. None if only checkpoints/final is left."""
@@ -50,11 +51,20 @@ class RunModels:
     def choose(self, asked: str | None = None) -> ChosenModel:
         """The model for best, final, latest or an iteration. By default the best if it was kept, else the latest.
 
+        After a collapse under `learner.stopOnCollapse`, the default is the last good model.
+
         Raises:
             NoSuchModelError: it was not kept, or the run has been trained beyond its final model.
         """
         if not self.iterations:
             raise NoSuchModelError("the run has no checkpoint yet")
+        if asked is None and self.defaults_to_last_good:
+            if self.last_good is None:
+                raise NoSuchModelError(
+                    "the run has no good model, because it has no checkpoint from before its collapse; train again "
+                    "with gvm resume --iteration 0 and a lower learner.learningRate, or ask for the final model by name"
+                )
+            return self.last_good
         latest = self.iterations[-1]
         if asked in (None, "best") and self.best is not None:
             return self.best
@@ -78,6 +88,22 @@ class RunModels:
         best = best_of(self.saved_lines, self.spec.evaluation)
         iteration = None if best is None else best.latest_among(self.iterations)
         return None if iteration is None else self._model_at(iteration, "best")
+
+    @cached_property
+    def collapse(self) -> Collapse | None:
+        """The collapse that holds after the newest record."""
+        return find_collapse(self.spec, self._lines)
+
+    @property
+    def defaults_to_last_good(self) -> bool:
+        """Whether the model has collapsed, in a job that guards against that."""
+        return bool(self.spec.learner.stop_on_collapse) and self.collapse is not None
+
+    @property
+    def last_good(self) -> ChosenModel | None:
+        """The newest model from before the collapse, if there are both."""
+        iteration = None if self.collapse is None else newest_until(self.collapse.last_good, self.iterations)
+        return None if iteration is None else self._model_at(iteration, "last good")
 
     @cached_property
     def saved_lines(self) -> list[IterationRecord]:

@@ -176,6 +176,7 @@ spec:
     processesPerNode: 8
     zeroStage: 3
     learningRate: 1.0e-06
+    stopOnCollapse: true
     warmupSteps: 0
     learningRateSchedule: constant
     weightDecay: 0.01

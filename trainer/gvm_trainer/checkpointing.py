@@ -13,9 +13,11 @@ from transformers import PreTrainedTokenizerBase
 
 from gvm_api.continuation import check_continuation
 from gvm_api.figures.best import best_of
+from gvm_api.figures.health.collapse import last_good_iteration
 from gvm_api.figures.summary import UNMOVED
 from gvm_api.figures.variance import RECENT_ITERATIONS
 from gvm_api.iteration import IterationRecord
+from gvm_api.rewind import due_rewind
 from gvm_api.run_conventions import RunConventions
 from gvm_api.run_directory import RunDirectory
 from gvm_api.run_inputs import ModelOrigin, RunInputs
@@ -25,7 +27,7 @@ from gvm_api.status import LearnerCondition
 from gvm_api.wire import Snapshot
 from gvm_host.model_fingerprint import weights_fingerprint
 from gvm_trainer.allocation.client import AllocatorClient
-from gvm_trainer.checkpoints import Checkpoints, LoopState, model_files, write_final
+from gvm_trainer.checkpoints import Checkpoints, LoopState, model_files, rewinding, write_final
 from gvm_trainer.checkpoints.background import BackgroundSave
 from gvm_trainer.checkpoints.identity import check_identity
 from gvm_trainer.checkpoints.mirror.bucket import connect
@@ -54,6 +56,8 @@ async def prepare(
 ) -> str:
     """Make `checkpoints.latest` the newest intact checkpoint on the volume or in the mirror. Returns any warning.
 
+    If `gvm resume` has asked for an earlier checkpoint, the run goes back to that one.
+
     Raises:
         InvalidInputError: the checkpoint is another job's, all checkpoints are damaged, or the mirror is unusable.
             Or see `check_continuation`.
@@ -61,7 +65,10 @@ async def prepare(
     """
     with as_invalid_input():
         bucket = None if job.spec.storage.mirror is None else connect(job.spec.storage.mirror)
-    all_damaged = None
+    run, all_damaged = RunDirectory(run_dir), None
+    outage = startup.outage("the mirror", has_worked=(run_dir / OWNER).exists(), condition="Mirrored")
+    if interrupted := rewinding.unfinished(run):
+        await rewinding.finish(interrupted, run, bucket, outage)
     try:
         notes = [await asyncio.to_thread(checkpoints.set_damaged_aside, partial(startup.stage, "verifying"))]
     except InvalidInputError as error:
@@ -69,12 +76,16 @@ async def prepare(
     if (checkpoint := checkpoints.latest()) is not None:
         notes.append(check_identity(job, inputs, run_dir, checkpoint))
     if bucket is not None:
-        outage = startup.outage("the mirror", has_worked=(run_dir / OWNER).exists(), condition="Mirrored")
         notes.append(await restore(bucket, job, inputs, run_dir, checkpoints, outage, startup.stage))
     if all_damaged is not None and checkpoints.latest() is None:
         raise all_damaged
     with as_invalid_input():
-        await asyncio.to_thread(check_continuation, job, RunDirectory(run_dir), inputs)
+        rewind = due_rewind(job, run)
+    if rewind is not None:
+        await rewinding.begin(job, rewind, run, bucket)
+        await rewinding.finish(rewind, run, bucket, outage)
+    with as_invalid_input():
+        await asyncio.to_thread(check_continuation, job, run, inputs)
     return "; ".join(dict.fromkeys(filter(None, notes)))
 
 
@@ -274,6 +285,8 @@ class Checkpointer:
         kept = {*RunDirectory(self.run_dir).find_checkpoints(), saved.best_iteration}
         if (best := best_of(state.evaluations, self.spec.evaluation)) and (iteration := best.latest_among(kept)):
             state.choose_best(iteration, self.spec.evaluation)
+        if self.spec.learner.stop_on_collapse:
+            self.checkpoints.last_good = last_good_iteration(self.spec, lines)
         await self.prune(state)  # a lower keepLast has to help before the disk is full again
         self._keep_job(saved.iteration)
         await self.allocator.restore(saved.allocator, saved.allocator_journal)

@@ -7,7 +7,7 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from fractions import Fraction
 
-from gvm_api.figures.early_stop import recorded_stop_message
+from gvm_api.figures.early_stop import score_stop_message
 from gvm_api.figures.evaluations import SetResults
 from gvm_api.iteration import EvaluationScore, IterationRecord
 from gvm_api.spec import EvaluationDataset, JobSpec
@@ -70,7 +70,7 @@ class Evaluator:
         has_other_set = latest and record and latest.fingerprint not in (None, record.fingerprint)
         if has_other_set or (latest and latest.code not in (None, self.code)):
             return ""  # there is no score yet that still counts
-        return recorded_stop_message(self.spec, [*state.evaluations, IterationRecord(iteration=state.iteration)])
+        return score_stop_message(self.spec, [*state.evaluations, IterationRecord(iteration=state.iteration)])
 
     def _summarise(self, dataset: EvaluationDataset, rows: Sequence[Group]) -> tuple[EvaluationScore, SetResults]:
         environment, parts = self.spec.environment, rows[0].prompt.rewards

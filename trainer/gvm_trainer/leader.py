@@ -17,6 +17,7 @@ from gvm_trainer.checkpoints.conventions import date_warnings
 from gvm_trainer.checkpoints.mirror.uploading import Uploader
 from gvm_trainer.checkpoints.model_record import ModelRecord
 from gvm_trainer.checkpoints.parts import Part
+from gvm_trainer.collapse_guard import CollapseGuard, task_fingerprint
 from gvm_trainer.engine.collective import Collective
 from gvm_trainer.environments.base import Environment
 from gvm_trainer.estimator.weighting import Estimator
@@ -116,6 +117,7 @@ async def _build_loop(
     environment, environment_checksum = await setup.open_environment(text, reward, reporter)
     inputs, input_warnings = await setup.complete_inputs(data, reward, environment_checksum)
     method = await _open_method(setup, environment, reporter, prices, inputs.code)
+    checkpointer = _checkpointer(setup, inputs, data.examples, method.parts, mirror, reporter)
     loop = TrainingLoop(
         spec=spec,
         training=setup.training,
@@ -141,7 +143,10 @@ async def _build_loop(
             held_out=data.held_out,
             code=inputs.code_fingerprint,
         ),
-        checkpointer=_checkpointer(setup, inputs, data.examples, method.parts, mirror, reporter),
+        checkpointer=checkpointer,
+        guard=CollapseGuard(
+            spec=spec, task=task_fingerprint(spec, inputs.code), checkpointer=checkpointer, reporter=reporter
+        ),
         sft=SftPhase(data.examples, collective, reporter) if data.examples else None,
         reporter=reporter,
         warnings=[

@@ -3,7 +3,7 @@
 import asyncio
 import logging
 import os
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Sequence
 from contextlib import AsyncExitStack
 from dataclasses import dataclass, replace
 from functools import cached_property, partial
@@ -15,7 +15,10 @@ from gvm_api import env
 from gvm_api.continuation import check_continuation
 from gvm_api.cost import Prices
 from gvm_api.figures.choice import choice_warning
+from gvm_api.figures.health.finding import Finding
 from gvm_api.figures.health.judgement import findings
+from gvm_api.iteration import IterationRecord
+from gvm_api.rewind import run_arguments
 from gvm_api.run_conventions import RunConventions
 from gvm_api.run_directory import RunDirectory
 from gvm_api.run_inputs import RunInputs
@@ -148,7 +151,7 @@ class LeaderSetup:
             mirror=lambda: None if mirror is None else mirror.state(),
             best_iteration=lambda: self.checkpoints.linked,
             troubles=self._troubles,
-            judge=partial(findings, spec),
+            judge=self._findings,
             judge_choice=partial(choice_warning, spec),
         )
         return reporter, prices, mirror
@@ -198,6 +201,10 @@ class LeaderSetup:
             if stored.rates.warnings:
                 reporter.warn("; ".join(stored.rates.warnings))
         return stored
+
+    def _findings(self, lines: Sequence[IterationRecord]) -> list[Finding]:
+        arguments = run_arguments(self.job, RunDirectory(self.settings.run_dir))
+        return [finding.for_run(arguments) for finding in findings(self.spec, lines)]
 
     async def _when_available(self, start: Callable[[], Awaitable[_T]], what: str, condition: LearnerCondition) -> _T:
         outage = self._startup.outage(what, has_worked=self.records.metrics.exists(), condition=condition)

@@ -23,6 +23,7 @@ from dataclasses import dataclass
 from gvm_api.iteration import EvaluationScore, IterationRecord, Synced
 from gvm_api.spec import JobSpec
 from gvm_trainer.checkpointing import Checkpointer
+from gvm_trainer.collapse_guard import CollapseGuard
 from gvm_trainer.evaluation import Evaluator
 from gvm_trainer.process import stopping
 from gvm_trainer.process.stopping import StoppedError, interruptible
@@ -54,13 +55,14 @@ class TrainingLoop:
     policy_sync: PolicySync
     evaluator: Evaluator
     checkpointer: Checkpointer
+    guard: CollapseGuard
     reporter: Reporter
     sft: SftPhase | None = None
     warnings: Sequence[str] = ()
     """Warnings about the inputs. They are issued when training starts, as the status shows only the latest message."""
 
     async def run(self) -> None:
-        """Train until maxIterations or `evaluation.stop`, and write the model.
+        """Train until maxIterations or an early stop, and write the model.
 
         Raises:
             StoppedError: the process was asked to stop, and has saved what it could.
@@ -78,7 +80,7 @@ class TrainingLoop:
                 await self.checkpointer.save_on_stop()
                 raise StoppedError
         await self.checkpointer.save_final(state.iteration)
-        if message := self.evaluator.early_stop_message(state):
+        if message := self._early_stop_message(state):
             self.reporter.conclude(message)
 
     async def _iterate(self, state: RunState) -> None:
@@ -143,9 +145,11 @@ class TrainingLoop:
         """Write the iteration's metrics, and a checkpoint if one is due."""
         reporter = self.reporter
         line = reporter.record(state, batch, trained, synced, scores, num_dropped=self.training.num_dropped)
-        line = line.model_copy(update={"rejections": await asyncio.to_thread(self.reward_watch.rejections, batch)})
+        rejections = await asyncio.to_thread(self.reward_watch.rejections, batch)
+        line = line.model_copy(update={"rejections": rejections, "task": self.guard.task})
+        line = await self.guard.observe(state, line)
         is_best = state.best_iteration == state.iteration
-        if is_best or self.spec.checkpoints_after(state.iteration) or self.evaluator.early_stop_message(state):
+        if is_best or self.spec.checkpoints_after(state.iteration) or self._early_stop_message(state, line):
             with reporter.timed("checkpoint"):
                 await self.checkpointer.save(state, reporter.with_times(line, state))
         elif self._is_resumable(state):
@@ -192,11 +196,15 @@ class TrainingLoop:
         elif self.evaluator.is_overdue(state):
             scores = await self.evaluator.run(state.iteration)
             state.note_scores(scores, self.spec.evaluation)
-            self.reporter.add_scores(scores)
+            line = self.reporter.relevant[-1].model_copy(update={"eval": scores})
+            self.reporter.add_scores(await self.guard.observe(state, line))
             await self.checkpointer.prune(state)
 
+    def _early_stop_message(self, state: RunState, *unwritten: IterationRecord) -> str:
+        return self.guard.stop_message(*unwritten) or self.evaluator.early_stop_message(state)
+
     def _continues(self, state: RunState) -> bool:
-        if state.iteration >= self.spec.algorithm.max_iterations or self.evaluator.early_stop_message(state):
+        if state.iteration >= self.spec.algorithm.max_iterations or self._early_stop_message(state):
             return False
         return not (stopping.is_requested() and self._is_resumable(state))
 

@@ -12,10 +12,11 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from gvm_api.figures.derived import Derived, derive
-from gvm_api.figures.health.judgement import relevant_records
+from gvm_api.figures.health.relevant import relevant_records
 from gvm_api.figures.variance import RECENT_ITERATIONS
 from gvm_api.iteration import IterationRecord, read_record
 
+_PARSED_AT_ONCE = 200
 _TAIL_BYTES = 256
 
 
@@ -74,8 +75,11 @@ class MetricsFile:
             return
         self._seen = seen
         complete = content[: content.rfind(b"\n") + 1]
-        for text in complete.splitlines():
-            self._add(text)
+        texts = complete.splitlines()
+        for start in range(0, len(texts), _PARSED_AT_ONCE):
+            for text in texts[start : start + _PARSED_AT_ONCE]:
+                self._add(text)
+            self.relevant = relevant_records(self.relevant)
         self._offset += len(complete)
         self._tail = (self._tail + complete)[-_TAIL_BYTES:]
 
@@ -102,7 +106,7 @@ class MetricsFile:
             self.relevant = [line.record() for line in self._lines]
             self.revision = secrets.token_hex(6)
         self._recent = [*self._recent, record][-RECENT_ITERATIONS:]
-        self.relevant = relevant_records([*self.relevant, record])
+        self.relevant.append(record)
         self._lines.append(_line(self._recent))
 
 

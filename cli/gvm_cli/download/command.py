@@ -15,7 +15,9 @@ from gvm_cli.terminal import progress
 def download(
     name: Annotated[str, typer.Argument(metavar="JOB", help="Name of a job in a cluster.")],
     destination: Annotated[Path, typer.Argument(help="Where to put the copy. It must not exist.")],
-    path: Annotated[str, typer.Option(help="File or folder in the run directory; . for all of it.")] = FINAL_MODEL,
+    path: Annotated[
+        str | None, typer.Option(help=f"File or folder in the run directory; . for all of it. Default: {FINAL_MODEL}.")
+    ] = None,
     namespace: Annotated[
         str | None, typer.Option("--namespace", "-n", help="Namespace. Default: that of the kubeconfig's context.")
     ] = None,
@@ -24,7 +26,8 @@ def download(
     """Download a job's trained model, or other files, from a cluster.
 
     The job may be running or finished, or deleted if its claim was retained.
-    checkpoints/final is refused if the run has since been trained further.
+    checkpoints/final is refused if the run has since been trained further. After a
+    collapse under learner.stopOnCollapse, the default is the last good model.
 
     Example: gvm download arithmetic model -n research
     """
@@ -37,5 +40,5 @@ def download(
             ):
                 kept = sorted({"/".join(Path(file).parts[:2]) for file in files.find(["checkpoints"])})
                 others = f"; --path can be {', '.join(kept)}" if kept else f"; {files.see_status}"
-                raise ValueError(f"job {name} has no {path} ({files.state}){others}")
+                raise ValueError(f"job {name} has no {path or source} ({files.state}){others}")
     typer.echo(f"downloaded {named} to {destination}")

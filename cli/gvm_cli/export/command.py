@@ -34,7 +34,11 @@ def export(
         Path, typer.Argument(help="A new or empty directory for the model, or pvc://CLAIM/FOLDER in the job's cluster.")
     ],
     checkpoint: Annotated[
-        str | None, typer.Option(help="best, final, or an iteration. Default: best if the run has it, else final.")
+        str | None,
+        typer.Option(
+            help="best, final, or an iteration. Default: best if the run has it, else final; after a collapse under "
+            "learner.stopOnCollapse, the last good one."
+        ),
     ] = None,
     form: Annotated[
         Format, typer.Option("--format", help="merged: a complete model. adapter: only the adapter of a LoRA run.")
@@ -160,6 +164,8 @@ def _write(
         )
         (folder / "README.md").write_text(text, encoding="utf-8")
     warn(card.health_warnings(job.spec, lines, chosen))
+    if chosen.role == "last good":
+        warn([f"the model of {location.name} has collapsed, so this is its last checkpoint from before that"])
     if chosen.role == "latest":
         warn([f"{location.name} has not finished, so this is its latest checkpoint"])
     if form == "adapter" and repository and not base.is_on_hub:

@@ -24,6 +24,7 @@ _COMMENTS = {
     "rollout.colocate": "servers and learner use the same GPUs",
     "learner.replicas": "nodes",
     "learner.processesPerNode": "one per GPU",
+    "learner.stopOnCollapse": "and keep a checkpoint to go back to",
     "learner.adamEpsilon": "the default of 1e-8 is close to the gradients of large models",
     "learner.reduceOncePerUpdate": "saves traffic between GPUs, costs memory",
     "learner.gradientCheckpointing": "saves memory, costs time",

@@ -3,11 +3,17 @@
 import math
 from dataclasses import dataclass
 
-from gvm_api.job_file.recommended import ADAM_EPSILON, CHOSEN_SHARE, POLICY, group_size
+from gvm_api.job_file.recommended import (
+    ADAM_EPSILON,
+    ADAPTER_LEARNING_RATE,
+    CHOSEN_SHARE,
+    LEARNING_RATE,
+    POLICY,
+    group_size,
+)
 from gvm_cli.init.lengths import context_tokens, prompt_limit
 from gvm_cli.init.model import Model
 from gvm_cli.init.plan import DataPlan, Fields, RewardPlan
-from gvm_cli.plan.remedies import LORA_LEARNING_RATE
 from gvm_host.model_verdict import needs_bfloat16_on_cpus
 
 _MAX_SAMPLES_PER_PROMPT = 100
@@ -37,7 +43,7 @@ def recipe_fields(recipe: Recipe, num_gpus: int) -> Fields:
     prompt_tokens, num_prompts = prompt_limit(recipe.model, recipe.data, has_gpus=num_gpus > 0)
     response_tokens = _response_limit(recipe, num_gpus, prompt_tokens)
     reward, budget = recipe.reward, _budget(recipe, num_gpus, num_prompts)
-    rate, lora_rate = (1e-6, LORA_LEARNING_RATE) if num_gpus else (1e-5, 1e-4)
+    rate, lora_rate = (LEARNING_RATE, ADAPTER_LEARNING_RATE) if num_gpus else (1e-5, 1e-4)
     cpu_dtype = "bfloat16" if needs_bfloat16_on_cpus(recipe.model.config) else "float32"
     fields: Fields = {
         "model.path": recipe.model.path,
@@ -55,6 +61,7 @@ def recipe_fields(recipe: Recipe, num_gpus: int) -> Fields:
         "rollout.replicas": 1,
         "rollout.maxResponseTokens": response_tokens,
         "learner.learningRate": lora_rate if recipe.lora else rate,
+        "learner.stopOnCollapse": True,
         "learner.warmupSteps": 10 if num_gpus else None,
         "learner.adamEpsilon": ADAM_EPSILON if num_gpus else None,
         "algorithm.name": recipe.algorithm,

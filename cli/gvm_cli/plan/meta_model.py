@@ -1,6 +1,5 @@
 """The shape of a model for which there is no formula: transformers builds it on the meta device, without weights."""
 
-import json
 import re
 import sys
 from collections import Counter
@@ -8,6 +7,7 @@ from collections.abc import Mapping
 from typing import Any
 
 from gvm_api.model_size import ModelSize
+from gvm_cli.model_configuration import meta_model
 from gvm_cli.plan.layer_details import OTHER_FAMILY_FACTOR, LayerDetails
 
 _OTHER_MODEL = "plan with a model of a similar size (gvm plan --model)"
@@ -26,26 +26,19 @@ def inspect_model(config: Mapping[str, Any]) -> tuple[dict[str, Any], dict[str, 
     """
     # Imported here, because the command line works without the learner's packages.
     import torch
-    from transformers import CONFIG_MAPPING
     from transformers.pytorch_utils import Conv1D
 
-    from gvm_trainer.engine.model.language_part import auto_class, is_other_part
+    from gvm_trainer.engine.model.language_part import is_other_part
     from gvm_trainer.engine.model.model_check import layer_configs
     from gvm_trainer.engine.model.packed_attention import use_packed_attention
 
-    kind = config.get("model_type")
-    if not isinstance(kind, str) or kind not in CONFIG_MAPPING:
-        raise ValueError(f"model_type {kind!r} is not known to transformers; {_OTHER_MODEL}")
     try:
-        parsed = CONFIG_MAPPING[kind].from_dict(json.loads(json.dumps(config), object_hook=_decode_float))
-        with torch.device("meta"):
-            model = auto_class(parsed).from_config(parsed, trust_remote_code=False)  # type: ignore[no-untyped-call]  # partly untyped
-    except Exception as error:  # each architecture validates its configuration in its own way
-        cause = " ".join(str(error).split())[:150]
-        raise ValueError(f"transformers cannot build a causal model of model_type {kind!r}: {cause}") from error
+        model, kind = meta_model(config), config["model_type"]
+    except ValueError as error:
+        raise ValueError(f"{error}; {_OTHER_MODEL}") from error
     described = [
         layer.to_dict() | {name: getattr(layer, name, None) for name in (*_ALIASED, "layer_types")}
-        for layer in layer_configs(parsed)
+        for layer in layer_configs(model.config)
     ]
     text = max(described, key=lambda layer: ModelSize.of(layer).num_kv_heads * ModelSize.of(layer).head_dim)
     text["num_experts_per_tok"] = text["num_experts_per_tok"] or text.get("top_k_experts")  # Gemma 4's name
@@ -134,8 +127,3 @@ def _rotates_without_copies(layer: Any) -> bool:
         except (TypeError, RuntimeError):  # it takes other arguments than Llama's
             return False
     return all(tensor._base is angles for tensor in saved)
-
-
-def _decode_float(entries: dict[str, Any]) -> Any:
-    """An object of a config.json, in which transformers writes infinity as {"__float__": "Infinity"}."""
-    return float(entries["__float__"]) if entries.keys() == {"__float__"} else entries

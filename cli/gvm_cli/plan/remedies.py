@@ -8,6 +8,7 @@ from kubernetes.utils.quantity import parse_quantity
 
 from gvm_api import resolved
 from gvm_api.gpu_time.server_memory import FIXED_CACHE, SHARE_TAKEN
+from gvm_api.job_file.recommended import ADAPTER_LEARNING_RATE
 from gvm_api.load import InvalidJobError, validate_job
 from gvm_api.spec import GVMTrainingJob, LoraSpec
 from gvm_cli.plan.estimate import Estimate, estimate
@@ -18,9 +19,6 @@ from gvm_cli.plan.workload import Assumptions
 
 Changes = Mapping[str, Any]
 """Values by field, e.g. learner.zeroStage."""
-
-LORA_LEARNING_RATE = 1e-5
-"""Ten times the usual rate for all weights, at which an adapter would hardly learn."""
 
 
 def faults(job: GVMTrainingJob, shape: ModelShape, planned: Estimate, assumed: Assumptions) -> list[str]:
@@ -101,7 +99,7 @@ def _learner_remedies(job: GVMTrainingJob) -> Iterator[Changes]:
     yield from (sharded | {"learner.offload": "all"} | extra for extra in ({}, inputs))
     if spec.model.lora is None:
         adapter: dict[str, Any] = {"model.lora": {"rank": LoraSpec().rank}}
-        adapter["learner.learningRate"] = max(LORA_LEARNING_RATE, min(10 * learner.learning_rate, 1e-4))
+        adapter["learner.learningRate"] = max(ADAPTER_LEARNING_RATE, min(10 * learner.learning_rate, 1e-4))
         yield from (changes | adapter for changes in ({}, cheap, cheap | inputs, *more_gpus))
 
 

@@ -17,6 +17,7 @@ from gvm_api.iteration import IterationRecord
 from gvm_api.job_file.changes import ON_RESUME, Change, as_in_job, differences
 from gvm_api.job_file.recorded import with_recorded_defaults
 from gvm_api.load import InvalidJobError, one_line
+from gvm_api.rewind import LEARNING_RATE
 from gvm_api.run_directory import RunDirectory, replace_file
 from gvm_api.spec import GVMTrainingJob
 from gvm_api.status import JobStatus
@@ -178,11 +179,11 @@ def lock(run_dir: Path) -> IO[str]:
 
 
 def check_same_job(
-    job: GVMTrainingJob, run_dir: Path, is_moved: Callable[[Change], bool] = lambda _: False
+    job: GVMTrainingJob, run_dir: Path, is_allowed: Callable[[Change], bool] = lambda _: False
 ) -> GVMTrainingJob:
     """Check that the job has not changed since the run started, except for its length. Returns the job to resume.
 
-    `is_moved` says whether a change only gives an input another path.
+    `is_allowed` says whether a change may be made all the same, such as a new path for the same input.
 
     Raises:
         InvalidJobError: the spec differs. The message has one line per field.
@@ -193,10 +194,11 @@ def check_same_job(
             change.field,
             " differs from ".join(one_line(as_in_job(value), 140) for value in (change.now, change.before))
             + f" in {run_dir}, which would be resumed",
-            "change it back, or start anew with gvm run FILE --new",
+            f"change it back, {f'continue with gvm resume {run_dir}, ' if change.field == LEARNING_RATE else ''}"
+            "or start anew with gvm run FILE --new",
         )
         for change in changes(job, recorded)
-        if not is_moved(change)
+        if not is_allowed(change)
     ]
     if problems:
         raise InvalidJobError(problems)

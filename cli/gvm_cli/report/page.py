@@ -8,6 +8,7 @@ from gvm_api.figures.evaluations import code_change, scoring_change
 from gvm_api.figures.health.judgement import findings
 from gvm_api.figures.series import Section
 from gvm_api.figures.summary import unchanged_message
+from gvm_api.rewind import Rewind
 from gvm_api.status import TERMINAL
 from gvm_cli.drawing.html import (
     cards,
@@ -89,6 +90,11 @@ def _remarks(run: Run) -> list[str]:
         remarks.append(f"The run failed: {run.status.message or 'see its logs'}.")
     elif run.status.phase not in TERMINAL and not run.is_whole:
         remarks.append(f"The run has not finished ({run.status.phase}); this report shows its progress so far.")
+    if rewind := Rewind.of(run.job):
+        remarks.append(
+            f"The run went back to iteration {rewind.iteration:,}. The iterations that it gave up are in "
+            f"abandoned/{rewind.id}, and their samples and cost are not counted here."
+        )
     remarks += [f"Settings changed {switch.text}." for switch in run.switches]
     if changed := code_change(run.lines):
         remarks.append(f"Training rewards and accept rates begin late, because {changed}.")

@@ -5,11 +5,13 @@ from typing import Annotated
 
 import typer
 
+from gvm_api.continuation import length_obstacle
 from gvm_api.errors import SpecError
 from gvm_api.figures.early_stop import recorded_stop_message
 from gvm_api.figures.summary import unchanged_message
 from gvm_api.job_file.recorded import is_of_first_release
 from gvm_api.load import InvalidJobError
+from gvm_api.rewind import due_rewind
 from gvm_api.run_conventions import CURRENT
 from gvm_api.run_directory import RunDirectory
 from gvm_api.run_inputs import conventions_of_run
@@ -23,7 +25,7 @@ from gvm_cli.report.command import write_report
 from gvm_cli.run.display import Display
 from gvm_cli.run.gpus import visible_gpus
 from gvm_cli.run.local import LocalRun, RunFailedError, interrupted_message
-from gvm_cli.run.results import closing_rows, closing_table
+from gvm_cli.run.results import closing_rows, closing_table, resume_command
 from gvm_cli.run.resuming import (
     check_goes_on,
     check_same_inputs,
@@ -89,6 +91,7 @@ def run_job(
     warnings: list[str],
     *,
     is_asked_to_resume: bool,
+    may_change_rate: bool = False,
     static: bool = False,
     quiet: bool = False,
     as_json: bool = False,
@@ -117,7 +120,9 @@ def run_job(
     with run_directory.lock(chosen.path):
         if chosen.resumes:
             with exit_on_problems():
-                job = check_same_inputs(job, files, is_asked_to_resume=is_asked_to_resume)
+                job = check_same_inputs(
+                    job, files, is_asked_to_resume=is_asked_to_resume, may_change_rate=may_change_rate
+                )
             _check_checkpoints(job, chosen.path)
             if is_of_first_release(job):  # the warnings are about what the file would mean for a new run
                 warnings = [_first_release_warning(job, chosen.path)]
@@ -160,6 +165,10 @@ def _check_checkpoints(job: GVMTrainingJob, run_dir: Path) -> None:
 
 def _check_length(job: GVMTrainingJob, run: RunDirectory) -> list[str]:
     """Check that a run that succeeded can go on, and return the warnings about its new length."""
+    if rewind := due_rewind(job, run):
+        if error := length_obstacle(job.spec, iteration=rewind.iteration, name="that checkpoint"):
+            raise InvalidJobError([error])
+        return schedule_warnings(job.spec, run.read_job().spec, iteration=rewind.iteration)
     if run_directory.read_status(run.path).phase == "Succeeded":
         check_goes_on(job.spec, run)
     checkpoints = run.find_checkpoints()
@@ -186,7 +195,9 @@ def _execute(
     if not quiet:
         verb, hint = ("resuming", "; use gvm run --new to start a new run") if chosen.resumes else ("starting", "")
         console.print(f"{verb} {job.metadata.name} in {run_dir}{chosen.why}; logs in {files.logs}{hint}")
-        if chosen.resumes and files.find_checkpoints():
+        if rewind := due_rewind(job, files):
+            console.print(f"it will go back to iteration {rewind.iteration}")
+        elif chosen.resumes and files.find_checkpoints():
             console.print(f"it will {files.resumption()}")
         console.print(f"live page: {local.page_url}")
     try:
@@ -213,6 +224,8 @@ def _execute(
         console.print(unchanged, style="yellow", soft_wrap=False)
     if stopped := recorded_stop_message(job.spec, lines):
         console.print(stopped, soft_wrap=False)
+    if command := resume_command(files, job.spec, lines):  # the table would break it into several lines
+        console.print(f"to continue at another learning rate:\n  {command}", soft_wrap=True)
 
 
 def _write_report(run_dir: Path) -> str:

@@ -1,5 +1,6 @@
 """The output of `gvm run`: one line per iteration, and a progress bar or plain progress."""
 
+import shlex
 import time
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
@@ -180,7 +181,7 @@ class Display:
         before, self._findings = self._findings, {finding.reason: finding for finding in findings(self.spec, lines)}
         for reason, finding in (before | self._findings).items():
             if reason not in before:
-                self._print(f"  warning: {finding.text}", style="yellow")
+                self._print(f"  warning: {finding.for_run(shlex.quote(str(self.run_dir))).text}", style="yellow")
             elif reason not in self._findings:
                 self._print(f"  no longer true: {finding.summary}")
 

@@ -1,5 +1,6 @@
 """The closing table of `gvm run`. It has about ten rows, and leaves everything else to the report."""
 
+import shlex
 from collections.abc import Mapping, Sequence
 
 from rich.constrain import Constrain
@@ -9,6 +10,7 @@ from rich.text import Text
 from gvm_api.figures.choice import choice_facts, choice_warning
 from gvm_api.figures.derived import gradient_share, has_estimated_reward, reward_curve
 from gvm_api.figures.evaluations import change, code_change, scores_of, scoring_change, values_of
+from gvm_api.figures.health.finding import Finding
 from gvm_api.figures.health.judgement import findings
 from gvm_api.figures.intervals import score_text
 from gvm_api.figures.sft import sft_summary, start_label
@@ -43,7 +45,7 @@ def closing_rows(
     rows = {
         "SFT": sft_summary(lines).replace(", ", "\n"),
         **_held_out_rows(run, job.spec, lines),
-        "warning": "\n".join(finding.text for finding in findings(job.spec, lines)),
+        "warning": "\n".join(finding.text for finding in _findings(run, job.spec, lines)),
         **baseline_facts(job, lines),
         **(_training_rows(job.spec, trained, has_one_reward=not code_change(lines)) if trained else {}),
         "time, memory": "\n".join([*_time(trained), *restarts, f"peak memory {peak_memory_bytes / 2**30:.1f} GiB"]),
@@ -53,6 +55,15 @@ def closing_rows(
         "next": "\n".join([*read, *_export_commands(run, job.spec, lines)]),
     }
     return {name: value for name, value in rows.items() if value}
+
+
+def resume_command(run: RunDirectory, spec: JobSpec, lines: Sequence[IterationRecord]) -> str:
+    """The command with which a finding advises another learning rate. Empty if none does."""
+    return next(filter(None, (finding.resume_command for finding in _findings(run, spec, lines))), "")
+
+
+def _findings(run: RunDirectory, spec: JobSpec, lines: Sequence[IterationRecord]) -> list[Finding]:
+    return [finding.for_run(shlex.quote(str(run.path))) for finding in findings(spec, lines)]
 
 
 def closing_table(rows: Mapping[str, str]) -> Table:
@@ -126,6 +137,9 @@ def _time(lines: Sequence[IterationRecord]) -> list[str]:
 def _export_commands(run: RunDirectory, spec: JobSpec, lines: Sequence[IterationRecord]) -> list[str]:
     """Also names the result of sft if no iteration has improved on it, since `gvm export` never chooses that itself."""
     command, models = f"gvm export {run.path} my-model", RunModels(run, spec)
+    if models.collapse is not None:
+        good = models.last_good
+        return [] if good is None else [f"{command} --checkpoint {good.iteration}  # the last good model"]
     if spec.sft is None or models.best is None or 0 not in models.iterations:
         return [command]
     values = values_of(lines, spec.evaluation.datasets[0].name, spec.evaluation.metric)

@@ -13,30 +13,41 @@ from gvm_cli.records.location import NAMESPACE_HELP
 from gvm_cli.records.recorded_job import in_working_directory, with_changes
 from gvm_cli.records.run import open_run
 from gvm_cli.records.run_directory import choose_to_continue
+from gvm_cli.run.going_back import after_asking, new_rewind
 from gvm_cli.terminal import exit_on_problems
 
 
 def resume(
-    name: Annotated[str, typer.Argument(help="A run directory, or a job in a cluster that has succeeded or failed.")],
+    name: Annotated[str, typer.Argument(help="A run directory, or a job in a cluster.")],
     overrides: Overrides = None,
     namespace: Annotated[str | None, typer.Option("--namespace", "-n", help=NAMESPACE_HELP)] = None,
+    iteration: Annotated[
+        int | None, typer.Option(min=0, help="Go back to this iteration's checkpoint, or with 0 to the beginning.")
+    ] = None,
 ) -> None:
-    """Continue a run that was interrupted, or train it further.
+    """Continue a run that was interrupted, train it further, or go back.
 
     It goes on from its last checkpoint, with its optimiser, estimates and curves. The
     job is the one that it last ran with, so the job file and earlier --set options are
     not needed. In a cluster, the job's volume is kept (storage.claimRetentionPolicy:
     Retain), and the job is created again.
 
+    Of the settings for learning, only learner.learningRate can change. With --iteration,
+    the later iterations are moved to the run's folder abandoned/. For either, a job that
+    still runs in a cluster is stopped first.
+
     Example: gvm resume runs/arithmetic --set algorithm.maxIterations=40
 
     Example: gvm resume arithmetic -n research
+
+    Example: gvm resume runs/first --iteration 10 --set learner.learningRate=3e-5
     """
+    rewind = None if iteration is None else new_rewind(iteration)
     # A downloaded copy of a job's run may have the job's name, but has no status.json.
     if namespace is not None or (re.fullmatch(r"[a-z0-9-]+", name) and not RunDirectory(Path(name)).status.exists()):
         from gvm_cli.run import resume_in_cluster  # its client is slow to load
 
-        resume_in_cluster.resume(name, overrides, namespace)
+        resume_in_cluster.resume(name, overrides, namespace, rewind)
         return
     from gvm_cli.run.command import run_job
 
@@ -47,5 +58,10 @@ def resume(
         if not any(path.exists() for path in (run.status, run.metrics)) and not run.find_checkpoints():
             raise SpecError(name, "has a job file, but no run", f"give the run's directory, or use gvm run {run.job}")
         job = with_changes(run.read_job(), overrides)
+        if rewind is not None:
+            if job.spec.storage.mirror is None:  # which may have more checkpoints
+                rewind.check(run)
+            job = after_asking(rewind).added_to(job)
         with in_working_directory(run, job.spec) as moved:
-            run_job(job, choose_to_continue(moved.path, job=job), [], is_asked_to_resume=True)
+            chosen = choose_to_continue(moved.path, job=job)
+            run_job(job, chosen, [], is_asked_to_resume=True, may_change_rate=True)

@@ -12,19 +12,24 @@ from contextlib import closing
 import typer
 
 from gvm_api import names, yaml_format
-from gvm_api.continuation import STOP_AGAIN, length_obstacle
+from gvm_api.continuation import STOP_AGAIN, collapse_obstacle, length_obstacle
 from gvm_api.errors import SpecError
+from gvm_api.figures.health.collapse import COLLAPSED
+from gvm_api.grace_period import stop_seconds
 from gvm_api.job_file.changes import Change
 from gvm_api.job_models import SCHEME
 from gvm_api.load import InvalidJobError, validate_job, with_overrides
+from gvm_api.rewind import ANNOTATION, LEARNING_RATE, Rewind
 from gvm_api.spec import KIND, GVMTrainingJob
 from gvm_api.status import TERMINAL, JobStatus
 from gvm_cli.cluster_job import create_job, no_such_job
 from gvm_cli.job_checks import warn
 from gvm_cli.records.run_directory import changes
+from gvm_cli.run.going_back import after_asking
 from gvm_cli.run.resuming import is_path_of_input, schedule_warnings
 from gvm_cli.status.view import read_status
 from gvm_cli.terminal import exit_on_problems, printable
+from gvm_operator.children.labels import JOB_LABEL, ROLE_LABEL
 from gvm_operator.children.unknown_keys import refuse_unknown_keys, without_ignored_keys
 from gvm_operator.clients.cluster import Cluster, ClusterError, Manifest, connect_as_user
 from gvm_operator.decision import lost_fields
@@ -35,18 +40,23 @@ _VOLUME_FIELDS = ("existing_claim", "volume", "size", "storage_class_name", "acc
 
 
 @exit_on_problems()
-def resume(name: str, overrides: list[str] | None, namespace: str | None) -> None:
+def resume(name: str, overrides: list[str] | None, namespace: str | None, rewind: Rewind | None = None) -> None:
     """Keep the volume of a job that has ended, and create the job again with the changes of `--set`."""
     names.check_job_name(name)
     logging.getLogger("urllib3").setLevel(logging.ERROR)  # it would log each attempt
     api, default = connect_as_user()
     try:
         with closing(api):
-            cluster = Cluster(api)
+            cluster = Cluster(api, namespaces=(namespace or default,))
             old = _read(cluster, name, namespace or default)
             has_volume = _has_volume(cluster, old)
-            new, job = _successor(old, overrides or [], has_volume=has_volume)
+            new, job = _successor(old, overrides or [], has_volume=has_volume, rewind=rewind)
             _check_admission(cluster, new)
+            if rewind is not None:
+                request = {ANNOTATION: after_asking(rewind).model_dump_json()}
+                new["metadata"]["annotations"] = (new["metadata"].get("annotations") or {}) | request
+            if read_status(old).phase not in TERMINAL:
+                _stop(cluster, job)
             if has_volume and _has_own_claim(job):
                 _retain_claim(cluster, job)
             _replace(cluster, old, new)
@@ -57,6 +67,8 @@ def resume(name: str, overrides: list[str] | None, namespace: str | None) -> Non
     ended = read_status(old)
     is_known = ended.phase == "Succeeded" and not ended.progress.summary.startswith("?")
     start = f", after iteration {ended.progress.iteration}" if is_known else ", from its last checkpoint if it has one"
+    if rewind is not None:
+        start = f", after going back to iteration {rewind.iteration}"
     if not has_volume:
         typer.echo(f"{name} had no claim, so it was created again; see gvm status {place}")
         return
@@ -104,7 +116,9 @@ def _check_admission(cluster: Cluster, successor: Manifest) -> None:
             raise ClusterError(error.code, error.reason, f"the job was left as it is: {error}") from error
 
 
-def _successor(old: Manifest, overrides: list[str], *, has_volume: bool = True) -> tuple[Manifest, GVMTrainingJob]:
+def _successor(
+    old: Manifest, overrides: list[str], *, has_volume: bool = True, rewind: Rewind | None = None
+) -> tuple[Manifest, GVMTrainingJob]:
     """The manifest to create, and the job in it.
 
     Raises:
@@ -118,25 +132,32 @@ def _successor(old: Manifest, overrides: list[str], *, has_volume: bool = True) 
     same, warnings = without_ignored_keys(same, validate_job(same, is_recorded=True))
     before = validate_job(same, is_recorded=True)
     retained = ["storage.claimRetentionPolicy=Retain"] if has_volume and _has_own_claim(before) else []
-    new = with_overrides(same, [*overrides, *retained])
+    unsuspended = ["suspend=false"] if before.spec.suspend and read_status(old).phase not in TERMINAL else []
+    new = with_overrides(same, [*unsuspended, *overrides, *retained])
     job, status = validate_job(new), read_status(old)
     refuse_unknown_keys(job)
-    _check(job, before, status, has_volume=has_volume)
-    warn([*warnings, *schedule_warnings(job.spec, before.spec, iteration=status.progress.iteration)])
+    has_new_rate = job.spec.learner.learning_rate != before.spec.learner.learning_rate
+    if status.phase not in TERMINAL and rewind is None and not has_new_rate:
+        fix = "set spec.suspend: false" if status.phase == "Suspended" else "wait until it has ended"
+        raise InvalidJobError([f"{before.metadata.name}: is {status.phase}; {fix}"])
+    _check_changes(job, before, status, has_volume=has_volume)
+    if error := _obstacle(job, before, status, rewind):
+        raise InvalidJobError([error])
+    iteration = status.progress.iteration if rewind is None else rewind.iteration
+    warn([*warnings, *schedule_warnings(job.spec, before.spec, iteration=iteration)])
     return new, job
 
 
-def _check(job: GVMTrainingJob, before: GVMTrainingJob, status: JobStatus, *, has_volume: bool) -> None:
+def _check_changes(job: GVMTrainingJob, before: GVMTrainingJob, status: JobStatus, *, has_volume: bool) -> None:
     name = before.metadata.name
-    if status.phase not in TERMINAL:
-        fix = "set spec.suspend: false" if status.phase == "Suspended" else "wait until it has ended"
-        raise InvalidJobError([f"{name}: is {status.phase}; {fix}"])
     is_same_run = (job.metadata.name, job.metadata.namespace) == (name, before.metadata.namespace) and all(
         getattr(job.spec.storage, field) == getattr(before.spec.storage, field)
         for field in _VOLUME_FIELDS
         if has_volume
     )
-    changed = [change.field for change in changes(job, before) if not _may_have_moved(change)]
+    changed = [
+        change.field for change in changes(job, before) if change.field != LEARNING_RATE and not _may_have_moved(change)
+    ]
     if status.phase == "Failed" and not status.progress.iteration:  # e.g. with a wrong path, which has to change
         changed = []
     changed += [] if is_same_run else ["the name or the volume"]
@@ -144,16 +165,28 @@ def _check(job: GVMTrainingJob, before: GVMTrainingJob, status: JobStatus, *, ha
         raise InvalidJobError(
             [f"--set: {setting} cannot change while a run continues; create a new job" for setting in changed]
         )
-    if status.phase == "Succeeded":
-        if error := length_obstacle(job.spec, iteration=status.progress.iteration, name=name):
-            raise InvalidJobError([error])
-        last = status.progress  # it has no score if the learner's last report was lost
-        is_scored = last.accuracy is not None or last.eval_reward is not None
-        has_stopped = (
-            before.spec.evaluation.stop and is_scored and last.iteration < before.spec.algorithm.max_iterations
-        )
-        if has_stopped and job.spec.evaluation.stop == before.spec.evaluation.stop:
-            raise InvalidJobError([SpecError("spec.evaluation.stop", f"has ended {name}, and would again", STOP_AGAIN)])
+
+
+def _obstacle(
+    job: GVMTrainingJob, before: GVMTrainingJob, status: JobStatus, rewind: Rewind | None
+) -> SpecError | None:
+    """Why the successor would train nothing, as far as the status shows."""
+    name, last = before.metadata.name, status.progress
+    if rewind is not None:
+        if 0 < last.iteration < rewind.iteration:
+            return SpecError("--iteration", f"is {rewind.iteration}, but {name} has done {last.iteration}", "lower it")
+        return length_obstacle(job.spec, iteration=rewind.iteration, name="that checkpoint")
+    if status.phase != "Succeeded":
+        return None
+    if error := length_obstacle(job.spec, iteration=last.iteration, name=name):
+        return error
+    if any(condition.reason == COLLAPSED for condition in status.conditions):
+        return collapse_obstacle(name) if job.spec.learner.stop_on_collapse else None
+    is_scored = last.accuracy is not None or last.eval_reward is not None  # not if the learner's last report was lost
+    has_stopped = before.spec.evaluation.stop and is_scored and last.iteration < before.spec.algorithm.max_iterations
+    if has_stopped and job.spec.evaluation.stop == before.spec.evaluation.stop:
+        return SpecError("spec.evaluation.stop", f"has ended {name}, and would again", STOP_AGAIN)
+    return None
 
 
 def _may_have_moved(change: Change) -> bool:
@@ -163,6 +196,22 @@ def _may_have_moved(change: Change) -> bool:
 
 def _has_own_claim(job: GVMTrainingJob) -> bool:
     return not (job.spec.storage.existing_claim or job.spec.storage.volume)
+
+
+def _stop(cluster: Cluster, job: GVMTrainingJob) -> None:
+    """Return once the learner is gone, so that it has saved its last checkpoint before its successor starts."""
+    name, namespace = job.metadata.name, job.metadata.namespace
+
+    def has_stopped() -> bool:
+        if read_status(cluster.get(KIND, namespace, name)).phase not in ("Suspended", *TERMINAL):
+            return False
+        pods = cluster.list("Pod", f"{JOB_LABEL}={name},{ROLE_LABEL}={names.LEARNER}").items
+        return all(pod.get("status", {}).get("phase") in ("Succeeded", "Failed") for pod in pods)
+
+    typer.echo(f"stopping {name}", err=True)
+    cluster.patch(KIND, namespace, name, {"spec": {"suspend": True}})
+    seconds = _WAIT_SECONDS + stop_seconds(job.spec.learner)
+    _wait(has_stopped, f"{name} is suspended, but its learner has not stopped; repeat the command", seconds)
 
 
 def _retain_claim(cluster: Cluster, job: GVMTrainingJob) -> None:
@@ -209,8 +258,8 @@ def _replace(cluster: Cluster, old: Manifest, new: Manifest) -> None:
         raise
 
 
-def _wait(is_done: Callable[[], bool], otherwise: str) -> None:
-    deadline = time.monotonic() + _WAIT_SECONDS
+def _wait(is_done: Callable[[], bool], otherwise: str, seconds: float | None = None) -> None:
+    deadline = time.monotonic() + (seconds or _WAIT_SECONDS)
     while not is_done():
         if time.monotonic() > deadline:
             raise TimeoutError(otherwise)

@@ -2,9 +2,10 @@
 
 from pathlib import Path
 
-from gvm_api.continuation import length_obstacle, obstacle
+from gvm_api.continuation import obstacle
 from gvm_api.job_file.changes import Change
 from gvm_api.load import InvalidJobError
+from gvm_api.rewind import LEARNING_RATE
 from gvm_api.run_directory import RunDirectory
 from gvm_api.run_inputs import ModelInput, RunInputs
 from gvm_api.spec import GVMTrainingJob, JobSpec, ModelSpec
@@ -22,7 +23,9 @@ def is_path_of_input(change: Change) -> bool:
     return is_path and bool(change.before and change.now)
 
 
-def check_same_inputs(job: GVMTrainingJob, run: RunDirectory, *, is_asked_to_resume: bool) -> GVMTrainingJob:
+def check_same_inputs(
+    job: GVMTrainingJob, run: RunDirectory, *, is_asked_to_resume: bool, may_change_rate: bool = False
+) -> GVMTrainingJob:
     """`check_same_job`, with inputs that may have moved. Local models are compared before any server loads them.
 
     Raises:
@@ -37,13 +40,15 @@ def check_same_inputs(job: GVMTrainingJob, run: RunDirectory, *, is_asked_to_res
         inputs.check_inputs(job.spec, recorded, now)  # the learner gives the warnings
         same = inputs.same_models(recorded, now) & local.keys()
 
-    def is_moved(change: Change) -> bool:
+    def is_allowed(change: Change) -> bool:
+        if change.field == LEARNING_RATE:
+            return may_change_rate
         if change.field in MODEL_PATHS:
             return change.field in same
         # Whoever edits a job file while its old data is still there probably wants a new run.
         return is_path_of_input(change) and (is_asked_to_resume or not Path(change.before).expanduser().exists())
 
-    return check_same_job(job, run.path, is_moved)
+    return check_same_job(job, run.path, is_allowed)
 
 
 def _if_local(model: ModelSpec) -> ModelInput | None:
@@ -56,7 +61,7 @@ def recorded_prompts(job: GVMTrainingJob, run: RunDirectory) -> str:
     if not run.find_checkpoints() or (recorded := RunInputs.read(run.path)) is None:
         return ""
     fields = {change.field for change in changes(job, job_to_resume(run.path))}
-    return recorded.training if fields <= {"spec.dataset.path"} else ""
+    return recorded.training if fields <= {"spec.dataset.path", LEARNING_RATE} else ""
 
 
 def without_known_rates(job: GVMTrainingJob) -> GVMTrainingJob:
@@ -69,20 +74,19 @@ def check_goes_on(spec: JobSpec, run: RunDirectory) -> None:
     """Refuse to resume a run that succeeded, if it would end again without training.
 
     Raises:
-        InvalidJobError: it has reached maxIterations, or `evaluation.stop` still holds.
+        InvalidJobError: it has reached maxIterations, or an early stop still holds.
     """
     if (inputs := RunInputs.read(run.path)) is not None and inputs.code:
         # Only the learner can tell whether the user's code has been edited, after which the scores no longer count.
-        error = length_obstacle(spec, iteration=max(run.find_checkpoints()), name=str(run.path))
-    else:
-        error = obstacle(spec, run, None, name=str(run.path))
-    if error is not None:
+        spec = spec.model_copy(update={"evaluation": spec.evaluation.model_copy(update={"stop": None})})
+    if error := obstacle(spec, run, None, name=str(run.path)):
         raise InvalidJobError([error])
 
 
 def schedule_warnings(spec: JobSpec, before: JobSpec, *, iteration: int) -> list[str]:
     """Say what another length does to a decaying learning rate after this iteration."""
     position = iteration * spec.algorithm.updates_per_iteration
+    before = before.model_copy(update={"learner": spec.learner})  # a new rate is no surprise
     old, new = (learning_rate(version, num_updates=position, position=position) for version in (before, spec))
     if old == new or iteration >= spec.algorithm.max_iterations:
         return []

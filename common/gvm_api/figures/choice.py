@@ -11,7 +11,7 @@ from statistics import fmean, stdev
 
 from gvm_api.figures.derived import accept_rate_repeats_reward, useful_shares
 from gvm_api.figures.health.shares import wilson_interval
-from gvm_api.figures.wording import percent
+from gvm_api.figures.wording import iteration_span, percent
 from gvm_api.iteration import IterationRecord
 from gvm_api.spec import JobSpec
 
@@ -153,8 +153,7 @@ def _likely_cause(spec: JobSpec, choice: Choice, *, is_behind: bool, is_graded: 
 
 
 def _span(lines: Sequence[IterationRecord]) -> str:
-    first, last = lines[0].iteration, lines[-1].iteration
-    return f"iteration {last:,}" if first == last else f"iterations {first:,} to {last:,}"
+    return iteration_span(lines[0].iteration, lines[-1].iteration)
 
 
 def _half_width(values: Sequence[float], quantile: float) -> float:

@@ -1,10 +1,11 @@
-"""Whether `evaluation.stop` ends a run. It follows from the records, so a resumed run decides the same."""
+"""Whether a run ends before maxIterations. It follows from the records, so a resumed run decides the same."""
 
 from collections.abc import Sequence
 from pathlib import Path
 
 from gvm_api.figures.best import best_of
 from gvm_api.figures.evaluations import values_of
+from gvm_api.figures.health.collapse import find_collapse
 from gvm_api.figures.wording import counted
 from gvm_api.iteration import IterationRecord
 from gvm_api.run_directory import RunDirectory
@@ -12,7 +13,7 @@ from gvm_api.spec import JobSpec
 
 
 def stop_reason(spec: JobSpec, lines: Sequence[IterationRecord]) -> str:
-    """Why the run ends after the last of these records, e.g. "accuracy has reached 0.5". Empty if it goes on."""
+    """Why `evaluation.stop` ends the run after these records, e.g. "accuracy has reached 0.5". Empty if it goes on."""
     evaluation, stop = spec.evaluation, spec.evaluation.stop
     if stop is None or (best := best_of(lines, evaluation)) is None:
         return ""
@@ -31,6 +32,23 @@ def stop_reason(spec: JobSpec, lines: Sequence[IterationRecord]) -> str:
 
 
 def recorded_stop_message(spec: JobSpec, lines: Sequence[IterationRecord]) -> str:
+    """Why the run ends early after the last of these records, and which model to use. Empty if it goes on."""
+    return collapse_stop_message(spec, lines) or score_stop_message(spec, lines)
+
+
+def collapse_stop_message(spec: JobSpec, lines: Sequence[IterationRecord]) -> str:
+    """The message if `learner.stopOnCollapse` ends the run."""
+    if not spec.learner.stop_on_collapse or find_collapse(spec, lines) is None:
+        return ""
+    last, model = lines[-1], "no checkpoint is from before that"
+    if last.iteration >= spec.algorithm.max_iterations:
+        return ""
+    if last.last_good_checkpoint is not None:
+        model = f"the last good model is {RunDirectory(Path()).checkpoint(last.last_good_checkpoint) / 'model'}"
+    return f"stopped early after iteration {last.iteration}, because the model has collapsed; {model}"
+
+
+def score_stop_message(spec: JobSpec, lines: Sequence[IterationRecord]) -> str:
     """`stop_reason` as a sentence that also names the best checkpoint."""
     if not (reason := stop_reason(spec, lines)) or (best := best_of(lines, spec.evaluation)) is None:
         return ""
@@ -47,4 +65,6 @@ def recorded_stop_message(spec: JobSpec, lines: Sequence[IterationRecord]) -> st
 
 def has_ended(spec: JobSpec, lines: Sequence[IterationRecord]) -> bool:
     """Whether the last of these records is that of the job's last iteration."""
-    return bool(lines) and (lines[-1].iteration >= spec.algorithm.max_iterations or bool(stop_reason(spec, lines)))
+    if not lines:
+        return False
+    return lines[-1].iteration >= spec.algorithm.max_iterations or bool(recorded_stop_message(spec, lines))

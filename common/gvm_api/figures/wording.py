@@ -55,3 +55,8 @@ def quoted(value: object, limit: int) -> str:
 def finite(value: float | None) -> float | None:
     """The value, or None if it is NaN or infinite."""
     return value if value is not None and math.isfinite(value) else None
+
+
+def iteration_span(first: int, last: int) -> str:
+    """For example: iterations 3 to 10."""
+    return f"iteration {last:,}" if first == last else f"iterations {first:,} to {last:,}"

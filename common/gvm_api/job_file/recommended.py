@@ -3,6 +3,7 @@
 docs/convergence.md has the evidence for them.
 """
 
+from gvm_api.spec import JobSpec
 from gvm_api.spec.policies import CHOSEN_SHARE as CHOSEN_SHARE
 from gvm_api.spec.policies import GROUP
 
@@ -10,8 +11,20 @@ POLICY = "gvm_auto"
 MIN_VISITS = 2
 """With fewer visits per prompt, most choices of a policy without predictions are among unknown prompts."""
 ADAM_EPSILON = 1e-15
+LEARNING_RATE, ADAPTER_LEARNING_RATE = 1e-6, 3e-5
+"""For models of a billion parameters or more, with a warm-up. docs/tuning.md has the published sweeps."""
 TYPICAL_LENGTH_SHARE = 0.25
 """Assumed mean length of a response, as a share of `rollout.maxResponseTokens`."""
+
+
+def usual_learning_rate(spec: JobSpec) -> float:
+    """The rate to begin with for the weights that the job trains."""
+    return LEARNING_RATE if spec.model.lora is None else ADAPTER_LEARNING_RATE
+
+
+def is_rate_too_low(spec: JobSpec) -> bool:
+    """Whether the job has at most a tenth of the usual rate, which is below all that published runs learn with."""
+    return round(usual_learning_rate(spec) / spec.learner.learning_rate) >= 10
 
 
 def group_size(algorithm: str) -> int:

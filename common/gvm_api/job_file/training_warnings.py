@@ -4,7 +4,15 @@ import math
 from collections.abc import Iterator
 
 from gvm_api.errors import SpecWarning
-from gvm_api.job_file.recommended import ADAM_EPSILON, CHOSEN_SHARE, POLICY, TYPICAL_LENGTH_SHARE, max_grad_norm
+from gvm_api.job_file.recommended import (
+    ADAM_EPSILON,
+    CHOSEN_SHARE,
+    POLICY,
+    TYPICAL_LENGTH_SHARE,
+    is_rate_too_low,
+    max_grad_norm,
+    usual_learning_rate,
+)
 from gvm_api.job_file.small_data import idle_updates
 from gvm_api.rounds import GROUP, selection_uses_prices, usual_width
 from gvm_api.spec import JobSpec
@@ -17,6 +25,9 @@ SmolLM2-135M; larger models are assumed to spread the same norm over more weight
 _GPU_SIZED = 1_500_000_000
 """Parameters that are assumed if a job has GPUs, and its model's size is unknown."""
 
+_HIGHEST_RATE = 1e-2
+"""Adam moves each weight by about the rate in every step, and a typical weight is not much larger than this."""
+
 _WIDE_FOR_GSPO = 0.1
 _TIGHT_CLIP = 0.1
 """Recipes for TRL have a `max_grad_norm` of at least this."""
@@ -27,6 +38,8 @@ def training_warnings(spec: JobSpec, num_parameters: int | None) -> list[str]:
     checks = (_ignored_parts, _groups_of_one, _wide_bounds, _tight_clip, _baseline_cost_warnings, _unpriced_teacher)
     return [
         *(warning for check in checks for warning in check(spec)),
+        *_unworkable_rates(spec),
+        *_long_warmup(spec),
         *_large_epsilon(spec, num_parameters),
         *_engine_options(spec),
         *idle_updates(spec),
@@ -59,6 +72,29 @@ def allocation_advice(spec: JobSpec, max_prompts: int = MAX_PROMPTS) -> str:
     if allocation.tokens_per_prompt is None and num_prompts != algorithm.prompts_per_iteration:
         fields += f" and algorithm.promptsPerIteration: {num_prompts}, if the data has that many"
     return f"the recommended settings are {fields}; gvm simulate --log compares them on a recorded run"
+
+
+def _unworkable_rates(spec: JobSpec) -> Iterator[str]:
+    rate, usual = spec.learner.learning_rate, f"try {usual_learning_rate(spec):.1e}"
+    if is_rate_too_low(spec):
+        trained = "all weights" if spec.model.lora is None else "an adapter (model.lora)"
+        yield SpecWarning("spec.learner.learningRate", f"{rate:g} is too low for {trained} to learn much", usual)
+    rates = {"learner": rate, "sft": spec.sft.learning_rate if spec.sft else None}
+    for section, value in rates.items():
+        if value is not None and value >= _HIGHEST_RATE:
+            with_minus = f"{value:.1e}".replace("e+", "e-")
+            fix = f"did you mean {with_minus}?" if value >= 1000 else usual
+            yield SpecWarning(f"spec.{section}.learningRate", f"{value:g} would destroy the model in a few steps", fix)
+
+
+def _long_warmup(spec: JobSpec) -> Iterator[str]:
+    warmup, num_steps = spec.learner.warmup_steps, spec.algorithm.max_iterations * spec.algorithm.updates_per_iteration
+    if warmup > num_steps:
+        yield SpecWarning(
+            "spec.learner.warmupSteps",
+            f"{warmup} exceeds the run's {num_steps} optimiser steps, so it never reaches learningRate",
+            f"lower it to about {num_steps // 10}, or raise algorithm.maxIterations",
+        )
 
 
 def _ignored_parts(spec: JobSpec) -> Iterator[str]:

@@ -345,7 +345,11 @@ class LearnerSpec(PodSpec):
     gradients in float32."""
 
     learning_rate: Learning[Annotated[float, Field(gt=0)]] = 1e-6
-    """AdamW learning rate after the warm-up. The default is that of the paper's code."""
+    """AdamW learning rate after the warm-up. The default suits all weights; an adapter needs about 3e-5."""
+
+    stop_on_collapse: Setup[bool | None] = UNSET
+    """End the job if its reward or held-out score collapses, and always keep a checkpoint to go back to. The job then
+    succeeds, and its model is the last good one. Unset: it only warns."""
 
     warmup_steps: Learning[Annotated[int, Field(ge=0)]] = 0
     """Optimiser steps over which the learning rate rises linearly."""

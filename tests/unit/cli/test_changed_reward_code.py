@@ -9,7 +9,7 @@ from health_records import iteration
 
 from gvm_api.figures.charts import CHARTS
 from gvm_api.figures.curves import ChartData
-from gvm_api.figures.health.judgement import relevant_records
+from gvm_api.figures.health.relevant import relevant_records
 from gvm_cli.export import card
 from gvm_cli.records.run import read_run
 from gvm_cli.report import cost, summary

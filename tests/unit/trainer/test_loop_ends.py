@@ -119,6 +119,7 @@ def third_iteration(
         policy_sync=cast(Any, SimpleNamespace(send_ahead=lambda **_: at_once())),
         evaluator=nobody,
         checkpointer=nobody,
+        guard=nobody,
         reporter=cast(Any, recorder),
     )
     ahead = sampled([PROMPT], iteration=3) if max_staleness else None
@@ -155,6 +156,7 @@ def test_a_run_is_running_during_its_first_evaluation_whose_score_reaches_the_sc
         "schedule": SimpleNamespace(run=sample),
         "reward_watch": None,
         "updater": None,
+        "guard": SimpleNamespace(stop_message=lambda: ""),
         "policy_sync": SimpleNamespace(push=noting("sync", Synced()), warnings=[]),
         "evaluator": SimpleNamespace(
             held_out={}, early_stop_message=lambda _: "", run=noting("evaluation", {"test": score})

@@ -13,6 +13,7 @@ from pathlib import Path, PurePosixPath
 from gvm_api.job_file import changes
 from gvm_api.job_file.recorded import with_recorded_defaults
 from gvm_api.load import InvalidJobError, parse_job
+from gvm_api.rewind import LEARNING_RATE, annotation_of
 from gvm_api.run_directory import replace_file
 from gvm_api.run_history import HISTORY
 from gvm_api.run_inputs import RunInputs
@@ -66,7 +67,8 @@ class Identity:
         """
         differences = self.differences(job, field=field, fix=fix)
         for name, difference in differences.items():
-            if name in _NEVER_CHANGES or not self.is_same_run:
+            is_asked_for = name == LEARNING_RATE and annotation_of(job)  # the volume may be empty
+            if name in _NEVER_CHANGES or not (self.is_same_run or is_asked_for):
                 raise InvalidInputError(
                     field,
                     f"{self.place} holds a run whose {name} is {difference}",

@@ -18,6 +18,7 @@ from typing import Annotated, Any
 from pydantic import BaseModel, Field, ValidationError, field_serializer
 
 from gvm_api.base import Contract
+from gvm_api.figures.health.collapse import newest_until
 from gvm_api.iteration import IterationRecord
 from gvm_api.run_directory import RunDirectory, flush
 from gvm_api.wire import Snapshot
@@ -99,6 +100,8 @@ class Checkpoints:
         self.keep_last, self.keep_best = keep_last, keep_best
         self.best: int | None = None
         self.former_best: int | None = None
+        self.last_good: int | None = None
+        """With `learner.stopOnCollapse`, the last iteration whose model is known to be good."""
         self.linked: int | None = None
         """The iteration whose model checkpoints/best is."""
         self._held: set[int] = set()
@@ -106,13 +109,13 @@ class Checkpoints:
 
     def latest(self) -> Path | None:
         """The newest checkpoint. Call `set_damaged_aside` first to make sure that it is complete."""
-        iterations = self._iterations()
+        iterations = self.iterations()
         return self._run.checkpoint(iterations[-1]) if iterations else None
 
     @property
     def next_iteration(self) -> int:
         """The next iteration to run; 0 is the evaluation before training."""
-        iterations = self._iterations()
+        iterations = self.iterations()
         return iterations[-1] + 1 if iterations else 0
 
     def check(self) -> None:
@@ -144,7 +147,7 @@ class Checkpoints:
         """
         _remove_incomplete(self.root)
         faults: list[str] = []
-        for iteration in reversed(self._iterations()):
+        for iteration in reversed(self.iterations()):
             path = self._run.checkpoint(iteration)
             fault = damage(path, on_progress)
             if fault is None:
@@ -209,14 +212,15 @@ class Checkpoints:
         self.prune(state.best_iteration)
         return final
 
-    def _iterations(self) -> list[int]:
+    def iterations(self) -> list[int]:
+        """The iterations that have a checkpoint, ascending."""
         return list(self._run.find_checkpoints())
 
     def prune(self, best: int | None) -> None:
-        """Delete all checkpoints except the newest ones, held ones, and the best one if the job keeps it."""
+        """Delete all checkpoints except those that are held or `kept`."""
         self.best = best
         with self._pruning:
-            iterations = self._iterations()
+            iterations = self.iterations()
             self._link_best(best if self.keep_best and best in iterations else None)
             for iteration in set(iterations) - self.kept(iterations) - self._held:
                 _delete(self._run.checkpoint(iteration))
@@ -245,6 +249,8 @@ class Checkpoints:
     def kept(self, iterations: Sequence[int]) -> set[int]:
         """The iterations whose checkpoints the job wants to keep. `iterations` must be ascending."""
         best = {0, self.best, self.former_best} if self.keep_best else set()  # 0 is the result of sft
+        if self.last_good is not None:  # a held-out score may yet show that only the best one is good
+            best |= {0, self.best, newest_until(self.last_good, iterations)}
         return {*iterations[-self.keep_last :], *(iteration for iteration in iterations if iteration in best)}
 
     @asynccontextmanager

@@ -16,7 +16,7 @@ from gvm_api import env, names
 from gvm_api.cost import Prices
 from gvm_api.figures.choice import JUDGED_ITERATIONS
 from gvm_api.figures.health.finding import Finding
-from gvm_api.figures.health.judgement import relevant_records
+from gvm_api.figures.health.relevant import relevant_records
 from gvm_api.figures.sft import sft_progress
 from gvm_api.figures.spending import cost_of
 from gvm_api.figures.summary import remarks, summary_line, tool_trouble, unchanged_message, unjudged_fraction
@@ -90,7 +90,7 @@ class Reporter:
         self._progress = Progress(phase="Starting", learner_id=learner_id, max_iterations=max_iterations)
         self._recent: deque[IterationRecord] = deque(maxlen=RECENT_ITERATIONS)
         self._judge = judge
-        self._relevant: list[IterationRecord] = []
+        self.relevant: list[IterationRecord] = []
         """The records that `judge` needs."""
         self._judge_choice = judge_choice
         self._chosen: deque[IterationRecord] = deque(maxlen=JUDGED_ITERATIONS)
@@ -297,16 +297,16 @@ class Reporter:
     def show(self, line: IterationRecord) -> None:
         """Report a finished iteration as the newest one, also if a run resumes after it."""
         self._recent.append(line)
-        earlier = self._relevant or self._records.newest(sys.maxsize)  # a resumed run needs older ones than it shows
+        earlier = self.relevant or self._records.newest(sys.maxsize)  # a resumed run needs older ones than it shows
         self._show_sft(earlier[0] if earlier else line)
-        self._relevant = relevant_records([*(past for past in earlier if past.iteration < line.iteration), line])
+        self.relevant = relevant_records([*(past for past in earlier if past.iteration < line.iteration), line])
         self._work_total = line.work_total if line.iteration else Work()
         self._progress = self._progress.model_copy(
             update={
                 **_figures(self._recent),
                 "unjudged_fraction": unjudged_fraction(line),
                 "unjudged_message": line.unjudged_message or "",
-                "findings": tuple(self._judge(self._relevant)),
+                "findings": tuple(self._judge(self.relevant)),
             }
         )
         self._metrics.show(line)
@@ -326,13 +326,13 @@ class Reporter:
         if (trouble := shortened(self._episode_fault) or tool_trouble(line)) or line.num_tool_calls is not None:
             self.trouble("EnvironmentWorking", trouble)
 
-    def add_scores(self, scores: Mapping[str, EvaluationScore]) -> None:
-        """Complete the newest record, whose evaluation a stop had interrupted."""
-        line = self._recent.pop().model_copy(update={"eval": scores})
+    def add_scores(self, line: IterationRecord) -> None:
+        """Replace the newest record, whose evaluation a stop had interrupted, by one with the scores."""
+        self._recent.pop()
         self._records.resume(after_iteration=line.iteration - 1)
         self._write_and_log(line)
         self._metrics.count_evaluations(line)
-        self._trackers.log(IterationRecord.of(iteration=line.iteration, eval=scores))  # they have the other figures
+        self._trackers.log(IterationRecord.of(iteration=line.iteration, eval=line.eval))  # they have the other figures
 
     def _watch_choice(self, line: IterationRecord) -> None:
         """Warn if choosing prompts does not pay, once for each verdict."""

@@ -1,8 +1,13 @@
 """A finding about a run's health, and its text in messages."""
 
+import re
 from collections.abc import Sequence
+from typing import Self
 
 from gvm_api.base import Contract
+
+RESUME = "gvm resume RUN"
+"""Begins a command in a finding's advice."""
 
 
 class Finding(Contract):
@@ -22,6 +27,16 @@ class Finding(Contract):
 
     example: str = ""
     """An excerpt of the training data, which only those who may read samples get to see."""
+
+    def for_run(self, arguments: str) -> Self:
+        """The finding with a command that can be pasted. `arguments` name the run, as in "first -n research"."""
+        return self.model_copy(update={"advice": self.advice.replace(RESUME, f"gvm resume {arguments}")})
+
+    @property
+    def resume_command(self) -> str:
+        """The complete `gvm resume` command with which the advice ends. Empty if it has none."""
+        match = re.search(r"`(gvm resume .*)`$", self.advice)
+        return match[1] if match else ""
 
     @property
     def text(self) -> str:

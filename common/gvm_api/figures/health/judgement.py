@@ -6,19 +6,22 @@ when their fault does. A figure that an earlier release did not record gives no 
 
 from collections.abc import Iterator, Sequence
 
-from gvm_api.figures.evaluations import since_code_change
+from gvm_api.figures.health.collapse import collapse_finding
 from gvm_api.figures.health.constant_answer import is_at_baseline, repeats_one_answer
 from gvm_api.figures.health.finding import Finding
 from gvm_api.figures.health.learning_signal import accepts_everything, no_gradient
 from gvm_api.figures.health.rejections import cut_off, wrong_form
-from gvm_api.figures.health.shares import Count, high_share
-from gvm_api.figures.health.sources import never_accepted, records_on_sources
+from gvm_api.figures.health.relevant import relevant_records, with_current_reward
+from gvm_api.figures.health.shares import Count, high_share, wilson_interval
+from gvm_api.figures.health.sources import never_accepted
+from gvm_api.figures.health.standstill import standstill
 from gvm_api.figures.variance import RECENT_ITERATIONS
 from gvm_api.figures.wording import counted, percent
 from gvm_api.iteration import EvaluationScore, IterationRecord
 from gvm_api.spec import JobSpec
 
 _MOST_FINDINGS = 4
+_FEW = 0.05
 _CHECK_THE_PROMPT = (
     "See whether the question reaches the model with `gvm samples RUN --eval`. If it does, train longer, with a lower "
     "learner.learningRate, or from a stronger model"
@@ -27,35 +30,39 @@ _CHECK_THE_PROMPT = (
 
 def findings(spec: JobSpec, lines: Sequence[IterationRecord]) -> list[Finding]:
     """What is wrong with a run after the last of these records, most important first. Empty if nothing is."""
-    trained = [line for line in relevant_records(lines) if line.iteration > 0]
+    lines = relevant_records(lines)
+    trained = [line for line in lines if line.iteration > 0]
     if not trained:
         return []
-    recent = [line for line in trained if line.iteration > trained[-1].iteration - RECENT_ITERATIONS]
     evaluated = next((line for line in reversed(trained) if line.scores), None)
-    candidates = [_constant_answer(spec, evaluated) if evaluated else None]
+    collapse = collapse_finding(spec, lines)
+    candidates = [collapse or (_constant_answer(spec, evaluated) if evaluated else None)]
     if spec.algorithm.trains_on_reward:
-        candidates += _reward_findings(spec, recent, first=trained[0])
-        candidates.append(never_accepted(spec, trained))
+        candidates += _reward_findings(spec, trained, has_collapsed=collapse is not None)
+    if collapse is None:
+        candidates.append(standstill(spec, lines))
     return [finding for finding in candidates if finding][:_MOST_FINDINGS]
 
 
-def relevant_records(lines: Sequence[IterationRecord]) -> list[IterationRecord]:
-    """The few records that `findings` reads, so that a process that follows a run need not keep the others."""
-    by_iteration = {line.iteration: line for line in lines}  # a repeated iteration replaces its earlier record
-    current = since_code_change([by_iteration[iteration] for iteration in sorted(by_iteration)])
-    trained = [line.iteration for line in current if line.iteration > 0]
-    evaluated = [line.iteration for line in current if line.scores]
-    kept = {*trained[:1], *evaluated[-1:], *trained[-RECENT_ITERATIONS:]}
-    kept |= {line.iteration for line in records_on_sources(current)}
-    return [by_iteration[iteration] for iteration in sorted(kept)]
-
-
 def _reward_findings(
-    spec: JobSpec, lines: Sequence[IterationRecord], *, first: IterationRecord
+    spec: JobSpec, trained: Sequence[IterationRecord], *, has_collapsed: bool
 ) -> Iterator[Finding | None]:
-    causes = [_unjudged_finding(lines), cut_off(lines), wrong_form(spec.reward, lines)]
+    recent = [line for line in trained if line.iteration > trained[-1].iteration - RECENT_ITERATIONS]
+    causes = [_unjudged_finding(recent), cut_off(recent), wrong_form(spec.reward, recent)]
+    if has_collapsed:  # the other findings would be its symptoms, and their advice would mislead
+        yield causes[0] or accepts_everything(spec, recent, trained[0])
+        return
     yield from causes
-    yield accepts_everything(spec, lines, first) or no_gradient(spec, lines, is_explained=any(causes))
+    yield accepts_everything(spec, recent, trained[0]) or no_gradient(
+        spec, recent, is_explained=any(causes), has_succeeded=_has_succeeded(trained)
+    )
+    yield never_accepted(spec, trained)
+
+
+def _has_succeeded(lines: Sequence[IterationRecord]) -> bool:
+    """Whether the model has at some time solved more than a few training prompts, by the current reward."""
+    rates = [(line.accept_rate or 0.0, line.num_judged) for line in with_current_reward(lines)]
+    return any(wilson_interval(rate, num_judged)[0] > _FEW for rate, num_judged in rates)
 
 
 def _unjudged_finding(lines: Sequence[IterationRecord]) -> Finding | None:

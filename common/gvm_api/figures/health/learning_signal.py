@@ -14,6 +14,10 @@ _WARM_UP = (
     """train on worked examples first, with spec.sft: see "The model never succeeds" in docs/troubleshooting.md"""
 )
 _TEST_THE_REWARD = "Try a wrong response with `gvm score --job FILE`. If it is rejected, use harder prompts or stop"
+_USED_TO_SUCCEED = (
+    "More were accepted earlier, so read some with `gvm samples RUN --outcome rejected`. If the model has got worse, go "
+    "back with `gvm resume RUN --iteration N` and a lower learner.learningRate. If not, only hard prompts are left"
+)
 _HARDER = "Use harder prompts, or stop the run"
 _TOO_RARE = 0.01
 """Without groups, every accepted response has a gradient, and a few percent are enough to get started."""
@@ -42,7 +46,9 @@ def accepts_everything(spec: JobSpec, lines: Sequence[IterationRecord], first: I
     return Finding(reason="AllAccepted", summary="the reward accepts everything", evidence=evidence, advice=advice)
 
 
-def no_gradient(spec: JobSpec, lines: Sequence[IterationRecord], *, is_explained: bool) -> Finding | None:
+def no_gradient(
+    spec: JobSpec, lines: Sequence[IterationRecord], *, is_explained: bool, has_succeeded: bool
+) -> Finding | None:
     """A finding if almost no prompt has a gradient. With `is_explained`, another finding says why responses fail."""
     if spec.algorithm.trains_on_every_sample:
         return None
@@ -54,7 +60,7 @@ def no_gradient(spec: JobSpec, lines: Sequence[IterationRecord], *, is_explained
     evidence = f"{share.text('prompt')} had none, and {percent(rate)} of their responses were accepted"
     summary = "almost no prompt has a gradient"
     if rate <= 1 - _MOSTLY:
-        advice = _advice_for_failures(spec, share, is_explained=is_explained)
+        advice = _USED_TO_SUCCEED if has_succeeded else _advice_for_failures(spec, share, is_explained=is_explained)
         return Finding(
             reason="AllRejected", summary=f"{summary}, because responses fail", evidence=evidence, advice=advice
         )

@@ -5,7 +5,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from typing import NamedTuple
 
-from gvm_api.figures.wording import counted, percent
+from gvm_api.figures.wording import counted, iteration_span, percent
 from gvm_api.iteration import IterationRecord
 
 FEWEST_PROMPTS = 16
@@ -45,8 +45,7 @@ class Share:
 
     def text(self, noun: str) -> str:
         """For example: 96 % of 128 prompts in iterations 3 to 10."""
-        first, last = self.lines[0].iteration, self.lines[-1].iteration
-        when = f"iteration {last:,}" if first == last else f"iterations {first:,} to {last:,}"
+        when = iteration_span(self.lines[0].iteration, self.lines[-1].iteration)
         return f"{percent(self.value)} of {counted(self.total, noun)} in {when}"
 
     def interval(self) -> tuple[float, float]:

@@ -165,7 +165,7 @@ def test_an_evaluation_that_a_resumed_run_makes_up_for_is_reported_everywhere(tm
     caplog.clear()
     score = {"accuracy": 0.75, "tokens_generated": 8}
     with caplog.at_level(logging.INFO):
-        told.reporter.add_scores(IterationRecord(iteration=4, eval={"heldout": score}).scores)
+        told.reporter.add_scores(IterationRecord(**LINE | {"eval": {"heldout": score}}))
     assert json.loads((tmp_path / "metrics.jsonl").read_text()) == LINE | {"eval": {"heldout": score}}
     assert told.value("gvm_samples_total", stage="main") == 0
     assert told.value("gvm_generated_tokens_total", stage="evaluate") == 8

@@ -10,9 +10,11 @@ from job_lives import start
 from typer.testing import CliRunner
 
 from gvm_api import env
+from gvm_api.load import parse_job
 from gvm_api.progress import Progress
+from gvm_api.rewind import Rewind
 from gvm_cli.main import app
-from gvm_cli.run import resume_in_cluster
+from gvm_cli.run import going_back, resume_in_cluster
 
 
 @pytest.fixture
@@ -37,7 +39,7 @@ def ended(monkeypatch, evaluation, progress):
     cluster.end("learner", message=env.SUCCEEDED + json.dumps(result) if progress else "")
     operator.run(5 if progress else 40)  # it waits 30 s for a missing report
     monkeypatch.setattr(resume_in_cluster, "connect_as_user", lambda: (io.StringIO(), "default"))
-    monkeypatch.setattr(resume_in_cluster, "Cluster", lambda _: cluster)
+    monkeypatch.setattr(resume_in_cluster, "Cluster", lambda _, **__: cluster)
     monkeypatch.setattr(
         resume_in_cluster, "time", SimpleNamespace(monotonic=lambda: 0, sleep=lambda _: operator.run(1))
     )
@@ -70,7 +72,7 @@ def test_the_job_runs_again_on_the_same_claim(ended):
     ("changes", "said"),
     [
         ((), "is 2, and a has done 2; raise it"),
-        (("learner.learningRate=0.1",), "spec.learner.learningRate cannot change"),
+        (("learner.weightDecay=0.1",), "spec.learner.weightDecay cannot change"),
         (("model.path=job://other", "algorithm.maxIterations=4"), "spec.model.path cannot change"),
         (("storage.existingClaim=other",), "the name or the volume cannot change"),
     ],
@@ -107,3 +109,56 @@ def test_a_key_that_kubernetes_ignored_is_dropped_with_a_warning_but_a_new_one_i
     result = resume("algorithm.maxIterations=4")
     assert (result.exit_code, "affinity.nodeAfinity: unknown field" in result.stderr) == (0, True)
     assert cluster.job()["spec"]["learner"] == {"affinity": {}}
+
+
+def go_back(*options):
+    return CliRunner().invoke(app, ["resume", "a", "--set=learner.learningRate=3e-7", *options])
+
+
+def learners_job(cluster):
+    (config,) = cluster.list("ConfigMap").items
+    return parse_job(config["data"]["job.yaml"], source="job.yaml")
+
+
+COLLAPSED = {"reason": "Collapsed", "summary": "the model has collapsed", "evidence": "it fell", "advice": "Go back"}
+
+
+@pytest.mark.parametrize("progress", [{"iteration": 2, "findings": [COLLAPSED]}])
+def test_a_collapsed_job_has_an_event_and_its_successor_is_told_to_go_back(ended):
+    cluster, operator = ended
+    assert any(event["reason"] == "Collapsed" and event["type"] == "Warning" for event in cluster.events)
+    assert "--iteration" in resume("algorithm.maxIterations=4", "learner.stopOnCollapse=true").stderr
+    assert "has done 2" in go_back("--iteration=3").stderr
+    claim = uids(cluster)[1]
+
+    assert go_back("--iteration=1").exit_code == 0
+
+    operator.run(8)
+    job = learners_job(cluster)
+    assert (Rewind.of(job).iteration, Rewind.of(job).deletes_checkpoints) == (1, False)
+    assert (job.spec.learner.learning_rate, uids(cluster)[1]) == (3e-7, claim)
+
+
+def test_a_running_job_is_stopped_before_it_is_replaced(ended, monkeypatch):
+    cluster, operator = ended
+    resume("algorithm.maxIterations=4")
+    operator.run(8)
+    assert "wait until it has ended" in resume("algorithm.maxIterations=6").stderr
+    replace, learners = resume_in_cluster._replace, []
+    monkeypatch.setattr(
+        resume_in_cluster, "_replace", lambda *given: (learners.extend(cluster.active_pods("learner")), replace(*given))
+    )
+
+    assert go_back("--iteration=0").exit_code == 0
+
+    operator.run(8)
+    assert (learners, len(cluster.active_pods("learner"))) == ([], 1)
+
+
+@pytest.mark.parametrize(("answer", "deletes"), [("y\n", True), ("\n", False)])
+def test_checkpoints_are_only_deleted_after_a_yes_at_a_terminal(ended, monkeypatch, answer, deletes):
+    terminal = SimpleNamespace(isatty=lambda: True)
+    monkeypatch.setattr(going_back, "sys", SimpleNamespace(stdin=terminal, stderr=terminal))
+    assert CliRunner().invoke(app, ["resume", "a", "--iteration=1"], input=answer).exit_code == 0
+    ended[1].run(8)
+    assert Rewind.of(learners_job(ended[0])).deletes_checkpoints == deletes

@@ -5,7 +5,7 @@ import math
 import os
 import re
 from collections import deque
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import AsyncIterator, Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from datetime import timedelta
 from functools import cache
@@ -110,6 +110,19 @@ class Bucket:
             for part in parts:
                 part.cancel()
             await asyncio.gather(*parts, return_exceptions=True)
+
+    async def copy(self, key: str, num_bytes: int, target: str) -> None:
+        """Copy a file of any size. It passes through this process, because S3's own copy is limited to 5 GB."""
+
+        async def parts() -> AsyncIterator[bytes]:
+            for start in range(0, num_bytes, _PART_BYTES):
+                yield bytes(await self._read_range(key, start, min(start + _PART_BYTES, num_bytes)))
+
+        if num_bytes <= _PART_BYTES:
+            await self.write(target, await self.read(key))
+            return
+        with _as_mirror_error(f"{self.url}/{target} cannot be written", self._secrets):
+            await self._store.put_async(target, parts(), chunk_size=part_bytes(num_bytes), max_concurrency=_AT_ONCE)
 
     async def delete(self, keys: Sequence[str]) -> None:
         """Delete files, in this order."""

@@ -12,6 +12,7 @@ from collections.abc import AsyncIterator, Callable, Iterable
 from contextlib import asynccontextmanager, suppress
 from pathlib import Path
 
+from gvm_api.figures.health.collapse import newest_until
 from gvm_api.iteration import Mirror
 from gvm_api.outages import Outage, backoff_seconds
 from gvm_api.run_directory import RunDirectory
@@ -58,7 +59,7 @@ class Uploader:
         self._due, self._one_pass = asyncio.Event(), asyncio.Lock()
         self._has_begun = False
         self._taken: TakenError | None = None
-        self._damaged_best: int | None = None
+        self._damaged: set[int] = set()
         self._sizes: dict[str, int] = {}
         """The files in the mirror."""
         self._sent: dict[str, _Version] = {}
@@ -162,14 +163,16 @@ class Uploader:
             await self._prune(max(on_volume, default=0))
 
     async def _fetch_best(self) -> None:
-        best = self._checkpoints.best if self._checkpoints.keep_best else None
-        missing = set(layout.complete_checkpoints(self._sizes)) - {self._damaged_best, *self._run.find_checkpoints()}
-        if best is None or best not in missing:
-            return
-        if fault := await Fetch(self._bucket, self._run, self._sizes, best).run():
-            logger.warning("the best checkpoint is not restored: %s", fault)
-            self._damaged_best = best
-        await asyncio.to_thread(lambda: self._checkpoints.prune(self._checkpoints.best))
+        """Fetch the best and the last good checkpoint, if the run keeps them and only the mirror has them."""
+        checkpoints, mirrored = self._checkpoints, layout.complete_checkpoints(self._sizes)
+        wanted = {checkpoints.best: "best"} if checkpoints.keep_best else {}
+        if checkpoints.last_good is not None:
+            wanted[newest_until(checkpoints.last_good, [*mirrored, *checkpoints.iterations()])] = "last good"
+        for iteration in set(mirrored).intersection(wanted) - {*self._damaged, *checkpoints.iterations()}:
+            if fault := await Fetch(self._bucket, self._run, self._sizes, iteration).run():
+                logger.warning("the %s checkpoint is not restored: %s", wanted[iteration], fault)
+                self._damaged.add(iteration)
+            await asyncio.to_thread(lambda: checkpoints.prune(checkpoints.best))
 
     async def _check_owner(self) -> None:
         """List the mirror, and make sure that it is this run's."""

@@ -46,8 +46,8 @@ class Weight(NamedTuple):
     read: Callable[[], Tensor]
 
 
-def add_adapter(model: PreTrainedModel, spec: LoraSpec) -> None:
-    """Freeze the model and add an adapter to its linear layers. A new adapter does not change the output.
+def adapted_layers(model: PreTrainedModel, spec: LoraSpec) -> list[str]:
+    """The full names of the layers that get an adapter.
 
     Raises:
         ValueError: a name in `spec.target_modules` does not match a linear layer.
@@ -70,11 +70,16 @@ def add_adapter(model: PreTrainedModel, spec: LoraSpec) -> None:
                 f"use some of {valid_names}, or leave it empty for all",
             )
         adapted |= matching
+    return sorted(adapted or layers)
+
+
+def add_adapter(model: PreTrainedModel, spec: LoraSpec) -> None:
+    """Freeze the model and add an adapter, which does not change the output yet. Raises like `adapted_layers`."""
     config = LoraConfig(
         r=spec.rank,
         lora_alpha=spec.alpha,
         # By their full names: from shorter ones, PEFT would also adapt experts, which are no layers of their own.
-        target_modules=sorted(adapted or layers),
+        target_modules=adapted_layers(model, spec),
         fan_in_fan_out=any(type(module) is Conv1D for module in model.modules()),
         task_type="CAUSAL_LM",
     )

@@ -5,7 +5,8 @@ import random
 import pytest
 from health_records import PYTHON, iteration, iterations, job_spec, scores
 
-from gvm_api.figures.health.judgement import findings, relevant_records
+from gvm_api.figures.health.judgement import findings
+from gvm_api.figures.health.relevant import relevant_records
 from gvm_api.iteration import IterationRecord
 
 GRPO, RAFT, OWN_REWARD = job_spec(), job_spec("raftpp"), job_spec(reward=PYTHON)
@@ -137,10 +138,10 @@ def test_impossible_figures_in_a_record_raise_no_error(damage):
 
 
 def test_the_relevant_records_give_the_same_findings_as_all():
-    lines = [iteration(1), iteration(2, eval=scores(0.3, given=1.0)), *iterations(30, first=3, **PASSING)]
+    lines = [iteration(1), iteration(2, eval=scores(0.3, given=1.0)), *iterations(298, first=3, **PASSING)]
     kept = []
     for line in lines:
         kept = relevant_records([*kept, line])
-    assert len(kept) == 12
+    assert len(kept) == 80
     assert findings(OWN_REWARD, kept) == findings(OWN_REWARD, lines)
     assert reasons(OWN_REWARD, kept) == ["SameAnswer", "AllAccepted"]

@@ -3,7 +3,9 @@
 import pytest
 from health_records import iteration, job_spec
 
-from gvm_api.figures.health.judgement import findings, relevant_records
+from gvm_api.figures.health.judgement import findings
+from gvm_api.figures.health.relevant import relevant_records
+from gvm_api.figures.health.sources import records_on_sources
 from gvm_api.iteration import Source
 
 AUTO = job_spec(allocation={"policy": "gvm_auto"})
@@ -22,7 +24,7 @@ def summaries(spec, lines):
     kept = []
     for line in lines:  # as the learner keeps them
         kept = relevant_records([*kept, line])
-    assert len(kept) < 30
+    assert len(list(records_on_sources(lines))) < 20
     assert findings(spec, kept) == findings(spec, lines)
     return [finding.summary for finding in findings(spec, kept) if finding.reason == "SourceNeverAccepted"]
 

@@ -1,0 +1,77 @@
+"""The request of `gvm resume --iteration`, which reaches the learner as an annotation of the job.
+
+The annotation stays on the job. Its ID tells a restarted learner that the run has already gone back.
+"""
+
+import shlex
+from typing import Annotated, Self
+
+from pydantic import Field, ValidationError
+
+from gvm_api.base import Contract
+from gvm_api.errors import SpecError
+from gvm_api.run_directory import RunDirectory
+from gvm_api.spec import GVMTrainingJob
+
+ANNOTATION = "gvm.rlhflow.dev/rewind"
+LEARNING_RATE = "spec.learner.learningRate"
+"""The one setting for learning that `gvm resume` may change."""
+
+
+class Rewind(Contract):
+    """A request to continue from an earlier checkpoint."""
+
+    id: Annotated[str, Field(pattern=r"^[0-9A-Za-z][0-9A-Za-z-]{0,63}$")]
+    """Names the folder in abandoned/ that gets the later iterations."""
+    iteration: Annotated[int, Field(ge=0)]
+    """0 is the result of `sft`, or else the beginning."""
+    deletes_checkpoints: bool = False
+    """Whether the user has agreed to delete abandoned checkpoints. Records are always kept."""
+
+    @classmethod
+    def of(cls, job: GVMTrainingJob) -> Self | None:
+        """The job's latest request, if it has had one. Raises SpecError if the annotation is damaged."""
+        if not (text := annotation_of(job)):
+            return None
+        try:
+            return cls.model_validate_json(text, extra="ignore")
+        except ValidationError as error:
+            fix = "remove it, and use gvm resume --iteration"
+            raise SpecError(f"metadata.annotations.{ANNOTATION}", f"{text[:100]!r} is not valid", fix) from error
+
+    def added_to(self, job: GVMTrainingJob) -> GVMTrainingJob:
+        """A recorded job with this request. It has no other annotations."""
+        metadata = job.metadata.model_copy(update={"annotations": {ANNOTATION: self.model_dump_json()}})
+        return job.model_copy(update={"metadata": metadata})
+
+    def is_due(self, run: RunDirectory) -> bool:
+        """Whether the run has yet to go back. A run that was restored from its mirror has only checkpoints to tell."""
+        checkpoints = run.find_checkpoints()
+        if not checkpoints or (run.abandoned / self.id).exists():
+            return False
+        recorded = checkpoints[max(checkpoints)] / run.job.name
+        return not (recorded.exists() and self.id in recorded.read_text(encoding="utf-8", errors="replace"))
+
+    def check(self, run: RunDirectory) -> None:
+        """Raise SpecError unless the run has the checkpoint."""
+        possible = sorted({0, *run.find_checkpoints()})
+        if self.iteration not in possible:
+            fix = f"give gvm resume one of {', '.join(map(str, possible))}"
+            raise SpecError("--iteration", f"the run has no checkpoint of iteration {self.iteration}", fix)
+
+
+def annotation_of(job: GVMTrainingJob) -> str:
+    """The text of the job's request. Empty if it has none."""
+    annotations = (job.metadata.model_extra or {}).get("annotations")
+    return str(annotations.get(ANNOTATION) or "") if isinstance(annotations, dict) else ""
+
+
+def due_rewind(job: GVMTrainingJob, run: RunDirectory) -> Rewind | None:
+    """The job's request, unless the run has already gone back."""
+    rewind = Rewind.of(job)
+    return rewind if rewind is not None and rewind.is_due(run) else None
+
+
+def run_arguments(job: GVMTrainingJob, run: RunDirectory) -> str:
+    """What names the run for `gvm resume`, as seen by its own processes. Only `gvm run` writes a status file."""
+    return shlex.quote(str(run.path)) if run.status.exists() else f"{job.metadata.name} -n {job.metadata.namespace}"
