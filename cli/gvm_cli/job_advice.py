@@ -7,8 +7,9 @@ from gvm_api.job_file.small_data import fitted
 from gvm_api.job_file.training_warnings import allocation_advice
 from gvm_api.model_size import ModelSize
 from gvm_api.rounds import usual_width
-from gvm_api.spec import DataSpec, JobSpec
+from gvm_api.spec import JobSpec
 from gvm_api.spec.training import MAX_PROMPTS
+from gvm_cli.data_size import training_sizes
 from gvm_cli.model_configuration import configuration_here
 
 _TINY_MODEL = 1_000_000
@@ -18,8 +19,8 @@ _TINY_MODEL = 1_000_000
 def efficiency_advice(spec: JobSpec, *, asks_hub: bool) -> Iterator[str]:
     """One line each if the allocation is not the recommended one, GPUs take turns, or prompts come back too rarely."""
     needs_size = _needs_repeats(spec) or allocation_advice(spec)
-    counts = [_num_rows(data, asks_hub=asks_hub) for data in spec.dataset.sets] if needs_size else []
-    num_prompts = max(0, sum(filter(None, counts)) - _num_held_out(spec))
+    counts = training_sizes(spec, asks_hub=asks_hub) if needs_size else []
+    num_prompts = sum(filter(None, counts))
     is_counted = bool(num_prompts) and None not in counts
     spec = fitted(spec, num_prompts) if is_counted else spec
     yield from _policy_advice(spec, num_prompts, is_counted=is_counted)
@@ -95,26 +96,3 @@ def _fix(spec: JobSpec) -> str:
     if spec.allocation.policy == POLICY:
         return f"remove allocation.prior.source, so that similar prompts count; {known}"
     return f"allocation.policy: {POLICY} also learns from similar prompts; {known} with it"
-
-
-def _num_held_out(spec: JobSpec) -> int:
-    """Rows of the training sets that are only used for evaluation."""
-    training = {(data.path, data.config, data.split) for data in spec.dataset.sets}
-    return sum(
-        data.hold_out or 0 for data in spec.evaluation.datasets if (data.path, data.config, data.split) in training
-    )
-
-
-def _num_rows(data: DataSpec, *, asks_hub: bool) -> int | None:
-    # Imported here, so that the help of commands does not have to wait for pyarrow.
-    from gvm_cli.hub_data import preview
-    from gvm_trainer.prompts.file_checks import is_here
-    from gvm_trainer.prompts.rows import is_missing, open_rows
-
-    try:
-        if is_here(data):
-            return len(open_rows(data, field="spec.dataset").rows)
-        total = preview(data, max_rows=1).num_rows if asks_hub and not is_missing(data) else None
-    except ValueError:  # the advice then says that the size is not known
-        total = None
-    return min(filter(None, (total, data.limit)), default=None)

@@ -28,7 +28,7 @@ def length_obstacle(spec: JobSpec, *, iteration: int, name: str) -> SpecError | 
 
 
 def collapse_obstacle(name: str, checkpoint: int | None = None) -> SpecError:
-    """The error for a run that `learner.stopOnCollapse` has ended. `checkpoint` is the last good one, if it is known."""
+    """The error for a run that `learner.stopOnCollapse` has ended. `checkpoint` is the last good one, if known."""
     return SpecError(
         _STOP_ON_COLLAPSE,
         f"would end {name} at once, because its model has collapsed",

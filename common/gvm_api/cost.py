@@ -32,10 +32,9 @@ class Sharing:
     @classmethod
     def of(cls, spec: JobSpec, config: Mapping[str, Any], *, in_training: bool) -> Self:
         """That of a job whose model has this config.json. `in_training` is whether its learner can share prefixes."""
-        # vLLM caches the states of linear attention only in very large blocks on GPUs, and not at all on CPUs.
-        has_linear_attention = "linear_num_key_heads" in (config.get("text_config") or config)
+        # vLLM caches recurrent states only in very large blocks on GPUs, and not at all on CPUs.
         return cls(
-            block_size=0 if has_linear_attention else resolved.cache_block_size(spec.rollout),
+            block_size=0 if ModelSize.of(config).has_state else resolved.cache_block_size(spec.rollout),
             # A micro-batch must have room for a second copy of the prompt, which counts as an eighth.
             longest_trained=spec.learner.micro_batch_tokens * 8 // 9 if in_training else 0,
         )

@@ -1,4 +1,4 @@
-"""The real learner stops at a collapse, and `gvm resume --iteration` takes a run back, even if it is killed meanwhile."""
+"""The real learner stops at a collapse, and `gvm resume --iteration` takes a run back, also across a kill."""
 
 import itertools
 import os

@@ -18,6 +18,7 @@ from gvm_api.figures.choice import choice_warning
 from gvm_api.figures.health.finding import Finding
 from gvm_api.figures.health.judgement import findings
 from gvm_api.iteration import IterationRecord
+from gvm_api.model_size import language_config
 from gvm_api.rewind import run_arguments
 from gvm_api.run_conventions import RunConventions
 from gvm_api.run_directory import RunDirectory
@@ -137,7 +138,7 @@ class LeaderSetup:
         mirror = uploader_of(spec, run_dir, self.checkpoints, self._troubles)
         if mirror is not None:
             await self.stack.enter_async_context(mirror.in_background())
-        config = engine.policy.model.config.to_dict()
+        config = language_config(engine.policy.model.config)
         prices = run_prices(spec, config, self.checkpoints, self.conventions, shares_prefixes=engine.shares_prefixes)
         reporter = Reporter(
             max_iterations=spec.algorithm.max_iterations,

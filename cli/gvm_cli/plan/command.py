@@ -11,9 +11,11 @@ import typer
 
 from gvm_api.errors import SpecError
 from gvm_api.gpu_time.speed import BANDWIDTH_SHARE, COMPUTE_SHARE
+from gvm_api.job_file.small_data import fits_itself, fitted, fitting_warnings
 from gvm_api.load import load_with_warnings
 from gvm_api.spec import JobSpec, ModelSpec
 from gvm_api.spec.teacher import TEACHER, blaming_the_teacher
+from gvm_cli.data_size import training_sizes
 from gvm_cli.job_argument import Overrides
 from gvm_cli.job_checks import warn
 from gvm_cli.model_configuration import read_configuration
@@ -28,6 +30,7 @@ from gvm_cli.plan.workload import ACCEPT_RATE, Assumptions, default_assumptions
 from gvm_cli.terminal import exit_on_problems, new_console, print_table
 from gvm_host.model_folder import check_positions
 from gvm_host.user_code import declare_code
+from gvm_trainer.prompts.mixture import largest_draw
 
 _ASSUMED = "Assumptions"
 
@@ -107,7 +110,8 @@ def plan(
     if teacher_shape := _teacher_shape(job.spec, teacher):
         shape = replace(shape, auxiliary=(teacher_shape,))
     _check_lengths(job.spec, prompt_tokens, response_tokens)
-    spec = job.spec
+    spec, data_remarks = _fitted_to_its_data(job.spec)
+    job = job.model_copy(update={"spec": spec})
     if is_on_cpus:
         prompt_tokens = prompt_tokens or spec.dataset.max_prompt_tokens
         response_tokens = response_tokens or spec.longest_sequence - spec.dataset.max_prompt_tokens
@@ -128,7 +132,7 @@ def plan(
     )
     estimated = estimate(job, shape, gpu_name, assumed)
     problems = faults(job, shape, estimated, assumed)
-    remarks = list(gpu_remarks(spec, shape, gpu_name, assumed))
+    remarks = [*gpu_remarks(spec, shape, gpu_name, assumed), *data_remarks]
     if as_json:
         typer.echo(json.dumps({**tables.as_object(shape, estimated, assumed, problems), "remarks": remarks}))
     else:
@@ -144,6 +148,21 @@ def plan(
         console.print(tables.assumptions(assumed), soft_wrap=False)
     if problems:
         raise ValueError("\n".join(problems))
+
+
+def _fitted_to_its_data(spec: JobSpec) -> tuple[JobSpec, list[str]]:
+    """The job as it would run, and a remark if that depends on data that is not on this machine."""
+    num_prompts = spec.algorithm.prompts_per_iteration
+    if not fits_itself(spec, num_prompts - 1):
+        return spec, []
+    sizes = [size for size in training_sizes(spec, asks_hub=False) if size is not None]
+    if len(sizes) < len(spec.dataset.sets):
+        return spec, [
+            f"The data is not on this machine. With fewer than {num_prompts:,} prompts, the batch is smaller."
+        ]
+    max_prompts = largest_draw(spec, sizes)
+    warn(fitting_warnings(spec, max_prompts))
+    return fitted(spec, max_prompts), []
 
 
 def _policy_shape(spec: JobSpec, folder: str | None) -> ModelShape:

@@ -10,7 +10,7 @@ from gvm_api.figures.wording import counted
 from gvm_api.gpu_time.gpus import Gpu
 from gvm_api.gpu_time.passes import TokenWork
 from gvm_api.gpu_time.sampling import sampling_time
-from gvm_api.gpu_time.server_memory import ServerMemory
+from gvm_api.gpu_time.server_memory import ServerMemory, pipeline_size
 from gvm_api.gpu_time.speed import HOST_RATE, Speed
 from gvm_api.spec import JobSpec
 from gvm_api.spec.running import RELAY_FAN_OUT
@@ -54,7 +54,7 @@ def sampling(
         prompt_tokens=prompt,
         response_tokens=assumed.response_tokens,
     )
-    waits_for_kernels = server.weights / speed.bandwidth < speed.step_seconds
+    waits_for_kernels = pipeline_size(spec) * server.weights / speed.bandwidth < speed.step_seconds
     parts = {
         "memory bandwidth of the servers": time.cache + (0 if waits_for_kernels else time.steps),
         "arithmetic of the servers": time.arithmetic + time.prefill,

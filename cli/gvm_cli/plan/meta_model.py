@@ -6,20 +6,16 @@ from collections import Counter
 from collections.abc import Mapping
 from typing import Any
 
-from gvm_api.model_size import ModelSize
+from gvm_api.model_size import ModelSize, language_config
 from gvm_cli.model_configuration import meta_model
 from gvm_cli.plan.layer_details import OTHER_FAMILY_FACTOR, LayerDetails
 
 _OTHER_MODEL = "plan with a model of a similar size (gvm plan --model)"
 _LAYER = re.compile(r"\.(\d+)\.")
-_ALIASED = ("hidden_size", "num_hidden_layers", "num_attention_heads", "num_key_value_heads", "num_experts_per_tok")
-"""Sizes that some configurations store under other names."""
 
 
 def inspect_model(config: Mapping[str, Any]) -> tuple[dict[str, Any], dict[str, Any], LayerDetails]:
     """The language part's configuration with its defaults, `ModelShape`'s counts of parameters, and how its layers run.
-
-    If its layers differ, the configuration is that of the layer with the largest KV cache.
 
     Raises:
         ValueError: transformers cannot build the model. A model's own code is never run.
@@ -29,19 +25,13 @@ def inspect_model(config: Mapping[str, Any]) -> tuple[dict[str, Any], dict[str, 
     from transformers.pytorch_utils import Conv1D
 
     from gvm_trainer.engine.model.language_part import is_other_part
-    from gvm_trainer.engine.model.model_check import layer_configs
     from gvm_trainer.engine.model.packed_attention import use_packed_attention
 
     try:
         model, kind = meta_model(config), config["model_type"]
     except ValueError as error:
         raise ValueError(f"{error}; {_OTHER_MODEL}") from error
-    described = [
-        layer.to_dict() | {name: getattr(layer, name, None) for name in (*_ALIASED, "layer_types")}
-        for layer in layer_configs(model.config)
-    ]
-    text = max(described, key=lambda layer: ModelSize.of(layer).num_kv_heads * ModelSize.of(layer).head_dim)
-    text["num_experts_per_tok"] = text["num_experts_per_tok"] or text.get("top_k_experts")  # Gemma 4's name
+    text = language_config(model.config)
     if not isinstance(text["num_hidden_layers"], int):
         raise ValueError(f"model_type {kind!r} is not one stack of layers; {_OTHER_MODEL}")
     size, head = ModelSize.of(text), model.get_output_embeddings()

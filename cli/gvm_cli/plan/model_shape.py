@@ -104,6 +104,8 @@ class ModelShape:
     is_fused: bool
     softcaps_logits: bool
     softcaps_attention: bool
+    num_feed_forward: int = 0
+    """Layers that only have an MLP."""
     num_frozen: int = 0
     """How many of `num_parameters` are in a vision encoder."""
     takes_rows: bool = False
@@ -141,11 +143,6 @@ class ModelShape:
         names = {target.rpartition(".")[2] for target in targets} or self.linear_widths.keys()
         return rank * sum(self.linear_widths.get(name, 0) for name in names)
 
-    def keys_seen(self, position: float) -> float:
-        """Keys that a token at this position attends to, summed over the layers."""
-        num_full = self.num_layers - self.num_windowed - self.num_recurrent
-        return num_full * position + self.num_windowed * min(position, self.window or position)
-
     def can_be_split(self, num_gpus: int) -> bool:
         """Whether attention heads and MLPs can be divided among this many GPUs, as vLLM requires."""
         pairs = self.num_pairs
@@ -163,7 +160,7 @@ def model_shape(config: Mapping[str, Any]) -> ModelShape:
         raise ValueError("config.json has no model_type; complete it from the model's own repository")
     if kind in _WITH_IMAGES:
         text = {**(_GEMMA3 if kind == "gemma3" else {}), **config, **(config.get("text_config") or {})}
-        shape = model_shape(text | {"model_type": _WITH_IMAGES[kind]})
+        shape = model_shape(text | {"model_type": _WITH_IMAGES[kind], "text_config": None})
         frozen = _vision_parameters(config.get("vision_config") or {}, shape.width)
         details, total = replace(shape.details, pads_images=kind == "gemma3"), shape.num_parameters + frozen
         return replace(shape, architecture=kind, num_parameters=total, num_frozen=frozen, details=details)
@@ -189,7 +186,7 @@ def _vision_parameters(config: Mapping[str, Any], text_width: int) -> int:
 def _shape(
     kind: str, family: _Family, config: Mapping[str, Any], counts: Mapping[str, Any], details: LayerDetails
 ) -> ModelShape:
-    size, num_windowed = ModelSize.of(config), _num_windowed(kind, config)
+    size = ModelSize.of(config)
     return ModelShape(
         architecture=kind,
         num_layers=size.num_layers,
@@ -200,8 +197,9 @@ def _shape(
         num_vocab=size.num_vocab,
         mlp_width=size.num_experts_used * size.mlp_width + size.shared_expert_width,
         num_experts_used=size.num_experts_used if size.num_experts > 1 else 0,
-        window=config.get("sliding_window") if num_windowed else None,
-        num_windowed=num_windowed,
+        window=size.window,
+        num_windowed=size.num_windowed,
+        num_feed_forward=size.num_feed_forward,
         num_recurrent=size.num_recurrent,
         norms_heads=family.norms_heads,
         norms_outputs=family.norms_outputs,
@@ -281,17 +279,3 @@ def _linear_widths(family: _Family, size: ModelSize) -> dict[str, int]:
 def _has_experts(config: Mapping[str, Any], layer: int) -> bool:
     is_dense = layer in (config.get("mlp_only_layers") or ())
     return not is_dense and (layer + 1) % config.get("decoder_sparse_step", 1) == 0
-
-
-def _num_windowed(kind: str, config: Mapping[str, Any]) -> int:
-    """Number of layers with a sliding window."""
-    num_layers = int(config["num_hidden_layers"])
-    if config.get("layer_types"):
-        return sum(layer_type == "sliding_attention" for layer_type in config["layer_types"])
-    if not config.get("sliding_window") or not config.get("use_sliding_window", kind not in ("qwen2", "qwen3")):
-        return 0
-    if kind == "gemma2":
-        return (num_layers + 1) // 2
-    if kind == "gemma3_text":
-        return num_layers - num_layers // int(config.get("sliding_window_pattern", 6))
-    return num_layers - int(config.get("max_window_layers", 0))

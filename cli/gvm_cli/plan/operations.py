@@ -22,6 +22,9 @@ def size_of(shape: ModelShape) -> ModelSize:
         is_tied=shape.is_tied,
         norms_heads=shape.norms_heads,
         num_recurrent=shape.num_recurrent,
+        num_feed_forward=shape.num_feed_forward,
+        num_windowed=shape.num_windowed,
+        window=shape.window,
     )
 
 
@@ -41,7 +44,7 @@ def forward_operations(shape: ModelShape, length: int) -> float:
 
 def attention_operations(shape: ModelShape, length: int) -> float:
     """The operations that multiply queries with keys, and scores with values, for a token in the middle."""
-    operations = 4 * shape.num_heads * shape.head_dim * shape.keys_seen((length + 1) / 2)
+    operations = 4 * shape.num_heads * shape.head_dim * size_of(shape).keys_seen((length + 1) / 2)
     if heads := shape.details.linear_attention:
         k, v = heads.key_dim, heads.value_dim  # three products with the state, and those within a chunk
         per_head = (6 * k * v + CHUNK * (5 * k + 3 * v)) * in_whole_chunks(length) / length
@@ -53,7 +56,8 @@ def masked_operations(shape: ModelShape, length: int) -> float:
     """What the learner computes per token in addition, if its attention computes all pairs and then masks some."""
     if not (shape.details.is_padded or shape.details.keeps_products):
         return 0.0
-    num_masked = (shape.num_layers - shape.num_recurrent) * length - shape.keys_seen((length + 1) / 2)
+    size = size_of(shape)
+    num_masked = size.num_attending * length - size.keys_seen((length + 1) / 2)
     return 4 * shape.num_heads * shape.head_dim * num_masked
 
 

@@ -1,8 +1,8 @@
-"""A server's memory for a model's real layers, of which some may have a sliding window or a recurrent state. Pure."""
+"""A server's memory for a model's real layers, of which some may have a recurrent state. Pure."""
 
 from dataclasses import replace
 
-from gvm_api.gpu_time import server_memory as without_windows
+from gvm_api.gpu_time import server_memory as without_states
 from gvm_api.gpu_time.server_memory import ServerMemory, pipeline_size
 from gvm_api.spec import JobSpec
 from gvm_cli.plan.model_shape import ModelShape
@@ -15,10 +15,10 @@ _MAMBA_STATE = 2 * 128
 def server_memory(spec: JobSpec, shape: ModelShape, *, longest: int, value_bytes: int, gpu_memory: int) -> ServerMemory:
     """See `gvm_api.gpu_time.server_memory`. `longest` is the longest sequence, prompt and response together."""
     size = size_of(shape)
-    memory = without_windows.server_memory(
+    memory = without_states.server_memory(
         spec, size, value_bytes=value_bytes, gpu_memory=gpu_memory, num_parameters=shape.num_parameters
     )
-    keys = max(1, shape.keys_seen(longest)) * memory.cache_per_token / size.num_attending
+    keys = size.keys_seen(longest) * memory.cache_per_key
     state = _state_bytes(shape) / (spec.rollout.tensor_parallel_size * pipeline_size(spec))
     return replace(memory, cache_per_sequence=keys + state)
 

@@ -4,7 +4,7 @@ from dataclasses import dataclass
 
 from gvm_api.gpu_time.lengths import ResponseLengths
 from gvm_api.gpu_time.passes import TokenWork
-from gvm_api.gpu_time.server_memory import ServerMemory
+from gvm_api.gpu_time.server_memory import ServerMemory, pipeline_size
 from gvm_api.gpu_time.speed import Speed
 from gvm_api.model_size import ModelSize
 from gvm_api.rounds import most_rounds, usual_width
@@ -65,7 +65,7 @@ def sampling_time(
     num_servers = rollout.replicas * rollout.data_parallel_size
     per_server = max(1.0, num_samples / num_servers)
     num_tokens = per_server * response_tokens
-    cached = server.cache_per_token * (prompt_tokens + lengths.mean_position)
+    cached = server.cache_per_key * size.keys_seen(prompt_tokens + lengths.mean_position)
     at_once = max(1.0, min(rollout.concurrency, per_server, server.cache / cached))
     num_steps = num_tokens / at_once
 
@@ -80,13 +80,16 @@ def sampling_time(
     # With tensor parallelism, each layer sums its hidden states over the GPUs twice.
     latency = 2 * size.num_layers * _ALL_REDUCE_SECONDS * (num_gpus > 1)
     exchange = 4 * size.num_layers * size.width * speed.value_bytes * (1 - 1 / num_gpus) / speed.link
-    step = max(server.weights / speed.bandwidth, speed.step_seconds) + latency
-    matrices = prompt_token.matrices / (num_gpus * speed.operations) + exchange
+    # A token passes the stages of a pipeline one after the other. They only work at once on different sequences.
+    num_stages = pipeline_size(spec)
+    num_busy = min(num_stages, at_once)
+    step = max(num_stages * server.weights / speed.bandwidth, speed.step_seconds) + latency
+    matrices = (prompt_token.matrices / (num_gpus * speed.operations) + exchange) / num_busy
     num_prefilled = max(1.0, per_server / usual_width(spec, mean_size)) * prompt_tokens  # a group shares its prefill
     return SamplingTime(
         steps=num_steps * step,
         tail=steps_left * step,
-        cache=num_tokens * cached / speed.bandwidth,
+        cache=num_tokens * cached * num_stages / num_busy / speed.bandwidth,
         arithmetic=num_tokens * (matrices + _BYTES_PER_LOGIT * size.num_vocab / speed.bandwidth),
-        prefill=num_prefilled * (matrices + prompt_token.attention / (num_gpus * speed.operations)),
+        prefill=num_prefilled * (matrices + prompt_token.attention / (num_gpus * num_busy * speed.operations)),
     )

@@ -26,8 +26,8 @@ class ServerMemory:
     weights: int
     working_space: int
     """Activations of a prefill, logits of a step, CUDA context and graphs. An estimate."""
-    cache_per_token: float
-    """Keys and values of one token, if all layers see everything."""
+    cache_per_key: float
+    """The key and the value of one token in one layer."""
     cache_per_sequence: float
     """Keys and values of a sequence of full length, and its state in recurrent layers."""
 
@@ -49,7 +49,7 @@ class ServerMemory:
 def server_memory(
     spec: JobSpec, size: ModelSize, *, value_bytes: int, gpu_memory: int, num_parameters: int | None = None
 ) -> ServerMemory:
-    """Calculate a server's memory, without sliding windows and without the states of recurrent layers.
+    """Calculate a server's memory, without the states of recurrent layers.
 
     Args:
         spec: the job's spec.
@@ -64,7 +64,7 @@ def server_memory(
     args, tensor, pipeline = spec.rollout.engine_args, spec.rollout.tensor_parallel_size, pipeline_size(spec)
     cached = 1 if str(args.get("kv-cache-dtype", "auto")).startswith("fp8") else value_bytes
     # If there are fewer heads than GPUs, several GPUs keep the same ones.
-    per_token = size.num_attending * 2 * max(1.0, size.num_kv_heads / tensor) * size.head_dim * cached / pipeline
+    per_key = 2 * max(1.0, size.num_kv_heads / tensor) * size.head_dim * cached / pipeline
     prefill = _size(args, "max-num-batched-tokens", _PREFILL_TOKENS)
     activations = prefill * (2 * size.used_mlp_width / tensor + 4 * size.width) * value_bytes
     weights = (num_parameters or size.num_parameters) * value_bytes // (tensor * pipeline)
@@ -74,8 +74,8 @@ def server_memory(
         usable=weights + working_space + cache if cache else int(gpu_memory * share),
         weights=weights,
         working_space=working_space,
-        cache_per_token=per_token,
-        cache_per_sequence=per_token * spec.longest_sequence,
+        cache_per_key=per_key,
+        cache_per_sequence=per_key * size.keys_seen(spec.longest_sequence),
     )
 
 

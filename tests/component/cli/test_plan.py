@@ -547,7 +547,7 @@ def test_a_remedy_gives_a_job_that_fits_and_has_no_warning(tmp_path: Path, gpu: 
     changes = [change.replace(": ", "=", 1) for change in problem.partition("; set ")[2].split(" and ")]
     done = planned(str(file), "--gpu", gpu, *(f"--set={change}" for change in changes))
     assert (done.exit_code, done.stderr) == (0, ""), problem
-    assert ("model.lora" in problem) == ("learner.learningRate=1.0e-05" in changes) == (colocate and gpu != "H100")
+    assert ("model.lora" in problem) == ("learner.learningRate=3.0e-05" in changes) == (colocate and gpu != "H100")
 
 
 def test_gpus_that_take_turns_are_idle_for_half_of_their_hours(tmp_path: Path) -> None:

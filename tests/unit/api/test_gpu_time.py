@@ -46,7 +46,7 @@ def test_decoding_takes_as_long_as_on_a_simulated_server(num_samples, scale, lim
         ends = np.zeros(spec.rollout.concurrency)
         for length in tokens:
             ends[ends.argmin()] += length
-        cached = server.cache_per_token * (tokens * (prompt + tokens / 2)).sum()
+        cached = server.cache_per_key * size.num_layers * (tokens * (prompt + tokens / 2)).sum()
         seconds += (ends.max() * server.weights + cached) / speed.bandwidth
         seconds += tokens.sum() * 2 * size.num_multiplied / speed.operations
     time = sampling_time(

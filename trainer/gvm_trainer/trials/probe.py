@@ -9,6 +9,7 @@ from numpy.typing import NDArray
 
 from gvm_api import env
 from gvm_api.cost import Sharing, prices_of
+from gvm_api.model_size import language_config
 from gvm_api.rounds import usual_width
 from gvm_api.spec import JobSpec
 from gvm_api.trial import PROBE_PROMPTS, PROBE_SAMPLES, Probe, Quantiles, Responses
@@ -52,7 +53,7 @@ async def probe(loop: TrainingLoop) -> None:
         raise InvalidInputError(
             "spec.model", f"{num_non_finite} gradients are not finite", "check its weights, or try dtype: float32"
         )
-    config = collective.engine.policy.model.config.to_dict()
+    config = language_config(collective.engine.policy.model.config)
     sharing = Sharing.of(spec, config, in_training=collective.engine.shares_prefixes)
     prices = replace(prices_of(spec, config), sharing=sharing)
     savings = await asyncio.to_thread(forecast, pool, prices, family=spec.algorithm.family, width=_width(spec))

@@ -3,6 +3,7 @@
 import math
 
 from gvm_cli.init.promise.candidate import Demand, Learner, Servers
+from gvm_cli.plan.model_shape import ModelShape
 
 _GB, _GIB = 10**9, 2**30
 _BUCKET = 200_000_000
@@ -59,7 +60,7 @@ def _layer_bytes(demand: Demand) -> int:
 
 def servers_fit(demand: Demand, learner: Learner, servers: Servers) -> bool:
     """Whether a server holds one sequence of full length, beside what a colocated learner leaves on the GPU."""
-    sequence = max(1, demand.shape.keys_seen(demand.sequence_limit)) * key_bytes(demand, servers)
+    sequence = max(1, keys_seen(demand.shape, demand.sequence_limit)) * key_bytes(demand, servers)
     left = learner.is_colocated * (_GB + (learner.offload != "none") * demand.head_bytes)
     memory = demand.gpu.memory
     return cache_bytes(demand, servers) >= sequence and int(SERVER_SHARE * memory) + left <= memory
@@ -71,6 +72,12 @@ def cache_bytes(demand: Demand, servers: Servers) -> int:
     prefill = 8192 * 2 * (2 * shape.mlp_width / servers.size + 4 * shape.width)
     working_space = int(prefill + 8 * MOST_SEQUENCES * shape.num_vocab + _GB)
     return int(SERVER_SHARE * demand.gpu.memory) - demand.model_bytes // servers.size - working_space
+
+
+def keys_seen(shape: ModelShape, position: float) -> float:
+    """Keys that a token at this position attends to, summed over all layers that are not recurrent."""
+    num_full = shape.num_layers - shape.num_windowed - shape.num_recurrent
+    return num_full * position + shape.num_windowed * min(position, shape.window or position)
 
 
 def key_bytes(demand: Demand, servers: Servers) -> float:

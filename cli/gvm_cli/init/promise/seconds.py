@@ -3,7 +3,7 @@
 import math
 
 from gvm_cli.init.promise.candidate import Demand, Learner, Servers
-from gvm_cli.init.promise.memory import MOST_SEQUENCES, cache_bytes, key_bytes, state_bytes
+from gvm_cli.init.promise.memory import MOST_SEQUENCES, cache_bytes, key_bytes, keys_seen, state_bytes
 from gvm_cli.plan.model_shape import ModelShape
 
 _COMPUTE_SHARE, _TRANSFER_SHARE = 0.4, 0.6
@@ -74,4 +74,4 @@ def _matrix_operations(shape: ModelShape) -> int:
 
 
 def _attention_operations(shape: ModelShape, length: int) -> float:
-    return 4 * shape.num_heads * shape.head_dim * shape.keys_seen((length + 1) / 2)
+    return 4 * shape.num_heads * shape.head_dim * keys_seen(shape, (length + 1) / 2)

@@ -15,8 +15,8 @@ _WARM_UP = (
 )
 _TEST_THE_REWARD = "Try a wrong response with `gvm score --job FILE`. If it is rejected, use harder prompts or stop"
 _USED_TO_SUCCEED = (
-    "More were accepted earlier, so read some with `gvm samples RUN --outcome rejected`. If the model has got worse, go "
-    "back with `gvm resume RUN --iteration N` and a lower learner.learningRate. If not, only hard prompts are left"
+    "More were accepted earlier, so read some with `gvm samples RUN --outcome rejected`. If the model has got worse, "
+    "go back with `gvm resume RUN --iteration N` and a lower learner.learningRate. If not, only hard prompts are left"
 )
 _HARDER = "Use harder prompts, or stop the run"
 _TOO_RARE = 0.01

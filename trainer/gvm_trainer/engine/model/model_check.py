@@ -7,6 +7,7 @@ from transformers import MODEL_FOR_CAUSAL_LM_MAPPING, AutoConfig, PretrainedConf
 from transformers.models.auto.modeling_auto import MODEL_FOR_CAUSAL_LM_MAPPING_NAMES
 
 from gvm_api.errors import SpecError
+from gvm_api.model_size import layer_configs
 from gvm_api.spec import JobSpec, ModelSpec
 from gvm_host.model_folder import base_of, check_folder, check_positions
 from gvm_host.model_verdict import lacks_head, not_causal, verdict_on
@@ -67,15 +68,6 @@ def read_config(model: ModelSpec, path: str, *, revision: str | None = None) -> 
             f"give a directory that exists where the job runs, or a hub ID such as org/name ({error})",
         ) from error
     return config
-
-
-def layer_configs(config: PretrainedConfig) -> list[PretrainedConfig]:
-    """The language part's configuration, or one for each layer if they differ, as in Gemma 4.
-
-    Reading a size that differs between layers from the whole configuration raises an error, even with a default.
-    """
-    text = config.get_text_config()
-    return list(text.per_layer_config) if getattr(text, "is_heterogeneous", False) else [text]
 
 
 def check_kind(model: ModelSpec, config: PretrainedConfig) -> None:

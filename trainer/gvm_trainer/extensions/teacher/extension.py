@@ -8,7 +8,7 @@ from pathlib import Path
 import numpy as np
 
 from gvm_api.errors import SpecWarning
-from gvm_api.model_size import ModelSize
+from gvm_api.model_size import ModelSize, language_config
 from gvm_api.spec import JobSpec
 from gvm_api.spec.teacher import TEACHER, TeacherSpec
 from gvm_trainer.checkpoints.model_record import OF_TEACHER, ModelRecord
@@ -78,7 +78,9 @@ def _size_ratio(teacher: TeacherSpec, engine: Engine) -> float:
     if teacher.size_ratio is not None or teacher.path is None:
         return teacher.size_ratio or 1.0
     modules = (*engine.auxiliary_models, engine.policy)
-    teacher_size, policy_size = (ModelSize.of(module.model.config.to_dict()).num_multiplied for module in modules)
+    teacher_size, policy_size = (
+        ModelSize.of(language_config(module.model.config)).num_multiplied for module in modules
+    )
     return teacher_size / policy_size
 
 
