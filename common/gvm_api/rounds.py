@@ -29,6 +29,18 @@ iteration waits. Compared with deciding after every one of up to eight samples, 
 per sample, and four (1, 2, 4, 8) lose 7 %.
 """
 
+PREDICTED_POWER = 2.0
+"""Under gvm_auto, a prompt's chance grows with this power of the priority that is predicted for it."""
+
+_HALF_CHANCE, _STEEPNESS = 0.3, 4.0
+"""In a broad choice, a prompt with this share of the typical priority has half of the full chance. Below that, its
+chance falls with this power of its priority."""
+
+
+def broad_weight(priority: Rates, typical: float) -> Rates:
+    """What replaces that power in a broad choice: from 0 to 1, and near 1 unless the priority is far below typical."""
+    return cast("Rates", 1.0 / (1.0 + (_HALF_CHANCE * typical / priority) ** _STEEPNESS))
+
 
 def selected_width(estimator: EstimatorKind, mean_size: float, allocation: AllocationSpec, *, asked: int = 1) -> int:
     """Samples of each prompt that gvm_auto or gvm_select chooses: as few as the algorithm and the budget allow.

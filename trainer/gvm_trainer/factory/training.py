@@ -79,7 +79,7 @@ def build_schedule(
 ) -> tuple[Schedule, list[Part]]:
     """The job's schedule, and the parts to save with it."""
     is_tuned = spec.allocation.cost == "total"
-    focus, tuner = Focus(), Tuner(spec, prices, _baseline(estimator))
+    focus, tuner = Focus(), Tuner(spec, prices, _baseline(estimator), is_broad=chooses_by_spread(spec, conventions))
     # Checkpoints of gvm_select have the tuner's files even if it is idle, and the focus shares one of them.
     parts: list[Part] = [focus, tuner] if is_tuned or spec.allocation.facts.selects else []
     spread = RewardSpread() if spec.allocation.facts.selects and spec.algorithm.needs_groups else None

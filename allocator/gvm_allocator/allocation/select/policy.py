@@ -25,17 +25,11 @@ import numpy as np
 
 from gvm_allocator.allocation.arrays import BoolArray, FloatArray
 from gvm_allocator.allocation.interface import Block, BuiltInPolicy, Decision
-from gvm_api.rounds import selected_width
+from gvm_api.rounds import PREDICTED_POWER, broad_weight, selected_width
 from gvm_api.spec.policies import REJECTED_NOISE, estimator_kind
 
 DIMINISHING = 2 / 3
 """Exponent with which a prompt's earlier samples lower its priority."""
-
-PREDICTED_POWER = 2.0
-
-HALF_CHANCE, STEEPNESS = 0.3, 4.0
-"""In a broad choice, a prompt with this share of the typical priority has half of the full chance. Below that, its
-chance falls with this power of its priority."""
 
 
 class GvmSelect(BuiltInPolicy):
@@ -104,8 +98,7 @@ def priorities(block: Block) -> FloatArray:
 def levelled(priority: FloatArray) -> FloatArray:
     """A weight from 0 to 1 for each prompt: near 1 unless its priority is far below that of the useful prompts."""
     typical = (priority**2).sum() / priority.sum()  # the mean, with each prompt counted by its own priority
-    weights: FloatArray = 1.0 / (1.0 + (HALF_CHANCE * typical / priority) ** STEEPNESS)
-    return weights
+    return broad_weight(priority, typical)
 
 
 def probabilities(priority: FloatArray, share: float, *, sharpness: float, least: float) -> FloatArray:

@@ -13,12 +13,13 @@ import numpy as np
 import pytest
 from drawn_samples import rollout_of
 
+from gvm_allocator.allocation.select.policy import levelled, probabilities
 from gvm_api.cost import Prices
 from gvm_api.iteration import EvaluationScore
 from gvm_api.spec import JobSpec
 from gvm_cli.simulate.allocator import InMemoryAllocator
 from gvm_trainer.extensions.predictor.correction import Correction, Evidence
-from gvm_trainer.extensions.tuning.cost_model import CostModel
+from gvm_trainer.extensions.tuning.cost_model import CostModel, Selection
 from gvm_trainer.extensions.tuning.reading import EXPLORATION, LEAST_EXPLORATION, best_stride, choose_reading
 from gvm_trainer.factory.training import build_estimator, build_schedule
 from gvm_trainer.samples import Group, Prompt, SampledBatch
@@ -314,3 +315,22 @@ def test_small_iterations_reduce_exploration_despite_little_evidence(num_samples
     )
     useless = Evidence(products=0.0, information=1e4, squares=1e-3, num_prompts=320)
     assert choose_reading(model, useless).trial_budget == exploration * model.cost
+
+
+@pytest.mark.parametrize("is_broad", [False, True])
+@pytest.mark.parametrize("share", [1 / 8, 3 / 4])
+def test_the_tuner_simulates_the_chances_that_gvm_auto_gives(is_broad, share):
+    priority = np.random.default_rng(0).beta(0.7, 2, 200) + 1e-3
+    chances = probabilities(levelled(priority) if is_broad else priority**2, share, sharpness=1, least=0.1 * share)
+    simulated = Selection(is_broad, 0.1).sampled_shares(priority, np.full(200, 1 / 200), chosen=share)
+    assert 200 * simulated == pytest.approx(chances, rel=1e-4)
+
+
+def test_hidden_states_are_worth_less_to_a_broad_choice_and_nothing_if_every_prompt_is_sampled():
+    def saving(is_broad, num_samples):
+        lengths = {"prompt_tokens": np.full(512, 10.0), "accepted_tokens": 400, "rejected_tokens": 400}
+        method = {"estimator": "rloo", "width": 4, "rejected_share": 0, "selection": Selection(is_broad, 0.1)}
+        model = CostModel(rates=np.full(512, 0.3), num_samples=num_samples, prices=CHEAP, **lengths, **method)
+        return best_stride(model, 0.3)[1]
+
+    assert saving(False, 256) > saving(True, 256) > saving(True, 2048) == 1

@@ -1,12 +1,13 @@
 """What samples of an iteration's prompts cost and are worth, as the learner sees it before it asks for rules. Pure."""
 
 from dataclasses import dataclass, replace
+from typing import NamedTuple
 
 import numpy as np
 from numpy.typing import NDArray
 
 from gvm_api.cost import Prices
-from gvm_api.rounds import FEW
+from gvm_api.rounds import FEW, PREDICTED_POWER, broad_weight
 from gvm_api.spec.policies import REJECTED_NOISE, EstimatorKind
 from gvm_trainer.allocation.prompt_work import PromptWork
 
@@ -14,6 +15,26 @@ FloatArray = NDArray[np.float64]
 
 STRENGTH = 2.0
 """Number of samples that a prediction counts for."""
+
+
+class Selection(NamedTuple):
+    """How gvm_auto turns predictions into chances."""
+
+    is_broad: bool
+    exploration: float
+
+    def sampled_shares(self, priority: FloatArray, shares: FloatArray, *, chosen: float) -> FloatArray:
+        """See `CostModel.sampled_shares`. They add up to `chosen`."""
+        priority = np.maximum(priority, 1e-9)
+        weights = priority**PREDICTED_POWER
+        if self.is_broad:
+            weights = broad_weight(priority, float(np.average(priority, weights=shares * priority)))
+        low, high = chosen / weights.max(), 1.0 / weights.min()
+        for _ in range(24):
+            middle = np.sqrt(low * high)
+            taken: FloatArray = shares * np.clip(middle * weights, self.exploration * chosen, 1.0)
+            low, high = (middle, high) if taken.sum() < chosen else (low, middle)
+        return taken
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -37,6 +58,8 @@ class CostModel:
     prices: Prices
     width: int = 1
     """Samples in a prompt's first round, which share the work on it."""
+    selection: Selection | None = None
+    """None under a policy that draws every sample whose benefit per cost exceeds a price."""
 
     def of_prompts(self, indices: NDArray[np.intp]) -> "CostModel":
         """The model for some of the prompts. Its arrays have the shape of `indices`."""
@@ -71,24 +94,19 @@ class CostModel:
     def chosen(self) -> "CostModel":
         """The model for m typical sampled prompts, each included about as often as the allocator would choose it."""
         rates, m = np.clip(self.rates, 0.01, 0.99), self.rates.size
-        worth = self.benefit(rates) / self.sample_cost(rates)
-        cumulative = np.cumsum(sampled_shares(worth, np.full(m, 1.0 / m), chosen=self.share_chosen))
+        cumulative = np.cumsum(self.sampled_shares(self.benefit(rates), self.sample_cost(rates), np.full(m, 1.0 / m)))
         indices = np.searchsorted(cumulative, cumulative[-1] * (np.arange(m) + 0.5) / m)
         return replace(self, rates=rates).of_prompts(indices)
 
-    @property
-    def share_chosen(self) -> float:
-        """Fraction of prompts sampled, capped at 0.5. Beyond that, the budget goes into further rounds."""
-        return min(self.num_samples / self.width / self.rates.size, FEW)
+    def sampled_shares(self, benefit: FloatArray, cost: FloatArray, shares: FloatArray) -> FloatArray:
+        """How much of each kind of prompt the allocator samples. `shares` are the kinds' fractions of all prompts."""
+        chosen = self.num_samples / self.width / self.rates.size
+        if self.selection is not None:
+            return self.selection.sampled_shares(benefit, shares, chosen=min(chosen, 1.0))
+        return _shares_by_price(benefit / cost, shares, chosen=min(chosen, FEW))  # the rest goes into further rounds
 
 
-def sampled_shares(worth: FloatArray, shares: FloatArray, *, chosen: float) -> FloatArray:
-    """How much of each kind of prompt the allocator samples, if that is to add up to `chosen`.
-
-    Args:
-        worth: benefit per cost of each kind.
-        shares: each kind's fraction of all prompts.
-    """
+def _shares_by_price(worth: FloatArray, shares: FloatArray, *, chosen: float) -> FloatArray:
     squares = worth**2 / (worth**2).mean()
     low, high = 1e-7, 1e7
     for _ in range(16):

@@ -10,7 +10,7 @@ from dataclasses import dataclass
 import numpy as np
 
 from gvm_trainer.extensions.predictor.correction import Evidence
-from gvm_trainer.extensions.tuning.cost_model import CostModel, FloatArray, sampled_shares
+from gvm_trainer.extensions.tuning.cost_model import CostModel, FloatArray
 
 STRIDES = (8, 4, 2, 1)
 """Candidate strides: embed every nth prompt."""
@@ -89,11 +89,10 @@ def best_stride(model: CostModel, explained: float) -> tuple[int, float]:
     benefit, cost = model.benefit(rates), model.of_prompts(subset[:, None]).sample_cost(rates)
     # An unread prompt is chosen by the mean of what reading it could have shown.
     read, unread = (benefit.ravel(), cost.ravel()), (benefit.mean(axis=1), cost.mean(axis=1))
-    chosen = model.share_chosen
-    without_reading = _mean_benefit_and_cost(read, unread, share_read=0.0, chosen=chosen)
+    without_reading = _mean_benefit_and_cost(model, read, unread, share_read=0.0)
     savings = {}
     for stride in STRIDES:
-        with_reading = _mean_benefit_and_cost(read, unread, share_read=1.0 / stride, chosen=chosen)
+        with_reading = _mean_benefit_and_cost(model, read, unread, share_read=1.0 / stride)
         reading = model.prices.prefilled * float(model.prompt_tokens.sum()) / stride + model.prices.hand_over
         gain = (with_reading[0] / with_reading[1] * without_reading[1] / without_reading[0]) ** _GAIN_EXPONENT
         savings[stride] = gain / (1.0 + reading / (model.num_samples * with_reading[1]))
@@ -102,11 +101,11 @@ def best_stride(model: CostModel, explained: float) -> tuple[int, float]:
 
 
 def _mean_benefit_and_cost(
-    read: tuple[FloatArray, FloatArray], unread: tuple[FloatArray, FloatArray], *, share_read: float, chosen: float
+    model: CostModel, read: tuple[FloatArray, FloatArray], unread: tuple[FloatArray, FloatArray], *, share_read: float
 ) -> tuple[float, float]:
-    """Mean benefit and cost of a sample if the share `chosen` of the prompts is sampled, as the allocator chooses."""
+    """Mean benefit and cost of a sample of the prompts that the job's policy would choose."""
     benefit, cost = (np.concatenate(pair) for pair in zip(read, unread, strict=True))
     sizes = (read[0].size, unread[0].size)
     shares = np.repeat([share_read / sizes[0], (1.0 - share_read) / sizes[1]], sizes)
-    taken = sampled_shares(benefit / cost, shares, chosen=chosen)
+    taken = model.sampled_shares(benefit, cost, shares)
     return float(np.average(benefit, weights=taken)), float(np.average(cost, weights=taken))

@@ -16,7 +16,7 @@ from gvm_trainer.allocation.prompt_work import sample_costs
 from gvm_trainer.allocation.saved_arrays import FloatArray, add_arrays, load_arrays, save_arrays
 from gvm_trainer.extensions.baselines.base import Baseline
 from gvm_trainer.extensions.predictor.correction import Evidence
-from gvm_trainer.extensions.tuning.cost_model import CostModel
+from gvm_trainer.extensions.tuning.cost_model import CostModel, Selection
 from gvm_trainer.extensions.tuning.duplicates import duplicate_probability
 from gvm_trainer.extensions.tuning.reading import Reading, choose_reading, trial_reads
 from gvm_trainer.extensions.tuning.width import choose_width
@@ -33,8 +33,11 @@ _LENGTHS_FILE, _DUPLICATES_FILE, _SAMPLED_FILE = "reading.safetensors", "alikene
 class Tuner:
     """The measurements of a run, and what follows from them. `baseline` is the job's fitted one, if it has one."""
 
-    def __init__(self, spec: JobSpec, prices: Prices, baseline: Baseline[Any] | None) -> None:
+    def __init__(
+        self, spec: JobSpec, prices: Prices, baseline: Baseline[Any] | None, *, is_broad: bool = False
+    ) -> None:
         self._spec, self._prices, self._baseline = spec, prices, baseline
+        self._selection = Selection(is_broad, spec.allocation.exploration) if spec.allocation.facts.selects else None
         self._estimator = estimator_kind(spec.algorithm.family, fits_baseline=spec.algorithm.fits_baseline)
         self._lengths: FloatArray = np.zeros((2, 2))
         """Discounted tokens and numbers (columns) of accepted and of rejected responses (rows)."""
@@ -148,4 +151,5 @@ class Tuner:
             estimator=self._estimator,
             rejected_share=0.0 if self._baseline is None else self._baseline.rejected_share(),
             prices=self._prices,
+            selection=self._selection,
         )
