@@ -141,25 +141,31 @@ def tolerate_learner_nodes(job: GVMTrainingJob, spec: Manifest) -> None:
 
 def is_beside_learner(spec: Manifest) -> bool:
     """Whether these pods have to run on the learner's node."""
-    terms = ((spec.get("affinity") or {}).get("podAffinity") or {}).get(_REQUIRED) or ()
-    selectors = [term.get("labelSelector") or {} for term in terms]
     return any(
         expression.get("key") == ROLE_LABEL
-        for selector in selectors
-        for expression in selector.get("matchExpressions") or ()
+        for term in _required_terms(spec, "podAffinity")
+        for expression in _objects_at(term, "labelSelector", "matchExpressions")
     )
 
 
 def depends_on_other_pods(template: Manifest, *, except_allocator: bool = False) -> bool:
     """Whether pods require a pod affinity or anti-affinity, optionally apart from the learner's to its allocator."""
-    affinity = template["spec"].get("affinity") or {}
-    terms = [
-        term for kind in ("podAffinity", "podAntiAffinity") for term in (affinity.get(kind) or {}).get(_REQUIRED) or ()
-    ]
+    terms = _required_terms(template["spec"], "podAffinity") + _required_terms(template["spec"], "podAntiAffinity")
     if except_allocator:
         selector = _selector(template["metadata"]["labels"][JOB_LABEL], [names.LEARNER, names.ALLOCATOR])
         terms = [term for term in terms if term.get("labelSelector") != selector]
     return bool(terms)
+
+
+def _required_terms(spec: Manifest, kind: str) -> list[Manifest]:
+    return _objects_at(spec, "affinity", kind, _REQUIRED)
+
+
+def _objects_at(value: object, *path: str) -> list[Manifest]:
+    """The objects of a nested list. What a user has written in another shape is left for the API server to refuse."""
+    for key in path:
+        value = value.get(key) if isinstance(value, dict) else None
+    return [entry for entry in value if isinstance(entry, dict)] if isinstance(value, list | tuple) else []
 
 
 def other_nodes_than(nodes: Sequence[str]) -> list[Manifest]:

@@ -34,7 +34,7 @@ _RANK_LABEL = "batch.kubernetes.io/job-completion-index"
 
 def settings_of(template: Manifest) -> dict[str, Any]:
     """Kueue's annotations in a pod template, without their prefix."""
-    annotations = (template.get("metadata") or {}).get("annotations") or {}
+    annotations = _annotations(template)
     return {key: annotations[PREFIX + key] for key in _KNOWN if PREFIX + key in annotations}
 
 
@@ -100,7 +100,7 @@ def ignored(pod_sets: Sequence[Manifest], reason: str, fix: str) -> Iterator[str
 def _misspelt_annotations(pod_sets: Sequence[Manifest]) -> Iterator[str]:
     """A warning for each annotation that begins like one of Kueue's, and is very close to one."""
     for pod_set in pod_sets:
-        for key in pod_set["template"]["metadata"].get("annotations", {}):
+        for key in _annotations(pod_set["template"]):
             name = key.removeprefix(PREFIX)
             nearest = difflib.get_close_matches(name, _KNOWN, n=1, cutoff=0.8)
             if key.startswith(PREFIX) and nearest and name not in _KNOWN:
@@ -121,6 +121,12 @@ def gated(template: Manifest, workload_name: str) -> Manifest:
         "metadata": {**metadata, "annotations": annotations, "labels": labels},
         "spec": {**spec, "schedulingGates": gates},
     }
+
+
+def _annotations(template: Manifest) -> Manifest:
+    """Empty if the user has written something other than a map, which the API server refuses."""
+    annotations = template.get("metadata", {}).get("annotations")
+    return annotations if isinstance(annotations, dict) else {}
 
 
 def _role_request(pod_set: Manifest) -> Manifest:

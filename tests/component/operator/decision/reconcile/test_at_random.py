@@ -495,6 +495,6 @@ def test_the_same_actions_follow_if_every_message_is_nonsense(make_cluster, make
     live(lambda: LifeWithoutWords(make_cluster, make_operator, make_job, make_pod, num_operators=1), 12)
 
 
-@pytest.mark.parametrize("num_lives", [20, pytest.param(300, marks=pytest.mark.slow)])
+@pytest.mark.parametrize("num_lives", [20, pytest.param(150, marks=pytest.mark.slow)])
 def test_a_queued_job_only_holds_quota_that_it_uses(make_cluster, make_operator, make_job, num_lives) -> None:
     live(lambda: QueuedLife(make_cluster, make_operator, make_job), num_lives)

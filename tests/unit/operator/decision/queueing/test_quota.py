@@ -157,3 +157,21 @@ def test_other_failures_keep_the_admission(cluster, operator, kueue, queue, mess
     cluster.wait(20)
     run(cluster, operator)
     assert cluster.log.count("create Workload gvmtrainingjob-a") == 1
+
+
+@pytest.mark.parametrize("role", ["learner", "rollout"])
+@pytest.mark.parametrize(
+    "fields",
+    [
+        {"podTemplate": {"metadata": {"annotations": 5}}},
+        {"podTemplate": {"metadata": {"annotations": None}}},
+        {"affinity": {"podAffinity": "rack"}},
+        {"affinity": {"podAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": ["rack"]}}},
+    ],
+)
+def test_an_edit_of_the_wrong_shape_returns_the_quota(cluster, operator, kueue, queue, role, fields):
+    queue()
+    kueue.admit()
+    cluster.edit(role, **fields)
+    operator.run(1)
+    assert (kueue.status, cluster.pods()) == ({}, [])
