@@ -2001,10 +2001,14 @@ spec:
                     default: 2
                   learningRate:
                     type: number
-                    description: AdamW learning rate after the warm-up. The default is that of the paper's code.
+                    description: AdamW learning rate after the warm-up. The default suits all weights; an adapter needs about 3e-5.
                     minimum: 0
                     exclusiveMinimum: true
                     default: 1.0e-06
+                  stopOnCollapse:
+                    type: boolean
+                    description: 'End the job if its reward or held-out score collapses, and always keep a checkpoint to go back to. The job then succeeds, and its model is the last good one. Unset: it
+                      only warns.'
                   warmupSteps:
                     type: integer
                     description: Optimiser steps over which the learning rate rises linearly.
@@ -3522,6 +3526,9 @@ spec:
           message: 'spec.learner.zeroStage cannot be changed while the job runs; set suspend: true first'
         - rule: '!has(oldSelf.status.startTime)||(self.spec.learner.learningRate==oldSelf.spec.learner.learningRate)'
           message: spec.learner.learningRate cannot be changed after the job has started; change it back or use another name. A forced apply deletes unretained checkpoints
+        - rule: '!has(oldSelf.status.startTime)||(has(self.spec.learner.stopOnCollapse)==has(oldSelf.spec.learner.stopOnCollapse)&&(!has(self.spec.learner.stopOnCollapse)||self.spec.learner.stopOnCollapse==oldSelf.spec.learner.stopOnCollapse))'
+          message: 'spec.learner.stopOnCollapse cannot be changed after the job has started; change it back or use another name. A forced apply deletes unretained checkpoints. To train further, use gvm
+            resume, or first apply only storage.claimRetentionPolicy: Retain, then create the job again. To start anew, delete the job and its claim'
         - rule: '!has(oldSelf.status.startTime)||(self.spec.learner.warmupSteps==oldSelf.spec.learner.warmupSteps)'
           message: spec.learner.warmupSteps cannot be changed after the job has started; change it back or use another name. A forced apply deletes unretained checkpoints
         - rule: '!has(oldSelf.status.startTime)||(self.spec.learner.learningRateSchedule==oldSelf.spec.learner.learningRateSchedule)'

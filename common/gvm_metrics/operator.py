@@ -42,6 +42,7 @@ OPERATOR = (
     of_job(
         "gvm_job_learner_silent", "gauge", "1", "1 if the learner runs but has not reported for two minutes, else 0."
     ),
+    of_job("gvm_job_collapsed", "gauge", "1", "1 if the job has the finding Collapsed, else 0."),
     of_job("gvm_job_start_time_seconds", "gauge", "seconds", "Unix time at which the job started; absent before."),
     of_job(
         "gvm_job_completion_time_seconds", "gauge", "seconds", "Unix time at which the job finished; absent before."

@@ -380,6 +380,16 @@ spec:
         summary: A GVMTrainingJob has failed.
         description: >-
           kubectl describe gvmjob -n {{ $labels.namespace }} {{ $labels.job }} shows the reason in the condition Failed.
+    - alert: GVMJobCollapsed
+      expr: |-
+        max by (namespace, job) (gvm_job_collapsed) == 1
+        unless time() - max by (namespace, job) (gvm_job_completion_time_seconds) >= 3600
+      labels:
+        severity: critical
+      annotations:
+        summary: The model of a GVMTrainingJob has collapsed.
+        description: >-
+          The reward or the held-out score of {{ $labels.namespace }}/{{ $labels.job }} is far below its best. gvm status shows how to go back.
     - alert: GVMJobWaiting
       expr: |-
         time() - max by (namespace, job) (gvm_job_waiting_since_timestamp_seconds) > 900

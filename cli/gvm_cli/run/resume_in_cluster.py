@@ -201,11 +201,12 @@ def _has_own_claim(job: GVMTrainingJob) -> bool:
 def _stop(cluster: Cluster, job: GVMTrainingJob) -> None:
     """Return once the learner is gone, so that it has saved its last checkpoint before its successor starts."""
     name, namespace = job.metadata.name, job.metadata.namespace
+    learner = {JOB_LABEL: name, ROLE_LABEL: names.LEARNER}
 
     def has_stopped() -> bool:
         if read_status(cluster.get(KIND, namespace, name)).phase not in ("Suspended", *TERMINAL):
             return False
-        pods = cluster.list("Pod", f"{JOB_LABEL}={name},{ROLE_LABEL}={names.LEARNER}").items
+        pods = [pod for pod in cluster.list("Pod").items if learner.items() <= pod["metadata"]["labels"].items()]
         return all(pod.get("status", {}).get("phase") in ("Succeeded", "Failed") for pod in pods)
 
     typer.echo(f"stopping {name}", err=True)

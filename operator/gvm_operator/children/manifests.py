@@ -7,6 +7,7 @@ from functools import lru_cache
 from typing import Any
 
 from gvm_api import names, yaml_format
+from gvm_api.rewind import ANNOTATION, annotation_of
 from gvm_api.spec import API_VERSION, KIND, GVMTrainingJob, PodSpec
 from gvm_operator.children import colocation, containers, model_copy, network
 from gvm_operator.children.defaults import JobDefaults, with_default_access_modes
@@ -90,12 +91,15 @@ def main_containers(children: Sequence[Manifest]) -> dict[str, Manifest]:
 
 def job_file(job: GVMTrainingJob) -> str:
     """The job as a file, with all defaults written out as by the API server."""
-    return _job_file(job.metadata.name, job.metadata.namespace, job.spec.model_dump_json(exclude_none=True))
+    spec = job.spec.model_dump_json(exclude_none=True)
+    return _job_file(job.metadata.name, job.metadata.namespace, spec, annotation_of(job))
 
 
 @lru_cache(maxsize=1024)  # called whenever a job is compared, and YAML is slow
-def _job_file(name: str, namespace: str, spec: str) -> str:
-    metadata = {"name": name, "namespace": namespace}
+def _job_file(name: str, namespace: str, spec: str, rewind: str) -> str:
+    metadata: Manifest = {"name": name, "namespace": namespace}
+    if rewind:
+        metadata["annotations"] = {ANNOTATION: rewind}
     return yaml_format.dump({"apiVersion": API_VERSION, "kind": KIND, "metadata": metadata, "spec": json.loads(spec)})
 
 

@@ -13,20 +13,11 @@ from gvm_operator.children import manifests
 from gvm_operator.children.labels import ATTEMPT_LABEL
 from gvm_operator.children.placement import followers
 from gvm_operator.children.site import JOB_FILE_NAME
-from gvm_operator.decision import (
-    adoption,
-    nodes,
-)
-from gvm_operator.decision.acceptance import (
-    job_in,
-)
+from gvm_operator.decision import adoption, nodes
+from gvm_operator.decision.acceptance import job_in
 from gvm_operator.decision.actions import Action, Create, Delete, Patch
 from gvm_operator.decision.gang import Gang, stop
-from gvm_operator.decision.observed import (
-    Manifest,
-    Observed,
-    role_of,
-)
+from gvm_operator.decision.observed import Manifest, Observed, role_of
 
 
 def actions(observed: Observed, job: GVMTrainingJob, learner: Gang, wanted: Sequence[Manifest]) -> list[Action]:

@@ -6,9 +6,7 @@ from gvm_api.spec import GVMTrainingJob
 from gvm_operator.children.defaults import JobDefaults
 from gvm_operator.children.network import Neighbours
 from gvm_operator.children.site import Images, Site, cluster_site
-from gvm_operator.decision.observed import (
-    Observed,
-)
+from gvm_operator.decision.observed import Observed
 from gvm_operator.decision.own_namespace import Credentials
 
 

@@ -5,18 +5,9 @@ from datetime import datetime, timedelta
 
 from gvm_api import names
 from gvm_api.spec import GVMTrainingJob
-from gvm_operator.decision import (
-    chains,
-    job_status,
-    retention,
-    stopping,
-)
+from gvm_operator.decision import chains, job_status, retention, stopping
 from gvm_operator.decision.actions import Action, Delete, DeleteJob, deletions
-from gvm_operator.decision.observed import (
-    Observed,
-    is_active,
-    time_of,
-)
+from gvm_operator.decision.observed import Observed, is_active, time_of
 from gvm_operator.decision.result import SETTLE, ReconcileResult
 
 

@@ -33,10 +33,7 @@ from gvm_operator.decision.acceptance import (
 )
 from gvm_operator.decision.configuration import Operator
 from gvm_operator.decision.health import with_health
-from gvm_operator.decision.observed import (
-    Observed,
-    is_leaving,
-)
+from gvm_operator.decision.observed import Observed, is_leaving
 from gvm_operator.decision.own_namespace import objection
 from gvm_operator.decision.queueing import entry, inherited, quota
 from gvm_operator.decision.queueing.request import Request

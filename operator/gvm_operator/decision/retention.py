@@ -5,15 +5,10 @@ from gvm_api.spec import GVMTrainingJob
 from gvm_operator.children import manifests
 from gvm_operator.children.labels import INSTANCE_LABEL
 from gvm_operator.children.site import cluster_site
-from gvm_operator.decision import (
-    kept_claim,
-)
+from gvm_operator.decision import kept_claim
 from gvm_operator.decision.actions import Action, Patch
 from gvm_operator.decision.configuration import Operator
-from gvm_operator.decision.observed import (
-    Manifest,
-    Observed,
-)
+from gvm_operator.decision.observed import Manifest, Observed
 
 
 def owner_update(observed: Observed, job: GVMTrainingJob, operator: Operator) -> list[Action]:

@@ -9,27 +9,13 @@ from gvm_api.spec import GVMTrainingJob
 from gvm_api.status import JobStatus
 from gvm_operator.children import manifests
 from gvm_operator.children.site import Site
-from gvm_operator.decision import (
-    adoption,
-    child_changes,
-    ending,
-    failures,
-    job_status,
-    nodes,
-    source_models,
-    stopping,
-)
-from gvm_operator.decision.acceptance import (
-    Acceptance,
-)
+from gvm_operator.decision import adoption, child_changes, ending, failures, job_status, nodes, source_models, stopping
+from gvm_operator.decision.acceptance import Acceptance
 from gvm_operator.decision.actions import Create, deletions
 from gvm_operator.decision.configuration import Operator
 from gvm_operator.decision.deadlines import deadlines, readmission_at
 from gvm_operator.decision.gang import Gang, gang
-from gvm_operator.decision.observed import (
-    Manifest,
-    Observed,
-)
+from gvm_operator.decision.observed import Manifest, Observed
 from gvm_operator.decision.queueing import admission
 from gvm_operator.decision.queueing.request import Request
 from gvm_operator.decision.reasons import claim_due, cpu_build

@@ -3,19 +3,10 @@
 from dataclasses import replace
 
 from gvm_api import names
-from gvm_operator.decision import (
-    job_status,
-)
-from gvm_operator.decision.acceptance import (
-    Acceptance,
-)
+from gvm_operator.decision import job_status
+from gvm_operator.decision.acceptance import Acceptance
 from gvm_operator.decision.actions import Action, Delete, deletions
-from gvm_operator.decision.observed import (
-    Manifest,
-    Observed,
-    is_active,
-    is_finished,
-)
+from gvm_operator.decision.observed import Manifest, Observed, is_active, is_finished
 from gvm_operator.decision.result import SETTLE, ReconcileResult
 
 

@@ -24,7 +24,8 @@ def is_mere_progress(before: Progress | None, after: Progress | None) -> bool:
 
 def _state(report: Progress) -> dict[str, object]:
     """The share of unjudged samples and the wording of findings also change with every iteration."""
-    coarse = {"unjudged_fraction": bool(report.unjudged_fraction), "findings": len(report.findings)}
+    reasons = [finding.reason for finding in report.findings]
+    coarse = {"unjudged_fraction": bool(report.unjudged_fraction), "findings": reasons}
     return report.model_dump(exclude=_FIGURES) | coarse
 
 

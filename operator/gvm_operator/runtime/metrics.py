@@ -7,6 +7,7 @@ from prometheus_client import CollectorRegistry
 from pydantic import ValidationError
 
 from gvm_api import names
+from gvm_api.figures.health.collapse import COLLAPSED
 from gvm_api.spec.roles import ResourcesSpec
 from gvm_api.status import TERMINAL, JobStatus, Phase
 from gvm_metrics.operator import OPERATOR
@@ -92,6 +93,7 @@ def _series(key: JobKey, manifest: Manifest, status: JobStatus) -> Iterator[tupl
             "gvm_job_learner_silent",
             any(condition.reason == SILENT and condition.status == "True" for condition in status.conditions),
         ),
+        ("gvm_job_collapsed", any(condition.reason == COLLAPSED for condition in status.conditions)),
         ("gvm_job_start_time_seconds", _unix(status.start_time)),
         ("gvm_job_completion_time_seconds", _unix(status.completion_time)),
         ("gvm_job_waiting_since_timestamp_seconds", _waiting_since(manifest, status)),

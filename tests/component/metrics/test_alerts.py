@@ -49,6 +49,7 @@ def job(metric: str, **more: str) -> str:
 
 RESYNC = 'gvm_operator_last_resync_timestamp_seconds{namespace="gvm-system", pod="operator-1"}'
 ERRORS = 'gvm_operator_reconcile_errors_total{namespace="gvm-system", reason="Forbidden"}'
+COLLAPSED = job("gvm_job_collapsed")
 FAILED, ENDED = job("gvm_job_phase", phase="Failed"), job("gvm_job_completion_time_seconds")
 LAST, TOOK = job("gvm_last_iteration_timestamp_seconds"), job("gvm_iteration_seconds")
 FAILURES, SAMPLES = job("gvm_verifier_failures_total", cause="error"), job("gvm_samples_total", stage="main")
@@ -85,6 +86,10 @@ CASES = (
         labels={"namespace": "gvm-system", "reason": "Forbidden"},
     ),
     Case("GVMOperatorReconcileErrors", "one error long ago", series={ERRORS: "0 1x60"}, at="40m"),
+    Case("GVMJobCollapsed", "and goes on", series={COLLAPSED: "0x9 1x200"}, at="3h", says="how to go back"),
+    Case("GVMJobCollapsed", "and stopped", series={COLLAPSED: "0x9 1x60", ENDED: "_x9 600x60"}, at="12m", says="-"),
+    Case("GVMJobCollapsed", "two hours ago", series={COLLAPSED: "0x9 1x200", ENDED: "_x9 600x200"}, at="3h"),
+    Case("GVMJobCollapsed", "recovered", series={COLLAPSED: "1x9 0x60"}, at="20m"),
     Case("GVMJobFailed", "failed now", series={FAILED: "0x9 1x60", ENDED: "_x9 600x60"}, at="12m", says="-"),
     Case("GVMJobFailed", "two hours ago", series={FAILED: "0x9 1x200", ENDED: "_x9 600x200"}, at="3h"),
     Case(

@@ -6,10 +6,7 @@ from gvm_api import names
 from gvm_operator.children import topology, workload
 from gvm_operator.children.queue_labels import QUEUE_LABEL, TIME_LIMIT_LABEL, queue_of
 from gvm_operator.children.workload import REQUEST_LABEL
-from gvm_operator.decision.observed import (
-    Manifest,
-    Observed,
-)
+from gvm_operator.decision.observed import Manifest, Observed
 from gvm_operator.decision.queueing import priority
 from gvm_operator.decision.queueing.request import Request
 from gvm_operator.decision.queueing.state import WorkloadState

@@ -5,17 +5,9 @@ from dataclasses import replace
 from gvm_api.errors import SpecError
 from gvm_operator.children.queue_labels import QUEUE_LABEL, queue_of
 from gvm_operator.children.workload import ADMITTED
-from gvm_operator.decision.acceptance import (
-    INVALID_QUEUE,
-    INVALID_SPEC,
-    Acceptance,
-    with_warnings,
-)
+from gvm_operator.decision.acceptance import INVALID_QUEUE, INVALID_SPEC, Acceptance, with_warnings
 from gvm_operator.decision.configuration import Operator
-from gvm_operator.decision.observed import (
-    Observed,
-    is_leaving,
-)
+from gvm_operator.decision.observed import Observed, is_leaving
 from gvm_operator.decision.queueing import admission, priority
 from gvm_operator.decision.queueing.request import Request, request_of
 from gvm_operator.decision.queueing.state import WorkloadState

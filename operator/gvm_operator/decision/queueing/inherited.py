@@ -12,9 +12,7 @@ from gvm_api.spec import GVMTrainingJob
 from gvm_api.status import QueueStatus
 from gvm_operator.children import queue_labels, topology
 from gvm_operator.children.queue_labels import TIME_LIMIT_LABEL, queue_of
-from gvm_operator.decision.observed import (
-    Observed,
-)
+from gvm_operator.decision.observed import Observed
 from gvm_operator.decision.queueing.state import WorkloadState
 
 _NO_TOPOLOGIES = re.compile(r'pod set \w+: (Flavor "[^"]+" does not support TopologyAwareScheduling(, )?)+(;|$)')

@@ -4,11 +4,7 @@ from collections.abc import Sequence
 
 from gvm_api import names
 from gvm_operator.children.queue_labels import PRIORITY_LABEL, label_of
-from gvm_operator.decision.observed import (
-    Manifest,
-    Observed,
-    Reference,
-)
+from gvm_operator.decision.observed import Manifest, Observed, Reference
 from gvm_operator.decision.queueing.state import WorkloadState
 
 WORKLOAD_CLASS, POD_CLASS = "WorkloadPriorityClass", "PriorityClass"

@@ -13,20 +13,11 @@ from gvm_api import names
 from gvm_api.status import TERMINAL, Condition, JobStatus
 from gvm_operator.children.queue_labels import TIME_LIMIT_LABEL
 from gvm_operator.children.workload import KUEUE_WORKLOAD, REQUEST_LABEL
-from gvm_operator.decision import (
-    conditions,
-    stopping,
-)
-from gvm_operator.decision.acceptance import (
-    Acceptance,
-)
+from gvm_operator.decision import conditions, stopping
+from gvm_operator.decision.acceptance import Acceptance
 from gvm_operator.decision.actions import Action, Create, Delete, Patch, deletions
 from gvm_operator.decision.conditions import Verdict
-from gvm_operator.decision.observed import (
-    Manifest,
-    Observed,
-    role_of,
-)
+from gvm_operator.decision.observed import Manifest, Observed, role_of
 from gvm_operator.decision.queueing import admission, priority, readiness, readmission
 from gvm_operator.decision.queueing.request import Request
 from gvm_operator.decision.queueing.state import WorkloadState

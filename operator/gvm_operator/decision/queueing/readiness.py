@@ -2,15 +2,9 @@
 
 from gvm_api import names
 from gvm_api.status import TERMINAL, JobStatus
-from gvm_operator.decision import (
-    conditions,
-)
+from gvm_operator.decision import conditions
 from gvm_operator.decision.conditions import Verdict
-from gvm_operator.decision.observed import (
-    Observed,
-    is_ready,
-    phase_of,
-)
+from gvm_operator.decision.observed import Observed, is_ready, phase_of
 from gvm_operator.decision.queueing.state import WorkloadState
 
 

@@ -10,15 +10,9 @@ from gvm_api.spec import GVMTrainingJob
 from gvm_api.status import JobStatus, QueueStatus
 from gvm_operator.children import queue_labels
 from gvm_operator.children.placement import followers
-from gvm_operator.decision import (
-    nodes,
-)
+from gvm_operator.decision import nodes
 from gvm_operator.decision.deadlines import readmission_at
-from gvm_operator.decision.observed import (
-    Observed,
-    is_placed,
-    role_of,
-)
+from gvm_operator.decision.observed import Observed, is_placed, role_of
 from gvm_operator.decision.queueing.request import Request
 from gvm_operator.decision.queueing.state import WorkloadState
 

@@ -8,14 +8,9 @@ from gvm_api.spec import GVMTrainingJob
 from gvm_api.status import QueueStatus
 from gvm_operator.children import manifests, queue_labels, topology, workload
 from gvm_operator.children.queue_labels import TIME_LIMIT_LABEL, label_of, queue_of
-from gvm_operator.decision import (
-    adoption,
-)
+from gvm_operator.decision import adoption
 from gvm_operator.decision.configuration import Operator
-from gvm_operator.decision.observed import (
-    Manifest,
-    Observed,
-)
+from gvm_operator.decision.observed import Manifest, Observed
 from gvm_operator.decision.queueing import priority
 
 

@@ -8,12 +8,7 @@ from typing import Self
 from gvm_api import names
 from gvm_operator.children.queue_labels import label_of
 from gvm_operator.children.workload import KUEUE_WORKLOAD
-from gvm_operator.decision.observed import (
-    Manifest,
-    Observed,
-    Reference,
-    time_of,
-)
+from gvm_operator.decision.observed import Manifest, Observed, Reference, time_of
 
 
 @dataclass(frozen=True, slots=True)
