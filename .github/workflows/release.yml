@@ -24,8 +24,11 @@ jobs:
     - uses: actions/upload-artifact@bbbca2ddaa5d8feaa63e36b76fdaad77386f024f # v7.0.0
       with: {name: dist, path: dist/}
 
+  slow:
+    uses: ./.github/workflows/slow.yml
+
   images:
-    needs: check
+    needs: [check, slow]
     runs-on: ubuntu-24.04
     timeout-minutes: 90
     strategy:

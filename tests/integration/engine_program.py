@@ -61,6 +61,10 @@ def typical_cases(out: Path, gang: Gang) -> None:
     cases = {
         "zero3-64": whole_case(spec(policy, 3, 64), gang, out / "zero3-64"),
         "checkpointing2": case(build_engine(spec(policy, 2, 64, gradientCheckpointing=True), gang)),
+        "lora0": case(build_engine(spec(policy, 0, 64, lora=LORA), gang)),
+        "bfloat16-lora": case(build_engine(spec(policy, 3, 64, "bfloat16", lora=LORA), gang)),
+        "shared-lora2": shared_case(spec(policy, 2, 64, lora=LORA, gradientCheckpointing=True), gang),
+        "accumulation-2": accumulation_case(policy, 2, gang),
     }
     if gang.is_leader:
         torch.save({"cases": cases, "samples": samples(), "coefficients": coefficients()}, out / "results.pt")

@@ -502,3 +502,6 @@ def test_two_ranks_match_plain_pytorch_in_the_typical_cases(tmp_path):
         test_scores_and_signed_sums_equal_autograds(run, case)
     test_an_update_after_loading_a_state_is_the_uninterrupted_one_to_the_bit(run, "zero3-64")
     test_a_saved_model_is_a_plain_folder_that_scores_as_the_engine_does(run, "zero3-64")
+    test_bfloat16_trains_as_float32_does_to_its_precision(run, "bfloat16-lora")
+    test_bfloat16_gradients_of_many_micro_batches_add_up_in_float32(run, "2")
+    test_updates_with_shared_prefixes_equal_plain_pytorchs(run, "shared-lora2")

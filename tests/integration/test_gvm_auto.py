@@ -4,6 +4,7 @@ import shutil
 from dataclasses import replace
 from pathlib import Path
 
+import numpy as np
 import pytest
 import torch
 from drawn_samples import rollout_of
@@ -116,6 +117,11 @@ def trained(settings):
     return finished()
 
 
+def saved_parts():
+    """What the last checkpoint has besides the policy. A part that a resume loses need not show in the weights soon."""
+    return {file.stem: load_file(file) for file in RUN.checkpoint(8).glob("*.safetensors")}
+
+
 def finished():
     outcome = gvm("run", "job.yaml")
     assert outcome.code == 0, outcome.stderr
@@ -168,21 +174,22 @@ EPISODES = {
 
 
 @pytest.mark.parametrize(
-    ("settings", "reads"),
+    ("settings", "reads", "own_parts"),
     [
-        ({"algorithm.maxStaleness": 1, "dataset": MIXTURE}, True),
-        ({"algorithm.name": "raftpp", "allocation.samplesPerPrompt": 0.5}, False),
-        ({"algorithm.baseline": "weighted", "allocation.samplesPerPrompt": 0.5}, False),
+        ({"algorithm.maxStaleness": 1, "dataset": MIXTURE}, True, ["recent-rewards"]),
+        ({"algorithm.name": "raftpp", "allocation.samplesPerPrompt": 0.5}, False, ["replay"]),
+        ({"algorithm.baseline": "weighted", "allocation.samplesPerPrompt": 0.5}, False, ["weighted_baseline"]),
     ],
     ids=["overlap, mixture and hidden states", "raftpp", "fitted baseline"],
 )
-def test_a_resumed_run_ends_like_an_uninterrupted_one(settings, reads, monkeypatch):
+def test_a_resumed_run_ends_like_an_uninterrupted_one(settings, reads, own_parts, monkeypatch):
     if reads:
         monkeypatch.setattr(tuner, "choose_reading", lambda *_: Reading(stride=2, reason="the test says so"))
     project.append_rows(Path("a.jsonl"), range(20, 60))
     project.append_rows(Path("b.jsonl"), range(1000, 1040))
     usual = {"allocation": {"policy": "gvm_auto", "samplesPerPrompt": 2}, "algorithm.maxIterations": 8}
     weights, lines = trained(usual | {"storage.keepLast": 3, "evaluation.everyIterations": 8} | settings)
+    parts = saved_parts()
     for folder in (RUN.final_model, RUN.checkpoint(6), RUN.checkpoint(8)):
         shutil.rmtree(folder)
     (RUN.path / "status.json").unlink()
@@ -190,6 +197,8 @@ def test_a_resumed_run_ends_like_an_uninterrupted_one(settings, reads, monkeypat
     resumed_weights, resumed = finished()
 
     torch.testing.assert_close(resumed_weights, weights, rtol=0, atol=0)
+    np.testing.assert_equal(saved_parts(), parts)
+    assert parts.keys() >= {"uniform-estimates", "predictor-outline", "reading", "sampled", *own_parts}
     assert [(line.work, line.decisions) for line in resumed] == [(line.work, line.decisions) for line in lines]
     assert lines[-1].prior == "predicted"
     assert not reads or all(line.work.predicted for line in lines[1:3]), "hidden states count as work"

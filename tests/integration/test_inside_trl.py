@@ -210,7 +210,6 @@ def test_the_example_trains(tmp_path, monkeypatch) -> None:
     assert 0 < json.loads((tmp_path / "checkpoint-2/trainer_state.json").read_text())["log_history"][0]["reward"] < 1
 
 
-@pytest.mark.slow
 def test_two_processes_choose_the_same_prompts_as_one_also_after_a_resume(run, tmp_path) -> None:
     torchrun = [sys.executable, "-m", "torch.distributed.run", "--standalone", "--local-addr=127.0.0.1"]
     subprocess.run([*torchrun, "--nproc-per-node=2", __file__, tmp_path], check=True, timeout=900)

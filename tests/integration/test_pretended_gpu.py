@@ -19,8 +19,6 @@ from gvm_cli.plan.model_shape import model_shape
 from gvm_cli.plan.traffic import bytes_between_ranks, bytes_through_host
 from gvm_cli.run.ports import free_ports
 
-pytestmark = pytest.mark.slow
-
 PROGRAM = Path(__file__).with_name("pretended_gpu_program.py")
 SMALL = {
     "vocab_size": 300,
@@ -146,6 +144,7 @@ def both(tmp_path_factory: pytest.TempPathFactory) -> tuple[dict, dict]:
     return run("cuda", folder, ALL, num_ranks=2), run("cpu", folder, ALL)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", ALL)
 def test_two_gpus_compute_what_one_cpu_does(both: tuple[dict, dict], name: str) -> None:
     on_gpus, on_cpu = (each[name] for each in both)
@@ -160,6 +159,7 @@ def test_two_gpus_compute_what_one_cpu_does(both: tuple[dict, dict], name: str) 
     assert on_gpus["grad_norms"][1:] == pytest.approx(later, abs=0.05 * first)
 
 
+@pytest.mark.slow
 def test_two_gpus_move_the_planned_bytes(tmp_path: Path) -> None:
     """ZeRO 3 moves less than planned here, because it need not gather all of so small a model twice."""
     shape = model_shape(WIDE)
@@ -174,5 +174,6 @@ def test_two_gpus_move_the_planned_bytes(tmp_path: Path) -> None:
             assert moved - batches <= planned(spec, shape, **sizes) <= (1 if is_exact else 1.25) * moved, spec.learner
 
 
+@pytest.mark.slow
 def test_a_large_gradient_is_not_freed_while_it_is_being_reduced(tmp_path: Path) -> None:
     assert set(run("cuda", write_models(tmp_path), ["oversized"], num_ranks=2)["oversized"]) == {True}

@@ -138,7 +138,6 @@ def test_a_stopped_run_keeps_its_iterations_and_ends_like_an_uninterrupted_one(j
     assert_same(finish(), uninterrupted(job), atol=1e-4 if "replay" in job else 0.0)
 
 
-@pytest.mark.slow
 def test_a_kill_during_the_checkpoint_of_a_stop_leaves_the_previous_one(uninterrupted):
     project.write_project(Path(), COMMON)
     stop_at("sampling", 2)

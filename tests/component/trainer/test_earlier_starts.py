@@ -57,15 +57,18 @@ def conventions(job: GVMTrainingJob, run_dir: Path) -> RunConventions:
 @pytest.mark.parametrize(
     ("release", "expected"),
     [
-        ("0.4.0", RunConventions()),
-        ("0.5.0", RunConventions(adapts_rows=True)),
-        ("0.7.0", RunConventions(adapts_rows=True)),
-        ("0.8.0", RunConventions(**dict.fromkeys(UP_TO_0_8_0, True))),
+        ("0.4.0", []),
+        ("0.5.0", ["adaptsRows"]),
+        ("0.7.0", ["adaptsRows"]),
+        ("0.8.0", UP_TO_0_8_0),
+        ("0.9.0", [*UP_TO_0_8_0, "rendersWholeExamples"]),
+        ("0.10.0", [*UP_TO_0_8_0, "rendersWholeExamples", "believesMarks", "choosesBySpread", "countsHandOvers"]),
     ],
 )
 def test_the_checkpoints_of_each_release_show_its_conventions(tmp_path: Path, release, expected) -> None:
     run_dir = unpack(NEWEST.with_name(f"{release}.tar.gz"), tmp_path) / "run"
-    assert conventions(job_of(tmp_path), run_dir) == expected
+    switches = conventions(job_of(tmp_path), run_dir).model_dump(by_alias=True)
+    assert {name for name, value in switches.items() if value is True} == set(expected)
     assert conventions(job_of(tmp_path), tmp_path / "empty") == CURRENT
 
 

@@ -80,3 +80,11 @@ def test_github_runs_each_tier_through_the_same_script() -> None:
     (job,) = yaml.safe_load((ROOT / ".github/workflows/ci.yml").read_text())["jobs"].values()
     assert job["strategy"]["matrix"] == {"target": ["lint", *TARGETS]}
     assert job["steps"][-1]["run"].endswith(".ci/run ${{ matrix.target }}")
+
+
+def test_nothing_is_released_without_the_slow_tier_and_the_rehearsals() -> None:
+    release = yaml.safe_load((ROOT / ".github/workflows/release.yml").read_text())["jobs"]
+    (slow,) = yaml.safe_load((ROOT / release["slow"]["uses"]).read_text())["jobs"].values()
+    assert slow["strategy"]["matrix"] == {"target": ["test-slow", "test-rehearsal"]}
+    assert "slow" in release["images"]["needs"]
+    assert all("images" in release[name]["needs"] for name in release.keys() - {"check", "slow", "images"})
