@@ -10,7 +10,7 @@ from concurrent.futures import Future
 from contextlib import AbstractContextManager, nullcontext
 from functools import partial
 from pathlib import Path
-from typing import Any, cast
+from typing import cast
 
 import deepspeed
 import numpy as np
@@ -21,11 +21,11 @@ from torch import Tensor, nn
 
 from gvm_api import resolved
 from gvm_api.spec import AlgorithmSpec, JobSpec, ModelSpec
-from gvm_api.spec.teacher import blaming_the_teacher
 from gvm_trainer.disk.checksums import Sums
 from gvm_trainer.engine.deepspeed_config import deepspeed_config
 from gvm_trainer.engine.deepspeed_patches import choosing_optimizer, patch_deepspeed
 from gvm_trainer.engine.fingerprint import Fingerprint, fingerprints_of
+from gvm_trainer.engine.forward_checks import ForwardChecks
 from gvm_trainer.engine.gang import Gang, Tensors
 from gvm_trainer.engine.gathering import by_sequence, gather_rows
 from gvm_trainer.engine.grad_norms.gradients import require_closed_form
@@ -36,11 +36,9 @@ from gvm_trainer.engine.measurements import Measurements
 from gvm_trainer.engine.model.adapter import adapter_parameters, weights, write_adapter
 from gvm_trainer.engine.model.dither import dithered
 from gvm_trainer.engine.model.kernels import kernel_warning
-from gvm_trainer.engine.model.logits_check import check_logits
-from gvm_trainer.engine.model.packing_check import carries_state
 from gvm_trainer.engine.model.policy_model import TokenLogprobs
-from gvm_trainer.engine.model.prefix_check import kernel_fault, model_fault
 from gvm_trainer.engine.model.pretrained import save_pretrained, switch_off_dropout
+from gvm_trainer.engine.optimizer import build_optimizer, forget_gradients, step_if_finite
 from gvm_trainer.engine.scatter import Batch, Shard, scatter
 from gvm_trainer.engine.scoring_batch import collate_scoring
 from gvm_trainer.engine.sharding import whole_shape
@@ -88,26 +86,28 @@ class Engine:
         if spec.learner.gradient_checkpointing:
             offload = bool(spec.learner.offload_activations) and gang.device.type == "cuda"  # a CPU cannot pin memory
             policy.model.gradient_checkpointing_enable({"use_reentrant": False}, offload=offload)
-        optimizer = torch.optim.AdamW(
-            _parameter_groups(policy, spec.learner.weight_decay),
-            lr=spec.learner.learning_rate,
-            betas=spec.learner.adam_betas,
-            eps=spec.learner.adam_epsilon,
-            fused=True,  # otherwise a step takes up to 8 bytes per parameter for intermediate results
-        )
+        optimizer = build_optimizer(policy, spec.learner)
         with choosing_optimizer(spec.learner, self.config):
             self.engine, *_ = deepspeed.initialize(model=policy, optimizer=optimizer, config=self.config)
         self.reference, self._tuned_reference = self._loader.reference(self.policy)
         self._hooks = list(hooks_of(self))
         self.auxiliary_models = [model for hook in self._hooks for model in hook.models]
         self.num_updates = 0
-        self.warnings: list[str] = []
-        self._pad_for_models_with_a_state()
-        self._check_logits()
-        self.shares_prefixes = self._can_share_prefixes()
-        if spec.learner.zero_stage == 3:  # a checkpoint may replace the weights that these checks have gathered
+        self._check_forward_passes()
+
+    def _check_forward_passes(self) -> None:
+        self.engine.eval()
+        checks = ForwardChecks(
+            policy=self.policy, auxiliary_models=self.auxiliary_models, gang=self.gang, dtype=self._dtype
+        )
+        if self.policy in checks.pad_models_with_a_state() and isinstance(self.reference, nn.Module):
+            cast(TokenLogprobs, self.reference).pad_sequences()
+        checks.check_logits()
+        self.shares_prefixes = checks.can_share_prefixes()
+        self.warnings = checks.warnings
+        if self.spec.learner.zero_stage == 3:  # a checkpoint may replace the weights that these checks have gathered
             self.engine.optimizer.empty_partition_cache()
-        if warning := kernel_warning(policy.model.config, gang.device):
+        if warning := kernel_warning(self.policy.model.config, self.gang.device):
             self.warnings.append(warning)
 
     @property
@@ -131,7 +131,9 @@ class Engine:
         shard = self._scatter(samples, lambda at: partial(collate, [samples[i] for i in at]))
         total = torch.zeros(1 + len(LossStats.__dataclass_fields__), dtype=torch.float64)
         rows: list[Tensors] = []
-        is_gated, gate, logprobs = self.gang.decide(gate is not None), gate or UpdateGate(), []
+        logprobs: list[Tensor] = []
+        is_gated = self.gang.decide(gate is not None)  # only the leader is given one
+        gate = gate or UpdateGate()
         for number, batch in enumerate(shard, start=1):
             if is_gated and number > 1 and self.gang.decide(gate.should_stop()):
                 raise StoppedError
@@ -146,8 +148,9 @@ class Engine:
                 loss = _cancelling_step(loss, scores)
             self._backward(loss)
             total += torch.cat([loss.detach().double().reshape(1).cpu(), stats.stacked().cpu()])
-        grad_norm = self._step()
+        grad_norm = step_if_finite(self.engine)
         dist.all_reduce(total, group=self.gang.control)
+        arrays = {name: gather_rows(self.gang, shard, [measured[name] for measured in rows]) for name in rows[0]}
         update_stats = UpdateStats(
             loss=float(total[0]),
             grad_norm=grad_norm,
@@ -155,11 +158,12 @@ class Engine:
             num_samples=len(samples),
             means=LossStats.from_stacked(total[1:]).means(),
             num_computed=shard.num_computed,
-            **{name: gather_rows(self.gang, shard, [batch_rows[name] for batch_rows in rows]) for name in rows[0]},
+            **arrays,
         )
-        self.num_updates += not update_stats.is_skipped
         if update_stats.is_skipped:
-            self._forget_gradients()
+            forget_gradients(self.engine)
+        else:
+            self.num_updates += 1
         return update_stats
 
     def _allows_step(
@@ -181,7 +185,7 @@ class Engine:
                 loss = -self.engine(batch.to(self.gang.device)).logprobs.sum() / int(num_tokens)
                 self._backward(loss)
                 total += loss.detach().cpu()
-        grad_norm = self._step()
+        grad_norm = step_if_finite(self.engine)
         dist.all_reduce(total, group=self.gang.control)
         self.num_updates += 1
         return float(total), grad_norm
@@ -197,15 +201,6 @@ class Engine:
         # DeepSpeed averages over ranks, but the loss is a sum. An infinite loss can have finite gradients.
         self.engine.backward(loss * self.gang.size * torch.where(loss.isfinite(), 1.0, math.nan))
 
-    def _step(self) -> float:
-        """Apply the gradient if it is finite, and return its norm before clipping."""
-        unsharded_norm = self._unsharded_grad_norm()
-        if unsharded_norm is None or unsharded_norm.isfinite():  # sharding optimisers skip such steps themselves
-            self.engine.step()
-        else:
-            self.policy.zero_grad(set_to_none=True)
-        return float(self.engine.get_global_grad_norm() if unsharded_norm is None else unsharded_norm)
-
     def _forward(self, batch: TrainingBatch) -> tuple[TokenScores, Tensors]:
         """The policy's scores of a micro-batch, and its rows of the arrays in `UpdateStats`."""
         arguments = {name: value for hook in self._hooks for name, value in hook.before_forward(batch).items()}
@@ -214,13 +209,6 @@ class Engine:
         if (masked := self.loss.masked(scores, batch)) is not None:
             rows["masked"] = masked
         return scores, rows
-
-    def _forget_gradients(self) -> None:
-        """With an offloaded optimiser, DeepSpeed 0.19 would add the next gradients to those of a skipped step."""
-        engine = self.engine
-        summed = engine.optimizer.averaged_gradients if engine.zero_optimization() and engine.zero_cpu_offload() else {}
-        for group in summed:
-            summed[group] = None
 
     def _scatter(
         self,
@@ -239,43 +227,6 @@ class Engine:
             is_padded=not self.policy.takes_rows,
             shares_prefixes=self.shares_prefixes and may_share,
         )
-
-    def _pad_for_models_with_a_state(self) -> None:
-        """Stop packing for a model that turns out to mix sequences. The reference is like the policy."""
-        device, dtype = self.gang.device, self._dtype
-        for module in (module for module in (self.policy, *self.auxiliary_models) if module.takes_rows):
-            self.engine.eval()
-            answers = [False] * self.gang.size
-            dist.all_gather_object(answers, carries_state(module, device, dtype), group=self.gang.control)
-            if any(answers):
-                module.pad_sequences()
-                name = type(module.model).__name__
-                self.warnings.append(f"the learner pads sequences, because {name} carries a state from one to the next")
-                if module is self.policy and isinstance(self.reference, nn.Module):
-                    cast(TokenLogprobs, self.reference).pad_sequences()
-
-    def _check_logits(self) -> None:
-        """The reference is like the policy. All ranks have the same weights and tokens, and so the same result."""
-        self.engine.eval()
-        self.warnings += check_logits(self.policy, self.gang.device, self._dtype)
-        with blaming_the_teacher():
-            for module in self.auxiliary_models:
-                self.warnings += check_logits(module, self.gang.device, self._dtype)
-
-    def _can_share_prefixes(self) -> bool:
-        """Whether all models give the same results with shared prefixes. The reference is like the policy."""
-        modules = [self.policy, *self.auxiliary_models]
-        if not all(module.takes_rows for module in modules):
-            return False
-        self.engine.eval()
-        device, dtype = self.gang.device, self._dtype
-        for check in [partial(kernel_fault), *(partial(model_fault, module) for module in modules)]:
-            faults: list[str | None] = [None] * self.gang.size
-            dist.all_gather_object(faults, check(device, dtype), group=self.gang.control)
-            if fault := next(filter(None, faults), None):
-                self.warnings.append(f"the learner does not share prefixes, which makes it slower, because {fault}")
-                return False
-        return True
 
     def _scatter_tokens(self, sequences: Sequence[TokenSequence], *, may_share: bool = True) -> Shard[TokenBatch]:
         return self._scatter(
@@ -409,10 +360,12 @@ class Engine:
 
     def _move_frozen(self, device: torch.device) -> None:
         """Move what DeepSpeed does not move: frozen weights, the reference policy and the auxiliary models."""
-        models = (self.policy, self.reference, *self.auxiliary_models)
-        modules = [model for model in models if isinstance(model, nn.Module)]
-        for parameter in (p for module in modules for p in module.parameters() if not p.requires_grad):
-            parameter.data = parameter.data.to(device)
+        for model in (self.policy, self.reference, *self.auxiliary_models):
+            if not isinstance(model, nn.Module):  # no reference, or the policy without its adapter
+                continue
+            for parameter in model.parameters():
+                if not parameter.requires_grad:
+                    parameter.data = parameter.data.to(device)
 
     def load_frozen(self, spec: ModelSpec) -> TokenLogprobs:
         """Load a model that is not trained, sharded like the policy."""
@@ -440,12 +393,6 @@ class Engine:
         for group in self.engine.optimizer.param_groups:
             group["lr"] = rate
 
-    def _unsharded_grad_norm(self) -> Tensor | None:
-        """The norm before clipping. Only needed without a sharding optimiser, which reports it itself."""
-        if self.engine.zero_optimization():
-            return None
-        return nn.utils.get_total_norm([p.grad for p in self.policy.parameters() if p.grad is not None])
-
     def gathered(self, parameters: Sequence[Tensor]) -> AbstractContextManager[object]:
         """A block in which every rank has these parameters in full."""
         if self.spec.learner.zero_stage < 3:
@@ -459,12 +406,3 @@ class Engine:
 def _cancelling_step(loss: Tensor, scores: TokenScores) -> Tensor:
     """A loss whose gradient is NaN. Every kind of optimiser then drops the gradients that it has accumulated."""
     return loss + scores.logprobs.sum() * math.nan
-
-
-def _parameter_groups(policy: nn.Module, weight_decay: float) -> list[dict[str, Any]]:
-    """Weight decay for matrices, but not for biases and norms."""
-    named = [(name, p) for name, p in policy.named_parameters() if p.requires_grad]
-    matrices = [p for _, p in named if len(whole_shape(p)) >= 2]
-    vectors = [p for _, p in named if len(whole_shape(p)) < 2]
-    groups = [{"params": matrices, "weight_decay": weight_decay}, {"params": vectors, "weight_decay": 0.0}]
-    return [group for group in groups if group["params"]]
