@@ -29,6 +29,7 @@ RELEASES = {
     "0.7.0": "c27b528d",
     "0.8.0": "8dfedd3c",
     "0.9.0": "8eca9fe7",
+    "0.10.0": "a0ce193b",
 }
 WITHOUT_TOOLS = ("0.1.0", "0.2.0")
 FORMER_PACKAGES = ["pebble==5.2.3"]
