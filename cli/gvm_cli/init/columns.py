@@ -1,15 +1,14 @@
 """Finds the columns with questions and answers, and the others that belong to the question."""
 
 import itertools
-import re
-import string
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
 
+from gvm_cli.init.choices import choices_template
 from gvm_cli.init.plan import ANSWERS, QUESTIONS
-from gvm_trainer.prompts.cells import Row, as_listed, as_text, folded, is_empty, value_of
+from gvm_trainer.dry_run.task.choices import NEARLY_ALL, Choices, as_label, find_choices, offered_labels
+from gvm_trainer.prompts.cells import Row, folded, is_empty, value_of
 from gvm_trainer.prompts.rows import Rows
-from gvm_trainer.prompts.template import own_labels
 
 _VERL_ANSWER = "reward_model.ground_truth"
 _BEFORE = (
@@ -17,8 +16,7 @@ _BEFORE = (
     "premise",
 )
 _AFTER = ("input", "hypothesis", "question", "query")
-_CHOICES = ("choices", "options", "answer_choices", "candidates", "endings")
-_ONE_CHOICE = re.compile(r"(?:(?:option|choice|op)[ _]?)?([a-j])|(?:option|choice)[ _]?(\d)")
+_POSITIONS = (*ANSWERS, "gold", "answer_idx", "answer_index", "correct_index", "correct_option")
 _NUM_SAMPLED = 1000
 
 
@@ -34,11 +32,22 @@ def choose_columns(rows: Rows, *, question: str, answer: str, needs_answer: bool
         question = f"{conversation}.prompt"
         answer = answer or ("" if _columns_named(rows, ANSWERS) else f"{conversation}.answer")
     is_verl = rows.has(_VERL_ANSWER)
+    answer = answer or ("" if is_verl or not needs_answer else _position_in_answers(rows))
     has_none = not (needs_answer or answer or is_verl or _columns_named(rows, ANSWERS))
     return (
         _choose("--prompt-field", question, ("prompt", *QUESTIONS) if is_verl else QUESTIONS, rows),
         "" if has_none else _choose("--answer-field", answer or (_VERL_ANSWER if is_verl else ""), ANSWERS, rows),
     )
+
+
+def _position_in_answers(rows: Rows) -> str:
+    """The column that says which item of the column answers is correct. Without one, all of its items are."""
+    listed = _columns_named(rows, ANSWERS)[:1]
+    for name in _columns_named(rows, _POSITIONS) if listed == _columns_named(rows, ["answers"]) != [] else ():
+        choices = Choices(rows=rows, answer=name, columns=listed, suffixes=[], has_usual_name=False)
+        if choices.needs_labels and all(len(choices.texts(row)) > 1 for row in rows.rows):
+            return name
+    return ""
 
 
 def other_question_columns(rows: Rows, *, taken: Sequence[str]) -> list[str]:
@@ -89,10 +98,40 @@ class TemplateBuilder:
     def build(self) -> str:
         """The prompt template. Raises ValueError if the question continues in a column that only some rows have."""
         before, after = ([f"{{{name}}}" for name in self._usable_columns(names)] for names in (_BEFORE, _AFTER))
-        choices = [
-            self._listed_choices(name) for name in self._usable_columns(_CHOICES)[:1]
-        ] or self._separate_choices()
-        return "\n\n".join([*before, "{prompt}", *after, *choices])
+        return "\n\n".join([*before, "{prompt}", *after, *self._choices(self._candidates())])
+
+    def build_with_choices(self) -> str:
+        """The template for a question that the user has named. It only adds choices to which the answers refer."""
+        return "\n\n".join(["{prompt}", *self._choices([each for each in self._candidates() if each.namings])])
+
+    def _candidates(self) -> list[Choices]:
+        return find_choices(self.rows, answer=self.answer, taken=(self.question, *self.images))
+
+    def _choices(self, candidates: Sequence[Choices]) -> list[str]:
+        for choices in candidates:
+            if all(map(self._is_filled, choices.columns)) and not self._are_offered(choices):
+                template, notes = choices_template(choices, self.question)
+                self.notes += notes
+                return [template]
+        return []
+
+    def _are_offered(self, choices: Choices) -> bool:
+        """Whether the questions have the choices already, under the labels that the answers use."""
+        if not choices.needs_labels:
+            return all(map(self._is_in_question, choices.columns))
+        may_be_operands = all(len(name) == 1 for name in choices.columns)  # the a and b of "Is a > b?"
+        offered = []
+        for row, answer in itertools.islice(choices.answered(), _NUM_SAMPLED):
+            question = self._question(row)
+            labels, texts = offered_labels(question), choices.texts(row) or [str(value_of(row, choices.columns[0]))]
+            has_label = as_label(answer) in labels or (may_be_operands and not labels and answer.isdigit())
+            offered.append(has_label and all(text in question for text in texts))
+        return sum(offered) >= NEARLY_ALL * len(offered)
+
+    def _question(self, row: Row) -> str:
+        question = value_of(row, self.question)
+        messages = question if isinstance(question, list) else []
+        return " ".join(str(turn.get("content")) for turn in messages if isinstance(turn, dict)) or str(question)
 
     def _usable_columns(self, names: Sequence[str]) -> list[str]:
         others = [
@@ -119,77 +158,7 @@ class TemplateBuilder:
 
     def _is_in_question(self, column: str) -> bool:
         for row in itertools.islice(self._rows_with_answer(), _NUM_SAMPLED):
-            question, value = value_of(row, self.question), value_of(row, column)
-            messages = question if isinstance(question, list) else []
-            text = " ".join(str(turn.get("content")) for turn in messages if isinstance(turn, dict)) or str(question)
+            text, value = self._question(row), value_of(row, column)
             if not all(str(part).strip() in text for part in (value if isinstance(value, list) else [value])):
                 return False
         return True
-
-    def _listed_choices(self, column: str) -> str:
-        """A list is labelled in the way in which the answers refer to its items."""
-        kinds = {"item", "letter", "labelled", "from 0", "from 1"}
-        for row in self._rows_with_answer():
-            answer = value_of(row, self.answer)
-            for alternative in answer if isinstance(answer, list) else [answer]:
-                if not is_empty(alternative):
-                    kinds &= _references(as_text(alternative), value_of(row, column))
-        if "item" in kinds:
-            return f"{{{column}}}"
-        if "letter" in kinds:
-            return f"{{{column}{'' if 'labelled' in kinds else ':A'}}}\n\nAnswer with the letter of the correct choice."
-        for first in (0, 1):
-            if f"from {first}" in kinds:
-                self.notes.append(
-                    f"The answers are taken for positions in {column}, counted from {first}; if they are counted from "
-                    f"{1 - first}, write {{{column}:{1 - first}}} in promptTemplate."
-                )
-                return f"{{{column}:{first}}}\n\nAnswer with the number of the correct choice."
-        self._note_other_answers(column)
-        return f"{{{column}}}"
-
-    def _note_other_answers(self, choices: str) -> None:
-        self.notes.append(
-            f"Some answers are neither a choice in {choices} nor its label; check that the prompt tells the model how "
-            "to answer."
-        )
-
-    def _separate_choices(self) -> list[str]:
-        """Columns such as A, B, C or option_1, option_2."""
-        others = [name for name in self.rows.columns if name not in (self.question, self.answer, *self.images)]
-        matches = {name: _ONE_CHOICE.fullmatch(folded(name)) for name in others}
-        labels = {(match[1] or match[2]).upper(): name for name, match in matches.items() if match}
-        is_series = {"A", "B"} <= labels.keys() or {"1", "2"} <= labels.keys()
-        if not is_series or not all(map(self._is_filled, labels.values())):
-            return []
-        if all(map(self._is_in_question, labels.values())):  # a and b may be the numbers that it was made from
-            return []
-        for row in self._rows_with_answer() if self.answer else ():
-            possible = {*labels, *(as_text(value_of(row, name)).upper() for name in labels.values())}
-            if as_text(value_of(row, self.answer)).upper() not in possible:
-                self._note_other_answers(", ".join(labels.values()))
-                break
-        return ["\n".join(f"{label}. {{{labels[label]}}}" for label in sorted(labels))]
-
-
-def _references(answer: str, choices: object) -> set[str]:
-    """The ways in which an answer can refer to one of the choices."""
-    letter = answer.strip("(). ").upper()
-    if labelled := own_labels(choices):
-        if letter.isalpha() and letter in (str(label).upper() for label, _ in labelled):
-            return {"letter", "labelled"}
-        return {"item"} if any(answer in map(str, pair) for pair in labelled) else set()
-    choices = as_listed(choices)
-    if not isinstance(choices, list) or not choices:
-        is_label = len(letter) == 1 and letter.isalpha() and re.search(rf"\b{letter}\s*[.):]", str(choices))
-        return {"letter", "labelled"} if is_label else set()
-    items = ["" if is_empty(item) else as_text(item) for item in choices]
-    numbers = [str(index) for index in range(len(items) + 1)]
-    holds = {
-        "item": answer in items,
-        "letter": letter in list(string.ascii_uppercase[: len(items)]),
-        "labelled": re.match(r"\(?[Aa]\s*[.):]", items[0]) is not None,
-        "from 0": answer in numbers[:-1],
-        "from 1": answer in numbers[1:],
-    }
-    return {kind for kind, is_so in holds.items() if is_so}

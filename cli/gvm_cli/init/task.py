@@ -53,7 +53,7 @@ def _with_template(
     rows: Rows, data: DatasetSpec, images: Sequence[str], *, is_question_given: bool = False
 ) -> tuple[Problems, list[str]]:
     builder = TemplateBuilder(rows=rows, question=data.prompt_field, answer=data.answer_field, images=images)
-    template = "{prompt}" if is_question_given else builder.build()
+    template = builder.build_with_choices() if is_question_given else builder.build()
     data = data.model_copy(update={"prompt_template": template})
     placeholders = find_placeholders(data, rows)
     problems = Problems(rows=rows, data=data, field_name="spec.dataset", template=template, placeholders=placeholders)

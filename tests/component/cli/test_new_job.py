@@ -296,7 +296,7 @@ def test_init_makes_room_for_long_questions(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize("choices", [{"option_a": "x", "option_b": "y"}, {"choices": "['x' 'y']"}])
 def test_init_says_if_the_answers_do_not_refer_to_the_choices(tmp_path: Path, choices: dict[str, str]) -> None:
-    _, said = init_for(tmp_path, [{"question": "Which?", **choices, "answer": 1}])
+    _, said = init_for(tmp_path, [{"question": "Which?", **choices, "answer": 3}])
     assert "Some answers are neither a choice in" in said
 
 

@@ -6,7 +6,9 @@ from collections.abc import Iterator
 
 from gvm_api.errors import SpecWarning
 from gvm_api.figures.wording import counted, quoted
+from gvm_trainer.dry_run.task.choices import as_label, offered_labels
 from gvm_trainer.dry_run.task.kind_warnings import CHANCE
+from gvm_trainer.dry_run.task.offered import with_other_labels, without_labels
 from gvm_trainer.dry_run.task.sample import Task, TaskRow
 from gvm_trainer.prompts.cells import folded
 from gvm_trainer.rewards.math.answers import single_letter
@@ -55,22 +57,38 @@ def form_warnings(task: Task) -> Iterator[str]:
         )
 
 
-def label_warnings(task: Task) -> Iterator[str]:
-    """Warnings about prompts that lead a model to write something other than the row's answer."""
+def label_warnings(task: Task, *, is_compared: bool, has_environment: bool) -> Iterator[str]:
+    """Warnings about prompts that lead a model to write something other than the row's answer.
+
+    Args:
+        is_compared: whether a built-in reward reads the answers. The user's own may translate them.
+        has_environment: which may give the model what its prompt lacks.
+    """
     field, rows = f"{task.problems.field_name}.answerField", [row for row in task.rows if row.final]
-    if 2 * len(unmatched := [row for row in rows if _offers_other_answers(row)]) > len(rows):
-        yield SpecWarning(
-            field,
-            f"the answer is not among those that the prompt offers {task.where(unmatched)} "
-            f"({quoted(unmatched[0].final, 60)})",
-            "write the answers as the model is asked to, or use a reward of your own (--reward for gvm init)",
-        )
-    elif len(rows) >= _FEWEST_ROWS:
+    unless = "" if is_compared else ", unless your reward translates the answers"
+    relabel = f"label the choices in promptTemplate as the answers count them{unless}"
+    unmatched, fix = with_other_labels(rows), relabel
+    if not unmatched:
+        others = [row for row in rows if (is_compared or row.kind.is_comparable) and _offers_other_answers(row)]
+        unmatched = others if 2 * len(others) > len(rows) else []
+        fix = "write the answers as the model is asked to"
+        fix += unless or ", or use a reward of your own (--reward for gvm init)"
+    if unmatched:
+        reason = f"the answer is not among those that the prompt offers {task.where(unmatched)}"
+        yield SpecWarning(field, f"{reason} ({quoted(unmatched[0].final, 60)})", fix)
+    elif has_environment:
+        return
+    elif bare := without_labels(task, rows):
+        reason = f"the answer is a label that the prompt does not offer {task.where(bare)}"
+        yield SpecWarning(field, f"{reason} ({quoted(bare[0].final, 60)})", f"show and {relabel}")
+    elif is_compared and len(rows) >= _FEWEST_ROWS:
         yield from _recurring_answers(task, rows, field)
 
 
 def _offers_other_answers(row: TaskRow) -> bool:
     answer = folded(row.final).rstrip(".")
+    if as_label(row.final) and as_label(row.final) in offered_labels(row.text):
+        return False
     if choices := row.choices:
         if (single_letter(row.final) or split_choice(row.final)[0]) in choices:
             return False

@@ -1,0 +1,151 @@
+"""Finds the choices of multiple-choice rows, in columns and in prompts, and the way in which the answers name one."""
+
+import re
+import string
+from collections import Counter, defaultdict
+from collections.abc import Collection, Iterator
+from dataclasses import dataclass
+from functools import cached_property
+from typing import Literal
+
+from gvm_trainer.prompts.cells import Row, as_listed, as_text, folded, is_empty, value_of
+from gvm_trainer.prompts.rows import Rows
+from gvm_trainer.prompts.template import own_labels
+
+Naming = Literal["text", "own", "A", "0", "1", "column"]
+"""An answer is a choice's text, the label that it has in its cell, its position from A, 0 or 1, or its column."""
+_NAMINGS: tuple[Naming, ...] = ("text", "own", "A", "0", "1", "column")
+NEARLY_ALL = 0.9
+"""Real files have a few rows with a faulty answer."""
+
+_USUAL_LISTS = ("choices", "options", "answer_choices", "candidates", "endings")
+_USUAL_STEMS = ("", "option", "choice", "op")
+_LIKE_CHOICES = re.compile(
+    r"choice|option|answer|ending|candidate|alternative|solution|hypothes|quiz|^(opts?|ans|sol|hyp|alt|a)$"
+)
+_IN_SERIES = re.compile(r"(.*?)[ _-]?\(?([a-j]|\d\d?)\)?")
+_LABEL = re.compile(r"(?:^|(?<=[\s,;(\[（]))([A-Za-z]|\d\d?)(?: ?[)\]）、．：]|[.:](?!\d)|(?<=\D)[.:]| - )")
+
+
+def offered_labels(text: str) -> list[str]:
+    """The labels in a prompt that count up from A, a, 0 or 1, in upper case. One alone does not count."""
+    found = _LABEL.findall(text)
+    numbers = [str(number) for number in range(100)]
+    offered: list[str] = []
+    for series in (string.ascii_uppercase, string.ascii_lowercase, numbers, numbers[1:]):
+        length = 0
+        for label in found:
+            length += length < len(series) and label == series[length]
+        offered += [label.upper() for label in series[:length]] if length > 1 else []
+    return list(dict.fromkeys(offered))
+
+
+def as_label(answer: str) -> str:
+    """B for "(b)", and 2 for "2.0". Empty if the answer is no single letter and no small number."""
+    label = answer.strip().removesuffix(".0").strip("(). ").upper()
+    return label if re.fullmatch(r"[A-Z]|\d\d?", label) else ""
+
+
+@dataclass(frozen=True, kw_only=True)
+class Choices:
+    """One column with all choices of a row, or a column for each."""
+
+    rows: Rows
+    answer: str
+    """The column with the answers. Empty if there is none."""
+    columns: list[str]
+    suffixes: list[str]
+    """The letter or number in which each column's name ends. Empty for a single column."""
+    has_usual_name: bool
+
+    @cached_property
+    def namings(self) -> list[Naming]:
+        """Those that fit the most answers, if that is nearly all. Several mean that the answers do not tell."""
+        counts, num_answers = self._counts
+        most = max(counts.values(), default=0)
+        return [naming for naming in _NAMINGS if counts[naming] == most >= NEARLY_ALL * num_answers > 0]
+
+    @property
+    def has_other_answers(self) -> bool:
+        """Whether no naming fits all answers."""
+        counts, num_answers = self._counts
+        return max(counts.values(), default=0) < num_answers
+
+    @property
+    def needs_labels(self) -> bool:
+        """Whether the answers are labels, and so mean nothing unless the prompt has them."""
+        return bool(self.namings) and "text" not in self.namings
+
+    def answered(self) -> Iterator[tuple[Row, str]]:
+        """Each row with each of its correct answers."""
+        for row in self.rows.rows if self.answer else ():
+            cell = value_of(row, self.answer)
+            answers = cell if isinstance(cell, list) else [cell]
+            yield from ((row, as_text(answer).strip()) for answer in answers if not is_empty(answer))
+
+    def texts(self, row: Row) -> list[str]:
+        """A row's choices. Empty if its cell is no list."""
+        cells = [value_of(row, name) for name in self.columns]
+        items = cells if self.suffixes else as_listed(cells[0])
+        items = [text for _, text in own_labels(items)] or items
+        return ["" if is_empty(item) else as_text(item).strip() for item in items] if isinstance(items, list) else []
+
+    @cached_property
+    def _counts(self) -> tuple[Counter[Naming], int]:
+        counts, num_answers = Counter[Naming](), 0
+        for row, answer in self.answered():
+            counts.update(self._namings_of(answer, row))
+            num_answers += 1
+        return counts, num_answers
+
+    def _namings_of(self, answer: str, row: Row) -> list[Naming]:
+        texts, label = self.texts(row), as_label(answer)
+        cell = "" if self.suffixes else as_listed(value_of(row, self.columns[0]))
+        fixed = [str(own).upper() for own, _ in own_labels(cell)]
+        positions = range(0 if fixed else len(texts))  # a template cannot replace such labels
+        written = "\n".join(text[:4] for text in texts) if isinstance(cell, list) else str(cell)
+        fits: dict[Naming, bool] = {
+            "text": answer in texts or (not label and folded(answer) in map(folded, texts)),
+            "own": (label or answer.upper()) in (fixed or offered_labels(written)),
+            "A": label.isalpha() and string.ascii_uppercase.index(label) in positions,
+            "0": label.isdigit() and int(label) in positions,
+            "1": label.isdigit() and int(label) - 1 in positions,
+            "column": not label and folded(answer) in map(folded, self.columns),
+        }
+        return [naming for naming in _NAMINGS if fits[naming]]
+
+
+def find_choices(rows: Rows, *, answer: str, taken: Collection[str]) -> list[Choices]:
+    """The candidates for the choices, best first.
+
+    Columns such as answer1 and answer2 may also give the solution away, so they only count if the answers are labels.
+    """
+    names = [name for name in rows.columns if name not in (answer, *taken)]
+    lists = [
+        Choices(rows=rows, answer=answer, columns=[name], suffixes=[], has_usual_name=folded(name) in _USUAL_LISTS)
+        for name in names
+        if _LIKE_CHOICES.search(folded(name))
+        and (folded(name) in _USUAL_LISTS or not isinstance(as_listed(value_of(rows.rows[0], name)), str))
+    ]
+    found = [each for each in (*lists, *_series(rows, names, answer)) if each.has_usual_name or each.needs_labels]
+    return sorted(found, key=lambda choices: (not choices.namings, not choices.has_usual_name))
+
+
+def _series(rows: Rows, names: list[str], answer: str) -> Iterator[Choices]:
+    """Columns such as A, B, C or option_1, option_2."""
+    by_stem: dict[tuple[str, bool], dict[str, str]] = defaultdict(dict)
+    for name in names:
+        match = _IN_SERIES.fullmatch(folded(name))
+        is_choice = match is not None and (match[1] in _USUAL_STEMS or _LIKE_CHOICES.search(match[1]))
+        if match and is_choice and not all(is_empty(value_of(row, name)) for row in rows.rows):
+            by_stem[match[1], match[2].isdigit()][match[2].upper()] = name
+    for (stem, is_numbered), columns in by_stem.items():
+        in_order = sorted(columns, key=lambda suffix: (len(suffix), suffix))
+        if suffixes := offered_labels(" ".join(f"{suffix})" for suffix in in_order)):
+            yield Choices(
+                rows=rows,
+                answer=answer,
+                columns=[columns[suffix] for suffix in suffixes],
+                suffixes=suffixes,
+                has_usual_name=stem in _USUAL_STEMS and bool(stem or not is_numbered),
+            )

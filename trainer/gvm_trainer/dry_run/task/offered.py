@@ -1,0 +1,54 @@
+"""Checks that answers which are labels of choices are among the labels that their prompts offer."""
+
+import re
+import string
+from collections.abc import Sequence
+
+from gvm_trainer.dry_run.task.choices import NEARLY_ALL, as_label, find_choices, offered_labels
+from gvm_trainer.dry_run.task.sample import Task, TaskRow
+
+_MOST_LETTERS = 10
+
+
+def with_other_labels(rows: Sequence[TaskRow]) -> list[TaskRow]:
+    """The rows whose prompts label their choices, but none with the answer."""
+    pairs = [(row, offered_labels(row.text)) for row in rows if as_label(row.final)]
+    # A task with numbered steps has answers beyond their number.
+    pairs = [(row, labels) for row, labels in pairs if labels and _may_count(as_label(row.final), len(labels))]
+    if len(pairs) < NEARLY_ALL * len(rows) or all(_is_text_of_choice(row) for row, _ in pairs):
+        return []
+    unoffered = [row for row, labels in pairs if as_label(row.final) not in labels]
+    explained = {final for final in {row.final for row in unoffered} if all(_mentions(row, final) for row in rows)}
+    return [row for row in unoffered if row.final not in explained]
+
+
+def without_labels(task: Task, rows: Sequence[TaskRow]) -> list[TaskRow]:
+    """The rows whose answers refer to choices that the prompt does not show, or does not label."""
+    labelled = [row for row in rows if as_label(row.final)]
+    if not rows or len(labelled) < NEARLY_ALL * len(rows):
+        return []
+    labels = sorted({as_label(row.final) for row in labelled})
+    bare = [
+        row
+        for row in labelled
+        if not (row.problem.images or offered_labels(row.text) or all(_mentions(row, label) for label in labels))
+    ]
+    if 2 * len(bare) <= len(rows):
+        return []
+    if len(labels) > 1 and string.ascii_uppercase[:_MOST_LETTERS].startswith("".join(labels)):
+        return [] if all(_mentions(row, row.final) for row in bare) else bare
+    data = task.problems.data
+    candidates = find_choices(task.problems.rows, answer=data.answer_field, taken=[data.prompt_field])
+    return bare if any(choices.needs_labels for choices in candidates) else []
+
+
+def _may_count(label: str, num_choices: int) -> bool:
+    return label.isalpha() or int(label) <= num_choices
+
+
+def _is_text_of_choice(row: TaskRow) -> bool:
+    return re.search(rf"\w[.):] +{re.escape(row.final)}(?![\w.):])", row.text) is not None
+
+
+def _mentions(row: TaskRow, label: str) -> bool:
+    return re.search(rf"(?<!\w){re.escape(label)}(?!\w)", row.text) is not None
