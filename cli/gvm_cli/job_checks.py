@@ -60,7 +60,7 @@ def check_job(
     calls_services: bool = False,
     trains: bool = True,
     resumes: bool = False,
-    recorded_prompts: str = "",
+    resumed_run: Path | None = None,
     conventions: RunConventions = CURRENT,
 ) -> list[str]:
     """Check everything that the job names and this machine has, and return the warnings about it.
@@ -73,7 +73,7 @@ def check_job(
         calls_services: whether the dry run asks the rewards of type http.
         trains: false for an evaluation, which needs neither the teacher nor the user's loss and advantage.
         resumes: whether it continues a run from a checkpoint.
-        recorded_prompts: the checksum that the training prompts must have, if the job resumes a run.
+        resumed_run: the directory of a run that must be able to continue with the training prompts.
         conventions: those of the run that it resumes or evaluates.
 
     Raises:
@@ -120,7 +120,7 @@ def check_job(
             calls_services=calls_services,
             trains=trains,
             resumes=resumes,
-            recorded_prompts=recorded_prompts,
+            resumed_run=resumed_run,
             conventions=conventions,
         )
         make(partial(_dry_run, request=request))

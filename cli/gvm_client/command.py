@@ -145,8 +145,10 @@ def _warnings(status: JobStatus) -> list[str]:
 
 
 def _accuracy(status: JobStatus) -> str:
-    accuracy = status.progress.accuracy
-    return "" if accuracy is None or status.phase != "Running" else f"; accuracy {accuracy:.3f}"
+    accuracy, limits = status.progress.accuracy, status.progress.score_limits
+    if accuracy is None or status.phase != "Running":
+        return ""
+    return "; ".join(["", f"accuracy {accuracy:.3f}", *filter(None, [limits])])
 
 
 class _Records:

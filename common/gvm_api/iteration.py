@@ -118,6 +118,21 @@ class EvaluationScore(Figures):
     num_in_training: int | None = None
     """Rows whose prompt is also in the run's training set."""
 
+    num_too_long: int | None = None
+    """Further rows that were left out for exceeding `dataset.maxPromptTokens`. Null before release 0.11.0."""
+
+    num_unanswered: int | None = None
+    """Further rows that were left out because their answer is empty. Null before release 0.11.0."""
+
+    cut_off_fraction: float | None = None
+    """Share of samples that reached the limit on tokens or turns, averaged over prompts. Null before release 0.11.0."""
+
+    cut_off_wrong_fraction: float | None = None
+    """Like `cut_off_fraction`, but only counts the samples that were not accepted."""
+
+    num_penalised: int | None = None
+    """Samples that got `reward.failureReward`. They count as judged and rejected. Left out if there are none."""
+
     num_unjudged: int | None = None
     """Samples that could not be judged, for any reason."""
 
@@ -367,6 +382,9 @@ class Sampled(Figures):
 
     unjudged_message: str | None = None
     """The most frequent reason why samples could not be judged; null if all were judged."""
+
+    num_penalised: int | None = None
+    """Samples that got `reward.failureReward`. They count as judged and rejected. Left out if there are none."""
 
     tokens_prompt: int | None = None
     """Tokens of all prompts of the iteration. Each prompt counts once."""

@@ -59,6 +59,9 @@ class Progress(Contract):
     eval_reward: MeanReward | None = Field(default=None, exclude_if=lambda reward: reward is None)
     """The latest mean reward on the first evaluation set."""
 
+    score_limits: str = Field(default="", exclude_if=lambda limits: not limits)
+    """What these two scores do not show, such as responses that were cut off and rows that were left out."""
+
     sft: SftProgress | None = Field(default=None, exclude_if=lambda sft: sft is None)
     """The progress of supervised fine-tuning, if the job has `sft`."""
 

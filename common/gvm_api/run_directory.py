@@ -49,6 +49,7 @@ class RunDirectory:
         self.evaluations = path / "evaluations"
         self.images = path / "images"
         self.training_prompts = path / "training_prompts.bin"
+        self.training_rows = path / "training_rows.npz"
         self.checkpoints = path / "checkpoints"
         self.final_model = self.checkpoints / "final"
         self.best_model = self.checkpoints / "best"

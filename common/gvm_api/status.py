@@ -146,6 +146,9 @@ class JobProgress(Contract):
     eval_reward: MeanReward | None = None
     """Latest mean reward on the first evaluation set."""
 
+    score_limits: str | None = None
+    """What these scores do not show, such as responses that were cut off."""
+
     sft: SftProgress | None = UNSET
     """Supervised fine-tuning, if the job has any. Its steps do not count towards `step`."""
 

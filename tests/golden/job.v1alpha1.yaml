@@ -47,6 +47,7 @@ spec:
     skipSpecialTokens: false
     includeThinking: true
     requireFinished: true
+    failureReward: -1.0
     concurrency: 16
     pattern: \\boxed\{{answer}\}
   environment:

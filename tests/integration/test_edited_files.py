@@ -1,6 +1,7 @@
 """A run is stopped, its files are edited as a person would, and it resumes on another day.
 
-It must then end with the weights of the undisturbed run, or refuse and name what has changed.
+It must then end with the weights of the undisturbed run, go on without rows that it has not used, or refuse and name
+what has changed.
 """
 
 import itertools
@@ -18,6 +19,7 @@ from tests.support.sequences import project
 from tests.support.sequences.commands import gvm
 
 from gvm_api.run_directory import RunDirectory
+from gvm_api.run_inputs import RunInputs
 from gvm_trainer.process import stopping
 from gvm_trainer.prompts import template_date
 from gvm_trainer.records.reporter import Reporter
@@ -131,7 +133,7 @@ def resume_with(files, stopped, begun, folder):
     with chdir(shutil.copytree(stopped, folder / "copy", symlinks=True)):
         write(files)
         outcome = run_on(12)
-        if outcome.code == 0:
+        if outcome.code == 0 and "that it had not used" not in outcome.log:
             assert outcome.trained <= begun[1].trained
             torch.testing.assert_close(project.read_weights(RUN.final_model), begun[2], rtol=0, atol=0)
     return outcome
@@ -166,3 +168,74 @@ def test_what_a_prompt_gives_the_chat_template_may_not_change(begun, tmp_path, c
     del files["prompts.jsonl"][-1][column]
     outcome = resume_with(files, begun[0][1], begun, tmp_path)
     assert f"the {column} in the rows of 'prompts.jsonl' are not those" in outcome.stderr
+    assert "first in prompts.jsonl: row 6" in outcome.stderr
+
+
+def test_a_row_that_was_left_out_may_go_and_examples_may_be_corrected_after_sft(begun, tmp_path):
+    files = first_files()
+    del files["prompts.jsonl"][1]
+    for row in files["examples.jsonl"][1:]:
+        row["messages"][1]["content"] += "3"
+    outcome = resume_with(files, begun[0][1], begun, tmp_path)
+    assert outcome.code == 0, outcome.stderr
+    assert "the run continues with the same prompts" in outcome.log
+    assert "sft has ended, so that has no effect" in outcome.log
+
+
+def test_a_refusal_names_the_first_row_that_has_changed(begun, tmp_path):
+    files = first_files()
+    files["prompts.jsonl"][3]["answer"] = files["prompts.jsonl"][5]["answer"] = "2"
+    assert (
+        "prompts.jsonl: row 4 is the first that is changed" in resume_with(files, begun[0][1], begun, tmp_path).stderr
+    )
+
+
+def test_the_run_of_an_earlier_release_names_the_first_other_question(begun, tmp_path):
+    stopped, files = shutil.copytree(begun[0][1], tmp_path / "earlier", symlinks=True), first_files()
+    (stopped / RUN.training_rows).unlink()
+    files["prompts.jsonl"][3]["prompt"] = "1="
+    assert "row 4 is the first with another question" in resume_with(files, stopped, begun, tmp_path).stderr
+
+
+MIXTURE = {
+    "dataset": {
+        "sources": [{"name": name, "path": f"{name}.jsonl"} for name in ("more", "sums")],
+        "maxPromptTokens": 16,
+    },
+    "reward": {"type": "python", "function": "any_column:reward", "workers": 1, "timeoutSeconds": 60},
+}
+
+
+@pytest.mark.parametrize("settings", [MIXTURE, pytest.param({"dataset.limit": 14}, marks=pytest.mark.slow)])
+def test_rows_whose_turn_has_not_come_may_be_removed(tmp_path, monkeypatch, settings):
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.syspath_prepend(tmp_path)
+    project.warm_up()
+    project.write_project(Path(), settings | {"algorithm.promptsPerIteration": 4, "algorithm.maxIterations": 1})
+    project.append_rows(Path("more.jsonl"), range(50, 55))
+    Path("any_column.py").write_text("def reward(completions, answer, **row): return [answer[0] in completions[0]]")
+
+    def drawn(*iterations):
+        return {name for at in iterations for name in json.loads(RUN.plan_file(at).read_text())["prompt_ids"]}
+
+    def resume_without(number, iterations):
+        rows = Path("sums.jsonl").read_text().splitlines(keepends=True)
+        Path("sums.jsonl").write_text("".join(row for row in rows if f'"{number - 1}+1="' not in row))
+        return gvm("resume", RUN.path, "--set", f"algorithm.maxIterations={iterations}")
+
+    def in_sums(*iterations):
+        return {int(name.removeprefix("sums/")) for name in drawn(*iterations) if not name.startswith("more/")}
+
+    first = gvm("run", "job.yaml")
+    assert first.code == 0, first.stderr
+    held_out = RunInputs.read(RUN.path).evaluation["heldout"].held_out
+    numbers = set(range(1, settings.get("dataset.limit", project.NUM_ROWS) + 1)) - held_out.keys()
+    for done, iterations in ((1, 2), (2, 8)):
+        numbers.remove(unused := min(numbers - in_sums(1, done)))
+        outcome = resume_without(unused, iterations)
+        assert outcome.code == 0, outcome.stderr
+        assert f"continues without {done} prompt" in outcome.log
+        assert outcome.evaluated == first.evaluated
+        assert "earlier scores do not count" not in outcome.log
+    assert in_sums(*range(1, 9)) == numbers, "rows keep their IDs"
+    assert f"the run has used the former row {min(numbers)} of sums.jsonl" in resume_without(min(numbers), 9).stderr

@@ -42,7 +42,7 @@ from gvm_trainer.process.termination import InvalidInputError, as_invalid_input
 from gvm_trainer.prompts.mixture import prompt_order
 from gvm_trainer.prompts.prompt_set import PromptSet, other_prompts
 from gvm_trainer.prompts.tokenizer import end_of_turn
-from gvm_trainer.records.inputs import training_fingerprints, write_inputs
+from gvm_trainer.records.inputs import training_fingerprints, write_inputs, write_rows
 from gvm_trainer.records.reporter import Reporter
 from gvm_trainer.records.run_directory import Records, job_to_run
 from gvm_trainer.records.startup import Startup
@@ -140,6 +140,7 @@ class Checkpointer:
         if checkpoint and self.spec.sft and (recorded := training_fingerprints(run)) is not None:
             trained = sorted({*trained, *recorded.tolist()})  # a checkpoint of release 0.8.0 names no examples
         await asyncio.to_thread(write_inputs, run, self.inputs, trained)
+        await asyncio.to_thread(write_rows, run, self.inputs, self.training)
         self._wake_mirror()
         return state
 
@@ -256,10 +257,12 @@ class Checkpointer:
         """Load a checkpoint, roll the allocator and the records back to it, and return the loop's state."""
         logger.info("resuming from checkpoint %s", checkpoint)
         saved = await self._load(checkpoint)
+        order = prompt_order(self.spec, self.training.sizes, saved.prompt_order, self.training.removed)
         if saved.iteration == 0:
             self._keep_job(saved.iteration)
             started = self.started - max(saved.elapsed_seconds, self.records.elapsed_seconds())
-            return replace(await self._begin_run(), sft=saved.metrics_line.sft, started=started)
+            state = replace(await self._begin_run(), sft=saved.metrics_line.sft, started=started)
+            return replace(state, order=order) if self.training.removed else state
         saved_inputs = RunInputs.read(checkpoint) or self.inputs
         if saved_inputs.code_fingerprint and saved_inputs.code != self.inputs.code:
             # The user's code for rewards or the environment has changed. Mark earlier scores as those of the old code.
@@ -270,7 +273,7 @@ class Checkpointer:
                 ahead, groups=[replace(g, prompt=self.training.restore_images(g.prompt)) for g in ahead.groups]
             )
         state = RunState(
-            order=prompt_order(self.spec, self.training.sizes, saved.prompt_order),
+            order=order,
             iteration=saved.iteration,
             ahead=ahead,
             samples_total=saved.samples_total,
@@ -304,7 +307,7 @@ class Checkpointer:
         """Read all of a checkpoint, and write nothing."""
         saved = await asyncio.to_thread(self.checkpoints.load, checkpoint)
         # Release 0.1.0 recorded no checksum.
-        is_shorter = saved.prompt_order["num_prompts"] > len(self.training.prompts)
+        is_shorter = saved.prompt_order["num_prompts"] > len(self.training.prompts) + len(self.training.removed)
         if is_shorter or not self.training.continues(saved.data_checksum, is_earlier_release=saved.format < 2):
             raise InvalidInputError.wrapping(other_prompts(self.spec))
         self.reporter.stage("resuming")

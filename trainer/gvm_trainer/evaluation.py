@@ -17,11 +17,11 @@ from gvm_trainer.prompts.prompt_set import PromptSet
 from gvm_trainer.records.reporter import Reporter
 from gvm_trainer.records.run_directory import Records
 from gvm_trainer.rewards.given_answers import common_answers
-from gvm_trainer.rewards.watch import unjudged_message
+from gvm_trainer.rewards.watch import penalty_figures, unjudged_message
 from gvm_trainer.rollouts.client import RolloutClient
 from gvm_trainer.rollouts.messages import SamplingParams
 from gvm_trainer.run_state import RunState
-from gvm_trainer.samples import Group
+from gvm_trainer.samples import Group, Rollout
 from gvm_trainer.schedules.sampling import sample_by_rules
 
 
@@ -84,6 +84,8 @@ class Evaluator:
             "fingerprint": prompts.record and prompts.record.fingerprint,
             **({"code": self.code} if self.code else {}),
             "num_in_training": prompts.num_in_training if prompts.record else None,
+            "num_too_long": prompts.num_dropped,
+            "num_unanswered": prompts.num_unanswered,
         }
         deciding = (parts or self.spec.reward.deciding_first)[0]
         reward = next(candidate for candidate in self.spec.reward.resolved_parts if candidate.name == deciding)
@@ -162,7 +164,14 @@ def score(groups: Sequence[Group], *, samples: int, pass_at: Sequence[int] = ())
         response_tokens_mean=num_tokens / len(rollouts),
         tokens_prompt=sum(len(group.prompt.token_ids) * len(group.rollouts) for group in groups) // samples,
         tokens_generated=num_tokens,
+        cut_off_fraction=_mean_share(groups, lambda r: r.finish_reason == "length"),
+        cut_off_wrong_fraction=_mean_share(groups, lambda r: r.finish_reason == "length" and not r.is_accepted),
+        **penalty_figures(rollouts),
     )
+
+
+def _mean_share(groups: Sequence[Group], counts: Callable[[Rollout], bool]) -> float:
+    return statistics.fmean(statistics.fmean(map(counts, group.rollouts)) for group in groups)
 
 
 def _passes(group: Group, k: int) -> float:

@@ -7,6 +7,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from contextlib import AsyncExitStack
 from dataclasses import dataclass, replace
 from functools import cached_property, partial
+from pathlib import Path
 from typing import TypeVar
 
 from transformers import PreTrainedTokenizerBase
@@ -37,11 +38,13 @@ from gvm_trainer.engine.collective import Collective
 from gvm_trainer.environments.base import Environment
 from gvm_trainer.environments.choice import open_environment
 from gvm_trainer.peers import Peers
-from gvm_trainer.process.termination import as_invalid_input
+from gvm_trainer.process.termination import InvalidInputError, as_invalid_input
 from gvm_trainer.prompts.prompt_set import PromptSet
+from gvm_trainer.prompts.row_record import RowRecord
 from gvm_trainer.records.inputs import complete_inputs, describe_inputs, with_recorded_overlap
 from gvm_trainer.records.prometheus import LearnerMetrics
 from gvm_trainer.records.reporter import Reporter
+from gvm_trainer.records.resumed_prompts import resumed_prompts
 from gvm_trainer.records.run_directory import Records
 from gvm_trainer.records.startup import Startup
 from gvm_trainer.records.trackers import open_trackers
@@ -98,18 +101,22 @@ class LeaderSetup:
         """The outage handling of the run's judges and tools. None under `gvm doctor`, which fails at once."""
         if os.environ.get(TRIAL) == "doctor":
             return None
-        deadline = self.spec.run_policy.outage_seconds
-        return Services(self.settings.run_dir, deadline_seconds=deadline, troubles=self._troubles)
+        return Services(
+            self.settings.run_dir,
+            deadline_seconds=self.spec.run_policy.outage_seconds,
+            troubles=self._troubles,
+            confirms_failures=self.spec.reward.failure_reward is not None,
+        )
 
     async def prepare_run(self, held_out: dict[str, PromptSet]) -> RunData:
         """Read the examples of `sft`, and check that the run directory can begin or continue with these inputs."""
         spec, run_dir, examples = self.spec, self.settings.run_dir, None
         async with self._startup.reporting(self.peers.allocator):
-            with as_invalid_input():
-                rows = await self._worked_rows(held_out)
-                checksum = rows.checksum if rows else None
-                inputs = await asyncio.to_thread(describe_inputs, spec, run_dir, self.training, held_out, sft=checksum)
-            warning = await prepare(self.job, run_dir, self.checkpoints, self._startup, inputs)
+            had_checkpoint = self.checkpoints.latest() is not None
+            rows, data = await self._check_inputs(held_out)
+            restored = None if had_checkpoint else self.checkpoints.latest()
+            if restored is not None and _has_other_prompts(restored, data.inputs):  # it has come from the mirror
+                rows, data = await self._check_inputs(held_out)
             if rows is not None:
                 with as_invalid_input():
                     encoder = example_tokenizer(spec, self.tokenizer, self.training, self.conventions)
@@ -118,8 +125,25 @@ class LeaderSetup:
             self.records.keep_history(self.job)
             self.records.keep_job(self.settings.job_file)
         elif examples:
-            held_out = with_recorded_overlap(held_out, run_dir)
-        return RunData(inputs=inputs, held_out=held_out, examples=examples, warning=warning)
+            data = replace(data, held_out=with_recorded_overlap(data.held_out, run_dir))
+        return replace(data, examples=examples)
+
+    async def _check_inputs(self, held_out: dict[str, PromptSet]) -> tuple[WorkedRows | None, RunData]:
+        spec, run, refusal = self.spec, RunDirectory(self.settings.run_dir), None
+        try:
+            self.training, held_out = await asyncio.to_thread(
+                resumed_prompts, self.job.spec, run, self.training, held_out, self.tokenizer, self.conventions
+            )
+        except ValueError as error:
+            refusal = error
+        with as_invalid_input():
+            rows = await self._worked_rows(held_out)
+            checksum = rows.checksum if rows else None
+            inputs = await asyncio.to_thread(describe_inputs, spec, run.path, self.training, held_out, sft=checksum)
+        warning = await prepare(self.job, run.path, self.checkpoints, self._startup, inputs)
+        if refusal is not None:  # only now, because a changed field is the better reason
+            raise InvalidInputError.wrapping(refusal)
+        return rows, RunData(inputs=inputs, held_out=held_out, examples=None, warning=warning)
 
     async def open_reward(self) -> Verifier:
         """Start the reward's workers, and wait for any service that they need."""
@@ -188,6 +212,7 @@ class LeaderSetup:
                 data.held_out,
                 code=reward.checksum + environment_checksum,
                 columns=reward.columns,
+                rows=RowRecord.read(RunDirectory(self.settings.run_dir).training_rows, self.training.checksum),
             )
             if inputs.code:
                 await asyncio.to_thread(check_continuation, self.job, RunDirectory(self.settings.run_dir), inputs)
@@ -233,3 +258,8 @@ class LeaderSetup:
         examples = choose_examples(rows, tokenizer, num_vocab=num_vocab, on_progress=self._startup.stage)
         warnings = end_token_warnings(tokenizer, locate(tokenizer.spec.model).weights)
         return replace(examples, warnings=[*warnings, *examples.warnings])
+
+
+def _has_other_prompts(checkpoint: Path, inputs: RunInputs) -> bool:
+    recorded = RunInputs.read(checkpoint) or inputs
+    return (recorded.training, recorded.template_columns) != (inputs.training, inputs.template_columns)

@@ -233,7 +233,7 @@ class TrainingLoop:
             except StoppedError:
                 if not self._may_resample():
                     raise
-                state.order = prompt_order(self.spec, self.training.sizes, order_before)
+                state.order = prompt_order(self.spec, self.training.sizes, order_before, self.training.removed)
                 return trained, None
         self.reporter.stopwatch.hide("main", min(training_seconds, next_batch.sampling_seconds))
         return trained, await self._check_reward(await self.schedule.finish(next_batch))

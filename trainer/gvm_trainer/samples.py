@@ -121,7 +121,7 @@ class Rollout:
     outcome: Outcome | None = None
     """None until the reward has been asked."""
     message: str = ""
-    """Why the rollout could not be judged, in one line."""
+    """Why the rollout could not be judged, or got `reward.failureReward`, in one line."""
     score: SequenceScore | None = None
     """None until the learner has scored the rollout, or if no score is needed."""
     episode: EpisodeRecord | None = None
@@ -149,6 +149,11 @@ class Rollout:
     def is_judged(self) -> bool:
         """Whether the reward could judge the rollout."""
         return self.reward is not None
+
+    @property
+    def is_penalised(self) -> bool:
+        """Whether it has `reward.failureReward`."""
+        return self.is_judged and bool(self.message)
 
     @property
     def has_failed_episode(self) -> bool:

@@ -19,6 +19,7 @@ from gvm_api.figures.before_and_after import BeforeAndAfter, before_and_after
 from gvm_api.figures.decisions import decision_text
 from gvm_api.figures.evaluations import superseded
 from gvm_api.figures.health.judgement import findings
+from gvm_api.figures.score_limits import limits_in_run
 from gvm_api.figures.traits import policy_traits
 from gvm_api.figures.variance import RECENT_ITERATIONS, variance_verdict
 from gvm_api.iteration import read_object
@@ -150,6 +151,7 @@ class RunRecord:
                 name: _set_view(comparison) for name, comparison in before_and_after(self._directory, records).items()
             },
             superseded={name: iterations for name in names if (iterations := superseded(records, name))},
+            limits={name: limits for name in names if (limits := limits_in_run(records, name))},
         )
         return version, view.model_dump_json().encode()
 

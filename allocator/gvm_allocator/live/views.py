@@ -159,3 +159,6 @@ class EvaluationsView(Contract):
     sets: dict[str, SetView]
     superseded: dict[str, list[int]] = Field(default={}, exclude_if=lambda by_set: not by_set)
     """By set, the iterations in which it had other rows or settings than in its latest evaluation."""
+
+    limits: dict[str, list[str]] = Field(default={}, exclude_if=lambda by_set: not by_set)
+    """By set, what its latest score does not show, such as responses that were cut off."""

@@ -593,6 +593,12 @@ spec:
                     description: Reject a response that was cut off at the token limit, in training and in evaluations. It gets the reward 0, or its own if that is negative. Set it if the reward takes the
                       last number, which may be correct by luck.
                     default: false
+                  failureReward:
+                    type: number
+                    description: 'The whole reward of a response that makes the reward or the environment fail or time out, twice, while they work for others. It counts as rejected. Outages never count.
+                      Unset: it is not judged, and so never penalised.'
+                    minimum: -1000000.0
+                    maximum: 1000000.0
                   acceptThreshold:
                     type: number
                     description: Responses with at least this reward count as accepted; with `parts`, the reward of `acceptBy` counts, before its weight. The budget is divided by acceptance rates, and raft
@@ -600,7 +606,7 @@ spec:
                     default: 1.0
                   timeoutSeconds:
                     type: number
-                    description: Seconds allowed for judging one response, or for one request to a service. After that the response counts as a timeout, not as a wrong answer.
+                    description: Seconds allowed for judging one response, or for one request to a service. After that the response counts as a timeout, not as a wrong answer, unless failureReward is set.
                     minimum: 0
                     exclusiveMinimum: true
                     default: 5.0
@@ -2974,6 +2980,9 @@ spec:
                         description: Upper end of that interval.
                     required:
                     - mean
+                  scoreLimits:
+                    type: string
+                    description: What these scores do not show, such as responses that were cut off.
                   sft:
                     type: object
                     description: Supervised fine-tuning, if the job has any. Its steps do not count towards `step`.
@@ -3340,6 +3349,8 @@ spec:
           message: spec.reward.skipSpecialTokens cannot be changed after the job has started; change it back or use another name. A forced apply deletes unretained checkpoints
         - rule: '!has(oldSelf.status.startTime)||(self.spec.reward.requireFinished==oldSelf.spec.reward.requireFinished)'
           message: spec.reward.requireFinished cannot be changed after the job has started; change it back or use another name. A forced apply deletes unretained checkpoints
+        - rule: '!has(oldSelf.status.startTime)||(has(self.spec.reward.failureReward)==has(oldSelf.spec.reward.failureReward)&&(!has(self.spec.reward.failureReward)||self.spec.reward.failureReward==oldSelf.spec.reward.failureReward))'
+          message: spec.reward.failureReward cannot be changed after the job has started; change it back or use another name. A forced apply deletes unretained checkpoints
         - rule: '!has(oldSelf.status.startTime)||(self.spec.reward.acceptThreshold==oldSelf.spec.reward.acceptThreshold)'
           message: spec.reward.acceptThreshold cannot be changed after the job has started; change it back or use another name. A forced apply deletes unretained checkpoints
         - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||self.spec.reward.timeoutSeconds==oldSelf.spec.reward.timeoutSeconds)'

@@ -91,6 +91,7 @@ def compare(
     comparison, savings = by_cost[cost] or compare_groups(groups, baseline, cost), tables.savings_table(by_cost)
     drawn = page.comparison_plots(groups, comparison)
     remarks = differences + tables.remarks(groups, DEFAULT_TOKEN_TOLERANCE) + tables.coarse_remarks(groups, comparison)
+    remarks += tables.limit_remarks(groups, comparison)
     replace_file(output, page.render(groups, comparison, drawn, remarks, savings))
     pictures = [output.with_suffix(".png"), *(output.with_name(f"{output.stem}_{p.name}.png") for p in drawn[1:])]
     for path, plot in zip(pictures, drawn, strict=True):

@@ -3,7 +3,8 @@
 import math
 from collections.abc import Mapping, Sequence
 
-from gvm_api.iteration import Metric
+from gvm_api.figures.score_limits import limits_in_run, score_limits
+from gvm_api.iteration import EvaluationScore, Metric
 from gvm_cli.compare.comparison import Comparison, Result, costs_of_evaluations, is_interpolated
 from gvm_cli.compare.costs import COSTS, CostName, accounting_conflict
 from gvm_cli.compare.differences import sft_remark, steps_remark, token_excess, token_means
@@ -83,6 +84,29 @@ def remarks(groups: Sequence[Group], token_tolerance: float) -> list[str]:
             f"Compared on {first} only; {', '.join(others)} {verbs[0]} measured too but {verbs[1]} not compared."
         )
     return notes + [remark for group in groups for run in group.runs if (remark := _incomplete_remark(run))]
+
+
+def limit_remarks(groups: Sequence[Group], comparison: Comparison) -> list[str]:
+    """The limits of each run's score at the compared cost, against the baseline's run with its seed, or its first."""
+    baseline = next(group for group in groups if group.label == comparison.baseline)
+    by_seed, notes = dict(zip(baseline.seeds, baseline.runs, strict=True)), []
+    for group in groups:
+        for run, seed in zip(group.runs, group.seeds, strict=True):
+            iteration, score = _nearest_score(run, comparison)
+            if group is baseline:
+                limits = limits_in_run(run.lines, comparison.evaluation_set, iteration)
+            else:
+                other = by_seed.get(seed, baseline.runs[0])
+                limits = score_limits(score, _nearest_score(other, comparison)[1], f"in {other.directory}")
+            if limits:
+                notes.append(f"In {run.directory} after iteration {iteration:,}, {'; '.join(limits)}.")
+    return notes
+
+
+def _nearest_score(run: Run, comparison: Comparison) -> tuple[int, EvaluationScore]:
+    costs = costs_of_evaluations(run, comparison.evaluation_set, comparison.cost.spent)
+    line, score, _ = run.curve(comparison.evaluation_set)[abs(costs - comparison.limit).argmin()]
+    return line.iteration, score
 
 
 def coarse_remarks(groups: Sequence[Group], comparison: Comparison) -> list[str]:

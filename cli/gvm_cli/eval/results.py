@@ -9,6 +9,7 @@ from rich.console import Console
 from gvm_api.figures.evaluations import SetResults
 from gvm_api.figures.health.constant_answer import verdict_on
 from gvm_api.figures.intervals import Estimate, accuracy_estimate, score_text
+from gvm_api.figures.score_limits import score_limits
 from gvm_api.figures.wording import counted
 from gvm_api.iteration import EvaluationScore, Metric
 from gvm_api.trial import Evaluated, EvaluatedSet
@@ -129,8 +130,9 @@ def _sentences(results: Sequence[Result]) -> Iterator[str]:
         if result.reward_difference and is_graded:
             verdict = verdict_on(result.reward_difference, result.score, "reward")
             yield f"{result.model} against the first model, in mean reward: {verdict}"
-        if result.score.overlap_remark:
-            yield f"{result.model}: {result.score.overlap_remark}"
+        first = None if result is results[0] else results[0].score
+        for limit in score_limits(result.score, first, "for the first model", with_unjudged=False):
+            yield f"{result.model}: {limit}"
         if num := result.score.num_unjudged:
             why = result.score.unjudged_message
             yield f"{result.model}: {counted(num, 'response')} not judged, and counted as wrong ({why})"

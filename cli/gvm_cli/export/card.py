@@ -11,6 +11,7 @@ from gvm_api import resolved, yaml_format
 from gvm_api.figures.evaluations import change, code_change, scores_of, scoring_change, superseded, values_of
 from gvm_api.figures.health.judgement import findings
 from gvm_api.figures.intervals import score_text
+from gvm_api.figures.score_limits import limits_in_run
 from gvm_api.figures.sft import score_before_sft, sft_summary, start_label
 from gvm_api.figures.summary import unchanged_message
 from gvm_api.iteration import METRICS, IterationRecord
@@ -226,7 +227,7 @@ def evaluation(
                 parts += [f"change {difference.text}", difference.caveat * (metric == spec.evaluation.metric)]
             elif is_best and len(values.keys() - {0}) > 1:
                 parts.append("the best of the run's evaluations, and so probably too high")
-            yield "; ".join(filter(None, [*parts, score.overlap_remark]))
+            yield "; ".join(filter(None, [*parts, *limits_in_run(records, data.name, chosen.iteration)]))
         if chosen.iteration in scores and (changed := scoring_change(records, data.name)):
             yield f"{_name(data.name)}: {changed}"
         if is_superseded:

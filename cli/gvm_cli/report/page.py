@@ -6,6 +6,7 @@ from gvm_api.figures.choice import choice_facts, choice_warning
 from gvm_api.figures.early_stop import recorded_stop_message
 from gvm_api.figures.evaluations import code_change, scoring_change
 from gvm_api.figures.health.judgement import findings
+from gvm_api.figures.score_limits import limits_in_run
 from gvm_api.figures.series import Section
 from gvm_api.figures.summary import unchanged_message
 from gvm_api.rewind import Rewind
@@ -99,11 +100,10 @@ def _remarks(run: Run) -> list[str]:
     if changed := code_change(run.lines):
         remarks.append(f"Training rewards and accept rates begin late, because {changed}.")
     for name in run.evaluation_sets:
-        _, latest, _ = run.curve(name)[-1]
         if changed := scoring_change(run.lines, name):
             remarks.append(f"For {name}, {changed}.")
-        if latest.overlap_remark:
-            remarks.append(f"In {name}, {latest.overlap_remark}.")
+        if limits := limits_in_run(run.lines, name):
+            remarks.append(f"In {name}, {'; '.join(limits)}.")
     if run.num_unreadable:
         records = "record was" if run.num_unreadable == 1 else "records were"
         remarks.append(f"{run.num_unreadable:,} incomplete {records} ignored.")

@@ -10,6 +10,7 @@ from gvm_api.figures.evaluations import scores_of, since_code_change
 from gvm_api.figures.intervals import score_estimate
 from gvm_api.figures.sft import sft_summary
 from gvm_api.figures.summary import source_shares, unchanged_message
+from gvm_api.figures.unjudged import reward_caveat
 from gvm_api.figures.variance import PILOT_CAVEAT, VARIANCE_CAVEAT, variance_basis, variance_ratio, variance_verdict
 from gvm_api.figures.wording import counted, percent
 from gvm_api.iteration import METRICS, EvaluationScore, IterationRecord, Metric
@@ -91,7 +92,7 @@ def tiles(run: Run, compared: Compared = NONE) -> list[tuple[str, str, str]]:
     if (with_gradient := gradient_share(run.trained)) is not None:
         shown.append(("prompts with a gradient", percent(with_gradient), "of all sampled prompts"))
     rewarded = [line for line in since_code_change(run.lines) if line.iteration > 0]
-    about_reward = (
+    about_reward = reward_caveat([*rewarded[:1], *rewarded[-1:]]) or (
         "estimate for the whole data set" if has_estimated_reward(rewarded) else "mean of the training samples"
     )
     courses = {"reward": (reward_curve(rewarded), about_reward)}

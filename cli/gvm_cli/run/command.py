@@ -111,7 +111,7 @@ def run_job(
         runs_here=True,
         static=static or keeps_prompts,
         resumes=bool(files.find_checkpoints()),
-        recorded_prompts=prompts,
+        resumed_run=files.path if prompts else None,
         conventions=conventions,
     )
     exit_unless_installed(job.spec, has_gpus=bool(visible_gpus()))

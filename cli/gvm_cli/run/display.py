@@ -15,7 +15,6 @@ from gvm_api.figures.health.finding import Finding
 from gvm_api.figures.health.judgement import findings
 from gvm_api.figures.stages import stage_name
 from gvm_api.figures.summary import LEGEND, iteration_warnings, remarks, summary_line
-from gvm_api.figures.variance import RECENT_ITERATIONS
 from gvm_api.figures.wording import compact, counted
 from gvm_api.iteration import IterationRecord
 from gvm_api.progress import Progress as LearnerProgress
@@ -136,7 +135,7 @@ class Display:
             self._seen -= 1  # a resumed run has added the evaluation that a stop cut short
         for index in range(self._seen, len(lines)):
             self._seen += 1  # first, because this is called again after a Ctrl-C
-            self._print_line(lines[index], lines[max(0, index - RECENT_ITERATIONS) : index], max_iterations)
+            self._print_line(lines[index], lines[:index], max_iterations)
             self._print_findings(lines[: index + 1])
 
     def _read_lines(self) -> list[IterationRecord]:

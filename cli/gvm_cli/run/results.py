@@ -13,9 +13,11 @@ from gvm_api.figures.evaluations import change, code_change, scores_of, scoring_
 from gvm_api.figures.health.finding import Finding
 from gvm_api.figures.health.judgement import findings
 from gvm_api.figures.intervals import score_text
+from gvm_api.figures.score_limits import limits_in_run
 from gvm_api.figures.sft import sft_summary, start_label
 from gvm_api.figures.stages import largest_stages
 from gvm_api.figures.summary import source_facts
+from gvm_api.figures.unjudged import reward_caveat
 from gvm_api.figures.wording import counted, percent
 from gvm_api.iteration import METRICS, IterationRecord, Metric
 from gvm_api.run_directory import RunDirectory
@@ -43,7 +45,7 @@ def closing_rows(
     read = [f"gvm samples {run.path} --eval"] if run.find_evaluations() else []
     restarts = [f"{counted(num_restarts, 'restart')} of the learner"] if num_restarts else []
     rows = {
-        "SFT": sft_summary(lines).replace(", ", "\n"),
+        "SFT": "\n".join([sft_summary(lines).replace(", ", "\n"), *_limits_of_other_sets(lines)]),
         **_held_out_rows(run, job.spec, lines),
         "warning": "\n".join(finding.text for finding in _findings(run, job.spec, lines)),
         **baseline_facts(job, lines),
@@ -80,14 +82,21 @@ def closing_table(rows: Mapping[str, str]) -> Table:
     return table
 
 
+def _limits_of_other_sets(lines: Sequence[IterationRecord]) -> list[str]:
+    """Only the row of SFT has scores on other sets than the first."""
+    names = list(lines[0].scores)[1:] if sft_summary(lines) else []
+    return [f"{name}: {limit}" for name in names for limit in limits_in_run(lines, name, 0)]
+
+
 def _held_out_rows(run: RunDirectory, spec: JobSpec, lines: Sequence[IterationRecord]) -> dict[str, str]:
     """Accuracy and mean reward on the first evaluation set."""
     if not spec.evaluation.datasets or not (scores := scores_of(lines, name := spec.evaluation.datasets[0].name)):
         return {}
     last = scores[max(scores)]
     accuracy, reward = (_describe_change(run, lines, name, metric) for metric in METRICS)
+    limits = limits_in_run(lines, name, with_unjudged=False)
     return {
-        f"accuracy {name}": "\n".join(filter(None, [accuracy, scoring_change(lines, name), last.overlap_remark])),
+        f"accuracy {name}": "\n".join(filter(None, [accuracy, scoring_change(lines, name), *limits])),
         f"{last.label('reward')} {name}": "equal to the accuracy" if reward and reward == accuracy else reward,
     }
 
@@ -116,7 +125,9 @@ def _training_rows(spec: JobSpec, lines: Sequence[IterationRecord], *, has_one_r
         parts.append(f"{counted(num_replayed, 'stored response')} replayed")
     if has_one_reward and len(rewards) > 1:
         parts.append(f"mean reward {rewards[0]:.3f} at first, {rewards[-1]:.3f} at the end")
-        if has_estimated_reward(lines):
+        if caveat := reward_caveat([lines[0], last]):
+            parts.append(f"({caveat})")
+        elif has_estimated_reward(lines):
             parts.append("(estimated for the whole data set)")
         elif not spec.allocation.facts.is_uniform:
             parts.append("(this also depends on which prompts were sampled)")
@@ -162,6 +173,8 @@ def _best(run: RunDirectory, spec: JobSpec, lines: Sequence[IterationRecord]) ->
         parts.append("the same model as the final one")
     elif (difference := change(run, lines, name, iteration, metric=metric, is_best=True)) and difference.caveat:
         parts += [f"change {difference.text}", difference.caveat]
+    if iteration != max(values):
+        parts += limits_in_run(lines, name, iteration)
     if len(set(values.values())) == 1 < len(set(values_of(lines, name, "reward").values())):
         parts.append("only the mean reward has changed; to choose by that, set spec.evaluation.metric: reward")
     return "\n".join(parts)

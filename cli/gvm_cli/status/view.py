@@ -81,7 +81,9 @@ class _Jobs:
         for row in rows:
             shown.add_row(*(row[column] for column in columns))
         yield shown
-        for row in rows:
+        for job, row in zip(self.jobs, rows, strict=True):
+            if limits := read_status(job).progress.score_limits:
+                yield Text.assemble((f"{row['NAME'].plain}: ", "bold"), f"in the evaluation, {limits}")
             if row["MESSAGE"].plain and "MESSAGE" in left_out:
                 yield Text.assemble(
                     (f"{row['NAME'].plain}: ", "bold"), row["MESSAGE"], no_wrap=True, overflow="ellipsis"
@@ -158,8 +160,18 @@ def _head(job: Manifest, status: JobStatus, now: datetime) -> list[Text]:
     findings = learning.message.splitlines() if learning and learning.status == "False" else []
     warnings = [Text(f"warning: {finding}", style="yellow") for finding in findings]
     sft = [Text(f"SFT {status.progress.sft.text}")] if status.progress.sft else []
+    limits = [Text(f"in the evaluation, {status.progress.score_limits}")] if status.progress.score_limits else []
     resumed = [Text(status.progress.resumed.text)] if status.progress.resumed else []
-    return [title, *([Text(status.message)] if status.message else []), line, *sft, *resumed, *warnings, Text()]
+    return [
+        title,
+        *([Text(status.message)] if status.message else []),
+        line,
+        *limits,
+        *sft,
+        *resumed,
+        *warnings,
+        Text(),
+    ]
 
 
 def _roles(status: JobStatus) -> Table:

@@ -42,13 +42,13 @@ CHARTS = (
         on_page="reward",
         in_report="reward",
         title="Reward",
-        caption="Mean reward on the training data. It should rise.",
+        caption="Mean reward of the training responses that were judged. It should rise.",
         unit="reward",
         scale="free",
         series=(
             Series(
                 "reward_mean_uniform",
-                "whole data set (estimate)",
+                "all prompts (estimate)",
                 colour=0,
                 remark="The estimate corrects for how the prompts were chosen.",
             ),

@@ -11,6 +11,7 @@ from statistics import fmean, stdev
 
 from gvm_api.figures.derived import accept_rate_repeats_reward, useful_shares
 from gvm_api.figures.health.shares import wilson_interval
+from gvm_api.figures.unjudged import reward_caveat
 from gvm_api.figures.wording import iteration_span, percent
 from gvm_api.iteration import IterationRecord
 from gvm_api.spec import JobSpec
@@ -105,7 +106,8 @@ def _facts_without_groups(lines: Sequence[IterationRecord]) -> list[str]:
     return [
         f"{percent(num_sampled / num_considered)} of the considered prompts were sampled, avoiding those that seemed "
         "solved or hopeless",
-        f"in {_span(last)}, their mean reward was {chosen:.2f}, and that of all prompts about {overall:.2f}",
+        f"in {_span(last)}, their mean reward was {chosen:.2f}, and that of all prompts about {overall:.2f}"
+        + (f" (this {caveat})" if (caveat := reward_caveat(last)) else ""),
     ]
 
 

@@ -7,6 +7,7 @@ from pydantic import Field
 from gvm_api.base import Contract
 from gvm_api.figures.intervals import score_estimate
 from gvm_api.figures.stages import other_seconds
+from gvm_api.figures.unjudged import reward_caveat
 from gvm_api.figures.variance import VARIANCES, variance_ratio
 from gvm_api.iteration import IterationRecord, VarianceKind
 
@@ -25,6 +26,9 @@ class Derived(Contract):
     values: dict[str, float | None] = Field(default={})
     """See `gvm_api.figures.derived.chart_values`."""
 
+    reward_caveat: str = Field(default="", exclude_if=lambda caveat: not caveat)
+    """What the mean reward leaves out."""
+
 
 def derive(recent: Sequence[IterationRecord]) -> Derived:
     """The derived figures of the last of these records."""
@@ -33,6 +37,7 @@ def derive(recent: Sequence[IterationRecord]) -> Derived:
         variance_ratios={kind: variance_ratio(recent, kind) for kind in VARIANCES},
         accuracy_intervals={name: (estimate.low, estimate.high) for name, estimate in estimates.items() if estimate},
         values=chart_values(recent[-1]),
+        reward_caveat=reward_caveat([recent[-1]]),
     )
 
 

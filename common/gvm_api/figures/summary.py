@@ -13,9 +13,11 @@ from gvm_api.figures.derived import (
     training_reward,
 )
 from gvm_api.figures.intervals import score_text
+from gvm_api.figures.score_limits import limits_in_run
 from gvm_api.figures.sft import sft_summary, start_label
 from gvm_api.figures.spending import PARTS, spending
 from gvm_api.figures.stages import largest_stages
+from gvm_api.figures.unjudged import reward_caveat, unjudged_advice, unjudged_share
 from gvm_api.figures.variance import RECENT_ITERATIONS
 from gvm_api.figures.wording import MISSING, compact, counted, finite, percent, shortened
 from gvm_api.iteration import IterationRecord
@@ -26,7 +28,7 @@ UNCHANGED_SINCE_SFT = f"{UNCHANGED} since SFT"
 LEGEND = (
     "accuracy is measured on held-out prompts; reward and len (tokens) are means\n"
     "over the training samples, and entropy only over those that were trained on;\n"
-    "under gvm_auto and gvm_select, reward is an estimate for the whole data set;\n"
+    "under gvm_auto and gvm_select, reward is an estimate over all prompts;\n"
     "gradient: share of sampled prompts that gave one"
 )
 _BEFORE = "before training"
@@ -37,7 +39,7 @@ def summary_line(line: IterationRecord, max_iterations: int, *, width: int | Non
     """One iteration as text. Columns keep their position, with a dash for what was not measured.
 
     The most important columns come first, and those beyond `width` are left out. `LEGEND` explains the first ones, and
-    `remarks` has the rest.
+    `remarks` has the rest. Only the mark on a reward that leaves out many samples moves the later columns.
 
     Example:
         iteration  4/20  accuracy 0.807  reward 0.677  len   48  gradient  44 %   6.1 s  entropy 0.033
@@ -49,7 +51,7 @@ def summary_line(line: IterationRecord, max_iterations: int, *, width: int | Non
     columns = [
         f"iteration {line.iteration:>{len(str(max_iterations))}}/{max_iterations}".ljust(len(_BEFORE)),
         f"accuracy {_format_padded(accuracy, '.3f', 5)}",
-        f"reward {_format_to_width(training_reward(line), 5)}",
+        f"reward {_format_to_width(training_reward(line), 5)}{' (judged only)' if reward_caveat([line]) else ''}",
         f"len {MISSING if length is None else _length(length):>4}",
         *([f"KL to teacher {_format_to_width(line.teacher_kl, 5)}"] if line.teacher_kl is not None else []),
         f"gradient {MISSING if with_gradient is None else f'{100 * with_gradient:.0f} %':>5}",
@@ -80,13 +82,22 @@ def summary_line(line: IterationRecord, max_iterations: int, *, width: int | Non
 
 def remarks(line: IterationRecord, earlier: Iterable[IterationRecord] = ()) -> list[str]:
     """The lines below an iteration's: evaluations, now and then the cost, decisions that changed, and warnings."""
-    before = max(
-        (record for record in earlier if record.iteration < line.iteration), key=attrgetter("iteration"), default=None
-    )
+    earlier = sorted((record for record in earlier if record.iteration < line.iteration), key=attrgetter("iteration"))
+    before = earlier[-1] if earlier else None
     is_due = line.iteration == 1 or line.iteration % RECENT_ITERATIONS == 0
     decisions = [decision_text(name, decision) for name, decision in changed_decisions(line, before).items()]
     sft = [f"SFT: {sft_summary([line])}"] if line.sft else []
-    return [*sft, *_evaluations(line), *(_overview(line) if is_due else ()), *decisions, *iteration_warnings(line)]
+    limits = [
+        f"{name}: {'; '.join(clauses)}"
+        for name in line.scores
+        if (clauses := limits_in_run([*earlier, line], name, with_unjudged=False))
+    ]
+    warnings = iteration_warnings(line)
+    if unjudged_share([line]) and not unjudged_share(earlier):
+        warnings.append(f"the reward leaves out what was not judged: {unjudged_advice([line])}")
+    if line.num_penalised:
+        warnings.append(f"{counted(line.num_penalised, 'sample')} failed or timed out, and got reward.failureReward")
+    return [*sft, *_evaluations(line), *limits, *(_overview(line) if is_due else ()), *decisions, *warnings]
 
 
 def _evaluations(line: IterationRecord) -> list[str]:
@@ -210,6 +221,11 @@ def _why_unchanged(lines: Sequence[IterationRecord]) -> str:
         causes = [f"none of {responses} could be judged" + (f" ({shortened(why)})" if why else "")]
     elif rate == 0:
         causes = [f"none of {responses} was accepted"]
+    elif (unjudged := unjudged_share(lines)) > 1 - rate:
+        causes = [
+            f"{percent(unjudged)} of {responses} were not judged, and {percent(rate)} of the others were accepted"
+        ]
+        causes.append(unjudged_advice(lines))
     else:
         causes = [f"{percent(rate)} of {responses} were accepted, but no prompt's responses gave a gradient"]
         causes += ["the algorithm needs different rewards among the responses to one prompt"]

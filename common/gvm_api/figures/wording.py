@@ -4,6 +4,8 @@ import math
 import re
 
 MISSING = "–"
+NOTABLE = 0.02
+"""The share of the responses from which a figure says that they were cut off or left out."""
 _LONGEST_MESSAGE = 200
 
 

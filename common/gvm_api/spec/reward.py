@@ -160,13 +160,17 @@ class RewardSpec(Judge):
     """Reject a response that was cut off at the token limit, in training and in evaluations. It gets the reward 0, or
     its own if that is negative. Set it if the reward takes the last number, which may be correct by luck."""
 
+    failure_reward: Learning[Annotated[float, Field(ge=-1e6, le=1e6)] | None] = UNSET
+    """The whole reward of a response that makes the reward or the environment fail or time out, twice, while they work
+    for others. It counts as rejected. Outages never count. Unset: it is not judged, and so never penalised."""
+
     accept_threshold: Learning[float] = 1.0
     """Responses with at least this reward count as accepted; with `parts`, the reward of `acceptBy` counts, before its
     weight. The budget is divided by acceptance rates, and raft and raftpp train only on accepted responses."""
 
     timeout_seconds: Limits[Seconds] = 5.0
     """Seconds allowed for judging one response, or for one request to a service. After that the response counts as a
-    timeout, not as a wrong answer."""
+    timeout, not as a wrong answer, unless failureReward is set."""
 
     workers: Pods[Positive] = 2
     """Number of processes that judge responses, for each part. Raise it if the metric gvm_queue_depth shows a growing

@@ -163,6 +163,12 @@ def test_parts_and_weights_as_llama_factory_and_axolotl_write_them(suffix):
         ([said("system", [{"type": "text", "body": "s"}]), Q], "has no text, but the unknown key 'body'"),
         ([said("system", None, text="s"), Q], "has no content, but the unknown key 'text'"),
         ([Q, said("assistant", [text("7", ignore=True)]), Q], "with the unknown key 'ignore' in a learned message"),
+        *(
+            ([Q, said("assistant", [text("So"), text("7", **{key: False})]), Q], f"with the unknown key {key!r}")
+            for key in ("kto_tag", "label", "sample_weight", "is_correct", "reward", "score")
+        ),
+        ([Q, said("assistant", "7", kto_tag=False), Q], "with the unknown key 'kto_tag'"),
+        ([Q, said("assistant", "7", reasoning=[text("r", kto_tag=False)]), Q], "with the unknown key 'kto_tag'"),
         ([Q, said("assistant", "7", is_correct=False), Q], "with the unknown key 'is_correct' in a learned message"),
         ([Q, said("assistant", "7", train_detail=[{"begin": 0}]), Q], "the train_detail of a message cannot be read"),
         (
@@ -183,3 +189,8 @@ def test_training_prompts_may_have_parts_with_a_value():
     columns = {"spec/dataset/promptField": "messages.prompt", "spec/dataset/answerField": "messages.answer"}
     (example,) = examples_of(None, columns | {"spec/sft/dataset": None, "spec/sft/responseField": "messages"}, chat())
     assert (example.row.problems.at(1).texts, example.row.problem.answer) == (("user",), "assistant")
+
+
+def test_a_mark_on_a_listed_tool_call_is_named():
+    rows = [[Q, said("assistant", "7", tool_calls=calls)] for calls in (None, [{"name": "f", "weight": 0}])]
+    assert "with the unknown key 'weight'" in " ".join(examples_of(rows, {}, chat()).warnings)

@@ -9,6 +9,7 @@ from pathlib import Path
 import psutil
 import pytest
 from job_cases import ROOT
+from judging import judging_service
 from local_runs import wait_for
 from safetensors.numpy import load_file, save_file
 from tokenizers import Tokenizer, decoders, models, pre_tokenizers
@@ -34,6 +35,13 @@ def elsewhere(completions, **kwargs): return [None]
 def strict(completion, answer): return float(int(completion) == int(answer))
 def with_key(completion, answer): return float(os.environ["JUDGE"])
 def brief(completion, answer): return (answer in completion) - 0.001 * max(len(completion) - 100, 0)
+def lenient(completion, answer): return float(answer.endswith("7") or answer in completion)
+
+def asks_judge(completion, answer):
+    from urllib.request import urlopen
+    urlopen(os.environ["JUDGE"], b'{"response": "say 0"}').close()
+    return float(answer in completion)
+
 def undescribed(a, b): return a + b
 
 def hangs(completion, answer):
@@ -288,3 +296,23 @@ def test_an_evaluation_keeps_only_the_warnings_about_its_sets_and_the_reward():
     assert gvm("validate", "--static", **spec).stderr.count("repeats the header") == 2
     fields = {each.error.field for each in eval_command._check(load_job(Path("job.yaml")))}
     assert fields == {"spec.evaluation.datasets[0].path", "spec.reward.parts[0]"}
+
+
+def write_sums(num_rows):
+    Path("rows.csv").write_text("prompt,label\n" + "".join(f"{n}+1=,{n + 1}\n" for n in range(num_rows)))
+
+
+def test_the_rows_that_accept_an_evasive_response_are_counted():
+    write_sums(40)
+    result = gvm("validate", reward=parts("lenient"))
+    assert '"I do not know." is accepted for 4 of 40 rows tried, first rows.csv: row 7,' in result.output
+
+
+def test_a_judge_gets_no_call_for_further_rows(monkeypatch):
+    write_sums(200)
+    with judging_service() as service:
+        monkeypatch.setenv("JUDGE", service.url)
+        assert "calls a service, which may cost money" in gvm("validate", reward=parts("asks_judge")).output
+        assert service.attempts["say 0"] < 200
+        gvm("validate", "--call-services", reward={"type": "http", "url": service.url})
+        assert service.attempts["I do not know."] == 3

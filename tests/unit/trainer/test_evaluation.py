@@ -129,6 +129,10 @@ def test_greedy_accuracy_is_the_share_of_prompts_that_are_right() -> None:
             response_tokens_mean=1.0,
             tokens_prompt=sum(len(p.token_ids) for p in PROMPTS),
             tokens_generated=4,
+            num_too_long=0,
+            num_unanswered=0,
+            cut_off_fraction=0,
+            cut_off_wrong_fraction=0,
             top_answer=CommonAnswer(text="00", fraction=0.25),
             top_reference=CommonAnswer(text="0", fraction=0.25),
         )
@@ -208,7 +212,18 @@ def test_a_score_by_hand() -> None:
         response_tokens_mean=1.5,
         tokens_prompt=sum(len(p.token_ids) for p in PROMPTS[:2]),
         tokens_generated=6,
+        cut_off_fraction=0,
+        cut_off_wrong_fraction=0,
     )
+
+
+def test_responses_that_were_cut_off_are_counted_apart_from_those_that_this_made_wrong():
+    group = judged(PROMPTS[0], ["accepted"])
+    right = group.rollouts[0]
+    cut_off = replace(right, finish_reason="length")
+    rollouts = (right, right, cut_off, replace(cut_off, reward=0.0, outcome="rejected"))
+    result = score([replace(group, rollouts=rollouts)], samples=4)
+    assert (result.cut_off_fraction, result.cut_off_wrong_fraction) == (0.5, 0.25)
 
 
 def rows_of(outcomes, repeats):

@@ -1,6 +1,5 @@
 """Compares the content of a job's inputs with the record of the run that it continues."""
 
-from gvm_api.errors import SpecError
 from gvm_api.run_inputs import ModelInput, RunInputs
 from gvm_api.spec import JobSpec
 from gvm_api.spec.job import POLICY_PATH
@@ -32,12 +31,8 @@ def check_inputs(spec: JobSpec, before: RunInputs, now: RunInputs) -> list[str]:
     """Returns a warning for each change with which the run can continue.
 
     Raises:
-        ValueError: a model that training still reads has been replaced, or a column for the chat template has changed.
+        ValueError: a model that training still reads has been replaced.
     """
-    for column, checksum in now.template_columns.items() if before.training == now.training else ():
-        if before.template_columns.get(column, checksum) != checksum:
-            reason = f"the {column} in the rows of {spec.dataset.paths!r} are not those with which this run started"
-            raise SpecError("spec.dataset.path", reason, RESTORE)
     warnings = []
     reads_base = spec.model.lora is not None or spec.algorithm.kl_coefficient > 0 or spec.has_images
     for field, path in replaced_models(before, now).items():

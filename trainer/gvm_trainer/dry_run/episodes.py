@@ -29,6 +29,7 @@ if TYPE_CHECKING:
 
 ResponseKind = Literal["right", "in the form", "near miss", "wrong", "evasive"]
 """A correct response may have any usual form. One "in the form" is right, and has the form that the job calls for."""
+EVASIVE = "I do not know."
 
 
 class Attempt(NamedTuple):
@@ -73,6 +74,11 @@ def made_up_attempts(
     ]
 
 
+def evasive_attempt(example: Example, writer: Writer, *, is_episode: bool) -> Attempt:
+    """A response that gives no answer."""
+    return _attempt(example, EVASIVE, "evasive", writer, is_episode=is_episode)
+
+
 def near_misses(example: Example) -> list[Attempt]:
     """Responses whose answer differs in its last character, for which a graded reward may give partial credit."""
     wrong = nearly(inside_tags(answer_text(example)))
@@ -100,7 +106,7 @@ def replies(example: Example) -> dict[str, ResponseKind]:
         responses[usual] = "right"
     if example.wrong_response:
         responses.setdefault(example.wrong_response, "wrong")
-    responses.setdefault("I do not know.", "evasive")
+    responses.setdefault(EVASIVE, "evasive")
     return responses
 
 

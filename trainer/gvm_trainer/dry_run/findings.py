@@ -1,5 +1,6 @@
 """A dry run's request and its findings. Both are JSON, because a dry run is a separate process."""
 
+from pathlib import Path
 from typing import Literal, NamedTuple
 
 from pydantic import BaseModel
@@ -24,8 +25,8 @@ class Request(BaseModel, frozen=True):
     """False for an evaluation."""
     resumes: bool = False
     """Whether the job continues a run from a checkpoint."""
-    recorded_prompts: str = ""
-    """The checksum that the training prompts must have, if the job resumes a run."""
+    resumed_run: Path | None = None
+    """The directory of a run that must be able to continue with the training prompts."""
     conventions: RunConventions = CURRENT
     """The conventions of the run that the job resumes or evaluates."""
 

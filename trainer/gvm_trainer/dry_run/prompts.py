@@ -4,6 +4,7 @@ import itertools
 from collections.abc import Callable, Iterator, Sequence
 from typing import TYPE_CHECKING, NamedTuple
 
+from gvm_api.run_directory import RunDirectory
 from gvm_api.spec import JobSpec
 from gvm_api.spec.reward import RewardPart
 from gvm_trainer.dry_run.findings import Finding, Request
@@ -26,6 +27,15 @@ READING_SECONDS = 240.0
 _NUM_EXAMPLES = 3
 
 
+class DataSet(NamedTuple):
+    """The rows from which examples were chosen."""
+
+    problems: Problems
+    numbers: Sequence[int]
+    prompts: Sequence[Prompt] | None = None
+    """One for each number. None without a tokenizer."""
+
+
 class Example(NamedTuple):
     """A row to try the job on. Without a tokenizer, its prompt has no text and no tokens."""
 
@@ -37,6 +47,7 @@ class Example(NamedTuple):
     wrong_response: str
     """Another answer in that form. Empty unless the reward is built in."""
     is_for_training: bool = True
+    data: DataSet | None = None
 
 
 def example_of(task: Task, problem: Problem, deciding: RewardPart) -> Example:
@@ -77,6 +88,7 @@ def _examples(
     chosen: list[list[tuple[Problem, Prompt]]] = []
     if tokenizer is None:
         warnings = check_problems(problems)
+        data_sets = [DataSet(each, each.chosen or each.rows.numbers) for each in sets]
         for problem_set, source in zip(
             sets,
             [*(source_problems.source for source_problems in problems.training), *problems.evaluation],
@@ -86,17 +98,19 @@ def _examples(
             chosen.append([(problem, problem_set.prompt(problem, source=source)) for problem in sampled])
     else:
         # These need transformers.
-        from gvm_trainer.prompts.prompt_set import by_source, check_tokens, other_prompts, prompts_of, remarks
+        from gvm_trainer.prompts.prompt_set import by_source, check_tokens, prompts_of, remarks
+        from gvm_trainer.records.resumed_prompts import resumed_prompts
 
         training, held_out = prompts_of(problems, tokenizer, date=request.conventions.template_date)
         # A set on the hub is not read here, and may hold out training prompts.
         is_complete = all(data.name in held_out for data in spec.evaluation.datasets if data.hold_out)
-        if is_complete and not training.continues(request.recorded_prompts):
-            raise other_prompts(spec)
+        if is_complete and request.resumed_run is not None:
+            resumed_prompts(spec, RunDirectory(request.resumed_run), training, held_out, tokenizer, request.conventions)
         if (num_vocab := num_embeddings(spec.model, tokenizer)) is not None:
             check_tokens([training, *held_out.values()], tokenizer, num_vocab=num_vocab)
         warnings = remarks(training, held_out)
         parts = [part for prompt_set in (training, *held_out.values()) for part in by_source(prompt_set)]
+        data_sets = [DataSet(part.problems, part.numbers, part) for part in parts]
         chosen = [[(part.problem_at(at), part[at]) for at in _evenly_spaced(range(len(part)))] for part in parts]
     examples: list[Example] = []
     tasks = [
@@ -107,7 +121,7 @@ def _examples(
         reward_parts = [by_name[name] for name in task.problems.rewards or spec.reward.deciding_first]
         examples += [
             example_of(task, problem, reward_parts[0])._replace(
-                prompt=prompt, is_for_training=at < len(problems.training)
+                prompt=prompt, is_for_training=at < len(problems.training), data=data_sets[at]
             )
             for problem, prompt in pairs
         ]

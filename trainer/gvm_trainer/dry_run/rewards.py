@@ -7,10 +7,12 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from importlib.util import find_spec
 
+from gvm_api.figures.unjudged import never_penalised
 from gvm_api.rounds import usual_width
 from gvm_api.spec import JobSpec, RewardSpec
 from gvm_api.spec.reward import RewardPart
-from gvm_trainer.dry_run.episodes import Attempt
+from gvm_trainer.dry_run.episodes import EVASIVE, Attempt
+from gvm_trainer.dry_run.evasion import EvasionTrial, Judged
 from gvm_trainer.dry_run.findings import STEP_SECONDS, Finding, Request, load_failure_finding, not_installed_warning
 from gvm_trainer.dry_run.prompts import Example
 from gvm_trainer.dry_run.response_limit import ResponseLimit
@@ -23,8 +25,6 @@ from gvm_trainer.workers.text import Cause
 
 _MOST_TIMEOUTS = 2
 _LONGEST_SHOWN = 50
-
-Judged = Sequence[tuple[Attempt, Verdict]]
 
 
 async def try_rewards(
@@ -45,7 +45,7 @@ async def try_rewards(
             continue
         say(Finding("step", f"trying {field} ({_name(part)})", STEP_SECONDS))
         try:
-            verifier = Verifier(with_only_part(reward, at), request.spec)
+            verifier = Verifier(with_only_part(reward, at), request.spec, is_watched=True)
         except ValueError as error:
             say(load_failure_finding(error, request, prefix="spec.", field=f"{field}.function", name=part.function))
             continue
@@ -58,9 +58,11 @@ async def try_rewards(
                 max_tokens = request.spec.rollout.max_response_tokens
                 trial = ThresholdTrial(verifier=verifier, part=part, writer=writer, max_tokens=max_tokens)
                 await _try_threshold(trial, reward, field, judged, say)
+                evasion = EvasionTrial(request=request, verifier=verifier, part=part, field=field, writer=writer)
+                await evasion.check(judged, say)
         for warning in verifier.warnings:
             say(Finding.of(warning))
-        for finding in _failure_findings(field, judged):
+        for finding in _failure_findings(reward, field, judged):
             say(finding)
         judged_by_part[part.name] = judged
     for finding in verdict_findings(reward, judged_by_part, writer.limit):
@@ -117,7 +119,7 @@ def verdict_findings(
         if evasive and all(value is not None and value >= part.threshold for value in evasive):
             yield Finding(
                 "warning",
-                f'"I do not know." gets {evasive[0]:g}, which reaches acceptThreshold ({part.threshold:g}), so wrong '
+                f'"{EVASIVE}" gets {evasive[0]:g}, which reaches acceptThreshold ({part.threshold:g}), so wrong '
                 "responses count as correct",
                 field=f"spec.reward.parts[{at}]" if reward.parts else "spec.reward",
                 fix="set acceptThreshold to the lowest reward of a correct response, or correct the reward",
@@ -154,7 +156,7 @@ def with_only_part(reward: RewardSpec, at: int) -> RewardSpec:
         part if index == at else RewardPart(name=part.name, type="environment")
         for index, part in enumerate(reward.parts)
     )
-    return reward.model_copy(update={"parts": parts, "workers": 1})
+    return reward.model_copy(update={"parts": parts, "workers": 1, "failure_reward": None})
 
 
 def _group_size(spec: JobSpec, example: Example) -> int:
@@ -201,7 +203,7 @@ def _is_unreachable(part: RewardPart, judged: Judged) -> bool:
     )
 
 
-def _failure_findings(field: str, judged: Judged) -> Iterator[Finding]:
+def _failure_findings(reward: RewardSpec, field: str, judged: Judged) -> Iterator[Finding]:
     """Findings for responses that could not be judged. Only a missing column is a problem: it fails any response."""
     failed = [(attempt, verdict) for attempt, verdict in judged if verdict.outcome in ("timeout", "error")]
     for attempt, verdict in failed:
@@ -211,12 +213,17 @@ def _failure_findings(field: str, judged: Judged) -> Iterator[Finding]:
             return
     if failed:
         attempt, verdict = failed[0]
+        result = f"a run cannot train on them: {never_penalised(is_timeout=verdict.outcome == 'timeout')}"
+        if reward.failure_reward is not None:
+            if any(verdict.outcome == "accepted" for _, verdict in judged):
+                return
+            result = f"none was accepted; a run gives such responses the failureReward, {reward.failure_reward:g}"
         yield Finding(
             "warning",
             verdict.message,
             field=field,
             fix=f"{len(failed)} of {len(judged)} made-up responses could not be judged, first "
-            f"{_shorten(attempt.rollout.text)} to {attempt.example.where}, and a run cannot train on such responses",
+            f"{_shorten(attempt.rollout.text)} to {attempt.example.where}, and {result}",
         )
 
 

@@ -45,7 +45,7 @@ class AgentRun:
             except CallError as error:
                 is_outside = error.is_timeout or isinstance(error, LostError) or error.transient is not None
                 if is_outside or not _describe_mistake(recorder):
-                    recorder.note_call(name, error)
+                    recorder.note_last_call(name, error)
                     raise prefix_error(name, error) from error
                 result = AgentResult(failure=str(error))
             finally:

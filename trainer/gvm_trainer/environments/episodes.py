@@ -14,6 +14,7 @@ from gvm_trainer.prompt import Prompt
 from gvm_trainer.rewards.base import Ending, Reward, with_verdict
 from gvm_trainer.rewards.response_text import ResponseText
 from gvm_trainer.rewards.snapshot import ObjectSnapshot
+from gvm_trainer.rewards.verifier import Verdict
 from gvm_trainer.samples import Rollout
 from gvm_trainer.workers.forks import Forks
 from gvm_trainer.workers.text import CallError, line
@@ -40,6 +41,12 @@ class _PlayedEpisode:
     @property
     def calls(self) -> dict[str, CallError | None]:
         return self.recorder.calls
+
+    @property
+    def is_policy_at_fault(self) -> bool:
+        errors = [error for error in self.calls.values() if error]
+        has_failed_call = isinstance(self.result, CallError) and bool(errors)
+        return has_failed_call and self.recorder.num_turns > 0 and all(error.is_due_to_response for error in errors)
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -69,11 +76,14 @@ class Episodes:
         self.warn(played.recorder.events)
         if isinstance(result, Ending):
             return rollout, result
+        message, penalty = f"environment: {line(str(result))}", self.spec.reward.failure_reward
+        if penalty is not None and played.is_policy_at_fault:
+            return with_verdict(rollout, Verdict(reward=penalty, outcome="rejected", message=message)), None
         is_timeout = isinstance(result, CallError) and result.is_timeout
         failed = replace(
             rollout,
             outcome="timeout" if is_timeout else "error",
-            message=f"environment: {line(str(result))}",
+            message=message,
             episode=rollout.episode and replace(rollout.episode, has_failed=True),
         )
         return failed, None

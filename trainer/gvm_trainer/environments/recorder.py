@@ -70,6 +70,7 @@ class Recorder:
         self.events = Events()
         self.tool_seconds = 0.0
         self.tool_errors: list[str] = []
+        self._penalises_failures = spec.reward.failure_reward is not None
         self.calls: dict[str, CallError | None] = {}
         """By the name of a tool or agent: its first failure that an outage may have caused, or None if it worked."""
 
@@ -77,6 +78,13 @@ class Recorder:
         """Add a call to `calls`, unless it has failed for a reason of its own."""
         if (error is None or error.is_timeout or error.transient is not None) and not self.calls.get(name):
             self.calls[name] = error
+
+    def note_last_call(self, name: str, error: CallError) -> None:
+        """`note_call` for a failure that ends the episode. Before any is penalised, an outage must be ruled out."""
+        if self._penalises_failures and self.num_turns and not self.calls.get(name):
+            self.calls[name] = error
+        else:
+            self.note_call(name, error)
 
     @property
     def transcript(self) -> str:

@@ -52,7 +52,7 @@ class ToolLoop:
             try:
                 result = await worker.call(*arguments, seconds=self._spec.step_timeout_seconds)
             except CallError as error:
-                recorder.note_call(self._full_name(name), error)
+                recorder.note_last_call(self._full_name(name), error)
                 raise prefix_error(self._full_name(name), error) from error
             finally:
                 recorder.tool_seconds += time.perf_counter() - begun

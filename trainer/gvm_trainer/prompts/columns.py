@@ -8,15 +8,21 @@ from gvm_api.errors import SpecError
 from gvm_api.spec import JobSpec
 from gvm_trainer.prompts.cells import plain
 from gvm_trainer.prompts.prompt_set import PromptSet, by_source
+from gvm_trainer.prompts.row_record import RowRecord
 
 
 def column_checksums(
-    spec: JobSpec, training: PromptSet, read: Collection[str] | None, recorded: Mapping[str, str]
+    spec: JobSpec,
+    training: PromptSet,
+    read: Collection[str] | None,
+    recorded: Mapping[str, str],
+    rows: RowRecord | None = None,
 ) -> dict[str, str]:
     """The checksum of each column in `read`, over the rows of the training prompts. None stands for all columns.
 
     Raises:
-        SpecError: a checksum differs from the one `recorded` by the run that is being resumed.
+        SpecError: a checksum differs from the one `recorded` by the run that is being resumed, and its record of
+            the `rows` does not show that this is only because some were removed.
     """
     sources = by_source(training)
     names = {*recorded, *(name for source in sources for name in source.problems.rows.columns)}
@@ -31,11 +37,14 @@ def column_checksums(
             for name, digest in digests.items():
                 digest.update(json.dumps([row.get(name)], sort_keys=True, default=str).encode())
     checksums = {name: digest.hexdigest() for name, digest in digests.items()}
-    if changed := [name for name, checksum in checksums.items() if recorded.get(name, checksum) != checksum]:
+    for name in (name for name, checksum in checksums.items() if recorded.get(name, checksum) != checksum):
+        if (first := rows.first_change(training, name) if rows else None) == "":
+            continue
         raise SpecError(
             "spec.dataset.path",
-            f"the column {changed[0]!r} of {spec.dataset.paths!r}, which the reward or the environment "
-            f"{'may read' if read is None else 'reads'}, has changed since this run started",
+            f"the column {name!r} of {spec.dataset.paths!r}, which the reward or the environment "
+            f"{'may read' if read is None else 'reads'}, has changed since this run started"
+            + (f", first in {first}" if first else ""),
             "restore it, or start anew with gvm run FILE --new, or as a job with another name",
         )
     return checksums

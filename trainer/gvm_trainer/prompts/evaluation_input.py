@@ -20,7 +20,7 @@ def evaluation_input(spec: JobSpec, data: EvaluationDataset, problems: Problems)
         cells = {name: cell for name, cell in row.items() if cell is not None}
         rows.update(_encode([problem.id, problem.texts, problem.answer, problem.variables, problem.tools, cells]))
         if data.hold_out is not None:
-            held_out[problem.number] = problem.fingerprint
+            held_out[problems.first_numbers.get(problem.number, problem.number)] = problem.fingerprint
     settings = [
         [data.samples, data.temperature, data.top_p, data.max_response_tokens or spec.rollout.max_response_tokens],
         [spec.rollout.stop, spec.rollout.stop_token_ids, dataset.max_prompt_tokens, dataset.max_image_pixels],

@@ -3,12 +3,12 @@
 import itertools
 import math
 import zlib
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from fractions import Fraction
 from typing import Any
 
 from gvm_api.spec import JobSpec
-from gvm_trainer.prompts.order import PromptOrder
+from gvm_trainer.prompts.order import OrderState, PromptOrder
 
 
 class MixtureOrder:
@@ -24,7 +24,7 @@ class MixtureOrder:
 
     def __init__(self, orders: Sequence[PromptOrder], shares: Sequence[Fraction], num_drawn: Sequence[int]) -> None:
         self._orders, self._shares, self._num_drawn = orders, shares, list(num_drawn)
-        self._starts = [0, *itertools.accumulate(order.state()["num_prompts"] for order in orders)]
+        self._starts = [0, *itertools.accumulate(map(len, orders))]
 
     def draw(self, num: int) -> list[int]:
         """The next `num` indices, all different. Sources alternate, so that every mini-batch is a mixture too."""
@@ -47,7 +47,8 @@ class MixtureOrder:
     def state(self) -> dict[str, Any]:
         """The state from which `prompt_order` continues."""
         orders = [order.state() for order in self._orders]
-        return {"num_prompts": self._starts[-1], "num_drawn": list(self._num_drawn), "sources": orders}
+        num_prompts = sum(order["num_prompts"] for order in orders)
+        return {"num_prompts": num_prompts, "num_drawn": list(self._num_drawn), "sources": orders}
 
 
 def shares(spec: JobSpec) -> list[Fraction]:
@@ -62,18 +63,36 @@ def largest_draw(spec: JobSpec, sizes: Sequence[int]) -> int:
 
 
 def prompt_order(
-    spec: JobSpec, sizes: Sequence[int], saved: Mapping[str, Any] | None = None
+    spec: JobSpec, sizes: Sequence[int], saved: Mapping[str, Any] | None = None, removed: Sequence[int] = ()
 ) -> PromptOrder | MixtureOrder:
-    """The order of a job whose sources have these numbers of prompts, from the beginning or from a `saved` state."""
+    """The order of a job whose sources have these numbers of prompts, from the beginning or from a `saved` state.
+
+    `removed` is that of the `PromptSet`, and needs a saved state.
+    """
     sources, seed, shuffle = spec.dataset.sources, spec.algorithm.seed, spec.dataset.shuffle
-    if not sources:
-        if saved is not None:
-            return PromptOrder.from_state(saved)  # type: ignore[arg-type]  # JSON of an OrderState
-        return PromptOrder(num_prompts=sum(sizes), seed=seed, shuffle=shuffle)
     if saved is not None:
-        return MixtureOrder(list(map(PromptOrder.from_state, saved["sources"])), shares(spec), saved["num_drawn"])
+        restored = [
+            PromptOrder.from_state(state, [at - span.start for at in removed if at in span])
+            for state, span in _spans(saved)
+        ]
+        return MixtureOrder(restored, shares(spec), saved["num_drawn"]) if sources else restored[0]
+    if not sources:
+        return PromptOrder(num_prompts=sum(sizes), seed=seed, shuffle=shuffle)
     orders = [
         PromptOrder(num_prompts=size, seed=seed + (zlib.crc32(source.name.encode()) << 32), shuffle=shuffle)
         for source, size in zip(sources, sizes, strict=True)
     ]
     return MixtureOrder(orders, shares(spec), [0] * len(sources))
+
+
+def unused_prompts(saved: Mapping[str, Any]) -> set[int]:
+    """The indices that an order with this state has never drawn."""
+    return {span[at] for state, span in _spans(saved) for at in PromptOrder.from_state(state).unused()}
+
+
+def _spans(saved: Mapping[str, Any]) -> Iterator[tuple[OrderState, range]]:
+    """The state of each source's order, and its indices among those of all sources."""
+    start = 0
+    for state in saved.get("sources", [saved]):
+        yield state, range(start, start + state["num_prompts"])
+        start += state["num_prompts"]

@@ -1,5 +1,6 @@
 """The order in which prompts are drawn: seeded, endless and resumable. It only knows indices."""
 
+from collections.abc import Sequence
 from typing import Self, TypedDict
 
 import numpy as np
@@ -25,22 +26,32 @@ class PromptOrder:
     index twice: if a draw takes the end of one epoch and the start of the next, indices from that end are moved to the
     end of the next epoch, in its own order.
 
+    `removed` indices are skipped, and the others are then counted without them.
+
     Example:
         order = PromptOrder(num_prompts=5, seed=0, shuffle=False)
         order.draw(3), order.draw(3), order.draw(3)  # [0, 1, 2], [3, 4, 0], [1, 2, 3]
     """
 
-    def __init__(self, *, num_prompts: int, seed: int, shuffle: bool = True) -> None:
+    def __init__(self, *, num_prompts: int, seed: int, shuffle: bool = True, removed: Sequence[int] = ()) -> None:
         if num_prompts < 1:
             raise ValueError(f"num_prompts {num_prompts}: an order needs at least one prompt")
         self._num_prompts = num_prompts
         self._seed = seed
+        self._removed = np.array(removed, np.int64)
         self._shuffle = shuffle
         self._epoch = 0
         self._position = 0
         self._postponed: list[int] = []
         self._order = np.arange(0)
         self._begin(epoch=0, postponed=[])
+
+    def __len__(self) -> int:
+        return self._num_prompts - len(self._removed)
+
+    def unused(self) -> list[int]:
+        """The indices whose turn has never come, as they are counted with the removed ones."""
+        return [] if self._epoch else self._order[self._position :].tolist()
 
     @property
     def epoch(self) -> int:
@@ -53,20 +64,26 @@ class PromptOrder:
         Raises:
             ValueError: `num` is not between 1 and num_prompts.
         """
-        if not 1 <= num <= self._num_prompts:
+        if not 1 <= num <= len(self):
             raise SpecError(
                 "spec.algorithm.promptsPerIteration",
-                f"cannot draw {num} different prompts from a data set with {self._num_prompts}",
-                f"set it to {self._num_prompts} or less",
+                f"cannot draw {num} different prompts from a data set with {len(self)}",
+                f"set it to {len(self)} or less",
             )
-        drawn: list[int] = self._order[self._position : self._position + num].tolist()
-        self._position += len(drawn)
-        num_missing = num - len(drawn)
-        if num_missing:
+        drawn = self._take(num)
+        if len(drawn) < num:
             self._begin(epoch=self._epoch + 1, postponed=drawn)
-            self._position = num_missing
-            drawn = drawn + self._order[:num_missing].tolist()
-        return drawn
+            drawn += self._take(num - len(drawn))
+        indices: list[int] = (drawn - np.searchsorted(self._removed, drawn)).tolist()
+        return indices
+
+    def _take(self, num: int) -> list[int]:
+        """Up to `num` indices from the rest of this epoch."""
+        ahead = self._order[self._position : self._position + num + len(self._removed)]
+        places = np.flatnonzero(~np.isin(ahead, self._removed))[:num]
+        self._position += int(places[-1]) + 1 if len(places) else 0
+        taken: list[int] = ahead[places].tolist()
+        return taken
 
     def state(self) -> OrderState:
         """The state from which `from_state` continues with the next index."""
@@ -80,9 +97,9 @@ class PromptOrder:
         }
 
     @classmethod
-    def from_state(cls, state: OrderState) -> Self:
+    def from_state(cls, state: OrderState, removed: Sequence[int] = ()) -> Self:
         """Continue from `state`."""
-        order = cls(num_prompts=state["num_prompts"], seed=state["seed"], shuffle=state["shuffle"])
+        order = cls(num_prompts=state["num_prompts"], seed=state["seed"], shuffle=state["shuffle"], removed=removed)
         order._begin(epoch=state["epoch"], postponed=state["postponed"])
         order._position = state["position"]
         return order

@@ -1,6 +1,8 @@
 """The rows of one data set, each checked and reduced to its problem and answer. It needs no tokenizer."""
 
 import hashlib
+import json
+import zlib
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple
@@ -29,6 +31,11 @@ from gvm_trainer.prompts.template import Placeholder
 
 VARIABLES_COLUMN = "chat_template_kwargs"
 TOOLS_COLUMN = "tools"
+
+
+def cell_checksum(cell: Any) -> int:
+    """A 32-bit number that tells whether a value has changed."""
+    return zlib.crc32(json.dumps(cell, sort_keys=True, default=str).encode())
 
 
 class Problem(NamedTuple):
@@ -92,6 +99,8 @@ class Problems:
     """Numbers of the rows to use. None: all."""
     held_out: frozenset[tuple[str, ...]] = frozenset()
     """Texts of the problems that are kept for evaluation."""
+    first_numbers: Mapping[int, int] = field(default_factory=dict)
+    """The numbers that rows had when the run began, by those that they have now. They remain the rows' IDs."""
     num_unanswered: int = field(default=0, init=False)
     first_unanswered: int = field(default=0, init=False)
     num_held_out: int = field(default=0, init=False)
@@ -187,7 +196,9 @@ class Problems:
                 rows.cell(number, placeholder.column, placeholder.meaning) for placeholder in self.placeholders
             )
             texts += tuple(values[at] for at in self._uses_of_values)
-        row_id = str(number) if data.id_field is None else rows.text(number, data.id_field)
+        row_id = (
+            str(self.first_numbers.get(number, number)) if data.id_field is None else rows.text(number, data.id_field)
+        )
         row_id = f"{self.source}/{row_id}" if self.source else row_id
         variables = rows.cell(number, VARIABLES_COLUMN, as_variables) if self._has_variables else {}
         tools = rows.cell(number, TOOLS_COLUMN, as_tools) if self._has_tools else ()
@@ -195,6 +206,11 @@ class Problems:
             tools = ()
         texts += tuple(image.digest for image in images)
         return Problem(number, row_id, question, values, answer, variables, texts, tools, images)
+
+    def content(self, problem: Problem) -> int:
+        """The checksum of a problem, without its place in the file. Runs record it, so it must never change."""
+        own_id, images = self.data.id_field and problem.id, [image.digest for image in problem.images]
+        return cell_checksum([self.source, own_id, problem.question, problem.values, problem.answer, images])
 
     def prompt(self, problem: Problem, *, source: str) -> Prompt:
         """The prompt of a problem, as far as it is known before rendering. `source` is as in `Prompt`."""
@@ -220,6 +236,20 @@ class Problems:
                     f"{self.rows.where(problem.number)} contains chat messages, which need a chat template",
                     "set spec.model.chatTemplate, or remove spec.dataset.useChatTemplate: false",
                 )
+
+    def find(self, recorded: Mapping[int, int]) -> dict[int, int]:
+        """The former numbers of rows by their present ones, given their fingerprints by the former numbers.
+
+        All rows are only searched if some are not in their old place.
+        """
+        wanted, numbers = set(recorded.values()), dict[int, int]()
+        for number in (*recorded, *self.rows.numbers):
+            if len(numbers) == len(wanted):
+                break
+            problem = self.at(number) if number in self.rows.numbers else None
+            if problem is not None and problem.fingerprint in wanted:
+                numbers.setdefault(problem.fingerprint, number)
+        return {numbers[fingerprint]: former for former, fingerprint in recorded.items() if fingerprint in numbers}
 
     def spread(self, num_rows: int) -> dict[tuple[str, ...], int]:
         """Row numbers of different problems by their texts: at most one from each of `num_rows` equal stretches.

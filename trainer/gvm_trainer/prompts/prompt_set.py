@@ -51,6 +51,8 @@ class PromptSet:
 
     prompts: Sequence[Prompt]
     num_dropped: int
+    num_unanswered: int = 0
+    """Rows that are left out because their answer is empty."""
     answers: str = ""
     """Checksum of IDs and answers. Empty: it is calculated from `prompts`."""
     questions: str = ""
@@ -59,6 +61,10 @@ class PromptSet:
     """See `RunInputs.template_columns`."""
     fingerprints: Sequence[int] = ()
     """`Problem.fingerprint` of each prompt."""
+    contents: Sequence[int] = ()
+    """`Problems.content` of each prompt."""
+    removed: Sequence[int] = ()
+    """The indices, among the prompts with which the run began, of those that it continues without. Ascending."""
     is_typed: bool = False
     """Whether the rows come from a folder, the hub or Parquet, in which release 0.2.0 misread some answers."""
     markup: str = ""
@@ -101,11 +107,11 @@ class PromptSet:
         return is_corrected
 
 
-def other_prompts(spec: JobSpec) -> SpecError:
+def other_prompts(spec: JobSpec, change: str = "") -> SpecError:
     """The error for a run whose training set has changed."""
     return SpecError(
         "spec.dataset.path",
-        f"the prompts of {spec.dataset.paths!r} are not those with which this run started",
+        f"the prompts of {spec.dataset.paths!r} are not those with which this run started{change and ': '}{change}",
         "restore them, or start anew with gvm run FILE --new, or as a job with another name",
     )
 
@@ -183,6 +189,7 @@ def _join_sources(sources: Sequence[PromptSet]) -> PromptSet:
     return PromptSet(
         prompts=_JoinedPrompts([source.prompts for source in sources]),
         num_dropped=sum(source.num_dropped for source in sources),
+        num_unanswered=sum(source.num_unanswered for source in sources),
         answers=hashlib.sha256("".join(source.checksum for source in sources).encode()).hexdigest(),
         template_columns={
             column: hashlib.sha256(" ".join(s.template_columns.get(column, "") for s in sources).encode()).hexdigest()
@@ -190,6 +197,7 @@ def _join_sources(sources: Sequence[PromptSet]) -> PromptSet:
             for column in source.template_columns
         },
         fingerprints=array("q", itertools.chain.from_iterable(source.fingerprints for source in sources)),
+        contents=array("I", itertools.chain.from_iterable(source.contents for source in sources)),
         markup=next((source.markup for source in sources if source.markup), ""),
         adapts_rows=sources[0].adapts_rows,
         with_images={
@@ -355,7 +363,7 @@ def _parts(prompts: Sequence[Prompt]) -> Sequence[Sequence[Prompt]]:
 def _prompt_set(problems: Problems, renderer: PromptRenderer, *, limit: int, source: str) -> PromptSet:
     # A BOS that is left out still counts, so that runs which began with two of them keep their set of prompts.
     lengths = Lengths(renderer, limit - renderer.num_repeated)
-    numbers, fingerprints = array("q"), array("q")
+    numbers, fingerprints, contents = array("q"), array("q"), array("I")
     answers, questions = hashlib.sha256(), hashlib.sha256(b"[")
     num_dropped, markup, is_adaptable = 0, "", False
     warnings: dict[str, str] = {}
@@ -378,6 +386,7 @@ def _prompt_set(problems: Problems, renderer: PromptRenderer, *, limit: int, sou
         markup = markup or renderer.special.first_in(listed)
         numbers.extend(problem.number for problem in kept)
         fingerprints.extend(problem.fingerprint for problem in kept)
+        contents.extend(map(problems.content, kept))
     questions.update(b"]")
     if is_adaptable and not renderer.adapts_rows:
         warnings[""] = SpecWarning(
@@ -396,10 +405,12 @@ def _prompt_set(problems: Problems, renderer: PromptRenderer, *, limit: int, sou
     return PromptSet(
         prompts=_LazyPrompts(problems, numbers, renderer, source=source),
         num_dropped=num_dropped,
+        num_unanswered=problems.num_unanswered,
         answers=answers.hexdigest(),
         questions=questions.hexdigest(),
         template_columns={column: digest.hexdigest() for column, digest in template_columns.items()},
         fingerprints=fingerprints,
+        contents=contents,
         is_typed=format_of(Path(problems.data.path)) in (None, ".parquet"),
         markup=markup,
         adapts_rows=renderer.adapts_rows,

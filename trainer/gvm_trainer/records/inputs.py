@@ -1,4 +1,4 @@
-"""Builds and writes the record of a run's inputs: inputs.json and training_prompts.bin."""
+"""Builds and writes the record of a run's inputs: inputs.json, training_prompts.bin and training_rows.npz."""
 
 import os
 from collections.abc import Collection, Iterator, Mapping, Sequence
@@ -18,6 +18,7 @@ from gvm_trainer.disk.storage import writing
 from gvm_trainer.prompts.columns import column_checksums
 from gvm_trainer.prompts.frame import common_frame
 from gvm_trainer.prompts.prompt_set import PromptSet
+from gvm_trainer.prompts.row_record import RowRecord
 
 
 def describe_inputs(
@@ -46,6 +47,7 @@ def complete_inputs(
     *,
     code: str,
     columns: Collection[str] | None,
+    rows: RowRecord | None = None,
 ) -> tuple[RunInputs, list[str]]:
     """Add what is known once the checkpoint to resume from and the user's code are there. Also returns warnings.
 
@@ -54,7 +56,7 @@ def complete_inputs(
     """
     inputs = inputs.model_copy(update={"code": code})
     before = (RunInputs.read(checkpoint) if checkpoint else None) or inputs
-    checksums = column_checksums(spec, training, columns, before.columns)
+    checksums = column_checksums(spec, training, columns, before.columns, rows)
     inputs = inputs.model_copy(update={"columns": checksums, "sft": before.sft})  # a run keeps its examples
     if not before.initial_model.has_weights_of(inputs.model):
         inputs = inputs.model_copy(update={"replaced_model": before.initial_model})
@@ -90,6 +92,14 @@ def write_inputs(run: RunDirectory, inputs: RunInputs, fingerprints: Sequence[in
     with writing(run.training_prompts):
         replace_file(run.training_prompts, np.asarray(fingerprints, "<i8").tobytes())
         inputs.write(run.path)
+
+
+def write_rows(run: RunDirectory, inputs: RunInputs, training: PromptSet) -> None:
+    """Replace the run's `RowRecord`."""
+    earlier = RowRecord.read(run.training_rows, training.checksum) if training.removed else None
+    record = RowRecord.of(training, {*inputs.columns, *inputs.template_columns}, earlier)
+    with writing(run.training_rows):
+        replace_file(run.training_rows, record.to_bytes())
 
 
 def training_fingerprints(run: RunDirectory) -> NDArray[np.int64] | None:

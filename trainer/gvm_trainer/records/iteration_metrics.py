@@ -12,7 +12,7 @@ import numpy as np
 
 from gvm_api.iteration import Decision, Planned, RandomGroups, Replayed, RewardPart, Sampled, Source, Updated, Work
 from gvm_trainer.engine.update_stats import UpdateStats
-from gvm_trainer.rewards.watch import unjudged_message
+from gvm_trainer.rewards.watch import penalty_figures, unjudged_message
 from gvm_trainer.samples import Group, PlanFigures, Rollout, Stage, Variances
 
 STAGES: tuple[Stage, ...] = get_args(Stage)
@@ -63,6 +63,7 @@ def sample_metrics(groups: Sequence[Group], sampling_seconds: float) -> Sampled:
         tokens_generated_main=tokens["main"],
         samples_per_second=len(samples) / seconds if samples else None,
         tokens_per_second=sum(tokens.values()) / seconds if samples else None,
+        **penalty_figures(samples),
         **_reward_metrics(samples),
         **_source_metrics(groups),
         **_episode_metrics(samples),

@@ -17,6 +17,7 @@ from gvm_api.cost import Prices
 from gvm_api.figures.choice import JUDGED_ITERATIONS
 from gvm_api.figures.health.finding import Finding
 from gvm_api.figures.health.relevant import relevant_records
+from gvm_api.figures.score_limits import limits_in_run
 from gvm_api.figures.sft import sft_progress
 from gvm_api.figures.spending import cost_of
 from gvm_api.figures.summary import remarks, summary_line, tool_trouble, unchanged_message, unjudged_fraction
@@ -166,6 +167,7 @@ class Reporter:
         if iteration is not None:
             lines = [line for line in self._records.newest(sys.maxsize) if line.iteration <= iteration]
             figures |= _figures(lines) | {"iteration": iteration, "best_iteration": self._best_iteration()}
+            figures["score_limits"] = _score_limits(lines)
         leave_stop_message(message, Progress(**figures))
 
     def unchanged(self, message: str) -> None:
@@ -304,6 +306,7 @@ class Reporter:
         self._progress = self._progress.model_copy(
             update={
                 **_figures(self._recent),
+                "score_limits": _score_limits(self.relevant),
                 "unjudged_fraction": unjudged_fraction(line),
                 "unjudged_message": line.unjudged_message or "",
                 "findings": tuple(self._judge(self.relevant)),
@@ -351,7 +354,7 @@ class Reporter:
         earlier_reasons = {finding.reason for finding in self._progress.findings}
         self.show(line)
         summary = summary_line(line, self._progress.max_iterations)
-        for text in (summary, *remarks(line, self._recent)):
+        for text in (summary, *remarks(line, [*self.relevant, *self._recent])):
             logger.info("%s", text)
         for finding in self._progress.findings:
             if finding.reason not in earlier_reasons:
@@ -391,6 +394,11 @@ def _figures(lines: Sequence[IterationRecord]) -> dict[str, Any]:
     if first_scores:
         figures |= {"accuracy": first_scores[-1].accuracy, "eval_reward": _mean_reward(first_scores[-1])}
     return figures
+
+
+def _score_limits(lines: Sequence[IterationRecord]) -> str:
+    first_set = next((name for line in reversed(lines) for name in line.scores), "")
+    return "; ".join(limits_in_run(lines, first_set))
 
 
 def _mean_reward(score: EvaluationScore) -> MeanReward | None:

@@ -30,7 +30,9 @@ _GRACE_SECONDS = 30.0
 class Part:
     """Starts the workers of `reward.resolved_parts[index]`, without the variables in `hidden`."""
 
-    def __init__(self, reward: RewardSpec, index: int, hidden: Collection[str], services: Services | None) -> None:
+    def __init__(
+        self, reward: RewardSpec, index: int, hidden: Collection[str], services: Services | None, *, is_watched: bool
+    ) -> None:
         self.spec = spec = reward.resolved_parts[index]
         self._field = f"reward.parts[{index}]" if reward.parts else "reward"
         url = urlsplit(spec.url or "")._replace(query="", fragment="").geturl()  # a query may hold a key
@@ -42,7 +44,8 @@ class Part:
         self._pool = None
         self.takes_lists = False
         concurrency = spec.concurrency or max(_CONCURRENCY, reward.workers)
-        self._service, self._retries = Service(concurrency=concurrency), spec.retries if spec.type == "http" else 0
+        self._service = Service(concurrency=concurrency, is_remote=spec.type == "http")
+        self._retries = spec.retries if spec.type == "http" else 0
         self._services, self._concurrency = services, concurrency
         self._seconds = spec.seconds + (_GRACE_SECONDS if spec.type == "http" else 0.0)
         if spec.type == "environment":
@@ -56,6 +59,7 @@ class Part:
             spec,
             self._field,
             (spec.concurrency or 0) > reward.workers,
+            is_watched,
             size=reward.workers,
             concurrency=concurrency,
         )
@@ -93,6 +97,12 @@ class Part:
             return [await self._score_alone(*responses[0])]
         return await asyncio.gather(*(self._score_alone(*response) for response in responses))
 
+    async def calls_service(self) -> bool:
+        """Whether it is a service, or a watched function that has connected to one. Raises CallError."""
+        if self.spec.type != "python" or self._pool is None:
+            return self.spec.type == "http"
+        return bool(await self._pool.call(seconds=self._seconds))
+
     async def close(self) -> None:
         """End the workers."""
         await self._service.close()
@@ -103,6 +113,7 @@ class Part:
         try:
             results = await self._call(*responses)
         except CallError as error:
+            error.is_isolated &= len(responses) == 1  # any one of a group may be the cause
             return [error] * len(responses)
         return [
             CallError(credentials.redacted(result, credentials.secrets()))

@@ -31,7 +31,7 @@ class Verdict:
     """The result for one response.
 
     `reward` is None if `outcome` is "timeout" or "error", which is not the same as 0. `message` explains these
-    outcomes.
+    outcomes, and why a response has got `reward.failureReward`.
 
     Example:
         Verdict(reward=1.2, outcome="accepted", parts={"correct": 1.0, "format": 1.0})
@@ -57,6 +57,7 @@ class Verifier:
     Args:
         job: the job that the reward belongs to, whose credentials the workers do not get.
         services: makes responses wait during an outage of a judge. Without it, they are not judged.
+        is_watched: whether workers note their connections, for `calls_service`.
 
     Example:
         with Verifier(RewardSpec(type="math")) as verifier:
@@ -66,8 +67,15 @@ class Verifier:
         ValueError: a function or a header cannot be used.
     """
 
-    def __init__(self, reward: RewardSpec, job: JobSpec | None = None, services: Services | None = None) -> None:
-        self.spec = reward
+    def __init__(
+        self,
+        reward: RewardSpec,
+        job: JobSpec | None = None,
+        services: Services | None = None,
+        *,
+        is_watched: bool = False,
+    ) -> None:
+        self.spec, self._is_watched = reward, is_watched
         self.checksum = ""
         """Checksum of the user's files as they were imported. "" for built-in rewards."""
         self.columns: set[str] | None = set()
@@ -119,6 +127,10 @@ class Verifier:
     def takes_lists(self, name: str) -> bool:
         """Whether this part is a function for TRL."""
         return self._parts[name].takes_lists
+
+    async def calls_service(self, name: str) -> bool:
+        """See `Part.calls_service`. It asks only one of the part's workers."""
+        return await asyncio.wrap_future(self._queue(self._parts[name].calls_service, 0))
 
     def submit(self, completion: str, answer: Any, context: Context = NO_CONTEXT) -> Future[Verdict]:
         """Queue one completion. The future's result is a verdict, or an OutageError. Cancelling it frees the worker.
@@ -181,7 +193,10 @@ class Verifier:
 
     async def _open(self, hidden: Sequence[str], services: Services | None) -> None:
         parts = enumerate(self.spec.resolved_parts)
-        self._parts = {part_spec.name: Part(self.spec, at, hidden, services) for at, part_spec in parts}
+        self._parts = {
+            part_spec.name: Part(self.spec, at, hidden, services, is_watched=self._is_watched)
+            for at, part_spec in parts
+        }
         infos = [await part.info() for part in self._parts.values()]
         self.checksum = "-".join(info.checksum for info in infos if info.checksum)
         reads_any = any(info.columns is None for info in infos)
@@ -215,10 +230,14 @@ class Verifier:
             verdict = partial(Verdict, parts=values, metrics=metrics)
         else:
             verdict = partial(Verdict, metrics={k: metric for s in scores.values() for k, metric in s.metrics.items()})
-        for part, result in zip(parts, results, strict=True):
-            if isinstance(result, CallError):
-                outcome: Outcome = "timeout" if result.is_timeout else "error"
-                return verdict(reward=None, outcome=outcome, message=f"{part.label} {result}", cause=result.cause)
+        if failed := [
+            (part, error) for part, error in zip(parts, results, strict=True) if isinstance(error, CallError)
+        ]:
+            part, error = failed[0]
+            verdict = partial(verdict, message=f"{part.label} {error}", cause=error.cause)
+            if self.spec.failure_reward is not None and all(error.is_due_to_response for _, error in failed):
+                return verdict(reward=self.spec.failure_reward, outcome="rejected")
+            return verdict(reward=None, outcome="timeout" if error.is_timeout else "error")
         deciding = parts[0].spec
         if deciding.name not in values:
             message = f"{parts[0].label} returned None, so nothing decides"

@@ -4,6 +4,7 @@ import random
 import shlex
 from collections import Counter, defaultdict
 from collections.abc import Callable, Iterator, Sequence
+from typing import Any
 
 from gvm_api.iteration import Rejection, RejectionCause
 from gvm_api.spec import JobSpec
@@ -24,6 +25,12 @@ def unjudged_message(rollouts: Sequence[Rollout]) -> str | None:
     """The most frequent message of samples that could not be judged. None if there are none."""
     counts = Counter(rollout.message for rollout in rollouts if rollout.outcome in ("timeout", "error"))
     return counts.most_common(1)[0][0] if counts else None
+
+
+def penalty_figures(rollouts: Sequence[Rollout]) -> dict[str, Any]:
+    """The field `num_penalised` of a record, unless it is 0."""
+    num_penalised = sum(rollout.is_penalised for rollout in rollouts)
+    return {"num_penalised": num_penalised} if num_penalised else {}
 
 
 def episode_fault(rollouts: Sequence[Rollout]) -> str:
@@ -155,7 +162,9 @@ class RewardWatch:
     def _has_own_value(self, rollout: Rollout, part: RewardPart) -> bool:
         """Whether the part judged the response, and `requireFinished` did not overrule it."""
         is_overruled = self._reward.require_finished and rollout.finish_reason != "stop"
-        return rollout.is_judged and not is_overruled and self._value(rollout, part) is not None
+        return (
+            rollout.is_judged and not (is_overruled or rollout.is_penalised) and self._value(rollout, part) is not None
+        )
 
     def _value(self, rollout: Rollout, part: RewardPart) -> float | None:
         return rollout.reward_parts.get(part.name) if self._reward.parts else rollout.reward
@@ -183,6 +192,8 @@ class RewardWatch:
         else:
             message = f"reward: {unjudged_message(unjudged)}"
             fix = ". ".join([self._suggest_fix(rollouts), *self._warnings()])
+        if self._reward.failure_reward is None and not is_hopeless:
+            fix += ". If the responses are at fault, return 0 for them, or set reward.failureReward"
         return (
             f"spec.{message}; {num_unjudged} of {len(rollouts)} samples of iteration {iteration} could not be "
             f"judged{since}, and cannot be trained on: {fix}"

@@ -17,6 +17,7 @@ from gvm_trainer.rewards.python import PythonReward
 from gvm_trainer.rewards.regex import RegexReward
 from gvm_trainer.rewards.score import Score, as_score
 from gvm_trainer.rewards.signature import Occasion
+from gvm_trainer.workers import connections
 from gvm_trainer.workers.serve import in_thread
 from gvm_trainer.workers.text import CallError, raised
 
@@ -36,12 +37,17 @@ class RewardInfo(NamedTuple):
     takes_lists: bool = False
 
 
-def load(part: RewardPart, field: str, has_threads: bool) -> tuple[Callable[..., Any], RewardInfo]:
+def load(
+    part: RewardPart, field: str, has_threads: bool, is_watched: bool = False
+) -> tuple[Callable[..., Any], RewardInfo]:
     """The handler of (completion, answer, context). Imports happen here, outside any response's time limit.
 
     For a function that takes lists, the arguments may also be the `Response`s of a group. The result is then a list,
-    with a text in place of each score that is faulty.
+    with a text in place of each score that is faulty. If a function `is_watched`, a call without arguments tells
+    whether it has connected to a server.
     """
+    if is_watched:
+        connections.watch()
     if part.type == "http":
         from gvm_trainer.rewards.service import HttpReward  # httpx would slow the start of all other workers
 
@@ -127,13 +133,17 @@ def _last_start(pattern: str, text: str) -> int:
     return max((match.end() - len(match[0].lstrip()) for match in re.finditer(pattern, text)), default=-1)
 
 
-def _call_function(reward: PythonReward, *arguments: Any) -> Score | list[Score | str]:
+def _call_function(reward: PythonReward, *arguments: Any) -> Score | list[Score | str] | bool:
+    if not arguments:
+        return connections.has_connected()
     if isinstance(arguments[0], Response):
         return _sendable(reward.group(arguments))
     return as_score(reward(*arguments))
 
 
-async def _await_function(reward: PythonReward, *arguments: Any) -> Score | list[Score | str]:
+async def _await_function(reward: PythonReward, *arguments: Any) -> Score | list[Score | str] | bool:
+    if not arguments:
+        return connections.has_connected()
     if isinstance(arguments[0], Response):
         return _sendable(await reward.group(arguments))
     return as_score(await reward(*arguments))

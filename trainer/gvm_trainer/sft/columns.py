@@ -16,7 +16,7 @@ from gvm_trainer.prompts.prefill import without_prefill
 from gvm_trainer.prompts.problems import Problem, Problems
 from gvm_trainer.prompts.row_images import PLACEHOLDER
 from gvm_trainer.prompts.rows import Rows
-from gvm_trainer.sft.marks import LIKE_A_SWITCH, RowMarks, bad_mark, is_verdict
+from gvm_trainer.sft.marks import RowMarks, unheeded_marks
 from gvm_trainer.sft.messages import ROLES, Turn, as_turns, assistant_turn, listed_messages, role_of
 from gvm_trainer.sft.parts import REASONING
 from gvm_trainer.sft.row_tools import RowTools
@@ -375,9 +375,7 @@ def _with_reasoning(turns: list[Turn], reasoning: str) -> list[Turn]:
 
 def _unknown_switches(turn: Turn) -> Iterator[str]:
     yield from turn.unknown_switches
-    for key, value in turn.message.items():
-        if LIKE_A_SWITCH.search(key) or (is_verdict(key) and bad_mark(key, value)):
-            yield key
+    yield from unheeded_marks(turn.message, heeded=())
 
 
 def _as_response(cell: Any) -> str:

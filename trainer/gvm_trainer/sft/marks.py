@@ -16,7 +16,7 @@ EARLIER_SWITCHES = {
 """The `SWITCHES` of a run without `RunConventions.believes_marks`."""
 SWITCHES = {**EARLIER_SWITCHES, "loss_weight": True}
 """The entries that say whether a message or a part is learned, each with the value for yes."""
-LIKE_A_SWITCH = re.compile(r"loss|mask|weight|train|learn|ignore|skip|label", re.IGNORECASE)
+_LIKE_A_SWITCH = re.compile(r"loss|mask|weight|train|learn|ignore|skip|label", re.IGNORECASE)
 
 _KTO_TAG, _LABEL = "kto_tag", "label"
 _WEIGHTS = ("weight", "loss_weight", "sample_weight", "loss_scale")
@@ -70,7 +70,7 @@ class RowMarks:
                 self._binding.append(name)
             elif _REWARD.fullmatch(key):
                 self._doubtful.append(name)
-            elif _SCORE.fullmatch(key) or (is_verdict(key) and not (key == "rejected" and rows.has("chosen"))):
+            elif _SCORE.fullmatch(key) or (_is_verdict(key) and not (key == "rejected" and rows.has("chosen"))):
                 words = {_word(value_of(row, name)) for row in itertools.islice(rows.rows, _NUM_SEARCHED)} - {""}
                 has_booleans = bool(words & _BOOLEANS.keys())
                 is_binary = has_booleans or words <= {*_TRUTHS, "1", "0", "-1"}
@@ -81,7 +81,7 @@ class RowMarks:
     def check(self, cells: Row) -> None:
         """Raise UnusableError if the row is marked as not to be learned."""
         for name in self._binding:
-            if mark := bad_mark(name, value_of(cells, name)):
+            if mark := _bad_mark(name, value_of(cells, name)):
                 raise UnusableError(f"because of the mark {mark}", "if that column means something else, rename it")
 
     def remarks(self, cells: Row) -> Iterator[Remark]:
@@ -98,19 +98,31 @@ class RowMarks:
                     word,
                 )
         for name in self._doubtful:
-            if mark := bad_mark(name, value_of(cells, name)):
+            if mark := _bad_mark(name, value_of(cells, name)):
                 yield Remark(
                     f"learned in spite of the mark {mark}",
                     "if their responses are bad, remove these rows, or give them weight: 0",
                 )
 
 
-def is_verdict(key: str) -> bool:
+def unheeded_marks(entries: Mapping[str, Any], *, heeded: Collection[str] = SWITCHES) -> Iterator[str]:
+    """The keys of a message, a part or a tool call that may be meant to leave it out, but have no effect there."""
+    for key, value in entries.items():
+        if key in heeded or value is None:
+            continue
+        is_judgement = _is_verdict(key) or _key(key) == _KTO_TAG or _SCORE.fullmatch(_key(key))
+        if _LIKE_A_SWITCH.search(key) or (is_judgement and _bad_mark(key, value)):
+            yield key
+        elif key in ("metadata", "meta") and isinstance(value, dict):
+            yield from (f"{key}.{entry}" for entry in unheeded_marks(value, heeded=()))
+
+
+def _is_verdict(key: str) -> bool:
     """Whether a column or a key has the name of a judgement."""
     return any(pattern.fullmatch(_key(key)) for pattern in (_VERDICT, _OPPOSITE_VERDICT, _REWARD))
 
 
-def bad_mark(name: str, value: Any) -> str:
+def _bad_mark(name: str, value: Any) -> str:
     """How a warning names a judgement, such as "label: false". "" unless it is a bad one."""
     word = _word(value)
     if re.fullmatch(f"-{_UNSIGNED_NUMBER}", word):

@@ -3,7 +3,7 @@
 A message has `role` and `content`, which are text. An assistant's may also have `REASONING` and `tool_calls`.
 """
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from types import MappingProxyType
 from typing import Any, NamedTuple
@@ -12,7 +12,7 @@ from gvm_api.limits import parse_json
 from gvm_trainer.prompts.cells import Message, as_listed, as_written, is_empty
 from gvm_trainer.rewards import thinking
 from gvm_trainer.sft import parts
-from gvm_trainer.sft.marks import EARLIER_SWITCHES, SWITCHES, is_on
+from gvm_trainer.sft.marks import EARLIER_SWITCHES, SWITCHES, is_on, unheeded_marks
 from gvm_trainer.sft.parts import REASONING, REASONING_KEYS, Content, Piece, is_parts, joined, read_calls
 from gvm_trainer.sft.unusable import UnusableError
 
@@ -80,6 +80,8 @@ def as_turns(listed: list[Any], *, believes_marks: bool) -> list[Turn]:
         if before and is_only_call and before.message["role"] == "assistant" and before.is_learned == turn.is_learned:
             # ShareGPT has a message for each call, which the model writes in one turn.
             before.message["tool_calls"] = [*before.message.get("tool_calls", ()), *turn.message["tool_calls"]]
+            unheeded = [*before.unknown_switches, *turn.unknown_switches, *unheeded_marks(turn.message)]
+            turns[-1] = before._replace(unknown_switches=unheeded)
         else:
             turns.append(turn)
     return turns
@@ -109,7 +111,17 @@ def _turn(item: Any, written: Any) -> Turn:
             "remove that mark, or give the whole message weight: 0",
         )
     in_part = {key: pieces for key, pieces in texts.items() if not all(piece.is_learned for piece in pieces)}
-    return Turn(message, is_learned=True, pieces=in_part, unknown_switches=content.unknown_switches)
+    return Turn(message, is_learned=True, pieces=in_part, unknown_switches=list(_unheeded_inside(written)))
+
+
+def _unheeded_inside(written: Message) -> Iterator[str]:
+    """The marks without an effect on a message's parts, its reasoning, its ranges of text and its tool calls."""
+    for key in ("content", "value", *REASONING_KEYS):
+        yield from parts.unheeded_in_parts(written.get(key))
+    for key, heeded in ((_DETAILS, tuple(SWITCHES)), ("tool_calls", ()), (_CALL, ())):
+        items = as_listed(written.get(key))
+        for item in items if isinstance(items, list) else [items]:
+            yield from unheeded_marks(item, heeded=heeded) if isinstance(item, dict) else ()
 
 
 def _turn_as_earlier(item: Any, written: Any) -> Turn:

@@ -7,7 +7,7 @@ from typing import Any, NamedTuple
 
 from gvm_api.limits import parse_json
 from gvm_trainer.prompts.cells import TEXT_PARTS, Message, as_text, as_written, is_empty, part_separator
-from gvm_trainer.sft.marks import LIKE_A_SWITCH, SWITCHES, is_on
+from gvm_trainer.sft.marks import SWITCHES, is_on, unheeded_marks
 from gvm_trainer.sft.unusable import UnusableError
 
 REASONING = "reasoning_content"
@@ -34,7 +34,6 @@ class Content:
     num_unlearned_calls: int = 0
     schemas: list[Any] = field(default_factory=list)
     """The values of LLaMA-Factory's parts of type tools."""
-    unknown_switches: list[str] = field(default_factory=list)
 
 
 def joined(pieces: Sequence[Piece]) -> str:
@@ -64,9 +63,6 @@ def read_parts(parts: list[Any]) -> Content:
     for item in parts:
         part = item if isinstance(item, dict) else {"text": item}
         kind, is_learned = _part_type(part) or ("text" if "value" in part else ""), is_on(part)
-        content.unknown_switches += [
-            key for key in part if key not in SWITCHES and LIKE_A_SWITCH.search(key) and part[key] is not None
-        ]
         if kind in (*TEXT_PARTS, *REASONING_KEYS):
             pieces = content.text if kind in TEXT_PARTS else content.reasoning
             pieces += [separator] if pieces else []
@@ -80,6 +76,15 @@ def read_parts(parts: list[Any]) -> Content:
         else:
             raise _unknown_type(kind)
     return content
+
+
+def unheeded_in_parts(value: Any) -> Iterator[str]:
+    """The `unheeded_marks` of the learned parts in a value, also of those inside others."""
+    for part in value if isinstance(value, list) else ():
+        if isinstance(part, dict) and (_part_type(part) or "value" in part) and is_on(part):
+            yield from unheeded_marks(part)
+            for key in ("text", "value", "content", *REASONING_KEYS):
+                yield from unheeded_in_parts(part.get(key)) if is_parts(part.get(key)) else ()
 
 
 def read_calls(value: Any) -> list[Message]:

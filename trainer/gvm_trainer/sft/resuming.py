@@ -23,13 +23,15 @@ def resumed_examples(
     """The examples of the run that wrote a checkpoint. None if they have to be chosen again.
 
     Raises:
-        SpecError: one of them has been changed or removed.
+        SpecError: one of them has been changed or removed, and steps are left.
     """
     inputs = RunInputs.read(checkpoint)
     is_edited = inputs is not None and inputs.sft != rows.checksum
     recorded = np.load(checkpoint / FILE) if (checkpoint / FILE).exists() else None
     if recorded is not None and recorded.shape[1] > CONTENT:
-        used = _by_content(rows, recorded)
+        used = _by_content(rows, recorded, is_finished=is_finished)
+    elif is_edited and is_finished:  # training_prompts.bin has all that is still needed
+        used = rows.places[:0]
     elif is_edited:  # earlier releases only have the checksum of all rows
         raise SpecError("spec.sft", OTHER_EXAMPLES, RESTORE)
     elif recorded is not None:
@@ -38,16 +40,17 @@ def resumed_examples(
         used = rows.places[:0]
     else:
         return None
-    return Examples(rows=rows, tokenizer=tokenizer, used=used, changes=list(_changes(rows, used, is_edited=is_edited)))
+    changes = list(_changes(rows, used, is_edited=is_edited, is_finished=is_finished))
+    return Examples(rows=rows, tokenizer=tokenizer, used=used, changes=changes)
 
 
-def _by_content(rows: WorkedRows, recorded: Places) -> Places:
+def _by_content(rows: WorkedRows, recorded: Places, *, is_finished: bool) -> Places:
     present = np.concatenate([rows.places, rows.held_out])
     index = {(source, content): at for at, (source, content) in enumerate(present[:, [SOURCE, CONTENT]].tolist())}
     found = np.array([index.get(tuple(key), -1) for key in recorded[:, [SOURCE, CONTENT]].tolist()], np.int64)
-    if (found < 0).any():
+    if (found < 0).any() and not is_finished:
         raise _lost(rows, recorded[found < 0], "changed or removed")
-    return present[found]
+    return np.where(found[:, None] < 0, recorded, present[found])
 
 
 def _by_question(rows: WorkedRows, recorded: Places) -> Places:
@@ -89,12 +92,13 @@ def _lost(rows: WorkedRows, places: Places, how: str) -> SpecError:
     )
 
 
-def _changes(rows: WorkedRows, used: Places, *, is_edited: bool) -> Iterator[SpecWarning]:
+def _changes(rows: WorkedRows, used: Places, *, is_edited: bool, is_finished: bool) -> Iterator[SpecWarning]:
     if is_edited:
+        kept = f"the run keeps the {counted(len(used), 'example')} with which it began"
         yield SpecWarning(
             "spec.sft",
             f"rows of {', '.join(problems.rows.source for problems in rows.sets)} have been added, removed, moved or "
-            f"changed, but the run keeps the {counted(len(used), 'example')} with which it began",
+            f"changed, but {'sft has ended, so that has no effect' if is_finished else kept}",
             "to learn from the file as it is now, start anew",
         )
     leaked = used[np.isin(used[:, CONTENT], rows.held_out[:, CONTENT])]

@@ -51,7 +51,7 @@ class EvalRows:
         return chosen
 
     def _held_out_rows(self, data: EvaluationDataset, problems: Problems, before: EvaluationInput | None) -> list[int]:
-        if before is not None and (numbers := _find(problems, before.held_out)):
+        if before is not None and (numbers := list(problems.find(before.held_out))):
             if len(numbers) < len(before.held_out):
                 self.remarks.append(
                     f"{data.path} has only {len(numbers)} of the {len(before.held_out)} rows that the run held out for "
@@ -104,15 +104,3 @@ class EvalRows:
 
 def _sets_holding_out_rows(spec: JobSpec) -> set[str]:
     return {data.name for data in spec.evaluation.datasets if data.hold_out is not None}
-
-
-def _find(problems: Problems, recorded: Mapping[int, int]) -> list[int]:
-    """The numbers that the recorded rows have now. All rows are only searched if some are not in their old place."""
-    wanted, numbers = set(recorded.values()), dict[int, int]()
-    for number in (*recorded, *problems.rows.numbers):
-        if len(numbers) == len(wanted):
-            break
-        problem = problems.at(number) if number in problems.rows.numbers else None
-        if problem is not None and problem.fingerprint in wanted:
-            numbers.setdefault(problem.fingerprint, number)
-    return [numbers[fingerprint] for fingerprint in recorded.values() if fingerprint in numbers]

@@ -8,6 +8,7 @@ import asyncio
 import itertools
 import random
 from collections.abc import Awaitable, Callable
+from contextlib import suppress
 from typing import Literal, TypeVar
 
 from gvm_api.outages import Outage, OutageError, backoff_seconds
@@ -26,6 +27,8 @@ _FEWEST_FAILING = 3
 """Without probes, as after a restart, this many calls must keep failing to indicate an outage."""
 _MOST_OUTAGES = 4
 """A call that meets more outages than this, the last two while running alone, is taken to crash the service."""
+_FIRST_SUCCESS_SECONDS = 10.0
+"""How long a failed call waits for another to succeed, if there is nothing to probe with yet."""
 
 
 class Service:
@@ -37,6 +40,7 @@ class Service:
         num_probes: number of successful calls that are kept as probes, as a uniform sample of all.
         needs_majority: whether most probes have to fail in an outage, or only one. A tool may reach many servers.
         is_remote: whether any failure may be an outage, also before there are probes. In new code it may be a bug.
+        confirms_failures: whether every failed call is repeated, because its failure will be penalised.
         on_first_success: called once.
     """
 
@@ -48,10 +52,12 @@ class Service:
         num_probes: int = 1,
         needs_majority: bool = False,
         is_remote: bool = False,
+        confirms_failures: bool = False,
         on_first_success: Callable[[], None] = lambda: None,
     ) -> None:
         self._outage, self._on_first_success = outage, on_first_success
         self._num_probes, self._needs_majority, self._is_remote = num_probes, needs_majority, is_remote
+        self._confirms_failures, self._first_success = confirms_failures, asyncio.Event()
         self._failing: set[Call] = set()
         self._fewest_failing = min(_FEWEST_FAILING, concurrency)
         self._probes: list[Call] = []
@@ -90,16 +96,22 @@ class Service:
                 except CallError as error:
                     failure = error
                 assert failure is not None
+                can_tell = bool(self._probes) if self._outage is not None else not self._is_remote
                 if not self._probes and self._outage is not None:
                     self._failing.add(call)
                 finding = "recovered" if self._num_recoveries > before else await self._examine(failure)
             num_outages += finding == "recovered"
             num_failures += finding == "no_outage"
             may_pass = failure.is_timeout or failure.transient is not None
-            if num_failures > (retries if may_pass else 0) or num_outages > _MOST_OUTAGES:
+            most_failures = max(retries if may_pass else 0, int(self._confirms_failures))
+            if num_failures > most_failures or num_outages > _MOST_OUTAGES:
+                failure.is_isolated = can_tell and finding == "no_outage"
                 self._failing.discard(call)
                 raise failure
-            if finding == "no_outage":
+            if finding == "no_outage" and self._confirms_failures and not can_tell:
+                with suppress(TimeoutError):  # the failure then stays unconfirmed
+                    await asyncio.wait_for(self._first_success.wait(), _FIRST_SUCCESS_SECONDS)
+            elif finding == "no_outage" and may_pass:
                 await asyncio.sleep(backoff_seconds(num_failures))
             failure = None
 
@@ -121,6 +133,7 @@ class Service:
             self._probes[place] = call
         if self._num_successes == 1:
             self._on_first_success()
+            self._first_success.set()
         if not self._is_paused:
             self._outage.worked()
         self._outage.has_worked = True

@@ -26,11 +26,18 @@ class Services:
 
     Args:
         troubles: gets the message of each outage, and an empty string when it ends.
+        confirms_failures: see `Service`.
     """
 
     def __init__(
-        self, run_dir: Path, *, deadline_seconds: float, troubles: MutableMapping[LearnerCondition, str]
+        self,
+        run_dir: Path,
+        *,
+        deadline_seconds: float,
+        troubles: MutableMapping[LearnerCondition, str],
+        confirms_failures: bool = False,
     ) -> None:
+        self._confirms_failures = confirms_failures
         self._file, self._deadline_seconds, self._troubles = run_dir / WORKED, deadline_seconds, troubles
         self._is_of_earlier_release = not self._file.exists() and bool(RunDirectory(run_dir).find_checkpoints())
         self._worked: set[str] = set()
@@ -51,6 +58,7 @@ class Services:
             concurrency=concurrency,
             num_probes=1 if is_http else _NUM_PROBES,
             is_remote=is_http or not self._worked.isdisjoint(with_code),
+            confirms_failures=self._confirms_failures,
             on_first_success=partial(self._remember, name, *with_code),
         )
 
@@ -61,6 +69,7 @@ class Services:
             concurrency=concurrency,
             num_probes=_NUM_PROBES,
             needs_majority=True,
+            confirms_failures=self._confirms_failures,
             on_first_success=partial(self._remember, name),
         )
 

@@ -1,5 +1,6 @@
 """Turns the messages and exceptions of users' code into one line that is safe to show and to record."""
 
+from http import HTTPStatus
 from typing import Literal, NamedTuple
 
 from gvm_api.errors import SpecError
@@ -38,6 +39,17 @@ class CallError(Exception):
         self.is_timeout = is_timeout
         self.transient = transient
         """Set if a network or a server was the cause, so that another attempt may succeed."""
+        self.is_isolated = False
+        """Whether other calls are known to have worked meanwhile. `Service.call` finds that out."""
+
+    @property
+    def is_due_to_response(self) -> bool:
+        """Whether the response is at fault, and not an outage, the network, a busy server or the job."""
+        if not self.is_isolated or (self.cause is not None and self.cause.kind != "exception"):
+            return False
+        if self.transient is None or self.is_timeout:
+            return True
+        return self.transient.status == HTTPStatus.INTERNAL_SERVER_ERROR and not self.transient.is_throttled
 
 
 def line(text: str) -> str:

@@ -8,7 +8,7 @@ function showNumbers(state) {
 }
 
 function showCards(id, shown) {
-  const cards = shown.map(({ name, value, more, caveat, curve, isWide }) =>
+  const cards = shown.map(({ name, value, more, caveat, limits, curve, isWide }) =>
     make(
       "div",
       { class: `card number${isWide ? " wide" : ""}` },
@@ -16,6 +16,7 @@ function showCards(id, shown) {
       make("dd", { class: "value" }, value),
       more ? make("dd", { class: "muted" }, more) : null,
       caveat ? make("dd", { class: "muted" }, caveat) : null,
+      ...(limits ?? []).map((limit) => make("dd", { class: "muted" }, limit)),
       curve ? makeSparkline(curve) : null,
     ),
   );
@@ -36,22 +37,25 @@ const scored = (state, name, field) =>
 const isGraded = (state, name) =>
   scored(state, name, "reward_mean").some((line) => line.eval[name].reward_mean !== line.eval[name].accuracy);
 
+const limitsOf = (state, name) => state.evaluations?.limits?.[name];
+
 /** Name, value, a remark and the course of each; what was not measured has no card, or a dash. */
 function numbers(state) {
   const lines = trained(state);
   const results = evaluationSets(state)
-    .slice(0, 2)
+    .filter((name, at) => at < 2 || limitsOf(state, name))
     .flatMap((name) => [accuracyNumber(state, name), ...(isGraded(state, name) ? [rewardNumber(state, name)] : [])]);
   if (state.progress.sft) results.push(sftNumber(state));
   if (!lines.length) return results;
   const since = codeChange(state);
   const rewarded = lines.filter((line) => line.iteration >= since);
   const gradient = trainingNumber(lines, "Prompts with a gradient", derivedValue("gradient_share"), "of those sampled in the last iteration", percent);
+  const leftOut = last(lines).derived.rewardCaveat;
   const cards = [
     ...(lines.some(derivedValue("gradient_share_differs")) ? [gradient] : []),
     rewarded.some((line) => isNumber(line.reward_mean_uniform))
-      ? trainingNumber(rewarded, "Reward", key("reward_mean_uniform"), "estimate for the whole data set")
-      : trainingNumber(rewarded, "Reward", key("reward_mean"), "mean of the last iteration"),
+      ? trainingNumber(rewarded, "Reward", key("reward_mean_uniform"), leftOut ?? "estimate for the whole data set")
+      : trainingNumber(rewarded, "Reward", key("reward_mean"), leftOut ?? "mean of the last iteration"),
     trainingNumber(lines, "Response length", key("response_tokens_mean"), "tokens"),
     trainingNumber(lines, "Entropy", key("entropy"), "nats per token"),
   ];
@@ -76,6 +80,7 @@ function accuracyNumber(state, name) {
     value: percent(curve.at(-1)),
     more: interval && `95 % interval ${percent(interval[0])} to ${percent(interval[1])}`,
     caveat: curve.length > 1 ? `from ${percent(curve[0])}${lines[0].sft ? " after SFT" : ""}${change ?? ""}` : once,
+    limits: limitsOf(state, name),
     curve,
     isWide: true,
   };

@@ -12,11 +12,13 @@ from gvm_api.figures.health.finding import Finding
 from gvm_api.figures.health.learning_signal import accepts_everything, no_gradient
 from gvm_api.figures.health.rejections import cut_off, wrong_form
 from gvm_api.figures.health.relevant import relevant_records, with_current_reward
-from gvm_api.figures.health.shares import Count, high_share, wilson_interval
+from gvm_api.figures.health.shares import Count, Share, high_share, wilson_interval
 from gvm_api.figures.health.sources import never_accepted
 from gvm_api.figures.health.standstill import standstill
+from gvm_api.figures.summary import accept_rate
+from gvm_api.figures.unjudged import unjudged_advice, unjudged_share
 from gvm_api.figures.variance import RECENT_ITERATIONS
-from gvm_api.figures.wording import counted, percent
+from gvm_api.figures.wording import NOTABLE, counted, percent
 from gvm_api.iteration import EvaluationScore, IterationRecord
 from gvm_api.spec import JobSpec
 
@@ -49,13 +51,16 @@ def _reward_findings(
 ) -> Iterator[Finding | None]:
     recent = [line for line in trained if line.iteration > trained[-1].iteration - RECENT_ITERATIONS]
     causes = [_unjudged_finding(recent), cut_off(recent), wrong_form(spec.reward, recent)]
+    signal = accepts_everything(spec, recent, trained[0])
+    if signal is None and not has_collapsed:
+        signal = no_gradient(spec, recent, is_explained=any(causes), has_succeeded=_has_succeeded(trained))
+    if signal and signal.reason in ("AllAccepted", "AllSolved") and (hidden := _hidden_failures(recent)):
+        causes[0], signal = causes[0] or hidden, None
     if has_collapsed:  # the other findings would be its symptoms, and their advice would mislead
-        yield causes[0] or accepts_everything(spec, recent, trained[0])
+        yield causes[0] or signal
         return
     yield from causes
-    yield accepts_everything(spec, recent, trained[0]) or no_gradient(
-        spec, recent, is_explained=any(causes), has_succeeded=_has_succeeded(trained)
-    )
+    yield signal
     yield never_accepted(spec, trained)
 
 
@@ -65,17 +70,29 @@ def _has_succeeded(lines: Sequence[IterationRecord]) -> bool:
     return any(wilson_interval(rate, num_judged)[0] > _FEW for rate, num_judged in rates)
 
 
-def _unjudged_finding(lines: Sequence[IterationRecord]) -> Finding | None:
-    def count(line: IterationRecord) -> Count:
-        return Count(line.num_samples - line.num_judged, line.num_samples)
+def _count_unjudged(line: IterationRecord) -> Count:
+    return Count(line.num_samples - line.num_judged, line.num_samples)
 
-    if (share := high_share(lines, count, limit=0.2, healthy=0.1)) is None:
+
+def _unjudged_finding(lines: Sequence[IterationRecord]) -> Finding | None:
+    share = high_share(lines, _count_unjudged, limit=0.2, healthy=0.1)
+    return _many_unjudged(share) if share else None
+
+
+def _hidden_failures(lines: Sequence[IterationRecord]) -> Finding | None:
+    """A finding if responses only seem to pass, because most of the others are not judged."""
+    unjudged, num_samples = unjudged_share(lines), sum(line.num_samples for line in lines)
+    if unjudged < max(NOTABLE, 1 - (accept_rate(lines) or 0.0)):
         return None
+    return _many_unjudged(Share(lines=lines, cases=unjudged * num_samples, total=num_samples))
+
+
+def _many_unjudged(share: Share) -> Finding:
     return Finding(
         reason="ManyUnjudged",
         summary="many responses cannot be judged",
         evidence=f"{share.text('response')} ended in an error or a timeout, and were not trained on",
-        advice="The learner's log has the cause, and `gvm samples RUN --outcome error` or `timeout` shows them",
+        advice=f"Read some with `gvm samples RUN --outcome error` or `timeout`: {unjudged_advice(share.lines)}",
     )
 
 

@@ -97,3 +97,27 @@ def test_an_agent_waits_for_its_service_and_its_turns_are_drawn_once(tmp_path, m
                 assert not troubles.get("EnvironmentWorking")
 
     asyncio.run(run())
+
+
+def test_an_episode_that_makes_its_tool_hang_or_crash_gets_the_failure_reward(tmp_path):
+    fields = {"class": "users_tools:Counter", "concurrency": 2, "stepTimeoutSeconds": 2}
+    spec, tokenizer = spec_with(fields, reward={"type": "environment", "failureReward": -1}), tokenizer_with()
+
+    async def run():
+        async with AsyncExitStack() as stack:
+            services = Services(tmp_path, deadline_seconds=120, troubles={}, confirms_failures=True)
+            text = ResponseText(tokenizer, spec.reward)
+            environment = (await open_environment(stack, spec, tokenizer, text, Accepting(), services)).environment
+
+            async def play(code, on_reset="None"):
+                scripted = Scripted(tokenizer, [call("python", code=code), "Done."])
+                rollout = await environment.rollout(
+                    prompt_of(tokenizer, tools=TOOLS, on_reset=on_reset), scripted, seed=0
+                )
+                return rollout.reward, rollout.outcome, rollout.num_generated > 0
+
+            assert await play("42") == (1, "accepted", True)
+            assert await play("os._exit(1)") == await play("__import__('time').sleep(999)") == (-1, "rejected", True)
+            assert await play("42", on_reset="1 / 0") == (None, "error", False)
+
+    asyncio.run(run())

@@ -126,15 +126,16 @@ def test_more_variance_than_uniform_sampling_is_called_a_loss() -> None:
 
 def test_samples_without_a_verdict_get_a_warning_with_their_share_and_the_reason() -> None:
     counts = {"num_samples_pilot": 56, "num_samples_main": 200}
+    warned = [line(3, **counts, num_errors=1)]  # the advice is only given once
     why = {"unjudged_message": "my_rewards:score raised ValueError:\nno digits in 'seven'"}
     assert remarks(line(4, **counts, num_errors=0, num_timeouts=0, unjudged_message=None)) == []
-    assert remarks(line(4, **counts, **why, num_errors=30, num_timeouts=2)) == [
+    assert remarks(line(4, **counts, **why, num_errors=30, num_timeouts=2), warned) == [
         "warning: 12 % of the samples were not judged: my_rewards:score raised ValueError: no digits in 'seven'"
     ]
-    assert remarks(line(4, **counts, num_timeouts=1)) == ["warning: 0.4 % of the samples were not judged"]
-    (long,) = remarks(line(4, **counts, num_errors=1, unjudged_message="x" * 300))
+    assert remarks(line(4, **counts, num_timeouts=1), warned) == ["warning: 0.4 % of the samples were not judged"]
+    (long,) = remarks(line(4, **counts, num_errors=1, unjudged_message="x" * 300), warned)
     assert long.endswith(": " + "x" * 199 + "…")
-    assert summary_line(line(4, **counts, **why, num_errors=30), 20) == summary_line(line(4, **counts), 20)
+    assert summary_line(line(4, **counts, **why, num_errors=3), 20) == summary_line(line(4, **counts), 20)
 
 
 def test_skipped_updates_get_a_warning() -> None:

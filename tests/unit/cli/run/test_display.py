@@ -192,14 +192,15 @@ def test_a_line_has_the_columns_that_fit_the_terminal_or_a_log_and_its_warnings_
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, terminal: bool, width: int, end: str
 ) -> None:
     monkeypatch.setenv("TERM", "xterm")
-    append(tmp_path, line(1, num_timeouts=33, unjudged_message="reward math took longer than 5 s"))
+    append(tmp_path, line(1, num_timeouts=1, unjudged_message="reward math took longer than 5 s"))
     out = io.StringIO()
     to = Console(file=out, width=width, force_terminal=terminal, color_system=None)
     Display(console=to, run_dir=tmp_path).show(JobStatus(progress=JobProgress(max_iterations=20)), None)
-    first, warning = out.getvalue().splitlines()
+    first, warning, advice = out.getvalue().splitlines()
+    assert advice.endswith("or set reward.failureReward")
     assert summary_line(IterationRecord(**line(1)), 20).startswith(first)
     assert first.endswith(end)
-    assert warning == "  warning: 33 % of the samples were not judged: reward math took longer than 5 s"
+    assert warning == "  warning: 1.0 % of the samples were not judged: reward math took longer than 5 s"
 
 
 def test_the_start_says_what_is_being_loaded(tmp_path: Path) -> None:

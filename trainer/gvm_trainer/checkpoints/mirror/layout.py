@@ -12,7 +12,8 @@ HEARTBEAT = ".heartbeat"
 """Changes with every upload until there is a checkpoint, and so shows another job that this one is running."""
 
 _RECORD = re.compile(
-    r"job\.yaml|metrics\.jsonl|(history|inputs|latest_samples|services)\.json|training_prompts\.bin|[^./][^/]*-id"
+    r"job\.yaml|metrics\.jsonl|(history|inputs|latest_samples|services)\.json|[^./][^/]*-id"
+    r"|training_prompts\.bin|training_rows\.npz"
     r"|(plans|samples|evaluations|tensorboard)(/[^./][^/]*)+"
 )
 _COMPLETE = re.compile(rf"checkpoints/iteration-([0-9]{{6}})/{SUMS}")

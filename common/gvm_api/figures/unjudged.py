@@ -1,0 +1,40 @@
+"""What follows if responses make the reward fail, and what to do about it."""
+
+from collections.abc import Sequence
+
+from gvm_api.figures.wording import NOTABLE, percent
+from gvm_api.iteration import IterationRecord
+
+
+def unjudged_share(lines: Sequence[IterationRecord]) -> float:
+    """Share of the samples of these iterations that could not be judged."""
+    num_samples = sum(line.num_samples for line in lines)
+    return (num_samples - sum(line.num_judged for line in lines)) / num_samples if num_samples else 0.0
+
+
+def reward_caveat(lines: Sequence[IterationRecord]) -> str:
+    """What the mean rewards of these iterations leave out, if that is notable in any. Otherwise empty."""
+    shares = [unjudged_share([line]) for line in lines]
+    if max(shares, default=0.0) < NOTABLE:
+        return ""
+    return f"leaves out {'up to ' if len(set(shares)) > 1 else ''}{percent(max(shares))} that were not judged"
+
+
+def never_penalised(*, is_timeout: bool, is_episode: bool = False) -> str:
+    """The consequence and the remedy, to follow a message about responses that were not judged."""
+    fix = "catch the error and return 0"
+    if is_timeout:
+        field = "environment.stepTimeoutSeconds" if is_episode else "reward.timeoutSeconds"
+        fix = f"give your code a time limit of its own and raise {field} above it"
+    return (
+        "such responses are never penalised, so the model does not learn to avoid them; if they are at fault, "
+        f"{fix}, or set reward.failureReward"
+    )
+
+
+def unjudged_advice(lines: Sequence[IterationRecord]) -> str:
+    """`never_penalised` for the more frequent cause in these iterations."""
+    return never_penalised(
+        is_timeout=sum(line.num_timeouts or 0 for line in lines) > sum(line.num_errors or 0 for line in lines),
+        is_episode=any((line.unjudged_message or "").startswith("environment: ") for line in lines),
+    )

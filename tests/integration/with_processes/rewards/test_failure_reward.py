@@ -1,0 +1,72 @@
+"""`reward.failureReward` goes to responses that make the reward fail, and never to those that meet an outage."""
+
+from pathlib import Path
+
+import pytest
+from judging import judging_service, score_texts
+from local_runs import wait_for
+
+from gvm_api.outages import policy
+from gvm_api.spec import RewardSpec
+from gvm_trainer.rewards import Verifier
+from gvm_trainer.workers import outages
+from gvm_trainer.workers.services import Services
+
+CODE = """
+import os, time
+
+def run(completion, answer):
+    assert not os.path.exists(answer), "the judge is down"
+    exec(completion)
+    return 1.0
+"""
+FUNCTION = {"type": "python", "function": "programs:run"}
+PENALISED, ACCEPTED, UNJUDGED = (-1.0, "rejected"), (1.0, "accepted"), (None, "error")
+
+
+@pytest.fixture(autouse=True)
+def _in_a_folder(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.syspath_prepend(tmp_path)
+    monkeypatch.setattr(policy, "_FIRST_PAUSE_SECONDS", 0.01)
+    Path("programs.py").write_text(CODE)
+
+
+def verifier_of(troubles, **fields):
+    spec = RewardSpec.model_validate({"failureReward": -1, "workers": 1, "timeoutSeconds": 60} | fields)
+    return Verifier(spec, services=Services(Path(), deadline_seconds=120, troubles=troubles, confirms_failures=True))
+
+
+def results(verifier, *texts):
+    return [(verdict.reward, verdict.outcome) for verdict in score_texts(verifier, [(text, "down") for text in texts])]
+
+
+def test_errors_crashes_and_endless_loops_are_penalised_but_a_lost_connection_is_not():
+    with verifier_of({}, **FUNCTION, timeoutSeconds=2) as verifier:
+        assert results(verifier, "1 / 0", "pass") == [PENALISED, ACCEPTED]
+        assert results(verifier, "os._exit(1)", "time.sleep(999)") == [PENALISED] * 2
+        assert results(verifier, "raise ConnectionResetError") == [UNJUDGED]
+
+
+def test_an_outage_is_waited_for_whatever_it_raises():
+    with verifier_of(troubles := {}, **FUNCTION) as verifier:
+        assert results(verifier, "pass") == [ACCEPTED]
+        Path("down").touch()
+        waiting = verifier.submit("pass", "down")
+        wait_for(lambda: troubles.get("RewardJudging"))
+        Path("down").unlink()
+        assert waiting.result(60).outcome == "accepted"
+
+
+def test_a_reward_that_has_never_worked_penalises_nothing(monkeypatch):
+    monkeypatch.setattr(outages, "_FIRST_SUCCESS_SECONDS", 0.01)
+    Path("down").touch()
+    with verifier_of({}, **FUNCTION) as verifier:
+        assert results(verifier, "pass", "1 / 0") == [UNJUDGED] * 2
+
+
+def test_a_service_penalises_what_it_cannot_process_but_not_what_it_is_too_busy_for():
+    with judging_service() as service, verifier_of({}, type="http", url=service.url, retries=0) as verifier:
+        assert results(verifier, "say 1") == [ACCEPTED]
+        assert results(verifier, "status 422", "status 500", "hang up once") == [PENALISED, PENALISED, ACCEPTED]
+        assert results(verifier, "status 503", "hang up") == [UNJUDGED] * 2
