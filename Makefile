@@ -96,7 +96,7 @@ test-rehearsal: $(READY) ## the jobs that gvm init writes for GPUs: a small mode
 test-lowest: $(READY) ## tests and a real run with the lowest versions that pyproject.toml allows
 	$(BIN)/python -m tools.lowest_versions
 
-test-newest: $(READY) ## tests and a real run with the newest transformers, TRL and PEFT; the names that we use in the newest vLLM
+test-newest: $(READY) ## tests and a real run with the newest transformers, TRL and PEFT; weight syncs into the newest vLLM
 	$(BIN)/python -m tools.newest_versions
 
 $(MLFLOW): | $(READY)

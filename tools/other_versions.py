@@ -41,7 +41,9 @@ def install(folder: Path, wanted: Sequence[str], *options: str) -> list[str]:
     return changed
 
 
-def run_tests(folder: Path, arguments: Sequence[str]) -> int:
-    """Run pytest with the packages in this folder, and return its exit code."""
+def run_tests(folder: Path, arguments: Sequence[str], *more_folders: Path) -> int:
+    """Run pytest with the packages in these folders, and return its exit code."""
     command = [sys.executable, "-m", "pytest", "-m", "not slow and not gpu", *arguments]
-    return subprocess.call(command, cwd=ROOT, env=os.environ | {"PYTHONPATH": str(folder)})
+    return subprocess.call(
+        command, cwd=ROOT, env=os.environ | {"PYTHONPATH": os.pathsep.join(map(str, (folder, *more_folders)))}
+    )

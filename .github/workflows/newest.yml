@@ -1,4 +1,4 @@
-# The tests on the newest transformers, TRL and PEFT, and the names that we use in the newest vLLM, every week.
+# The tests on the newest transformers, TRL and PEFT, and weight syncs into the newest vLLM, every week.
 name: Newest libraries
 on:
   schedule:

@@ -70,6 +70,8 @@ def verdict_on(model: ModelSpec, config: Mapping[str, Any], job: JobSpec | None 
     _check_unquantised(model, config)
     kind = str(config.get("model_type"))
     verdict = verdicts().get(kind, Verdict(model_type=kind, untried="the table in docs/models.md does not have them"))
+    if kind in ("qwen4_exp", "qwen4_moe"):  # see `tools.architectures.syncs`
+        verdict = Verdict(model_type=kind, untried="only updates and weight syncs can be checked without a GPU")
     if model.trust_remote_code and config.get("auto_map"):
         verdict = Verdict(model_type=kind, untried="this one comes with its own code")
     elif job is not None and (difference := _difference_from_trial(job, verdict)):
@@ -169,6 +171,9 @@ def _check_cpu_kernels(job: JobSpec, config: Mapping[str, Any]) -> None:
             f"{job.model.path!r} is a Nemotron-H with experts, for which vLLM has no kernel on CPUs",
             "give the servers a GPU, or choose a model without experts",
         )
+    if str(config.get("model_type")).startswith("qwen4"):
+        reason = f"{job.model.path!r} is a Qwen4, for which vLLM has no kernels on CPUs"
+        raise SpecError(_FIELD, reason, "give the servers a GPU, or choose another model")
     if needs_bfloat16_on_cpus(config) and resolved.dtype(job.model, on_gpu=False) != "bfloat16":
         raise SpecError(
             "spec.model.dtype",

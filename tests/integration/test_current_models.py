@@ -108,3 +108,12 @@ def test_an_adapter_of_fused_layers_is_served(tmp_path: Path) -> None:
 
     trained = load_file(final / "adapter_model.safetensors")
     assert any("gate_up_proj.lora_B" in name and matrix.any() for name, matrix in trained.items())
+
+
+def test_gemma_4_with_its_encoder_is_served_without_torchvision(tmp_path):
+    write_tiny_model("gemma4", verdicts()["gemma4"].architecture, published := tmp_path / "published")
+    byte_tokenizer(512).save_pretrained(published)
+
+    final = run(tmp_path, {"path": str(published), "dtype": "float32"})
+
+    assert {"language_model" in name for name in changed(published, final)} == {True}

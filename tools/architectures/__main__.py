@@ -11,18 +11,8 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 
 from gvm_host.model_verdict import TABLE, verdicts
+from tools.architectures import VARIABLES
 from tools.architectures.table import PAGE, with_table
-
-_VARIABLES = {
-    "DS_ACCELERATOR": "cpu",
-    "HF_HUB_DISABLE_PROGRESS_BARS": "1",
-    "HF_HUB_OFFLINE": "1",
-    "OMP_NUM_THREADS": "1",  # a fork would lose the other threads
-    "TORCH_COMPILE_DISABLE": "1",
-    "VLLM_CPU_KVCACHE_SPACE": "1",
-    "VLLM_HOST_IP": "127.0.0.1",
-    "VLLM_LOGGING_LEVEL": "ERROR",
-}
 
 
 def main() -> None:
@@ -33,7 +23,7 @@ def main() -> None:
     parser.add_argument("--check", action="store_true", help="write nothing, and fail if the table is out of date")
     arguments = parser.parse_args()
     with TemporaryDirectory() as cache:
-        os.environ.update(_VARIABLES, VLLM_CACHE_ROOT=cache)
+        os.environ.update(VARIABLES, VLLM_CACHE_ROOT=cache)
         from tools.architectures.sweep import sweep  # its libraries read the variables when they are imported
 
         rows = sweep(arguments.folder, arguments.types)

@@ -1,7 +1,8 @@
 """A model in vLLM's own class, in this process and without a server, that receives syncs as a server's worker does."""
 
-from collections.abc import Mapping
-from contextlib import suppress
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager, suppress
+from importlib import import_module
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from types import SimpleNamespace
@@ -21,9 +22,7 @@ from vllm.engine.arg_utils import EngineArgs
 from vllm.model_executor.layers.fused_moe import config as moe_config
 from vllm.model_executor.layers.fused_moe import unquantized_fused_moe_method
 from vllm.model_executor.layers.rotary_embedding import _ROPE_DICT
-from vllm.model_executor.model_loader import get_model
-from vllm.model_executor.model_loader.mtp_validation import disable_mtp_completeness_check
-from vllm.model_executor.model_loader.reload import finalize_layerwise_reload, initialize_layerwise_reload
+from vllm.model_executor.model_loader import get_model, reload
 from vllm.model_executor.model_loader.weight_checksum import zero_weights
 from vllm.model_executor.models import registry
 
@@ -34,6 +33,31 @@ from gvm_vllm import engines
 from gvm_vllm.fingerprints_endpoint import of_worker
 from gvm_vllm.plugin import register
 from gvm_vllm.reloading import _pack_experts_again
+
+IS_NEWER = hasattr(reload, "start_reload")
+"""Whether this is a release of vLLM that has no build for CPUs. Its code for loading weights still runs on one."""
+
+
+@contextmanager
+def _reloading(model: Any, config: Any) -> Iterator[None]:
+    """What vLLM's engine for NCCL does around the weights."""
+    if IS_NEWER:
+        reload.start_reload(model)
+        yield
+        reload.finish_reload(model, config, torch.device("cpu"))
+        return
+    with import_module("vllm.model_executor.model_loader.mtp_validation").disable_mtp_completeness_check():
+        reload.initialize_layerwise_reload(model)
+        yield
+        reload.finalize_layerwise_reload(model, config)
+
+
+def join_groups() -> None:
+    """Create vLLM's groups of workers, with only this process in them."""
+    if not model_parallel_is_initialized():
+        with set_current_vllm_config(VllmConfig()):  # without a model, there is also a group for experts
+            init_distributed_environment(1, 0, "env://", 0, "gloo")
+            ensure_model_parallel_initialized(1, 1)
 
 
 def _load_model(config: VllmConfig) -> Any:
@@ -51,19 +75,19 @@ def _load_model(config: VllmConfig) -> Any:
 
 
 class ServedModel:
-    """The model in a folder. torch's process group must exist."""
+    """The model in a folder. torch's process group must exist. `parallel` are fields of vLLM's `ParallelConfig`."""
 
-    def __init__(self, folder: Path) -> None:
+    def __init__(self, folder: Path, *, quantization: str | None = None, **parallel: int) -> None:
         register()
         arguments = {"dtype": "bfloat16", "enforce_eager": True, "skip_tokenizer_init": True, "max_model_len": 128}
         with patch.object(registry, "_run_in_subprocess", lambda call: call()):  # a new process would take longer
-            self._config = EngineArgs(model=str(folder), language_model_only=True, **arguments).create_engine_config()
+            self._config = EngineArgs(
+                model=str(folder), language_model_only=True, quantization=quantization, **arguments
+            ).create_engine_config()
         self._config.load_config.use_tqdm_on_load = False
         _ROPE_DICT.clear()  # models would share it, also after a failed sync
-        if not model_parallel_is_initialized():
-            with set_current_vllm_config(VllmConfig()):  # without a model, there is also a group for experts
-                init_distributed_environment(1, 0, "env://", 0, "gloo")
-                ensure_model_parallel_initialized(1, 1)
+        join_groups()
+        vars(self._config.parallel_config).update(parallel)
         with set_current_vllm_config(self._config):
             self.model: Any = _load_model(self._config)
             self._engine = engines.FilesystemWeightEngine(None, self._config, torch.device("cpu"), self.model)
@@ -106,9 +130,8 @@ class ServedModel:
     @torch.no_grad()
     def load_one_by_one(self, weights: Mapping[str, Tensor]) -> None:
         """Load weights as vLLM's engine for NCCL does."""
-        with set_current_vllm_config(self._config), disable_mtp_completeness_check():
+        with set_current_vllm_config(self._config):
             _pack_experts_again(self.model)
-            initialize_layerwise_reload(self.model)
-            for name, weight in weights.items():
-                self.model.load_weights([(name, weight.clone())])
-            finalize_layerwise_reload(self.model, self._config.model_config)
+            with _reloading(self.model, self._config.model_config):
+                for name, weight in weights.items():
+                    self.model.load_weights([(name, weight.clone())])

@@ -33,8 +33,8 @@ def known_architectures() -> dict[str, str]:
         # Not other names of a type (gpt-sw3), nor types of which the class only loads a part (llama4).
         if name.lower() in in_vllm and loaded_by[CONFIG_MAPPING[kind]].config_class.model_type == kind
     }
-    classes |= {kind: modeling_auto.MODEL_FOR_IMAGE_TEXT_TO_TEXT_MAPPING_NAMES[kind] for kind in WHOLE}
-    return {kind: in_vllm[name.lower()] for kind, name in sorted(classes.items())}
+    classes |= {kind: modeling_auto.MODEL_FOR_IMAGE_TEXT_TO_TEXT_MAPPING_NAMES.get(kind, "") for kind in WHOLE}
+    return {kind: in_vllm[name.lower()] for kind, name in sorted(classes.items()) if name.lower() in in_vllm}
 
 
 def sweep(folder: Path, again: Iterable[str] = ()) -> dict[str, dict[str, str]]:

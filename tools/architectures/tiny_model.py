@@ -36,11 +36,23 @@ _GEMMA4 = {"num_kv_shared_layers": 2, "enable_moe_block": True, "num_experts": 4
 _IMAGE_POSITIONS = {"rope_parameters": {"rope_type": "default", "rope_theta": 1e6, "mrope_section": [4, 6, 6]}}
 _CONVOLUTION = {"num_hidden_layers": 2, "layer_types": ["conv", "full_attention"]}
 _BIASED_ROUTER = {"topk_method": "noaux_tc", "scoring_func": "sigmoid"}
+_QWEN4 = {
+    **{
+        "hc_lowrank": 32,
+        "ple_layer_ids": [1],
+        "ple_embed_dim": 128,
+        "ngram_vocab_size_base": 64,
+        "split_ngram_parts": 4,
+    },
+    **{"indexer_n_heads": 4, "indexer_kv_heads": 1, "indexer_head_dim": 128},
+    **{"indexer_budget": 2048, "indexer_compress_ratio": 4, "eos_token_id": 2, "output_gate_type": "sigmoid"},
+}
 _AS_PUBLISHED: dict[str, dict[str, Any]] = {
     "afmoe": {"score_func": "sigmoid", "route_norm": True, "n_group": 1, "topk_group": 1},
     "deepseek_v3": _BIASED_ROUTER,
     "falcon": {"ffn_hidden_size": 512},
     "gemma3n_text": {"num_kv_shared_layers": 2},
+    "gemma4_vision": {"use_clipped_linears": True, "standardize": True, "position_embedding_size": 16},
     "gemma4_text": _GEMMA4 | {"moe_intermediate_size": 64},
     "glm4_moe": {"head_dim": 32},
     "glm4_moe_lite": _BIASED_ROUTER | {"first_k_dense_replace": 1, "mlp_layer_types": ["dense", "sparse", "sparse"]},
@@ -52,6 +64,8 @@ _AS_PUBLISHED: dict[str, dict[str, Any]] = {
     "phimoe": {"attention_bias": True, "lm_head_bias": True},
     "qwen2_5_vl_text": _IMAGE_POSITIONS,
     "qwen2_vl_text": _IMAGE_POSITIONS,
+    "qwen4_exp_text": _QWEN4,
+    "qwen4_moe_text": _QWEN4,
 }
 """Settings like those of published models: parts that the defaults leave out, and fields that only vLLM reads."""
 
@@ -62,7 +76,9 @@ def write_tiny_model(model_type: str, architecture: str, folder: Path, **setting
     Raises:
         Exception: the rule gives no valid configuration, or no small one.
     """
-    config = CONFIG_MAPPING[model_type](**_shrunk(CONFIG_MAPPING[model_type]()) | settings)
+    # Gemma 4's default configuration has no encoder, but all published ones have.
+    encoder: dict[str, Any] = {"vision_config": {}} if model_type == "gemma4" else {}
+    config = CONFIG_MAPPING[model_type](**_shrunk(CONFIG_MAPPING[model_type](**encoder)) | settings)
     loader: Any = auto_class(config)
     with torch.device("meta"):
         num_parameters = loader.from_config(config).num_parameters()

@@ -28,7 +28,7 @@ from tools.architectures.tiny_model import write_tiny_model
 T = TypeVar("T")
 Weights = Mapping[str, Tensor]
 
-_WAYS = ("all_weights", "nccl", "adapter")
+WAYS = ("all_weights", "nccl", "adapter")
 _LARGEST_DIFFERENCE = 1e-3
 """Between the learner's log-probabilities and transformers', in float32."""
 
@@ -54,7 +54,7 @@ def try_architecture(model_type: str, architecture: str, folder: Path) -> dict[s
         with _step("their default configuration cannot be shrunk"):
             write_tiny_model(model_type, architecture, folder)
         with _step("transformers cannot run a tiny one on a CPU"):
-            expected = _transformers_logprobs(folder)
+            expected = transformers_logprobs(folder)
         # The learner comes first, because vLLM changes transformers' classes for the models that it runs with them.
         whole = _attempt(partial(train, folder, gang, has_adapter=False, expected=expected))
         adapted = _attempt(partial(train, folder, gang, has_adapter=True, expected=expected))
@@ -63,12 +63,12 @@ def try_architecture(model_type: str, architecture: str, folder: Path) -> dict[s
     except StepError as error:
         return {"untried": str(error)}
     row = {}
-    for way in _WAYS:
+    for way in WAYS:
         learner = adapted if way == "adapter" else whole
         fault = learner if isinstance(learner, str) else _attempt(partial(_sync, served, learner, way))
         if fault:
             row[way] = fault
-        if way != _WAYS[-1]:
+        if way != WAYS[-1]:
             served = ServedModel(folder)
     return row
 
@@ -140,7 +140,7 @@ def _samples() -> list[TrainingSample]:
     ]
 
 
-def _transformers_logprobs(folder: Path) -> Tensor:
+def transformers_logprobs(folder: Path) -> Tensor:
     """Of each sample alone, from the model's own `forward`. Its backward pass must work too."""
     model, logprobs = load_pretrained(ModelSpec(path=str(folder)), str(folder), dtype=torch.float32), []
     for sample in _samples():

@@ -14,6 +14,7 @@ from typing import Any
 _IMPORTED = {
     "qwen2_vl": {"smart_resize": "smart_resize"},
     "gemma3": {"Gemma3ImageProcessor": "Gemma3ImageProcessorPil"},
+    "gemma4": {name: name for name in ("Gemma4ImageProcessorKwargs", "get_aspect_ratio_preserving_size")},
 }
 """What vLLM imports from a model's image processing, and its name in the module for Pillow."""
 

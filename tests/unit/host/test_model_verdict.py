@@ -57,3 +57,10 @@ def test_nemotron_h_with_experts_needs_gpus(layers):
     on_gpu = {"resources": {"limits": {"nvidia.com/gpu": 1}}}
     assert verdict("nemotron_h", layers, rollout=on_gpu, learner=on_gpu).remarks == []
     assert verdict("nemotron_h", {"hybrid_override_pattern": "M-*"}).remarks == []
+
+
+def test_qwen4_needs_gpus_and_says_what_was_checked():
+    with pytest.raises(ValueError, match="no kernels on CPUs; give the servers a GPU"):
+        verdict("qwen4_moe")
+    on_gpu = {"resources": {"limits": {"nvidia.com/gpu": 1}}}
+    assert "only updates and weight syncs" in verdict("qwen4_moe", rollout=on_gpu, learner=on_gpu).remarks[0]

@@ -121,7 +121,7 @@ def _standing() -> tuple[panels.Number, ...]:
                 ),
                 (
                     "Training reward",
-                    "In the last scraped iteration: the estimate for the whole data set under gvm_auto and gvm_select, "
+                    "In the last scraped iteration: the estimate for all prompts under gvm_auto and gvm_select, "
                     "and otherwise the mean of the samples. Normal: it rises.",
                     "none",
                     f"{JOB.last_known('gvm_reward_mean_uniform')} or on () {JOB.last_known('gvm_reward_mean')}",
@@ -174,11 +174,11 @@ def _outcomes() -> tuple[panels.Lines, ...]:
         lines(
             Frame(
                 "Mean reward",
-                "On the training data. Under gvm_auto and gvm_select, watch the estimate for the whole data set. "
+                "Of judged training samples. Under gvm_auto and gvm_select, watch the estimate for all prompts. "
                 "Normal: it rises. The mean of the samples need not, because it depends on which prompts get them.",
                 "none",
             ),
-            Query(JOB.newest("gvm_reward_mean_uniform"), "whole data set (estimate)"),
+            Query(JOB.newest("gvm_reward_mean_uniform"), "all prompts (estimate)"),
             Query(JOB.newest("gvm_reward_mean"), "sampled prompts"),
         ),
     )

@@ -111,9 +111,10 @@ class Arrival:
         if await control.version() != str(version):  # it has restarted, and gets the weights later
             return ""
         if learns_layout:
-            self.expected.learn_layout(copies[0])
+            for copy, workers in enumerate(copies):
+                self.expected.learn_layout(workers, copy)
             self._knows_layout = True
-        fault = max(map(self.expected.fault, copies))
+        fault = max(self.expected.fault(workers, copy) for copy, workers in enumerate(copies))
         return fault and (
             f"rollout server {control.url}: after the sync to version {version}, {fault}: the server does not sample "
             "from the model that is being trained"

@@ -72,27 +72,28 @@ class ExpectedWeights:
     """The learner's frozen weights, if it only sends an adapter."""
     is_merged: bool = False
     """Whether the servers add that adapter to their weights."""
-    _comparable: set[_Kind] = field(default_factory=set)
+    _comparable: defaultdict[int, set[_Kind]] = field(default_factory=lambda: defaultdict(set))
+    """For each of a server's copies of the model. With data parallelism, only the first has gpt-oss's output bias."""
 
-    def learn_layout(self, workers: Sequence[Worker]) -> None:
+    def learn_layout(self, workers: Sequence[Worker], copy: int = 0) -> None:
         """Find out from a first sync which kinds of weights can be compared: those that agree in most layers.
 
         vLLM converts or repeats the others, for example if there are more workers than heads for keys. A kind that
         agreed before the sync is not converted, so a fault in all layers does not pass as a conversion.
         """
         comparisons = list(self._compare(workers))
-        self._comparable |= _agreeing_kinds(comparisons)
-        self._comparable |= _agreeing_kinds([each for each in self._compare_original(workers) if each.is_whole])
+        self._comparable[copy] |= _agreeing_kinds(comparisons)
+        self._comparable[copy] |= _agreeing_kinds([each for each in self._compare_original(workers) if each.is_whole])
         num_served = len({name for worker in workers for name in _held(worker)})
-        num_comparable = sum(comparison.kind in self._comparable for comparison in comparisons)
+        num_comparable = sum(comparison.kind in self._comparable[copy] for comparison in comparisons)
         logger.info("%d of a server's %d unquantised weights are compared after each sync", num_comparable, num_served)
 
     @property
     def can_compare(self) -> bool:
         """Whether the servers keep any weights as the learner does."""
-        return bool(self._comparable)
+        return any(self._comparable.values())
 
-    def fault(self, workers: Sequence[Worker]) -> str:
+    def fault(self, workers: Sequence[Worker], copy: int = 0) -> str:
         """How one copy of the model differs from the learner's. Empty if it does not."""
         for worker in workers if self.base else ():
             if wrong := [name for name, sent in self.sent.items() if worker["adapter"].get(name) != sent]:
@@ -106,12 +107,12 @@ class ExpectedWeights:
                     f"it has another base model, in which {len(wrong)} of {len(self.base)} weights differ, first "
                     f"{wrong[0]} (if the model has changed on the hub, set model.revision to the learner's commit)"
                 )
-        compared = {each.name: each.agrees for each in self._compare(workers) if each.kind in self._comparable}
+        compared = {each.name: each.agrees for each in self._compare(workers) if each.kind in self._comparable[copy]}
         if wrong := [name for name, agrees in compared.items() if not agrees]:
             return f"{len(wrong)} of {len(compared)} weights are not the learner's, first {wrong[0]}"
         if lost := self._lost_weights(workers):
             return f"{len(lost)} weights that were not zero in the model's files are zero, first {lost[0]}"
-        if changed := self._changed_without_cause(workers):
+        if changed := self._changed_without_cause(workers, copy):
             return (
                 f"{len(changed)} weights are no longer those of the model's files, although the learner's still are, "
                 f"first {changed[0]}"
@@ -138,13 +139,13 @@ class ExpectedWeights:
         # With dummy weights at the start, a worker's share of a padded weight can become zero for good reasons.
         return sorted(name for name in zeroed if not (any(shard.bits for shard in shards[name]) or may_be_zero(name)))
 
-    def _changed_without_cause(self, workers: Sequence[Worker]) -> list[str]:
+    def _changed_without_cause(self, workers: Sequence[Worker], copy: int) -> list[str]:
         """The weights that have changed, although the learner has sent the very model that the server started with."""
         changed = {name for worker in workers for name in worker.get("changed", ())}
         if not changed or any(sent.bits for name, sent in self.sent.items() if name.endswith(".lora_B")):
             return []
         before = list(self._compare_original(workers))
-        agreements = [each.agrees for each in before if each.kind in self._comparable]
+        agreements = [each.agrees for each in before if each.kind in self._comparable[copy]]
         if not (agreements and all(agreements)):
             return []
         return sorted(changed - {of_all_experts(each.name) for each in before if not each.is_whole})

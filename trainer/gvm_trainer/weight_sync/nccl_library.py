@@ -15,7 +15,7 @@ UNIQUE_ID_BYTES = 128
 
 _LIBRARY = "libnccl.so.2"
 _SUM = 0
-_DTYPES = {torch.float16: 6, torch.float32: 7, torch.float64: 8, torch.bfloat16: 9}
+_DTYPES = {torch.int64: 4, torch.float16: 6, torch.float32: 7, torch.float64: 8, torch.bfloat16: 9}
 
 
 class NcclError(RuntimeError):

@@ -139,4 +139,10 @@ def _write(path: Path, tensors: dict[str, Tensor], is_shared: bool) -> Shard:
     )
 
 
-_DTYPES = {"torch.float32": "F32", "torch.bfloat16": "BF16", "torch.float16": "F16", "torch.float64": "F64"}
+_DTYPES = {
+    "torch.float32": "F32",
+    "torch.bfloat16": "BF16",
+    "torch.float16": "F16",
+    "torch.float64": "F64",
+    "torch.int64": "I64",
+}

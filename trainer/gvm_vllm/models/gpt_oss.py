@@ -11,6 +11,8 @@ from vllm.distributed.parallel_state import get_tensor_model_parallel_rank
 from vllm.model_executor.models import gpt_oss
 
 _STACKED = tuple(f".experts.{name}" for name in ("gate_up_proj", "gate_up_proj_bias", "down_proj", "down_proj_bias"))
+_HAS_SINK_LOADER = hasattr(gpt_oss, "make_attention_sink")
+"""Later releases of vLLM reload the sinks themselves."""
 
 
 class GptOssForCausalLM(gpt_oss.GptOssForCausalLM):  # type: ignore[misc]  # vLLM
@@ -28,11 +30,12 @@ class GptOssForCausalLM(gpt_oss.GptOssForCausalLM):  # type: ignore[misc]  # vLL
                 layer, _, matrix = name.rpartition(".")
                 yield from ((f"{layer}.{number}.{matrix}", expert) for number, expert in enumerate(weight))
                 continue
-            if name.endswith(".sinks"):
+            if name.endswith(".sinks") and not _HAS_SINK_LOADER:
                 self._load_sinks(name.replace(".self_attn.", ".attn."), weight)
             yield name, weight
 
     def _load_sinks(self, name: str, weight: Tensor) -> None:
         sinks = dict(self.named_parameters()).get(name)
-        if sinks is not None:  # otherwise another stage of the pipeline has this layer
+        # Another stage of the pipeline may have the layer. A first load that quantises has only other weights on meta.
+        if sinks is not None and sinks.is_meta:
             sinks.weight_loader(sinks, weight.narrow(0, get_tensor_model_parallel_rank() * len(sinks), len(sinks)))

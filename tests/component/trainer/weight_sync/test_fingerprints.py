@@ -86,3 +86,18 @@ def test_the_final_norm_is_not_taken_for_a_frozen_norm_of_the_same_name(frozen, 
     expected.sent = norms("model.language_model", "model.", 0.7)
     assert expected.fault(after) == ""
     assert ("first language_model.model.norm.weight" in expected.fault(before)) == (is_told_apart and start != 0)
+
+
+def test_each_copy_of_the_model_has_a_layout_of_its_own():
+    first, second = weights_of(0), weights_of(1)
+    expected = ExpectedWeights(fingerprints(first))
+
+    def without_outputs(weights):  # as with gpt-oss's bias, which only the first copy adds
+        return workers_with({name: weight * ("down_proj" not in name) for name, weight in weights.items()})
+
+    expected.learn_layout(workers_with(first), 0)
+    expected.learn_layout(without_outputs(first), 1)
+    expected.sent = fingerprints(second)
+    assert not expected.fault(without_outputs(second), 1)
+    assert "down_proj" in expected.fault(without_outputs(second), 0)
+    assert "are not the learner's" in expected.fault(without_outputs(first), 1)

@@ -117,7 +117,9 @@ def weights(model: nn.Module, *, trained_only: bool = False) -> Iterator[Weight]
             yield Weight(name.replace(".base_layer.", "."), (parameter,), parameter.detach)
     for name, buffer in model.named_buffers():
         layer_name, _, key = name.rpartition(".")
-        if buffer.is_floating_point() and key not in model.get_submodule(layer_name)._non_persistent_buffers_set:
+        # Qwen4 hashes n-grams with integers. Those of an encoder only count batches, and servers may not know them.
+        is_needed = buffer.is_floating_point() or (buffer.dtype == torch.int64 and key != "num_batches_tracked")
+        if is_needed and key not in model.get_submodule(layer_name)._non_persistent_buffers_set:
             yield Weight(name, (buffer,), buffer.detach)
 
 
