@@ -7,7 +7,7 @@ from typing import NamedTuple
 
 import numpy as np
 from benchmarks.studies.records import Record, curves_of
-from benchmarks.studies.speedup import accuracy_reached
+from benchmarks.studies.speedup import accuracy_reached, intervals
 from benchmarks.studies.study import TARGET_SHARES, Study, Trial
 
 from gvm_cli.records.curves import FloatArray
@@ -44,7 +44,10 @@ class Progress:
         for names in [untuned] if study.shares_rate else [[name] for name in untuned]:
             self.tuned |= self._tune(names)
         self.reference, self.target = study.references[0], None if isinstance(study.target, str) else study.target
-        if self.missing or not study.seeds:
+        if self.missing:
+            return
+        if not study.seeds:
+            self._screen()
             return
         if len(study.references) > 1:
             best = max(self.tuned[name].accuracy for name in study.references)
@@ -58,6 +61,12 @@ class Progress:
         for name in names:
             if runs := self._runs(name, study.iterations(name)):
                 self.runs[name] = self.longest[name] = runs
+        if study.target == "reference":
+            if self.reference in self.runs:
+                self.target = accuracy_reached(curves_of(self.runs[self.reference]))
+                for name in self.runs:
+                    self._catch_up(name)
+            return
         if study.target == "best":
             if self.missing:
                 return
@@ -86,9 +95,17 @@ class Progress:
             if (best := max(means, key=means.__getitem__)) == rate:
                 break
             rate = best
-        if self.study.target is not None and means[rate] - means[rate / 2] < self.study.tie:
+        if self.study.target not in (None, "reference") and means[rate] - means[rate / 2] < self.study.tie:
             rate /= 2  # the runs may continue, and long ones need lower rates
         return {name: Tuned(rate, fmean(run.accuracy for run in runs[rate][name])) for name in names}
+
+    def _screen(self) -> None:
+        """Try the designs that borrow a learning rate on the tuning seeds too."""
+        for name, design in self.study.designs.items():
+            if isinstance(design.learning_rate, str):
+                rate = self.tuned[design.learning_rate].learning_rate
+                if runs := self._tuning_runs(name, rate):
+                    self.tuned[name] = Tuned(rate, fmean(run.accuracy for run in runs))
 
     def _tuning_runs(self, name: str, rate: float) -> list[Record]:
         iterations = self.study.iterations(name)
@@ -108,6 +125,18 @@ class Progress:
             if self.target is None or (may_end and accuracy_reached(curves_of(self.longest[name])) >= self.target):
                 return
             if not (runs := self._runs(name, done + usual)):
+                return
+            self.longest[name] = runs
+
+    def _catch_up(self, name: str) -> None:
+        """Like `_continue`, but until nearly every resampling of the seeds reaches the reference's final accuracy."""
+        if self.study.designs[name].num_seeds is not None:
+            return
+        usual, reference = self.study.iterations(name), curves_of(self.runs[self.reference])
+        step = max(usual // 2, 1)
+        for iterations in range(usual + step, self.study.iterations(self.reference) + 1, step):
+            (lowest, _), *_ = intervals(reference, curves_of(self.longest[name]))
+            if lowest.ratio or not (runs := self._runs(name, iterations)):
                 return
             self.longest[name] = runs
 

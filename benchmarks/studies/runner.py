@@ -30,7 +30,7 @@ def complete(study: Study, file: Path, folder: Path, *, parallel: int = 1, only_
             progress = Progress(study, records := read_records(file))
             waiting = [t for t in progress.missing if t not in running and (t.split == "tune" or not only_tunes)]
             for trial in waiting[: parallel - len(running)]:
-                inputs = _prepare(study, folder / study.task)
+                inputs = prepare_task(study, folder / study.task)
                 if any(record.inputs != inputs for record in records.values()):
                     raise ValueError(
                         f"the runs in {file} did not start from the data and model in {folder / study.task}; "
@@ -48,11 +48,11 @@ def complete(study: Study, file: Path, folder: Path, *, parallel: int = 1, only_
             process.join()
 
 
-def _prepare(study: Study, task: Path) -> str:
+def prepare_task(study: Study, task: Path) -> str:
     """Prepare the task unless that is done, and return `Record.inputs`."""
     if not (task / "complete").exists():
         task.mkdir(parents=True, exist_ok=True)
-        _join(_start(study.prepare, task), f"preparing {task}")
+        in_new_process(study.prepare, task)
         (task / "complete").touch()
     files = sorted([*task.glob("*.jsonl"), *task.glob("*/*.safetensors")])
     return hashlib.sha256(b"".join(map(Path.read_bytes, files))).hexdigest()[:8]
@@ -64,6 +64,11 @@ def _run(study: Study, trial: Trial, folder: Path, file: Path, inputs: str) -> N
     starts = {(other.split, other.seed): record.curve[0] for other, record in read_records(file).items()}
     start = starts.get(("eval", trial.seed)) if study.has_common_start and trial.split == "eval" else None
     run_trial(study, trial, folder, start).model_copy(update={"inputs": inputs}).append_to(file)
+
+
+def in_new_process(function: Callable[..., None], *arguments: Any) -> None:
+    """Call a function that changes its process. Raises ChildProcessError if it fails."""
+    _join(_start(function, *arguments), "a step of the study")
 
 
 def _start(function: Callable[..., None], *arguments: Any) -> BaseProcess:

@@ -83,11 +83,12 @@ class Study:
     """Accuracies are compared with the best of these in tuning, or the first in a tie. The others are only tuned."""
     baseline: str | None = None
     """The design over which speed-ups are measured. They need a constant learning rate."""
-    target: float | Literal["tuned", "best"] | None = None
+    target: float | Literal["tuned", "best", "reference"] | None = None
     """The accuracy for speed-ups; tuned is halfway between the baseline's and the reference's in tuning. A design whose
     mean falls short of it continues, for up to four times the iterations. None is the baseline's own final accuracy,
     and no design continues. best gives two targets, `TARGET_SHARES` of the way to the best design's final accuracy,
-    and speed-ups over the reference."""
+    and speed-ups over the reference. reference is the final accuracy of the reference, which runs longer than the
+    others; a design with all seeds continues until its speed-up has an interval, or it has run as long."""
     compares_curves: bool = False
     """Whether the table also gives the lead in the mean accuracy over all evaluations after the first."""
     later_target: float | None = None
@@ -111,7 +112,7 @@ class Study:
         }
         if trial.split == "tune":
             settings |= {"evaluation.beforeTraining": False, "evaluation.everyIterations": usual}
-        elif trial.iterations > usual:  # curves are flat by then
+        elif trial.iterations > usual and self.target != "reference":  # curves are flat by then
             settings["evaluation.everyIterations"] = max(usual // (4 if self.exact else 2), 1)
         set_fields(spec, settings)
         text = json.dumps(spec)

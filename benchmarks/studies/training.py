@@ -8,6 +8,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
+import numpy as np
 import torch
 from benchmarks.pretrained.task import end_tokens
 from benchmarks.studies import ideas
@@ -28,20 +29,19 @@ from gvm_api.iteration import EvaluationScore, IterationRecord, Work
 from gvm_api.load import load_job
 from gvm_api.spec import EvaluationDataset, JobSpec
 from gvm_host.model_source import locate
-from gvm_trainer import leader
+from gvm_trainer import evaluation, leader
 from gvm_trainer.evaluation import Evaluator
 from gvm_trainer.factory.engine import build_engine
 from gvm_trainer.loop import TrainingLoop
+from gvm_trainer.samples import Group
 
 
 def run_trial(study: Study, trial: Trial, folder: Path, start: Point | None = None) -> Record:
-    """Train, from the checkpoint of a shorter trial if this one continues it. `start` replaces the first evaluation."""
+    """Train, from the checkpoint of a shorter trial if there still is one. `start` replaces the first evaluation."""
     fingerprint, usual = study.fingerprint(trial.design), study.iterations(trial.design)
     run_dir = folder / "runs" / study.name / "-".join(map(str, (*trial[:-1], fingerprint)))
     if trial.iterations == usual and run_dir.exists():
         shutil.rmtree(run_dir)
-    elif trial.iterations > usual and not run_dir.exists():
-        raise FileNotFoundError(f"{run_dir} is gone, so the run cannot continue; delete its records to repeat it")
     for idea in study.designs[trial.design].ideas:
         getattr(ideas, idea)()
     scores: dict[str, EvaluationScore] = {}
@@ -59,6 +59,8 @@ def run_trial(study: Study, trial: Trial, folder: Path, start: Point | None = No
         final |= {f"pass@{k}": rate for k, rate in (score.pass_at or {}).items()}
         final |= {name: score.accuracy} if position and not score.pass_at else {}
     final["entropy"] = lines[-1].entropy
+    if "pass" in scores:
+        final["held-out entropy"] = (scores["pass"].model_extra or {})["entropy"]
     if study.exact:
         first = next(iter(lines[0].scores.values()), EvaluationScore())
         final |= {f"{name} at the start": value for name, value in (first.model_extra or {}).items()}
@@ -134,9 +136,16 @@ def _tokens(work: Work) -> Tokens:
 def _evaluate_at_the_end(changes: Mapping[str, Settings], scores: dict[str, EvaluationScore]) -> None:
     """Make the run fill `scores`. As sets of the job, these would be paid for at every evaluation."""
     by_sampling = Evaluator.run  # `Study.exact` replaces it later
+    score = evaluation.score
+
+    def with_entropy(groups: Sequence[Group], **options: Any) -> EvaluationScore:
+        """The entropy in training only covers the responses that a design trains on."""
+        logprobs = np.concatenate([rollout.logprobs for group in groups for rollout in group.rollouts])
+        return score(groups, **options).model_copy(update={"entropy": -float(logprobs.mean())})
 
     async def train_and_evaluate(loop: TrainingLoop) -> None:
         await loop.run()
+        ideas.patch(evaluation, "score", with_entropy)
         spec, first = loop.spec, loop.spec.evaluation.datasets[0]
         fields = first.model_dump(by_alias=True, exclude_unset=True)
         sets = [EvaluationDataset.model_validate(fields | changes[name] | {"name": name}) for name in changes]

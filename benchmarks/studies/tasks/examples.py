@@ -7,9 +7,10 @@ from pathlib import Path
 
 from benchmarks.plan.published_prices import MEDIAN
 from benchmarks.studies.study import Study
-from benchmarks.studies.tasks import first_data
+from benchmarks.studies.tasks import first_data, reasoning
 from tests.support.job_files import Settings, read_job
 
+ITERATIONS = 20
 _EXAMPLES = Path(__file__).parents[3] / "examples"
 _IN_THE_LAB: Settings = {
     "model.dtype": "float32",
@@ -28,7 +29,7 @@ def _job(example: str, held_out: Settings) -> Settings:
     task = {section: spec[section] for section in ("model", "dataset", "reward")}
     task["rollout"] = {name: value for name, value in spec["rollout"].items() if name in ("maxResponseTokens", "stop")}
     files = {"dataset.path": "$TASK/train.jsonl", "evaluation.datasets": [{"name": "heldout"} | held_out]}
-    return task | files | _IN_THE_LAB | {"algorithm.maxIterations": 20, "evaluation.everyIterations": 5}
+    return task | files | _IN_THE_LAB | {"algorithm.maxIterations": ITERATIONS, "evaluation.everyIterations": 5}
 
 
 def _copy_data(example: str, folder: Path) -> None:
@@ -63,4 +64,16 @@ FIRST = Study(
     has_common_start=True,
     final={"pass": _PASS_AT_8},
     first_rate=1e-4,
+)
+REASONING = replace(
+    reasoning.TASK,
+    job=reasoning.TASK.job
+    | _IN_THE_LAB
+    | {
+        "dataset.path": "$TASK/train-raftpp.jsonl",  # as many prompts as the example has
+        "algorithm.maxIterations": ITERATIONS,
+        "evaluation.everyIterations": 10,
+    },
+    seeds=range(2906, 2912),
+    first_rate=5e-5,
 )

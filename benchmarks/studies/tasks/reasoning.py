@@ -8,6 +8,7 @@ the learning rate of the width that is closest to its own, so tuning cannot favo
 import importlib
 import random
 import re
+from dataclasses import replace
 from itertools import chain, islice, zip_longest
 from pathlib import Path
 
@@ -71,13 +72,27 @@ def _next_equation(text: str) -> str:
     return f" {value}{change:+d}={value + change}{',' * (len(steps) > 1)}"[len(begun) :]
 
 
+TASK = Study(
+    name="reasoning",
+    task="reasoning",
+    prepare=_prepare,
+    job=_JOB,
+    seeds=_SEEDS["eval"],
+    sampler="tree",
+    draft=_next_equation,
+    has_common_start=True,
+    final={"greedy": {"temperature": 0, "samples": 1}, "pass": {"samples": 8, "passAt": [8]}},
+    tuning_seeds=_SEEDS["tune"],
+    first_rate=2e-4,
+)
+
+
 def _study(algorithm: str, widths: tuple[str, ...], policies: dict[str, Design]) -> Study:
     usual = usual_settings(algorithm)
     uniform = {name: Design(usual[name]) for name in ("uniform-8", *widths)}
-    return Study(
+    return replace(
+        TASK,
         name=f"reasoning-{algorithm}",
-        task="reasoning",
-        prepare=_prepare,
         job=_JOB
         | {
             "algorithm.name": algorithm,
@@ -86,13 +101,6 @@ def _study(algorithm: str, widths: tuple[str, ...], policies: dict[str, Design])
             "dataset.path": f"$TASK/train-{algorithm}.jsonl",
         },
         designs=uniform | policies,
-        seeds=_SEEDS["eval"],
-        sampler="tree",
-        draft=_next_equation,
-        has_common_start=True,
-        final={"greedy": {"temperature": 0, "samples": 1}, "pass": {"samples": 8, "passAt": [8]}},
-        tuning_seeds=_SEEDS["tune"],
-        first_rate=2e-4,
         shares_rate=algorithm == "grpo",
         references=widths,
         baseline="uniform-8",

@@ -1,4 +1,8 @@
-"""Which way of training learns fastest, and how much faster than plain GRPO it is."""
+"""Which way of training learns fastest, and how much faster than plain GRPO it is.
+
+The studies named screen chose the recipe, on tuning seeds only. Those named recipe measure it on fresh seeds, by the
+protocol in benchmarks/results/recipe.md.
+"""
 
 from dataclasses import replace
 
@@ -6,8 +10,11 @@ from benchmarks.studies.study import Design, Study, sampling
 from benchmarks.studies.tasks import examples
 from tests.support.job_files import Settings
 
+RECIPE = "recipe"
 _WEIGHTED: Settings = {"algorithm.name": "grpo", "algorithm.baseline": "weighted"}
 _RAFT: Settings = {"algorithm.name": "raftpp"}
+_NO_REPLAY: Settings = {"algorithm.replay.responsesPerIteration": 0}
+_TUNING_SEEDS = (100,)
 
 
 def _chosen(num_samples: int, *, share: float = 0.5, width: int = 1, replays: bool = True) -> Settings:
@@ -19,22 +26,58 @@ def _chosen(num_samples: int, *, share: float = 0.5, width: int = 1, replays: bo
     return settings
 
 
-def _candidates(num_samples: int) -> dict[str, Settings]:
-    """Each differs from the first in one respect."""
-    return {
+def _screening(task: Study, num_samples: int = 128) -> Study:
+    """On the pretrained model, which is slow, all candidates get the learning rate of the first."""
+    candidates = {
         "single": _WEIGHTED | _chosen(num_samples),
         "single-of-8": _WEIGHTED | _chosen(num_samples, share=1 / 8),
         "single-raftpp": _RAFT | _chosen(num_samples),
         "single-no-replay": _WEIGHTED | _chosen(num_samples, replays=False),
+        "single-of-8-no-replay": _WEIGHTED | _chosen(num_samples, share=1 / 8, replays=False),
         "pairs": _WEIGHTED | _chosen(num_samples, width=2),
     }
-
-
-def _screening(task: Study) -> Study:
-    designs = {name: Design(settings) for name, settings in _candidates(128).items()}
+    borrowed = "single" if task is examples.FIRST else None
+    designs = {name: Design(each, None if name == "single" else borrowed) for name, each in candidates.items()}
     return replace(
-        task, name=f"screen-{task.name}", designs=designs, seeds=(), tuning_seeds=(100,), references=["single"]
+        task, name=f"screen-{task.name}", designs=designs, seeds=(), tuning_seeds=_TUNING_SEEDS, references=["single"]
     )
 
 
-STUDIES = [_screening(task) for task in (examples.ARITHMETIC, examples.SORTING, examples.COUNTDOWN, examples.FIRST)]
+def _against_plain_grpo(task: Study, num_samples: int = 128) -> Study:
+    """With token_mean, plain GRPO's loss has the recipe's scale, which is TRL's."""
+    longer: Settings = {
+        "algorithm.name": "grpo",
+        "algorithm.weights": "token_mean",
+        "algorithm.maxIterations": 3 * examples.ITERATIONS,
+    }
+    plain = {f"groups-of-{width}": Design(longer | sampling("uniform", width, num_samples)) for width in (4, 2, 8)}
+    recipe = Design(_WEIGHTED | _chosen(num_samples, share=1 / 8, replays=False))
+    return replace(
+        task,
+        name=f"recipe-{task.name}",
+        designs=plain | {RECIPE: recipe},
+        tuning_seeds=_TUNING_SEEDS,
+        tie=1e-6,
+        references=list(plain),
+        target="reference",
+    )
+
+
+def _with_its_parts(study: Study, num_samples: int = 128) -> Study:
+    """Adds designs that lead from plain GRPO to the recipe and beyond, one change at a time."""
+    single = sampling("uniform", 1, num_samples) | _NO_REPLAY
+    parts = {
+        "single": _RAFT | single,
+        "single+baseline": _WEIGHTED | single | {"allocation.cost": "total"},
+        "recipe+replay": _WEIGHTED | _chosen(num_samples, share=1 / 8),
+    }
+    designs = {name: Design(settings, RECIPE, num_seeds=4) for name, settings in parts.items()}
+    return replace(study, designs={**study.designs, **designs})
+
+
+STUDIES = [
+    *map(_screening, (examples.ARITHMETIC, examples.SORTING, examples.FIRST)),
+    _with_its_parts(_against_plain_grpo(examples.FIRST)),
+    *map(_against_plain_grpo, (examples.ARITHMETIC, examples.SORTING, examples.COUNTDOWN, examples.PARTIAL_CREDIT)),
+    _against_plain_grpo(examples.REASONING, num_samples=32),
+]
