@@ -1,0 +1,1 @@
+"""How soon collapses are found in real runs, and how much going back rescues."""
