@@ -86,18 +86,19 @@ class Progress:
 
     def _tune(self, names: Sequence[str]) -> dict[str, Tuned]:
         """One rate for these designs. Empty while trials are missing."""
-        rate = self.study.first_rate
-        while True:
-            runs = {r: {name: self._tuning_runs(name, r) for name in names} for r in (rate, rate / 2, rate * 2)}
-            if not all(all(by_design.values()) for by_design in runs.values()):
-                return {}
-            means = {r: fmean(run.accuracy for name in names for run in runs[r][name]) for r in runs}
-            if (best := max(means, key=means.__getitem__)) == rate:
-                break
-            rate = best
+        rate, means = self.study.first_rate, dict[float, float]()
+        for factor in (2, 1 / 2):
+            while True:
+                runs = {r: [self._tuning_runs(name, r) for name in names] for r in (rate, rate * factor)}
+                if not all(all(by_design) for by_design in runs.values()):
+                    return {}
+                means |= {r: fmean(run.accuracy for each in runs[r] for run in each) for r in runs}
+                if means[rate * factor] <= means[rate]:
+                    break
+                rate *= factor
         if self.study.target not in (None, "reference") and means[rate] - means[rate / 2] < self.study.tie:
             rate /= 2  # the runs may continue, and long ones need lower rates
-        return {name: Tuned(rate, fmean(run.accuracy for run in runs[rate][name])) for name in names}
+        return {name: Tuned(rate, fmean(run.accuracy for run in self._tuning_runs(name, rate))) for name in names}
 
     def _screen(self) -> None:
         """Try the designs that borrow a learning rate on the tuning seeds too."""

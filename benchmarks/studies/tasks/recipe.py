@@ -67,6 +67,7 @@ def _with_its_parts(study: Study, num_samples: int = 128) -> Study:
     """Adds designs that lead from plain GRPO to the recipe and beyond, one change at a time."""
     single = sampling("uniform", 1, num_samples) | _NO_REPLAY
     parts = {
+        "chosen-groups": {"algorithm.name": "grpo"} | sampling("gvm_auto", 0.5, num_samples),
         "single": _RAFT | single,
         "single+baseline": _WEIGHTED | single | {"allocation.cost": "total"},
         "recipe+replay": _WEIGHTED | _chosen(num_samples, share=1 / 8),
