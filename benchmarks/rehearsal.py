@@ -42,6 +42,8 @@ JOBS = {
     "init-8": "--gpus 8 --gpu H100",
     "init-8-lora": "--gpus 8 --gpu H100 --lora",
     "init-8-a100": "--gpus 8 --gpu A100-80",  # on the default data, the only one with ZeRO 2's overlap_comm
+    "init-1-lora-weighted": "--gpus 1 --gpu H100 --lora --baseline weighted",
+    "init-3-weighted": "--gpus 3 --gpu A100-40 --baseline weighted",  # ZeRO 3 and overlap
 }
 _RUN_SECONDS = 3000
 _INTERRUPTED = 128 + signal.SIGINT
@@ -81,9 +83,13 @@ def small_job(name: str, device: Device, *, dataset: Path = DATASET, model: str 
 
 
 def _sizes(spec: dict[str, Any], *, scale: int) -> Settings:
+    per_prompt = spec["allocation"]["samplesPerPrompt"]
+    if "baseline" in spec["algorithm"]:  # single samples, as on a larger data set
+        per_prompt = min(per_prompt, 0.5)
     return {
+        "allocation.samplesPerPrompt": per_prompt,
         "algorithm.maxIterations": 3 * scale + spec["algorithm"].get("maxStaleness", 0),  # which can delay a stop
-        "algorithm.promptsPerIteration": round(3 * scale * GROUP / spec["allocation"]["samplesPerPrompt"]),
+        "algorithm.promptsPerIteration": round(3 * scale * GROUP / per_prompt),
         "dataset.maxPromptTokens": 80,
         "rollout.maxResponseTokens": 4,
         "learner.microBatchTokens": 96,

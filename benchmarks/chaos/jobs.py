@@ -74,6 +74,12 @@ _SCHEDULES: dict[str, Spec] = {
         "allocation": {"policy": "gvm_auto"},
         "learner": {"zeroStage": 0},
     },
+    # The recommended job, with overlap, and with the weights divided between two ranks.
+    "recommended": {
+        "algorithm": {"name": "grpo", "baseline": "weighted", "promptsPerIteration": 96, "maxStaleness": 1},
+        "allocation": {"policy": "gvm_auto", "samplesPerPrompt": 0.25},
+        "learner": {"processesPerNode": 2, "zeroStage": 3},
+    },
 }
 SCHEDULES = tuple(_SCHEDULES)
 

@@ -21,16 +21,17 @@ def killed(stage, *victims):
 
 fork_python_modules()
 folder = Path(sys.argv[1])
-campaign = Campaign(folder=folder, log=folder / "runs.jsonl", iterations=8)
+campaign = Campaign(folder=folder, log=folder / "runs.jsonl", iterations=8, schedules=sys.argv[2:])
 points = [killed("main", ENGINE), killed("train", RANK_0, ALLOCATOR), killed("sync", RUNNER)]
 print(json.dumps(campaign.disturb(0, points)))
 """
 
 
 @pytest.mark.slow
-def test_run_result_is_unchanged_when_any_process_is_killed(tmp_path: Path) -> None:
+@pytest.mark.parametrize("schedule", ["sequential", "recommended"])
+def test_run_result_is_unchanged_when_any_process_is_killed(schedule: str, tmp_path: Path) -> None:
     variables = {**os.environ, "OMP_NUM_THREADS": "1", "PYTHONPATH": os.pathsep.join([str(ROOT), *sys.path])}
-    command = [sys.executable, "-c", PROGRAM, str(tmp_path)]
+    command = [sys.executable, "-c", PROGRAM, str(tmp_path), schedule]
     done = subprocess.run(command, cwd=ROOT, env=variables, capture_output=True, text=True, timeout=900, check=False)
     assert done.returncode == 0, done.stderr[-3000:]
     record = json.loads(done.stdout.splitlines()[-1])

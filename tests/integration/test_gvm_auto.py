@@ -158,6 +158,12 @@ def test_the_weights_are_those_of_the_spelled_out_job(name, allocation):
 
 MIXTURE = {"sources": [{"name": name, "path": f"{name}.jsonl"} for name in "ab"], "maxPromptTokens": 16}
 CALCULATOR = Path(__file__).parents[2] / "examples/calculator"
+RECOMMENDED = {"algorithm.baseline": "weighted", "allocation.samplesPerPrompt": 0.5}
+PARTS = [
+    {"name": "right", "type": "regex", "pattern": "{answer}"},
+    {"name": "low", "type": "regex", "pattern": "^[0-5]"},
+]
+GRADED = {"parts": PARTS, "acceptBy": "right", "workers": 1, "timeoutSeconds": 60}
 EPISODES = {
     "model.path": str(CALCULATOR / "policy"),
     "dataset": {"path": str(CALCULATOR / "tune.jsonl"), "maxPromptTokens": 32},
@@ -178,9 +184,14 @@ EPISODES = {
     [
         ({"algorithm.maxStaleness": 1, "dataset": MIXTURE}, True, ["recent-rewards"]),
         ({"algorithm.name": "raftpp", "allocation.samplesPerPrompt": 0.5}, False, ["replay"]),
-        ({"algorithm.baseline": "weighted", "allocation.samplesPerPrompt": 0.5}, False, ["weighted_baseline"]),
+        (RECOMMENDED, False, ["weighted_baseline"]),
+        (
+            RECOMMENDED | {"algorithm.maxStaleness": 1, "dataset": MIXTURE, "reward": GRADED},
+            True,
+            ["weighted_baseline"],
+        ),
     ],
-    ids=["overlap, mixture and hidden states", "raftpp", "fitted baseline"],
+    ids=["overlap, mixture and hidden states", "raftpp", "fitted baseline", "all of it with graded rewards"],
 )
 def test_a_resumed_run_ends_like_an_uninterrupted_one(settings, reads, own_parts, monkeypatch):
     if reads:
@@ -223,8 +234,9 @@ def test_a_resumed_run_counts_the_tokens_that_its_first_prompts_selected(monkeyp
 
 
 @pytest.mark.slow
-def test_it_chooses_prompts_for_episodes_with_tools_and_resumes_exactly():
-    weights, lines = trained(EPISODES)
+@pytest.mark.parametrize("baseline", ["group", "weighted"])
+def test_it_chooses_prompts_for_episodes_with_tools_and_resumes_exactly(baseline):
+    weights, lines = trained(EPISODES | {"algorithm.baseline": baseline})
     for folder in (RUN.final_model, RUN.checkpoint(3)):
         shutil.rmtree(folder)
     (RUN.path / "status.json").unlink()

@@ -51,6 +51,10 @@ def init(
     algorithm: Annotated[
         str, typer.Option(help="grpo, or raftpp for GVM-RAFT++. Default: grpo on GPUs and for graded rewards.")
     ] = "",
+    baseline: Annotated[
+        str,
+        typer.Option(help="weighted for GRPO with one sample per prompt, as we recommend, or group. Default: group."),
+    ] = "",
     prompt_field: Annotated[str, typer.Option(help="Column with the question. Default: detected.")] = "",
     answer_field: Annotated[str, typer.Option(help="Column with the answer. Default: detected.")] = "",
     reward: Annotated[
@@ -68,14 +72,14 @@ def init(
     as the model will read it, and what the reward gives made-up responses. All other
     fields have defaults, described in the job reference and by kubectl explain gvmjob.spec.
 
-    Example: gvm init --model Qwen/Qwen2.5-Math-1.5B --dataset train.jsonl --gpus 8 --gpu H100
+    Example: gvm init --model Qwen/Qwen2.5-Math-1.5B --dataset train.jsonl --gpus 8 --gpu H100 --baseline weighted
     """
     if file.exists() and not force:
         raise InvalidJobError([f"{file} already exists; choose another name, or use --force to replace it"])
     # Imported here, so that the command's help does not have to wait for pyarrow.
     from gvm_cli.init.check import check_new_job
     from gvm_cli.init.data import plan_data
-    from gvm_cli.init.reward import check_option, choose_algorithm, choose_reward
+    from gvm_cli.init.reward import check_baseline, check_option, choose_algorithm, choose_reward
     from gvm_cli.init.token_counts import with_token_counts
     from gvm_cli.init.tokenizer import can_take_instruction, read_tokenizer, takes_system_prompt
 
@@ -83,6 +87,7 @@ def init(
         if not dataset:
             raise ValueError("--dataset is empty; give a file, a directory or a hub ID")
         check_option(reward)
+        check_baseline(baseline, algorithm)
         machine, policy = choose_machine(gpus, gpu, host_memory), read_model(model)
         policy.verdict()  # refuses a model before its data are read
         plan = plan_data(
@@ -99,9 +104,14 @@ def init(
         if chosen.instruction and not takes_system_prompt(tokenizer, plan.task, chosen.instruction):
             plan = replace(plan, template=f"{plan.template} {chosen.instruction}")
             chosen = replace(chosen, instruction="")
-        algorithm = choose_algorithm(algorithm, chosen, has_gpus=gpus > 0)
         recipe = Recipe(
-            model=policy, data=plan, reward=chosen, algorithm=algorithm, lora=lora, response_tokens=response_tokens
+            model=policy,
+            data=plan,
+            reward=chosen,
+            algorithm="grpo" if baseline else choose_algorithm(algorithm, chosen, has_gpus=gpus > 0),
+            baseline=baseline,
+            lora=lora,
+            response_tokens=response_tokens,
         )
         plan = with_token_counts(recipe, tokenizer)
         text, sizes = sized_job(replace(recipe, data=plan), machine)

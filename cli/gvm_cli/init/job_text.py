@@ -16,6 +16,7 @@ _COMMENTS = {
     "dataset.maxPromptTokens": "longer prompts are dropped",
     "reward.type": "math | exact | regex | python | http",
     "algorithm.name": "raft | raftpp | grpo | dr_grpo | rloo | maxrl",
+    "algorithm.baseline": "fitted on earlier iterations, so that one sample per prompt is enough",
     "algorithm.promptsPerIteration": "considered per iteration; many get no sample",
     "algorithm.maxStaleness": "servers sample while the learner trains",
     "allocation.cost": "count prefill and training too",
@@ -39,6 +40,7 @@ _UNQUOTED = {
     "dtype",
     "type",
     "name",
+    "baseline",
     "policy",
     "cost",
     "offload",
@@ -111,6 +113,8 @@ def _comment(path: str, fields: Fields) -> str:
         loses_scale = facts_of(fields[path]).has_trl_scale and "algorithm.weights" not in fields
         scale = ", plus weights: token_mean" if loses_scale else ""
         rates = ", without knownRates" if "allocation.knownRates" in fields else ""
+        if "algorithm.baseline" in fields:
+            return f"plain GRPO is uniform, with baseline: group, {budget}{scale}{rates}"
         return f"the baseline is uniform, with {budget}{scale}{rates}"
     if path == "learner.microBatchTokens":
         least = fields["dataset.maxPromptTokens"] + fields["rollout.maxResponseTokens"]

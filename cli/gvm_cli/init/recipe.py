@@ -6,6 +6,7 @@ from dataclasses import dataclass
 from gvm_api.job_file.recommended import (
     ADAM_EPSILON,
     ADAPTER_LEARNING_RATE,
+    BASELINE,
     CHOSEN_SHARE,
     LEARNING_RATE,
     POLICY,
@@ -31,6 +32,8 @@ class Recipe:
     data: DataPlan
     reward: RewardPlan
     algorithm: str
+    baseline: str = ""
+    """Empty unless the command names one."""
     lora: bool = False
     thinking_tokens: int = 16_384
     """The response limit on GPUs of a model that thinks before it answers."""
@@ -65,10 +68,11 @@ def recipe_fields(recipe: Recipe, num_gpus: int) -> Fields:
         "learner.warmupSteps": 10 if num_gpus else None,
         "learner.adamEpsilon": ADAM_EPSILON if num_gpus else None,
         "algorithm.name": recipe.algorithm,
+        "algorithm.baseline": BASELINE if recipe.baseline == BASELINE else None,
         "allocation.policy": POLICY,
         # The policy has both by default. They keep the budget of a script that sets another policy.
         "algorithm.replay": {"responsesPerIteration": 0} if recipe.algorithm == "grpo" else None,
-        "allocation.cost": None if recipe.algorithm == "grpo" else "total",
+        "allocation.cost": None if _chosen_width(recipe) > 1 else "total",
         **budget,
         "allocation.knownRates": {"column": recipe.data.rates} if recipe.data.rates else None,
         "learner.microBatchTokens": max(8192, prompt_tokens + response_tokens),
@@ -101,12 +105,20 @@ def _response_limit(recipe: Recipe, num_gpus: int, prompt_tokens: int) -> int:
     return min(on_gpus if num_gpus else on_cpus, context_tokens(recipe.model, recipe.data) - prompt_tokens)
 
 
+def _chosen_width(recipe: Recipe) -> int:
+    """Samples of each chosen prompt, if the data has enough prompts."""
+    return 1 if recipe.baseline == BASELINE else group_size(recipe.algorithm)
+
+
 def _budget(recipe: Recipe, num_gpus: int, num_rows: int) -> Fields:
-    """More GPUs get larger batches, which shorten the share of the wait for the longest response."""
-    width = group_size(recipe.algorithm)
+    """More GPUs get larger batches, which shorten the share of the wait for the longest response.
+
+    The baseline does not change the number of samples, so on small data a fitted one gets two per prompt.
+    """
+    width, most_per_prompt = _chosen_width(recipe), group_size(recipe.algorithm) / 2
     wanted = min(num_gpus, 4) * (512 if recipe.model.thinks else 1024) or 128
     num_prompts = max(1, min(int(wanted / CHOSEN_SHARE / width), num_rows - num_rows // 10))  # more may be too long
-    per_prompt = min(round(wanted / num_prompts, 3), width / 2)
+    per_prompt = min(round(wanted / num_prompts, 3), most_per_prompt)
     num_samples, num_iterations, num_updates = num_prompts * per_prompt, 20, min(4, num_prompts)
     if num_gpus:
         num_iterations = min(90, 10 * math.floor(_MAX_SAMPLES_PER_PROMPT * max(1, num_rows) / num_samples / 10))

@@ -3,6 +3,7 @@
 import re
 from collections.abc import Callable
 
+from gvm_api.job_file.recommended import BASELINE
 from gvm_api.spec import RewardSpec
 from gvm_api.spec.rules.rewards import IS_ADDRESS
 from gvm_cli.init.built_in_reward import built_in_reward
@@ -43,6 +44,16 @@ def choose_reward(option: str, data: DataPlan, can_be_told: Callable[[str], bool
         )
         return RewardPlan(type="http", url=option, accepts=None, note=note)
     return function_reward(option, data) if ":" in option else built_in_reward(option, data, can_be_told)
+
+
+def check_baseline(option: str, algorithm: str) -> None:
+    """Raise ValueError if `--baseline` is not known, or comes with another algorithm than GRPO."""
+    if option not in ("", "group", BASELINE):
+        raise ValueError(
+            f"--baseline: {option!r} is not {BASELINE} or group; for another, edit algorithm.baseline in the file"
+        )
+    if option and algorithm not in ("", "grpo"):
+        raise ValueError(f"--baseline {option} is for grpo, not for --algorithm {algorithm}; remove one of them")
 
 
 def choose_algorithm(option: str, reward: RewardPlan, *, has_gpus: bool) -> str:

@@ -5,6 +5,7 @@ from collections.abc import Iterator
 from dataclasses import replace
 
 from gvm_api.figures.wording import counted
+from gvm_api.job_file.recommended import BASELINE
 from gvm_api.load import parse_job
 from gvm_api.spec import GVMTrainingJob, JobSpec
 from gvm_cli.init.cpu_sizing import sized_for_cpus
@@ -229,11 +230,14 @@ def _budget_notes(recipe: Recipe, spec: JobSpec, machine: Machine) -> Iterator[s
     if data.is_counted:
         total = algorithm.max_iterations * num_samples / data.num_prompts
         per_prompt = f"That is {total:.3g} samples per prompt over the whole run."
+    name = algorithm.name + (", a fitted baseline" if algorithm.fits_baseline else "")
     yield (
-        f"It trains with {algorithm.name} and {spec.allocation.policy}: {algorithm.max_iterations} iterations of "
+        f"It trains with {name} and {spec.allocation.policy}: {algorithm.max_iterations} iterations of "
         f"{num_samples:,} samples, of up to {spec.rollout.max_response_tokens:,} tokens"
         f"{' because the model thinks' if recipe.model.thinks else ''}. {per_prompt}"
     )
+    if not recipe.baseline:
+        yield f"With --baseline {BASELINE}, it samples each prompt once, which we recommend (docs/convergence.md)."
     limit, num_short = prompt_limit(recipe.model, data, has_gpus=machine.num_gpus > 0)
     if num_short < 0.9 * data.num_prompts:
         yield (

@@ -2,7 +2,7 @@
 
 from dataclasses import dataclass
 
-from gvm_api.job_file.recommended import CHOSEN_SHARE, MIN_VISITS, POLICY
+from gvm_api.job_file.recommended import BASELINE, CHOSEN_SHARE, MIN_VISITS, POLICY
 from gvm_api.job_file.small_data import fitted
 from gvm_api.job_file.training_warnings import allocation_advice
 from gvm_api.load import InvalidJobError, validate_job
@@ -36,7 +36,7 @@ def advise(job: GVMTrainingJob, probe: Probe) -> Advice:
         return Advice(settings={}, reasons=[_too_few(probe)])
     if spec.reward.compares_groups and not algorithm.needs_groups:
         return Advice(settings={}, reasons=["the reward has scope group, so savings from single samples do not apply"])
-    reasons = ["for a pretrained model, we recommend algorithm.name: grpo"] if algorithm.family == "raft" else []
+    reasons = _estimator_advice(job)
     if allocation.policy == POLICY and not allocation_advice(spec, probe.num_training_prompts):
         reasons += ["the job already has the recommended allocation", *_remarks(job, {}, probe.num_training_prompts)]
         return Advice(settings={}, reasons=reasons)
@@ -69,6 +69,27 @@ def advise(job: GVMTrainingJob, probe: Probe) -> Advice:
     return Advice(settings=needed, reasons=[*reasons, *_remarks(job, needed, probe.num_training_prompts)])
 
 
+def _estimator_advice(job: GVMTrainingJob) -> list[str]:
+    """It changes what the job optimises, so it is not among the settings."""
+    algorithm = job.spec.algorithm
+    if algorithm.family == "raft":
+        return [f"for a pretrained model, we recommend algorithm.name: grpo with baseline: {BASELINE}"]
+    if algorithm.fits_baseline or job.spec.reward.compares_groups:
+        return []
+    try:
+        _changed(job, {"algorithm": {"baseline": BASELINE}, "allocation": {"policy": POLICY}})
+    except InvalidJobError:  # the job needs its groups
+        return []
+    return [f"algorithm.baseline: {BASELINE} needs only one sample per prompt; docs/convergence.md says when that pays"]
+
+
+def _changed(job: GVMTrainingJob, settings: dict[str, Fields]) -> JobSpec:
+    """The job with these settings. Raises InvalidJobError if they do not fit it."""
+    manifest = job.model_dump(mode="json", exclude_unset=True)
+    manifest["spec"] |= {part: manifest["spec"].get(part, {}) | fields for part, fields in settings.items()}
+    return validate_job(manifest).spec
+
+
 def _design(spec: JobSpec, forecast: Forecast, *, are_visits_rare: bool) -> tuple[str, float, str]:
     """Policy, samples per prompt, and the reason for them."""
     allocation = spec.allocation.model_copy(update={"policy": POLICY})
@@ -96,10 +117,8 @@ def _num_samples(spec: JobSpec, probe: Probe) -> float:
 
 def _remarks(job: GVMTrainingJob, settings: dict[str, Fields], num_prompts: int) -> list[str]:
     """What gvm validate would say: what else has to change, or that gvm_select has little to choose by."""
-    manifest = job.model_dump(mode="json", exclude_unset=True)
-    manifest["spec"] |= {part: manifest["spec"].get(part, {}) | fields for part, fields in settings.items()}
     try:
-        spec = validate_job(manifest).spec
+        spec = _changed(job, settings)
     except InvalidJobError as error:
         return [f"with these settings, {problem}" for problem in error.problems]
     advice = repeats_advice(spec, num_prompts) if spec.allocation.facts.selects else ""

@@ -7,7 +7,7 @@ from gvm_api.spec import JobSpec
 from gvm_api.spec.policies import CHOSEN_SHARE as CHOSEN_SHARE
 from gvm_api.spec.policies import GROUP
 
-POLICY = "gvm_auto"
+POLICY, BASELINE = "gvm_auto", "weighted"
 MIN_VISITS = 2
 """With fewer visits per prompt, most choices of a policy without predictions are among unknown prompts."""
 ADAM_EPSILON = 1e-15

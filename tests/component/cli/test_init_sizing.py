@@ -27,7 +27,7 @@ from gvm_cli.plan.cpus import estimate_on_cpus
 from gvm_cli.plan.estimate import Estimate, estimate
 from gvm_cli.plan.learner import checkpoint_bytes
 from gvm_cli.plan.model_shape import model_shape
-from gvm_cli.plan.workload import Assumptions, default_assumptions
+from gvm_cli.plan.workload import Assumptions, default_assumptions, workload
 from gvm_operator.decision.acceptance import VALID, accept
 from gvm_operator.decision.observed import Observed
 
@@ -181,6 +181,20 @@ def test_each_job_passes_without_a_warning_or_init_says_what_would_fit(tmp_path,
 def test_lora_is_used_if_asked_or_if_nothing_else_fits(tmp_path, name, machine, options, has_lora):
     spec = parse_job(sized(tmp_path, name, machine, **options)[0], source="job").spec
     assert (spec.model.lora is not None) == has_lora
+
+
+def test_single_samples_are_planned_with_their_own_prefill_and_training(tmp_path):
+    machine, shape = choose_machine(8, "H100"), model_shape(CONFIGS["Qwen2.5-1.5B"])
+    groups, single = (
+        parse_job(sized(tmp_path, "Qwen2.5-1.5B", machine, baseline=baseline)[0], source="job").spec
+        for baseline in ("group", "weighted")
+    )
+    assumed = default_assumptions(single)
+    few, many = (workload(spec, shape, assumed, value_bytes=2) for spec in (groups, single))
+    assert few.num_samples == many.num_samples == 4096
+    assert (many.tokens_trained, many.tokens_shared) == (4096 * (assumed.prompt_tokens + assumed.response_tokens), 0)
+    assert few.tokens_trained < 0.7 * many.tokens_trained
+    assert single.learner.processes_per_node > groups.learner.processes_per_node
 
 
 @pytest.mark.parametrize(("options", "algorithm"), [([], "grpo"), (["--algorithm", "raftpp"], "raftpp")])

@@ -65,6 +65,41 @@ def test_a_job_that_replays_says_that_its_baseline_must_too(tmp_path, algorithm)
     assert ("A fair baseline needs replay" in file.read_text()) == load_job(file).spec.replays == (algorithm != "grpo")
 
 
+@pytest.mark.parametrize(("num_rows", "gpus"), [(20, "0"), (300, "0"), (2000, "0"), (2000, "8"), (60_000, "8")])
+def test_the_recommended_baseline_keeps_the_number_of_samples_and_is_mentioned_without_it(tmp_path, num_rows, gpus):
+    (data := tmp_path / "many.csv").write_text(
+        "question,label\n" + "".join(f"{n}+1,{n + 1}\n" for n in range(num_rows))
+    )
+    options, jobs = ("--model", "org/model", "--gpus", gpus, "--dataset", str(data), "--force"), []
+    for choice in (("--algorithm", "grpo"), ("--baseline", "weighted")):
+        code, said = init(tmp_path, *options, *choice)
+        assert (code, "--baseline weighted" in said) == (0, "--baseline" not in choice), said
+        job, warnings = load_with_warnings(tmp_path / "job.yaml")
+        assert warnings == []
+        jobs.append(job.spec)
+    groups, fitted = (spec.algorithm.prompts_per_iteration * spec.allocation.samples_per_prompt for spec in jobs)
+    assert fitted == pytest.approx(groups, rel=0.01)
+    assert [(spec.algorithm.name, spec.algorithm.baseline) for spec in jobs] == [
+        ("grpo", "group"),
+        ("grpo", "weighted"),
+    ]
+    assert not jobs[1].replays
+    if num_rows > 9 * fitted:
+        assert jobs[1].allocation.samples_per_prompt == 1 / 8
+
+
+@pytest.mark.parametrize(
+    ("options", "problem"),
+    [
+        ("--baseline Weighted", "--baseline: 'Weighted' is not weighted or group"),
+        ("--baseline weighted --algorithm raftpp", "--baseline weighted is for grpo, not for --algorithm raftpp"),
+    ],
+)
+def test_a_baseline_that_does_not_fit_is_refused(tmp_path, options, problem):
+    code, said = init(tmp_path, "--model", "org/model", "--gpus", "0", *options.split())
+    assert (code, problem in said, (tmp_path / "job.yaml").exists()) == (2, True, False), said
+
+
 def test_the_snippets_on_own_data_fit_the_job_that_init_writes(tmp_path: Path) -> None:
     (tmp_path / "train.jsonl").write_text("".join(f'{{"question": "{n}+7", "answer": {n + 7}}}\n' for n in range(20)))
     assert init(tmp_path, "--model", "org/model", "--gpus", "0", "--dataset", str(tmp_path / "train.jsonl"))[0] == 0

@@ -81,6 +81,7 @@ def is_intended(name, now):
         "allocation.policy": now["allocation.policy"] == "gvm_auto",  # it samples as many prompts as gvm_select
         "allocation.measure_variance": True,  # only what a run reports
         "allocation.cost": now["algorithm.name"] == "grpo",  # it decided nothing there
+        "learner.learning_rate": now["learner.learning_rate"] == 3e-5,  # for adapters on GPUs
         "learner.max_grad_norm": now["learner.max_grad_norm"] <= 1,  # TRL's limit, on the scale of each policy's loss
     }.get(name, False)
 

@@ -60,7 +60,9 @@ def _demand(spec: JobSpec, shape: ModelShape, machine: Machine, response_tokens:
     prompt, response = max(1, spec.dataset.max_prompt_tokens // 2), response_tokens or max(1, limit // 2)
     num_samples = max(1, round(algorithm.prompts_per_iteration * spec.allocation.samples_per_prompt))
     trained_share = 0.5
-    if algorithm.name == "grpo":  # groups whose rewards are all equal are dropped
+    if algorithm.fits_baseline:
+        trained_share = 1.0
+    elif algorithm.name == "grpo":  # groups whose rewards are all equal are dropped
         trained_share = 1.0 if spec.evaluation.metric == "reward" else 0.6
     return Demand(
         shape=shape,

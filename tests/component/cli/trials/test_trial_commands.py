@@ -258,6 +258,21 @@ def test_the_recommended_job_is_not_advised_to_change(algorithm):
         assert advise(job, probe).settings == {}
 
 
+@pytest.mark.parametrize(
+    ("algorithm", "is_advised"),
+    [
+        ({"name": "grpo"}, True),
+        ({"name": "raftpp"}, True),
+        ({"name": "grpo", "baseline": "weighted"}, False),
+        ({"name": "grpo", "maskTruncated": True}, False),
+        ({"name": "maxrl"}, False),
+    ],
+)
+def test_a_fitted_baseline_is_advised_if_the_job_allows_one(algorithm, is_advised):
+    job = validate_job(job_with({"spec/algorithm": algorithm, "spec/allocation": {"policy": "gvm_auto"}}))
+    assert any("baseline: weighted" in reason for reason in advise(job, probe_of()).reasons) == is_advised
+
+
 def test_the_advice_says_what_else_has_to_change():
     job = validate_job(job_with(GROUPS | {"spec/allocation/maxSamples": 8}))
     assert "raise maxSamples" in advise(job, probe_of(num_training_prompts=16)).reasons[-1]
