@@ -90,7 +90,9 @@ nav:
   - Architecture: architecture.md
 - Results:
   - Reliability: reliability.md
-  - gvm_auto against plain GRPO: benchmarks/results/choice.md
+  - The recommended job against plain GRPO: benchmarks/results/recipe.md
+  - Collapses: benchmarks/results/collapse.md
+  - Choosing among groups of 4: benchmarks/results/choice.md
   - Prediction on real word problems: benchmarks/results/prediction.md
   - gvm_auto with RAFT++: benchmarks/results/waste.md
   - Measurements of gvm_select and gvm: benchmarks/results/allocation.md

@@ -1,4 +1,4 @@
-# SmolLM2-135M, downloaded from the Hugging Face hub, learns to reverse lists of words with GRPO and gvm_auto.
+# SmolLM2-135M, downloaded from the Hugging Face hub, learns to reverse lists of words with the recommended job.
 # Run it from the repository's root: gvm run examples/first.yaml.
 apiVersion: gvm.rlhflow.dev/v1alpha1
 kind: GVMTrainingJob
@@ -16,15 +16,15 @@ spec:
     type: exact                        # 1 if the response is the answer
   algorithm:
     name: grpo
+    baseline: weighted                 # predicted, so one sample per prompt is enough
     maxIterations: 20
-    promptsPerIteration: 256
   allocation:
-    policy: gvm_auto                   # picks 32 of the 256, for 4 samples each
+    policy: gvm_auto                   # picks 128 of 1,024 prompts per iteration
   rollout:
     maxResponseTokens: 8
     stop: ["\n"]
   learner:
-    learningRate: 1.0e-4
+    learningRate: 2.0e-4
   evaluation:
     datasets:
       - name: heldout

@@ -21,10 +21,7 @@ def table(progress: Progress) -> str:
 
     Costs that were recorded before release 0.8.0 are left out, because they overcharge groups for shared prefixes.
     """
-    rows = [_row(progress, name) for name in progress.runs]
-    columns = list(dict.fromkeys(column for row in sorted(rows, key=len, reverse=True) for column in row))
-    lines = [f"| {' | '.join(cells)} |" for cells in (columns, *([row.get(c, "") for c in columns] for row in rows))]
-    text = "\n".join([lines[0], "|---" * len(columns) + "|", *lines[1:]])
+    text = markdown([_row(progress, name) for name in progress.runs])
     if progress.target is None:
         return text
     if progress.study.target == "best":
@@ -34,6 +31,18 @@ def table(progress: Progress) -> str:
             f"over {progress.reference}."
         )
     return f"{text}\n\nThe target accuracy is {progress.target:.2f}."
+
+
+def markdown(rows: Sequence[Mapping[str, str]]) -> str:
+    """A table of these cells by column. A row may lack some."""
+    columns = list(dict.fromkeys(column for row in sorted(rows, key=len, reverse=True) for column in row))
+    lines = [f"| {' | '.join(cells)} |" for cells in (columns, *([row.get(c, "") for c in columns] for row in rows))]
+    return "\n".join([lines[0], "|---" * len(columns) + "|", *lines[1:]])
+
+
+def learning_rate(runs: Sequence[Record]) -> str:
+    """That of a design's runs, as in 5e-5."""
+    return np.format_float_scientific(runs[0].trial.learning_rate, trim="-", exp_digits=1)
 
 
 def towards_best(progress: Progress, name: str) -> dict[str, str]:
@@ -57,16 +66,16 @@ def _row(progress: Progress, name: str) -> dict[str, str]:
     *_, costs, accuracies = curves_of(runs)[:, -1].T
     row = {
         "configuration": name,
-        "learning rate": np.format_float_scientific(runs[0].trial.learning_rate, trim="-", exp_digits=1),
+        "learning rate": learning_rate(runs),
         "accuracy": f"{accuracies.mean():.3f}",
         "worst seed": f"{accuracies.min():.2f}",
     }
     for other in filter(None, (progress.reference, progress.study.designs[name].extends)):
         if name != other and (reference := progress.runs.get(other)):
             pairs = list(zip(runs, reference, strict=False))
-            row[f"lead over {other}"] = _lead([(ours.accuracy, theirs.accuracy) for ours, theirs in pairs])
+            row[f"lead over {other}"] = lead([(ours.accuracy, theirs.accuracy) for ours, theirs in pairs])
             if progress.study.compares_curves and other == progress.reference:
-                row["lead over the curve"] = _lead(
+                row["lead over the curve"] = lead(
                     [(ours.mean_accuracy, theirs.mean_accuracy) for ours, theirs in pairs]
                 )
     for figure in runs[0].final:
@@ -85,11 +94,11 @@ def _row(progress: Progress, name: str) -> dict[str, str]:
     return row
 
 
-def _lead(pairs: Sequence[tuple[float, float]]) -> str:
+def lead(pairs: Sequence[tuple[float, float]]) -> str:
     """The first accuracy of each seed minus the second, in points, with its interval."""
     ours, theirs = 100 * np.array(pairs).T
-    lead = difference_interval(ours, theirs, is_paired=True)
-    return f"{lead.mean:+.1f} ({lead.mean - lead.half:+.1f} to {lead.mean + lead.half:+.1f})"
+    points = difference_interval(ours, theirs, is_paired=True)
+    return f"{points.mean:+.1f} ({points.mean - points.half:+.1f} to {points.mean + points.half:+.1f})"
 
 
 def _speedups(baseline: Sequence[Record], design: Sequence[Record], target: Target) -> dict[str, str]:

@@ -19,14 +19,18 @@ _IN_THE_LAB: Settings = {
 
 
 def _on_lists(name: str, lengths: Sequence[int], seeds: range, changes: Settings) -> Study:
-    """The example's job, at its own learning rate. With token_mean, the plain groups' loss has the same scale."""
-    rate = first_data.SPEC["learner"]["learningRate"]
+    """The example's job with groups of 4. With token_mean, the plain groups' loss has the same scale."""
+    rate = 1e-4
+    groups: Settings = {
+        "algorithm": {"name": "grpo", "maxIterations": 20, "promptsPerIteration": 256},
+        "learner": {"learningRate": rate},
+    }
     plain = sampling("uniform", 4, num_samples=128) | {"algorithm.weights": "token_mean"}
     return Study(
         name=f"choice-{name}",
         task="first",
         prepare=first_data.prepare,
-        job=first_data.SPEC | _IN_THE_LAB | changes,
+        job=first_data.SPEC | groups | _IN_THE_LAB | changes,
         designs={_PLAIN: Design(plain, rate), "gvm_auto": Design({}, rate)},
         seeds=seeds,
         sampler="tree",

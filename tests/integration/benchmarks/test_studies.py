@@ -9,7 +9,7 @@ from pathlib import Path
 
 import numpy as np
 import pytest
-from benchmarks.studies import saving
+from benchmarks.studies import summary
 from benchmarks.studies.__main__ import chosen_studies, new_parser
 from benchmarks.studies.progress import Progress
 from benchmarks.studies.records import PUBLISHED, Record, read_records
@@ -180,17 +180,42 @@ def test_overcharged_costs_are_left_out(target):
 def test_jobs_are_valid_and_published_tables_follow_from_the_records(study):
     for name in study.designs:
         GVMTrainingJob.model_validate(study.manifest(Trial(name, 1e-4, "eval", 0, study.iterations(name)), Path()))
-    if records := read_records(PUBLISHED / f"{study.name}.jsonl"):
-        progress, pages = Progress(study, records), "".join(page.read_text() for page in PAGES)
+    progress = Progress(study, records := read_records(PUBLISHED / f"{study.name}.jsonl"))
+    if records and not study.name.startswith(("screen", "recipe")):  # `summary` writes the tables of the others
+        pages = "".join(page.read_text() for page in PAGES)
         assert not progress.missing
         assert f"<!-- study: {study.name} -->" in pages
         assert with_table(pages, progress) == pages, f"run python -m benchmarks.studies {study.name} --publish"
 
 
-def test_the_manual_s_table_of_savings_follows_from_the_records():
-    page = saving.PAGE.read_text()
-    assert saving.with_savings(page, saving.published_savings()) == page, "run python -m benchmarks.studies.saving"
-    assert saving.with_savings(page, []) != page
+@pytest.mark.parametrize("page", summary.PAGES, ids=lambda page: page.name)
+def test_the_tables_of_the_recommended_job_follow_from_the_records(page):
+    text = page.read_text()
+    assert summary.with_tables(text, summary.published()) == text, "run python -m benchmarks.studies.summary"
+    assert summary.with_tables(text, {}) != text
+
+
+@pytest.mark.parametrize(
+    ("pace", "iterations", "cells"),
+    [
+        (4, 20, ["4.0 (4.0 to 4.0)", "2.0 (2.0 to 2.0)"]),
+        (1.6, 40, ["1.6 (1.6 to 1.6)", "0.8 (0.8 to 0.8)"]),
+        (0.9, 60, ["none", "none"]),
+    ],
+)
+def test_the_recipe_continues_until_it_has_the_final_accuracy_of_the_best_group_size(pace, iterations, cells):
+    study, records = STUDIES["recipe-sorting"], {}
+    paces = {"groups-of-2": 1, "groups-of-4": 0.5, "groups-of-8": 0.7, "recipe": pace}
+    while (progress := Progress(study, records)).missing:
+        assert not summary.has_result(progress)
+        for trial in progress.missing:
+            gain = paces[trial.design] / 100 / (1 + abs(np.log2(trial.learning_rate / 2e-4)))
+            price = 2000 if trial.design == "recipe" else 1000
+            curve = [(i, 128 * i, price * i, gain * i) for i in range(0, trial.iterations + 1, 5)]
+            records[trial] = Record(trial=trial, curve=curve)
+    assert (progress.reference, progress.longest["recipe"][0].trial.iterations) == ("groups-of-2", iterations)
+    row = summary.speedup_row(progress)
+    assert [row["speed-up in samples"], row["in cost"]] == cells
 
 
 @pytest.mark.parametrize(

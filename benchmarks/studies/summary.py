@@ -1,0 +1,146 @@
+"""Writes the manual's tables and picture of the recommended job against plain GRPO, from the published records.
+
+    python -m benchmarks.studies.summary
+
+A task appears once both sides have all their seeds.
+"""
+
+import re
+from collections.abc import Iterator, Mapping, Sequence
+from pathlib import Path
+from statistics import fmean, stdev
+
+from benchmarks.plan.published_prices import HIGHEST, MEDIAN
+from benchmarks.studies.picture import draw
+from benchmarks.studies.progress import Progress
+from benchmarks.studies.records import MEASURES, PUBLISHED, Record, curves_of, read_records
+from benchmarks.studies.speedup import intervals, speedups
+from benchmarks.studies.tables import lead, learning_rate, markdown
+from benchmarks.studies.tasks import STUDIES
+from benchmarks.studies.tasks.examples import ITERATIONS
+from benchmarks.studies.tasks.recipe import RECIPE
+
+from gvm_api.cost import Prices
+
+_DOCS = Path(__file__).parents[2] / "docs"
+PAGES = (_DOCS / "convergence.md", PUBLISHED.with_name("recipe.md"))
+_PICTURE = _DOCS / "images/learning-curves.png"
+_FIRST = "the first job"
+_TASKS = {
+    _FIRST: "first",
+    "reasoning": "reasoning",
+    "arithmetic": "arithmetic",
+    "arithmetic with partial credit": "partial-credit",
+    "sorting": "sorting",
+    "countdown": "countdown",
+}
+_PARTS = {
+    "chosen-groups": "groups of 4, chosen by `gvm_auto`",
+    "single": "one sample of random prompts, with RAFT++",
+    "single+baseline": "the same with GRPO and the fitted baseline",
+    RECIPE: "the same, chosen by `gvm_auto`: **the recipe**",
+    "recipe+replay": "the same with replay",
+}
+
+Row = dict[str, str]
+
+
+def published() -> dict[str, Progress]:
+    """The studies that have a result, by the name of their task in the manual."""
+    names = {task: f"recipe-{name}" for task, name in _TASKS.items()}
+    studies = {task: Progress(STUDIES[name], read_records(PUBLISHED / f"{name}.jsonl")) for task, name in names.items()}
+    return {task: progress for task, progress in studies.items() if has_result(progress)}
+
+
+def has_result(progress: Progress) -> bool:
+    """Whether the recipe and plain GRPO have all their runs."""
+    due = {trial.design for trial in progress.missing}
+    return all(name in progress.runs and name not in due for name in (RECIPE, progress.reference))
+
+
+def with_tables(page: str, studies: Mapping[str, Progress]) -> str:
+    """The page with each table between `<!-- NAME -->` and `<!-- end -->`, if it has them."""
+    tables = {
+        "speed-ups": [{"task": task} | speedup_row(progress) for task, progress in studies.items()],
+        "ends": [{"task": task} | row for task, progress in studies.items() for row in _end_rows(progress)],
+        "parts": list(_part_rows(studies[_FIRST])) if _FIRST in studies else [],
+    }
+    for name, rows in tables.items():
+        text = f"\n\n{markdown(rows)}\n\n" if rows else "\n"
+        page = re.sub(rf"(?<=<!-- {name} -->).*?(?=<!-- end -->)", text, page, count=1, flags=re.DOTALL)
+    return page
+
+
+def speedup_row(progress: Progress) -> Row:
+    """Both sides' accuracies, and how much less the recipe spends on reaching that of plain GRPO."""
+    plain, ours = progress.runs[progress.reference], progress.runs[RECIPE]
+    return {
+        "seeds": str(len(ours)),
+        "accuracy at the start": f"{fmean(run.curve[0][-1] for run in plain):.2f}",
+        f"plain GRPO after {plain[0].trial.iterations} iterations": f"{fmean(run.accuracy for run in plain):.2f}",
+        f"ours after {ours[0].trial.iterations}": f"{fmean(run.accuracy for run in ours):.2f}",
+        "speed-up in samples": _speedup(progress, "samples", MEDIAN),
+        "in cost": _speedup(progress, "cost", MEDIAN),
+        "in cost at the highest prices": _speedup(progress, "cost", HIGHEST),
+    }
+
+
+def _speedup(progress: Progress, measure: str, prices: Prices) -> str:
+    plain, ours = (curves_of(progress.longest[name], prices) for name in (progress.reference, RECIPE))
+    at = MEASURES.index(measure)
+    speedup, (low, high) = speedups(plain, ours)[at], intervals(plain, ours)[at]
+    if not speedup.ratio:
+        return "none"
+    return f"{speedup} ({low} to {high})" if low.ratio else f"{speedup} (at most {high})"
+
+
+def _end_rows(progress: Progress) -> Iterator[Row]:
+    plain = progress.runs[progress.reference]
+    for name in (progress.reference, RECIPE):
+        runs = progress.runs[name]
+        pairs = [(run.accuracy, other.accuracy) for run, other in zip(runs, plain, strict=True)]
+        yield {
+            "job": name.replace("-", " "),
+            "learning rate": learning_rate(runs),
+            "accuracy": _with_deviation([run.accuracy for run in runs]),
+            "lead": lead(pairs) if name == RECIPE else "",
+            "pass@8": _with_deviation([run.final["pass@8"] for run in runs]),
+            "entropy": _with_deviation([run.final["held-out entropy"] for run in runs]),
+            "cost": _cost(runs, runs[0].trial.iterations),
+        }
+
+
+def _part_rows(progress: Progress) -> Iterator[Row]:
+    """Every row has the same seeds."""
+    labels = {progress.reference: f"plain GRPO, {progress.reference.replace('-', ' ')}"} | _PARTS
+    compared = {label: progress.runs[name] for name, label in labels.items() if name in progress.runs}
+    num_seeds = min(map(len, compared.values()))
+    for label, runs in compared.items():
+        row = {"job": label}
+        for iteration in (ITERATIONS // 2, ITERATIONS):
+            accuracies = [point[-1] for run in runs[:num_seeds] for point in run.curve if point[0] == iteration]
+            row[f"accuracy after {iteration} iterations"] = _with_deviation(accuracies)
+        yield row | {"cost": _cost(runs[:num_seeds], ITERATIONS)}
+
+
+def _with_deviation(values: Sequence[float]) -> str:
+    return f"{fmean(values):.3f} ± {stdev(values):.3f}"
+
+
+def _cost(runs: Sequence[Record], iteration: int) -> str:
+    (cost,) = (cost for at, _, cost, _ in curves_of(runs).mean(0) if at == iteration)
+    return f"{cost / 1000:.0f}k"
+
+
+def main() -> None:
+    studies = published()
+    for page in PAGES:
+        page.write_text(with_tables(page.read_text(), studies))
+    first = studies[_FIRST]
+    sides = {"the recommended job": RECIPE, f"plain GRPO, tuned ({first.reference.replace('-', ' ')})": first.reference}
+    curves = {label: curves_of(first.longest[name])[..., 1:] for label, name in sides.items()}
+    draw(curves, ("samples", "cost of sampling and training, in generated tokens"), _PICTURE, first.target)
+
+
+if __name__ == "__main__":
+    main()
