@@ -38,6 +38,18 @@ def references(observed: Observed, defaults: JobDefaults) -> list[Reference]:
     return [*_for_queue(observed, [defaults, recorded]), *claims]
 
 
+def must_be_current(observed: Observed, reference: Reference) -> bool:
+    """Whether an earlier reading will not do, because the job's pods or its Workload are about to take it over."""
+    if reference.kind == CLAIM:  # until pods use it, it may be created, or replaced by one with other access modes
+        return observed.status.phase != "Running"
+    existing = WorkloadState.of(observed)
+    if reference in existing.flavors:
+        return not observed.pod_controllers
+    if reference.kind == priority.WORKLOAD_CLASS:
+        return bool(existing.spec.get("priorityClassRef", {}).get("name") != reference.name)
+    return not existing.exists
+
+
 def _for_queue(observed: Observed, defaults: list[JobDefaults]) -> list[Reference]:
     """The job's flavours, and every priority class that may apply. After a refused edit, its earlier spec does."""
     if not queue_of(observed.job):

@@ -6,6 +6,7 @@ shown in the job's status.
 
 import asyncio
 import logging
+import math
 import signal
 import time
 from collections.abc import Callable, Coroutine
@@ -37,7 +38,7 @@ from gvm_operator.decision.observed import (
 )
 from gvm_operator.decision.queueing.priority import POD_CLASS
 from gvm_operator.decision.reconcile import desired
-from gvm_operator.decision.references import references, with_referenced
+from gvm_operator.decision.references import must_be_current, references, with_referenced
 from gvm_operator.runtime import diagnosis, figures
 from gvm_operator.runtime.cache import Cache, JobKey
 from gvm_operator.runtime.metrics import Metrics
@@ -51,6 +52,9 @@ _WAKE_SECONDS = 0.05
 _MAX_RETRY_SECONDS = 60.0
 _EVENTS_SECONDS = 10.0
 """How often to ask why pods do not exist or do not start."""
+_FIRST_RESYNC_SECONDS = 5.0
+"""Watches only begin after the first listing, and miss what is deleted until then, such as the pods of an evicted job.
+So the second listing follows soon, and the pauses then double until they have their usual length."""
 _STALE_RESYNCS = 3
 _IF_UNSUPPORTED = {KIND: "apply its CustomResourceDefinition", KUEUE_WORKLOAD: "jobs in queues wait"}
 """The consequence to log if the API server does not know a kind."""
@@ -115,7 +119,7 @@ class Controller:
     async def start(self) -> None:
         """Start all tasks. No job is reconciled before the first complete listing."""
         self._tasks = [
-            asyncio.create_task(self._repeat("resync", self._resync, self._resync_seconds)),
+            asyncio.create_task(self._repeat("resync", self._resync, self._resync_seconds, _FIRST_RESYNC_SECONDS)),
             asyncio.create_task(self._repeat("progress", self._read_all_progress, self._progress_seconds)),
             asyncio.create_task(self._repeat("figures", self._write_next_figures, figures.TURN_SECONDS)),
             *(asyncio.create_task(self._work()) for _ in range(self._num_workers)),
@@ -158,11 +162,14 @@ class Controller:
                 self._queue.add_after(job, _WAKE_SECONDS)
             self._metrics.due(len(self._queue))
 
-    async def _repeat(self, task_name: str, step: Callable[[], Coroutine[Any, Any, None]], seconds: float) -> None:
+    async def _repeat(
+        self, task_name: str, step: Callable[[], Coroutine[Any, Any, None]], seconds: float, at_first: float = math.inf
+    ) -> None:
         while True:
-            pause = seconds
+            pause = min(seconds, at_first)
             try:
                 await step()
+                at_first = 2 * pause
             except ClusterError as error:
                 logger.warning("%s failed: %s", task_name, error)
                 self._metrics.count_failure(error.reason)
@@ -300,9 +307,7 @@ class Controller:
 
     async def _find(self, key: JobKey, reference: Reference, observed: Observed) -> Manifest | None:
         namespace = key[0] if reference.kind == CLAIM else ""
-        # Until pods use a claim, it may be created, or replaced by one with other access modes.
-        may_have_changed = reference.kind == CLAIM and observed.status.phase != "Running"
-        if (namespace, reference) in self._shared and not may_have_changed:
+        if (namespace, reference) in self._shared and not must_be_current(observed, reference):
             return self._shared[namespace, reference]
         manifest: Manifest | None = None
         try:

@@ -13,11 +13,13 @@ import threading
 import time
 from collections.abc import AsyncIterator, Callable, Coroutine
 from contextlib import asynccontextmanager
+from copy import deepcopy
 from dataclasses import replace
 from datetime import UTC, datetime
 from typing import Any
 
 import pytest
+from played_kueue import PRIORITY, QUEUE, Kueue
 
 from gvm_api.progress import Progress
 from gvm_api.spec import KIND
@@ -192,6 +194,18 @@ def test_watch_event_triggers_a_prompt_reconcile(cluster, make_job) -> None:
         gone = cluster.get("Service", "default", "a-rollout")
         cluster.delete("Service", "default", "a-rollout")
         scene.controller.on_deletion(gone)
+        await scene.until(lambda: "a-rollout" in cluster.names("Service"))
+
+    play(Scene(cluster, resync_seconds=1000), story)
+
+
+def test_a_deletion_before_the_watches_began_is_found_soon(cluster, make_job, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(controller, "_FIRST_RESYNC_SECONDS", 0.2)
+    cluster.apply(make_job())
+
+    async def story(scene: Scene) -> None:
+        await scene.until(lambda: cluster.names("Job") == ["a-learner-0"] and cluster.status() != {})
+        cluster.delete("Service", "default", "a-rollout")
         await scene.until(lambda: "a-rollout" in cluster.names("Service"))
 
     play(Scene(cluster, resync_seconds=1000), story)
@@ -725,3 +739,47 @@ def test_a_job_is_queued_although_the_operator_may_not_read_its_priority_class(c
     play(Scene(cluster, serves_queues=True), lambda scene: scene.until_phase("Suspended"))
     assert cluster.names("Workload") == ["gvmtrainingjob-a"]
     assert "allow the operator to get priorityclasses" in cluster.condition("Accepted")["message"]
+
+
+def test_a_job_gets_the_current_flavour_and_priority_between_two_listings(cluster, make_job, monkeypatch) -> None:
+    monkeypatch.setattr(controller, "_FIRST_RESYNC_SECONDS", 600)
+    kueue, scene = Kueue(cluster), Scene(cluster, resync_seconds=600, serves_queues=True)
+    kueue.make("ResourceFlavor", "h100", spec={"nodeLabels": {"pool": "old"}})
+    kueue.make("WorkloadPriorityClass", "high", value=1)
+    job = make_job()
+    job["metadata"]["labels"] = {QUEUE: "research", PRIORITY: "high"}
+    cluster.apply(job)
+    seen: dict[Any, Any] = {}
+
+    async def until(is_so: Callable[[], object]) -> None:
+        def watch() -> bool:
+            cluster.step()
+            with cluster._lock:
+                objects = deepcopy(cluster.objects)
+            for key in seen.keys() - objects.keys():
+                scene.controller.on_deletion(seen.pop(key))
+            for key, manifest in objects.items():
+                if seen.get(key) != manifest:
+                    seen[key] = manifest
+                    scene.controller.on_object(manifest)
+            return bool(is_so())
+
+        await scene.until(watch)
+
+    async def start() -> tuple[int, str]:
+        await until(lambda: cluster.names("Workload"))
+        kueue.admit()
+        await until(lambda: cluster.names("Deployment") and cluster.names("Job"))
+        pods = cluster.get("Deployment", "default", "a-rollout")["spec"]["template"]["spec"]
+        return kueue.workload["spec"]["priority"], pods["nodeSelector"]["pool"]
+
+    async def story(scene: Scene) -> None:
+        assert await start() == (1, "old")
+        cluster.suspend(True)
+        await until(lambda: not cluster.names("Workload"))
+        cluster.patch("ResourceFlavor", "", "h100", {"spec": {"nodeLabels": {"pool": "new"}}})
+        cluster.patch("WorkloadPriorityClass", "", "high", {"value": 100})
+        cluster.suspend(False)
+        assert await start() == (100, "new")
+
+    play(scene, story)
