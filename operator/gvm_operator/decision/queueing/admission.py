@@ -59,7 +59,9 @@ def waiting_message(observed: Observed, request: Request) -> str:
         cause = existing.condition("Evicted").get("message") or "The workload is deactivated"
         return f"stopped in queue {queue}: {cause}; to queue the job again, suspend and resume it"
     message = f"waiting in queue {queue}"
-    if explanation := existing.condition("QuotaReserved").get("message"):
+    # Until the job's pods are gone, QuotaReserved still describes the admission that it is leaving.
+    explanation = existing.condition("Evicted" if existing.is_evicted else "QuotaReserved").get("message")
+    if explanation and not _is_abandoned(observed):
         message += f": {explanation}"
     if record is not None and record.excluded_nodes:
         message += (

@@ -175,3 +175,17 @@ def test_an_edit_of_the_wrong_shape_returns_the_quota(cluster, operator, kueue, 
     cluster.edit(role, **fields)
     operator.run(1)
     assert (kueue.status, cluster.pods()) == ({}, [])
+
+
+def test_an_evicted_job_does_not_claim_to_have_quota(cluster, operator, kueue, queue):
+    queue()
+    kueue.admit()
+    kueue.say("QuotaReserved", "True", message="Quota reserved in ClusterQueue all")
+    run(cluster, operator)
+    kueue.evict()
+    messages = set()
+    for _ in range(4):
+        operator.refresh().look()
+        messages.add(cluster.condition("Suspended")["message"])
+        cluster.step()
+    assert messages == {"3 pods are stopping", "waiting in queue research: somebody else needs the nodes"}
