@@ -112,7 +112,10 @@ class Study:
         }
         if trial.split == "tune":
             settings |= {"evaluation.beforeTraining": False, "evaluation.everyIterations": usual}
-        elif trial.iterations > usual and self.target != "reference":  # curves are flat by then
+        elif self.target == "reference":
+            if trial.design in self.references:  # only the end of their curves decides
+                settings["evaluation.everyIterations"] = max(usual // 6, 1)
+        elif trial.iterations > usual:  # curves are flat by then
             settings["evaluation.everyIterations"] = max(usual // (4 if self.exact else 2), 1)
         set_fields(spec, settings)
         text = json.dumps(spec)
