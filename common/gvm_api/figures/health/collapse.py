@@ -9,7 +9,7 @@ from typing import NamedTuple
 
 from gvm_api.figures.derived import has_estimated_reward
 from gvm_api.figures.evaluations import scores_of, values_of
-from gvm_api.figures.health.decline import Point, find_decline, last_good_point, mean_reward
+from gvm_api.figures.health.decline import Decline, Point, find_decline, last_good_point, mean_reward
 from gvm_api.figures.health.finding import RESUME, Finding
 from gvm_api.figures.health.relevant import relevant_records, with_current_reward
 from gvm_api.figures.health.shares import FEWEST_PROMPTS, sampled_prompts
@@ -26,6 +26,10 @@ _LOST_SCORE, _STANDARD_ERRORS = 1 / 3, 4.0
 """A held-out score has collapsed if it is below the best by this share, and by this many standard errors."""
 _LOST_IF_CHOSEN = 0.9
 """A policy that turns to harder prompts can lose most of the reward, but it also samples some prompts at random."""
+_LOST_BY_SAMPLES = 0.4
+"""The share of their own reward whose loss by the chosen samples confirms a fall of the estimate."""
+_WITNESSES, _MOST_WITNESSING = 16, 3
+"""So many random prompts, from up to so many iterations, must be behind the estimates that call a model good."""
 _OTHER_MIXTURE = 0.1
 """Rewards are not compared if this share of the prompts has moved to other sources."""
 _ASSUMED_PROMPTS = 4
@@ -149,7 +153,7 @@ def _speaks_for_all_prompts(spec: JobSpec, lines: Sequence[IterationRecord]) -> 
 def _reward_collapse(spec: JobSpec, lines: Sequence[IterationRecord]) -> Collapse | None:
     rewarded = _rewarded(lines)
     curve = _curve(rewarded)
-    if not spec.algorithm.trains_on_reward or (decline := find_decline(curve)) is None:
+    if not spec.algorithm.trains_on_reward or (decline := _reward_decline(spec, rewarded, curve)) is None:
         return None
     by_iteration = {line.iteration: line for line in rewarded}
     best, newest = ([by_iteration[point.iteration] for point in stretch] for stretch in decline)
@@ -168,14 +172,43 @@ def _reward_collapse(spec: JobSpec, lines: Sequence[IterationRecord]) -> Collaps
     )
 
 
+def _reward_decline(spec: JobSpec, rewarded: Sequence[IterationRecord], curve: Sequence[Point]) -> Decline | None:
+    """An estimate can be steady for long, until a few prompts that were unlikely to be chosen pull it far down.
+
+    So unless the samples' own reward has fallen too, it only counts like the share of them that is chosen at random.
+    """
+    decline = find_decline(curve)
+    if decline is None or not has_estimated_reward(rewarded[-1:]):
+        return decline
+    sampled = {line.iteration: line.reward_mean or 0.0 for line in rewarded}
+    before, after = (fmean(sampled[point.iteration] for point in stretch) for stretch in decline)
+    lowest = min(after, *(point.reward for point in curve))
+    if before - after >= _LOST_BY_SAMPLES * (before - lowest):
+        return decline
+    share = spec.allocation.exploration
+    return find_decline([point._replace(num_prompts=math.ceil(share * point.num_prompts) or 1) for point in curve])
+
+
 def _last_good_by_reward(spec: JobSpec, rewarded: Sequence[IterationRecord]) -> int:
     if not rewarded:
         return 0
     point = last_good_point(_curve(rewarded), _TOLERATED if _speaks_for_all_prompts(spec, rewarded) else 0.5)
-    line = next(line for line in rewarded if line.iteration == point.iteration)
+    line = _with_witnesses(spec, [line for line in rewarded if line.iteration <= point.iteration])
     sampler = line.iteration - 1 - (line.staleness or 0)
     # Noise must not take back an earlier verdict, on which older checkpoints have been deleted.
     return max(sampler, *(each.last_good_iteration or 0 for each in rewarded[-2:]))
+
+
+def _with_witnesses(spec: JobSpec, good: Sequence[IterationRecord]) -> IterationRecord:
+    """The newest of these records for which enough prompts speak, in it and in the later ones.
+
+    An estimate stays at its forecast until prompts that seemed solved are sampled and fail, so it can fall late.
+    """
+    last = good[-1]
+    if not has_estimated_reward([last]) or last.num_sampled in (None, last.num_prompts):
+        return last
+    num_random = spec.allocation.exploration * (last.num_sampled or 0)
+    return good[-min(math.ceil(_WITNESSES / max(num_random, 1)), _MOST_WITNESSING, len(good))]
 
 
 def _moved_share(before: Sequence[IterationRecord], after: Sequence[IterationRecord]) -> float:

@@ -95,6 +95,34 @@ def test_harder_prompts_are_no_collapse_unless_nothing_is_solved_any_more():
     assert "easier" not in finding.advice
 
 
+@pytest.mark.parametrize(
+    ("estimates", "sampled", "has_collapsed"),
+    [([0.4, 0.45], 0.66, False), ([0.4, 0.45], 0.45, True), ([0.3] * 10, 0.66, True)],
+)
+def test_a_fall_of_the_estimate_must_last_unless_the_samples_confirm_it(estimates, sampled, has_collapsed):
+    """A model that never changes can look like the first case, if a few rarely chosen prompts happen to fail."""
+    before = [(estimate, 0.72) for estimate in (0.71, 0.66, 0.78, 0.83, 0.81) * (1 if len(estimates) == 2 else 2)]
+    lines = [
+        iteration(number, accepted=mean, prompts=128, samples=1, num_prompts=1024, reward_mean_uniform=estimate)
+        for number, (estimate, mean) in enumerate([*before, *((each, sampled) for each in estimates)], 1)
+    ]
+    spec = job_spec(algorithm={"name": "grpo", "baseline": "weighted"}, allocation={"policy": "gvm_auto"})
+    assert bool(find_collapse(spec, lines)) == has_collapsed
+
+
+@pytest.mark.parametrize(("prompts", "last_good"), [(32, 4), (128, 5), (1024, 6)])
+def test_an_estimate_from_few_prompts_does_not_vouch_for_a_model_alone(prompts, last_good):
+    """A real run with 32 samples. The model of iteration 6 had fallen from 0.78 to 0.27, but was estimated at 0.707."""
+    estimates = [0.625, 0.719, 0.886, 0.6, 0.844, 0.763, 0.707, 0.399, 0.027, 0.007]
+    means = [0.625, 0.656, 0.5, 0.469, 0.688, 0.156, 0.094, 0.0, 0.0, 0.0]
+    lines = [
+        iteration(number, accepted=mean, prompts=prompts, samples=1, num_prompts=8 * prompts, reward_mean_uniform=value)
+        for number, (value, mean) in enumerate(zip(estimates, means, strict=True), 1)
+    ]
+    spec = job_spec(algorithm={"name": "grpo", "baseline": "weighted"}, allocation={"policy": "gvm_auto"})
+    assert find_collapse(spec, lines).last_good == last_good
+
+
 def test_another_mixture_is_no_collapse():
     def mixture(num_easy):
         return {"sources": {"easy": Source(num_prompts=num_easy), "hard": Source(num_prompts=16 - num_easy)}}
