@@ -91,17 +91,25 @@ def test_a_collapse_ends_the_run_and_the_printed_command_continues_from_the_last
     assert [line.learning_rate for line in RUN.read_metrics().records[1:]] == [1e-5] * 3 + [0.01]
 
 
+@pytest.mark.usefixtures("no_drawing")
 def test_a_run_that_collapses_at_once_has_no_model_to_export_and_can_start_again():
     project.write_project(Path(), SOLVING | {"learner.learningRate": 0.1})
     ruined = succeeds("run", "job.yaml")
     assert "gvm export" not in ruined.stdout
     with pytest.raises(NoSuchModelError, match="has no good model"):
         RunModels.read(RUN).choose()
+    succeeds("report", RUN.path)
+    assert "gvm resume runs/sums --iteration 0 --set" in RUN.report.read_text()
 
     again = succeeds("resume", RUN.path, "--iteration", 0, *LOWER, "--set", "algorithm.maxIterations=1")
 
     torch.testing.assert_close(again.weights[0], ruined.weights[0], rtol=0, atol=0)
     assert (list(RUN.find_checkpoints()), list(abandoned().find_checkpoints())) == ([1], [3])
+    succeeds("report", RUN.path)
+    assert "iteration 0, and now has learner.learningRate 0.005 instead of 0.1." in RUN.report.read_text()
+    shutil.rmtree(RUN.abandoned)
+    succeeds("report", RUN.path)
+    assert "went back to iteration 0. " in RUN.report.read_text()
 
 
 def with_a_change_after_iteration_2(settings):

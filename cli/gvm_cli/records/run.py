@@ -10,6 +10,8 @@ from gvm_api.figures.early_stop import has_ended
 from gvm_api.figures.evaluations import values_of
 from gvm_api.iteration import EvaluationScore, IterationRecord, Metric, read_object
 from gvm_api.job_file.small_data import fitted
+from gvm_api.load import InvalidJobError, load_job
+from gvm_api.rewind import Rewind
 from gvm_api.run_directory import RunDirectory
 from gvm_api.run_history import History, Switch, without_skipped_sft
 from gvm_api.run_inputs import RunInputs
@@ -69,6 +71,8 @@ class Run:
     inputs: RunInputs | None = None
     """None before release 0.6.0."""
     switches: tuple[Switch, ...] = ()
+    abandoned_rate: float | None = None
+    """If the run went back, the learning rate of the iterations that it gave up."""
 
     @property
     def is_whole(self) -> bool:
@@ -129,7 +133,18 @@ def read_run(run_dir: Path) -> Run:
         num_unreadable=metrics.num_unreadable + plans.count(None),
         inputs=RunInputs.read(run_dir),
         switches=history.switches,
+        abandoned_rate=_abandoned_rate(directory, job),
     )
+
+
+def _abandoned_rate(run: RunDirectory, job: GVMTrainingJob) -> float | None:
+    if (rewind := Rewind.of(job)) is None:
+        return None
+    try:
+        abandoned = load_job(RunDirectory(run.abandoned / rewind.id).job, is_recorded=True, skips_unknown=True)
+    except InvalidJobError:  # the folder was deleted, or not downloaded
+        return None
+    return abandoned.spec.learner.learning_rate
 
 
 def open_run(run_dir: Path) -> RunDirectory:

@@ -59,7 +59,7 @@ def render(
         f"{run.job.metadata.name}: training report",
         paragraph(_facts(run), kind="muted"),
         paragraph(summary.headline(run, compared), kind="lead"),
-        *(paragraph(f"⚠ {finding.text}", kind="remark") for finding in findings(run.job.spec, run.lines)),
+        *(paragraph(f"⚠ {each.for_run(arguments).text}", kind="remark") for each in findings(run.job.spec, run.lines)),
         *(paragraph(remark, kind="remark") for remark in _remarks(run)),
         tiles(summary.tiles(run, compared)),
         contents(heading for heading, text in shown.items() if text),
@@ -92,8 +92,10 @@ def _remarks(run: Run) -> list[str]:
     elif run.status.phase not in TERMINAL and not run.is_whole:
         remarks.append(f"The run has not finished ({run.status.phase}); this report shows its progress so far.")
     if rewind := Rewind.of(run.job):
+        rate, before = run.job.spec.learner.learning_rate, run.abandoned_rate
+        change = "" if before in (None, rate) else f", and now has learner.learningRate {rate:g} instead of {before:g}"
         remarks.append(
-            f"The run went back to iteration {rewind.iteration:,}. The iterations that it gave up are in "
+            f"The run went back to iteration {rewind.iteration:,}{change}. The iterations that it gave up are in "
             f"abandoned/{rewind.id}, and their samples and cost are not counted here."
         )
     remarks += [f"Settings changed {switch.text}." for switch in run.switches]
