@@ -7,7 +7,7 @@ import typer
 
 from gvm_api.figures.wording import quoted
 from gvm_cli.terminal import printable
-from gvm_trainer.dry_run.task.choices import Choices, Naming, as_label
+from gvm_trainer.dry_run.task.choices import Choices, Naming, as_label, labels_in
 from gvm_trainer.prompts.cells import value_of
 
 _READINGS: dict[Naming, str] = {"text": "the choice itself", "0": "counted from 0", "1": "counted from 1"}
@@ -80,6 +80,10 @@ def _listing(choices: Choices, naming: Naming) -> str:
 
 
 def _request(choices: Choices, naming: Naming) -> str:
+    several = next((answer for _, answer in choices.answered() if len(labels_in(answer)) > 1), "")
+    if several and naming != "text":
+        example = several[: several.index(labels_in(several)[1])].replace(several[0], "X") + "Y"
+        return f"\n\nAnswer with the letters of all correct choices, in alphabetical order and in the form {example}."
     if naming == "text" or (naming == "A" and choices.suffixes[:1] == ["A"]):
         return ""
     kind = {"A": "letter", "0": "number", "1": "number"}.get(naming, "label")

@@ -6,7 +6,7 @@ from dataclasses import dataclass, field
 
 from gvm_cli.init.choices import choices_template
 from gvm_cli.init.plan import ANSWERS, QUESTIONS
-from gvm_trainer.dry_run.task.choices import NEARLY_ALL, Choices, as_label, find_choices, offered_labels
+from gvm_trainer.dry_run.task.choices import NEARLY_ALL, Choices, find_choices, labels_in, offered_labels
 from gvm_trainer.prompts.cells import Row, folded, is_empty, value_of
 from gvm_trainer.prompts.rows import Rows
 
@@ -124,7 +124,8 @@ class TemplateBuilder:
         for row, answer in itertools.islice(choices.answered(), _NUM_SAMPLED):
             question = self._question(row)
             labels, texts = offered_labels(question), choices.texts(row) or [str(value_of(row, choices.columns[0]))]
-            has_label = as_label(answer) in labels or (may_be_operands and not labels and answer.isdigit())
+            is_operand = may_be_operands and not labels and answer.isdigit()
+            has_label = is_operand or any(label in labels for label in labels_in(answer))
             offered.append(has_label and all(text in question for text in texts))
         return sum(offered) >= NEARLY_ALL * len(offered)
 

@@ -66,6 +66,9 @@ def rewarded_choices():
         ("ending0 ending1 ending2", ["(a)", "(b)", "(c)"]),
         ("option_a option_b option_c", ["option_a", "option_b", "option_c"]),
         ("choices", "ABC"),
+        ("choices", ["Option A", "Option B", "Option C"]),
+        ("choices", ["A. swallow", "B. swallow", "C. swallow"]),
+        ("option1 option2 option3", ["(A) swallow", "(B) swallow", "(C) swallow"]),
         ("options", [1, 2, 3]),
         ("answers", [0, 1, 2]),
     ],
@@ -80,6 +83,15 @@ def test_choices_that_the_question_mentions_still_get_their_labels():
     write_rows("option1 option2 option3", "123", "The mole and the trout envy the swallow, because the _ flies.")
     init()
     assert rewarded_choices() == {"swallow"}
+
+
+@pytest.mark.parametrize(("answers", "form"), [(["AC", "B", "BC"], "XY"), (["A, B, C", "B", "A, C"], "X, Y")])
+def test_several_correct_choices_get_letters_and_a_form(answers, form):
+    write_rows("choices", answers)
+    assert "answerField" not in init()
+    template = load_job(Path("job.yaml")).spec.dataset.prompt_template
+    assert "{choices:A}" in template
+    assert template.endswith(f"all correct choices, in alphabetical order and in the form {form}.")
 
 
 def test_further_answers_are_not_taken_for_choices():
@@ -109,6 +121,9 @@ def test_an_ambiguous_counting_is_asked_about_and_a_script_gets_a_warning(monkey
         ("{choices:A}", "ABD", 4),
         ("{choices}", [0, 1, 2], 12),
         ("", "ABC", 12),
+        ("{choices}", ["Option A", "Option B", "Option C"], 12),
+        ("{choices}", ["AC", "B", "BC"], 12),
+        ("{choices:A}", ["AC", "B", "BC"], 0),
         ("{choices:0}", [0, 1, 2], 0),
         ("{choices:A}", "abc", 0),
         ("1. Think. 2. Count the birds.", [0, 7, 12], 0),

@@ -19,7 +19,7 @@ def task_warnings(task: Task, parts: Sequence[RewardPart], *, has_environment: b
     compared = [part for part in parts if part.needs_answer]
     if not has_environment:  # which may give the model what its prompt lacks
         yield from conflict_warnings(task)
-    yield from label_warnings(task, is_compared=bool(compared), has_environment=has_environment)
+    yield from label_warnings(task, compared, has_environment=has_environment)
     # The user's own pattern may be made for a form that is not recognised here.
     if any(part.pattern is None for part in compared) or (compared and any(row.form for row in task.rows)):
         yield from form_warnings(task)

@@ -25,6 +25,8 @@ _LIKE_CHOICES = re.compile(
 )
 _IN_SERIES = re.compile(r"(.*?)[ _-]?\(?([a-j]|\d\d?)\)?")
 _LABEL = re.compile(r"(?:^|(?<=[\s,;(\[（]))([A-Za-z]|\d\d?)(?: ?[)\]）、．：]|[.:](?!\d)|(?<=\D)[.:]| - )")
+_ONE_LETTER = re.compile(r"(?:Option|Choice) ([A-J])|\(?([A-J])[).:] +\S.*")
+_SEVERAL_LETTERS = re.compile(r"[A-J](?:[,;]? ?[A-J])+")
 
 
 def offered_labels(text: str) -> list[str]:
@@ -44,6 +46,16 @@ def as_label(answer: str) -> str:
     """B for "(b)", and 2 for "2.0". Empty if the answer is no single letter and no small number."""
     label = answer.strip().removesuffix(".0").strip("(). ").upper()
     return label if re.fullmatch(r"[A-Z]|\d\d?", label) else ""
+
+
+def labels_in(answer: str) -> list[str]:
+    """The labels that an answer names: its `as_label`, B for "Option B" and "B. Oslo", or A and C for "AC"."""
+    if label := as_label(answer):
+        return [label]
+    if match := _ONE_LETTER.fullmatch(answer):
+        return [match[1] or match[2]]
+    letters = re.findall(r"[A-J]", answer) if _SEVERAL_LETTERS.fullmatch(answer) else []
+    return letters if letters == sorted(set(letters)) else []
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -104,10 +116,11 @@ class Choices:
         fixed = [str(own).upper() for own, _ in own_labels(cell)]
         positions = range(0 if fixed else len(texts))  # a template cannot replace such labels
         written = "\n".join(text[:4] for text in texts) if isinstance(cell, list) else str(cell)
+        labels, own = labels_in(answer), fixed or offered_labels(written)
         fits: dict[Naming, bool] = {
             "text": answer in texts or (not label and folded(answer) in map(folded, texts)),
-            "own": (label or answer.upper()) in (fixed or offered_labels(written)),
-            "A": label.isalpha() and string.ascii_uppercase.index(label) in positions,
+            "own": all(each in own for each in labels or [answer.upper()]),
+            "A": bool(labels) and all(each in string.ascii_uppercase[: len(positions)] for each in labels),
             "0": label.isdigit() and int(label) in positions,
             "1": label.isdigit() and int(label) - 1 in positions,
             "column": not label and folded(answer) in map(folded, self.columns),

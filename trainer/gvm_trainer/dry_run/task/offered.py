@@ -4,7 +4,7 @@ import re
 import string
 from collections.abc import Sequence
 
-from gvm_trainer.dry_run.task.choices import NEARLY_ALL, as_label, find_choices, offered_labels
+from gvm_trainer.dry_run.task.choices import NEARLY_ALL, as_label, find_choices, labels_in, offered_labels
 from gvm_trainer.dry_run.task.sample import Task, TaskRow
 
 _MOST_LETTERS = 10
@@ -24,10 +24,10 @@ def with_other_labels(rows: Sequence[TaskRow]) -> list[TaskRow]:
 
 def without_labels(task: Task, rows: Sequence[TaskRow]) -> list[TaskRow]:
     """The rows whose answers refer to choices that the prompt does not show, or does not label."""
-    labelled = [row for row in rows if as_label(row.final)]
+    labelled = [row for row in rows if labels_in(row.final)]
     if not rows or len(labelled) < NEARLY_ALL * len(rows):
         return []
-    labels = sorted({as_label(row.final) for row in labelled})
+    labels = sorted({label for row in labelled for label in labels_in(row.final)})
     bare = [
         row
         for row in labelled

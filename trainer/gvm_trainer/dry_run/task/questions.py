@@ -2,11 +2,12 @@
 
 import re
 from collections import Counter
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 
 from gvm_api.errors import SpecWarning
 from gvm_api.figures.wording import counted, quoted
-from gvm_trainer.dry_run.task.choices import as_label, offered_labels
+from gvm_api.spec.reward import RewardPart
+from gvm_trainer.dry_run.task.choices import as_label, labels_in, offered_labels
 from gvm_trainer.dry_run.task.kind_warnings import CHANCE
 from gvm_trainer.dry_run.task.offered import with_other_labels, without_labels
 from gvm_trainer.dry_run.task.sample import Task, TaskRow
@@ -57,19 +58,21 @@ def form_warnings(task: Task) -> Iterator[str]:
         )
 
 
-def label_warnings(task: Task, *, is_compared: bool, has_environment: bool) -> Iterator[str]:
+def label_warnings(task: Task, compared: Sequence[RewardPart], *, has_environment: bool) -> Iterator[str]:
     """Warnings about prompts that lead a model to write something other than the row's answer.
 
     Args:
-        is_compared: whether a built-in reward reads the answers. The user's own may translate them.
+        compared: the built-in rewards that read the answers. The user's own may translate them.
         has_environment: which may give the model what its prompt lacks.
     """
     field, rows = f"{task.problems.field_name}.answerField", [row for row in task.rows if row.final]
+    is_compared, reads_letters = bool(compared), all(part.type == "math" for part in compared)
     unless = "" if is_compared else ", unless your reward translates the answers"
     relabel = f"label the choices in promptTemplate as the answers count them{unless}"
     unmatched, fix = with_other_labels(rows), relabel
     if not unmatched:
-        others = [row for row in rows if (is_compared or row.kind.is_comparable) and _offers_other_answers(row)]
+        comparable = [row for row in rows if is_compared or row.kind.is_comparable]
+        others = [row for row in comparable if _offers_other_answers(row, reads_letters=reads_letters)]
         unmatched = others if 2 * len(others) > len(rows) else []
         fix = "write the answers as the model is asked to"
         fix += unless or ", or use a reward of your own (--reward for gvm init)"
@@ -85,12 +88,15 @@ def label_warnings(task: Task, *, is_compared: bool, has_environment: bool) -> I
         yield from _recurring_answers(task, rows, field)
 
 
-def _offers_other_answers(row: TaskRow) -> bool:
+def _offers_other_answers(row: TaskRow, *, reads_letters: bool) -> bool:
+    """`reads_letters` says whether the reward takes B for the answer "Option B"."""
     answer = folded(row.final).rstrip(".")
     if as_label(row.final) and as_label(row.final) in offered_labels(row.text):
         return False
     if choices := row.choices:
         if (single_letter(row.final) or split_choice(row.final)[0]) in choices:
+            return False
+        if reads_letters and (labels := labels_in(row.final)) and choices.keys() >= set(labels):
             return False
         is_text = any(answer in folded(text) for text in choices.values())
         is_several = set(re.findall(r"\w", row.final)) <= choices.keys()
