@@ -23,6 +23,8 @@ _FEWEST_FOR_SPREAD = 4
 """With fewer iterations, their spread says too little."""
 _CLEAR_GAIN = 1.15
 """A ratio of shares above which a run is never told that it has found no more, however uncertain that ratio is."""
+_EQUAL_REWARDS = 1e-6
+"""A standard deviation that rounding can explain."""
 _LITTLE_ROOM, _TOO_RARE = 0.85, 0.02
 """Shares of useful groups at random, above and below which no choice can do much."""
 
@@ -113,6 +115,8 @@ def _facts_without_groups(lines: Sequence[IterationRecord]) -> list[str]:
 
 def choice_warning(spec: JobSpec, lines: Sequence[IterationRecord]) -> str:
     """Says why choosing has lately found fewer useful groups than chance, or no more. Usually empty."""
+    if spec.algorithm.fits_baseline:
+        return _threshold_warning(spec, lines[-JUDGED_ITERATIONS:])
     if not spec.algorithm.needs_groups or spec.algorithm.trains_on_every_sample:
         return ""  # the choice does not aim at such groups
     choice = Choice.of(lines[-JUDGED_ITERATIONS:])
@@ -132,6 +136,21 @@ def choice_warning(spec: JobSpec, lines: Sequence[IterationRecord]) -> str:
         verdict = "fewer"
     cause = _likely_cause(spec, choice, is_behind=is_behind, is_graded=is_graded)
     return f"choosing prompts has found {verdict} useful groups than chance would ({shares}): {cause}"
+
+
+def _threshold_warning(spec: JobSpec, lines: Sequence[IterationRecord]) -> str:
+    """A fitted baseline tells prompts apart only by their acceptance rates."""
+    judged = [line for line in lines if line.accept_rate is not None]
+    if len(judged) < _FEWEST_FOR_SPREAD or not all((line.reward_std or 0.0) > _EQUAL_REWARDS for line in judged):
+        return ""
+    if {line.accept_rate for line in judged} not in ({0.0}, {1.0}):
+        return ""
+    which = "all" if judged[0].accept_rate else "none"
+    return (
+        f"rewards differ, but {which} of them reach reward.acceptThreshold ({spec.reward.deciding.threshold:g}, in "
+        f"{_span(judged)}), so the fitted baseline and the choice of prompts cannot tell easy prompts from hard ones: "
+        "set it to what a correct response gets, or remove algorithm.baseline to compare the rewards within groups"
+    )
 
 
 def _likely_cause(spec: JobSpec, choice: Choice, *, is_behind: bool, is_graded: bool) -> str:

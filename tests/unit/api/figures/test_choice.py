@@ -110,3 +110,13 @@ def test_single_samples_are_not_described_as_groups():
         "in iterations 17 to 20, their mean reward was 0.50, and that of all prompts about 0.25",
     ]
     assert chart_values(lines[0])["random_gradient_share"] is None
+
+
+@pytest.mark.parametrize(
+    ("accept_rate", "deviation", "num", "said"),
+    [(0, 0.4, 4, "none of"), (1, 0.4, 4, "all of"), (0, 0.4, 3, ""), (0.01, 0.4, 20, ""), (0, 0, 20, "")],
+)
+def test_a_fitted_baseline_warns_of_a_threshold_that_separates_no_rewards(accept_rate, deviation, num, said):
+    spec = job().model_copy(update={"algorithm": job().algorithm.model_copy(update={"baseline": "weighted"})})
+    warning = choice_warning(spec, run(0.9, 0.9, num=num, accept_rate=accept_rate, reward_std=deviation))
+    assert f"{said} them reach reward.acceptThreshold (1, in iterations 1 to 4)" in warning if said else not warning
