@@ -114,7 +114,7 @@ def test_a_job_that_succeeded_is_resumed_on_its_claim(bench, operator, wait) -> 
     assert bench.status("a")["progress"]["bestCheckpoint"] == "checkpoints/best"
     before, uid = claim(), bench.job("a")["metadata"]["uid"]
     assert "is 2, and a has done 2; raise it" in resume().stderr
-    assert "learningRate cannot change" in resume("algorithm.maxIterations=4", "learner.learningRate=0.1").stderr
+    assert "clipHigh cannot change" in resume("algorithm.maxIterations=4", "algorithm.clipHigh=0.3").stderr
     refused = resume("algorithm.maxIterations=4", "metadata.labels.note=second try").stderr
     assert "the job was left as it is" in refused
     assert "second try" in refused

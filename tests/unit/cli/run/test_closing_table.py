@@ -104,7 +104,7 @@ def test_the_result_of_sft_is_offered_if_no_iteration_is_better(tmp_path, reward
     job = run.read_job()
     job = job.model_copy(update={"spec": job.spec.model_copy(update={"sft": SftSpec(steps=1)})})
     rows = results.closing_rows(run, job, run.read_metrics().records, report="", peak_memory_bytes=0)
-    assert (f"gvm export {run.path} my-model --checkpoint 0" in rows["next"]) == is_named
+    assert (f"gvm export {run.path} my-model --checkpoint 0" in rows.get("next", "")) == is_named
 
 
 def test_brackets_are_text():

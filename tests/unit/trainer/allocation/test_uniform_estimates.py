@@ -15,7 +15,7 @@ def group(position, rewards):
     return ChosenGroup(position, len(rewards), list(rewards), len(set(rewards)) > 1)
 
 
-def means(figures):
+def estimated(figures):
     return figures.reward_mean_uniform, figures.zero_gradient_fraction_uniform
 
 
@@ -44,7 +44,7 @@ def test_the_mean_over_every_choice_and_result_is_the_truth(beliefs, values):
             pairs = list(zip(chosen, results, strict=True))
             probability = chance * math.prod(distributions[at][list(result)].prod() for at, result in pairs)
             groups = [group(at, [values[index] for index in result]) for at, result in pairs]
-            expected += probability * np.array(means(copy.deepcopy(estimates).estimate(chances, beliefs, groups)))
+            expected += probability * np.array(estimated(copy.deepcopy(estimates).estimate(chances, beliefs, groups)))
     assert expected == pytest.approx([(distributions @ values).mean(), (distributions**2).sum(axis=1).mean()])
 
 
@@ -66,7 +66,7 @@ def simulate(believe, *, scale=1.0, unjudged=0.0, num_iterations=500):
             (np.mean([r for g in some for r in g.rewards]), np.mean([not g.has_gradient for g in some]))
             for some in (chosen, random)
         ]
-        errors.append(np.array([means(estimates.estimate(chances, beliefs, chosen)), *plain]) - truth)
+        errors.append(np.array([estimated(estimates.estimate(chances, beliefs, chosen)), *plain]) - truth)
     return np.array(errors).transpose(1, 0, 2) / [scale, 1]
 
 
@@ -96,18 +96,18 @@ def test_equal_chances_give_the_plain_means():
     estimates = UniformEstimates()
     for rewards in ([1, 0], [1, 1], [0, 0]):
         uniform = estimates.estimate([0.5] * 4, [0.3] * 4, [group(0, rewards), group(2, [0, 1])])
-        assert means(uniform) == pytest.approx(((sum(rewards) + 1) / 4, (len(set(rewards)) == 1) / 2))
+        assert estimated(uniform) == pytest.approx(((sum(rewards) + 1) / 4, (len(set(rewards)) == 1) / 2))
 
 
 def test_a_reward_that_never_changes_is_its_own_estimate():
     estimates = UniformEstimates()
     for position in range(3):
         figures = estimates.estimate([0.1, 0.3, 0.6], [0.2, 0.5, 0.9], [group(position, [0.25] * 4)])
-        assert means(figures) == (0.25, 1.0)
+        assert estimated(figures) == (0.25, 1.0)
 
 
 def test_without_a_judged_sample_there_is_no_mean_reward():
-    assert means(UniformEstimates().estimate([0.5, 0.5], [0.5, 0.5], [ChosenGroup(0, 4, [], False)])) == (None, 1.0)
+    assert estimated(UniformEstimates().estimate([0.5, 0.5], [0.5, 0.5], [ChosenGroup(0, 4, [], False)])) == (None, 1.0)
 
 
 def test_a_resumed_run_gives_the_same_estimates(tmp_path):
