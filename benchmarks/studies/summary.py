@@ -2,11 +2,12 @@
 
     python -m benchmarks.studies.summary
 
-A task appears once both sides have all their seeds.
+An unfinished study is reported on the seeds that both sides have, if those are at least four.
 """
 
 import re
 from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import replace
 from pathlib import Path
 from statistics import fmean, stdev
 
@@ -15,6 +16,7 @@ from benchmarks.studies.picture import draw
 from benchmarks.studies.progress import Progress
 from benchmarks.studies.records import MEASURES, PUBLISHED, Record, curves_of, read_records
 from benchmarks.studies.speedup import intervals, speedups
+from benchmarks.studies.study import Study
 from benchmarks.studies.tables import lead, learning_rate, markdown
 from benchmarks.studies.tasks import STUDIES
 from benchmarks.studies.tasks.examples import ITERATIONS
@@ -25,6 +27,7 @@ from gvm_api.cost import Prices
 _DOCS = Path(__file__).parents[2] / "docs"
 PAGES = (_DOCS / "convergence.md", PUBLISHED.with_name("recipe.md"))
 _PICTURE = _DOCS / "images/learning-curves.png"
+_FEWEST_SEEDS = 4
 _FIRST = "the first job"
 _TASKS = {
     _FIRST: "first",
@@ -47,9 +50,14 @@ Row = dict[str, str]
 
 def published() -> dict[str, Progress]:
     """The studies that have a result, by the name of their task in the manual."""
-    names = {task: f"recipe-{name}" for task, name in _TASKS.items()}
-    studies = {task: Progress(STUDIES[name], read_records(PUBLISHED / f"{name}.jsonl")) for task, name in names.items()}
-    return {task: progress for task, progress in studies.items() if has_result(progress)}
+    results = {task: _result(STUDIES[f"recipe-{name}"]) for task, name in _TASKS.items()}
+    return {task: progress for task, progress in results.items() if progress}
+
+
+def _result(study: Study) -> Progress | None:
+    records = read_records(PUBLISHED / f"{study.name}.jsonl")
+    sizes = range(len(study.seeds), _FEWEST_SEEDS - 1, -1)
+    return next(filter(has_result, (Progress(replace(study, seeds=study.seeds[:n]), records) for n in sizes)), None)
 
 
 def has_result(progress: Progress) -> bool:

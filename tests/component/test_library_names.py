@@ -57,6 +57,7 @@ NAMES = {
     "vllm.model_executor.layers.fused_moe.fused_moe_method_base": "moe_kernel",
     "vllm.model_executor.layers.fused_moe.routed_experts": "_expert_map quant_method",
     "vllm.model_executor.layers.utils": "cpu_unquantized_gemm",
+    "vllm.model_executor.model_loader.weight_utils": "make_attention_sink",
     "vllm.model_executor.models.gemma3_mm": "hf_to_vllm_mapper",
     "vllm.model_executor.models.idefics3": "_parse_and_validate_image_input",
     "vllm.model_executor.models.registry": "_MULTIMODAL_MODELS _TEXT_GENERATION_MODELS _TRANSFORMERS_SUPPORTED_MODELS",
@@ -64,7 +65,12 @@ NAMES = {
     "vllm.utils.cpu_triton_utils": "_expand_kernel_impl",
 }
 """By the module that defines them."""
-IN_RELEASES = {"vllm._cpu_ops": ">=0.34", "vllm._custom_ops": "<0.34", "vllm.utils.cpu_triton_utils": "<0.34"}
+IN_RELEASES = {
+    "vllm.model_executor.model_loader.weight_utils": ">=0.36",
+    "vllm._cpu_ops": ">=0.34",
+    "vllm._custom_ops": "<0.34",
+    "vllm.utils.cpu_triton_utils": "<0.34",
+}
 """The modules that we only use in some releases of vLLM."""
 OF_PYTHON = {"_Hash", "_asdict", "_exit", "_fields", "_make", "_replace", "__func__", "errno"}
 IN_MODEL_FILES = {"auto_map", "quantization_config"}

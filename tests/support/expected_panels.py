@@ -580,6 +580,7 @@ TRAINING = {
     "Prompts at minSamples and maxSamples": [_per_plan("num_at_floor"), _per_plan("num_at_cap")],
     "Prompts with a gradient over time": [
         now(_WITH_GRADIENT),
+        line(lambda each: 1 - each.zero_gradient_fraction_uniform),
         field("useful_fraction"),
         field("useful_fraction_uniform"),
     ],
@@ -681,7 +682,11 @@ FLEET = _OF_BOTH | {
     ],
     "Phases": [jobs(lambda state: 1 + _PHASES.index(state.phase))],
     "Waiting jobs": [_waiting],
-    "Restarts": [peak(of_jobs(lambda state: state.restarts)), peak(of_jobs(lambda state: int(state.is_silent)))],
+    "Restarts": [
+        peak(of_jobs(lambda state: state.restarts)),
+        peak(of_jobs(lambda state: int(state.is_silent))),
+        peak(of_jobs(lambda state: int(state.is_collapsed))),
+    ],
     "Completed iterations": [jobs(lambda state: state.iteration / MAX_ITERATIONS)],
     "Accuracy": [jobs(lambda state: state.accuracy)],
     "Tokens by job": [_tokens_by_job],

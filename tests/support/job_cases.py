@@ -598,6 +598,7 @@ FROZEN_FIELDS: dict[str, Changes] = {
         "deepspeed": {"a": 1},
         "sharedMemory": "1Gi",
         "reportTo": ["wandb"],
+        "stopOnCollapse": True,
     },
     "storage": {
         "existingClaim": "other",

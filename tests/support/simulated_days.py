@@ -344,6 +344,10 @@ class State:
     is_silent: bool = False
 
     @property
+    def is_collapsed(self):
+        return self.phase == "Failed"
+
+    @property
     def has_pods(self):
         return self.phase in ("Pending", "Starting", "Running")
 
@@ -386,6 +390,8 @@ def _report(metrics, name, state):
         metrics.forget((NAMESPACE, name))
         return
     silent = {"type": "LearnerRunning", "status": "True", "reason": SILENT, "message": ""}
+    collapsed = {"type": "Learning", "status": "False", "reason": "Collapsed", "message": ""}
+    conditions = [silent] * state.is_silent + [collapsed] * state.is_collapsed
     reward = None if state.accuracy is None else {"mean": 2 * state.accuracy}
     progress = {"iteration": state.iteration, "maxIterations": MAX_ITERATIONS, "accuracy": state.accuracy}
     status = {
@@ -394,7 +400,7 @@ def _report(metrics, name, state):
         "startTime": _stamp(state.started),
         "completionTime": _stamp(state.completed),
         "progress": progress | {"evalReward": reward},
-        "conditions": [silent | {"lastTransitionTime": _stamp(state.time)}] if state.is_silent else [],
+        "conditions": [condition | {"lastTransitionTime": _stamp(state.time)} for condition in conditions],
     } | {role: {"desired": state.pods(role, ready=False), "ready": state.pods(role, ready=True)} for role in _PODS}
     manifest = {"metadata": {"creationTimestamp": _stamp(state.created)}, "spec": {"model": {"path": "m"}, **_SPEC}}
     metrics.job((NAMESPACE, name), manifest, JobStatus.model_validate(status))

@@ -96,6 +96,9 @@ def test_the_fixed_rule_makes_the_choices_of_release_0_9_in_the_whole_matrix(tmp
         choices = [""] * len(promised)
         for fields, placement in itertools.islice(promised_jobs(recipe, recipe.model.shape(), machine), 1):
             choices = choices_in(job_text(fields | {"algorithm.maxStaleness": int(placement == "separate")}))
+        if promised[7] not in ("", "0"):  # the rate for adapters is neither algorithm nor budget, and has risen
+            assert choices[8] == "3e-05"
+            choices[8] = promised[8]
         assert choices == promised, (name, num_gpus, gpu, num_rows)
 
 
@@ -210,7 +213,7 @@ def test_the_command_writes_the_recipe_and_validate_names_what_wastes_it(tmp_pat
     assert gvm("validate", file).stderr == ""
     (turns,) = gvm("validate", file, "--set", "algorithm.maxStaleness=0").stderr.splitlines()
     assert "take turns" in turns
-    shorter = ("validate", file, "--set", "algorithm.maxIterations=4")
+    shorter = ("validate", file, "--set", "algorithm.maxIterations=4", "--set", "learner.warmupSteps=1")
     assert gvm(*shorter).stderr == ""
     assert "1.8 visits each for 900 prompts" in gvm(*shorter, "--set", "allocation.policy=gvm_select").stderr
 

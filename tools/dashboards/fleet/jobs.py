@@ -149,13 +149,14 @@ def restarts() -> panels.Lines:
     return lines(
         Frame(
             "Restarts",
-            "Restarts of each job's learner so far. A job fails above runPolicy.backoffLimit. A second line is 1 while "
-            "a learner is silent. Normal: flat.",
+            "Restarts of each job's learner so far. A job fails above runPolicy.backoffLimit. Further lines are 1 while "
+            "a learner is silent or a model has collapsed. Normal: flat.",
             panels.COUNT,
             none=NO_OPERATOR,
         ),
         Query(JOBS.peak("gvm_job_restarts", *EACH_JOB), JOB_NAME),
         Query(JOBS.peak("gvm_job_learner_silent", *EACH_JOB), f"{JOB_NAME}, silent"),
+        Query(JOBS.peak("gvm_job_collapsed", *EACH_JOB), f"{JOB_NAME}, collapsed"),
         low=0,
     )
 

@@ -214,8 +214,12 @@ def _bounds() -> tuple[panels.Lines | panels.Bars | panels.Number, ...]:
                 panels.SHARE,
             ),
             Query(f"1 - {JOB.newest('gvm_zero_gradient_fraction')}", "with a gradient"),
+            Query(  # only for groups: a single sample of a solved prompt has a gradient too, but teaches little
+                f"(1 - {JOB.newest('gvm_zero_gradient_fraction_uniform')}) and {JOB.newest('gvm_useful_fraction')}",
+                "with a gradient, if random (estimate)",
+            ),
             Query(JOB.newest("gvm_useful_fraction"), "useful groups"),
-            Query(JOB.newest("gvm_useful_fraction_uniform"), "random groups (estimate)"),
+            Query(JOB.newest("gvm_useful_fraction_uniform"), "useful, if random (estimate)"),
             low=0,
             high=1,
         ),

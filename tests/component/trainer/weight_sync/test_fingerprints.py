@@ -93,11 +93,11 @@ def test_each_copy_of_the_model_has_a_layout_of_its_own():
     expected = ExpectedWeights(fingerprints(first))
 
     def without_outputs(weights):  # as with gpt-oss's bias, which only the first copy adds
-        return workers_with({name: weight * ("down_proj" not in name) for name, weight in weights.items()})
+        return workers_with({name: weight * ("o_proj" not in name) for name, weight in weights.items()})
 
     expected.learn_layout(workers_with(first), 0)
     expected.learn_layout(without_outputs(first), 1)
     expected.sent = fingerprints(second)
     assert not expected.fault(without_outputs(second), 1)
-    assert "down_proj" in expected.fault(without_outputs(second), 0)
+    assert "o_proj" in expected.fault(without_outputs(second), 0)
     assert "are not the learner's" in expected.fault(without_outputs(first), 1)
