@@ -38,6 +38,9 @@ class Line:
 class MetricsFile:
     """The complete lines of a file. Not safe for several threads."""
 
+    relevant: list[IterationRecord]
+    """The records that the run's findings rest on."""
+
     def __init__(self, path: Path) -> None:
         self._path = path
         self._lines: list[Line] = []
@@ -90,8 +93,7 @@ class MetricsFile:
     def _forget(self) -> None:
         self._lines, self._offset, self._tail, self._seen = [], 0, b"", (0, 0, 0)
         self._recent: list[IterationRecord] = []
-        self.relevant: list[IterationRecord] = []
-        """The records that the run's findings rest on."""
+        self.relevant = []
         self.num_unreadable = 0
         self.revision = secrets.token_hex(6)
 

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any
 from gvm_api.spec.reward import Difference
 
 if TYPE_CHECKING:  # they load pyarrow, for which the command's help should not wait
-    from gvm_trainer.dry_run.rewards import Judged
+    from gvm_trainer.dry_run.evasion import Judged
     from gvm_trainer.dry_run.task import Task
     from gvm_trainer.prompts.problems import Problem
 

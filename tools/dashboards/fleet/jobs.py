@@ -149,8 +149,8 @@ def restarts() -> panels.Lines:
     return lines(
         Frame(
             "Restarts",
-            "Restarts of each job's learner so far. A job fails above runPolicy.backoffLimit. Further lines are 1 while "
-            "a learner is silent or a model has collapsed. Normal: flat.",
+            "Restarts of each job's learner so far. A job fails above runPolicy.backoffLimit. Further lines are 1 "
+            "while a learner is silent or a model has collapsed. Normal: flat.",
             panels.COUNT,
             none=NO_OPERATOR,
         ),
