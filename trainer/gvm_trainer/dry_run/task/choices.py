@@ -96,7 +96,7 @@ class Choices:
             yield from ((row, as_text(answer).strip()) for answer in answers if not is_empty(answer))
 
     def texts(self, row: Row) -> list[str]:
-        """A row's choices. Empty if its cell is no list."""
+        """A row's choices. Empty if its cell is not a list."""
         cells = [value_of(row, name) for name in self.columns]
         items = cells if self.suffixes else as_listed(cells[0])
         items = [text for _, text in own_labels(items)] or items
@@ -116,11 +116,11 @@ class Choices:
         fixed = [str(own).upper() for own, _ in own_labels(cell)]
         positions = range(0 if fixed else len(texts))  # a template cannot replace such labels
         written = "\n".join(text[:4] for text in texts) if isinstance(cell, list) else str(cell)
-        labels, own = labels_in(answer), fixed or offered_labels(written)
+        answered, offered = labels_in(answer), fixed or offered_labels(written)
         fits: dict[Naming, bool] = {
             "text": answer in texts or (not label and folded(answer) in map(folded, texts)),
-            "own": all(each in own for each in labels or [answer.upper()]),
-            "A": bool(labels) and all(each in string.ascii_uppercase[: len(positions)] for each in labels),
+            "own": all(each in offered for each in answered or [answer.upper()]),
+            "A": bool(answered) and all(each in string.ascii_uppercase[: len(positions)] for each in answered),
             "0": label.isdigit() and int(label) in positions,
             "1": label.isdigit() and int(label) - 1 in positions,
             "column": not label and folded(answer) in map(folded, self.columns),
