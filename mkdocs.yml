@@ -92,11 +92,8 @@ nav:
   - Reliability: reliability.md
   - The recommended job against plain GRPO: benchmarks/results/recipe.md
   - Collapses: benchmarks/results/collapse.md
-  - Choosing among groups of 4: benchmarks/results/choice.md
   - Prediction on real word problems: benchmarks/results/prediction.md
-  - gvm_auto with RAFT++: benchmarks/results/waste.md
-  - Measurements of gvm_select and gvm: benchmarks/results/allocation.md
-  - Method of the studies: benchmarks/results/studies.md
+  - Other policies: benchmarks/results/policies.md
   - Benchmark results: benchmarks/results/performance.md
   - Results of killing processes: benchmarks/results/chaos.md
   - Benchmark programs: benchmarks/README.md

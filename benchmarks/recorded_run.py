@@ -1,6 +1,6 @@
 """Simulates gvm_select with the budget of `gvm init` on the log of a real run. Prints a Markdown table.
 
-    python -m benchmarks.recorded_run LOG [--other-rates TABLE] [--seeds 3] [--only TEXT ...]
+    python -m benchmarks.recorded_run LOG [--seeds 3] [--only TEXT ...]
 
 Gains are gradient signal per cost over uniform groups of 8, as `gvm simulate --log` scores them, with their standard
 deviation over seeds. They are not training results.
@@ -27,8 +27,6 @@ from gvm_trainer.rollout_logs import Acceptance, read_log
 _EXAMPLE = Path(__file__).parents[1] / "examples/qwen2.5-math-1.5b.yaml"
 _ITERATIONS, _SAMPLES = 90, 2048
 _SMALL_POOL, _LARGE_POOL = 14_500, 150_000
-_RESULTS = 50
-"""Per problem and model in the table of `--other-rates`."""
 _ALGORITHMS = {"grpo": "GRPO", "raftpp": "RAFT++"}
 
 
@@ -42,44 +40,12 @@ def _known(rates: Callable[[FloatArray], FloatArray]) -> Known:
     return known
 
 
-def _of_another_model(file: Path) -> Known:
-    """Each prompt gets another model's rate on a problem that was equally hard for the policy, worth eight results."""
-    table = np.genfromtxt(file, delimiter=",", names=True)
-    counts = table["policy_t06"].astype(int)
-    accepted = np.arange(_RESULTS + 1)[:, None]
-    likelihood = RATES**accepted * (1 - RATES) ** (_RESULTS - accepted)
-    seen, prior = np.bincount(counts, minlength=_RESULTS + 1), np.ones(RATES.size)
-    for _ in range(200):  # fit the distribution of the policy's true rates on the table's problems
-        posterior = likelihood * prior / (likelihood @ prior)[:, None]
-        prior = seen @ posterior / seen.sum()
-
-    def known(pool: LoggedPool, generator: np.random.Generator) -> tuple[FloatArray, FloatArray]:
-        nearest, problems = np.abs(RATES - pool.first_rates[:, None]).argmin(axis=1), np.empty(len(pool.prompts), int)
-        for at in np.unique(nearest):
-            chances = posterior[counts, at]
-            problems[nearest == at] = generator.choice(len(counts), (nearest == at).sum(), p=chances / chances.sum())
-        return 8 * table["level"][problems] / _RESULTS, np.full(len(problems), 8.0)
-
-    return known
-
-
-def _fixed_rates(file: Path) -> LoggedRates:
-    """The rates of the instruction-tuned model, as a log in which each problem has one visit."""
-    counts = np.genfromtxt(file, delimiter=",", names=True)["stronger"].astype(int)
-    with tempfile.TemporaryDirectory() as folder:
-        log = Path(folder, "rates.csv")
-        log.write_text("prompt,samples,accepted\n" + "".join(f"{n},{_RESULTS},{k}\n" for n, k in enumerate(counts)))
-        return LoggedRates.fit(read_log(log, Acceptance()))
-
-
 class Row(NamedTuple):
     """An algorithm on a pool of prompts."""
 
     algorithm: str
     pool: int
     known: Known | None
-    rates: LoggedRates | None = None
-    """In place of those of the log."""
 
     @property
     def settings(self) -> Settings:
@@ -107,26 +73,18 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("log", type=Path)
     parser.add_argument("--seeds", type=int, default=3)
-    parser.add_argument("--other-rates", type=Path, help="accepted responses of the policy and of other models")
     parser.add_argument("--only", nargs="+", default=[""], metavar="TEXT", help="the rows whose names contain one")
     options = parser.parse_args()
-    rows = dict(ROWS)
-    for algorithm, title in _ALGORITHMS.items() if options.other_rates else ():
-        name = f"{title}, {_LARGE_POOL:,} prompts, another model's rates"
-        rows[name] = Row(algorithm, _LARGE_POOL, _of_another_model(options.other_rates))
-        name = f"{title}, {_SMALL_POOL:,} prompts, an instruction-tuned model"
-        rows[name] = Row(algorithm, _SMALL_POOL, None, _fixed_rates(options.other_rates))
-    logged = LoggedRates.fit(read_log(options.log, Acceptance()))
+    rates = LoggedRates.fit(read_log(options.log, Acceptance()))
     titles = ["job", *(scoring.title for scoring in SCORINGS.values()), "log loss"]
     print(f"| {' | '.join(titles)} |\n|{'---|' * len(titles)}")
-    for name in (name for name in rows if any(text in name for text in options.only)):
-        row, job = rows[name], read_job(_EXAMPLE)
-        rates = row.rates or logged
+    for name in (name for name in ROWS if any(text in name for text in options.only)):
+        row, job = ROWS[name], read_job(_EXAMPLE)
         job["spec"] |= row.settings
         jobs = [SimulatedJob(label=name, spec=validate_job(job).spec)]
         gains = simulate_jobs(jobs, rates, seeds=range(options.seeds), pool=row.pool, known=row.known).gains[name]
         cells = [f"{gain.mean:.2f} ± {gain.deviation or 0:.2f}" for gain in gains.values()]
-        loss = "" if row.known or row.rates else f"{forecast_log_loss(jobs[0].spec, rates.log):.3f}"
+        loss = "" if row.known else f"{forecast_log_loss(jobs[0].spec, rates.log):.3f}"
         print(f"| {name} | {' | '.join(cells)} | {loss} |", flush=True)
 
 

@@ -27,10 +27,10 @@ _GROUPS = Design({"algorithm.name": "grpo"} | sampling("gvm_auto", 0.5, 128))
 _GOOD_RATE, _FACTORS = 1e-4, (4, 10)
 
 
-def _train(manifest: dict[str, Any], run: RunDirectory, study: Study, trial: Trial) -> None:
+def _train(manifest: dict[str, Any], run: RunDirectory, study: Study) -> None:
     from benchmarks.studies.training import train  # reading records needs no torch
 
-    train(manifest, run.path, study, trial)
+    train(manifest, run.path, study)
 
 
 def _run(study: Study, trial: Trial, folder: Path, *, is_guarded: bool) -> dict[str, Any]:
@@ -41,7 +41,7 @@ def _run(study: Study, trial: Trial, folder: Path, *, is_guarded: bool) -> dict[
     with tempfile.TemporaryDirectory() as scratch:
         run = RunDirectory(Path(scratch, "run"))
         while True:
-            in_new_process(_train, manifest, run, study, trial)
+            in_new_process(_train, manifest, run, study)
             lines = run.read_metrics().records
             accuracies = values_of(lines, "heldout", "accuracy")
             finding = collapse_finding(run.read_job().spec, lines) if is_guarded else None

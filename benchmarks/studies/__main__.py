@@ -1,6 +1,6 @@
 """Runs what a study's records lack, and prints its table. Call it again to continue after an interruption.
 
-    python -m benchmarks.studies choice --parallel 2      # every study whose name begins like this
+    python -m benchmarks.studies recipe --parallel 2      # every study whose name begins like this
     python -m benchmarks.studies overlap --records runs/overlap     # repeat one, without the published records
     python -m benchmarks.studies overlap --records runs/overlap --variant 'eager:allocation.exploration=0.3'
 
@@ -14,10 +14,10 @@ from dataclasses import replace
 from pathlib import Path
 
 from benchmarks.studies.progress import Progress
-from benchmarks.studies.records import PUBLISHED, curves_of, read_records
+from benchmarks.studies.records import PUBLISHED, read_records
 from benchmarks.studies.runner import complete
 from benchmarks.studies.study import Design, Study, Trial
-from benchmarks.studies.tables import PAGES, table, with_table
+from benchmarks.studies.tables import PAGE, table, with_table
 from benchmarks.studies.tasks import STUDIES
 from tests.support.job_files import parse_settings
 
@@ -36,8 +36,7 @@ def new_parser() -> argparse.ArgumentParser:
     )
     add("--records", type=Path, default=PUBLISHED, help="folder of the records, to which new ones are added")
     add("--folder", type=Path, default=Path("runs/studies"), help="for data, initial models and checkpoints")
-    add("--picture", nargs="+", metavar="DESIGN", help="draw these designs, next to the records")
-    add("--publish", action="store_true", help="update the table in benchmarks/results/*.md")
+    add("--publish", action="store_true", help="update the table in benchmarks/results/policies.md")
     return parser
 
 
@@ -62,19 +61,6 @@ def _with_variants(study: Study, variants: Sequence[str]) -> Study:
     return study
 
 
-def _draw(progress: Progress, names: Sequence[str], file: Path) -> None:
-    from benchmarks.studies.picture import draw  # matplotlib is slow to load
-
-    if unknown := set(names) - progress.longest.keys():
-        raise ValueError(f"--picture: {min(unknown)!r} has no results; choose from {', '.join(progress.longest)}")
-    if len({run.accounting for name in names for run in progress.longest[name]}) > 1:
-        raise ValueError("--picture: these designs' costs were counted differently; repeat them with other --records")
-    curves = {
-        name.replace("uniform-", "groups of "): curves_of(progress.longest[name])[..., [0, 2, 3]] for name in names
-    }
-    draw(curves, ("iteration", "cost of sampling and training, in generated tokens"), file, progress.target)
-
-
 def _run(study: Study, options: argparse.Namespace) -> None:
     file, folder = options.records.absolute() / f"{study.name}.jsonl", options.folder.absolute()
     if options.only != "read":
@@ -86,13 +72,10 @@ def _run(study: Study, options: argparse.Namespace) -> None:
         print(f"{name} reached {tuned.accuracy:.3f} in tuning, at a learning rate of {tuned.learning_rate:g}")
     if progress.runs:
         print(table(progress))
-    if options.picture:
-        _draw(progress, options.picture, file.with_suffix(".png"))
     if options.publish:
         if progress.missing or options.variant or options.records != PUBLISHED:
             raise ValueError(f"--publish: needs all runs of {study.name}, without --variant and --records")
-        for page in PAGES:
-            page.write_text(with_table(page.read_text(), progress))
+        PAGE.write_text(with_table(PAGE.read_text(), progress))
 
 
 def main() -> None:

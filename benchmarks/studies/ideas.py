@@ -6,10 +6,8 @@ from typing import Any
 from unittest import mock
 
 from gvm_api.iteration import Decision
-from gvm_api.run_conventions import CURRENT
 from gvm_trainer import update
 from gvm_trainer.allocation import focus
-from gvm_trainer.checkpoints import conventions
 from gvm_trainer.engine.engine import Engine
 from gvm_trainer.records.work import training_work
 from gvm_trainer.samples import SampledBatch, TokenSequence
@@ -24,11 +22,6 @@ def patch(owner: object, name: str, replacement: object) -> None:
 def full_focus() -> None:
     """gvm_select has the focus that long responses would give it."""
     patch(focus, "choose_focus", lambda *_, **__: Decision(value=1.0))
-
-
-def sharp_choice() -> None:
-    """gvm_auto chooses as it does in a run that began before release 0.10.0."""
-    patch(conventions, "CURRENT", CURRENT.model_copy(update={"chooses_by_spread": False}))
 
 
 def pilot_norms_only() -> None:

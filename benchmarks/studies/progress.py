@@ -1,20 +1,15 @@
 """Where a study stands, and which trials come next. Pure: the records are a study's only state."""
 
 from collections.abc import Mapping, Sequence
-from functools import cached_property
 from statistics import fmean
 from typing import NamedTuple
 
-import numpy as np
 from benchmarks.studies.records import Record, curves_of
 from benchmarks.studies.speedup import accuracy_reached, intervals
-from benchmarks.studies.study import TARGET_SHARES, Study, Trial
-
-from gvm_cli.records.curves import FloatArray
+from benchmarks.studies.study import Study, Trial
 
 _LONGEST = 4
 """A design continues towards the target for up to this many times its usual iterations."""
-_ALL = slice(None)
 
 
 class Tuned(NamedTuple):
@@ -39,11 +34,10 @@ class Progress:
         """By design and seed, at the usual number of iterations."""
         self.longest: dict[str, list[Record]] = {}
         """The same runs, as far as they have continued."""
-        untuned = [name for name, design in study.designs.items() if design.learning_rate is None]
-        self.tuned: dict[str, Tuned] = {}
-        for names in [untuned] if study.shares_rate else [[name] for name in untuned]:
-            self.tuned |= self._tune(names)
-        self.reference, self.target = study.references[0], None if isinstance(study.target, str) else study.target
+        tuned = {name: self._tune(name) for name, design in study.designs.items() if design.learning_rate is None}
+        self.tuned = {name: best for name, best in tuned.items() if best}
+        self.reference = study.references[0]
+        self.target: float | None = None
         if self.missing:
             return
         if not study.seeds:
@@ -53,8 +47,7 @@ class Progress:
             best = max(self.tuned[name].accuracy for name in study.references)
             self.reference = next(name for name in study.references if best - self.tuned[name].accuracy < study.tie)
         if study.target == "tuned":
-            assert study.baseline is not None, "a target is for speed-ups"
-            self.target = round(fmean(self.tuned[name].accuracy for name in (study.baseline, self.reference)), 2)
+            self.target = self._tuned_target()
         names = [
             name for name in study.designs if name in (self.reference, study.baseline) or name not in study.references
         ]
@@ -67,38 +60,28 @@ class Progress:
                 for name in self.runs:
                     self._catch_up(name)
             return
-        if study.target == "best":
-            if self.missing:
-                return
-            self.target = self.towards_best(max(TARGET_SHARES.values()))
         for name in self.runs:
             self._continue(name)
 
-    def towards_best(self, share: float, seeds: np.ndarray | slice = _ALL) -> float:
-        """The accuracy at this share of the way from the start to the best design's end, on these of the seeds."""
-        compared = [curves[seeds] for curves in self._compared_curves]
-        start = float(compared[0][:, 0, -1].mean())
-        return start + share * (max(map(accuracy_reached, compared)) - start)
+    def _tuned_target(self) -> float:
+        assert self.study.baseline is not None, "a target is for speed-ups"
+        return round(fmean(self.tuned[name].accuracy for name in (self.study.baseline, self.reference)), 2)
 
-    @cached_property
-    def _compared_curves(self) -> list[FloatArray]:
-        return [curves_of(runs) for name, runs in self.runs.items() if self.study.designs[name].sets_targets]
-
-    def _tune(self, names: Sequence[str]) -> dict[str, Tuned]:
-        """One rate for these designs. Empty while trials are missing."""
+    def _tune(self, name: str) -> Tuned | None:
+        """None while trials are missing."""
         rate, means = self.study.first_rate, dict[float, float]()
         for factor in (2, 1 / 2):
             while True:
-                runs = {r: [self._tuning_runs(name, r) for name in names] for r in (rate, rate * factor)}
-                if not all(all(by_design) for by_design in runs.values()):
-                    return {}
-                means |= {r: fmean(run.accuracy for each in runs[r] for run in each) for r in runs}
+                runs = {each: self._tuning_runs(name, each) for each in (rate, rate * factor)}
+                if not all(runs.values()):
+                    return None
+                means |= {each: fmean(run.accuracy for run in runs[each]) for each in runs}
                 if means[rate * factor] <= means[rate]:
                     break
                 rate *= factor
-        if self.study.target not in (None, "reference") and means[rate] - means[rate / 2] < self.study.tie:
+        if self.study.target == "tuned" and means[rate] - means[rate / 2] < self.study.tie:
             rate /= 2  # the runs may continue, and long ones need lower rates
-        return {name: Tuned(rate, fmean(run.accuracy for run in self._tuning_runs(name, rate))) for name in names}
+        return Tuned(rate, means[rate])
 
     def _screen(self) -> None:
         """Try the designs that borrow a learning rate on the tuning seeds too."""

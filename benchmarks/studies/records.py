@@ -3,7 +3,6 @@
 import json
 from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path
-from statistics import fmean
 from typing import Any
 
 import numpy as np
@@ -45,11 +44,6 @@ class Record(BaseModel, extra="forbid"):
     def accuracy(self) -> float:
         """The final accuracy."""
         return self.curve[-1][-1]
-
-    @property
-    def mean_accuracy(self) -> float:
-        """The mean over the evaluations after training began."""
-        return fmean(point[-1] for point in self.curve if point[0])
 
     def curve_at(self, prices: Prices) -> list[Point]:
         """The curve with its cost at these prices, if the record has its tokens."""

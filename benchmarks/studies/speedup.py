@@ -4,16 +4,12 @@ Curves have the shape (seeds, evaluations, measures + 1), with the accuracy last
 a lucky evaluation does not count as arrival, and the baseline is not charged for a plateau.
 """
 
-from collections.abc import Callable
 from typing import NamedTuple
 
 import numpy as np
 from scipy.optimize import isotonic_regression  # type: ignore[import-untyped]  # has no type hints
 
 from gvm_cli.records.curves import FloatArray
-
-Target = float | Callable[[np.ndarray], float] | None
-"""An accuracy, or a function that gives it for some of the seeds, so that intervals include its uncertainty."""
 
 
 class Speedup(NamedTuple):
@@ -24,8 +20,6 @@ class Speedup(NamedTuple):
     """Whether the baseline ended short of the target, so that it would need more."""
 
     def __str__(self) -> str:
-        if not self.ratio:
-            return "not reached"
         return f"over {np.floor(10 * self.ratio) / 10:.1f}" if self.is_lower_bound else f"{self.ratio:.1f}"
 
 
@@ -48,16 +42,31 @@ def speedups(baseline: FloatArray, design: FloatArray, target: float | None = No
 
 
 def intervals(
-    baseline: FloatArray, design: FloatArray, target: Target = None, num_draws: int = 2000
+    baseline: FloatArray, design: FloatArray, target: float | None = None, num_draws: int = 2000
 ) -> list[tuple[Speedup, Speedup]]:
     """The 95 % bootstrap intervals of `speedups` over paired seeds."""
     draws = np.random.default_rng(0).integers(len(baseline), size=(num_draws, len(baseline)))
     tail, ends = round(0.025 * (num_draws - 1)), []
-    results = (speedups(baseline[draw], design[draw], target(draw) if callable(target) else target) for draw in draws)
+    results = (speedups(baseline[draw], design[draw], target) for draw in draws)
     for drawn in map(sorted, zip(*results, strict=True)):
         is_open = any(speedup.is_lower_bound for speedup in drawn[: num_draws - tail])  # it might really lie above
         ends.append((drawn[tail], Speedup(drawn[-1 - tail].ratio, is_open)))
     return ends
+
+
+def with_interval(baseline: FloatArray, design: FloatArray, target: float | None = None) -> list[str]:
+    """`speedups` and their `intervals`, as cells of a table."""
+    cells = []
+    for speedup, (low, high) in zip(
+        speedups(baseline, design, target), intervals(baseline, design, target), strict=True
+    ):
+        if not speedup.ratio:
+            cells.append("none")
+        elif speedup.is_lower_bound or high.is_lower_bound:
+            cells.append(f"{speedup} (at least {low.ratio:.1f})" if low.ratio else f"{speedup} (uncertain)")
+        else:
+            cells.append(f"{speedup} ({low} to {high})" if low.ratio else f"{speedup} (at most {high})")
+    return cells
 
 
 def _spent(curve: FloatArray, target: float) -> FloatArray | None:

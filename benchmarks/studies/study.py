@@ -17,8 +17,6 @@ NUM_SAMPLES = 64
 RECORDED_PRICES = {"prefilled": 0.62, "trained": 3.1}
 """The prices by which runs decide and record their cost. They stay fixed, so that all records can be compared."""
 
-TARGET_SHARES = {"half": 0.5, "nine tenths": 0.9}
-
 
 class Trial(NamedTuple):
     """What identifies a run within its study."""
@@ -42,10 +40,6 @@ class Design:
     """Functions in `ideas`, which change the product's code in the run's process."""
     num_seeds: int | None = None
     """Limits the design to the study's first seeds."""
-    extends: str | None = None
-    """The design that an idea has to beat. The table also gives its lead over that one."""
-    sets_targets: bool = True
-    """False for a design that knows what a job does not, so that it never counts as the best."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -63,38 +57,33 @@ class Study:
     seeds: Sequence[int]
     sampler: Literal["lab", "tree", "lockstep"] = "lab"
     """tree and lockstep are the faster `samplers`, for adapters and for tiny models."""
-    exact: Callable[[Any, Trial], Mapping[str, float]] | None = None
-    """Replaces the job's evaluation. From the lab's sampler, it calculates `accuracy` and perhaps other figures."""
     draft: Callable[[str], str] | None = None
     """Guesses how a prompt and the start of a response go on, which makes the tree sampler faster."""
     has_common_start: bool = False
     """Whether all designs evaluate the same model before training, so that one run of each seed can do it."""
     final: Mapping[str, Settings] = field(default_factory=dict)
     """Further evaluations at the job's maxIterations, by name, as changes to its first held-out set."""
+    budget: int | None = None
+    """If it is set, a run ends with the iteration in which its cost reaches this."""
 
     tuning_seeds: Sequence[int] = (100, 101)
     first_rate: float = 2.5e-4
     """Tuning halves or doubles it until neither raises the final accuracy."""
     tie: float = 0.01
     """Accuracies in tuning tie if they are closer than this."""
-    shares_rate: bool = False
-    """Whether the tuned designs all get the rate that is best on average, because single runs are too noisy."""
     references: Sequence[str] = ()
     """Accuracies are compared with the best of these in tuning, or the first in a tie. The others are only tuned."""
     baseline: str | None = None
     """The design over which speed-ups are measured. They need a constant learning rate."""
-    target: float | Literal["tuned", "best", "reference"] | None = None
-    """The accuracy for speed-ups; tuned is halfway between the baseline's and the reference's in tuning. A design whose
-    mean falls short of it continues, for up to four times the iterations. None is the baseline's own final accuracy,
-    and no design continues. best gives two targets, `TARGET_SHARES` of the way to the best design's final accuracy,
-    and speed-ups over the reference. reference is the final accuracy of the reference, which runs longer than the
-    others; a design with all seeds continues until its speed-up has an interval, or it has run as long."""
-    compares_curves: bool = False
-    """Whether the table also gives the lead in the mean accuracy over all evaluations after the first."""
-    later_target: float | None = None
-    """A second target that was chosen after the runs. No design continues for it."""
+    target: Literal["tuned", "reference"] | None = None
+    """The accuracy for speed-ups, without which no design continues beyond its usual iterations.
+
+    tuned is halfway between the baseline's and the reference's accuracy in tuning. A design whose mean falls short of
+    it continues, for up to four times the iterations. reference is the final accuracy of the reference, which runs
+    longer than the others. A design with all seeds continues until its speed-up has an interval, or it has run as long.
+    """
     baseline_iterations: int = 0
-    """With a target, the baseline continues at least this far, to show what it reaches at the cost of the others."""
+    """The baseline continues at least this far, so that every resampling of its seeds reaches a tuned target."""
 
     def iterations(self, design: str) -> int:
         """The length of a design's runs, unless they continue towards the target."""
@@ -116,7 +105,7 @@ class Study:
             if trial.design in self.references:  # only the end of their curves decides
                 settings["evaluation.everyIterations"] = max(usual // 6, 1)
         elif trial.iterations > usual:  # curves are flat by then
-            settings["evaluation.everyIterations"] = max(usual // (4 if self.exact else 2), 1)
+            settings["evaluation.everyIterations"] = max(usual // 2, 1)
         set_fields(spec, settings)
         text = json.dumps(spec)
         for name, value in {"$TASK": folder / self.task, "$SPLIT": trial.split, "$SEED": trial.seed}.items():
@@ -126,6 +115,7 @@ class Study:
     def fingerprint(self, design: str) -> str:
         """Identifies a design's settings, so that records of other settings are not taken for its own."""
         settings = [self._spec(design), self.designs[design].ideas, self.task, self.sampler, self.final]
+        settings += [self.budget] if self.budget else []
         return hashlib.sha256(json.dumps(settings, sort_keys=True).encode()).hexdigest()[:8]
 
     def _spec(self, design: str) -> dict[str, Any]:
@@ -142,15 +132,4 @@ def sampling(policy: str, per_prompt: float, num_samples: int = NUM_SAMPLES) -> 
         "allocation.measureVariance": policy == "gvm",  # no other decides by it
         "allocation.samplesPerPrompt": per_prompt,
         "algorithm.promptsPerIteration": round(num_samples / per_prompt),
-    }
-
-
-def usual_settings(algorithm: str) -> dict[str, Settings]:
-    """The designs that most studies have, by name."""
-    has_groups = algorithm == "grpo"
-    select = sampling("gvm_select", 0.5 if has_groups else 0.125)
-    return {f"uniform-{width}": sampling("uniform", width) for width in (1, 2, 4, 8)} | {
-        "gvm": sampling("gvm", 4 if has_groups else 0.5) | {"allocation.cost": "total", "allocation.maxSamples": 16},
-        "gvm_auto": sampling("gvm_auto", 0.5 if has_groups else 0.125),
-        "gvm_select": select,
     }

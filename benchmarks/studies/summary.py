@@ -1,13 +1,11 @@
 """Writes the manual's tables and picture of the recommended job against plain GRPO, from the published records.
 
-    python -m benchmarks.studies.summary
-
-An unfinished study is reported on the seeds that both sides have, if those are at least four.
+python -m benchmarks.studies.summary
 """
 
+import math
 import re
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import replace
 from pathlib import Path
 from statistics import fmean, stdev
 
@@ -15,8 +13,7 @@ from benchmarks.plan.published_prices import HIGHEST, MEDIAN
 from benchmarks.studies.picture import draw
 from benchmarks.studies.progress import Progress
 from benchmarks.studies.records import MEASURES, PUBLISHED, Record, curves_of, read_records
-from benchmarks.studies.speedup import intervals, speedups
-from benchmarks.studies.study import Study
+from benchmarks.studies.speedup import with_interval
 from benchmarks.studies.tables import lead, learning_rate, markdown
 from benchmarks.studies.tasks import STUDIES
 from benchmarks.studies.tasks.examples import ITERATIONS
@@ -27,7 +24,6 @@ from gvm_api.cost import Prices
 _DOCS = Path(__file__).parents[2] / "docs"
 PAGES = (_DOCS / "convergence.md", PUBLISHED.with_name("recipe.md"))
 _PICTURE = _DOCS / "images/learning-curves.png"
-_FEWEST_SEEDS = 4
 _FIRST = "the first job"
 _TASKS = {
     _FIRST: "first",
@@ -36,6 +32,7 @@ _TASKS = {
     "arithmetic with partial credit": "partial-credit",
     "sorting": "sorting",
     "countdown": "countdown",
+    "word problems": "word-problems",
 }
 _PARTS = {
     "chosen-groups": "groups of 4, chosen by `gvm_auto`",
@@ -50,14 +47,9 @@ Row = dict[str, str]
 
 def published() -> dict[str, Progress]:
     """The studies that have a result, by the name of their task in the manual."""
-    results = {task: _result(STUDIES[f"recipe-{name}"]) for task, name in _TASKS.items()}
-    return {task: progress for task, progress in results.items() if progress}
-
-
-def _result(study: Study) -> Progress | None:
-    records = read_records(PUBLISHED / f"{study.name}.jsonl")
-    sizes = range(len(study.seeds), _FEWEST_SEEDS - 1, -1)
-    return next(filter(has_result, (Progress(replace(study, seeds=study.seeds[:n]), records) for n in sizes)), None)
+    studies = {task: STUDIES[f"recipe-{name}"] for task, name in _TASKS.items()}
+    states = {task: Progress(study, read_records(PUBLISHED / f"{study.name}.jsonl")) for task, study in studies.items()}
+    return {task: progress for task, progress in states.items() if has_result(progress)}
 
 
 def has_result(progress: Progress) -> bool:
@@ -69,7 +61,7 @@ def has_result(progress: Progress) -> bool:
 def with_tables(page: str, studies: Mapping[str, Progress]) -> str:
     """The page with each table between `<!-- NAME -->` and `<!-- end -->`, if it has them."""
     tables = {
-        "speed-ups": [{"task": task} | speedup_row(progress) for task, progress in studies.items()],
+        "speed-ups": [{"task": task} | speedup_row(progress) for task, progress in studies.items() if progress.target],
         "ends": [{"task": task} | row for task, progress in studies.items() for row in _end_rows(progress)],
         "parts": list(_part_rows(studies[_FIRST])) if _FIRST in studies else [],
     }
@@ -95,11 +87,7 @@ def speedup_row(progress: Progress) -> Row:
 
 def _speedup(progress: Progress, measure: str, prices: Prices) -> str:
     plain, ours = (curves_of(progress.longest[name], prices) for name in (progress.reference, RECIPE))
-    at = MEASURES.index(measure)
-    speedup, (low, high) = speedups(plain, ours)[at], intervals(plain, ours)[at]
-    if not speedup.ratio:
-        return "none"
-    return f"{speedup} ({low} to {high})" if low.ratio else f"{speedup} (at most {high})"
+    return with_interval(plain, ours)[MEASURES.index(measure)]
 
 
 def _end_rows(progress: Progress) -> Iterator[Row]:
@@ -114,7 +102,7 @@ def _end_rows(progress: Progress) -> Iterator[Row]:
             "lead": lead(pairs) if name == RECIPE else "",
             "pass@8": _with_deviation([run.final["pass@8"] for run in runs]),
             "entropy": _with_deviation([run.final["held-out entropy"] for run in runs]),
-            "cost": _cost(runs, runs[0].trial.iterations),
+            "cost": _cost(runs),
         }
 
 
@@ -128,16 +116,17 @@ def _part_rows(progress: Progress) -> Iterator[Row]:
         for iteration in (ITERATIONS // 2, ITERATIONS):
             accuracies = [point[-1] for run in runs[:num_seeds] for point in run.curve if point[0] == iteration]
             row[f"accuracy after {iteration} iterations"] = _with_deviation(accuracies)
-        yield row | {"cost": _cost(runs[:num_seeds], ITERATIONS)}
+        yield row | {"cost": _cost(runs[:num_seeds], until=ITERATIONS)}
 
 
 def _with_deviation(values: Sequence[float]) -> str:
     return f"{fmean(values):.3f} ± {stdev(values):.3f}"
 
 
-def _cost(runs: Sequence[Record], iteration: int) -> str:
-    (cost,) = (cost for at, _, cost, _ in curves_of(runs).mean(0) if at == iteration)
-    return f"{cost / 1000:.0f}k"
+def _cost(runs: Sequence[Record], until: float = math.inf) -> str:
+    """The mean cost at the last evaluation up to this iteration."""
+    costs = [cost for iteration, _, cost, _ in curves_of(runs).mean(0) if iteration <= until]
+    return f"{costs[-1] / 1000:.0f}k"
 
 
 def main() -> None:

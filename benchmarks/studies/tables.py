@@ -2,18 +2,16 @@
 
 import re
 from collections.abc import Mapping, Sequence
-from functools import partial
 from statistics import fmean
 
 import numpy as np
 from benchmarks.studies.progress import Progress
 from benchmarks.studies.records import MEASURES, PUBLISHED, Record, curves_of
-from benchmarks.studies.speedup import Target, intervals, speedups
-from benchmarks.studies.study import TARGET_SHARES
+from benchmarks.studies.speedup import with_interval
 
 from gvm_cli.compare.seed_statistics import difference_interval
 
-PAGES = tuple(PUBLISHED.with_name(f"{name}.md") for name in ("choice", "waste", "allocation"))
+PAGE = PUBLISHED.with_name("policies.md")
 
 
 def table(progress: Progress) -> str:
@@ -24,12 +22,6 @@ def table(progress: Progress) -> str:
     text = markdown([_row(progress, name) for name in progress.runs])
     if progress.target is None:
         return text
-    if progress.study.target == "best":
-        start, half, later = map(progress.towards_best, (0, *TARGET_SHARES.values()))
-        return (
-            f"{text}\n\nAccuracy starts at {start:.3f}, and the targets are {half:.3f} and {later:.3f}. Speed-ups are "
-            f"over {progress.reference}."
-        )
     return f"{text}\n\nThe target accuracy is {progress.target:.2f}."
 
 
@@ -45,16 +37,6 @@ def learning_rate(runs: Sequence[Record]) -> str:
     return np.format_float_scientific(runs[0].trial.learning_rate, trim="-", exp_digits=1)
 
 
-def towards_best(progress: Progress, name: str) -> dict[str, str]:
-    """A design's speed-ups over the reference, in iterations and in cost, at each of `TARGET_SHARES`."""
-    cells: dict[str, str] = {}
-    for label, share in TARGET_SHARES.items():
-        target = partial(progress.towards_best, share)
-        by_measure = _speedups(progress.longest[progress.reference], progress.longest[name], target)
-        cells |= _at_target(by_measure, label)
-    return cells
-
-
 def with_table(page: str, progress: Progress) -> str:
     """The page with the study's table between `<!-- study: NAME -->` and `<!-- end -->`, if it has them."""
     place = rf"(?<=<!-- study: {progress.study.name} -->).*?(?=<!-- end -->)"
@@ -64,33 +46,17 @@ def with_table(page: str, progress: Progress) -> str:
 def _row(progress: Progress, name: str) -> dict[str, str]:
     runs, baseline = progress.runs[name], progress.study.baseline
     *_, costs, accuracies = curves_of(runs)[:, -1].T
-    row = {
-        "configuration": name,
-        "learning rate": learning_rate(runs),
-        "accuracy": f"{accuracies.mean():.3f}",
-        "worst seed": f"{accuracies.min():.2f}",
-    }
-    for other in filter(None, (progress.reference, progress.study.designs[name].extends)):
-        if name != other and (reference := progress.runs.get(other)):
-            pairs = list(zip(runs, reference, strict=False))
-            row[f"lead over {other}"] = lead([(ours.accuracy, theirs.accuracy) for ours, theirs in pairs])
-            if progress.study.compares_curves and other == progress.reference:
-                row["lead over the curve"] = lead(
-                    [(ours.mean_accuracy, theirs.mean_accuracy) for ours, theirs in pairs]
-                )
+    row = {"configuration": name, "learning rate": learning_rate(runs), "accuracy": f"{accuracies.mean():.3f}"}
+    if name != progress.reference and progress.reference in progress.runs:
+        pairs = zip(runs, progress.runs[progress.reference], strict=False)
+        row[f"lead over {progress.reference}"] = lead([(ours.accuracy, theirs.accuracy) for ours, theirs in pairs])
     for figure in runs[0].final:
         if all(figure in run.final for run in runs):
             row[figure] = f"{fmean(run.final[figure] for run in runs):.3f}"
     if cost := _cost_cell(f"{costs.mean() / 1000:.0f}k", runs):
         row["cost"] = cost
-    if progress.study.target == "best":
-        if progress.target is not None and name != progress.reference:
-            row |= towards_best(progress, name)
-    elif baseline is not None and name != baseline and baseline in progress.longest:
-        compared = progress.longest[baseline][: len(runs)], progress.longest[name]
-        row |= _speedups(*compared, progress.target)
-        if (later := progress.study.later_target) is not None:
-            row |= _at_target(_speedups(*compared, later), f"{later:.2f}")
+    if baseline is not None and name != baseline and baseline in progress.longest:
+        row |= _speedups(progress.longest[baseline][: len(runs)], progress.longest[name], progress.target)
     return row
 
 
@@ -101,22 +67,10 @@ def lead(pairs: Sequence[tuple[float, float]]) -> str:
     return f"{points.mean:+.1f} ({points.mean - points.half:+.1f} to {points.mean + points.half:+.1f})"
 
 
-def _speedups(baseline: Sequence[Record], design: Sequence[Record], target: Target) -> dict[str, str]:
-    curves, cells = (curves_of(baseline), curves_of(design)), {}
-    is_recorded = np.asarray(np.isfinite(np.concatenate(curves, axis=1)).all(axis=(0, 1)))
-    estimates = speedups(*curves, target(np.arange(len(design))) if callable(target) else target)
-    for at, (speedup, (low, high)) in enumerate(zip(estimates, intervals(*curves, target), strict=True)):
-        text = f"{speedup} ({low} to {high})" if speedup.ratio else str(speedup)
-        cell = _cost_cell(text, [*baseline, *design]) if MEASURES[at] == "cost" else text
-        if is_recorded[at] and cell:
-            cells[f"speed-up in {MEASURES[at]}"] = cell
-    return cells
-
-
-def _at_target(cells: Mapping[str, str], target: str) -> dict[str, str]:
-    """The speed-ups in iterations and in cost, under headings that name their target."""
-    columns = {f"speed-up in {measure}": f"{measure} to {target}" for measure in ("iterations", "cost")}
-    return {heading: cells[column] for column, heading in columns.items() if column in cells}
+def _speedups(baseline: Sequence[Record], design: Sequence[Record], target: float | None) -> dict[str, str]:
+    cells = dict(zip(MEASURES, with_interval(curves_of(baseline), curves_of(design), target), strict=True))
+    cells["cost"] = _cost_cell(cells["cost"], [*baseline, *design]) or ""
+    return {f"speed-up in {measure}": cell for measure, cell in cells.items() if cell}
 
 
 def _cost_cell(text: str, runs: Sequence[Record]) -> str | None:

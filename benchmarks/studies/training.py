@@ -3,7 +3,7 @@
 import gc
 import shutil
 import time
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
@@ -23,16 +23,15 @@ from transformers import AutoTokenizer
 
 from gvm_api import yaml_format
 from gvm_api.cost import Prices
-from gvm_api.figures.health.shares import sampled_prompts
 from gvm_api.figures.spending import cost_of
 from gvm_api.iteration import EvaluationScore, IterationRecord, Work
 from gvm_api.load import load_job
 from gvm_api.spec import EvaluationDataset, JobSpec
 from gvm_host.model_source import locate
 from gvm_trainer import evaluation, leader
-from gvm_trainer.evaluation import Evaluator
 from gvm_trainer.factory.engine import build_engine
 from gvm_trainer.loop import TrainingLoop
+from gvm_trainer.run_state import RunState
 from gvm_trainer.samples import Group
 
 
@@ -44,13 +43,15 @@ def run_trial(study: Study, trial: Trial, folder: Path, start: Point | None = No
         shutil.rmtree(run_dir)
     for idea in study.designs[trial.design].ideas:
         getattr(ideas, idea)()
+    if study.budget:
+        _end_at_cost(study.budget)
     scores: dict[str, EvaluationScore] = {}
     if study.final and (trial.split, trial.iterations) == ("eval", usual):
         _evaluate_at_the_end(study.final, scores)
     manifest = study.manifest(trial, folder)
     if start:
         manifest["spec"]["evaluation"]["beforeTraining"] = False
-    train(manifest, run_dir, study, trial)
+    train(manifest, run_dir, study)
     lines = list(map(IterationRecord.model_validate_json, (run_dir / "metrics.jsonl").read_text().splitlines()))
     if study.target is None or trial.split == "tune":
         shutil.rmtree(run_dir)
@@ -61,13 +62,6 @@ def run_trial(study: Study, trial: Trial, folder: Path, start: Point | None = No
     final["entropy"] = lines[-1].entropy
     if "pass" in scores:
         final["held-out entropy"] = (scores["pass"].model_extra or {})["entropy"]
-    if study.exact:
-        first = next(iter(lines[0].scores.values()), EvaluationScore())
-        final |= {f"{name} at the start": value for name, value in (first.model_extra or {}).items()}
-        num_with_gradient = sum(line.num_with_gradient or 0 for line in lines)
-        final["groups with a gradient"] = num_with_gradient / sum(
-            sampled_prompts(line) for line in lines if line.iteration
-        )
     curve = [_point(line) for line in lines if line.scores]
     tokens = [_tokens(line.work_total or Work()) for line in lines if line.scores]
     if start and curve[0][0]:
@@ -83,7 +77,7 @@ def run_trial(study: Study, trial: Trial, folder: Path, start: Point | None = No
     )
 
 
-def train(manifest: Mapping[str, Any], run_dir: Path, study: Study, trial: Trial) -> None:
+def train(manifest: Mapping[str, Any], run_dir: Path, study: Study) -> None:
     """Run or resume a job, see `Study.sampler`. The lab uses one core."""
     torch.set_num_threads(1)
     gc.freeze()  # or collections would keep visiting the objects of all imported libraries
@@ -95,8 +89,6 @@ def train(manifest: Mapping[str, Any], run_dir: Path, study: Study, trial: Trial
     else:
         spec = load_job(job).spec
         gang, sampler = lab.one_rank(spec), _faster_sampler(spec, study)
-        if (exact := study.exact) is not None:
-            _evaluate_exactly(lambda: exact(sampler, trial))
         lab.run_around(gang, build_engine(spec, gang), sampler, job, run_dir)
         gang.close()
 
@@ -113,11 +105,21 @@ def _faster_sampler(spec: JobSpec, study: Study) -> Sampler:
     return TreeSampler(locate(spec.model).weights, end_tokens(tokenizer, spec.rollout.stop), draft)
 
 
-def _evaluate_exactly(figures: Callable[[], Mapping[str, float]]) -> None:
-    async def run(evaluator: Evaluator, _iteration: int | None) -> dict[str, EvaluationScore]:
-        return {evaluator.spec.evaluation.datasets[0].name: EvaluationScore.model_validate(figures())}
+def _end_at_cost(budget: int) -> None:
+    """Make the run end and evaluate once it has cost this much."""
+    continues, run = TrainingLoop._continues, TrainingLoop.run
 
-    ideas.patch(Evaluator, "run", run)
+    def continues_within_budget(loop: TrainingLoop, state: RunState) -> bool:
+        cost = loop.reporter.relevant[-1].cost_total
+        return continues(loop, state) and (cost is None or cost.total < budget)
+
+    async def run_and_evaluate(loop: TrainingLoop) -> None:
+        await run(loop)
+        last = loop.reporter.relevant[-1]
+        loop.reporter.add_scores(last.model_copy(update={"eval": await loop.evaluator.run(last.iteration)}))
+
+    ideas.patch(TrainingLoop, "_continues", continues_within_budget)
+    ideas.patch(TrainingLoop, "run", run_and_evaluate)
 
 
 def _point(line: IterationRecord) -> Point:
@@ -135,7 +137,6 @@ def _tokens(work: Work) -> Tokens:
 
 def _evaluate_at_the_end(changes: Mapping[str, Settings], scores: dict[str, EvaluationScore]) -> None:
     """Make the run fill `scores`. As sets of the job, these would be paid for at every evaluation."""
-    by_sampling = Evaluator.run  # `Study.exact` replaces it later
     score = evaluation.score
 
     def with_entropy(groups: Sequence[Group], **options: Any) -> EvaluationScore:
@@ -154,6 +155,6 @@ def _evaluate_at_the_end(changes: Mapping[str, Settings], scores: dict[str, Eval
             spec=spec.model_copy(update={"evaluation": spec.evaluation.model_copy(update={"datasets": sets})}),
             held_out=dict.fromkeys(changes, loop.evaluator.held_out[first.name]),
         )
-        scores.update(await by_sampling(evaluator, spec.algorithm.max_iterations))
+        scores.update(await evaluator.run(spec.algorithm.max_iterations))
 
     ideas.patch(leader, "train_or_try", train_and_evaluate)

@@ -13,7 +13,7 @@ from gvm_cli.data_size import training_sizes
 from gvm_cli.model_configuration import configuration_here
 
 _TINY_MODEL = 1_000_000
-"""Parameters up to which policy gvm was measured to work without `cost: total` (benchmarks/results/studies.md)."""
+"""Parameters up to which the predictor of policy gvm may read every prompt, as it does without `cost: total`."""
 
 
 def efficiency_advice(spec: JobSpec, *, asks_hub: bool) -> Iterator[str]:

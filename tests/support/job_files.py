@@ -11,6 +11,9 @@ from gvm_api import yaml_format
 Settings = dict[str, Any]
 """Values by their path below the spec, as in {"allocation.maxSamples": 4}."""
 
+RAFT_JOB = Path(__file__).with_name("raft_job.yaml")
+"""The arithmetic task with RAFT++, replay and policy gvm, from which many tests and benchmarks derive their jobs."""
+
 
 def read_job(file: Path) -> dict[str, Any]:
     """A job file as `gvm` reads it, but without validation or defaults."""

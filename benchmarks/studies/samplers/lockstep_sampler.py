@@ -40,15 +40,6 @@ class LockstepSampler(Sampler):
             for at, (start, end) in enumerate(zip(starts, ends, strict=True))
         ]
 
-    def probabilities(self, pairs: Sequence[tuple[Sequence[int], Sequence[int]]]) -> list[float]:
-        """For each prompt and response, the probability at temperature 1 of that response and then the end token."""
-        sequences = [[*prompt, *response, self.end] for prompt, response in pairs]
-        starts, ends = np.array([len(prompt) for prompt, _ in pairs]), np.array(list(map(len, sequences)))
-        tokens, logprobs = _padded(sequences, int(ends.max())), np.zeros(len(pairs))
-        for position, answering, logits in self._passes(tokens, starts, ends):
-            logprobs[answering] += _log_softmax(logits)[np.arange(len(answering)), tokens[answering, position]]
-        return [float(probability) for probability in np.exp(logprobs)]
-
     def _passes(
         self, tokens: np.ndarray, starts: np.ndarray, ends: np.ndarray
     ) -> Iterator[tuple[int, np.ndarray, np.ndarray]]:

@@ -173,17 +173,3 @@ class TreeSampler(Sampler):
         logits = self._tree.logits([prefix])
         token = int(drawn(logits, temperature, torch.tensor([number])))
         return token, float((logits / (temperature or 1.0)).log_softmax(-1)[0, token])
-
-    @torch.inference_mode()
-    def probabilities(self, pairs: Sequence[tuple[Prefix, Prefix]]) -> list[float]:
-        """For each prompt and response, the probability at temperature 1 of that response and then any end token."""
-        results: list[float] = []
-        for start in range(0, len(pairs), 64):
-            part = pairs[start : start + 64]
-            self._tree.add([prompt + response for prompt, response in part])
-            logits = self._tree.logits([p + r[:end] for p, r in part for end in range(len(r) + 1)])
-            by_pair = torch.split(logits.log_softmax(-1), [len(response) + 1 for _, response in part])
-            for (_, response), logprobs in zip(part, by_pair, strict=True):
-                ending = logprobs[-1, sorted(self._ends)].logsumexp(0)
-                results.append(float((logprobs[range(len(response)), list(response)].sum() + ending).exp()))
-        return results

@@ -1,5 +1,5 @@
 """The studies, by the task on which they train."""
 
-from benchmarks.studies.tasks import choice, digits, reasoning, recipe, waste
+from benchmarks.studies.tasks import digits, reasoning, recipe
 
-STUDIES = {study.name: study for task in (recipe, choice, waste, reasoning, digits) for study in task.STUDIES}
+STUDIES = {study.name: study for task in (recipe, reasoning, digits) for study in task.STUDIES}

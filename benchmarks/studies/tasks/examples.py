@@ -12,7 +12,7 @@ from tests.support.job_files import Settings, read_job
 
 ITERATIONS = 20
 _EXAMPLES = Path(__file__).parents[3] / "examples"
-_IN_THE_LAB: Settings = {
+IN_THE_LAB: Settings = {
     "model.dtype": "float32",
     "allocation.prices": {"prefilled": MEDIAN.prefilled, "trained": MEDIAN.trained},
     "reward.workers": 1,
@@ -29,7 +29,7 @@ def _job(example: str, held_out: Settings) -> Settings:
     task = {section: spec[section] for section in ("model", "dataset", "reward")}
     task["rollout"] = {name: value for name, value in spec["rollout"].items() if name in ("maxResponseTokens", "stop")}
     files = {"dataset.path": "$TASK/train.jsonl", "evaluation.datasets": [{"name": "heldout"} | held_out]}
-    return task | files | _IN_THE_LAB | {"algorithm.maxIterations": ITERATIONS, "evaluation.everyIterations": 5}
+    return task | files | IN_THE_LAB | {"algorithm.maxIterations": ITERATIONS, "evaluation.everyIterations": 5}
 
 
 def _copy_data(example: str, folder: Path) -> None:
@@ -52,7 +52,7 @@ def _tiny(example: str) -> Study:
 
 
 ARITHMETIC, SORTING, COUNTDOWN = map(_tiny, ("arithmetic", "sorting", "countdown"))
-_PARTIAL_CREDIT = {"type": "python", "function": "benchmarks.studies.waste_reward:partial_credit"}
+_PARTIAL_CREDIT = {"type": "python", "function": "benchmarks.studies.partial_credit:reward"}
 PARTIAL_CREDIT = replace(ARITHMETIC, name="partial-credit", job=ARITHMETIC.job | {"reward": _PARTIAL_CREDIT})
 FIRST = Study(
     name="first",
@@ -67,13 +67,7 @@ FIRST = Study(
 )
 REASONING = replace(
     reasoning.TASK,
-    job=reasoning.TASK.job
-    | _IN_THE_LAB
-    | {
-        "dataset.path": "$TASK/train-raftpp.jsonl",  # as many prompts as the example has
-        "algorithm.maxIterations": ITERATIONS,
-        "evaluation.everyIterations": 10,
-    },
+    job=reasoning.TASK.job | IN_THE_LAB | {"algorithm.maxIterations": ITERATIONS, "evaluation.everyIterations": 10},
     seeds=range(2906, 2912),
     first_rate=5e-5,
 )

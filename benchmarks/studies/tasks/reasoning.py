@@ -13,18 +13,23 @@ from itertools import chain, islice, zip_longest
 from pathlib import Path
 
 from benchmarks.studies.records import write_rows
-from benchmarks.studies.study import Design, Study, sampling, usual_settings
+from benchmarks.studies.study import Design, Study, sampling
 from benchmarks.studies.tasks.warm_up import write_warmed_adapter
 from tests.support.job_files import Settings
 
 _MODEL = "HuggingFaceTB/SmolLM2-135M-Instruct"
 _SEEDS = {"tune": range(100, 101), "eval": range(2900, 2906)}
-_ITERATIONS = {"raftpp": 16, "grpo": 24}
-_POOLS = {"raftpp": 512, "grpo": 192}
-"""Training prompts. On average, gvm_select visits each twice."""
+_NUM_TRAINING = 512
+"""As many prompts as the example has."""
 _JOB: Settings = {
     "model": {"path": "$TASK/warmed", "dtype": "float32", "lora": {"rank": 16, "export": "adapter"}},
-    "dataset": {"idField": "id", "useChatTemplate": False, "maxPromptTokens": 64, "promptTemplate": "Q: {prompt}\nA:"},
+    "dataset": {
+        "path": "$TASK/train-raftpp.jsonl",
+        "idField": "id",
+        "useChatTemplate": False,
+        "maxPromptTokens": 64,
+        "promptTemplate": "Q: {prompt}\nA:",
+    },
     "reward": {"type": "exact", "pattern": r"(\d+)\D*$", "workers": 1},
     "algorithm": {"updatesPerIteration": 1, "replay": {"responsesPerIteration": 0}},
     "rollout": {"maxResponseTokens": 46, "stop": ["\n"], "engineArgs": {"block-size": 16}},  # counted as on a GPU
@@ -48,9 +53,8 @@ def _write_problems(folder: Path) -> None:
     random.Random(0).shuffle(splits["train"])
     by_steps = [iter([row for row in splits["train"] if row["prompt"].count(",") == n]) for n in range(1, 6)]
     in_turns = chain.from_iterable(zip_longest(*by_steps))
-    pool = list(islice(filter(None, in_turns), max(_POOLS.values())))
-    for algorithm, size in _POOLS.items():
-        write_rows(folder / f"train-{algorithm}.jsonl", pool[:size])
+    pool = list(islice(filter(None, in_turns), _NUM_TRAINING))
+    write_rows(folder / "train-raftpp.jsonl", pool)
     one_step = [row for row in splits["eval"] if row["prompt"].count(",") == 1]
     for split, seeds in _SEEDS.items():
         for seed in range(seeds.start, seeds.start + 12):  # so that seeds can be added later
@@ -87,29 +91,6 @@ TASK = Study(
 )
 
 
-def _study(algorithm: str, widths: tuple[str, ...], policies: dict[str, Design]) -> Study:
-    usual = usual_settings(algorithm)
-    uniform = {name: Design(usual[name]) for name in ("uniform-8", *widths)}
-    return replace(
-        TASK,
-        name=f"reasoning-{algorithm}",
-        job=_JOB
-        | {
-            "algorithm.name": algorithm,
-            "algorithm.maxIterations": _ITERATIONS[algorithm],
-            "evaluation.everyIterations": _ITERATIONS[algorithm] // 4,
-            "dataset.path": f"$TASK/train-{algorithm}.jsonl",
-        },
-        designs=uniform | policies,
-        shares_rate=algorithm == "grpo",
-        references=widths,
-        baseline="uniform-8",
-        target="tuned",
-        later_target=0.70 if algorithm == "raftpp" else None,
-        baseline_iterations=48 if algorithm == "raftpp" else 0,
-    )
-
-
 _PAPER = Design(
     sampling("gvm_paper", 8)
     | {
@@ -122,9 +103,21 @@ _PAPER = Design(
     ideas=("pilot_norms_only",),
 )
 """As in the authors' code: a pilot of 8 that is not trained on, then 8 more on average, and the mean over tokens."""
-_GVM, _SELECT = (Design(usual_settings("raftpp")[name], "uniform-1") for name in ("gvm", "gvm_select"))
-_SELECT_GROUPS = Design(usual_settings("grpo")["gvm_select"], "uniform-4")
+_GVM = sampling("gvm", 0.5) | {"allocation.cost": "total", "allocation.maxSamples": 16}
 STUDIES = [
-    _study("raftpp", ("uniform-1", "uniform-2"), {"gvm_paper": _PAPER, "gvm": _GVM, "gvm_select": _SELECT}),
-    _study("grpo", ("uniform-4", "uniform-2"), {"gvm_select": _SELECT_GROUPS}),
+    replace(
+        TASK,
+        name="reasoning-raftpp",
+        job=_JOB | {"algorithm.name": "raftpp", "algorithm.maxIterations": 16, "evaluation.everyIterations": 4},
+        designs={
+            **{f"uniform-{width}": Design(sampling("uniform", width)) for width in (8, 1, 2)},
+            "gvm_paper": _PAPER,
+            "gvm": Design(_GVM, "uniform-1"),
+            "gvm_select": Design(sampling("gvm_select", 0.125), "uniform-1"),
+        },
+        references=("uniform-1", "uniform-2"),
+        baseline="uniform-8",
+        target="tuned",
+        baseline_iterations=48,
+    )
 ]

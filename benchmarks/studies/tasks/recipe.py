@@ -7,7 +7,7 @@ protocol in benchmarks/results/recipe.md.
 from dataclasses import replace
 
 from benchmarks.studies.study import Design, Study, sampling
-from benchmarks.studies.tasks import examples
+from benchmarks.studies.tasks import examples, word_problems
 from tests.support.job_files import Settings
 
 RECIPE = "recipe"
@@ -63,6 +63,14 @@ def _against_plain_grpo(task: Study, num_samples: int = 128) -> Study:
     )
 
 
+def _at_equal_cost(task: Study, num_samples: int) -> Study:
+    """Both sides end at the task's budget, however many iterations that is."""
+    study = _against_plain_grpo(task, num_samples)
+    unlimited = {"algorithm.maxIterations": task.job["algorithm.maxIterations"]}
+    designs = {name: replace(design, settings=design.settings | unlimited) for name, design in study.designs.items()}
+    return replace(study, designs=designs, target=None)
+
+
 def _with_its_parts(study: Study, num_samples: int = 128) -> Study:
     """Adds designs that lead from plain GRPO to the recipe and beyond, one change at a time."""
     single = sampling("uniform", 1, num_samples) | _NO_REPLAY
@@ -81,4 +89,5 @@ STUDIES = [
     _with_its_parts(_against_plain_grpo(examples.FIRST)),
     *map(_against_plain_grpo, (examples.ARITHMETIC, examples.SORTING, examples.COUNTDOWN, examples.PARTIAL_CREDIT)),
     _against_plain_grpo(examples.REASONING, num_samples=32),
+    _at_equal_cost(word_problems.TASK, num_samples=32),
 ]

@@ -21,7 +21,7 @@ def write_warmed_adapter(study: Study, folder: Path, model: str, *, steps: int) 
         "learner.maxGradNorm": 1.0,
         "evaluation": {},
     }
-    study = replace(study, designs={"sft": Design(settings)}, exact=None)
+    study = replace(study, designs={"sft": Design(settings)})
     trial = Trial("sft", 1e-30, "eval", 0, 1)
-    train(study.manifest(trial, folder.parent), folder / "sft", study, trial)
+    train(study.manifest(trial, folder.parent), folder / "sft", study)
     shutil.copytree(folder / "sft/checkpoints/final", folder / "warmed", dirs_exist_ok=True)

@@ -21,7 +21,7 @@ _MAX_SAMPLES_PER_PROMPT = 100
 """25 passes with groups of four. Published runs of GRPO lose almost nothing by that many (arXiv 2509.25300)."""
 _MIN_SAMPLES_PER_UPDATE = 128
 _MAX_UPDATES = 2
-"""Most updates per iteration on GPUs. With more, overlap costs accuracy (benchmarks/results/allocation.md)."""
+"""Most updates per iteration on GPUs. With more, overlap costs accuracy (benchmarks/results/policies.md)."""
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)

@@ -16,10 +16,10 @@ from benchmarks.studies.records import PUBLISHED, Record, read_records
 from benchmarks.studies.runner import complete
 from benchmarks.studies.speedup import intervals, speedups
 from benchmarks.studies.study import Design, Study, Trial, sampling
-from benchmarks.studies.tables import PAGES, table, towards_best, with_table
+from benchmarks.studies.tables import PAGE, table, with_table
 from benchmarks.studies.tasks import STUDIES
 from job_cases import ROOT
-from tests.support.job_files import read_job
+from tests.support.job_files import RAFT_JOB, read_job
 
 from gvm_api.spec import GVMTrainingJob
 
@@ -87,51 +87,18 @@ def finished(baseline_pace, target):
 
 
 @pytest.mark.parametrize(
-    ("pace", "rate", "target", "iterations", "cells"),
+    ("pace", "rate", "iterations", "cells"),
     [
-        (0.01, 1e-3, "tuned", 20, "| 3.0 (3.0 to 3.0) | 1.5 (1.5 to 1.5) |"),
-        (0.01, 1e-3, 0.25, 30, "| 3.0 (3.0 to 3.0) | 1.5 (1.5 to 1.5) |"),
-        (0.001, 5e-4, 0.28, 40, "| over 4.2 (over 4.2 to over 4.2) | over 2.1 "),  # its two best rates tie
+        (0.01, 1e-3, 20, "| 3.0 (3.0 to 3.0) | 1.5 (1.5 to 1.5) |"),
+        (0.001, 5e-4, 40, "| over 15.0 (at least 15.0) | over 7.5 "),  # its two best rates tie
     ],
 )
-def test_the_baseline_continues_until_the_target_or_gives_a_lower_bound(pace, rate, target, iterations, cells):
-    progress = Progress(*finished(pace, target))
+def test_the_baseline_continues_until_the_target_or_gives_a_lower_bound(pace, rate, iterations, cells):
+    progress = Progress(*finished(pace, "tuned"))
     assert [runs[0].trial.learning_rate for runs in progress.runs.values()] == [rate, 1e-3, 1e-3]
     assert list(progress.runs) == ["base", "wide", "ours"]
     assert [progress.longest[name][0].trial.iterations for name in ("base", "ours")] == [iterations, 10]
     assert cells in table(progress)
-
-
-def test_two_targets_lie_on_the_way_to_the_best_design_and_the_others_run_on():
-    progress = Progress(*finished(0.01, "best"))
-    assert [progress.longest[name][0].trial.iterations for name in ("base", "wide", "ours")] == [30, 20, 10]
-    text = table(progress)
-    assert text.endswith("starts at 0.000, and the targets are 0.150 and 0.270. Speed-ups are over wide.")
-    assert towards_best(progress, "ours")["iterations to nine tenths"] == "2.0 (2.0 to 2.0)"
-    assert towards_best(progress, "base")["cost to half"].startswith("0.7 (0.7 to 0.7)")
-
-
-def test_a_design_with_more_knowledge_sets_no_target():
-    study, records = finished(0.01, "best")
-    study = replace(study, designs=study.designs | {"ours": Design({}, "narrow", sets_targets=False)})
-    assert Progress(study, records).target == pytest.approx(0.9 * 0.15)
-
-
-def test_an_idea_is_also_compared_with_the_design_that_it_extends():
-    study, records = finished(0.01, None)
-    study = replace(study, designs=study.designs | {"ours": Design({}, "narrow", extends="base")})
-    heading, *_, ours = (line.split(" | ") for line in table(Progress(study, records)).splitlines())
-    assert [ours[heading.index(f"lead over {name}")][:5] for name in ("wide", "base")] == ["+15.0", "+20.0"]
-
-
-def test_one_lucky_design_does_not_decide_a_shared_rate():
-    study, records = finished(0.01, None)
-    for trial, record in records.items():
-        if trial[:3] == ("wide", 5e-4, "tune"):
-            record.curve[-1] = (10, 10, 10_000, 0.16)
-    assert Progress(study, records).tuned["wide"] == (5e-4, 0.16)
-    shared = Progress(replace(study, shares_rate=True), records).tuned
-    assert shared == {"base": (1e-3, 0.1), "narrow": (1e-3, 0.1), "wide": (1e-3, 0.15)}
 
 
 @pytest.mark.parametrize(("accuracy", "reference"), [(0.135, "wide"), (0.145, "narrow")])
@@ -143,9 +110,9 @@ def test_the_first_reference_wins_a_tie(accuracy, reference):
 
 
 def test_only_the_baseline_continues_beyond_the_target():
-    study, records = finished(0.01, 0.05)
-    missing = Progress(replace(study, baseline_iterations=20), records).missing
-    assert {(trial.design, trial.iterations) for trial in missing} == {("base", 20)}
+    study, records = finished(0.01, "tuned")
+    missing = Progress(replace(study, baseline_iterations=30), records).missing
+    assert {(trial.design, trial.iterations) for trial in missing} == {("base", 30)}
 
 
 def test_a_variant_evaluates_its_own_initial_model():
@@ -164,10 +131,8 @@ def test_records_of_other_settings_or_another_accounting_are_not_mixed_in():
     assert table(Progress(study, records)).endswith("| not comparable |")
 
 
-@pytest.mark.parametrize("target", [None, "best"])
-def test_overcharged_costs_are_left_out(target):
-    study, records = finished(0.01, target)
-    study = replace(study, later_target=0.08)
+def test_overcharged_costs_are_left_out():
+    study, records = finished(0.01, None)
     current = table(Progress(study, records)).splitlines()[0].strip("| ").split(" | ")
     for record in records.values():
         record.accounting = None
@@ -182,7 +147,7 @@ def test_jobs_are_valid_and_published_tables_follow_from_the_records(study):
         GVMTrainingJob.model_validate(study.manifest(Trial(name, 1e-4, "eval", 0, study.iterations(name)), Path()))
     progress = Progress(study, records := read_records(PUBLISHED / f"{study.name}.jsonl"))
     if records and not study.name.startswith(("screen", "recipe")):  # `summary` writes the tables of the others
-        pages = "".join(page.read_text() for page in PAGES)
+        pages = PAGE.read_text()
         assert not progress.missing
         assert f"<!-- study: {study.name} -->" in pages
         assert with_table(pages, progress) == pages, f"run python -m benchmarks.studies {study.name} --publish"
@@ -219,7 +184,7 @@ def test_the_recipe_continues_until_it_has_the_final_accuracy_of_the_best_group_
 
 
 @pytest.mark.parametrize(
-    "page", [*PAGES, PUBLISHED.with_suffix(".md"), ROOT / "examples/own_policy/README.md"], ids=lambda page: page.name
+    "page", [PAGE, PUBLISHED.with_name("recipe.md"), ROOT / "examples/own_policy/README.md"], ids=lambda page: page.name
 )
 def test_documented_commands_name_studies(page):
     calls = re.findall(r"^    python -m benchmarks.studies (.*)", page.read_text().replace("\\\n", ""), re.MULTILINE)
@@ -227,27 +192,43 @@ def test_documented_commands_name_studies(page):
     assert all(chosen_studies(new_parser().parse_args(shlex.split(call, comments=True))) for call in calls)
 
 
-def test_a_real_run_continues_from_its_checkpoint_and_is_never_repeated(tmp_path, monkeypatch, request):
-    request.addfinalizer(forkserver._forkserver._stop)
+@pytest.fixture
+def small(monkeypatch):
     monkeypatch.chdir(ROOT)
     held_out = {"name": "heldout", "path": "examples/arithmetic/eval.jsonl", "limit": 16, "temperature": 1.0}
     job = {"algorithm.maxIterations": 1, "evaluation.datasets": [held_out], "reward.workers": 1}
-    study = Study(
+    yield Study(
         name="small",
         task="none",
         prepare=os.listdir,
-        job=read_job(ROOT / "examples/arithmetic.yaml")["spec"] | job,
-        designs={
-            "idea": Design(sampling("gvm_auto", 0.25, 8), 1e-5, ("sharp_choice",)),
-            "paper": replace(STUDIES["reasoning-raftpp"].designs["gvm_paper"], learning_rate=1e-5),
-        },
+        job=read_job(RAFT_JOB)["spec"] | job,
+        designs={"idea": Design(sampling("gvm_auto", 0.25, 8), 1e-5, ("full_focus",))},
         has_common_start=True,
         seeds=[0],
         references=["idea"],
         final={"greedy": {"temperature": 0}, "pass": {"samples": 2, "passAt": [2]}},
-        target=1.0,
     )
+    forkserver._forkserver._stop()
+
+
+def test_a_run_with_a_budget_ends_and_evaluates_in_the_iteration_that_uses_it_up(small, tmp_path):
+    study = replace(small, job=small.job | {"algorithm.maxIterations": 50, "evaluation.everyIterations": 2}, budget=1)
+    (run,) = complete(study, tmp_path / "records.jsonl", tmp_path).runs["idea"]
+    assert [point[:2] for point in run.curve] == [(0, 0), (1, 8)]
+    assert run.final["pass@2"] > 0
+
+
+def test_the_word_problems_name_the_files_that_they_lack(tmp_path):
+    (tmp_path / "tune.jsonl").touch()
+    with pytest.raises(SystemExit, match=re.escape(f"put train.jsonl, eval.jsonl into {tmp_path}")):
+        STUDIES["recipe-word-problems"].prepare(tmp_path)
+
+
+def test_a_real_run_continues_from_its_checkpoint_and_is_never_repeated(small, tmp_path, monkeypatch):
+    paper = replace(STUDIES["reasoning-raftpp"].designs["gvm_paper"], learning_rate=1e-5)
+    study = replace(small, designs=small.designs | {"paper": paper}, baseline="idea", target="tuned")
     monkeypatch.setattr("benchmarks.studies.progress._LONGEST", 2)
+    monkeypatch.setattr(Progress, "_tuned_target", lambda _: 1.0)
     for _ in range(2):
         progress = complete(study, tmp_path / "records.jsonl", tmp_path)
     (first,), (longer,) = progress.runs["idea"], progress.longest["idea"]

@@ -1,30 +1,14 @@
 """The samplers that compute each prefix once, against plain transformers."""
 
 import pytest
-import torch
 from benchmarks.studies.samplers.lockstep_sampler import LockstepSampler
 from benchmarks.studies.samplers.tree_sampler import TreeSampler
 from job_cases import ROOT
 from tests.support.lab.sampler import Row, Sampler
-from transformers import AutoModelForCausalLM
 
 pytestmark = pytest.mark.slow
 
 POLICY = str(ROOT / "examples/arithmetic/policy")
-
-
-def test_the_probability_of_a_response_is_summed_over_all_end_tokens():
-    model, ends = AutoModelForCausalLM.from_pretrained(POLICY), {1, 5, 6}
-    pairs = [((3, 4, 7), (8, 9)), ((3, 4, 7), (8,)), ((3, 9), (4, 7, 8))]
-
-    def probability(prompt, response):
-        logprobs = model(torch.tensor([prompt + response])).logits[0, len(prompt) - 1 : -1].log_softmax(-1)
-        return logprobs[range(len(response)), response].sum().exp().item()
-
-    expected = [sum(probability(prompt, (*response, end)) for end in ends) for prompt, response in pairs]
-    assert TreeSampler(POLICY, ends).probabilities(pairs) == pytest.approx(expected, rel=1e-3, abs=0)
-    with_one_end = [probability(prompt, (*response, 1)) for prompt, response in pairs]
-    assert LockstepSampler(POLICY, end=1).probabilities(pairs) == pytest.approx(with_one_end, rel=1e-3, abs=0)
 
 
 @pytest.mark.parametrize("temperature", [0, 1.5])
