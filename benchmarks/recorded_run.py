@@ -7,7 +7,6 @@ deviation over seeds. They are not training results.
 """
 
 import argparse
-import tempfile
 from collections.abc import Callable
 from pathlib import Path
 from typing import NamedTuple
@@ -20,7 +19,7 @@ from gvm_api.load import validate_job
 from gvm_cli.simulate.gains import SCORINGS
 from gvm_cli.simulate.jobs import SimulatedJob
 from gvm_cli.simulate.log_simulation import forecast_log_loss, simulate_jobs
-from gvm_cli.simulate.logged_rates import RATES, LoggedRates
+from gvm_cli.simulate.logged_rates import LoggedRates
 from gvm_cli.simulate.logged_world import Known, LoggedPool
 from gvm_trainer.rollout_logs import Acceptance, read_log
 

@@ -23,6 +23,7 @@ import httpx
 from benchmarks.devices import add_device
 from benchmarks.figures import spread, tell
 from benchmarks.servers import rollout_server
+from tests.support.job_files import RAFT_JOB
 from transformers import AutoTokenizer
 
 from gvm_allocator.allocation.posterior import Posterior
@@ -182,7 +183,7 @@ def main() -> None:
     parser.add_argument("--schedule", choices=("sequential", "two_stage"), default="sequential")
     add_device(parser)
     options = parser.parse_args()
-    job = load_job(Path("examples/arithmetic.yaml"))
+    job = load_job(RAFT_JOB)
     by_rounds = options.schedule == "sequential"
     num_prompts = job.spec.algorithm.prompts_per_iteration if by_rounds else 128
     tokenizer = AutoTokenizer.from_pretrained(job.spec.model.path)

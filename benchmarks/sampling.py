@@ -21,6 +21,7 @@ import httpx
 from benchmarks.devices import add_device
 from benchmarks.figures import spread
 from benchmarks.servers import rollout_server
+from tests.support.job_files import RAFT_JOB
 from transformers import AutoTokenizer, PreTrainedTokenizerBase
 
 from gvm_api.load import load_job
@@ -120,7 +121,7 @@ def main() -> None:
     parser.add_argument("--repeats", type=int, default=7)
     add_device(parser)
     options = parser.parse_args()
-    job = load_job(Path("examples/arithmetic.yaml"))
+    job = load_job(RAFT_JOB)
     options.max_tokens = job.spec.rollout.max_response_tokens
     tokenizer = AutoTokenizer.from_pretrained(job.spec.model.path)
     training, _ = load_prompts(job.spec, tokenizer)

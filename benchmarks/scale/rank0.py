@@ -26,7 +26,7 @@ from unittest import mock
 
 import psutil
 from benchmarks.scale import instant_servers
-from tests.support.job_files import read_job, set_fields
+from tests.support.job_files import RAFT_JOB, read_job, set_fields
 from tests.support.lab import stand_ins
 from tests.support.lab.run import run_around
 from transformers import AutoConfig, AutoTokenizer
@@ -99,7 +99,7 @@ class Versions:
 
 def write_job(folder: Path, model: str, num_prompts: int) -> Path:
     """Eight samples of each of the arithmetic example's prompts."""
-    job = read_job(stand_ins.ROOT / "examples/arithmetic.yaml")
+    job = read_job(RAFT_JOB)
     changes = {
         "model.path": model,
         "dataset.maxPromptTokens": 256,

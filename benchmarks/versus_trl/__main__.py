@@ -26,11 +26,12 @@ from benchmarks.versus_trl.job import dr_grpo, written
 from benchmarks.versus_trl.runs import COSTS, compare_runs
 from benchmarks.versus_trl.times import Spread
 from benchmarks.versus_trl.updates import compare_updates
+from tests.support.job_files import RAFT_JOB
 
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--job", type=Path, default=Path("examples/arithmetic.yaml"))
+    parser.add_argument("--job", type=Path, default=RAFT_JOB)
     parser.add_argument("--samples", type=int, default=512, help="per iteration, of TRL and our Dr. GRPO")
     parser.add_argument("--repeats", type=int, default=5, help="of an iteration's updates on the same samples")
     parser.add_argument("--iterations", type=int, default=16, help="of whole runs; 0 leaves them out")

@@ -13,6 +13,7 @@ from typing import Any
 
 import pytest
 import yaml
+from tests.support.job_files import RAFT_JOB
 
 ROOT = Path(__file__).parents[2]
 # In full: others on the cluster may have taken the short names.
@@ -35,7 +36,7 @@ def namespace(crd: None) -> Iterator[str]:
 
 
 def example(**changes: Any) -> str:
-    job = yaml.safe_load((ROOT / "examples/arithmetic.yaml").read_text())
+    job = yaml.safe_load(RAFT_JOB.read_text())
     for path, value in changes.items():
         *parents, last = path.split("__")
         node = job["spec"]

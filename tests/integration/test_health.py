@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 import yaml
-from tests.support.job_files import read_job, set_fields
+from tests.support.job_files import RAFT_JOB, read_job, set_fields
 from warm_python import warm_python
 
 from gvm_api.figures.health.judgement import findings
@@ -63,7 +63,7 @@ def folder(tmp_path_factory):
         "evaluation": {},
     }
     for name, changes in CASES.items():
-        job = read_job(ROOT / "examples/arithmetic.yaml")
+        job = read_job(RAFT_JOB)
         set_fields(job["spec"], json.loads(json.dumps(usual | changes | {"reward.workers": 1})))
         (folder / f"{name}.yaml").write_text(yaml.safe_dump(job))
     (folder / "cut-1").mkdir()

@@ -12,6 +12,7 @@ import pytest
 from mirrored_runs import MirroredRun
 from needed import HAS_S3, NO_S3
 from s3_server import BUCKET, KEYS, READ_ONLY_KEYS, s3_server
+from tests.support.job_files import RAFT_JOB
 
 from gvm_api.outages import OutageError
 from gvm_cli.run.ports import free_ports
@@ -85,7 +86,7 @@ def test_a_store_that_hangs_is_reported_until_it_has_caught_up(run_in, server, t
 def test_killed_during_an_upload_and_without_its_directory_a_run_ends_with_the_same_weights(server, tmp_path):
     def start(name, *settings):
         settings = ("algorithm.maxIterations=4", "storage.checkpointEveryIterations=1", *settings)
-        command = [sys.executable, "-m", "benchmarks.lab", "examples/arithmetic.yaml", f"--run-dir={tmp_path / name}"]
+        command = [sys.executable, "-m", "benchmarks.lab", str(RAFT_JOB), f"--run-dir={tmp_path / name}"]
         return subprocess.Popen([*command, *(f"--set={each}" for each in settings)], env=os.environ | KEYS)
 
     def is_uploading():

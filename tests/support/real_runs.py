@@ -12,6 +12,7 @@ from typing import Any
 
 import psutil
 import yaml
+from tests.support.job_files import RAFT_JOB
 from warm_python import warm_python
 
 ROOT = Path(__file__).parents[2]
@@ -19,7 +20,7 @@ TIMEOUT_SECONDS = 400
 
 
 def short_job(folder: Path, name: str, **changes: dict[str, Any]) -> Path:
-    job = yaml.safe_load((ROOT / "examples/arithmetic.yaml").read_text())
+    job = yaml.safe_load(RAFT_JOB.read_text())
     job["metadata"]["name"] = name
     spec = job["spec"]
     spec["algorithm"] |= {"maxIterations": 3, "promptsPerIteration": 64, "updatesPerIteration": 2}

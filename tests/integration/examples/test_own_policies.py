@@ -14,6 +14,7 @@ import httpx
 import numpy as np
 import pytest
 import yaml
+from tests.support.job_files import RAFT_JOB
 from typer.testing import CliRunner
 
 from gvm_allocator.allocation.policies import Block, Decision, Policy, check_policy, get_policy
@@ -97,7 +98,7 @@ def test_the_example_decides_through_the_allocator(install: Install, tmp_path: P
 
 def test_the_example_s_job_is_valid_once_it_is_installed(install: Install, tmp_path: Path) -> None:
     (lines,) = [part for part in (EXAMPLE / "README.md").read_text().split("```") if part.startswith("yaml\n")]
-    job = yaml.safe_load((ROOT / "examples/arithmetic.yaml").read_text())
+    job = yaml.safe_load(RAFT_JOB.read_text())
     job["spec"]["allocation"] = yaml.safe_load(lines.removeprefix("yaml\n"))["spec"]["allocation"]
     file = tmp_path / "job.yaml"
     file.write_text(yaml.safe_dump(job))
@@ -124,7 +125,7 @@ def test_a_misspelt_policy_is_one_line_with_the_nearest_names(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, command: str, policy: str, fix: str
 ) -> None:
     monkeypatch.chdir(tmp_path)
-    job = yaml.safe_load((ROOT / "examples/arithmetic.yaml").read_text())
+    job = yaml.safe_load(RAFT_JOB.read_text())
     job["spec"]["allocation"]["policy"] = policy
     file = tmp_path / "job.yaml"
     file.write_text(yaml.safe_dump(job))
@@ -238,7 +239,7 @@ def test_a_built_in_name_is_always_the_built_in_policy(install: Install) -> None
 
 
 def test_job_validation_accepts_a_custom_policy_name() -> None:
-    job = yaml.safe_load((ROOT / "examples/arithmetic.yaml").read_text())
+    job = yaml.safe_load(RAFT_JOB.read_text())
     job["spec"]["allocation"]["policy"] = "least_seen"
     assert validate_job(job).spec.allocation.policy == "least_seen"
 

@@ -17,7 +17,7 @@ from contextlib import redirect_stdout
 from pathlib import Path
 from typing import Any
 
-from tests.support.job_files import Settings, read_job, set_fields
+from tests.support.job_files import RAFT_JOB, Settings, read_job, set_fields
 
 from gvm_api import yaml_format
 from gvm_api.load import load_job
@@ -83,7 +83,7 @@ JOBS: dict[str, Settings] = {
     | {"algorithm.name": "raftpp", "allocation.policy": "gvm_paper", "allocation.schedule": "two_stage"}
     | {"allocation.pilotSamples": 2},
 }
-"""Changes to examples/arithmetic.yaml. No two jobs may end with the same weights, except for `_ONLY_MEASURES`."""
+"""Changes to `RAFT_JOB`. No two jobs may end with the same weights, except for `_ONLY_MEASURES`."""
 
 _ONLY_MEASURES = "select_sketches"
 """Under gvm_select, sketches only provide metrics."""
@@ -128,7 +128,7 @@ def _import_once() -> None:
 
 def _hashes(name: str, folder: Path) -> dict[str, str]:
     folder.mkdir(parents=True)
-    job, job_file, run_dir = read_job(Path("examples/arithmetic.yaml")), folder / "job.yaml", folder / "run"
+    job, job_file, run_dir = read_job(RAFT_JOB), folder / "job.yaml", folder / "run"
     set_fields(job["spec"], _SMALL)
     set_fields(job["spec"], JOBS[name])
     if "knownRates" in job["spec"]["allocation"]:

@@ -15,6 +15,7 @@ from typing import Any, cast
 import numpy as np
 import torch
 import yaml
+from tests.support.job_files import RAFT_JOB
 from tests.support.lab.run import run_around
 from tests.support.lab.sampler import Row, Sampler
 from tests.support.lab.sampler_app import Response
@@ -43,7 +44,7 @@ def write_job(folder: Path, *, policy: str = "gvm", checkpoint_every: int = 2, *
 
     `algorithm` contains changes to that section of the job file.
     """
-    job = yaml.safe_load((ROOT / "examples/arithmetic.yaml").read_text())
+    job = yaml.safe_load(RAFT_JOB.read_text())
     spec = job["spec"]
     spec["model"]["path"] = str(ROOT / spec["model"]["path"])
     spec["dataset"] |= {"path": str(ROOT / spec["dataset"]["path"]), "limit": 40}

@@ -11,6 +11,7 @@ from typing import Any
 
 import pytest
 from cluster_in_memory import new_job
+from tests.support.job_files import RAFT_JOB
 
 from gvm_api import env, names, yaml_format
 from gvm_api.load import load_job, validate_job
@@ -20,7 +21,7 @@ from gvm_operator.children.network import Neighbours, policies
 from gvm_operator.children.site import Images, cluster_site
 
 ROOT = Path(__file__).parents[4]
-JOB_FILES = {"arithmetic": ROOT / "examples/arithmetic.yaml", "rich": ROOT / "tests/golden/rich.job.yaml"}
+JOB_FILES = {"arithmetic": RAFT_JOB, "rich": ROOT / "tests/golden/rich.job.yaml"}
 TOKEN = "7h3-t0k3n"
 POD = {"metadata.uid": "pod-uid"}
 TUNNEL = 15008  # a mesh's
