@@ -114,7 +114,7 @@ class Study:
 
     def fingerprint(self, design: str) -> str:
         """Identifies a design's settings, so that records of other settings are not taken for its own."""
-        settings = [self._spec(design), self.designs[design].ideas, self.task, self.sampler, self.final]
+        settings: list[object] = [self._spec(design), self.designs[design].ideas, self.task, self.sampler, self.final]
         settings += [self.budget] if self.budget else []
         return hashlib.sha256(json.dumps(settings, sort_keys=True).encode()).hexdigest()[:8]
 

@@ -5,12 +5,13 @@ written by other releases can be read too: missing fields are None, and unknown 
 """
 
 import json
-import math
 from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Annotated, Any, Literal, Self
 
 from pydantic import BaseModel, ConfigDict, Field, StrictInt, ValidationError, model_validator
+
+from gvm_api.finite_json import read_object, with_nulls
 
 VarianceKind = Literal["realised", "predicted"]
 Metric = Literal["accuracy", "reward"]
@@ -830,26 +831,3 @@ def _without_placeholders(line: IterationRecord) -> IterationRecord:
     means = ["accept_rate", "reward_mean"]
     means += [] if line.num_samples else ["response_tokens_mean", "truncated_fraction", "zero_gradient_fraction"]
     return line.model_copy(update={name: None for name in means if getattr(line, name) == 0})
-
-
-def read_object(text: str | bytes) -> dict[str, Any] | None:
-    """Parse a JSON object, replacing NaN and infinities by null; None if the text is not a JSON object."""
-    try:
-        value = json.loads(text, parse_constant=lambda _: None, parse_float=_finite)
-    except (ValueError, RecursionError):
-        return None
-    return value if isinstance(value, dict) else None
-
-
-def with_nulls(value: Any) -> Any:
-    """Replace NaN and infinities by None: JSON has neither, and most readers other than Python's reject them."""
-    if isinstance(value, Mapping):
-        return {key: with_nulls(child) for key, child in value.items()}
-    if isinstance(value, list | tuple):
-        return [with_nulls(child) for child in value]
-    return None if isinstance(value, float) and not math.isfinite(value) else value
-
-
-def _finite(text: str) -> float | None:
-    value = float(text)
-    return value if math.isfinite(value) else None

@@ -11,7 +11,8 @@ from typing import Self
 from gvm_api.figures.best import best_of
 from gvm_api.figures.early_stop import has_ended
 from gvm_api.figures.health.collapse import Collapse, find_collapse, newest_until
-from gvm_api.iteration import IterationRecord, read_object, read_record
+from gvm_api.finite_json import read_object
+from gvm_api.iteration import IterationRecord, read_record
 from gvm_api.load import load_job
 from gvm_api.run_directory import RunDirectory
 from gvm_api.run_inputs import ModelOrigin

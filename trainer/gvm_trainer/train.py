@@ -35,9 +35,11 @@ from gvm_trainer.leader import lead
 from gvm_trainer.process import stopping
 from gvm_trainer.process.hardware import survey
 from gvm_trainer.process.termination import as_invalid_input, termination_message
-from gvm_trainer.prompts.prompt_set import PromptSet, check_tokens, load_prompts
+from gvm_trainer.prompts.loading import load_prompts
+from gvm_trainer.prompts.prompt_set import PromptSet
 from gvm_trainer.prompts.template_date import with_date
 from gvm_trainer.prompts.tokenizer import load_tokenizer
+from gvm_trainer.prompts.vocabulary import check_tokens
 from gvm_trainer.records import prometheus
 from gvm_trainer.records.prometheus import LearnerMetrics
 from gvm_trainer.records.run_directory import job_to_run

@@ -22,7 +22,7 @@ from gvm_api.figures.health.judgement import findings
 from gvm_api.figures.score_limits import limits_in_run
 from gvm_api.figures.traits import policy_traits
 from gvm_api.figures.variance import RECENT_ITERATIONS, variance_verdict
-from gvm_api.iteration import read_object
+from gvm_api.finite_json import read_object
 from gvm_api.job_file.small_data import fitted
 from gvm_api.run_directory import RunDirectory
 from gvm_api.spec import GVMTrainingJob

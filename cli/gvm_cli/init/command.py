@@ -1,6 +1,7 @@
 """The command: it asks for what is missing, writes the file, and says what it has chosen."""
 
 import shlex
+from collections.abc import Sequence
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
@@ -13,7 +14,7 @@ from gvm_api.load import InvalidJobError, parse_job
 from gvm_cli.files import replace_file
 from gvm_cli.init.machine import choose_machine
 from gvm_cli.init.model import read_model
-from gvm_cli.init.plan import DEFAULT_DATASET
+from gvm_cli.init.plan import DEFAULT_DATASET, DataPlan, RewardPlan
 from gvm_cli.init.recipe import Recipe
 from gvm_cli.init.sizing import sized_job
 from gvm_cli.job_checks import warn
@@ -121,11 +122,7 @@ def init(
         replace_file(file, text)
     except ValueError as error:
         raise InvalidJobError([str(error)]) from error
-    source = "" if plan.lengths else " (not checked)"
-    answers = f"answers from {plan.answer!r}" if plan.answer else "no answers"
-    typer.echo(f"wrote {file} with questions from column {plan.question!r} and {answers}{source}.")
-    for note in (chosen.note, *plan.notes, plan.evaluation_note, *sizes):
-        typer.echo(printable(note))
+    _print_choices(file, plan, chosen, sizes)
     if is_adapter(model) and spec.model.lora is None:
         typer.echo("The adapter in --model is merged, and all weights are trained. Add --lora to train it further.")
     for finding in findings:
@@ -135,6 +132,18 @@ def init(
     if not (is_hub_id(model) or Path(model).exists()):
         warn([SpecWarning("--model", f"{model!r} does not exist here", "correct it, unless only the cluster has it")])
     warn(SpecWarning(finding.field, finding.text, finding.fix) for finding in findings if finding.kind == "warning")
+    _print_next_steps(file, model, dataset)
+
+
+def _print_choices(file: Path, plan: DataPlan, reward: RewardPlan, sizes: Sequence[str]) -> None:
+    source = "" if plan.lengths else " (not checked)"
+    answers = f"answers from {plan.answer!r}" if plan.answer else "no answers"
+    typer.echo(f"wrote {file} with questions from column {plan.question!r} and {answers}{source}.")
+    for note in (reward.note, *plan.notes, plan.evaluation_note, *sizes):
+        typer.echo(printable(note))
+
+
+def _print_next_steps(file: Path, model: str, dataset: str) -> None:
     name = printable(shlex.quote(str(file)))
     typer.echo(f"Try it with gvm validate {name}, then run gvm run {name} or kubectl apply -f {name}")
     if local := [path for path in (model, dataset) if Path(path).exists()]:

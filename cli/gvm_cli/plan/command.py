@@ -2,6 +2,7 @@
 
 import json
 import shutil
+from collections.abc import Sequence
 from dataclasses import replace
 from pathlib import Path
 from typing import Annotated
@@ -13,7 +14,7 @@ from gvm_api.errors import SpecError
 from gvm_api.gpu_time.speed import BANDWIDTH_SHARE, COMPUTE_SHARE
 from gvm_api.job_file.small_data import fits_itself, fitted, fitting_warnings
 from gvm_api.load import load_with_warnings
-from gvm_api.spec import JobSpec, ModelSpec
+from gvm_api.spec import GVMTrainingJob, JobSpec, ModelSpec
 from gvm_api.spec.teacher import TEACHER, blaming_the_teacher
 from gvm_cli.data_size import training_sizes
 from gvm_cli.job_argument import Overrides
@@ -130,6 +131,19 @@ def plan(
         network=network * 1e9 / 8,
         interconnect=interconnect * 1e9 / 8,
     )
+    _plan_on_gpus(job, shape, gpu_name, assumed, data_remarks, as_json=as_json)
+
+
+def _plan_on_gpus(
+    job: GVMTrainingJob,
+    shape: ModelShape,
+    gpu_name: str,
+    assumed: Assumptions,
+    data_remarks: Sequence[str],
+    *,
+    as_json: bool,
+) -> None:
+    spec = job.spec
     estimated = estimate(job, shape, gpu_name, assumed)
     problems = faults(job, shape, estimated, assumed)
     remarks = [*gpu_remarks(spec, shape, gpu_name, assumed), *data_remarks]

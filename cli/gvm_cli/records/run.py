@@ -8,7 +8,8 @@ from typing import Any
 
 from gvm_api.figures.early_stop import has_ended
 from gvm_api.figures.evaluations import values_of
-from gvm_api.iteration import EvaluationScore, IterationRecord, Metric, read_object
+from gvm_api.finite_json import read_object
+from gvm_api.iteration import EvaluationScore, IterationRecord, Metric
 from gvm_api.job_file.small_data import fitted
 from gvm_api.load import InvalidJobError, load_job
 from gvm_api.rewind import Rewind

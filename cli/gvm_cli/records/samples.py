@@ -18,7 +18,7 @@ import pyarrow.compute as pc
 import pyarrow.dataset as ds
 
 from gvm_api.figures.transcript import transcript
-from gvm_api.iteration import with_nulls
+from gvm_api.finite_json import with_nulls
 from gvm_api.run_directory import RunDirectory
 from gvm_cli.records.run import RecordedPlan, read_plan
 from gvm_cli.records.sample_query import COLUMNS, Query, Row, SortKey

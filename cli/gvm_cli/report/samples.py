@@ -6,7 +6,7 @@ from pathlib import Path
 
 from gvm_api.figures.before_and_after import BeforeAndAfter
 from gvm_api.figures.wording import counted
-from gvm_api.iteration import read_object
+from gvm_api.finite_json import read_object
 from gvm_api.run_directory import RunDirectory
 from gvm_cli.drawing.html import Card
 from gvm_cli.records.sample_query import COLUMNS, OPTIONAL_COLUMNS, Query, Row

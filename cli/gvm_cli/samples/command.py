@@ -12,7 +12,7 @@ from rich.console import Console
 from gvm_api.figures.sft import start_label
 from gvm_api.figures.wording import counted
 from gvm_api.run_directory import RunDirectory
-from gvm_cli.records.location import NAMESPACE_HELP, RunArgument, open_location
+from gvm_cli.records.location import NAMESPACE_HELP, Location, RunArgument, open_location
 from gvm_cli.records.sample_query import (
     ALL_COLUMNS,
     COLUMNS,
@@ -132,25 +132,31 @@ def samples(
     )
     with open_location(run_dir, namespace) as location:
         if evaluations or changed or iteration == "0":  # before training there is only an evaluation
-            location.list_samples(of_evaluations=True)
-            location.fetch([RunDirectory(location.directory).metrics])
-            files, remark = evaluation_files(location.directory, iteration, source)
-            if remark:
-                typer.echo(printable(f"gvm: {remark}"), err=True)
-            if changed and len(files) < 2:
-                raise ValueError("--changed: needs two evaluations, and there is one; use --eval, or more iterations")
-            location.fetch(list(files.values()))
-            prompts_and_count = by_prompt(
-                location.directory, files, query, _columns(as_json=as_json), only_changed=changed
-            )
-            start = start_label(RunDirectory(location.directory).read_metrics().records)
-            _print_prompts(*prompts_and_count, start=start, as_json=as_json)
+            _print_evaluations(location, iteration, query, only_changed=changed, as_json=as_json)
             return
         location.list_samples()
         files = choose(sample_files(location.directory), iteration)
         location.fetch([*files.values(), *map(RunDirectory(location.directory).plan_file, files)])
         wider = "" if iteration == "all" else ", or add --iteration all"
         _print(location.directory, files, query, wider, as_json=as_json)
+
+
+def _print_evaluations(
+    location: Location, iteration: str | None, query: Query, *, only_changed: bool, as_json: bool
+) -> None:
+    run = RunDirectory(location.directory)
+    location.list_samples(of_evaluations=True)
+    location.fetch([run.metrics])
+    files, remark = evaluation_files(location.directory, iteration, query.source)
+    if remark:
+        typer.echo(printable(f"gvm: {remark}"), err=True)
+    if only_changed and len(files) < 2:
+        raise ValueError("--changed: needs two evaluations, and there is one; use --eval, or more iterations")
+    location.fetch(list(files.values()))
+    prompts, num_matching = by_prompt(
+        location.directory, files, query, _columns(as_json=as_json), only_changed=only_changed
+    )
+    _print_prompts(prompts, num_matching, start=start_label(run.read_metrics().records), as_json=as_json)
 
 
 def _has_colours(console: Console) -> bool:

@@ -5,15 +5,10 @@ from gvm_api.spec.data import DatasetSpec, DataSpec, EvaluationDataset, Evaluati
 from gvm_api.spec.job import API_VERSION, KIND, OPERATOR, GVMTrainingJob, JobSpec, Metadata
 from gvm_api.spec.known_rates import KnownRatesSpec
 from gvm_api.spec.model import LoraSpec, ModelSpec
+from gvm_api.spec.pods import PodSpec, ResourcesSpec
 from gvm_api.spec.policies import BUILT_IN, Family, PolicyFacts
 from gvm_api.spec.reward import RewardSpec
-from gvm_api.spec.roles import (
-    AllocatorSpec,
-    LearnerSpec,
-    PodSpec,
-    ResourcesSpec,
-    RolloutSpec,
-)
+from gvm_api.spec.roles import AllocatorSpec, LearnerSpec, RolloutSpec
 from gvm_api.spec.running import RunPolicySpec, StorageSpec, WeightSyncSpec
 from gvm_api.spec.sft import SftSpec
 from gvm_api.spec.training import MAX_PROMPTS, AlgorithmName, AlgorithmSpec

@@ -5,7 +5,7 @@ from typing import Annotated
 from pydantic import Field
 
 from gvm_api.base import SpecPart
-from gvm_api.spec.roles import KubernetesObject
+from gvm_api.spec.pods import KubernetesObject
 from gvm_api.spec.rules.hardware import CODE
 from gvm_api.spec.values import Location
 

@@ -8,7 +8,7 @@ from gvm_api.base import UNSET, SpecPart
 from gvm_api.outages import DEADLINE_SECONDS
 from gvm_api.spec.affects import Nothing, Pods, Setup
 from gvm_api.spec.mirror import MirrorSpec
-from gvm_api.spec.roles import KubernetesObject, Quantity
+from gvm_api.spec.pods import KubernetesObject, Quantity
 from gvm_api.spec.rules.hardware import STORAGE
 from gvm_api.spec.values import Name, Positive
 

@@ -8,7 +8,7 @@ from pydantic import ValidationError
 
 from gvm_api import names
 from gvm_api.figures.health.collapse import COLLAPSED
-from gvm_api.spec.roles import ResourcesSpec
+from gvm_api.spec.pods import ResourcesSpec
 from gvm_api.status import TERMINAL, JobStatus, Phase
 from gvm_metrics.operator import OPERATOR
 from gvm_metrics.registry import Registry

@@ -15,7 +15,7 @@ from gvm_api.spec import JobSpec
 from gvm_cli.export.serving import adapt_for_serving
 from gvm_cli.export.snippet import frame_notes, snippet
 from gvm_trainer.export.merging import merge_adapter
-from gvm_trainer.prompts.prompt_set import load_prompts
+from gvm_trainer.prompts.loading import load_prompts
 from gvm_trainer.prompts.tokenizer import load_tokenizer
 from gvm_trainer.records.inputs import describe_inputs
 

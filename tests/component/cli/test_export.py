@@ -22,7 +22,7 @@ from gvm_api.run_directory import RunDirectory
 from gvm_api.spec import LoraSpec, ModelSpec
 from gvm_cli.main import app
 from gvm_trainer.engine.model.adapter import adapter_parameters, add_adapter, weights, write_adapter
-from gvm_trainer.prompts.prompt_set import load_prompts
+from gvm_trainer.prompts.loading import load_prompts
 from gvm_trainer.prompts.tokenizer import load_tokenizer
 
 TOKENS = torch.tensor([[1, 5, 6, 7]])

@@ -28,7 +28,7 @@ from gvm_trainer.engine.model.policy_model import TokenLogprobs
 from gvm_trainer.engine.model.pretrained import load_pretrained, switch_off_dropout
 from gvm_trainer.engine.model.vision import Vision
 from gvm_trainer.losses.batching import collate_sequences
-from gvm_trainer.prompts.prompt_set import load_prompts
+from gvm_trainer.prompts.loading import load_prompts
 from gvm_trainer.prompts.tokenizer import load_tokenizer
 from gvm_trainer.samples import TokenSequence
 

@@ -14,7 +14,7 @@ from safetensors.numpy import save_file
 from worked_examples import chat, examples_of, said, spec_of, spelled, tokenizer_with, write
 
 from gvm_api.run_conventions import CURRENT
-from gvm_trainer.prompts.prompt_set import load_prompts
+from gvm_trainer.prompts.loading import load_prompts
 from gvm_trainer.sft.end_token import end_token_warnings
 from gvm_trainer.sft.examples import choose_examples, example_tokenizer, read_examples
 from gvm_trainer.sft.resuming import resumed_examples

@@ -34,7 +34,7 @@ from gvm_trainer.engine.gang import Gang
 from gvm_trainer.factory.engine import build_engine
 from gvm_trainer.leader import lead
 from gvm_trainer.peers import Peers, Wake
-from gvm_trainer.prompts.prompt_set import load_prompts
+from gvm_trainer.prompts.loading import load_prompts
 from gvm_trainer.prompts.template_date import with_date
 from gvm_trainer.prompts.tokenizer import load_tokenizer
 from gvm_trainer.records.prometheus import LearnerMetrics

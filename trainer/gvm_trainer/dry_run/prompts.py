@@ -98,7 +98,9 @@ def _examples(
             chosen.append([(problem, problem_set.prompt(problem, source=source)) for problem in sampled])
     else:
         # These need transformers.
-        from gvm_trainer.prompts.prompt_set import by_source, check_tokens, prompts_of, remarks
+        from gvm_trainer.prompts.loading import prompts_of
+        from gvm_trainer.prompts.prompt_set import by_source, remarks
+        from gvm_trainer.prompts.vocabulary import check_tokens
         from gvm_trainer.records.resumed_prompts import resumed_prompts
 
         training, held_out = prompts_of(problems, tokenizer, date=request.conventions.template_date)

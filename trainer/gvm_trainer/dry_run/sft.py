@@ -125,7 +125,9 @@ def _tokenised(
     spec: JobSpec, tokenizer: "PreTrainedTokenizerBase", say: _Say, on_progress: OnProgress
 ) -> tuple[str, Iterator[_Response]]:
     # These need transformers.
-    from gvm_trainer.prompts.prompt_set import by_source, prompts_of, rendered_prompt
+    from gvm_trainer.prompts.lazy_prompts import rendered_prompt
+    from gvm_trainer.prompts.loading import prompts_of
+    from gvm_trainer.prompts.prompt_set import by_source
     from gvm_trainer.sft.end_token import end_token_warnings
     from gvm_trainer.sft.examples import choose_examples, example_tokenizer, read_examples
     from gvm_trainer.sft.tokens import Example, parts_of

@@ -50,7 +50,8 @@ def _has_tokenizer(model: ModelSpec) -> bool:
 
 
 def _check_rendered(problems: JobProblems) -> list[str]:
-    from gvm_trainer.prompts.prompt_set import prompts_of, remarks
+    from gvm_trainer.prompts.loading import prompts_of
+    from gvm_trainer.prompts.prompt_set import remarks
     from gvm_trainer.prompts.tokenizer import load_tokenizer
 
     try:

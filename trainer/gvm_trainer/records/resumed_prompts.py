@@ -21,9 +21,10 @@ from gvm_api.run_inputs import RunInputs
 from gvm_api.spec import JobSpec
 from gvm_trainer.checkpoints.inputs import RESTORE
 from gvm_trainer.prompts.job_problems import JobProblems
+from gvm_trainer.prompts.loading import prompts_of
 from gvm_trainer.prompts.mixture import largest_draw, unused_prompts
 from gvm_trainer.prompts.problems import Problems
-from gvm_trainer.prompts.prompt_set import PromptSet, by_source, other_prompts, prompts_of
+from gvm_trainer.prompts.prompt_set import PromptSet, by_source, other_prompts
 from gvm_trainer.prompts.row_record import CONTENT, IS_REMOVED, NUMBER, SOURCE, RowRecord, places
 from gvm_trainer.records.inputs import training_fingerprints
 

@@ -14,7 +14,8 @@ from typing import Any
 from gvm_api import yaml_format
 from gvm_api.continuation import history_to_resume
 from gvm_api.figures.evaluations import SetResults
-from gvm_api.iteration import IterationRecord, with_nulls
+from gvm_api.finite_json import with_nulls
+from gvm_api.iteration import IterationRecord
 from gvm_api.job_file.recorded import is_of_first_release, with_recorded_defaults
 from gvm_api.load import InvalidJobError, load_job
 from gvm_api.run_directory import RunDirectory

@@ -1,36 +1,34 @@
 """Puts the columns of a row together as a conversation: a problem, and the turns that follow it."""
 
 import itertools
-import re
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from functools import cache, partial
 from typing import Any, NamedTuple
 
 from gvm_api.errors import SpecError
-from gvm_api.spec import DataSpec, JobSpec, SftSpec
+from gvm_api.spec import JobSpec
 from gvm_trainer.prompt import Prompt
 from gvm_trainer.prompts.cells import Message, Row, as_listed, as_text, folded, is_empty, value_of
 from gvm_trainer.prompts.image_columns import IMAGE_COLUMN
 from gvm_trainer.prompts.prefill import without_prefill
 from gvm_trainer.prompts.problems import Problem, Problems
 from gvm_trainer.prompts.row_images import PLACEHOLDER
-from gvm_trainer.prompts.rows import Rows
+from gvm_trainer.sft.column_names import (
+    BEFORE_LAST_TURN,
+    LAST_TURN,
+    NUM_SEARCHED,
+    RESPONSES,
+    USUAL_CONTEXT,
+    USUAL_REASONING,
+)
 from gvm_trainer.sft.marks import RowMarks, unheeded_marks
 from gvm_trainer.sft.messages import ROLES, Turn, as_turns, assistant_turn, listed_messages, role_of
 from gvm_trainer.sft.parts import REASONING
 from gvm_trainer.sft.row_tools import RowTools
 from gvm_trainer.sft.unusable import Remark, UnusableError
 
-RESPONSES = "spec.sft.responseField"
 EMPTY = "because the response is empty"
-_LAST_TURN, _BEFORE_LAST_TURN = ".answer", ".prompt"
-USUAL_CONVERSATIONS = ("messages", "conversations", "conversation")
-_USUAL_RESPONSES = ("completion", "output", "solution", "chosen")
-_USUAL_QUESTIONS = ("instruction", "question", "problem", "query")
-_USUAL_CONTEXT = re.compile(r"system(_prompt|_message)?|history|input|context")
-_USUAL_REASONING = re.compile(r"(\w+_)?(reasoning|thinking|thoughts?|cot|rationale)(_content|_trace|_trajectory)?")
-_NUM_SEARCHED = 100
 
 
 class WorkedRow(NamedTuple):
@@ -72,75 +70,6 @@ class WorkedRow(NamedTuple):
         return self.problem._replace(question=[*self.question, *earlier]) if earlier else self.problem
 
 
-def response_column(sft: SftSpec, rows: Rows, data: DataSpec) -> str:
-    """The column with the responses or the whole conversations. "" if these rows have none."""
-    column = sft.response_field
-    if rows.has(column) or _has_conversations(rows, column.removesuffix(_LAST_TURN)):
-        return column
-    if sft.dataset is None or column != SftSpec.model_fields["response_field"].default:
-        return ""
-    if data.prompt_field != DataSpec.model_fields["prompt_field"].default:
-        return data.prompt_field if _has_conversations(rows, data.prompt_field) else ""
-    usual = () if rows.has(data.prompt_field) else USUAL_CONVERSATIONS
-    return next((name for name in usual if _has_conversations(rows, name)), "")
-
-
-def missing_responses(sft: SftSpec, rows: Rows, in_template: Sequence[str] = ()) -> SpecError:
-    """The error for rows without a `response_column`. `in_template` has the columns that the prompt template shows."""
-    fix = f"it has: {rows.column_names}{rows.hint}"
-    if chat := next((name for name in rows.columns if has_questions(rows, name)), ""):
-        fix += f". To learn its conversations, set {RESPONSES} to {chat}"
-    elif usual := next((name for name in _USUAL_RESPONSES if rows.has(name)), ""):
-        fix += f". Set {', '.join([f'{RESPONSES} to {usual}', *_usual_settings(sft, rows, in_template)])}"
-    return SpecError(RESPONSES, f"{sft.response_field!r} is not a column of {rows.source}", fix)
-
-
-def missing_questions(sft: SftSpec, data: DataSpec, rows: Rows, column: str, in_template: Sequence[str]) -> SpecError:
-    """The error for a file of examples whose `promptField` is no column, although its responses need one."""
-    field, fix = "spec.sft.dataset.promptField", f"it has: {rows.column_names}{rows.hint}"
-    if has_questions(rows, chat := column.removesuffix(_LAST_TURN)):
-        fix += f". To learn its conversations, set {RESPONSES} to {chat}"
-    elif _usual_questions(rows):
-        fix += f". Set {', '.join(_usual_settings(sft, rows, [column, *in_template]))}"
-    return SpecError(field, f"{data.prompt_field!r} is not a column of {rows.source}", fix)
-
-
-def _usual_questions(rows: Rows) -> str:
-    return next((name for name in (*_USUAL_QUESTIONS, *USUAL_CONVERSATIONS) if rows.has(name)), "")
-
-
-def _usual_settings(sft: SftSpec, rows: Rows, taken: Sequence[str]) -> Iterator[str]:
-    """The further settings that a file of examples needs, by the names of its columns. Each continues "Set"."""
-    if (data := sft.dataset) is None:
-        return
-    if not rows.has(data.prompt_field) and (questions := _usual_questions(rows)):
-        yield f"spec.sft.dataset.promptField to {questions}"
-    named = {folded(name) for name in (*taken, data.prompt_field, data.answer_field)}
-    untaken = [name for name in rows.columns if folded(name) not in named]
-    if not sft.context_fields and (context := [name for name in untaken if _USUAL_CONTEXT.fullmatch(folded(name))]):
-        yield f"spec.sft.contextFields to [{', '.join(context)}]"
-    if not sft.reasoning_field and (apart := [name for name in untaken if _USUAL_REASONING.fullmatch(folded(name))]):
-        yield f"spec.sft.reasoningField to {apart[0]}"
-
-
-def has_questions(rows: Rows, column: str) -> bool:
-    """Whether the column has whole conversations, which need no other column for their questions."""
-    return any(role_of(listed[0]) != "assistant" for listed in _conversations(rows, column))
-
-
-def _has_conversations(rows: Rows, column: str) -> bool:
-    return any(role_of(listed[-1]) == "assistant" for listed in _conversations(rows, column)) or (
-        folded(column) in USUAL_CONVERSATIONS and has_questions(rows, column)
-    )
-
-
-def _conversations(rows: Rows, column: str) -> Iterator[list[Any]]:
-    for row in itertools.islice(rows.rows, _NUM_SEARCHED):
-        listed = listed_messages(value_of(row, column)) or []
-        if any(role_of(item) in ("assistant", "function_call") for item in listed):
-            yield listed
-
-
 class Columns:
     """Reads the conversations of one data set. `column` is its `response_column`.
 
@@ -160,13 +89,13 @@ class Columns:
         self._overlooked = {
             name: f"set spec.sft.reasoningField to {name}"
             for name in untaken
-            if _USUAL_REASONING.fullmatch(folded(name)) and sft.reasoning_field is None
+            if USUAL_REASONING.fullmatch(folded(name)) and sft.reasoning_field is None
         }
         self._image_columns: list[str] = []
         if sft.dataset is not None:  # otherwise the prompts of the iterations lack these columns too
             if sft.dataset.image_field is None:
                 self._image_columns = list(filter(IMAGE_COLUMN.search, untaken))
-            context = [name for name in untaken if _USUAL_CONTEXT.fullmatch(folded(name))]
+            context = [name for name in untaken if USUAL_CONTEXT.fullmatch(folded(name))]
             fix = f"set spec.sft.contextFields to [{', '.join([*self._context, *context])}]"
             self._overlooked |= dict.fromkeys(context, fix)
         self._tools = RowTools(spec, source, untaken)
@@ -179,7 +108,7 @@ class Columns:
 
     def _some_responses(self) -> dict[int, str]:
         responses = {}
-        for number in self._rows.numbers[:: len(self._rows.rows) // _NUM_SEARCHED + 1]:
+        for number in self._rows.numbers[:: len(self._rows.rows) // NUM_SEARCHED + 1]:
             with suppress(UnusableError):  # `read` names the row
                 responses[number] = self._conversation(number)[1][-1].message["content"]
         return responses
@@ -251,8 +180,8 @@ class Columns:
     @property
     def whole_column(self) -> str:
         """The column whose conversations are split into a prompt and a last turn. "" if the job names no such one."""
-        name = self._column.removesuffix(_LAST_TURN)
-        return name if folded(self._prompt_field) == folded(name + _BEFORE_LAST_TURN) and name != self._column else ""
+        name = self._column.removesuffix(LAST_TURN)
+        return name if folded(self._prompt_field) == folded(name + BEFORE_LAST_TURN) and name != self._column else ""
 
     def _conversation(self, number: int) -> tuple[str | list[Turn], list[Turn], bool]:
         """The question, the turns from the first learned one to the last, and `WorkedRow.is_text`."""
@@ -262,7 +191,7 @@ class Columns:
             if last.message["role"] != "assistant":
                 raise UnusableError(
                     "because the conversation does not end with the assistant",
-                    f"to learn the turns before its end, set {RESPONSES} to {self._column.removesuffix(_LAST_TURN)}",
+                    f"to learn the turns before its end, set {RESPONSES} to {self._column.removesuffix(LAST_TURN)}",
                 )
             question = _checked(before) if self.whole_column else self._question(number, last)
             return question, _through_last_learned([last]), True
@@ -283,8 +212,8 @@ class Columns:
         return *_split_at_first_learned([*before, *turns]), False
 
     def _split_conversation(self, cells: Row) -> list[Any] | None:
-        is_split = self._column not in cells and folded(self._column).endswith(_LAST_TURN)
-        cell = value_of(cells, self._column[: -len(_LAST_TURN)]) if is_split else None
+        is_split = self._column not in cells and folded(self._column).endswith(LAST_TURN)
+        cell = value_of(cells, self._column[: -len(LAST_TURN)]) if is_split else None
         return None if isinstance(cell, dict) else listed_messages(cell)
 
     def _turns(self, number: int, column: str, listed: list[Any]) -> list[Turn]:

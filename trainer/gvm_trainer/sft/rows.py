@@ -22,17 +22,15 @@ from gvm_trainer.prompts.order import PromptOrder
 from gvm_trainer.prompts.problems import Problems
 from gvm_trainer.prompts.rows import SFT_DATASET, open_rows
 from gvm_trainer.sft import earlier_examples
-from gvm_trainer.sft.columns import (
-    EMPTY,
+from gvm_trainer.sft.column_names import (
     RESPONSES,
     USUAL_CONVERSATIONS,
-    Columns,
-    WorkedRow,
     has_questions,
     missing_questions,
     missing_responses,
     response_column,
 )
+from gvm_trainer.sft.columns import EMPTY, Columns, WorkedRow
 from gvm_trainer.sft.parts import REASONING
 from gvm_trainer.sft.unusable import UnusableError
 

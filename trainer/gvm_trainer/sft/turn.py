@@ -9,7 +9,7 @@ from gvm_api.errors import SpecError
 from gvm_trainer.prompts.cells import Message
 from gvm_trainer.prompts.problems import VARIABLES_COLUMN, Problem
 from gvm_trainer.rewards import thinking
-from gvm_trainer.sft.columns import RESPONSES
+from gvm_trainer.sft.column_names import RESPONSES
 from gvm_trainer.sft.parts import REASONING
 from gvm_trainer.sft.template import PROBE, TurnTemplate, attempt
 from gvm_trainer.sft.unusable import UnusableError

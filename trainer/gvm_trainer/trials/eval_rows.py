@@ -11,8 +11,9 @@ from gvm_api.figures.wording import counted
 from gvm_api.run_directory import RunDirectory
 from gvm_api.run_inputs import EvaluationInput, RunInputs
 from gvm_api.spec import EvaluationDataset, JobSpec
+from gvm_trainer.prompts.loading import evaluation_set
 from gvm_trainer.prompts.problems import Problems
-from gvm_trainer.prompts.prompt_set import PromptSet, by_source, evaluation_set
+from gvm_trainer.prompts.prompt_set import PromptSet, by_source
 from gvm_trainer.records.inputs import training_fingerprints
 
 

@@ -31,8 +31,8 @@ from gvm_cli.samples.view import sample_text
 from gvm_trainer.engine.model.language_part import is_other_part
 from gvm_trainer.extensions.replay.buffer import ReplayBuffer
 from gvm_trainer.images.image import Image
+from gvm_trainer.prompts.loading import load_prompts, overlap
 from gvm_trainer.prompts.packed import PackedRows
-from gvm_trainer.prompts.prompt_set import load_prompts, overlap
 from gvm_trainer.prompts.tokenizer import load_tokenizer
 from gvm_trainer.records.sample_rows import preview_rows, write_parquet
 from gvm_trainer.rollouts.messages import SampleRequest, SamplingParams

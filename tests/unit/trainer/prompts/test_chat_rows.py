@@ -15,7 +15,8 @@ from gvm_api.run_conventions import CURRENT
 from gvm_api.run_directory import RunDirectory
 from gvm_api.run_inputs import conventions_of_run
 from gvm_api.spec import JobSpec
-from gvm_trainer.prompts.prompt_set import PromptSet, load_prompts
+from gvm_trainer.prompts.loading import load_prompts
+from gvm_trainer.prompts.prompt_set import PromptSet
 
 QWEN = chat_template_utils.qwen2_5_chat_template
 ANY_ROLE = "{% for m in messages %}[{{ m.role }}]{{ m.content }}{% endfor %}"

@@ -10,8 +10,8 @@ from transformers import PreTrainedTokenizerFast
 
 from gvm_api.spec import JobSpec
 from gvm_trainer.prompts.file_checks import check_files
+from gvm_trainer.prompts.loading import load_prompts
 from gvm_trainer.prompts.mixture import largest_draw, prompt_order
-from gvm_trainer.prompts.prompt_set import load_prompts
 
 PARTS = {"acceptBy": "number", "parts": [{"name": "number"}, {"name": "word", "type": "exact"}]}
 

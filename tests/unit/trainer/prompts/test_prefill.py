@@ -8,7 +8,7 @@ from tests.support.real_shapes import byte_tokenizer
 
 from gvm_api.spec import JobSpec, RewardSpec
 from gvm_trainer.prompt import Prompt
-from gvm_trainer.prompts.prompt_set import load_prompts
+from gvm_trainer.prompts.loading import load_prompts
 from gvm_trainer.rewards.response_text import ResponseText
 
 TOKENIZER = byte_tokenizer(300)

@@ -11,9 +11,11 @@ from transformers import PreTrainedTokenizerFast
 
 from gvm_api.spec import DatasetSpec, JobSpec
 from gvm_trainer.prompts.file_checks import check_files
+from gvm_trainer.prompts.loading import load_prompts, overlap
 from gvm_trainer.prompts.order import PromptOrder
-from gvm_trainer.prompts.prompt_set import PromptSet, check_tokens, load_prompts, overlap, remarks
+from gvm_trainer.prompts.prompt_set import PromptSet, remarks
 from gvm_trainer.prompts.template import substitute
+from gvm_trainer.prompts.vocabulary import check_tokens
 
 CHAT = (
     "<s>{% for m in messages %}{% if m.role == 'tool' %}{{ raise_exception('no tools') }}{% endif %}"

@@ -15,7 +15,7 @@ from gvm_trainer.engine.model.vision import Vision
 from gvm_trainer.images.placement import TokensWithImages, placed_in
 from gvm_trainer.losses.batching import collate_sequences
 from gvm_trainer.losses.prefixes import PrefixTree
-from gvm_trainer.prompts.prompt_set import load_prompts
+from gvm_trainer.prompts.loading import load_prompts
 from gvm_trainer.prompts.tokenizer import load_tokenizer
 from gvm_trainer.samples import TokenSequence
 
