@@ -32,7 +32,7 @@ from gvm_api import wire
 from gvm_api.load import load_job
 from gvm_api.spec import GVMTrainingJob
 from gvm_trainer.environments.single_turn import SingleTurn
-from gvm_trainer.prompts.prompt_set import load_prompts
+from gvm_trainer.prompts.loading import load_prompts
 from gvm_trainer.rewards import Verifier
 from gvm_trainer.rewards.response_text import ResponseText
 from gvm_trainer.rollouts.client import RolloutClient

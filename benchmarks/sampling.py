@@ -26,7 +26,7 @@ from transformers import AutoTokenizer, PreTrainedTokenizerBase
 
 from gvm_api.load import load_job
 from gvm_api.spec import RewardSpec
-from gvm_trainer.prompts.prompt_set import load_prompts
+from gvm_trainer.prompts.loading import load_prompts
 from gvm_trainer.rewards.response_text import ResponseText
 from gvm_trainer.rollouts import samples_api
 from gvm_trainer.rollouts.messages import Completion, SampleRequest, SamplingParams

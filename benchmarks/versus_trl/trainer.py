@@ -35,7 +35,8 @@ from gvm_api.spec import JobSpec, LoraSpec
 from gvm_api.stopping import StoppingRule
 from gvm_trainer.engine.model import adapter
 from gvm_trainer.environments.choice import open_environment
-from gvm_trainer.prompts.prompt_set import PromptSet, load_prompts
+from gvm_trainer.prompts.loading import load_prompts
+from gvm_trainer.prompts.prompt_set import PromptSet
 from gvm_trainer.rewards import Verifier
 from gvm_trainer.rewards.response_text import ResponseText
 from gvm_trainer.rollouts.client import RolloutClient
