@@ -15,6 +15,7 @@ from statistics import median
 
 import numpy as np
 from tests.support.lab.run import one_rank
+from transformers import AutoConfig
 
 from gvm_api.spec import JobSpec
 from gvm_trainer.factory.engine import build_engine
@@ -36,13 +37,14 @@ def measure(options: argparse.Namespace, *, shares: bool) -> tuple[float, float,
     gang, generator = one_rank(spec), np.random.default_rng(0)
     engine = build_engine(spec, gang)
     engine.shares_prefixes &= shares
-    prompts = generator.integers(1000, size=(options.groups, options.prompt)).tolist()
+    num_tokens = min(1000, AutoConfig.from_pretrained(options.model).vocab_size)
+    prompts = generator.integers(num_tokens, size=(options.groups, options.prompt)).tolist()
     logprobs = np.full(options.response, -8.0, np.float32)
     samples = [
         TrainingSample(
             key=(str(number), "main", index),
             prompt_token_ids=tuple(prompt),
-            response_token_ids=generator.integers(1000, size=options.response, dtype=np.int32),
+            response_token_ids=generator.integers(num_tokens, size=options.response, dtype=np.int32),
             old_logprobs=logprobs,
             rollout_logprobs=logprobs,
             advantages=np.full(options.response, (-1.0) ** index),

@@ -18,14 +18,11 @@ spec:
     type: exact
     pattern: '#(\d+)$'                     # the final answer in a completion such as 7+5=12;1+2=3;#32
   algorithm:
-    name: raftpp
+    name: grpo
+    baseline: weighted                     # predicted, so one sample per prompt is enough
     maxIterations: 20
-    promptsPerIteration: 1024              # considered per iteration, of 8,192; most get one sample or none
-    updatesPerIteration: 4
-  allocation:                              # for comparison: uniform, samplesPerPrompt 1, 128 prompts
-    policy: gvm
-    samplesPerPrompt: 0.125                # on average: 128 samples per iteration
-    maxSamples: 8                          # per prompt and iteration
+  allocation:
+    policy: gvm_auto                       # picks 128 of 1,024 prompts per iteration
   rollout:
     resources: {requests: {cpu: 500m, memory: 2Gi}, limits: {memory: 4Gi}}
     replicas: 1
@@ -34,7 +31,7 @@ spec:
     maxResponseTokens: 80
   learner:
     resources: {requests: {cpu: 500m, memory: 2Gi}, limits: {memory: 3Gi}}
-    learningRate: 2.0e-4
+    learningRate: 1.0e-4
     zeroStage: 2
     microBatchTokens: 8192
   allocator:

@@ -21,14 +21,11 @@ spec:
     type: exact
     pattern: '^#(\d+)$'                    # the last turn, such as #17929
   algorithm:
-    name: raftpp
+    name: grpo
+    baseline: weighted                     # predicted, so one episode per prompt is enough
     maxIterations: 15
-    promptsPerIteration: 512
-    updatesPerIteration: 4
-  allocation:                              # an episode counts as one sample
-    policy: gvm
-    samplesPerPrompt: 0.25
-    maxSamples: 8
+  allocation:
+    policy: gvm_auto                       # picks 128 of 1,024 prompts per iteration
   rollout:
     resources: {requests: {cpu: 500m, memory: 2Gi}, limits: {memory: 4Gi}}
     replicas: 1

@@ -16,13 +16,11 @@ spec:
     type: exact
     pattern: '^[a-z](\d+)$'                 # a response is the operation and its result, such as r87654321
   algorithm:
-    name: raftpp
+    name: grpo
+    baseline: weighted                      # predicted, so one sample per prompt is enough
     maxIterations: 32
-    promptsPerIteration: 1024               # considered per iteration, of 8,000; most get one sample or none
-    updatesPerIteration: 4
   allocation:
-    policy: gvm
-    samplesPerPrompt: 0.125                 # on average: 128 samples per iteration
+    policy: gvm_auto                        # picks 128 of 1,024 prompts per iteration
   rollout:
     resources: {requests: {cpu: 500m, memory: 2Gi}, limits: {memory: 4Gi}}
     replicas: 1

@@ -16,14 +16,11 @@ spec:
     type: python
     function: examples.sorting.verifier:verify   # imported from the learner's working directory or its PYTHONPATH
   algorithm:
-    name: raftpp
-    maxIterations: 16
-    promptsPerIteration: 1024               # considered per iteration, of 8,192; most get one sample or none
-    updatesPerIteration: 4
+    name: grpo
+    baseline: weighted                      # predicted, so one sample per prompt is enough
+    maxIterations: 20
   allocation:
-    policy: gvm
-    samplesPerPrompt: 0.125                # on average: 128 samples per iteration
-    maxSamples: 8                           # per prompt and iteration
+    policy: gvm_auto                        # picks 128 of 1,024 prompts per iteration
   rollout:
     resources: {requests: {cpu: 500m, memory: 2Gi}, limits: {memory: 4Gi}}
     replicas: 1
@@ -32,13 +29,13 @@ spec:
     maxResponseTokens: 80                   # eight swaps of nine digits and the end
   learner:
     resources: {requests: {cpu: 500m, memory: 2Gi}, limits: {memory: 3Gi}}
-    learningRate: 2.0e-4
+    learningRate: 1.0e-4
     zeroStage: 2
     microBatchTokens: 8192
   allocator:
     resources: {requests: {cpu: 100m, memory: 256Mi}, limits: {memory: 1Gi}}
   evaluation:
-    everyIterations: 4
+    everyIterations: 5
     datasets:
     - name: heldout
       path: examples/sorting/eval.jsonl
@@ -48,4 +45,4 @@ spec:
   storage:
     accessModes: [ReadWriteOnce]
     claimRetentionPolicy: Retain           # the checkpoints outlive the job
-    checkpointEveryIterations: 8
+    checkpointEveryIterations: 10

@@ -1,12 +1,12 @@
 r"""Prints the baseline with which `gvm run` compares a job: `python -m tools.baseline JOB RUN_DIR...`.
 
 The runs must be the job with uniform sampling, the same batch and the same replay, and long enough to generate as many
-tokens as the job does. Those of examples/arithmetic/uniform.json, for SEED 0, 1 and 2:
+tokens as the job does. They may have groups in place of a fitted baseline. Those of examples/arithmetic/uniform.json,
+for SEED 0, 1 and 2:
 
     python -m benchmarks.lab examples/arithmetic.yaml --run-dir runs/uniform-SEED --set algorithm.seed=SEED \
-        --set allocation.policy=uniform --set allocation.samplesPerPrompt=1 --set algorithm.promptsPerIteration=128 \
-        --set algorithm.replay.responsesPerIteration=256 --set algorithm.maxIterations=28 \
-        --set evaluation.everyIterations=4
+        --set 'allocation={policy: uniform, samplesPerPrompt: 8}' --set algorithm.promptsPerIteration=16 \
+        --set algorithm.baseline=group --set algorithm.weights=token_mean --set algorithm.maxIterations=30
 """
 
 import argparse
@@ -20,7 +20,13 @@ from gvm_cli.records.figures import total_tokens
 from gvm_cli.records.run import Run, read_run
 from gvm_cli.run.baseline import Baseline, Point, by_content, differences
 
-_OF_THE_ALLOCATION = ("allocation.", "algorithm.promptsPerIteration", "algorithm.replay.responsesPerIteration")
+_OF_THE_ALLOCATION = (
+    "allocation.",
+    "algorithm.promptsPerIteration",
+    "algorithm.replay.responsesPerIteration",
+    "algorithm.baseline",
+    "algorithm.weights",
+)
 
 
 def baseline(spec: JobSpec, runs: Sequence[Run]) -> Baseline:
@@ -42,9 +48,10 @@ def baseline(spec: JobSpec, runs: Sequence[Run]) -> Baseline:
         )
         for scores in shared
     ]
-    return Baseline(
-        name="uniform sampling with the same batch and replay", job=by_content(spec), dataset=name, curve=tuple(points)
-    )
+    label = "uniform sampling with the same batch and replay"
+    if spec.algorithm.baseline != runs[0].job.spec.algorithm.baseline:
+        label = "plain groups with the same batch, which need less training"
+    return Baseline(name=label, job=by_content(spec), dataset=name, curve=tuple(points))
 
 
 def _check(spec: JobSpec, run: Run) -> None:

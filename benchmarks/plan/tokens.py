@@ -20,7 +20,10 @@ from gvm_cli.plan.model_shape import model_shape
 from gvm_cli.plan.workload import Assumptions, workload
 from gvm_trainer.factory.engine import build_engine
 
-_SHORT = ("algorithm.maxIterations=4", "algorithm.promptsPerIteration=512", "evaluation=null")
+_SHORT = (
+    "algorithm={name: raftpp, maxIterations: 4, promptsPerIteration: 512, updatesPerIteration: 4}",
+    "evaluation=null",
+)
 _GRPO = ("algorithm.name=grpo", "algorithm.replay.responsesPerIteration=0")
 RECIPES = {
     "GRPO with gvm_select": (

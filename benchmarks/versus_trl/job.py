@@ -19,6 +19,7 @@ def dr_grpo(job: dict[str, Any], samples: int) -> dict[str, Any]:
     spec = job["spec"]
     algorithm = spec["algorithm"] | {
         "name": "dr_grpo",
+        "baseline": "group",
         "promptsPerIteration": round(samples / WIDTH),
         "importanceCap": 0,
         "replay": {"responsesPerIteration": 0},

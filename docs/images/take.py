@@ -1,15 +1,14 @@
-"""Takes the pictures of a run: `python docs/images/take.py RUN_DIR` writes live-page.png and report.png.
+"""Takes the manual's screenshots: `python docs/images/take.py`, from the root of the repository.
 
-The published ones are from `gvm run examples/first.yaml` with seed 2, whose result is the median of three.
-
-The run directory is served by the allocator, from a copy of its database, so that nothing in RUN_DIR changes. The
-report is the one that `gvm run` wrote. Needs Chromium and Playwright.
+It trains in runs/pictures, or continues what is there, which takes about 20 minutes on two cores. The pages are those
+of examples/first.yaml, and the comparison is of the arithmetic example with plain GRPO. Needs Chromium and Playwright.
 """
 
 import contextlib
 import shutil
 import socket
 import sqlite3
+import subprocess
 import sys
 import tempfile
 import threading
@@ -21,7 +20,14 @@ from playwright.sync_api import Browser, sync_playwright
 
 from gvm_allocator.app import create_app
 from gvm_allocator.service.store import Store
+from gvm_api.run_directory import RunDirectory
 
+RUNS = Path("runs/pictures")
+IMAGES = Path(__file__).parent
+PLAIN_GRPO = (
+    "allocation={policy: uniform, samplesPerPrompt: 8}",
+    "algorithm={name: grpo, weights: token_mean, promptsPerIteration: 16, maxIterations: 30}",
+)
 TOKEN = "picture"
 DRAWN = """() => [...document.querySelectorAll(".plot")].every(
     (plot) => plot.clientWidth === 0 || plot.querySelector(".main-svg")
@@ -31,17 +37,40 @@ DRAWN = """() => [...document.querySelectorAll(".plot")].every(
 def main() -> int:
     """Save the pictures next to this script. Returns the exit code."""
     chromium = shutil.which("chromium")
-    if len(sys.argv) != 2 or not Path(sys.argv[1]).is_dir() or chromium is None:
-        print(
-            f"usage: {sys.argv[0]} RUN_DIR (an existing run directory; chromium must be on the PATH)", file=sys.stderr
-        )
+    if chromium is None:
+        print("chromium is not on the PATH; install it", file=sys.stderr)
         return 2
-    with served(Path(sys.argv[1]).absolute()) as url, sync_playwright() as playwright:
+    first = RUNS / "first"
+    if not RunDirectory(first).report.exists():
+        python("gvm_cli", "run", "examples/first.yaml", f"--run-dir={first}")
+    comparison = compare()
+    with served(first.absolute()) as url, sync_playwright() as playwright:
         browser = playwright.chromium.launch(executable_path=chromium, args=["--no-sandbox"])
-        take(browser, url, Path(__file__).with_name("live-page.png"))
-        take_report(browser, Path(sys.argv[1]) / "report.html", Path(__file__).with_name("report.png"))
+        take(browser, url, IMAGES / "live-page.png")
+        take_report(browser, RunDirectory(first).report, IMAGES / "report.png")
+        take_report(browser, comparison, IMAGES / "compare.png")
         browser.close()
     return 0
+
+
+def python(module: str, *arguments: str) -> None:
+    """Run a module in a new process."""
+    subprocess.run([sys.executable, "-m", module, *arguments], check=True, timeout=3600)
+
+
+def compare() -> Path:
+    """Train three seeds of both jobs in the lab, and return the page of `gvm compare`."""
+    labelled = []
+    for label, changes in {"plain": PLAIN_GRPO, "recommended": ()}.items():
+        for seed in range(3):
+            run_dir = RUNS / f"{label}-{seed}"
+            settings = [f"--set={setting}" for setting in (*changes, f"algorithm.seed={seed}")]
+            if not RunDirectory(run_dir).status.exists():
+                python("benchmarks.lab", "examples/arithmetic.yaml", f"--run-dir={run_dir}", *settings)
+            labelled.append(f"{label}={run_dir}")
+    page = RUNS / "compare.html"
+    python("gvm_cli", "compare", *labelled, "--cost=price", "--token-tolerance=0.5", f"--output={page}")
+    return page
 
 
 @contextlib.contextmanager
@@ -75,7 +104,7 @@ def take(browser: Browser, url: str, file: Path) -> None:
 
 
 def take_report(browser: Browser, report: Path, file: Path) -> None:
-    """One picture of the top of the report."""
+    """One picture of the top of a page that needs no server."""
     page = browser.new_page(viewport={"width": 1200, "height": 1500}, device_scale_factor=1.25, color_scheme="light")
     page.goto(report.absolute().as_uri())
     page.screenshot(path=file)

@@ -38,7 +38,7 @@ def scrape_config(run_dir: Path) -> dict[str, Any]:
 
 @pytest.fixture(scope="session")
 def run(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Run]:
-    """The recommended job, with 128 prompts that all come back in every iteration."""
+    """GRPO with gvm_auto, and 128 prompts that all come back in every iteration."""
     yield from _watched_run(
         request,
         tmp_path_factory.mktemp("smoke"),
@@ -50,7 +50,7 @@ def run(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory
 
 @pytest.fixture(scope="session")
 def gvm_run(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Run]:
-    """The job of `make run`: RAFT++ with policy gvm, which has a price, a predictor and replay."""
+    """RAFT++ with policy gvm, which has a price, a predictor and replay."""
     folder = tmp_path_factory.mktemp("gvm")
     yield from _watched_run(request, folder, dataset={}, algorithm={}, allocation={}, is_warm=True)
 

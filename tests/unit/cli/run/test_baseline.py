@@ -111,7 +111,7 @@ def test_the_arithmetic_example_names_a_baseline_that_can_be_used(monkeypatch: p
     baseline = Baseline.model_validate_json(Path("examples/arithmetic/uniform.json").read_text())
     assert differences(baseline.job, by_content(example().spec)) == []
     assert baseline.curve[0].accuracy < 0.6 < baseline.curve[-1].accuracy
-    assert "with the same batch and replay" in baseline_facts(example(), LINES)["for comparison"]
+    assert "plain groups with the same batch" in baseline_facts(example(), LINES)["for comparison"]
 
 
 @pytest.mark.parametrize(
@@ -119,11 +119,11 @@ def test_the_arithmetic_example_names_a_baseline_that_can_be_used(monkeypatch: p
     [
         ("maxIterations: 20", "maxIterations: 3\n    seed: 7", True),
         ("  name: arithmetic", "  name: mine", True),
-        ("policy: gvm", "policy: first_accept", False),
-        ("samplesPerPrompt: 0.125", "samplesPerPrompt: 0.25", False),
-        ("promptsPerIteration: 1024", "promptsPerIteration: 512", False),
-        ("maxIterations: 20", "maxIterations: 20\n    replay: {responsesPerIteration: 0}", False),
-        ("learningRate: 2.0e-4", "learningRate: 4.0e-4", False),
+        ("policy: gvm_auto", "policy: gvm_select", False),
+        ("policy: gvm_auto", "policy: gvm_auto\n    samplesPerPrompt: 0.25", False),
+        ("maxIterations: 20", "maxIterations: 20\n    promptsPerIteration: 512", False),
+        ("maxIterations: 20", "maxIterations: 20\n    replay: {responsesPerIteration: 64}", False),
+        ("learningRate: 1.0e-4", "learningRate: 4.0e-4", False),
         ("arithmetic/policy", "arithmetic/stronger_policy", False),
         ("eval.jsonl", "tune.jsonl", False),
         ("temperature: 1.0", "temperature: 0.5", False),
@@ -145,15 +145,14 @@ def test_the_example_is_known_by_its_content_in_another_folder(tmp_path: Path) -
 
 
 @pytest.mark.parametrize(
-    ("prompts", "replayed", "fault"), [(128, 256, None), (512, 256, r"\(512, 256\)"), (128, 0, r"\(128, 0\)")]
+    ("prompts", "replayed", "fault"), [(16, 0, None), (64, 0, r"\(512, 0\)"), (16, 256, r"\(128, 256\)")]
 )
 def test_only_runs_with_the_same_batch_and_replay_become_a_baseline(prompts: int, replayed: int, fault: str) -> None:
     uniform = example(
         "examples/arithmetic",
-        ("policy: gvm", "policy: uniform"),
-        ("samplesPerPrompt: 0.125", "samplesPerPrompt: 1"),
+        ("policy: gvm_auto", "policy: uniform\n    samplesPerPrompt: 8"),
         (
-            "promptsPerIteration: 1024",
+            "baseline: weighted",
             f"promptsPerIteration: {prompts}\n    replay: {{responsesPerIteration: {replayed}}}",
         ),
     )

@@ -1,0 +1,173 @@
+"""Each benchmark program at a tiny size, from the command line. No test asserts on a time."""
+
+import gzip
+import json
+import os
+import re
+import subprocess
+import sys
+
+import pytest
+from job_cases import ROOT
+from tests.support.job_files import RAFT_JOB
+
+pytestmark = pytest.mark.slow
+
+TINY_MODEL = "examples/arithmetic/policy"
+PRETRAINED = "HuggingFaceTB/SmolLM2-135M-Instruct"
+TESTED_ELSEWHERE = {
+    "allocator_load": "test_allocator_under_load.py",
+    "chaos": "test_chaos.py",
+    "gpu": "benchmarks/test_gpu_jobs.py",
+    "lab": "test_mirror_on_s3.py",
+    "many_jobs": "test_many_jobs.py",
+    "rehearsal": "test_rehearsal.py",
+    "studies.summary": "benchmarks/test_studies.py",
+}
+
+
+def output(program, *arguments):
+    command = [sys.executable, "-m", f"benchmarks.{program}", *map(str, arguments)]
+    variables = os.environ | {"OMP_NUM_THREADS": "1"}
+    done = subprocess.run(command, cwd=ROOT, env=variables, capture_output=True, text=True, timeout=1800, check=False)
+    assert done.returncode == 0, done.stdout[-2000:] + done.stderr[-4000:]
+    return done.stdout
+
+
+def results(program, *arguments):
+    return [json.loads(line) for line in output(program, *arguments).splitlines() if line.startswith("{")]
+
+
+def rows(program, *arguments):
+    lines = [line for line in output(program, *arguments).splitlines() if line.startswith("| ")]
+    return {cells[0]: cells[1:] for cells in (line.strip("| ").split(" | ") for line in lines)}
+
+
+def test_every_program_has_a_case():
+    files = [file for file in (ROOT / "benchmarks").rglob("*.py") if '__name__ == "__main__"' in file.read_text()]
+    names = {".".join(file.relative_to(ROOT / "benchmarks").with_suffix("").parts) for file in files}
+    programs = {name.removesuffix(".__main__") for name in names}
+    started_by_others = {"chaos.gateway", "chaos.server", "pretrained.bare", "versus_trl.trainer"}
+    here = re.findall(r'(?:output|results|rows)\(\s*"([\w.]+)"', (ROOT / __file__).read_text())
+    assert programs - started_by_others == {*here, *TESTED_ELSEWHERE}
+    assert all((ROOT / "tests/integration" / file).exists() for file in TESTED_ELSEWHERE.values())
+
+
+def test_shared_prefixes_give_the_same_gradient():
+    table = rows("shared_prefixes", "--model", TINY_MODEL, "--prompt=40", "--response=8", "--repeats=1")
+    assert float(table["gradient norm"][2].split()[0]) == pytest.approx(1, abs=1e-3)
+
+
+def test_sampling_is_compared_with_the_plain_endpoint():
+    (result,) = results("sampling", "--repeats=1", "--json")
+    assert min(shape["ratio"][1] for shape in result["shapes"]) > 0
+
+
+def test_rollouts_are_drawn_in_rounds():
+    (result,) = results("rollout", "--repeats=1", "--json")
+    assert 0 < result["samples"][1] < result["prompts"]
+
+
+def test_a_weight_sync_sends_the_whole_model():
+    (result,) = results("weight_sync", "--layers=1", "--repeats=1", "--json")
+    assert result["gigabytes"] == pytest.approx(4 * (136.1e6 + 14.9e6) / 1e9, abs=0.01)
+
+
+def test_an_adapter_is_served_in_both_ways():
+    (result,) = results("adapter", "--model", PRETRAINED, "--dtype=float32", "--repeats=1", "--json")
+    assert min(result[f"{serving}_tokens_per_second"][1] for serving in ("merged", "adapter")) > 0
+
+
+def test_parity_tells_faults_from_rounding():
+    cases = results("parity", PRETRAINED, "--repeats=1")
+    assert {"dropped adapter", "zeroed tensor"} < {case["case"] for case in cases}
+    assert cases[0]["share"] < 1
+
+
+def test_the_learner_s_memory_is_close_to_the_plan():
+    (result,) = results("learner_memory", "--shape=Llama-3.2-1B", "--json")
+    assert result["measured"] == pytest.approx(result["planned"], rel=0.2)
+
+
+def test_both_policies_plan_an_iteration():
+    policies = [result["policy"] for result in results("planning", "--prompts=64", "--tokens=20", "--json")]
+    assert policies == ["gvm_select", "gvm_auto"]
+
+
+def test_planned_times_are_compared_with_published_ones():
+    assert {"sampling", "training", "150 + 800"} <= rows("plan").keys()
+
+
+def test_planned_tokens_are_compared_with_counted_ones():
+    assert len(rows("plan", "--lab", "examples/sorting.yaml")) == 5
+
+
+def test_idle_servers_are_simulated():
+    (result,) = results("scale", "idle", "--servers=2", "--prompts=16", "--designs=uniform", "--json")
+    assert 0 <= result["idle_percent"][1] <= result["unused_percent"][1] < 100
+
+
+def test_worked_examples_are_read_by_both_trainers():
+    assert len(results("sft_start", "--examples=4", "--tokens=50", "--trl")) == 2
+
+
+def test_a_supervised_step_is_compared_with_trl():
+    small = ("--set=sft.batchSize=2", "--steps=1", "--repeats=1")
+    assert len(results("versus_trl.sft", "examples/reasoning.yaml", *small)) == 2
+
+
+def test_updates_have_the_losses_of_trl(tmp_path):
+    small = ("--samples=32", "--repeats=1", "--iterations=2", f"--folder={tmp_path}")
+    (result,) = results("versus_trl", f"--job={RAFT_JOB}", *small, "--json")
+    assert result["updates"]["largest_difference_of_losses"] < 1e-4
+    assert result["iterations"]
+
+
+def test_an_iteration_is_timed_beside_a_bare_loop_and_trl():
+    table = rows("pretrained.speed", "--iterations=2", "--trl-iterations=2", "--seeds=0")
+    assert {"ours", "bare loop", "TRL"} < table.keys()
+
+
+def test_trl_trains_with_and_without_a_choice_of_prompts(tmp_path):
+    runs = results("inside_trl", f"--folder={tmp_path}", "--seeds=0", "--steps=2")
+    assert len({run["trainer"] for run in runs}) == 3
+
+
+def test_a_recorded_run_is_simulated(tmp_path):
+    visits = [f"{prompt},{visit},8,{prompt % 9}\n" for prompt in range(90) for visit in range(4)]
+    (log := tmp_path / "log.csv").write_text("prompt,visit,samples,accepted\n" + "".join(visits))
+    table = rows("recorded_run", log, "--seeds=1", "--only", "GRPO, 14,500")
+    assert float(table["GRPO, 14,500 prompts"][0].split()[0]) > 1
+
+
+def test_only_the_curve_that_collapses_raises_an_alarm(tmp_path):
+    (tmp_path / "runs.csv").write_text("run,prompts,label,collapse_step\nfalls,256,collapse,30\nrises,256,healthy,\n")
+    rewards = {"rises": [0.3 + step / 200 for step in range(60)]}
+    rewards["falls"] = rewards["rises"][:30] + [0.01] * 30
+    points = [f"{run},{step},{reward}\n" for run in rewards for step, reward in enumerate(rewards[run], start=1)]
+    (tmp_path / "curves.csv.gz").write_bytes(gzip.compress(f"run,step,reward\n{''.join(points)}".encode()))
+    printed = output("collapse.curves", tmp_path)
+    assert "collapse: an alarm in 1 of 1 runs" in printed
+    assert "healthy: an alarm in 0 of 1 runs" in printed
+
+
+def test_a_rescue_is_compared_with_a_good_rate(tmp_path):
+    output(
+        "collapse.rescue", "arithmetic", "--seeds=1", "--iterations=3", f"--records={tmp_path}", f"--folder={tmp_path}"
+    )
+    assert len((tmp_path / "rescue.jsonl").read_text().splitlines()) == 3
+
+
+def test_a_study_prints_its_table():
+    assert "gvm_paper" in rows("studies", "reasoning-raftpp", "--only=read")
+
+
+def test_sampled_problems_are_replayed(tmp_path):
+    problems = [
+        {"id": str(n), "source": "made up", "prompt": f"What is {n} + 2? Give only the number.", "answer": str(n + 2)}
+        for n in range(64)
+    ]
+    (tmp_path / "train.jsonl").write_text("".join(f"{json.dumps(problem)}\n" for problem in problems))
+    record = f"--record={tmp_path / 'record.jsonl'}"
+    assert "has 64 problems" in output("prediction.sample", tmp_path, record)
+    assert "the same, hidden states" in rows("prediction", record, "--shuffles=1")
