@@ -41,6 +41,8 @@ def main() -> None:
     parser.add_argument("--folder", type=Path, default=Path("runs/versus_trl"), help="where the runs are kept")
     parser.add_argument("--json", action="store_true", help="print one JSON object")
     options = parser.parse_args()
+    if options.iterations and sum(number % options.every > 0 for number in range(1, options.iterations)) < 2:
+        parser.error("only iterations without an evaluation are timed, except the first; raise --iterations or --every")
     options.folder.mkdir(parents=True, exist_ok=True)
     job = yaml.safe_load(options.job.read_text())
     result: dict[str, Any] = {"benchmark": "versus_trl", "trl": version("trl")}

@@ -26,7 +26,7 @@ RUNS = Path("runs/pictures")
 IMAGES = Path(__file__).parent
 PLAIN_GRPO = (
     "allocation={policy: uniform, samplesPerPrompt: 8}",
-    "algorithm={name: grpo, weights: token_mean, promptsPerIteration: 16, maxIterations: 30}",
+    "algorithm={name: grpo, promptsPerIteration: 16, maxIterations: 30}",
 )
 TOKEN = "picture"
 DRAWN = """() => [...document.querySelectorAll(".plot")].every(

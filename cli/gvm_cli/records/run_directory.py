@@ -17,7 +17,6 @@ from gvm_api.iteration import IterationRecord
 from gvm_api.job_file.changes import ON_RESUME, Change, as_in_job, differences
 from gvm_api.job_file.recorded import with_recorded_defaults
 from gvm_api.load import InvalidJobError, one_line
-from gvm_api.rewind import LEARNING_RATE
 from gvm_api.run_directory import RunDirectory, replace_file
 from gvm_api.spec import GVMTrainingJob
 from gvm_api.status import JobStatus
@@ -194,8 +193,7 @@ def check_same_job(
             change.field,
             " differs from ".join(one_line(as_in_job(value), 140) for value in (change.now, change.before))
             + f" in {run_dir}, which would be resumed",
-            f"change it back, {f'continue with gvm resume {run_dir}, ' if change.field == LEARNING_RATE else ''}"
-            "or start anew with gvm run FILE --new",
+            f"change it back, continue with gvm resume {run_dir}, or start anew with gvm run FILE --new",
         )
         for change in changes(job, recorded)
         if not is_allowed(change)

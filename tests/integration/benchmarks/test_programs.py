@@ -117,7 +117,7 @@ def test_a_supervised_step_is_compared_with_trl():
 
 
 def test_updates_have_the_losses_of_trl(tmp_path):
-    small = ("--samples=32", "--repeats=1", "--iterations=2", f"--folder={tmp_path}")
+    small = ("--samples=32", "--repeats=1", "--iterations=3", "--every=3", f"--folder={tmp_path}")
     (result,) = results("versus_trl", f"--job={RAFT_JOB}", *small, "--json")
     assert result["updates"]["largest_difference_of_losses"] < 1e-4
     assert result["iterations"]

@@ -1,19 +1,24 @@
 """Which runs are comparable. Each difference gets one line with both runs, both values and the fix."""
 
 import json
+import re
 from pathlib import Path
 from typing import Any
 
 import pytest
 import yaml
 from cluster_in_memory import new_job
+from job_cases import ROOT
 
+from gvm_api.load import load_with_warnings
 from gvm_api.run_inputs import ModelInput, RunInputs
 from gvm_api.status import JobStatus
+from gvm_cli.compare import settings
 from gvm_cli.compare.comparability import caveats, check_comparable, sweep_remarks
 from gvm_cli.compare.differences import steps_remark, token_excess, token_means
 from gvm_cli.compare.groups import Group, read_groups
 from gvm_cli.compare.tables import remarks
+from gvm_cli.records.run import Run
 
 
 def write_run(
@@ -412,3 +417,11 @@ def test_differing_setting_appears_in_the_group_label(tmp_path: Path, changes: d
 def test_a_sweep_keeps_the_definition_of_accuracy(tmp_path: Path) -> None:
     (problem,) = problems(write_run(tmp_path / "a"), write_run(tmp_path / "b", reward={"acceptThreshold": 0.5}))
     assert problem.startswith("spec.reward.acceptThreshold: 1.0 in ")
+
+
+def test_the_laptop_tutorial_s_baseline_differs_only_in_its_allocation() -> None:
+    overrides = re.findall(r"--set (\S+)", (ROOT / "docs/tutorials/laptop.md").read_text())
+    jobs = [load_with_warnings(ROOT / "examples/first.yaml", changes)[0] for changes in ((), overrides)]
+    runs = [Run(directory=Path(), job=job, status=None, lines=(), plans=(), num_unreadable=0) for job in jobs]
+    assert settings.differing(list(map(settings.training, runs))) == []
+    assert "allocation.policy" in settings.differing(list(map(settings.experiment, runs)))

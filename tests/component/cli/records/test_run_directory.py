@@ -292,7 +292,8 @@ def test_a_resumed_job_may_change_nothing_else_and_each_change_is_named(tmp_path
     )
     with pytest.raises(InvalidJobError) as raised:
         run_directory.check_same_job(other, tmp_path / "a")
-    fix = f"in {tmp_path / 'a'}, which would be resumed; change it back, or start anew with gvm run FILE --new"
+    ways = f"change it back, continue with gvm resume {tmp_path / 'a'}, or start anew with gvm run FILE --new"
+    fix = f"in {tmp_path / 'a'}, which would be resumed; {ways}"
     assert raised.value.problems == [
         f"spec.algorithm.name: 'grpo' differs from 'raftpp' {fix}",
         f"spec.learner.deepspeed.fp16.enabled: true differs from unset {fix}",
