@@ -62,8 +62,8 @@ def with_interval(baseline: FloatArray, design: FloatArray, target: float | None
     ):
         if not speedup.ratio:
             cells.append("none")
-        elif speedup.is_lower_bound or high.is_lower_bound:
-            cells.append(f"{speedup} (at least {low.ratio:.1f})" if low.ratio else f"{speedup} (uncertain)")
+        elif high.is_lower_bound:  # the interval has no upper end
+            cells.append(str(Speedup(low.ratio, is_lower_bound=True)) if low.ratio else "uncertain")
         else:
             cells.append(f"{speedup} ({low} to {high})" if low.ratio else f"{speedup} (at most {high})")
     return cells

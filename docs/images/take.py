@@ -95,7 +95,7 @@ def served(run_dir: Path) -> Iterator[str]:
 
 def take(browser: Browser, url: str, file: Path) -> None:
     """One picture of the top of the page, after charts were drawn."""
-    page = browser.new_page(viewport={"width": 1280, "height": 1560}, color_scheme="light", reduced_motion="reduce")
+    page = browser.new_page(viewport={"width": 1280, "height": 1456}, color_scheme="light", reduced_motion="reduce")
     page.goto(url)
     page.wait_for_selector("#accuracy-plot .main-svg")
     page.wait_for_function(DRAWN)

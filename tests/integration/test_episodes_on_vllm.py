@@ -19,6 +19,7 @@ SHORT = {
     "algorithm.promptsPerIteration": 48,
     "algorithm.updatesPerIteration": 2,
     "algorithm.maxStaleness": 1,
+    "algorithm.replay.responsesPerIteration": 48,
     "allocation.samplesPerPrompt": 1,
     "environment.concurrency": 16,
     "storage.checkpointEveryIterations": 1,

@@ -90,7 +90,7 @@ def finished(baseline_pace, target):
     ("pace", "rate", "iterations", "cells"),
     [
         (0.01, 1e-3, 20, "| 3.0 (3.0 to 3.0) | 1.5 (1.5 to 1.5) |"),
-        (0.001, 5e-4, 40, "| over 15.0 (at least 15.0) | over 7.5 "),  # its two best rates tie
+        (0.001, 5e-4, 40, "| over 14.9 | over 7.4 |"),  # its two best rates tie
     ],
 )
 def test_the_baseline_continues_until_the_target_or_gives_a_lower_bound(pace, rate, iterations, cells):
