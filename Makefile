@@ -86,7 +86,7 @@ test-larger: $(READY) ## the last two in one session, which imports the librarie
 test-cluster: $(READY) ## the operator, the chart and the commands on a Kubernetes control plane, one test at a time
 	$(BIN)/python -m pytest -m "$(APART)" tests/cluster
 
-test-slow: $(READY) $(MLFLOW) $(AGENTS) $(OPENENV) ## real architectures, studies, and the rarer cases of the other tiers: a little over two hours on two cores, and most of 24 GB of memory
+test-slow: $(READY) $(MLFLOW) $(AGENTS) $(OPENENV) ## real architectures, studies, and the rarer cases of the other tiers: about two and a half hours on two cores, and most of 24 GB of memory
 	GVM_TEST_MLFLOW=$(CURDIR)/$(MLFLOW) GVM_TEST_AGENTS=$(CURDIR)/$(AGENTS) GVM_TEST_OPENENV=$(CURDIR)/$(dir $(OPENENV))python $(BIN)/python -m pytest $(TIDY) --numprocesses 2 --no-loadscope-reorder -m slow --ignore=$(REHEARSALS) --ignore=$(REAL_SHAPES) tests
 	$(BIN)/python -m pytest $(TIDY) -m slow $(REAL_SHAPES)
 
