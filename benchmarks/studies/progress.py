@@ -40,8 +40,8 @@ class Progress:
         self.target: float | None = None
         if self.missing:
             return
-        if not study.seeds:
-            self._screen()
+        self._try_borrowed_rates(study.references if study.seeds else list(study.designs))
+        if self.missing or not study.seeds:
             return
         if len(study.references) > 1:
             best = max(self.tuned[name].accuracy for name in study.references)
@@ -83,11 +83,11 @@ class Progress:
             rate /= 2  # the runs may continue, and long ones need lower rates
         return Tuned(rate, means[rate])
 
-    def _screen(self) -> None:
-        """Try the designs that borrow a learning rate on the tuning seeds too."""
-        for name, design in self.study.designs.items():
-            if isinstance(design.learning_rate, str):
-                rate = self.tuned[design.learning_rate].learning_rate
+    def _try_borrowed_rates(self, names: Sequence[str]) -> None:
+        """Try those of these designs that borrow a learning rate on the tuning seeds too."""
+        for name in names:
+            if isinstance(lender := self.study.designs[name].learning_rate, str):
+                rate = self.tuned[lender].learning_rate
                 if runs := self._tuning_runs(name, rate):
                     self.tuned[name] = Tuned(rate, fmean(run.accuracy for run in runs))
 

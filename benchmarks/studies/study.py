@@ -57,6 +57,8 @@ class Study:
     seeds: Sequence[int]
     sampler: Literal["lab", "tree", "lockstep"] = "lab"
     """tree and lockstep are the faster `samplers`, for adapters and for tiny models."""
+    products: Literal["float32", "bfloat16"] = "float32"
+    """The precision in which learner and tree sampler multiply by frozen weights."""
     draft: Callable[[str], str] | None = None
     """Guesses how a prompt and the start of a response go on, which makes the tree sampler faster."""
     has_common_start: bool = False
@@ -116,6 +118,7 @@ class Study:
         """Identifies a design's settings, so that records of other settings are not taken for its own."""
         settings: list[object] = [self._spec(design), self.designs[design].ideas, self.task, self.sampler, self.final]
         settings += [self.budget] if self.budget else []
+        settings += [self.products] if self.products != "float32" else []
         return hashlib.sha256(json.dumps(settings, sort_keys=True).encode()).hexdigest()[:8]
 
     def _spec(self, design: str) -> dict[str, Any]:

@@ -12,6 +12,7 @@ import numpy as np
 import torch
 from benchmarks.pretrained.task import end_tokens
 from benchmarks.studies import ideas
+from benchmarks.studies.frozen_linear import use_onednn
 from benchmarks.studies.records import Point, Record, Tokens
 from benchmarks.studies.samplers.lockstep_sampler import LockstepSampler
 from benchmarks.studies.samplers.tree_sampler import TreeSampler
@@ -89,7 +90,10 @@ def train(manifest: Mapping[str, Any], run_dir: Path, study: Study) -> None:
     else:
         spec = load_job(job).spec
         gang, sampler = lab.one_rank(spec), _faster_sampler(spec, study)
-        lab.run_around(gang, build_engine(spec, gang), sampler, job, run_dir)
+        engine = build_engine(spec, gang)  # its checks expect a model in float32 to be that precise
+        if study.sampler == "tree":
+            use_onednn(getattr(torch, study.products))
+        lab.run_around(gang, engine, sampler, job, run_dir)
         gang.close()
 
 
@@ -110,8 +114,8 @@ def _end_at_cost(budget: int) -> None:
     continues, run = TrainingLoop._continues, TrainingLoop.run
 
     def continues_within_budget(loop: TrainingLoop, state: RunState) -> bool:
-        cost = loop.reporter.relevant[-1].cost_total
-        return continues(loop, state) and (cost is None or cost.total < budget)
+        costs = [line.cost_total.total for line in loop.reporter.relevant if line.cost_total]
+        return continues(loop, state) and max(costs, default=0) < budget
 
     async def run_and_evaluate(loop: TrainingLoop) -> None:
         await run(loop)

@@ -4,15 +4,16 @@ A draft only says which prefixes to compute ahead. It never changes what is draw
 """
 
 from collections.abc import Callable, Iterable, Sequence
+from functools import partial
 from typing import Any, NamedTuple
 
 import numpy as np
 import torch
+from benchmarks.studies.samplers.tree_attention import attend_to_ancestors
 from tests.support.lab.sampler import Row, Sampler, drawn
 from tests.support.lab.sampler_app import Response
 from torch import Tensor
-from torch.nn.functional import scaled_dot_product_attention
-from torch.nn.utils.rnn import pad_sequence
+from torch.utils.hooks import RemovableHandle
 from transformers import AttentionInterface
 from transformers.integrations.sdpa_attention import sdpa_attention_forward
 
@@ -52,51 +53,38 @@ class _Tree:
 
     def __init__(self, model: Any) -> None:
         self._model, self._hidden = model, torch.empty(_CAPACITY, model.config.hidden_size)
-        self._paths: dict[Prefix, list[int]] = {(): []}
+        self._parents = np.empty(_CAPACITY, np.int64)
         self._cache: dict[int, Tensor] = {}
+        self.clear()
 
     def clear(self) -> None:
         """Forget all prefixes."""
-        self._paths = {(): []}
+        self._nodes: dict[Prefix, int] = {(): -1}
 
     def add(self, sequences: Sequence[Prefix]) -> None:
         """Compute those of their prefixes that are new."""
-        if len(self._paths) + sum(len(sequence) for sequence in sequences if sequence not in self._paths) > _CAPACITY:
+        if len(self._nodes) + sum(len(sequence) for sequence in sequences if sequence not in self._nodes) > _CAPACITY:
             self.clear()
-        branches: list[tuple[Prefix, int]] = []
-        for sequence in sorted(sequences, key=len):
-            known = next(end for end in range(len(sequence), -1, -1) if sequence[:end] in self._paths)
+        new: list[Prefix] = []
+        for sequence in sequences:
+            known = next(end for end in range(len(sequence), -1, -1) if sequence[:end] in self._nodes)
             for end in range(known + 1, len(sequence) + 1):
-                self._paths[sequence[:end]] = [*self._paths[sequence[: end - 1]], len(self._paths) - 1]
-            if known < len(sequence):
-                branches.append((sequence, known))
-            if sum(len(tokens) - start for tokens, start in branches) >= _PASS_TOKENS:
-                self._compute(branches)
-                branches = []
-        if branches:
-            self._compute(branches)
+                node = len(self._nodes) - 1
+                self._nodes[sequence[:end]], self._parents[node] = node, self._nodes[sequence[: end - 1]]
+                new.append(sequence[:end])
+        for start in range(0, len(new), _PASS_TOKENS):
+            self._compute(new[start : start + _PASS_TOKENS])
 
     def logits(self, prefixes: Sequence[Prefix]) -> Tensor:
         """The logits after each prefix."""
         self.add(prefixes)
-        logits: Tensor = self._model.lm_head(self._hidden[[self._paths[prefix][-1] for prefix in prefixes]])
+        logits: Tensor = self._model.lm_head(self._hidden[[self._nodes[prefix] for prefix in prefixes]])
         return logits
 
-    def _compute(self, branches: Sequence[tuple[Prefix, int]]) -> None:
-        """One pass over the latest nodes, which are the tokens of each sequence from a position on."""
-        paths = [torch.tensor(self._paths[tokens]) for tokens, _ in branches]
-        new = [path[start:] for path, (_, start) in zip(paths, branches, strict=True)]
-        keys, queries = pad_sequence(paths, True, _CAPACITY), pad_sequence(new, True, _CAPACITY)
-        first, last = int(new[0][0]), int(new[-1][-1])
-        self._new, self._keys, self._queries = (
-            slice(first, last + 1),
-            keys.clamp(max=last),
-            queries.clamp(max=last) - first,
-        )
-        self._mask = (keys[:, None, :] <= queries[:, :, None])[:, None]  # nodes are numbered upwards along a path
-        self._outputs = (queries.flatten() <= last).nonzero()[:, 0]
-        inputs = [(tokens[at], at) for tokens, start in branches for at in range(start, len(tokens))]
-        ids, positions = torch.tensor(inputs).T[:, None]
+    def _compute(self, prefixes: Sequence[Prefix]) -> None:
+        """One pass over the last tokens of prefixes whose nodes are consecutive."""
+        self._new = slice(self._nodes[prefixes[0]], self._nodes[prefixes[-1]] + 1)
+        ids, positions = torch.tensor([(prefix[-1], len(prefix) - 1) for prefix in prefixes]).T[:, None]
         output = self._model.model(ids, position_ids=positions, use_cache=False, tree=self)
         self._hidden[self._new] = output.last_hidden_state[0]
 
@@ -105,15 +93,9 @@ class _Tree:
         if layer not in self._cache:
             self._cache[layer] = torch.empty(_CAPACITY, 2, key.shape[1], key.shape[3])
         self._cache[layer][self._new] = torch.cat([key, value]).permute(2, 0, 1, 3)
-        keys, values = _rows(self._cache[layer], self._keys).permute(2, 0, 3, 1, 4)
-        queries = _rows(query[0].transpose(0, 1), self._queries).transpose(1, 2)
-        padded = scaled_dot_product_attention(queries, keys, values, self._mask, scale=scale, enable_gqa=True)
-        return _rows(padded.transpose(1, 2).flatten(0, 1), self._outputs)[None]
-
-
-def _rows(tensor: Tensor, indices: Tensor) -> Tensor:
-    """`tensor[indices]`, but faster."""
-    return tensor.index_select(0, indices.flatten()).view(*indices.shape, *tensor.shape[1:])
+        queries = (scale * query[0].transpose(0, 1)).contiguous()
+        outputs = attend_to_ancestors(queries.numpy(), self._cache[layer].numpy(), self._parents, self._new.start)
+        return torch.from_numpy(outputs)[None]
 
 
 def _attention(module: Any, *tensors: Any, tree: _Tree | None = None, **options: Any) -> tuple[Tensor, None]:
@@ -123,6 +105,10 @@ def _attention(module: Any, *tensors: Any, tree: _Tree | None = None, **options:
     return tree.attend(module.layer_idx, query, key, value, options["scaling"]), None
 
 
+def _add_adapter(lora_a: Tensor, lora_b: Tensor, _: Any, inputs: tuple[Tensor], output: Tensor) -> None:
+    output.flatten(0, -2).addmm_(inputs[0].flatten(0, -2) @ lora_a.T, lora_b.T)
+
+
 class TreeSampler(Sampler):
     """Samples from a model with full attention, until one of the tokens `ends`. `draft` guesses the next tokens."""
 
@@ -130,15 +116,25 @@ class TreeSampler(Sampler):
         super().__init__(path, end=min(ends))
         AttentionInterface.register("lab_tree", _attention)
         self.model.set_attn_implementation("lab_tree")
+        self.model.requires_grad_(False)
+        self._adapters: dict[str, RemovableHandle] = {}
         self._ends, self._draft, self._tree = ends, draft, _Tree(self.model)
         self._likely: dict[float, dict[Prefix, _Likely]] = {}
         """By temperature and prefix."""
 
     def load(self, weights: Iterable[tuple[str, Tensor]], version: int) -> int:
-        """See `Sampler.load`."""
+        """See `Sampler.load`. An adapter is not merged, because rounding to bfloat16 would lose its small changes."""
         self._tree.clear()
         self._likely.clear()
-        return super().load(weights, version)
+        tensors = dict(weights)
+        num_bytes = sum(tensor.nbytes for tensor in tensors.values())
+        for layer in [name.removesuffix(".lora_A") for name in tensors if name.endswith(".lora_A")]:
+            if layer in self._adapters:
+                self._adapters[layer].remove()
+            hook = partial(_add_adapter, tensors.pop(f"{layer}.lora_A"), tensors.pop(f"{layer}.lora_B"))
+            self._adapters[layer] = self.model.get_submodule(layer).register_forward_hook(hook)
+        super().load(tensors.items(), version)
+        return num_bytes
 
     @torch.inference_mode()
     def draw(self, rows: Sequence[Row], *, max_tokens: int, temperature: float) -> list[Response]:

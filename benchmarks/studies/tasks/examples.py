@@ -20,6 +20,8 @@ IN_THE_LAB: Settings = {
     "learner.zeroStage": 0,
     "weightSync.paritySamples": 1,
 }
+IN_BFLOAT16: Settings = IN_THE_LAB | {"weightSync.parityTolerance": 0.1}
+"""For `Study.products`. That is the lowest tolerance that a model in bfloat16 gets by default."""
 _PASS_AT_8: Settings = {"temperature": 1.0, "samples": 8, "passAt": [8]}
 
 
@@ -67,7 +69,8 @@ FIRST = Study(
 )
 REASONING = replace(
     reasoning.TASK,
-    job=reasoning.TASK.job | IN_THE_LAB | {"algorithm.maxIterations": ITERATIONS, "evaluation.everyIterations": 10},
+    job=reasoning.TASK.job | IN_BFLOAT16 | {"algorithm.maxIterations": ITERATIONS, "evaluation.everyIterations": 10},
     seeds=range(2906, 2912),
+    products="bfloat16",
     first_rate=5e-5,
 )

@@ -71,6 +71,13 @@ def _at_equal_cost(task: Study, num_samples: int) -> Study:
     return replace(study, designs=designs, target=None)
 
 
+def _with_one_rate_for_groups(study: Study) -> Study:
+    """For slow tasks: the other group sizes are tried at the learning rate of the first."""
+    first, *others = study.references
+    borrowing = {name: replace(study.designs[name], learning_rate=first) for name in others}
+    return replace(study, designs={**study.designs, **borrowing})
+
+
 def _with_its_parts(study: Study, num_samples: int = 128) -> Study:
     """Adds designs that lead from plain GRPO to the recipe and beyond, one change at a time."""
     single = sampling("uniform", 1, num_samples) | _NO_REPLAY
@@ -88,6 +95,6 @@ STUDIES = [
     *map(_screening, (examples.ARITHMETIC, examples.SORTING, examples.FIRST)),
     _with_its_parts(_against_plain_grpo(examples.FIRST)),
     *map(_against_plain_grpo, (examples.ARITHMETIC, examples.SORTING, examples.COUNTDOWN, examples.PARTIAL_CREDIT)),
-    _against_plain_grpo(examples.REASONING, num_samples=32),
-    _at_equal_cost(word_problems.TASK, num_samples=32),
+    _with_one_rate_for_groups(_against_plain_grpo(examples.REASONING, num_samples=32)),
+    _with_one_rate_for_groups(_at_equal_cost(word_problems.TASK, num_samples=32)),
 ]

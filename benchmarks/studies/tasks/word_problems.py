@@ -3,7 +3,7 @@
 from pathlib import Path
 
 from benchmarks.studies.study import Study
-from benchmarks.studies.tasks.examples import IN_THE_LAB
+from benchmarks.studies.tasks.examples import IN_BFLOAT16
 from tests.support.job_files import Settings
 
 _JOB: Settings = {
@@ -27,9 +27,10 @@ TASK = Study(
     name="word-problems",
     task="word-problems",
     prepare=_require_data,
-    job=_JOB | IN_THE_LAB,
+    job=_JOB | IN_BFLOAT16,
     seeds=range(4300, 4303),
     sampler="tree",
+    products="bfloat16",
     has_common_start=True,
     final={"pass": {"temperature": 1.0, "samples": 8, "passAt": [8], "limit": 128}},
     budget=40_000,

@@ -1,6 +1,7 @@
 """The samplers that compute each prefix once, against plain transformers."""
 
 import pytest
+import torch
 from benchmarks.studies.samplers.lockstep_sampler import LockstepSampler
 from benchmarks.studies.samplers.tree_sampler import TreeSampler
 from job_cases import ROOT
@@ -39,3 +40,18 @@ def test_the_lockstep_sampler_draws_the_responses_of_the_plain_sampler(temperatu
     for ours, theirs in zip(*drawn, strict=True):
         assert (ours.token_ids, ours.is_finished) == (theirs.token_ids, theirs.is_finished)
         assert ours.logprobs == pytest.approx(theirs.logprobs, abs=1e-3)
+
+
+def test_its_latest_adapter_gives_the_responses_of_the_merged_weights():
+    rows = [Row((2, 8, 14, 9, 15, 3), seed) for seed in range(24)]
+    tree, plain = TreeSampler(POLICY, {1}), Sampler(POLICY, end=1)
+    before = plain.draw(rows, max_tokens=12, temperature=1.5)
+    layer, generator = "model.layers.0.mlp.up_proj", torch.Generator().manual_seed(0)
+    outputs, inputs = plain.model.get_submodule(layer).weight.shape
+    for version in (1, 2):
+        shapes = {f"{layer}.lora_A": (4, inputs), f"{layer}.lora_B": (outputs, 4)}
+        adapter = [(name, 0.1 * torch.randn(shape, generator=generator)) for name, shape in shapes.items()]
+        assert tree.load(adapter, version) == plain.load(adapter, version)
+    ours, theirs = (sampler.draw(rows, max_tokens=12, temperature=1.5) for sampler in (tree, plain))
+    assert [each.token_ids for each in ours] == [each.token_ids for each in theirs]
+    assert [each.token_ids for each in ours] != [each.token_ids for each in before]
