@@ -10,7 +10,7 @@ from benchmarks.studies.study import Design, Study, sampling
 from benchmarks.studies.tasks import examples, word_problems
 from tests.support.job_files import Settings
 
-RECIPE = "recipe"
+RECIPE, AT_PLAIN_RATE = "recipe", "recipe-at-plain-rate"
 _WEIGHTED: Settings = {"algorithm.name": "grpo", "algorithm.baseline": "weighted"}
 _RAFT: Settings = {"algorithm.name": "raftpp"}
 _NO_REPLAY: Settings = {"algorithm.replay.responsesPerIteration": 0}
@@ -78,6 +78,12 @@ def _with_one_rate_for_groups(study: Study) -> Study:
     return replace(study, designs={**study.designs, **borrowing})
 
 
+def _also_at_plain_rate(study: Study) -> Study:
+    """Added after the recipe had lost, to find out whether its higher learning rate is the cause."""
+    design = replace(study.designs[RECIPE], learning_rate="groups-of-2")
+    return replace(study, designs={**study.designs, AT_PLAIN_RATE: design})
+
+
 def _with_its_parts(study: Study, num_samples: int = 128) -> Study:
     """Adds designs that lead from plain GRPO to the recipe and beyond, one change at a time."""
     single = sampling("uniform", 1, num_samples) | _NO_REPLAY
@@ -94,7 +100,8 @@ def _with_its_parts(study: Study, num_samples: int = 128) -> Study:
 STUDIES = [
     *map(_screening, (examples.ARITHMETIC, examples.SORTING, examples.FIRST)),
     _with_its_parts(_against_plain_grpo(examples.FIRST)),
-    *map(_against_plain_grpo, (examples.ARITHMETIC, examples.SORTING, examples.COUNTDOWN, examples.PARTIAL_CREDIT)),
+    *map(_against_plain_grpo, (examples.ARITHMETIC, examples.SORTING, examples.PARTIAL_CREDIT)),
+    _also_at_plain_rate(_against_plain_grpo(examples.COUNTDOWN)),
     _with_one_rate_for_groups(_against_plain_grpo(examples.REASONING, num_samples=32)),
     _with_one_rate_for_groups(_at_equal_cost(word_problems.TASK, num_samples=32)),
 ]
