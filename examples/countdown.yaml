@@ -16,11 +16,11 @@ spec:
     type: python
     function: examples.countdown.verifier:verify   # imported from the learner's working directory or its PYTHONPATH
   algorithm:
-    name: grpo
-    baseline: weighted                      # predicted, so one sample per prompt is enough
+    name: grpo                              # with groups, because correct responses vary
     maxIterations: 20
+    promptsPerIteration: 256
   allocation:
-    policy: gvm_auto                        # picks 128 of 1,024 prompts per iteration
+    policy: gvm_auto                        # 32 of these prompts get four samples each
   rollout:
     resources: {requests: {cpu: 500m, memory: 2Gi}, limits: {memory: 4Gi}}
     replicas: 1

@@ -21,14 +21,14 @@ spec:
     type: exact
     pattern: '(\d+)'
   algorithm:
-    name: raftpp
+    name: grpo
+    baseline: weighted                      # predicted, so one sample per prompt is enough
     maxIterations: 6
-    promptsPerIteration: 32
+    promptsPerIteration: 200
     updatesPerIteration: 4
   allocation:
-    policy: gvm
-    cost: total                             # predict and replay only as much as pays
-    samplesPerPrompt: 6                     # on average
+    policy: gvm_auto
+    samplesPerPrompt: 0.24                  # 48 samples per iteration
   rollout:
     resources: {requests: {cpu: 500m, memory: 4Gi}, limits: {memory: 8Gi}}
     maxResponseTokens: 4                    # enough for "There are 3", although that counts as cut off

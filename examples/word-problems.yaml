@@ -17,14 +17,12 @@ spec:
     # The last number, because the model does not follow instructions to mark its answer.
     pattern: '(-?\d+(?:,\d{3})*(?:\.\d+)?)\D*$'
   algorithm:
-    name: raftpp
+    name: grpo                              # with groups, because responses are free text
     maxIterations: 8
-    promptsPerIteration: 512                # considered; most get no sample
-    updatesPerIteration: 4
+    promptsPerIteration: 256
+    updatesPerIteration: 2
   allocation:
-    policy: gvm
-    cost: total                             # predict and replay only as much as pays
-    samplesPerPrompt: 0.25                  # on average
+    policy: gvm_auto                        # 32 of these prompts get four samples each
   rollout:
     resources: {requests: {cpu: 500m, memory: 4Gi}, limits: {memory: 8Gi}}
     maxResponseTokens: 96

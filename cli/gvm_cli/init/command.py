@@ -54,7 +54,7 @@ def init(
     ] = "",
     baseline: Annotated[
         str,
-        typer.Option(help="weighted for GRPO with one sample per prompt, as we recommend, or group. Default: group."),
+        typer.Option(help="weighted for GRPO with one sample per prompt (docs/convergence.md). Default: group."),
     ] = "",
     prompt_field: Annotated[str, typer.Option(help="Column with the question. Default: detected.")] = "",
     answer_field: Annotated[str, typer.Option(help="Column with the answer. Default: detected.")] = "",
@@ -73,7 +73,7 @@ def init(
     as the model will read it, and what the reward gives made-up responses. All other
     fields have defaults, described in the job reference and by kubectl explain gvmjob.spec.
 
-    Example: gvm init --model Qwen/Qwen2.5-Math-1.5B --dataset train.jsonl --gpus 8 --gpu H100 --baseline weighted
+    Example: gvm init --model Qwen/Qwen2.5-Math-1.5B --dataset train.jsonl --gpus 8 --gpu H100
     """
     if file.exists() and not force:
         raise InvalidJobError([f"{file} already exists; choose another name, or use --force to replace it"])

@@ -237,7 +237,10 @@ def _budget_notes(recipe: Recipe, spec: JobSpec, machine: Machine) -> Iterator[s
         f"{' because the model thinks' if recipe.model.thinks else ''}. {per_prompt}"
     )
     if not recipe.baseline:
-        yield f"With --baseline {BASELINE}, it samples each prompt once, which we recommend (docs/convergence.md)."
+        yield (
+            f"With --baseline {BASELINE}, it samples each prompt once, which we recommend if correct responses have a "
+            "fixed form (docs/convergence.md)."
+        )
     limit, num_short = prompt_limit(recipe.model, data, has_gpus=machine.num_gpus > 0)
     if num_short < 0.9 * data.num_prompts:
         yield (
