@@ -57,7 +57,7 @@ def use_onednn(dtype: torch.dtype) -> None:
         raise ValueError("this study multiplies in bfloat16: run it on a CPU with AVX-512")
     if not is_available:
         return
-    usual, by_layer = nn.Linear.forward, WeakIdKeyDictionary()  # type: ignore[no-untyped-call]  # torch
+    usual, by_layer = nn.Linear.forward, WeakIdKeyDictionary()
 
     def forward(layer: nn.Linear, inputs: Tensor) -> Tensor:
         if layer.weight.requires_grad or layer.weight.numel() < _FEWEST_WEIGHTS or not inputs.numel():

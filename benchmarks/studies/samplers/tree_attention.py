@@ -1,6 +1,6 @@
 """Attention of tokens in a tree to their ancestors. It reads the cache in place, which torch's kernels cannot do."""
 
-import numba
+import numba  # type: ignore[import-untyped]  # has no type hints
 import numpy as np
 
 
