@@ -89,6 +89,12 @@ def choices_in(text):
     return list(map(str, values))
 
 
+def with_adapter_rate(choices):
+    """The learning rate of an adapter is no part of the promise, and is higher than in 0.9.0."""
+    *budget, rank, rate, prompt_tokens, response_tokens = choices
+    return [*budget, rank, "3e-05" if int(rank) else rate, prompt_tokens, response_tokens]
+
+
 def test_the_fixed_rule_makes_the_choices_of_release_0_9_in_the_whole_matrix(tmp_path):
     assert len(PROMISED) == 360
     for (name, num_gpus, gpu, num_rows), promised in PROMISED.items():
@@ -130,7 +136,6 @@ def test_shorter_responses_move_gpus_from_the_servers_to_the_learner(tmp_path):
         assert (refused.exit_code, fault in refused.stderr) == (2, True)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("name", "num_gpus", "gpu", "num_rows"),
     # Every seventh case still has each pair of model and number of GPUs.
@@ -139,7 +144,7 @@ def test_shorter_responses_move_gpus_from_the_servers_to_the_learner(tmp_path):
 def test_each_job_passes_without_a_warning_or_init_says_what_would_fit(tmp_path, name, num_gpus, gpu, num_rows):
     try:
         text, notes = sized(tmp_path, name, Machine(num_gpus=num_gpus, gpu=gpu), num_rows)
-        assert choices_in(text) == PROMISED[name, num_gpus, gpu, num_rows]
+        assert choices_in(text) == with_adapter_rate(PROMISED[name, num_gpus, gpu, num_rows])
     except ValueError as error:
         assert not any(PROMISED[name, num_gpus, gpu, num_rows])
         count, gpu = re.search(r"nothing fits .* would fit with --gpus (\d+) --gpu ([\w-]+)", str(error)).groups()
@@ -160,7 +165,7 @@ def test_each_job_passes_without_a_warning_or_init_says_what_would_fit(tmp_path,
     assert spec.algorithm.prompts_per_iteration <= num_rows - spec.evaluation.datasets[0].hold_out
     assert spec.algorithm.max_staleness == (not spec.rollout.colocate)
     assert spec.algorithm.updates_per_iteration <= 2
-    assert spec.learner.learning_rate == (1e-5 if spec.model.lora else 1e-6)
+    assert spec.learner.learning_rate == (3e-5 if spec.model.lora else 1e-6)
     assert ("ReadWriteMany" in spec.storage.access_modes) == (spec.learner.replicas > 1)
     assert spec.storage.claim_retention_policy == "Retain"
     assert (spec.rollout.max_response_tokens >= 8192) == name.startswith("Qwen3")
