@@ -1,11 +1,11 @@
 """Peak memory of a learner process, compared with the estimate of `gvm plan`.
 
-    python -m benchmarks.learner_memory [--shape NAME …] [--json]
+    python -m benchmarks.learner_memory [--shape NAME …] [--dtype float32] [--json]
 
 Uses random weights in real architectures with fewer layers. The engine makes a small update to create the optimiser's
 state, and then one with two full micro-batches. Some cases then compute gradient norms, as schedule two_stage does.
 Memory is what torch allocates, on GPUs according to its allocator, on CPUs according to its profiler. Cases run
-one at a time, because the largest one takes about 18 GB on a CPU.
+one at a time, because the largest one takes about 18 GB on a CPU. Without AVX-512, bfloat16 is very slow.
 """
 
 import argparse
@@ -80,6 +80,7 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__.partition("\n")[0])
     parser.add_argument("--json", action="store_true", help="one JSON object a case")
     parser.add_argument("--shape", action="append", help="these only")
+    parser.add_argument("--dtype", choices=("float32", "bfloat16"), help="this only")
     parser.add_argument("--measure", nargs=2, metavar=("JOB", "OUT"), help=argparse.SUPPRESS)
     arguments = parser.parse_args()
     if arguments.measure:
@@ -87,6 +88,8 @@ def main() -> None:
         return
     for case in CASES:
         if arguments.shape and case.shape not in arguments.shape:
+            continue
+        if arguments.dtype and case.dtype != arguments.dtype:
             continue
         if torch.cuda.is_available() and case.num_ranks > torch.cuda.device_count():
             print(f"{case.shape}: skipped, because it needs {case.num_ranks} GPUs", file=sys.stderr)

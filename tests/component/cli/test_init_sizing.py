@@ -92,7 +92,7 @@ def choices_in(text):
 def with_adapter_rate(choices):
     """The learning rate of an adapter is no part of the promise, and is higher than in 0.9.0."""
     *budget, rank, rate, prompt_tokens, response_tokens = choices
-    return [*budget, rank, "3e-05" if int(rank) else rate, prompt_tokens, response_tokens]
+    return [*budget, rank, rate if rank in ("", "0") else "3e-05", prompt_tokens, response_tokens]
 
 
 def test_the_fixed_rule_makes_the_choices_of_release_0_9_in_the_whole_matrix(tmp_path):
@@ -102,10 +102,7 @@ def test_the_fixed_rule_makes_the_choices_of_release_0_9_in_the_whole_matrix(tmp
         choices = [""] * len(promised)
         for fields, placement in itertools.islice(promised_jobs(recipe, recipe.model.shape(), machine), 1):
             choices = choices_in(job_text(fields | {"algorithm.maxStaleness": int(placement == "separate")}))
-        if promised[7] not in ("", "0"):  # the rate for adapters is neither algorithm nor budget, and has risen
-            assert choices[8] == "3e-05"
-            choices[8] = promised[8]
-        assert choices == promised, (name, num_gpus, gpu, num_rows)
+        assert choices == with_adapter_rate(promised), (name, num_gpus, gpu, num_rows)
 
 
 def test_a_planner_that_prefers_the_other_placement_changes_no_promised_choice(tmp_path, monkeypatch):

@@ -85,7 +85,7 @@ def test_parity_tells_faults_from_rounding():
 
 
 def test_the_learner_s_memory_is_close_to_the_plan():
-    (result,) = results("learner_memory", "--shape=Llama-3.2-1B", "--json")
+    (result,) = results("learner_memory", "--shape=Qwen2.5-Math-1.5B", "--dtype=float32", "--json")
     assert result["measured"] == pytest.approx(result["planned"], rel=0.2)
 
 
