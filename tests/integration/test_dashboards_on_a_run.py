@@ -67,10 +67,11 @@ def test_the_training_dashboard_draws_all_that_was_measured_and_nothing_else(run
     absent = [each for each in wanted if re.search(OF_OTHER_JOBS, each.expr) or "status" in each.legend]
     assert len(seen.without_numbers(absent)) == len(absent) == 21
     absent += [each for each in wanted if "(estimate)" in each.legend]  # policy gvm does not know its chances
-    assert len(seen.without_numbers(absent)) == 23
+    absent += [each for each in wanted if each.legend == "useful groups"]  # RAFT has no groups
+    assert len(seen.without_numbers(absent)) == 25
     if not metrics(run.run_dir)[1].get("decisions"):  # levers only set themselves with allocation.cost: total
         absent += [each for each in wanted if "gvm_lever_setting" in each.expr]
-        assert len(seen.without_numbers(absent)) == 24
+        assert len(seen.without_numbers(absent)) == 26
     (empty,) = seen.without_numbers([each for each in wanted if each not in absent])
     assert empty.startswith("KL divergence (to reference): "), "it is not measured without a klCoefficient"
 

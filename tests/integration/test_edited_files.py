@@ -206,7 +206,7 @@ MIXTURE = {
 }
 
 
-@pytest.mark.parametrize("settings", [MIXTURE, pytest.param({"dataset.limit": 14}, marks=pytest.mark.slow)])
+@pytest.mark.parametrize("settings", [MIXTURE, pytest.param({"dataset.limit": 16}, marks=pytest.mark.slow)])
 def test_rows_whose_turn_has_not_come_may_be_removed(tmp_path, monkeypatch, settings):
     monkeypatch.chdir(tmp_path)
     monkeypatch.syspath_prepend(tmp_path)

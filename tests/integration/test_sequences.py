@@ -75,8 +75,8 @@ def test_a_random_sequence_gives_the_named_model_and_held_out_rows_or_is_refused
         ),
         ("gvm_cli.export.command.check_base", lambda *_, **__: [], ["change_base"], "not refused with 'other weights'"),
         (
-            "gvm_trainer.prompts.prompt_set.PromptSet.continues",
-            lambda *_, **__: True,
+            "gvm_trainer.prompts.prompt_set.PromptSet.checksum",
+            "the same for all prompts",
             ["append_rows", "extend"],
             "not refused with 'are not those",
         ),

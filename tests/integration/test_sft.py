@@ -103,8 +103,9 @@ def test_stops_kills_and_a_lost_volume_do_not_change_the_result(whole, tmp_path,
         assert f"spec.sft.{change.partition('=')[0]}" in refusal.stderr
 
     Path("sft.jsonl").write_text(Path("sft.jsonl").read_text().replace('"21"', '"12"'))
-    refusal = gvm("resume", RUN.path, "--set", "algorithm.maxIterations=3")
-    assert "spec.sft: the examples are not those" in refusal.stderr
+    corrected = gvm("resume", RUN.path, "--set", "algorithm.maxIterations=3")
+    assert corrected.code == 0, corrected.stderr
+    assert "sft has ended, so that has no effect" in corrected.log
 
 
 def test_examples_that_join_an_evaluation_set_later_count_as_trained_on(tmp_path, monkeypatch):

@@ -239,7 +239,9 @@ def in_range(kind, read, *, of_allocator=False):
         seen = [(max(start, first), last_scrape(end)) for start, end in lives if end > first]
         totals = _summed(read(event.content) for life in seen for event in run.between(kind, *life))
         margin = 1 + 2 * SCRAPE_SECONDS * len(seen) / sum(end - start for start, end in seen)
-        return {name: Between(total, margin * total) for name, total in totals.items()}
+        earlier = _summed(read(event.content) for event in run.between(kind, run.start, first))
+        unchanged = dict.fromkeys(earlier, Between(0, 0, may_lack=True))
+        return unchanged | {name: Between(total, margin * total) for name, total in totals.items()}
 
     return expected
 

@@ -17,6 +17,7 @@ import psutil
 import pytest
 import yaml
 from cluster_in_memory import new_job
+from tests.support.job_files import RAFT_JOB
 from typer.testing import CliRunner
 
 from gvm_api import yaml_format
@@ -182,7 +183,7 @@ def test_validate_says_ok_and_names_the_job() -> None:
 )
 def test_validate_advises_gvm_only_for_raft_on_prompts_that_rarely_come_back(changes, lines) -> None:
     options = [f"--set={change}" for change in changes.split()]
-    said = CliRunner().invoke(app, ["validate", str(EXAMPLE), "--static", *options]).stderr.splitlines()
+    said = CliRunner().invoke(app, ["validate", str(RAFT_JOB), "--static", *options]).stderr.splitlines()
     advice = [line for line in said if line.startswith("gvm: advice: ")]
     assert all(re.search(pattern, line) for pattern, line in zip(lines, advice, strict=True)), advice
 
