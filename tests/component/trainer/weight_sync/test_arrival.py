@@ -1,4 +1,4 @@
-"""Sync faults that the parity check misses, in a server with one number per weight and no fingerprints."""
+"""Sync faults that the parity check misses, in a server with one number per weight."""
 
 import asyncio
 import base64
@@ -98,6 +98,14 @@ class Both:
         return asyncio.run(self.sync.push(version=version))
 
 
+class WithFingerprints(Both):
+    def answer(self, request):
+        if request.url.path != "/gvm/v1/fingerprints":
+            return super().answer(request)
+        held = {name: fingerprint(torch.tensor([value])) for name, value in self.served.items()}
+        return httpx.Response(200, json=[[{"parameters": held}]])
+
+
 def test_syncs_pass_whether_all_weights_some_or_none_have_changed(monkeypatch) -> None:
     both = Both(monkeypatch)
     for version, changed in enumerate((NAMES, NAMES, NAMES[:2], [])):
@@ -121,6 +129,16 @@ def test_a_sync_that_misses_weights_ends_the_run(monkeypatch, version: int, miss
         both.iterate(earlier)
     both.missed = missed
     with pytest.raises(WeightSyncError, match=f"{A}: the sync to version {version} {says}"):
+        both.iterate(version)
+
+
+@pytest.mark.parametrize("version", [1, 2, 6, 70])
+def test_a_weight_that_arrives_with_a_wrong_value_is_found_in_any_later_sync(monkeypatch, version):
+    both = WithFingerprints(monkeypatch)
+    for earlier in range(version):
+        both.iterate(earlier)
+    both.missed, both.served[NAMES[0]] = NAMES[:1], 2.0  # its checksum changes, as it should
+    with pytest.raises(WeightSyncError, match=f"after the sync to version {version}, 1 of 6 weights are not the learn"):
         both.iterate(version)
 
 
@@ -151,13 +169,6 @@ def test_with_nccl_a_restarted_server_gets_the_weights_although_they_are_unchang
 
 
 def test_a_server_that_is_restored_with_wrong_weights_draws_no_sample(monkeypatch):
-    class WithFingerprints(Both):
-        def answer(self, request):
-            if request.url.path != "/gvm/v1/fingerprints":
-                return super().answer(request)
-            held = {name: fingerprint(torch.tensor([value])) for name, value in self.served.items()}
-            return httpx.Response(200, json=[[{"parameters": held}]])
-
     async def restore(_url):
         both.version, both.served[NAMES[0]] = "0", 0.0
 
