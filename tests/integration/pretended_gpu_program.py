@@ -154,6 +154,7 @@ def case(folder: Path, name: str, gang: Gang) -> dict:
         engine.load_state(str(out))
         engine.shares_prefixes = shares
         report["group_grad_norms"].append(engine.update(group).grad_norm)
+    _, report["sft_grad_norm"] = engine.sft_update(batch, job.learner.learning_rate)
     report["shared_flash_attention"] = pretend_cuda.COUNTS["flash attention with longer keys, backward"]
     report["collectives"] = [None] * gang.size
     dist.all_gather_object(report["collectives"], pretend_cuda.COLLECTIVES, group=gang.control)

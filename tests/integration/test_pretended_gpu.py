@@ -93,7 +93,7 @@ def check(name: str, report: dict) -> None:
     assert report["shared_flash_attention"] > 0 or name == "qwen3_5" or name.startswith("images")  # too long to share
     shared, separate = report["group_grad_norms"]
     assert shared == pytest.approx(separate, rel=0.02)
-    assert all(0 < norm < np.inf for norm in report["grad_norms"])
+    assert all(0 < norm < np.inf for norm in (*report["grad_norms"], report["sft_grad_norm"]))
     assert report["grad_norms"][-1] == report["grad_norms"][-2], "the same update, before and after loading the state"
     if name == "zero2":  # the first engine of its process, so that no other one is freed meanwhile
         before, after = report["bytes"]

@@ -113,7 +113,7 @@ def test_syncs_pass_whether_all_weights_some_or_none_have_changed(monkeypatch) -
     assert both.served == pytest.approx(both.trained, abs=1e-7)
 
 
-@pytest.mark.parametrize("version", [0, 1, 2])
+@pytest.mark.parametrize("version", [0, 1, 2, 6])
 @pytest.mark.parametrize(
     ("missed", "says"),
     [
@@ -130,6 +130,16 @@ def test_a_sync_that_misses_weights_ends_the_run(monkeypatch, version: int, miss
     both.missed = missed
     with pytest.raises(WeightSyncError, match=f"{A}: the sync to version {version} {says}"):
         both.iterate(version)
+
+
+def test_checksums_of_a_large_model_are_compared_whenever_the_number_of_syncs_has_doubled(monkeypatch):
+    monkeypatch.setattr(policy_sync, "_SMALL_BYTES", 0)
+    both = Both(monkeypatch)
+    for version in range(7):
+        both.missed = NAMES[-1:] if version >= 4 else []
+        both.iterate(version)
+    with pytest.raises(WeightSyncError, match="the sync to version 7 left 1 of 4 weights as they were"):
+        both.iterate(7)
 
 
 @pytest.mark.parametrize("version", [1, 2, 6, 70])
