@@ -54,6 +54,8 @@ def rows(case):
 
     if not hasattr(prompts, "load_prompts"):
         import gvm_trainer.prompts.prompt_set as prompts
+    if not hasattr(prompts, "load_prompts"):
+        import gvm_trainer.prompts.loading as prompts
 
     Path(case["file"]).write_text(case["text"])
     spec = job(dataset={"path": case["file"], "maxPromptTokens": 4096} | case.get("settings", {}))
