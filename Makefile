@@ -156,7 +156,7 @@ chaos: $(READY) ## kill and freeze processes of runs, interrupt judge and store,
 e2e: $(READY) ## the whole product on a cluster: container images, chart, kubectl apply (CLUSTER=folder of up, kubeconfig, build-image)
 	$(BIN)/python tests/e2e/run.py
 
-release-check: $(READY) ## build wheel, source, chart and bills of materials into dist/, and try each in an empty place, with a whole run
+release-check: release-compare ## build wheel, source, chart and bills of materials into dist/, and try each in an empty place, with a whole run
 	$(BIN)/python tests/release/run.py
 
 release-compare: $(READY) ## run every earlier release beside this checkout, on rewards, tool calls, rows, answers and init's jobs

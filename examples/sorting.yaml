@@ -17,7 +17,7 @@ spec:
     function: examples.sorting.verifier:verify   # imported from the learner's working directory or its PYTHONPATH
   algorithm:
     name: grpo
-    baseline: weighted                      # predicted, so one sample per prompt is enough
+    baseline: weighted                      # one sample per prompt, which was measured to pay here
     maxIterations: 20
   allocation:
     policy: gvm_auto                        # picks 128 of 1,024 prompts per iteration

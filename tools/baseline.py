@@ -50,7 +50,7 @@ def baseline(spec: JobSpec, runs: Sequence[Run]) -> Baseline:
     ]
     label = "uniform sampling with the same batch and replay"
     if spec.algorithm.baseline != runs[0].job.spec.algorithm.baseline:
-        label = "plain groups with the same batch, which need less training"
+        label = "plain groups with the same batch, at a lower cost per sample"
     return Baseline(name=label, job=by_content(spec), dataset=name, curve=tuple(points))
 
 

@@ -9,7 +9,14 @@ from matplotlib.ticker import EngFormatter
 from gvm_cli.records.curves import FloatArray
 
 
-def draw(designs: Mapping[str, FloatArray], measures: Sequence[str], file: Path, target: float | None = None) -> None:
+def draw(
+    designs: Mapping[str, FloatArray],
+    measures: Sequence[str],
+    file: Path,
+    *,
+    title: str = "",
+    target: float | None = None,
+) -> None:
     """Write a panel for each measure. Curves have the shape (seeds, evaluations, measures + 1), the accuracy last."""
     figure = Figure(figsize=(3 + 3.5 * len(measures), 4.5), dpi=130, layout="constrained")
     for at, axes in enumerate(figure.subplots(ncols=len(measures), sharey=True, squeeze=False)[0]):
@@ -25,6 +32,7 @@ def draw(designs: Mapping[str, FloatArray], measures: Sequence[str], file: Path,
         axes.xaxis.set_major_formatter(EngFormatter(sep=""))
         axes.grid(alpha=0.25)
         axes.spines[["top", "right"]].set_visible(False)
+    figure.suptitle(title)
     figure.axes[0].set_ylabel("held-out accuracy")
     figure.legend(*figure.axes[0].get_legend_handles_labels(), frameon=False, loc="outside lower center", ncols=4)
     figure.savefig(file)

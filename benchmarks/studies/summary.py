@@ -97,6 +97,7 @@ def _end_rows(progress: Progress) -> Iterator[Row]:
         pairs = [(run.accuracy, other.accuracy) for run, other in zip(runs, plain, strict=True)]
         yield {
             "job": name.replace("-", " "),
+            "iterations": f"{fmean(run.curve[-1][0] for run in runs):.0f}",
             "learning rate": learning_rate(runs),
             "accuracy": _with_deviation([run.accuracy for run in runs]),
             "lead": lead(pairs) if name == RECIPE else "",
@@ -136,7 +137,9 @@ def main() -> None:
     first = studies[_FIRST]
     sides = {"the recommended job": RECIPE, f"plain GRPO, tuned ({first.reference.replace('-', ' ')})": first.reference}
     curves = {label: curves_of(first.longest[name])[..., 1:] for label, name in sides.items()}
-    draw(curves, ("samples", "cost of sampling and training, in generated tokens"), _PICTURE, first.target)
+    measures = ("samples", "cost of sampling and training, in generated tokens")
+    title = f"examples/first.yaml: SmolLM2-135M learns to reverse lists of words ({len(first.runs[RECIPE])} seeds)"
+    draw(curves, measures, _PICTURE, title=title, target=first.target)
 
 
 if __name__ == "__main__":

@@ -1,7 +1,5 @@
 """The release as its users get it: `make release-check`, or `python tests/release/run.py [FOLDER]`.
 
-First compares this checkout with every earlier release (differential/).
-
 Builds wheel, source distribution and chart package into dist/, with a bill of materials for each image and a list of
 checksums. Then unpacks the source distribution and builds the same wheel from it, installs the wheel with its pins into
 an empty environment and trains the first example in an empty folder, and lints and renders the chart package.
@@ -37,7 +35,6 @@ def main() -> None:
     for old in dist.iterdir():
         old.unlink()
     version = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]["version"]
-    print(run(sys.executable, ROOT / "tests/release/differential/compare.py"))
     with tempfile.TemporaryDirectory() as name:
         folder = Path(name)
         build(dist, ROOT)

@@ -56,7 +56,7 @@ def choose_focus(entropy: float, *, num_responses: float) -> Decision:
     if num_responses < _FEW_RESPONSES:
         reason = "a first guess, until the run has collected more correct responses"
     elif focus < 0.5:
-        reason = "correct responses hardly vary, so a new prompt teaches more than a repeated one"
+        reason = "correct responses are short or alike, so a new prompt teaches more than a repeated one"
     else:
-        reason = "correct responses vary a lot, so a repeated prompt still teaches something new"
+        reason = "correct responses are long and varied, so a repeated prompt still teaches something new"
     return Decision(value=focus, reason=reason, measured={"entropy": entropy})
