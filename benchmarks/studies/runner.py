@@ -61,8 +61,12 @@ def prepare_task(study: Study, task: Path) -> str:
 def _run(study: Study, trial: Trial, folder: Path, file: Path, inputs: str) -> None:
     from benchmarks.studies.training import run_trial  # reading records needs no torch
 
-    starts = {(other.split, other.seed): record.curve[0] for other, record in read_records(file).items()}
-    start = starts.get(("eval", trial.seed)) if study.has_common_start and trial.split == "eval" else None
+    starts = (
+        record.curve[0]
+        for other, record in read_records(file).items()
+        if other.split == trial.split == "eval" and (other.seed == trial.seed or study.has_fixed_start)
+    )
+    start = next(starts, None) if study.has_common_start else None
     run_trial(study, trial, folder, start).model_copy(update={"inputs": inputs}).append_to(file)
 
 

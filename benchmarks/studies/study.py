@@ -58,11 +58,13 @@ class Study:
     sampler: Literal["lab", "tree", "lockstep"] = "lab"
     """tree and lockstep are the faster `samplers`, for adapters and for tiny models."""
     products: Literal["float32", "bfloat16"] = "float32"
-    """The precision in which learner and tree sampler multiply by frozen weights."""
+    """The lowest precision in which learner and tree sampler multiply by frozen weights."""
     draft: Callable[[str], str] | None = None
     """Guesses how a prompt and the start of a response go on, which makes the tree sampler faster."""
     has_common_start: bool = False
     """Whether all designs evaluate the same model before training, so that one run of each seed can do it."""
+    has_fixed_start: bool = False
+    """Whether that evaluation does not depend on the seed either."""
     final: Mapping[str, Settings] = field(default_factory=dict)
     """Further evaluations at the job's maxIterations, by name, as changes to its first held-out set."""
     budget: int | None = None

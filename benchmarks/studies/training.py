@@ -12,7 +12,7 @@ import numpy as np
 import torch
 from benchmarks.pretrained.task import end_tokens
 from benchmarks.studies import ideas
-from benchmarks.studies.frozen_linear import use_onednn
+from benchmarks.studies.frozen_linear import multiply_faster
 from benchmarks.studies.records import Point, Record, Tokens
 from benchmarks.studies.samplers.lockstep_sampler import LockstepSampler
 from benchmarks.studies.samplers.tree_sampler import TreeSampler
@@ -92,7 +92,7 @@ def train(manifest: Mapping[str, Any], run_dir: Path, study: Study) -> None:
         gang, sampler = lab.one_rank(spec), _faster_sampler(spec, study)
         engine = build_engine(spec, gang)  # its checks expect a model in float32 to be that precise
         if study.sampler == "tree":
-            use_onednn(getattr(torch, study.products))
+            multiply_faster(getattr(torch, study.products))
         lab.run_around(gang, engine, sampler, job, run_dir)
         gang.close()
 

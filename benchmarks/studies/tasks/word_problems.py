@@ -32,6 +32,7 @@ TASK = Study(
     sampler="tree",
     products="bfloat16",
     has_common_start=True,
+    has_fixed_start=True,
     final={"pass": {"temperature": 1.0, "samples": 8, "passAt": [8], "limit": 128}},
     budget=40_000,
     first_rate=4e-4,
