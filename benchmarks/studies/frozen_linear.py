@@ -16,7 +16,7 @@ from torch.utils.weak import WeakIdKeyDictionary
 
 from gvm_trainer.engine.model import adapted_linear
 
-_FEWEST_WEIGHTS = 2**17
+_FEWEST_WEIGHTS = 2**16
 """Smaller matrices gain nothing."""
 _USUAL_ROWS = 128
 
