@@ -112,6 +112,13 @@ def table_of(page: Any, chart: str) -> list[list[str]]:
     return rows
 
 
+def test_fewer_samples_than_prompts_are_not_shown_as_a_fraction_of_a_sample(run, open_page):
+    paper = "gvm_paper, schedule: two_stage, samplesPerPrompt: 4, pilotSamples: 2"
+    (run.folder / "job.yaml").write_text(JOB.replace(paper, "gvm_select, samplesPerPrompt: 0.125"))
+    with run.served():
+        expect(open_page(), "#facts", "allocation gvm_select · 1 sample per 8 prompts")
+
+
 def test_a_run_is_shown_and_a_new_iteration_appears_by_itself(run: Run, open_page: Open) -> None:
     run.fill(2)
     with run.served():

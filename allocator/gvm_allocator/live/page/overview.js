@@ -46,12 +46,18 @@ function showOverview(state) {
   sayOrHide("notes", notesText(state));
 }
 
+/** A policy that chooses among the prompts can have fewer samples than prompts. */
+const budgetText = (perPrompt) =>
+  perPrompt < 1
+    ? `1 sample per ${Number((1 / perPrompt).toPrecision(3))} prompts`
+    : `${perPrompt} sample${perPrompt === 1 ? "" : "s"} per prompt`;
+
 const factsText = (facts) =>
   [
     facts.model && `model ${facts.model}`,
     facts.algorithm,
     facts.policy && `allocation ${facts.policy}`,
-    facts.samplesPerPrompt && `${facts.samplesPerPrompt} sample${facts.samplesPerPrompt === 1 ? "" : "s"} per prompt`,
+    facts.samplesPerPrompt && budgetText(facts.samplesPerPrompt),
     facts.promptsPerIteration && `${counted(facts.promptsPerIteration, "prompt")} per iteration`,
     facts.namespace && `namespace ${facts.namespace}`,
   ]
