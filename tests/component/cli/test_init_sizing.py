@@ -202,6 +202,22 @@ def test_single_samples_are_planned_with_their_own_prefill_and_training(tmp_path
     assert single.learner.processes_per_node > groups.learner.processes_per_node
 
 
+@pytest.mark.parametrize(
+    ("options", "num_rows", "expected"),
+    [
+        ({}, 500_000, {"With --baseline weighted"}),
+        ({"baseline": "group"}, 500_000, set()),
+        ({"baseline": "weighted"}, 500_000, {"--baseline group"}),
+        ({"baseline": "weighted"}, 100, {"--baseline group", "fewer prompts"}),
+    ],
+)
+def test_the_notes_name_the_other_baseline_and_too_few_prompts(tmp_path, options, num_rows, expected):
+    said = " ".join(sized(tmp_path, "Qwen2.5-1.5B", choose_machine(8, "H100"), num_rows, **options)[1])
+    assert {
+        note for note in ("With --baseline weighted", "--baseline group", "fewer prompts") if note in said
+    } == expected
+
+
 @pytest.mark.parametrize(("options", "algorithm"), [([], "grpo"), (["--algorithm", "raftpp"], "raftpp")])
 def test_the_command_writes_the_recipe_and_validate_names_what_wastes_it(tmp_path, options, algorithm):
     (data := tmp_path / "sums.csv").write_text("prompt,answer\n" + "".join(f"{n}+1,{n + 1}\n" for n in range(1000)))
