@@ -18,8 +18,8 @@ from transformers import AttentionInterface
 from transformers.integrations.sdpa_attention import sdpa_attention_forward
 
 Prefix = tuple[int, ...]
-_CAPACITY = 1 << 16
-"""Tokens in a tree. Memory is only used as it fills."""
+_CAPACITY = 1 << 17
+"""Tokens in a tree, which is cleared when it is full. Memory is only used as it fills."""
 _PASS_TOKENS = 384
 _LIKELY = 1e-4
 """Only tokens above this probability are stored for a prefix. Drawing another one computes the logits again."""
@@ -63,15 +63,12 @@ class _Tree:
 
     def add(self, sequences: Sequence[Prefix]) -> None:
         """Compute those of their prefixes that are new."""
-        if len(self._nodes) + sum(len(sequence) for sequence in sequences if sequence not in self._nodes) > _CAPACITY:
+        new = self._unknown(sequences)
+        if len(self._nodes) + len(new) > _CAPACITY:
             self.clear()
-        new: list[Prefix] = []
-        for sequence in sequences:
-            known = next(end for end in range(len(sequence), -1, -1) if sequence[:end] in self._nodes)
-            for end in range(known + 1, len(sequence) + 1):
-                node = len(self._nodes) - 1
-                self._nodes[sequence[:end]], self._parents[node] = node, self._nodes[sequence[: end - 1]]
-                new.append(sequence[:end])
+            new = self._unknown(sequences)
+        for node, prefix in enumerate(new, len(self._nodes) - 1):
+            self._nodes[prefix], self._parents[node] = node, self._nodes[prefix[:-1]]
         for start in range(0, len(new), _PASS_TOKENS):
             self._compute(new[start : start + _PASS_TOKENS])
 
@@ -80,6 +77,14 @@ class _Tree:
         self.add(prefixes)
         logits: Tensor = self._model.lm_head(self._hidden[[self._nodes[prefix] for prefix in prefixes]])
         return logits
+
+    def _unknown(self, sequences: Sequence[Prefix]) -> list[Prefix]:
+        """Their prefixes that have no node, each once, and after its parent."""
+        unknown: dict[Prefix, None] = {}
+        for sequence in sequences:
+            known = next(end for end in range(len(sequence), -1, -1) if sequence[:end] in self._nodes)
+            unknown |= dict.fromkeys(sequence[:end] for end in range(known + 1, len(sequence) + 1))
+        return list(unknown)
 
     def _compute(self, prefixes: Sequence[Prefix]) -> None:
         """One pass over the last tokens of prefixes whose nodes are consecutive."""
