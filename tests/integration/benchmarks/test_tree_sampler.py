@@ -29,6 +29,18 @@ def test_it_draws_the_responses_of_the_plain_sampler(temperature, draft, likely,
         assert ours.logprobs == pytest.approx(theirs.logprobs, abs=1e-3)
 
 
+def test_prefixes_are_computed_again_only_once_the_tree_is_full(monkeypatch):
+    monkeypatch.setattr("benchmarks.studies.samplers.tree_sampler._CAPACITY", 14)
+    sampler, computed = TreeSampler(POLICY, {1}), []
+    sampler.model.model.register_forward_pre_hook(lambda _, inputs: computed.append(inputs[0].numel()))
+    first, other = [Row((token, *range(5, 14)), 0) for token in (3, 4)]
+    for row in (first, Row((*first.prompt, 5), 0), other):
+        (ours,) = sampler.draw([row], max_tokens=1, temperature=0)
+    assert computed == [10, 1, 10]
+    (theirs,) = Sampler(POLICY, end=1).draw([other], max_tokens=1, temperature=0)
+    assert ours.logprobs == pytest.approx(theirs.logprobs, abs=1e-3)
+
+
 @pytest.mark.parametrize("temperature", [0, 1.5])
 def test_the_lockstep_sampler_draws_the_responses_of_the_plain_sampler(temperature):
     prompts = [(2, 8, 14, 9, 15, 3), (2, 8, 6, 14, 9, 7, 15, 3), (2, 8, 6, 5, 14, 9, 7, 12, 15, 3)]
