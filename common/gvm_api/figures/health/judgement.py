@@ -9,7 +9,7 @@ from collections.abc import Iterator, Sequence
 from gvm_api.figures.health.collapse import collapse_finding
 from gvm_api.figures.health.constant_answer import is_at_baseline, repeats_one_answer
 from gvm_api.figures.health.finding import Finding
-from gvm_api.figures.health.learning_signal import accepts_everything, no_gradient
+from gvm_api.figures.health.learning_signal import accepts_everything, no_entropy, no_gradient
 from gvm_api.figures.health.rejections import cut_off, wrong_form
 from gvm_api.figures.health.relevant import relevant_records, with_current_reward
 from gvm_api.figures.health.shares import Count, Share, high_share, wilson_interval
@@ -41,7 +41,8 @@ def findings(spec: JobSpec, lines: Sequence[IterationRecord]) -> list[Finding]:
     candidates = [collapse or (_constant_answer(spec, evaluated) if evaluated else None)]
     if spec.algorithm.trains_on_reward:
         candidates += _reward_findings(spec, trained, has_collapsed=collapse is not None)
-    if collapse is None:
+    # A policy without entropy also stands still, but a higher learning rate would be the wrong advice.
+    if collapse is None and not any(finding and finding.reason == "NoVariety" for finding in candidates):
         candidates.append(standstill(spec, lines))
     return [finding for finding in candidates if finding][:_MOST_FINDINGS]
 
@@ -60,7 +61,7 @@ def _reward_findings(
         yield causes[0] or signal
         return
     yield from causes
-    yield signal
+    yield signal or no_entropy(spec, recent)
     yield never_accepted(spec, trained)
 
 

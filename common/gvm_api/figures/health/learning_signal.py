@@ -2,11 +2,12 @@
 
 from collections.abc import Sequence
 from functools import partial
+from statistics import fmean
 
 from gvm_api.figures.health.finding import Finding
 from gvm_api.figures.health.shares import Count, Share, high_share, sampled_prompts
 from gvm_api.figures.summary import accept_rate
-from gvm_api.figures.wording import percent
+from gvm_api.figures.wording import iteration_span, percent
 from gvm_api.iteration import IterationRecord
 from gvm_api.spec import JobSpec
 
@@ -19,10 +20,13 @@ _USED_TO_SUCCEED = (
     "go back with `gvm resume RUN --iteration N` and a lower learner.learningRate. If not, only hard prompts are left"
 )
 _HARDER = "Use harder prompts, or stop the run"
+_MORE_VARIETY = "Raise rollout.temperature. If the entropy has collapsed, start again with a lower learner.learningRate"
 _TOO_RARE = 0.01
 """Without groups, every accepted response has a gradient, and a few percent are enough to get started."""
 _MOSTLY = 0.8
 """An outcome is named as the cause if at least this share of the responses have it."""
+_LEAST_ENTROPY, _ENTROPY_ITERATIONS = 0.05, 5
+"""In nats per response. Below this, about 95 % of groups of four would consist of the same response."""
 
 
 def accepts_everything(spec: JobSpec, lines: Sequence[IterationRecord], first: IterationRecord) -> Finding | None:
@@ -75,7 +79,28 @@ def no_gradient(
         reason="NoVariety",
         summary=f"{summary}, because its responses all pass or all fail",
         evidence=evidence,
-        advice="Raise rollout.temperature. If the entropy has collapsed, start again with a lower learner.learningRate",
+        advice=_MORE_VARIETY,
+    )
+
+
+def no_entropy(spec: JobSpec, lines: Sequence[IterationRecord]) -> Finding | None:
+    """A finding if responses fail but no longer vary. Without groups there are no ties that would show this."""
+    if spec.algorithm.needs_groups or spec.algorithm.trains_on_every_sample:
+        return None
+    recent = lines[-_ENTROPY_ITERATIONS:]
+    entropies = [
+        line.entropy * line.response_tokens_mean for line in recent if line.entropy and line.response_tokens_mean
+    ]
+    if len(entropies) < _ENTROPY_ITERATIONS or fmean(entropies) >= _LEAST_ENTROPY:
+        return None
+    if (rate := accept_rate(recent)) is None or rate >= _MOSTLY:
+        return None
+    return Finding(
+        reason="NoVariety",
+        summary="there is almost no gradient, because the trained responses no longer vary",
+        evidence=f"their entropy was {fmean(entropies):.2g} nats per response in "
+        f"{iteration_span(recent[0].iteration, recent[-1].iteration)}, and {percent(rate)} were accepted",
+        advice=_MORE_VARIETY,
     )
 
 

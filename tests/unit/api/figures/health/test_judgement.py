@@ -145,3 +145,22 @@ def test_the_relevant_records_give_the_same_findings_as_all():
     assert len(kept) == 80
     assert findings(OWN_REWARD, kept) == findings(OWN_REWARD, lines)
     assert reasons(OWN_REWARD, kept) == ["SameAnswer", "AllAccepted"]
+
+
+def single_samples(entropy, *, accepted=0.25, num=12):
+    """Only accepted responses have a gradient, and the updates hardly move the policy."""
+    figures = {"entropy": entropy, "response_tokens_mean": 4, "kl": 1e-8, "tied": 1 - accepted, "accepted": accepted}
+    return [iteration(at, step=4 * at, prompts=128, samples=1, **figures) for at in range(1, num + 1)]
+
+
+@pytest.mark.parametrize("spec", [RAFT, job_spec(algorithm={"name": "grpo", "baseline": "weighted"})])
+def test_single_samples_without_entropy_are_not_told_to_raise_the_rate(spec):
+    lines = single_samples(0.01)
+    (finding,) = findings(spec, lines)
+    assert finding.reason == "NoVariety"
+    assert "0.04 nats per response in iterations 8 to 12, and 25 % were accepted" in finding.evidence
+    assert "lower learner.learningRate" in finding.advice
+    assert reasons(spec, single_samples(0.03)) == ["NotMoving"]
+    assert reasons(spec, lines[:4]) == []
+    assert "NoVariety" not in reasons(spec, [*lines, single_samples(0.1, num=13)[-1]])
+    assert "NoVariety" not in reasons(spec, single_samples(0.01, accepted=0.9))
