@@ -53,7 +53,7 @@ def _call(function: str, *arguments: int | Tensor) -> None:
 def _library() -> ctypes.CDLL:
     with tempfile.TemporaryDirectory() as folder:
         source, library = Path(__file__).with_suffix(".c"), Path(folder, "int16_product.so")
-        flags = ["-O3", "-mavx2", "-mfma", "-ffast-math", "-fPIC"]
+        flags = ["-O3", "-mavx2", "-mfma", "-ffast-math", "-fPIC"]  # torch reports AVX2 only together with FMA
         # Linking with -ffast-math would change how the whole process rounds.
         subprocess.run(["cc", *flags, "-c", source, "-o", f"{library}.o"], check=True, timeout=60)
         subprocess.run(["cc", "-shared", f"{library}.o", "-o", library], check=True, timeout=60)

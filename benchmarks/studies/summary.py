@@ -91,17 +91,19 @@ def _speedup(progress: Progress, measure: str, prices: Prices) -> str:
 
 
 def _end_rows(progress: Progress) -> Iterator[Row]:
-    plain = progress.runs[progress.reference]
+    pairs = list(zip(progress.runs[RECIPE], progress.runs[progress.reference], strict=True))
+    in_accuracy = lead([(ours.accuracy, plain.accuracy) for ours, plain in pairs])
+    in_pass_rate = lead([(ours.final["pass@8"], plain.final["pass@8"]) for ours, plain in pairs])
     for name in (progress.reference, RECIPE):
         runs = progress.runs[name]
-        pairs = [(run.accuracy, other.accuracy) for run, other in zip(runs, plain, strict=True)]
         yield {
             "job": name.replace("-", " "),
             "iterations": f"{fmean(run.curve[-1][0] for run in runs):.0f}",
             "learning rate": learning_rate(runs),
             "accuracy": _with_deviation([run.accuracy for run in runs]),
-            "lead": lead(pairs) if name == RECIPE else "",
+            "lead": in_accuracy if name == RECIPE else "",
             "pass@8": _with_deviation([run.final["pass@8"] for run in runs]),
+            "lead in pass@8": in_pass_rate if name == RECIPE else "",
             "entropy": _with_deviation([run.final["held-out entropy"] for run in runs]),
             "cost": _cost(runs),
         }
