@@ -20,6 +20,8 @@ from transformers.integrations.sdpa_attention import sdpa_attention_forward
 Prefix = tuple[int, ...]
 _CAPACITY = 1 << 17
 """Tokens in a tree, which is cleared when it is full. Memory is only used as it fills."""
+_MOST_ROWS = 128
+"""More are drawn in parts, or the tree of an evaluation would take 5 GB with a model of 360M."""
 _PASS_TOKENS = 384
 _LIKELY = 1e-4
 """Only tokens above this probability are stored for a prefix. Drawing another one computes the logits again."""
@@ -144,6 +146,14 @@ class TreeSampler(Sampler):
     @torch.inference_mode()
     def draw(self, rows: Sequence[Row], *, max_tokens: int, temperature: float) -> list[Response]:
         """See `Sampler.draw`."""
+        responses: list[Response] = []
+        for start in range(0, len(rows), _MOST_ROWS):
+            if start:
+                self._tree.clear()
+            responses += self._draw_together(rows[start : start + _MOST_ROWS], max_tokens, temperature)
+        return responses
+
+    def _draw_together(self, rows: Sequence[Row], max_tokens: int, temperature: float) -> list[Response]:
         known = self._likely.setdefault(temperature or 1.0, {})
         numbers = [np.random.default_rng(row.seed).random(max_tokens) for row in rows]
         responses = [Response([], [], is_finished=False) for _ in rows]

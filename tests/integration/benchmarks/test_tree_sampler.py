@@ -13,10 +13,11 @@ POLICY = str(ROOT / "examples/arithmetic/policy")
 
 
 @pytest.mark.parametrize("temperature", [0, 1.5])
-@pytest.mark.parametrize(("draft", "likely", "capacity"), [((), 1e-4, 9000), ((5, 6), 0.6, 2000)])
-def test_it_draws_the_responses_of_the_plain_sampler(temperature, draft, likely, capacity, monkeypatch):
+@pytest.mark.parametrize(("draft", "likely", "capacity", "most_rows"), [((), 1e-4, 9000, 32), ((5, 6), 0.6, 2000, 70)])
+def test_it_draws_the_responses_of_the_plain_sampler(temperature, draft, likely, capacity, most_rows, monkeypatch):
     monkeypatch.setattr("benchmarks.studies.samplers.tree_sampler._LIKELY", likely)
     monkeypatch.setattr("benchmarks.studies.samplers.tree_sampler._CAPACITY", capacity)
+    monkeypatch.setattr("benchmarks.studies.samplers.tree_sampler._MOST_ROWS", most_rows)
     rows = [Row((3, 4, *[5 + seed % 9] * (seed % 20)), seed) for seed in range(70)]
     tree, plain = TreeSampler(POLICY, {1}, lambda _: draft), Sampler(POLICY, end=1)
     tree.draw(rows, max_tokens=2, temperature=temperature)  # new weights must make it forget these
