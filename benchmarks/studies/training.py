@@ -154,10 +154,11 @@ def _evaluate_at_the_end(changes: Mapping[str, Settings], scores: dict[str, Eval
         spec, first = loop.spec, loop.spec.evaluation.datasets[0]
         fields = first.model_dump(by_alias=True, exclude_unset=True)
         sets = [EvaluationDataset.model_validate(fields | changes[name] | {"name": name}) for name in changes]
+        whole = loop.evaluator.held_out[first.name]
         evaluator = replace(
             loop.evaluator,
             spec=spec.model_copy(update={"evaluation": spec.evaluation.model_copy(update={"datasets": sets})}),
-            held_out=dict.fromkeys(changes, loop.evaluator.held_out[first.name]),
+            held_out={each.name: replace(whole, prompts=list(whole.prompts)[: each.limit]) for each in sets},
         )
         scores.update(await evaluator.run(spec.algorithm.max_iterations))
 

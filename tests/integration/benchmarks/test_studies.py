@@ -206,7 +206,7 @@ def small(monkeypatch):
         has_common_start=True,
         seeds=[0],
         references=["idea"],
-        final={"greedy": {"temperature": 0}, "pass": {"samples": 2, "passAt": [2]}},
+        final={"greedy": {"temperature": 0}, "pass": {"samples": 2, "passAt": [2], "limit": 13}},
     )
     forkserver._forkserver._stop()
 
@@ -215,7 +215,7 @@ def test_a_run_with_a_budget_ends_and_evaluates_in_the_iteration_that_uses_it_up
     study = replace(small, job=small.job | {"algorithm.maxIterations": 50, "evaluation.everyIterations": 2}, budget=1)
     (run,) = complete(study, tmp_path / "records.jsonl", tmp_path).runs["idea"]
     assert [point[:2] for point in run.curve] == [(0, 0), (1, 8)]
-    assert run.final["pass@2"] > 0
+    assert run.final["pass@2"] in [round(solved / 13, 4) for solved in range(1, 13)], "of the first 13 prompts"
 
 
 def test_the_word_problems_name_the_files_that_they_lack(tmp_path):
