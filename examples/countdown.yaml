@@ -16,7 +16,7 @@ spec:
     type: python
     function: examples.countdown.verifier:verify   # imported from the learner's working directory or its PYTHONPATH
   algorithm:
-    name: grpo                              # with groups, because correct responses vary
+    name: grpo                              # with groups, because single samples cost more here
     maxIterations: 20
     promptsPerIteration: 256
   allocation:

@@ -1,4 +1,4 @@
-# GRPO with groups of four, for free text. GRPO also learns from rejected samples, by comparing each with the mean of its
+# GRPO with groups of four. GRPO also learns from rejected samples, by comparing each with the mean of its
 # prompt's group. Two servers and two learner processes on four GPUs.
 apiVersion: gvm.rlhflow.dev/v1alpha1
 kind: GVMTrainingJob

@@ -17,12 +17,13 @@ spec:
     # The last number, because the model does not follow instructions to mark its answer.
     pattern: '(-?\d+(?:,\d{3})*(?:\.\d+)?)\D*$'
   algorithm:
-    name: grpo                              # with groups, because responses are free text
+    name: grpo
+    baseline: weighted                      # predicted, so one sample per prompt is enough
     maxIterations: 8
-    promptsPerIteration: 256
+    promptsPerIteration: 1024
     updatesPerIteration: 2
   allocation:
-    policy: gvm_auto                        # 32 of these prompts get four samples each
+    policy: gvm_auto                        # 128 of these prompts get one sample each
   rollout:
     resources: {requests: {cpu: 500m, memory: 4Gi}, limits: {memory: 8Gi}}
     maxResponseTokens: 96

@@ -237,12 +237,9 @@ def _budget_notes(recipe: Recipe, spec: JobSpec, machine: Machine) -> Iterator[s
         f"{' because the model thinks' if recipe.model.thinks else ''}. {per_prompt}"
     )
     if not recipe.baseline:
-        yield (
-            f"With --baseline {BASELINE}, it samples each prompt once, which we recommend if correct responses have a "
-            "fixed form (docs/convergence.md)."
-        )
+        yield f"With --baseline {BASELINE}, it samples each prompt once, which we recommend (docs/convergence.md)."
     elif algorithm.fits_baseline:
-        yield "For free-form reasoning, --baseline group is the safer choice (docs/convergence.md)."
+        yield "For long reasoning, compare it with --baseline group in a short run (docs/convergence.md)."
         if spec.allocation.samples_per_prompt > 1:
             yield "The data has fewer prompts than an iteration has samples, so a prompt can get more than one."
     limit, num_short = prompt_limit(recipe.model, data, has_gpus=machine.num_gpus > 0)

@@ -73,10 +73,7 @@ def _estimator_advice(job: GVMTrainingJob) -> list[str]:
     """It changes what the job optimises, so it is not among the settings."""
     algorithm = job.spec.algorithm
     if algorithm.family == "raft":
-        return [
-            f"for a pretrained model, we recommend algorithm.name: grpo, with baseline: {BASELINE} if correct "
-            "responses have a fixed form"
-        ]
+        return [f"for a pretrained model, we recommend algorithm.name: grpo with baseline: {BASELINE}"]
     if algorithm.fits_baseline or job.spec.reward.compares_groups:
         return []
     try:
