@@ -33,6 +33,9 @@ class Extension:
     async def start(self) -> None:
         """Check what the method needs, once the servers and the allocator are ready."""
 
+    def prepare(self, batch: SampledBatch, /) -> None:
+        """Read an iteration's rollouts, before they get advantages."""
+
     def weigh(self, batch: SampledBatch, mini_batches: list[MiniBatch], /) -> list[MiniBatch]:
         """Change the weights of an iteration's samples, or add samples."""
         return mini_batches

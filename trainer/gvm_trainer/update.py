@@ -49,6 +49,8 @@ class Updater:
             WeightSyncError: the rollouts are from another model. No step has been taken.
             StoppedError: with `may_stop`, the process was asked to stop before the first step.
         """
+        for extension in self._extensions:
+            extension.prepare(batch)
         batch = replace(batch, groups=await self._with_old_logprobs(batch.groups))
         with self._reporter.timed("train"):
             updates = await self._train(batch, self._weigh(batch), may_stop)

@@ -125,6 +125,13 @@ def test_without_a_filter_all_are_averaged_over() -> None:
     assert weights(trained_on(groups, stored)) == pytest.approx(expected)
 
 
+def test_a_fitted_baseline_begins_with_the_scale_of_the_rewards() -> None:
+    groups = [group(str(at), each, filters=False) for at, each in enumerate("+--+")]
+    shifted = [replace(one, rollouts=tuple(replace(r, reward=r.reward - 1) for r in one.rollouts)) for one in groups]
+    samples = trained_on(shifted, [], name="rloo", baseline="weighted")
+    assert [sample.advantages[0] for sample in samples] == pytest.approx([8 / 9, -1 / 9, -1 / 9, 8 / 9])
+
+
 def test_with_a_fitted_baseline_samples_count_the_same_whether_or_not_they_share_a_prefill() -> None:
     def terms(verdicts, width):
         groups = [group(str(at), each, filters=False) for at, each in enumerate(verdicts)]

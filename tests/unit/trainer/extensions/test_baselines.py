@@ -8,6 +8,7 @@ import pytest
 import torch
 from drawn_samples import named, plain, rollout_of
 
+from gvm_api.cost import Prices
 from gvm_trainer.estimator.advantages.alone import RawReward
 from gvm_trainer.estimator.weighting import Estimator, averaged_groups, training_samples
 from gvm_trainer.extensions.baselines.base import MOST_RESPONSES, Baseline, Responses
@@ -70,6 +71,31 @@ def test_the_first_iteration_subtracts_a_part_of_the_expected_rate_whatever_its_
     assert list(map(advantage, first)) == pytest.approx([1 - FIRST, -FIRST, -FIRST])
     assert iterate(baseline, drawn(0)) is None
     assert baseline.decision.value == form.name
+
+
+def first_terms(form: type[Baseline], verdicts: np.ndarray, low: float, span: float, prices: Prices | None) -> dict:
+    """Weight times advantage by prompt, in a run's first iteration."""
+    baseline = form(standardises=True, prices=prices)
+    groups = [
+        replace(group, rollouts=tuple(replace(r, reward=low + span * r.reward) for r in group.rollouts))
+        for group in groups_of(verdicts, rate=0.5)
+    ]
+    baseline.prepare(groups)
+    return {sample.key[0]: sample.weight * advantage(sample) for sample in samples_of(baseline, groups)}
+
+
+@pytest.mark.parametrize("form", FORMS)
+@pytest.mark.parametrize("prices", [None, Prices(prefilled=0.11, trained=0.52)])
+@pytest.mark.parametrize(("low", "span"), [(-1, 1), (1, 1), (-1, 2), (0, 100)])
+def test_the_first_iteration_follows_a_shift_and_a_scale_of_the_rewards(form, prices, low, span) -> None:
+    usual, changed = (first_terms(form, drawn(0), *levels, prices) for levels in ((0, 1), (low, span)))
+    assert changed == pytest.approx({prompt: span * term for prompt, term in usual.items()})
+
+
+def test_the_first_baseline_does_not_depend_on_its_own_response() -> None:
+    """The second prompt's only evidence about accepted responses would be its own."""
+    accepted, rejected = (first_terms(Weighted, np.array([0.0, own]), -1, 5, None)["1"] for own in (1.0, 0.0))
+    assert accepted - rejected == pytest.approx(5 / 0.5 / 2), "the rewards differ by 5, √(p̂q̂) is 0.5, for two prompts"
 
 
 def test_noisier_rejected_responses_lower_the_weighted_baseline() -> None:

@@ -2,8 +2,9 @@
 
 Any baseline that does not depend on a response itself leaves the expected gradient at ∇ E[r], however poor its fit, and
 only changes the variance. Until something is fitted it is p̂/(p̂ + ρq̂), where p̂ is the acceptance rate that was expected
-of the prompt, and ρ is `FIRST_NORM_RATIO`. A sample that could not be judged is left out, as if its reward equalled the
-baseline. The clip and `maskMismatchAbove` add a bias under any baseline, but not on samples of the current policy.
+of the prompt, and ρ is `FIRST_NORM_RATIO`, on the scale of `reward_levels`. A sample that could not be judged is left
+out, as if its reward equalled the baseline. The clip and `maskMismatchAbove` add a bias under any baseline, but not on
+samples of the current policy.
 
 GRPO divides by the standard deviation of a group. Here it is √(p̂(1 − p̂)), with p̂ between 1/8 and 7/8: a group of eight
 shows no smaller spread either, and without a limit a lucky answer to a hopeless prompt would be the whole update.
@@ -25,6 +26,7 @@ from gvm_api.cost import Prices
 from gvm_api.iteration import Decision
 from gvm_trainer.allocation.prompt_work import PromptWork
 from gvm_trainer.estimator.advantages.alone import RawReward
+from gvm_trainer.extensions.baselines.reward_levels import RewardLevels, reward_levels
 from gvm_trainer.extensions.baselines.thinning import Floats, Observed, Thinning, first_thinning, fit_thinning
 from gvm_trainer.losses.prefixes import expected_shared
 from gvm_trainer.samples import Group, Rollout, TrainingKey, TrainingSample
@@ -76,6 +78,7 @@ class Baseline(ABC, Generic[Fit]):
     def __init__(self, *, standardises: bool = False, prices: Prices | None = None, seed: int = 0) -> None:
         self._standardises, self._prices, self._seed = standardises, prices, seed
         self._sizes: list[int] = []
+        self._levels: dict[TrainingKey, RewardLevels] = {}
         self._forget()
 
     @abstractmethod
@@ -101,7 +104,7 @@ class Baseline(ABC, Generic[Fit]):
     def decision(self) -> Decision:
         """The baseline that is in use, for the records."""
         if self.fit is None:
-            return Decision(value="rate", reason="from the expected acceptance rate, until it has been fitted")
+            return Decision(value="rate", reason="expected acceptance rates, until a rejected response is trained on")
         measured = self._figures(self.fit) | {"rejected_trained": self.rejected_share()}
         return Decision(value=self.name, reason="fitted on earlier iterations", measured=measured)
 
@@ -113,17 +116,23 @@ class Baseline(ABC, Generic[Fit]):
         kept[responses.rewards != self._thinning.plain_reward] = 1.0
         return float(np.average(kept, weights=responses.shares * ~responses.is_accepted))
 
+    def prepare(self, groups: Sequence[Group]) -> None:
+        """Take the scale of the rewards from the iteration that is about to be trained on, unless a fit has it."""
+        self._levels = reward_levels(groups) if self.fit is None else {}
+
     def subtract_from(self, sample: TrainingSample, accept_rate: float) -> TrainingSample:
         """A sample whose advantages are its reward, with the baseline. `accept_rate` is p̂ of its prompt."""
         assert 0.0 <= accept_rate <= 1.0, "every sampled prompt has an estimate"
         scale, (plain_reward, _, shrunk) = float(self._scales(accept_rate)), self._thinning_parameters(accept_rate)
-        rewards = sample.advantages - (1 - shrunk) * plain_reward
-        return self._subtract_scaled(replace(sample, advantages=scale * rewards), accept_rate, scale * shrunk)
+        low, span = self._levels.get(sample.key, RewardLevels())
+        rewards = sample.advantages - low - (1 - shrunk) * plain_reward
+        return self._subtract_scaled(replace(sample, advantages=scale * rewards), accept_rate, scale * shrunk * span)
 
     def factor(self, rollout: Rollout, accept_rate: float) -> float:
         """The factor on a rollout's weight: 1, or under thinning 1/κ with probability κ and otherwise 0."""
         plain_reward, kept, _ = self._thinning_parameters(accept_rate)
-        if rollout.is_accepted or rollout.reward != plain_reward or kept == 1.0:
+        low, _ = self._levels.get(rollout.key, RewardLevels())
+        if rollout.is_accepted or rollout.reward != low + plain_reward or kept == 1.0:
             return 1.0
         identity = repr((self._seed, rollout.policy_version, rollout.key)).encode()
         uniform_draw = int.from_bytes(hashlib.blake2b(identity, digest_size=8).digest(), "big") / 2**64

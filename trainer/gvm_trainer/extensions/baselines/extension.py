@@ -24,6 +24,10 @@ class BaselineFitting(Extension):
     baseline: Baseline[Any]
     warn: Callable[[str], None]
 
+    def prepare(self, batch: SampledBatch) -> None:
+        """See `Baseline.prepare`."""
+        self.baseline.prepare(batch.groups)
+
     def weigh(self, batch: SampledBatch, mini_batches: list[MiniBatch]) -> list[MiniBatch]:
         """Let a group stand for `width` prompts with a sample each.
 
