@@ -2803,8 +2803,8 @@ spec:
             - rule: '!((has(self.reward.scope)&&self.reward.scope==''group''||self.reward.parts.exists(part,has(part.scope)&&part.scope==''group''))&&self.allocation.policy in [''gvm_auto'',''gvm_select'']&&(self.allocation.maxSamples
                 in [1]||(self.algorithm.name in [''raft'',''raftpp'']||!(self.algorithm.baseline in [''group'']))&&double(self.allocation.minSamples) < 2.0&&!(has(self.allocation.samplesPerPrompt)&&1.0
                 < double(self.allocation.samplesPerPrompt))))'
-              message: 'allocation.policy gvm_auto or gvm_select draws one sample per prompt in this job, which leaves a reward with scope group nothing to compare; set allocation.minSamples: 4, with maxSamples
-                at least as high'
+              message: 'allocation.policy gvm_auto or gvm_select draws one sample per prompt in this job, which leaves a reward with scope group nothing to compare; remove algorithm.baseline if it is set,
+                or set allocation.minSamples: 4, with maxSamples at least as high'
             - rule: '!(has(self.algorithm.teacher)&&(!(self.allocation.policy in [''uniform''])||self.allocation.schedule in [''two_stage'']))'
               message: 'algorithm.teacher does not work with allocation.policy other than uniform and schedule two_stage, which choose prompts for the reward; set allocation: {policy: uniform, samplesPerPrompt:
                 8}'

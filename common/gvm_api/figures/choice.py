@@ -106,8 +106,7 @@ def _facts_without_groups(lines: Sequence[IterationRecord]) -> list[str]:
     chosen = fmean(line.reward_mean or 0.0 for line in last)
     overall = fmean(line.reward_mean_uniform or 0.0 for line in last)
     return [
-        f"{percent(num_sampled / num_considered)} of the considered prompts were sampled, avoiding those that seemed "
-        "solved or hopeless",
+        f"{percent(num_sampled / num_considered)} of the considered prompts were sampled",
         f"in {_span(last)}, their mean reward was {chosen:.2f}, and that of all prompts about {overall:.2f}"
         + (f" (this {caveat})" if (caveat := reward_caveat(last)) else ""),
     ]

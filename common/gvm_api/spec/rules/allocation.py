@@ -170,7 +170,7 @@ ACROSS_SECTIONS = (
         "allocation.policy",
         "<allocation.policy|gvm_auto or gvm_select> draws one sample per prompt in this job, which leaves a reward "
         "with scope group nothing to compare",
-        "set allocation.minSamples: 4, with maxSamples at least as high",
+        "remove algorithm.baseline if it is set, or set allocation.minSamples: 4, with maxSamples at least as high",
     ),
     Rule(
         has("algorithm.teacher") & (~equals("allocation.policy", "uniform") | _TWO_STAGES),

@@ -106,7 +106,7 @@ def test_a_run_of_0_10_is_compared_by_its_gradients_but_only_warned_if_its_rewar
 def test_single_samples_are_not_described_as_groups():
     lines = run(0.58, 0.71, useful_fraction=None, useful_fraction_uniform=None, num_prompts=200)
     assert choice_facts(job("raftpp"), lines) == [
-        "50 % of the considered prompts were sampled, avoiding those that seemed solved or hopeless",
+        "50 % of the considered prompts were sampled",
         "in iterations 17 to 20, their mean reward was 0.50, and that of all prompts about 0.25",
     ]
     assert chart_values(lines[0])["random_gradient_share"] is None
