@@ -1,16 +1,21 @@
 """Ideas and ablations that no field of a job offers. Each changes the product's code in this process."""
 
 from collections.abc import Sequence
+from dataclasses import replace
 from functools import wraps
 from typing import Any
 from unittest import mock
+
+import numpy as np
 
 from gvm_api.iteration import Decision
 from gvm_trainer import update
 from gvm_trainer.allocation import focus
 from gvm_trainer.engine.engine import Engine
+from gvm_trainer.extensions.baselines.base import Baseline
+from gvm_trainer.extensions.baselines.weighted import WeightedFit
 from gvm_trainer.records.work import training_work
-from gvm_trainer.samples import SampledBatch, TokenSequence
+from gvm_trainer.samples import Group, SampledBatch, TokenSequence, TrainingSample
 from gvm_trainer.schedules.two_stage.schedule import TwoStage
 
 
@@ -22,6 +27,26 @@ def patch(owner: object, name: str, replacement: object) -> None:
 def full_focus() -> None:
     """gvm_select has the focus that long responses would give it."""
     patch(focus, "choose_focus", lambda *_, **__: Decision(value=1.0))
+
+
+def equal_noise() -> None:
+    """The fitted baseline is the expected reward, so that rejected responses count as much as accepted ones."""
+    patch(WeightedFit, "baseline", lambda _, rate: rate)
+
+
+def batch_mean() -> None:
+    """As in REINFORCE++ with one sample: rewards are standardised over the batch, and every response is trained on."""
+    prepare, rewards = Baseline.prepare, list[float]()
+
+    def note_rewards(baseline: Baseline[Any], groups: Sequence[Group]) -> None:
+        rewards[:] = [reward for group in groups for reward in group.rewards]
+        prepare(baseline, groups)
+
+    def standardised(_: Baseline[Any], sample: TrainingSample) -> TrainingSample:
+        return replace(sample, advantages=(sample.advantages - np.mean(rewards)) / (np.std(rewards) + 1e-6))
+
+    patch(Baseline, "prepare", note_rewards)
+    patch(Baseline, "subtract_from", standardised)
 
 
 def pilot_norms_only() -> None:

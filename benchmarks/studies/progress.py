@@ -40,8 +40,8 @@ class Progress:
         self.target: float | None = None
         if self.missing:
             return
-        self._try_borrowed_rates(study.references if study.seeds else list(study.designs))
-        if self.missing or not study.seeds:
+        self._try_borrowed_rates(study.references)
+        if self.missing:
             return
         if len(study.references) > 1:
             best = max(self.tuned[name].accuracy for name in study.references)

@@ -2,6 +2,7 @@
 
 import hashlib
 import multiprocessing
+import os
 import sys
 from collections.abc import Callable
 from multiprocessing.connection import wait
@@ -76,6 +77,7 @@ def in_new_process(function: Callable[..., None], *arguments: Any) -> None:
 
 
 def _start(function: Callable[..., None], *arguments: Any) -> BaseProcess:
+    os.environ.setdefault("OPENBLAS_NUM_THREADS", "1")  # NumPy's threads would wait for the cores of other runs
     context = multiprocessing.get_context("forkserver")
     context.set_forkserver_preload(_IMPORTS)
     process = context.Process(target=function, args=arguments)

@@ -17,6 +17,8 @@ NUM_SAMPLES = 64
 RECORDED_PRICES = {"prefilled": 0.62, "trained": 3.1}
 """The prices by which runs decide and record their cost. They stay fixed, so that all records can be compared."""
 
+Products = Literal["float32", "bfloat16"]
+
 
 class Trial(NamedTuple):
     """What identifies a run within its study."""
@@ -39,7 +41,9 @@ class Design:
     ideas: Sequence[str] = ()
     """Functions in `ideas`, which change the product's code in the run's process."""
     num_seeds: int | None = None
-    """Limits the design to the study's first seeds."""
+    """Limits the design to the study's first seeds, and leaves out its `final` evaluations."""
+    products: Products | None = None
+    """Replaces the study's."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -57,7 +61,7 @@ class Study:
     seeds: Sequence[int]
     sampler: Literal["lab", "tree", "lockstep"] = "lab"
     """tree and lockstep are the faster `samplers`, for adapters and for tiny models."""
-    products: Literal["float32", "bfloat16"] = "float32"
+    products: Products = "float32"
     """The lowest precision in which learner and tree sampler multiply by frozen weights."""
     draft: Callable[[str], str] | None = None
     """Guesses how a prompt and the start of a response go on, which makes the tree sampler faster."""
@@ -116,11 +120,15 @@ class Study:
             text = text.replace(name, json.dumps(str(value))[1:-1])
         return {"apiVersion": API_VERSION, "kind": KIND, "metadata": {"name": self.name}, "spec": json.loads(text)}
 
+    def products_of(self, design: str) -> Products:
+        """See `products`."""
+        return self.designs[design].products or self.products
+
     def fingerprint(self, design: str) -> str:
         """Identifies a design's settings, so that records of other settings are not taken for its own."""
         settings: list[object] = [self._spec(design), self.designs[design].ideas, self.task, self.sampler, self.final]
         settings += [self.budget] if self.budget else []
-        settings += [self.products] if self.products != "float32" else []
+        settings += [self.products_of(design)] if self.products_of(design) != "float32" else []
         return hashlib.sha256(json.dumps(settings, sort_keys=True).encode()).hexdigest()[:8]
 
     def _spec(self, design: str) -> dict[str, Any]:

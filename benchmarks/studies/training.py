@@ -47,14 +47,15 @@ def run_trial(study: Study, trial: Trial, folder: Path, start: Point | None = No
     if study.budget:
         _end_at_cost(study.budget)
     scores: dict[str, EvaluationScore] = {}
-    if study.final and (trial.split, trial.iterations) == ("eval", usual):
+    is_complete = study.designs[trial.design].num_seeds is None
+    if study.final and is_complete and (trial.split, trial.iterations) == ("eval", usual):
         _evaluate_at_the_end(study.final, scores)
     manifest = study.manifest(trial, folder)
     if start:
         manifest["spec"]["evaluation"]["beforeTraining"] = False
-    train(manifest, run_dir, study)
+    train(manifest, run_dir, replace(study, products=study.products_of(trial.design)))
     lines = list(map(IterationRecord.model_validate_json, (run_dir / "metrics.jsonl").read_text().splitlines()))
-    if study.target is None or trial.split == "tune":
+    if study.target is None or trial.split == "tune" or not is_complete:
         shutil.rmtree(run_dir)
     final: dict[str, float | None] = {}
     for position, (name, score) in enumerate((lines[-1].scores | scores).items()):

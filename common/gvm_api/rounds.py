@@ -86,6 +86,15 @@ def accepted_weight(accept_rate: Rates, focus: float = 1.0) -> Rates:
     return cast("Rates", (2.0 * (1.0 - accept_rate)) ** (focus / 2))
 
 
+def standardising_factor(accept_rate: float) -> float:
+    """What replaces the division by a group's standard deviation in GRPO with a fitted baseline: 1/√(p̂(1 − p̂)).
+
+    p̂ counts as between 1/8 and 7/8. A group of eight shows no smaller spread either, and without a limit a lucky answer
+    to a hopeless prompt would be the whole update.
+    """
+    return 1.0 / math.sqrt(max(accept_rate * (1.0 - accept_rate), 1 / 8 * 7 / 8))
+
+
 def first_size(estimator: EstimatorKind, mean_size: float, allocation: AllocationSpec) -> int:
     """Size of the first round: one sample for small budgets, otherwise four.
 

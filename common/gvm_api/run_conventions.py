@@ -32,6 +32,9 @@ class RunConventions(Contract):
     """Since 0.10.0, gvm_auto chooses broadly, and by the spread of rewards, if a group's samples are compared."""
     counts_hand_overs: bool = False
     """Since 0.10.0, reading prompts must also repay the time that it takes to wake a colocated learner."""
+    baselines_follow_groups: bool = False
+    """Since 0.12.0, gvm_auto chooses prompts for a fitted baseline as it does for groups. With GRPO, all sources of a
+    mixture also count alike, whatever the scales of their rewards."""
 
 
 CURRENT = RunConventions(

@@ -165,7 +165,7 @@ async def _open_method(
 ) -> _Method:
     known_rates = await setup.known_rates(reporter)
     with as_invalid_input():
-        estimator = build_estimator(setup.spec, prices)
+        estimator = build_estimator(setup.spec, prices, setup.conventions)
     schedule, schedule_parts = build_schedule(
         setup.spec,
         estimator,

@@ -1,107 +1,116 @@
-"""Which way of training learns fastest, and how much faster than plain GRPO it is.
+"""How the recommended job compares with groups, and where its gain comes from.
 
-The studies named screen chose the recipe, on tuning seeds only. Those named recipe measure it on fresh seeds, by the
-protocol in benchmarks/results/recipe.md.
+benchmarks/results/recipe.md has the protocol.
 """
 
 from dataclasses import replace
 
 from benchmarks.studies.study import Design, Study, sampling
-from benchmarks.studies.tasks import examples, word_problems
+from benchmarks.studies.tasks import examples, sums, word_problems
 from tests.support.job_files import Settings
 
-RECIPE, AT_PLAIN_RATE = "recipe", "recipe-at-plain-rate"
-_WEIGHTED: Settings = {"algorithm.name": "grpo", "algorithm.baseline": "weighted"}
-_RAFT: Settings = {"algorithm.name": "raftpp"}
+RECIPE, CHOSEN_GROUPS = "recipe", "chosen-groups"
+CHOSEN, AT_RANDOM = "chosen", "random"
+_GRPO: Settings = {"algorithm.name": "grpo"}
 _NO_REPLAY: Settings = {"algorithm.replay.responsesPerIteration": 0}
-_TUNING_SEEDS = (100,)
+_WEIGHTED: Settings = _GRPO | {"algorithm.baseline": "weighted"} | _NO_REPLAY
+_RAFT: Settings = {"algorithm.name": "raftpp"} | _NO_REPLAY
+_LONG: Settings = {"algorithm.maxIterations": 3 * examples.ITERATIONS}
+_THREE_SEEDS, _ONE_SEED = (100, 101, 102), (100,)
+_RIVAL_SEEDS, _PART_SEEDS = 8, 4
 
 
-def _chosen(num_samples: int, *, share: float = 0.5, width: int = 1, replays: bool = True) -> Settings:
-    """gvm_auto samples this share of the prompts."""
-    settings = sampling("gvm_auto", share * width, num_samples)
-    settings["algorithm.replay.responsesPerIteration"] = num_samples if replays else 0
-    if width > 1:
-        settings["allocation.minSamples"] = width
-    return settings
+def _recipe(num_samples: int = 128) -> Settings:
+    return _WEIGHTED | sampling("gvm_auto", 1 / 8, num_samples)
 
 
-def _screening(task: Study, num_samples: int = 128) -> Study:
-    """On the pretrained model, which is slow, all candidates get the learning rate of the first."""
-    candidates = {
-        "single": _WEIGHTED | _chosen(num_samples),
-        "single-of-8": _WEIGHTED | _chosen(num_samples, share=1 / 8),
-        "single-raftpp": _RAFT | _chosen(num_samples),
-        "single-no-replay": _WEIGHTED | _chosen(num_samples, replays=False),
-        "single-of-8-no-replay": _WEIGHTED | _chosen(num_samples, share=1 / 8, replays=False),
-        "pairs": _WEIGHTED | _chosen(num_samples, width=2),
-    }
-    borrowed = "single" if task is examples.FIRST else None
-    designs = {name: Design(each, None if name == "single" else borrowed) for name, each in candidates.items()}
-    return replace(
-        task, name=f"screen-{task.name}", designs=designs, seeds=(), tuning_seeds=_TUNING_SEEDS, references=["single"]
-    )
+def _random_pairs(num_samples: int = 128) -> Settings:
+    return _WEIGHTED | sampling("uniform", 2, num_samples) | {"allocation.cost": "total"}
 
 
-def _against_plain_grpo(task: Study, num_samples: int = 128) -> Study:
-    """With token_mean, plain GRPO's loss has the recipe's scale, which is TRL's."""
-    longer: Settings = {
-        "algorithm.name": "grpo",
-        "algorithm.weights": "token_mean",
-        "algorithm.maxIterations": 3 * examples.ITERATIONS,
-    }
-    plain = {f"groups-of-{width}": Design(longer | sampling("uniform", width, num_samples)) for width in (4, 2, 8)}
-    recipe = Design(_WEIGHTED | _chosen(num_samples, share=1 / 8, replays=False))
+def _chosen_groups(num_samples: int = 128) -> Design:
+    """Its iterations are cheaper than the recipe's, so it has half as many again."""
+    longer = {"algorithm.maxIterations": 3 * examples.ITERATIONS // 2, "evaluation.everyIterations": 10}
+    return Design(_GRPO | sampling("gvm_auto", 0.5, num_samples) | longer, num_seeds=_RIVAL_SEEDS)
+
+
+def _against_groups(task: Study, width: int, *, num_samples: int = 128, is_slow: bool = False) -> Study:
+    """`width` is plain GRPO's best group size. With token_mean, its loss has the recipe's scale, which is TRL's."""
+    plain = Design(_GRPO | {"algorithm.weights": "token_mean"} | _LONG | sampling("uniform", width, num_samples))
     return replace(
         task,
         name=f"recipe-{task.name}",
-        designs=plain | {RECIPE: recipe},
-        tuning_seeds=_TUNING_SEEDS,
-        tie=1e-6,
-        references=list(plain),
+        designs={
+            f"groups-of-{width}": plain,
+            RECIPE: Design(_recipe(num_samples)),
+            CHOSEN_GROUPS: _chosen_groups(num_samples),
+        },
+        tuning_seeds=_ONE_SEED if is_slow else _THREE_SEEDS,
+        references=[f"groups-of-{width}"],
         target="reference",
     )
 
 
-def _at_equal_cost(task: Study, num_samples: int) -> Study:
-    """Both sides end at the task's budget, however many iterations that is."""
-    study = _against_plain_grpo(task, num_samples)
+def _against_chosen_groups(task: Study) -> Study:
+    """Plain GRPO ignores the level and scale of a group's rewards, so its runs on arithmetic hold for these tasks."""
+    designs = {CHOSEN_GROUPS: _chosen_groups(), RECIPE: Design(_recipe())}
+    return replace(
+        task, name=f"recipe-{task.name}", designs=designs, tuning_seeds=_THREE_SEEDS, references=[CHOSEN_GROUPS]
+    )
+
+
+def _at_equal_cost(study: Study, task: Study) -> Study:
+    """Plain GRPO and the recipe end at the task's budget, however many iterations that is."""
     unlimited = {"algorithm.maxIterations": task.job["algorithm.maxIterations"]}
-    designs = {name: replace(design, settings=design.settings | unlimited) for name, design in study.designs.items()}
+    designs = {name: Design(study.designs[name].settings | unlimited) for name in (*study.references, RECIPE)}
     return replace(study, designs=designs, target=None)
 
 
-def _with_one_rate_for_groups(study: Study) -> Study:
-    """For slow tasks: the other group sizes are tried at the learning rate of the first."""
-    first, *others = study.references
-    borrowing = {name: replace(study.designs[name], learning_rate=first) for name in others}
-    return replace(study, designs={**study.designs, **borrowing})
-
-
-def _also_at_plain_rate(study: Study) -> Study:
-    """Added after the recipe had lost, to find out whether its higher learning rate is the cause."""
-    design = replace(study.designs[RECIPE], learning_rate="groups-of-2")
-    return replace(study, designs={**study.designs, AT_PLAIN_RATE: design})
-
-
-def _with_its_parts(study: Study, num_samples: int = 128) -> Study:
-    """Adds designs that lead from plain GRPO to the recipe and beyond, one change at a time."""
-    single = sampling("uniform", 1, num_samples) | _NO_REPLAY
+def _with_its_parts(study: Study) -> Study:
+    """Adds designs that each lack a part of the recipe, at its learning rate."""
+    singles = sampling("uniform", 1, 128)
     parts = {
-        "chosen-groups": {"algorithm.name": "grpo"} | sampling("gvm_auto", 0.5, num_samples),
-        "single": _RAFT | single,
-        "single+baseline": _WEIGHTED | single | {"allocation.cost": "total"},
-        "recipe+replay": _WEIGHTED | _chosen(num_samples, share=1 / 8),
+        "raft-groups": (_RAFT | sampling("uniform", 4, 128), ()),
+        "raft-singles": (_RAFT | singles, ()),
+        "batch-mean": (_WEIGHTED | singles | {"allocation.prior.source": "population"}, ("batch_mean",)),
+        "equal-noise": (_random_pairs(), ("equal_noise",)),
+        "random-pairs": (_random_pairs(), ()),
+        "singles": (_recipe() | {"allocation.maxSamples": 1}, ()),
     }
-    designs = {name: Design(settings, RECIPE, num_seeds=4) for name, settings in parts.items()}
+    designs = {name: Design(settings, RECIPE, ideas, _PART_SEEDS) for name, (settings, ideas) in parts.items()}
     return replace(study, designs={**study.designs, **designs})
 
 
+def _in_bfloat16(study: Study) -> Study:
+    """For all but plain GRPO, whose runs are recorded in float32."""
+    faster = {
+        name: replace(design, settings=design.settings | examples.IN_BFLOAT16, products="bfloat16")
+        for name, design in study.designs.items()
+        if name not in study.references
+    }
+    return replace(study, designs={**study.designs, **faster})
+
+
+def _chosen_against_random(name: str, chosen: Settings, at_random: Settings) -> Study:
+    return replace(
+        sums.UNFILTERED,
+        name=f"recipe-unfiltered-{name}",
+        designs={AT_RANDOM: Design(at_random | _LONG), CHOSEN: Design(chosen)},
+        tuning_seeds=_THREE_SEEDS,
+        references=[AT_RANDOM],
+        target="reference",
+    )
+
+
 STUDIES = [
-    *map(_screening, (examples.ARITHMETIC, examples.SORTING, examples.FIRST)),
-    _with_its_parts(_against_plain_grpo(examples.FIRST)),
-    *map(_against_plain_grpo, (examples.ARITHMETIC, examples.SORTING, examples.PARTIAL_CREDIT)),
-    _also_at_plain_rate(_against_plain_grpo(examples.COUNTDOWN)),
-    _with_one_rate_for_groups(_against_plain_grpo(examples.REASONING, num_samples=32)),
-    _with_one_rate_for_groups(_at_equal_cost(word_problems.TASK, num_samples=32)),
+    _against_groups(examples.COUNTDOWN, 2),
+    *map(_against_chosen_groups, (sums.MIXTURE, sums.REWARD_MODEL)),
+    _with_its_parts(_against_groups(examples.ARITHMETIC, 8)),
+    _against_groups(examples.SORTING, 2),
+    _against_groups(examples.PARTIAL_CREDIT, 4),
+    _chosen_against_random("weighted", _recipe(), _random_pairs()),
+    _chosen_against_random("raftpp", _RAFT | sampling("gvm_auto", 1 / 8, 128), _RAFT | sampling("uniform", 1, 128)),
+    _in_bfloat16(_with_its_parts(_against_groups(examples.FIRST, 2, is_slow=True))),
+    _against_groups(examples.REASONING, 4, num_samples=32, is_slow=True),
+    _at_equal_cost(_against_groups(word_problems.TASK, 4, num_samples=32, is_slow=True), word_problems.TASK),
 ]

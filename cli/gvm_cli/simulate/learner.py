@@ -12,7 +12,7 @@ import numpy as np
 from gvm_allocator.allocation.arrays import FloatArray, IntArray
 from gvm_api import wire
 from gvm_api.cost import GPU_LIKE, Prices, Sharing
-from gvm_api.rounds import FEW, accepted_weight, selected_width
+from gvm_api.rounds import FEW, accepted_weight, selected_width, standardising_factor
 from gvm_api.spec import JobSpec
 from gvm_api.spec.policies import estimator_kind
 from gvm_api.stopping import StoppingRule
@@ -22,12 +22,11 @@ from gvm_trainer.estimator.advantages.grpo import Grpo
 from gvm_trainer.estimator.advantages.maxrl import MaxRl
 from gvm_trainer.estimator.advantages.rloo import Rloo
 from gvm_trainer.estimator.path_counts import StoppedPath
-from gvm_trainer.extensions.baselines.thinning import Observed, fit_thinning
+from gvm_trainer.extensions.baselines.other_responses import FIRST_CORRELATION, measure_correlation, weight_of_each
+from gvm_trainer.extensions.baselines.thinning import kept_chances, noise_price
 from gvm_trainer.extensions.tuning.cost_model import CostModel
-from gvm_trainer.extensions.tuning.width import choose_width
+from gvm_trainer.extensions.tuning.width import baseline_width, choose_width
 
-_LEAST_VARIANCE = 1 / 8 * 7 / 8
-"""Copied from `baselines.base`, which needs packages that only the learner has."""
 _WIDTH_EVERY = 8
 """Iterations between choices of the width. It rarely changes, and choosing it takes as long as the allocation."""
 _CONTRASTS = {"grpo": Grpo().contrast, "maxrl": MaxRl().contrast, "rloo": Rloo().contrast, "dr_grpo": Rloo().contrast}
@@ -66,6 +65,10 @@ class Learner:
         self._estimator = estimator_kind(spec.algorithm.family, fits_baseline=spec.algorithm.fits_baseline)
         self._generator = np.random.default_rng((seed, 8))
         self._width, self._rejected_share, self._num_updates = 1, 1.0, 0
+        self._correlation = FIRST_CORRELATION
+        self._widens = self._estimator == "baseline" and spec.allocation.facts.predicts == "groups"
+        if self._widens:
+            self._width = int(baseline_width(spec).value or 1)
 
     def costs(self, batch: PromptBatch) -> wire.SampleCosts | None:
         """The sample costs to send with a request for rules. None unless the job has `cost: total`."""
@@ -96,16 +99,19 @@ class Learner:
             is_filtered = (k == n) & (rules is not None and rules.needs_both_verdicts)
             weight = accepted_weight(estimated) if self._spec.allocation.facts.selects else 1.0
             right = (k > 0) * ~is_filtered * weight
-            wrong, num_wrong = np.zeros(at.size), np.zeros_like(n)
+            wrong, num_right, num_wrong = np.zeros(at.size), k, np.zeros_like(n)
         elif self._estimator == "rloo":
             right = wrong = _per_prompt(_CONTRASTS[self._spec.algorithm.name], rules, at, n, k) * ((k > 0) & (k < n))
-            num_wrong = n - k
+            num_right, num_wrong = k, n - k
         else:
             share = _per_prompt(_accept_rate, rules, at, n, k)
-            lengths = np.column_stack([work.prefilled(drawn[at]) / drawn[at], work.trained(), response])
-            right, wrong, num_wrong = self._with_baseline(estimated, share, n - k, lengths)
+            training = self._prices.trained * (work.trained(n) / np.maximum(n, 1) + response)
+            sampling = self._prices.of(generated=(n * response).sum(), prefilled=work.prefilled(n).sum())
+            advantages = self._advantages(estimated, n, k, uses_others=rules is None or rules.is_settled)
+            weights = advantages * np.array([share, 1.0 - share])
+            (right, wrong), (num_right, num_wrong) = self._thinned(weights, np.array([k, n - k]), training, sampling)
         # The gradient is right·s̄⁺ − wrong·s̄⁻, and the mean scores of both kinds of responses are qδ and −pδ.
-        trained = k * (right > 0) + num_wrong * (wrong > 0)
+        trained = num_right * (right > 0) + num_wrong * (wrong > 0)
         self._num_updates += 1
         if self._spec.allocation.cost == "total" and at.size and self._num_updates % _WIDTH_EVERY == 1:
             self._choose_width(estimated, prompt, float(response.mean()))
@@ -113,7 +119,7 @@ class Learner:
             ids=tuple(batch.ids[position] for position in at.tolist()),
             rates=p,
             signal=right * (1.0 - p) + wrong * p,
-            noise=right**2 / np.maximum(k, 1) + wrong**2 / np.maximum(num_wrong, 1),
+            noise=right**2 / np.maximum(num_right, 1) + wrong**2 / np.maximum(num_wrong, 1),
             num_trained=int(trained.sum()),
             cost=self._prices.of(
                 generated=(drawn[at] * response).sum(),
@@ -122,36 +128,35 @@ class Learner:
             ),
         )
 
-    def _with_baseline(
-        self, estimated: FloatArray, accepted_share: FloatArray, rejected: IntArray, lengths: FloatArray
-    ) -> tuple[FloatArray, FloatArray, IntArray]:
-        """Weights of accepted and rejected responses, and how many rejected ones are kept. Equal noise makes b = p̂."""
-        variances = np.maximum(estimated * (1.0 - estimated), _LEAST_VARIANCE)
-        scales = variances**-0.5 if self._spec.algorithm.name == "grpo" else np.ones_like(estimated)
-        kept, shrunk = np.ones((2, estimated.size))
-        if self._spec.allocation.cost == "total" and estimated.size:
-            is_accepted = np.repeat([True, False], estimated.size)
-            expected = Observed(
-                rewards=is_accepted.astype(float),
-                is_accepted=is_accepted,
-                shares=np.r_[estimated, 1.0 - estimated],
-                accept_rates=np.tile(estimated, 2),
-                scales=np.tile(scales, 2),
-                lengths=np.tile(lengths, (2, 1)).astype(np.int64),
-                squares=np.ones((is_accepted.size, 1)),
-            )
-            kept, shrunk = fit_thinning(expected, self._prices).at(estimated, scales)
-            self._rejected_share = min(float(np.average(kept, weights=1.0 - estimated)), 1.0)
-        baseline, num_kept = shrunk * estimated, self._generator.binomial(rejected, kept)
-        wrong = scales * baseline * (1.0 - accepted_share) * num_kept / kept / np.maximum(rejected, 1)
-        return scales * (1.0 - baseline) * accepted_share, wrong, num_kept
+    def _advantages(self, estimated: FloatArray, n: IntArray, k: IntArray, *, uses_others: bool) -> FloatArray:
+        """[2, m] their size for accepted and rejected responses. Equal noise makes the baseline the expected rate."""
+        each = uses_others * np.array([weight_of_each(self._correlation, max(size - 1, 0)) for size in n.tolist()])
+        if_rejected = estimated + each * (k - (n - 1) * estimated)
+        errors = np.r_[np.repeat(1.0 - estimated, k), np.repeat(-estimated, n - k)]
+        self._correlation = measure_correlation(np.repeat(np.tile(np.arange(n.size), 2), np.r_[k, n - k]), errors)
+        scales = list(map(standardising_factor, estimated.tolist())) if self._spec.algorithm.name == "grpo" else 1.0
+        return np.array([1.0 - if_rejected + each, if_rejected]) * scales
+
+    def _thinned(
+        self, weights: FloatArray, counts: IntArray, training: FloatArray, sampling: float
+    ) -> tuple[FloatArray, IntArray]:
+        """The weights and the counts of accepted and rejected responses, [2, m] each, after thinning at these costs."""
+        if self._spec.allocation.cost != "total":
+            return weights, counts
+        norms, costs = weights / np.maximum(counts, 1), np.broadcast_to(training, counts.shape)
+        price = noise_price(np.repeat(norms, counts.ravel()), np.repeat(costs, counts.ravel()), sampling)
+        kept = kept_chances(norms, costs, price)
+        if counts[1].any():
+            self._rejected_share = min(float(np.average(kept[1], weights=counts[1])), 1.0)
+        num_kept = self._generator.binomial(counts, kept)
+        return norms * num_kept / kept, num_kept
 
     def _choose_width(self, estimated: FloatArray, prompt_tokens: FloatArray, tokens: float) -> None:
         """Choose the next iterations' width from this one's prompts, assuming that accepted responses differ."""
         allocation = self._spec.allocation
         size = allocation.tokens_per_prompt / tokens if allocation.tokens_per_prompt else allocation.samples_per_prompt
         is_single = allocation.facts.selects or (allocation.facts.has_price and size <= FEW)
-        if not is_single or selected_width(self._estimator, size, allocation) > 1:
+        if not is_single or (selected_width(self._estimator, size, allocation) > 1 and not self._widens):
             return
         sampled = CostModel(
             rates=np.clip(estimated, 0.01, 0.99),
@@ -163,7 +168,10 @@ class Learner:
             rejected_share=self._rejected_share if self._estimator == "baseline" else 0.0,
             prices=self._prices,
         )
-        self._width = int(choose_width(sampled, self._spec, p_duplicate=0.0).value or 1)
+        decision = choose_width(sampled, self._spec, p_duplicate=0.0)
+        if self._widens:
+            decision = baseline_width(self._spec, earlier=self._width, by_cost=decision, p_duplicate=0.0)
+        self._width = int(decision.value or 1)
 
 
 def _accept_rate(stopped: StoppedPath) -> float:

@@ -138,7 +138,9 @@ def choice_warning(spec: JobSpec, lines: Sequence[IterationRecord]) -> str:
 
 
 def _threshold_warning(spec: JobSpec, lines: Sequence[IterationRecord]) -> str:
-    """A fitted baseline tells prompts apart only by their acceptance rates."""
+    """Unless it chooses groups by their rewards, a job with a fitted baseline tells prompts apart by acceptance."""
+    if any(line.useful_fraction is not None for line in lines):
+        return ""
     judged = [line for line in lines if line.accept_rate is not None]
     if len(judged) < _FEWEST_FOR_SPREAD or not all((line.reward_std or 0.0) > _EQUAL_REWARDS for line in judged):
         return ""
@@ -162,6 +164,11 @@ def _likely_cause(spec: JobSpec, choice: Choice, *, is_behind: bool, is_graded: 
         return "the model probably changes faster than the estimates can follow; raise allocation.exploration"
     if choice.random >= _LITTLE_ROOM:
         return "nearly every group is useful anyway, so there is little to gain"
+    if choice.random <= _TOO_RARE and is_graded:
+        return (
+            "either hardly any prompt gives one, or a few extreme rewards make all other differences look small; "
+            "such outliers are ignored if reward.acceptThreshold separates correct from wrong responses"
+        )
     if choice.random <= _TOO_RARE:
         return "hardly any prompt gives one, so there is nothing to choose"
     if not allocation.predicts_groups:

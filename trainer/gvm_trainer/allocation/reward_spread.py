@@ -8,7 +8,9 @@ that differ, and solve for k. So the allocator's model of acceptance rates serve
 the accepted samples.
 """
 
+import zlib
 from collections.abc import Sequence
+from itertools import zip_longest
 from pathlib import Path
 from typing import NamedTuple
 
@@ -16,6 +18,8 @@ import numpy as np
 import numpy.typing as npt
 
 from gvm_trainer.allocation.saved_arrays import FloatArray, load_arrays, save_arrays
+
+BoolArray = npt.NDArray[np.bool_]
 
 _NEGLIGIBLE, _CLEAR = 0.05, 0.2
 """Shares of the range. A pair counts as 0 up to the first difference, and as 1 from the second."""
@@ -31,6 +35,9 @@ class JudgedGroup(NamedTuple):
 
     rewards: Sequence[float]
     is_accepted: Sequence[bool]
+    is_penalised: Sequence[bool] = ()
+    """Which have `reward.failureReward`. Empty if that is not known."""
+    source: str = ""
 
 
 class Spread(NamedTuple):
@@ -43,10 +50,15 @@ class Spread(NamedTuple):
 
 
 class RewardSpread:
-    """Follows the range of a run's rewards, and measures each group against it."""
+    """Follows the range of a run's rewards, and measures each group against it.
+
+    A source of a mixture has a range of its own once it has had both accepted and rejected samples. Until then, the
+    differences between its rewards may only be those of a small term.
+    """
 
     def __init__(self) -> None:
-        self._rewards, self._is_accepted = np.empty(0), np.empty(0, np.bool_)
+        self._samples: FloatArray = np.empty((0, 4))
+        """Each recent sample's reward, whether it is accepted and penalised, and the `_number` of its source."""
         self.has_widened = False
         """Whether the last iteration has shown all earlier differences to be small, as a first success does. What was
         learned from them is then misleading."""
@@ -58,53 +70,72 @@ class RewardSpread:
             1 for 1, 0, 0, 0            4 for 0.98, 0.97, 0.99, 0.98
             0 for 0.1, 0.1, 0.1, 0.1    1 for 0.1, 0.1, 0.1, 0.4
         """
-        earlier_low, earlier_high = _range(self._rewards, self._is_accepted)
-        rewards = np.concatenate([self._rewards, *(group.rewards for group in groups)])
-        is_accepted = np.concatenate([self._is_accepted, *(group.is_accepted for group in groups)]).astype(bool)
-        low, high = _range(rewards, is_accepted)
-        self._rewards, self._is_accepted = rewards[-_REMEMBERED:], is_accepted[-_REMEMBERED:]
+        earlier_low, earlier_high = _range(self._samples)
+        new = [
+            (*sample, _number(group.source))
+            for group in groups
+            for sample in zip_longest(group.rewards, group.is_accepted, group.is_penalised, fillvalue=False)
+        ]
+        samples = np.concatenate([self._samples, np.reshape(new, (-1, 4))])
+        self._samples, (low, high) = samples[-_REMEMBERED:], _range(samples)
         self.has_widened = 0 < earlier_high - earlier_low <= _NEGLIGIBLE * (high - low)
-        if low == high:  # only acceptance says whether that reward is a high one
-            return [Spread(sum(group.is_accepted), is_useful=False) for group in groups]
-        return [_spread((np.asarray(group.rewards, np.float64) - low) / (high - low)) for group in groups]
+        ranges = {}
+        for source in {group.source for group in groups}:
+            own = samples[samples[:, 3] == _number(source)]
+            ranges[source] = _range(own) if 0 < own[:, 1].sum() < len(own) else (low, high)
+        return [_spread(group, *ranges[group.source]) for group in groups]
 
     def save(self, directory: Path) -> None:
         """See `Part.save`."""
-        if self._rewards.size:
-            save_arrays(directory / _FILE, rewards=self._rewards, is_accepted=self._is_accepted)
+        if self._samples.size:
+            save_arrays(directory / _FILE, samples=self._samples)
 
     def load(self, directory: Path) -> None:
         """See `Part.load`."""
-        if saved := load_arrays(directory / _FILE, "rewards", "is_accepted"):
-            self._rewards, self._is_accepted = saved["rewards"], saved["is_accepted"]
-        elif saved := load_arrays(directory / _FILE_OF_FORMAT_9, "range"):
-            self._rewards, self._is_accepted = saved["range"], np.array([False, True])
+        saved = load_arrays(directory / _FILE)
+        if ends := load_arrays(directory / _FILE_OF_FORMAT_9, "range"):
+            saved = {"rewards": ends["range"], "is_accepted": np.array([False, True])}
+        if "rewards" in saved:  # up to format 10
+            none = np.zeros(len(saved["rewards"]))
+            saved = {"samples": np.column_stack([saved["rewards"], saved["is_accepted"], none, none + _number("")])}
+        self._samples = saved.get("samples", self._samples)
 
 
-def _range(rewards: FloatArray, is_accepted: npt.NDArray[np.bool_]) -> tuple[float, float]:
-    ordinary = _without_outliers(rewards, is_accepted)
+def _number(source: str) -> int:
+    return zlib.crc32(source.encode(errors="surrogatepass"))
+
+
+def _range(samples: FloatArray) -> tuple[float, float]:
+    rewards, is_accepted, is_penalised, _ = samples.T
+    ordinary = rewards[is_ordinary(rewards, is_accepted > 0, is_penalised > 0)]
     return (float(ordinary.min()), float(ordinary.max())) if ordinary.size else (0.0, 0.0)
 
 
-def _without_outliers(rewards: FloatArray, is_accepted: npt.NDArray[np.bool_]) -> FloatArray:
-    """Leave out extreme rewards that would hide the step from wrong to right, such as −100 beside 0 and 1.
+def is_ordinary(rewards: FloatArray, is_accepted: BoolArray, is_penalised: BoolArray) -> BoolArray:
+    """False for rewards that would hide the difference between wrong and right, such as −100 beside 0 and 1.
 
-    Rewards alone cannot tell such an outlier from a rare result beside a small term. So this needs the threshold for
-    acceptance to lie in a real step, which makes up at least half of the range of the rewards around it.
+    Penalties are left out, unless they are the only way to be wrong or the only difference. Otherwise, rewards alone
+    cannot tell an outlier from a rare result beside a small term. So this needs the threshold for acceptance to mean
+    something: typical accepted rewards must be far closer to each other than to the typical rejected one.
     """
-    if is_accepted.all() or not is_accepted.any():
-        return rewards
-    wrong, right = rewards[~is_accepted].max(), rewards[is_accepted].min()
-    step = right - wrong
-    if step <= 0:
-        return rewards
-    nearby: FloatArray = rewards[(rewards > wrong - step / _CLEAR) & (rewards < right + step / _CLEAR)]
-    is_real_step = np.ptp(nearby) <= 2 * step and nearby.size >= _ORDINARY * rewards.size
-    return nearby if is_real_step else rewards
+    keeps = ~is_penalised
+    if is_accepted[keeps].all() or not np.ptp(rewards[keeps]):
+        keeps = np.ones_like(keeps)
+    right, wrong = rewards[keeps & is_accepted], rewards[keeps & ~is_accepted]
+    if not right.size or not wrong.size:
+        return keeps
+    lower, typical, upper = np.quantile(right, [0.25, 0.5, 0.75])
+    step = typical - np.median(wrong)
+    is_nearby: BoolArray = keeps & (np.abs(rewards - typical + step / 2) < step / 2 + step / _CLEAR)
+    is_real_step = upper - lower <= step / 4 and is_nearby.sum() >= _ORDINARY * keeps.sum()
+    return is_nearby if is_real_step else keeps
 
 
-def _spread(rewards: FloatArray) -> Spread:
-    """For rewards as shares of the range. Of the two solutions for k, the larger holds if most rewards are high."""
+def _spread(group: JudgedGroup, low: float, high: float) -> Spread:
+    """Of the two solutions for k, the larger holds if most rewards are high in this range."""
+    if low == high:  # only acceptance says whether that reward is a high one
+        return Spread(sum(group.is_accepted), is_useful=False)
+    rewards = (np.asarray(group.rewards, np.float64) - low) / (high - low)
     size = rewards.size
     differences = np.abs(rewards[:, None] - rewards)
     num_unequal = np.clip((differences - _NEGLIGIBLE) / (_CLEAR - _NEGLIGIBLE), 0.0, 1.0).sum() / 2

@@ -32,12 +32,12 @@ def single_stratum(group: Group) -> Strata:
 
 
 class FittedBaseline(Protocol):
-    """A baseline that is learned from earlier iterations, and not from the prompt's other rollouts."""
+    """A baseline that is learned from earlier iterations, and has been prepared for the rollouts of this one."""
 
-    def factor(self, rollout: Rollout, accept_rate: float) -> float:
+    def factor(self, rollout: Rollout) -> float:
         """The factor on a rollout's weight; 0 leaves it out."""
 
-    def subtract_from(self, sample: TrainingSample, accept_rate: float) -> TrainingSample:
+    def subtract_from(self, sample: TrainingSample) -> TrainingSample:
         """The sample with the baseline subtracted from its advantages."""
 
 
@@ -96,7 +96,7 @@ def training_samples(groups: Sequence[Group], estimator: Estimator, *, focus: fl
         graded = [
             (group, rollout, advantage, weight * factor)
             for group, rollout, advantage, weight in graded
-            if (factor := baseline.factor(rollout, group.accept_rate))
+            if (factor := baseline.factor(rollout))
         ]
     keeps_zero = estimator.keeps_zero_advantage or baseline is not None
     return [
@@ -131,7 +131,7 @@ def _training_sample(
 ) -> TrainingSample:
     sample = TrainingSample.of(group.prompt, rollout, advantage=advantage, weight=weight)
     if estimator.baseline is not None:
-        sample = estimator.baseline.subtract_from(sample, group.accept_rate)
+        sample = estimator.baseline.subtract_from(sample)
     if estimator.old_logprobs == "learner" and rollout.score is not None:
         return replace(sample, old_logprobs=rollout.score.logprobs)
     return sample

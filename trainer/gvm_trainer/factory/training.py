@@ -51,12 +51,14 @@ from gvm_trainer.workers.services import Services
 _BASELINES: dict[str, type[Baseline[Any]]] = {"weighted": Weighted, "token": Token}
 
 
-def build_estimator(spec: JobSpec, prices: Prices | None = None) -> Estimator:
+def build_estimator(spec: JobSpec, prices: Prices | None = None, conventions: RunConventions = CURRENT) -> Estimator:
     """`estimator_of` with the job's fitted baseline and teacher. `prices` count with `allocation.cost: total` only."""
     algorithm, estimator = spec.algorithm, estimator_of(spec)
     if algorithm.fits_baseline:
         baseline = _BASELINES[algorithm.baseline](
             standardises=algorithm.name == "grpo",
+            equalises_sources=algorithm.name == "grpo" and conventions.baselines_follow_groups,
+            uses_others=not spec.reward.compares_groups,
             prices=prices if spec.allocation.cost == "total" else None,
             seed=algorithm.seed,
         )
@@ -82,7 +84,8 @@ def build_schedule(
     focus, tuner = Focus(), Tuner(spec, prices, _baseline(estimator), is_broad=chooses_by_spread(spec, conventions))
     # Checkpoints of gvm_select have the tuner's files even if it is idle, and the focus shares one of them.
     parts: list[Part] = [focus, tuner] if is_tuned or spec.allocation.facts.selects else []
-    spread = RewardSpread() if spec.allocation.facts.selects and spec.algorithm.needs_groups else None
+    measures_spread = spec.algorithm.needs_groups or chooses_by_spread(spec, conventions)
+    spread = RewardSpread() if spec.allocation.facts.selects and measures_spread else None
     if spread is not None:
         parts.append(spread)
     kind: Callable[..., Schedule] = TwoStage

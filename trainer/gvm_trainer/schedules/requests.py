@@ -12,7 +12,11 @@ from gvm_trainer.schedules.budgets import iteration_budget, main_budget
 
 def chooses_by_spread(spec: JobSpec, conventions: RunConventions) -> bool:
     """Whether the run chooses broadly among the prompts whose rewards are likely to differ."""
-    return conventions.chooses_by_spread and spec.allocation.facts.predicts == "groups" and spec.algorithm.needs_groups
+    if spec.allocation.facts.predicts != "groups":
+        return False
+    if spec.algorithm.fits_baseline:
+        return conventions.baselines_follow_groups
+    return conventions.chooses_by_spread and spec.algorithm.needs_groups
 
 
 @dataclass(frozen=True, slots=True)

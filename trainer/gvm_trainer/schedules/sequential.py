@@ -26,7 +26,7 @@ class Sequential(Schedule):
 
     focus: Focus
     spread: RewardSpread | None = None
-    """None unless prompts are chosen, and a group's samples are compared."""
+    """None unless prompts are chosen for the differences between their rewards."""
     tuner: Tuning | None = None
     predictor: Prediction | None = None
     conventions: RunConventions = CURRENT
@@ -77,7 +77,11 @@ class Sequential(Schedule):
         spreads = self.spread.measure([_judged(group) for group in sampled.values()])
         groups, decides = list(batch.groups), chooses_by_spread(self.spec, self.conventions)
         for at, (num_better, is_useful) in zip(sampled, spreads, strict=True):
-            groups[at] = replace(groups[at], is_useful=is_useful, num_better=num_better if decides else None)
+            groups[at] = replace(
+                groups[at],
+                is_useful=is_useful if len(groups[at].rollouts) > 1 else None,
+                num_better=num_better if decides else None,
+            )
         if decides and self.spread.has_widened and self.predictor is not None:
             self.predictor.forget()
         return replace(batch, groups=groups)
@@ -148,7 +152,10 @@ class Sequential(Schedule):
 
 
 def _judged(group: Group) -> JudgedGroup:
-    return JudgedGroup(group.rewards, [rollout.is_accepted for rollout in group.rollouts if rollout.reward is not None])
+    judged = [rollout for rollout in group.rollouts if rollout.is_judged]
+    return JudgedGroup(
+        group.rewards, [r.is_accepted for r in judged], [r.is_penalised for r in judged], group.prompt.source
+    )
 
 
 def groups_with_rules(

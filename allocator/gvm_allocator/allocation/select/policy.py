@@ -3,7 +3,8 @@
     value = E[p q (q + s·p)]    priority = value / (1 + n/8)^(2/3)    P(chosen) ∝ priority^(2 + 7·focus)
 
 p is the prompt's acceptance rate as `rate_model` estimates it, q = 1 − p, and n its number of samples so far. s is what
-rejected responses add: 0 with RAFT, 1 with groups, and in between with a fitted baseline. Dividing by n spreads
+rejected responses add: 0 with RAFT, 1 with groups or a broad choice, and otherwise in between with a fitted baseline.
+ Dividing by n spreads
 training over the pool, and brings back prompts that were given up early. Lengths play no part, because prompts with
 short responses tend to be the solved ones. The focus, from 0 to 1, comes from the learner, and is higher the more that
 correct responses vary. Our own method, following GVM (arXiv 2505.02391); see docs/algorithm.md.
@@ -87,7 +88,7 @@ def priorities(block: Block) -> FloatArray:
     """Each prompt's priority, above 0, shape (m,)."""
     a, b = block.a, block.b
     rejected_weight = float(block.family == "rloo")  # GRPO belongs to this family too
-    if block.fits_baseline:
+    if block.fits_baseline and not block.is_broad:
         rejected_weight *= (1.0 if block.costs is None else block.costs.rejected_share) / REJECTED_NOISE
     value = a * b * (b + 1.0 + rejected_weight * (a + 1.0)) / ((a + b) * (a + b + 1.0) * (a + b + 2.0))
     judged = 1.0 if block.judged_share is None else block.judged_share

@@ -1,18 +1,17 @@
 """The interface of a fitted baseline, and the earlier responses that it is fitted on.
 
 Any baseline that does not depend on a response itself leaves the expected gradient at ∇ E[r], however poor its fit, and
-only changes the variance. Until something is fitted it is p̂/(p̂ + ρq̂), where p̂ is the acceptance rate that was expected
-of the prompt, and ρ is `FIRST_NORM_RATIO`, on the scale of `reward_levels`. A sample that could not be judged is left
-out, as if its reward equalled the baseline. The clip and `maskMismatchAbove` add a bias under any baseline, but not on
-samples of the current policy.
+only changes the variance. A sample that could not be judged is left out, as if its reward equalled the baseline. The
+clip and `maskMismatchAbove` add a bias under any baseline, but not on samples of the current policy.
 
-GRPO divides by the standard deviation of a group. Here it is √(p̂(1 − p̂)), with p̂ between 1/8 and 7/8: a group of eight
-shows no smaller spread either, and without a limit a lucky answer to a hopeless prompt would be the whole update.
+The forms of baseline see every source's rewards on one scale, on which a rejected response gets 0 on average, and an
+accepted one 1. The reward that `reward_levels` expects of a response is then a *rate*. Whatever part of it lies beyond
+0 and 1 is subtracted beforehand.
 """
 
 import hashlib
 from abc import ABC, abstractmethod
-from collections.abc import Container, Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
 from pathlib import Path
 from typing import Any, ClassVar, Generic, NamedTuple, TypeVar
@@ -24,10 +23,11 @@ from safetensors.numpy import load_file, save_file
 
 from gvm_api.cost import Prices
 from gvm_api.iteration import Decision
+from gvm_api.rounds import standardising_factor
 from gvm_trainer.allocation.prompt_work import PromptWork
 from gvm_trainer.estimator.advantages.alone import RawReward
-from gvm_trainer.extensions.baselines.reward_levels import RewardLevels, reward_levels
-from gvm_trainer.extensions.baselines.thinning import Floats, Observed, Thinning, first_thinning, fit_thinning
+from gvm_trainer.extensions.baselines.reward_levels import Levels, RewardLevels, low_and_span
+from gvm_trainer.extensions.baselines.thinning import Floats, expected_norm, kept_chances, noise_price
 from gvm_trainer.losses.prefixes import expected_shared
 from gvm_trainer.samples import Group, Rollout, TrainingKey, TrainingSample
 
@@ -40,23 +40,40 @@ NUM_ITERATIONS = 6
 """A fit uses the responses of this many iterations, within the following bounds on their number."""
 FEWEST_RESPONSES, MOST_RESPONSES = 256, 4096
 
+FIRST_NORM_RATIO = 8.0
+"""Squared gradient of a rejected response over that of an accepted one, until it has been measured. It is about 2.5 on
+SmolLM2 and up to 40 on the small examples. Assuming too much costs little, whereas too little can ruin an iteration."""
+
 _LEAST_RATE = 1e-3
-_LEAST_VARIANCE = 1 / 8 * 7 / 8
+_USUAL_REWARDS = (-1.0, 2.0)
+"""On the common scale. A rare extreme reward counts as one of these in the fit, and in the price of thinning."""
 
 
 class Responses(NamedTuple):
     """B judged responses that were trained on, the oldest first."""
 
     rewards: Floats
+    """On the common scale."""
     is_accepted: NDArray[np.bool_]
     accept_rates: Floats
-    """p̂ of each response's prompt, as estimated before sampling."""
+    """The rate that was expected of each."""
     shares: Floats
     """The responses' weights. They sum to 1 for a prompt, or to 1 on average if some were dropped at random."""
     measured: NDArray[Any]
     """[B, …] what the update measured for the baseline."""
-    lengths: NDArray[np.int64] = np.empty((0, 3), np.int64)
-    """See `Observed.lengths`. Only `thinning` needs them."""
+
+
+class _Prepared(NamedTuple):
+    """A judged response of the current iteration."""
+
+    rollout: Rollout
+    reward: float
+    """On the common scale."""
+    rate: float
+    scale: float
+    """From the common scale to that of advantages."""
+    share: float
+    factor: float = 1.0
 
 
 class DivergedError(Exception):
@@ -64,21 +81,33 @@ class DivergedError(Exception):
 
 
 class Baseline(ABC, Generic[Fit]):
-    """A baseline with what it has learned. The fit is a function of the responses that it keeps.
+    """A baseline with what it has learned. For each iteration, call `prepare`, train, and call `learn`.
 
     Args:
         standardises: whether advantages are divided by the expected standard deviation, as for GRPO.
-        prices: if given, rejected responses are only trained on as far as this pays, see `thinning`.
-        seed: seed for choosing which rejected responses are trained on.
+        equalises_sources: whether the rewards of all sources are given the same span, as they are in GRPO's groups.
+        uses_others: false if a response can change the rewards of its prompt's other responses.
+        prices: if given, responses are only trained on as far as this pays, see `thinning`.
+        seed: seed for choosing which responses are trained on.
     """
 
     name: ClassVar[str]
     """The value of `algorithm.baseline` that selects this baseline."""
 
-    def __init__(self, *, standardises: bool = False, prices: Prices | None = None, seed: int = 0) -> None:
-        self._standardises, self._prices, self._seed = standardises, prices, seed
-        self._sizes: list[int] = []
-        self._levels: dict[TrainingKey, RewardLevels] = {}
+    def __init__(
+        self,
+        *,
+        standardises: bool = False,
+        equalises_sources: bool = False,
+        uses_others: bool = True,
+        prices: Prices | None = None,
+        seed: int = 0,
+    ) -> None:
+        self._standardises, self._equalises_sources, self._uses_others = standardises, equalises_sources, uses_others
+        self._prices, self._seed = prices, seed
+        self.levels = RewardLevels()
+        self._prepared: dict[TrainingKey, _Prepared] = {}
+        self._rejected_share = 1.0
         self._forget()
 
     @abstractmethod
@@ -86,12 +115,12 @@ class Baseline(ABC, Generic[Fit]):
         """Fit the baseline, or raise DivergedError."""
 
     @abstractmethod
-    def _subtract_scaled(self, sample: TrainingSample, accept_rate: float, scale: float) -> TrainingSample:
-        """Subtract `scale` times the baseline from a sample's advantages."""
+    def _value(self, rate: float) -> float:
+        """What is subtracted from the reward of a whole response, on the common scale."""
 
-    @abstractmethod
-    def _terms(self, fit: Fit, responses: Responses) -> tuple[Floats, Floats | None]:
-        """`Observed.squares` and `Observed.baselines`."""
+    def _with_token_terms(self, sample: TrainingSample, _rate: float, _scale: float, /) -> TrainingSample:
+        """The sample with what the loss subtracts at each token."""
+        return sample
 
     @abstractmethod
     def _figures(self, fit: Fit) -> dict[str, float | None]:
@@ -104,43 +133,38 @@ class Baseline(ABC, Generic[Fit]):
     def decision(self) -> Decision:
         """The baseline that is in use, for the records."""
         if self.fit is None:
-            return Decision(value="rate", reason="expected acceptance rates, until a rejected response is trained on")
+            return Decision(value="rate", reason="expected rewards, until the first update has measured gradients")
         measured = self._figures(self.fit) | {"rejected_trained": self.rejected_share()}
         return Decision(value=self.name, reason="fitted on earlier iterations", measured=measured)
 
     def rejected_share(self) -> float:
-        """The share of rejected responses that will be trained on, if prompts are like the last ones. 1 at first."""
-        if self._thinning is None or (responses := self._kept) is None:
-            return 1.0
-        kept, _ = self._thinning.at(responses.accept_rates, self._scales(responses.accept_rates))
-        kept[responses.rewards != self._thinning.plain_reward] = 1.0
-        return float(np.average(kept, weights=responses.shares * ~responses.is_accepted))
+        """The share of the latest rejected responses that was to be trained on. 1 at first."""
+        return self._rejected_share
 
     def prepare(self, groups: Sequence[Group]) -> None:
-        """Take the scale of the rewards from the iteration that is about to be trained on, unless a fit has it."""
-        self._levels = reward_levels(groups) if self.fit is None else {}
+        """Give each judged response of an iteration its baseline, and decide which ones are trained on."""
+        sampled = [group for group in groups if group.rollouts]
+        by_group = [list(self._expect(*pair)) for pair in zip(sampled, self.levels.of(sampled), strict=True)]
+        responses = [response for group in by_group for response in group]
+        if self._prices is not None and responses:
+            responses = self._thinned(responses, _costs(sampled, by_group, self._prices))
+        self._prepared = {response.rollout.key: response for response in responses}
 
-    def subtract_from(self, sample: TrainingSample, accept_rate: float) -> TrainingSample:
-        """A sample whose advantages are its reward, with the baseline. `accept_rate` is p̂ of its prompt."""
-        assert 0.0 <= accept_rate <= 1.0, "every sampled prompt has an estimate"
-        scale, (plain_reward, _, shrunk) = float(self._scales(accept_rate)), self._thinning_parameters(accept_rate)
-        low, span = self._levels.get(sample.key, RewardLevels())
-        rewards = sample.advantages - low - (1 - shrunk) * plain_reward
-        return self._subtract_scaled(replace(sample, advantages=scale * rewards), accept_rate, scale * shrunk * span)
-
-    def factor(self, rollout: Rollout, accept_rate: float) -> float:
+    def factor(self, rollout: Rollout) -> float:
         """The factor on a rollout's weight: 1, or under thinning 1/κ with probability κ and otherwise 0."""
-        plain_reward, kept, _ = self._thinning_parameters(accept_rate)
-        low, _ = self._levels.get(rollout.key, RewardLevels())
-        if rollout.is_accepted or rollout.reward != low + plain_reward or kept == 1.0:
-            return 1.0
-        identity = repr((self._seed, rollout.policy_version, rollout.key)).encode()
-        uniform_draw = int.from_bytes(hashlib.blake2b(identity, digest_size=8).digest(), "big") / 2**64
-        return 1 / kept if uniform_draw < kept else 0.0
+        return self._prepared[rollout.key].factor
+
+    def subtract_from(self, sample: TrainingSample) -> TrainingSample:
+        """The sample with its reward minus its baseline as its advantages."""
+        response = self._prepared[sample.key]
+        advantage = response.scale * (response.reward - self._value(response.rate))
+        sample = replace(sample, advantages=np.broadcast_to(advantage, sample.advantages.shape))
+        return self._with_token_terms(sample, response.rate, response.scale)
 
     def learn(self, groups: Sequence[Group], updates: Updates) -> str | None:
         """Fit the next iteration's baseline. If it has diverged, reset it and return a warning."""
-        new = self._responses(groups, updates)
+        self.levels.observe(groups)
+        new, self._prepared = self._responses(updates), {}
         if new is None:
             return None
         try:
@@ -151,31 +175,37 @@ class Baseline(ABC, Generic[Fit]):
             self._forget()
             return (
                 f"algorithm.baseline {self.name} has diverged: {error}. The next iteration's baseline follows from "
-                "the expected acceptance rate alone, which is unbiased too, and the fit starts again"
+                "the expected reward alone, which is unbiased too, and the fit starts again"
             )
         return None
 
     def save(self, directory: Path) -> None:
-        """Write the responses into `directory`, if there are any."""
-        if self._kept is not None:
-            save_file(self._kept._asdict() | {"sizes": np.array(self._sizes)}, self._file(directory))
+        """Write what has been learned into `directory`, if there is anything."""
+        self.levels.save(directory)
+        arrays = {} if self._kept is None else self._kept._asdict() | {"sizes": np.array(self._sizes)}
+        if arrays or self._rejected_share != 1.0:
+            save_file(arrays | {"rejected_share": np.array([self._rejected_share])}, self._file(directory))
 
     def load(self, directory: Path) -> None:
         """Restore what `save` wrote. Without a file, nothing has been learned.
 
         Raises:
-            ValueError: the file is damaged.
+            ValueError: a file is damaged.
         """
         self._forget()
+        self.levels.load(directory)
         file = self._file(directory)
         if not file.exists():
             return
         try:
             arrays = load_file(file)
-            self._sizes = arrays["sizes"].tolist()
-            if arrays["lengths"].shape[1:] == (2,):  # formats up to 6 have one column for the prompt
-                arrays["lengths"] = arrays["lengths"].take([0, 0, 1], axis=1)
-            self._refit(Responses(*(arrays[name] for name in Responses._fields)))
+            if "rejected_share" in arrays:
+                self._rejected_share = float(arrays["rejected_share"][0])
+            else:  # formats up to 10 have the rewards on their own scale
+                arrays["rewards"] = _on_common_scale(arrays["rewards"], arrays["is_accepted"])
+            if "sizes" in arrays:
+                self._sizes = arrays["sizes"].tolist()
+                self._refit(Responses(*(arrays[name] for name in Responses._fields)))
         except (OSError, KeyError, ValueError, SafetensorError, DivergedError) as error:
             raise ValueError(f"{file} is damaged: {error}") from error
 
@@ -184,9 +214,8 @@ class Baseline(ABC, Generic[Fit]):
 
     def _forget(self) -> None:
         self.fit: Fit | None = None
-        self._thinning: Thinning | None = None
         self._kept: Responses | None = None
-        self._sizes = []
+        self._sizes: list[int] = []
 
     def _keep(self, new: Responses) -> None:
         self._sizes = [*self._sizes, len(new.rewards)][-NUM_ITERATIONS:]
@@ -195,66 +224,76 @@ class Baseline(ABC, Generic[Fit]):
         self._refit(Responses(*(np.concatenate(column)[-size:].copy() for column in zip(*parts, strict=True))))
 
     def _refit(self, kept: Responses) -> None:
-        self._kept, self.fit, self._thinning = kept, None, None
-        if self._prices is not None and kept.is_accepted.all():
-            return  # the rejected ones may just have been left out
-        self.fit = self._compute_fit(kept)
-        if self._prices is not None:
-            prompts = (kept.accept_rates, self._scales(kept.accept_rates), kept.lengths)
-            observed = Observed(kept.rewards, kept.is_accepted, kept.shares, *prompts, *self._terms(self.fit, kept))
-            self._thinning = fit_thinning(observed, self._prices)
+        self._kept, self.fit = kept, self._compute_fit(kept)
 
-    def _scales(self, accept_rates: Floats | float) -> Floats:
-        variances = np.maximum(accept_rates * (1 - accept_rates), _LEAST_VARIANCE)
-        return np.asarray(variances**-0.5 if self._standardises else np.ones_like(variances))
+    def _expect(self, group: Group, levels: Levels) -> Iterator[_Prepared]:
+        assert 0.0 <= group.accept_rate <= 1.0, "every sampled prompt has an estimate"
+        scale = levels.span * standardising_factor(group.accept_rate) if self._standardises else levels.span
+        if self._equalises_sources:
+            scale *= self.levels.equalising_factor(group.prompt.source)
+        # Under a stopping rule, a response has a say in how many others there are.
+        others = group.rollouts if self._uses_others and group.rule is None else ()
+        for rollout, reward, divisor in RawReward().grade(group.rollouts, group.rule):
+            rewards = [r.reward for r in others if r is not rollout and r.reward is not None]
+            expected = (levels.expected(group.accept_rate, rewards) - levels.low) / levels.span
+            rate = min(max(expected, 0.0), 1.0)
+            yield _Prepared(rollout, (reward - levels.low) / levels.span - (expected - rate), rate, scale, 1 / divisor)
 
-    def _thinning_parameters(self, accept_rate: float) -> tuple[float, float, float]:
-        """r₀, κ and α of `thinning`."""
-        if self._prices is None:
-            return 0.0, 1.0, 1.0
-        if self._thinning is None:
-            rule, scale = first_thinning(round(accept_rate, 2), self._prices), 1.0
-        else:
-            rule, scale = self._thinning, float(self._scales(accept_rate))
-        kept, shrunk = rule.at(accept_rate, scale)
-        return rule.plain_reward, float(kept), float(shrunk)
+    def _thinned(self, responses: Sequence[_Prepared], costs: tuple[Floats, float]) -> list[_Prepared]:
+        rewards, values, per_advantage = np.array(
+            [
+                (
+                    r.reward,
+                    self._value(r.rate),
+                    r.scale * r.share * expected_norm(r.rollout.logprobs[r.rollout.loss_mask]),
+                )
+                for r in responses
+            ]
+        ).T
+        price = noise_price(per_advantage * np.abs(np.clip(rewards, *_USUAL_REWARDS) - values), *costs)
+        kept = kept_chances(per_advantage * np.abs(rewards - values), costs[0], price)
+        if (is_rejected := np.array([not r.rollout.is_accepted for r in responses])).any():
+            self._rejected_share = float(kept[is_rejected].mean())
+        return [
+            response._replace(factor=1 / chance if self._uniform_draw(response.rollout) < chance else 0.0)
+            for response, chance in zip(responses, kept.tolist(), strict=True)
+        ]
 
-    def _responses(self, groups: Sequence[Group], updates: Updates) -> Responses | None:
+    def _uniform_draw(self, rollout: Rollout) -> float:
+        identity = repr((self._seed, rollout.policy_version, rollout.key)).encode()
+        return int.from_bytes(hashlib.blake2b(identity, digest_size=8).digest(), "big") / 2**64
+
+    def _responses(self, updates: Updates) -> Responses | None:
         """The new responses that were trained on, except in an update that was skipped for its NaNs."""
-        measured_by_key: dict[TrainingKey, NDArray[Any]] = {}
+        rows = []
         for samples, measured in updates:
             assert measured is not None, "the engine measures what the job's baseline needs"
-            measured_by_key |= {
-                sample.key: measurement
+            rows += [
+                (r.reward, r.rollout.is_accepted, r.rate, r.factor * r.share, measurement)
                 for sample, measurement in zip(samples, measured, strict=True)
-                if np.isfinite(measurement).all()
-            }
-        sampled = [group for group in groups if group.rollouts]
-        rows = [
-            (
-                reward,
-                rollout.is_accepted,
-                group.accept_rate,
-                self.factor(rollout, group.accept_rate) / divisor,
-                measured_by_key[rollout.key],
-                (*prompt_tokens, len(rollout.token_ids)),
-            )
-            for group, prompt_tokens in zip(sampled, self._prompt_tokens(sampled, measured_by_key), strict=True)
-            for rollout, reward, divisor in RawReward().grade(group.rollouts, group.rule)
-            if rollout.key in measured_by_key
-        ]
-        return Responses(*(np.array(column) for column in zip(*rows, strict=True))) if rows else None
+                if (r := self._prepared.get(sample.key)) and np.isfinite(measurement).all()
+            ]
+        if not rows:
+            return None
+        rewards, *others = (np.array(column) for column in zip(*rows, strict=True))
+        return Responses(np.clip(rewards, *_USUAL_REWARDS), *others)
 
-    def _prompt_tokens(self, groups: Sequence[Group], trained: Container[TrainingKey]) -> NDArray[np.int64]:
-        """[m, 2] a response's share of the prefilled and of the trained tokens of its prompt."""
-        prompts = [group.prompt.token_ids for group in groups]
-        lengths = list(map(len, prompts))
-        if self._prices is None or self._prices.sharing is None:
-            return np.column_stack([lengths, lengths])
-        work = PromptWork.of(lengths, self._prices.sharing, expected_shared(prompts, num_drawn=len(prompts)))
-        sizes = [len(group.rollouts) for group in groups]
-        kept = [max(sum(r.key in trained for r in group.rollouts), 1) for group in groups]
-        return np.column_stack([work.prefilled(sizes) / sizes, work.trained(kept) / kept]).round().astype(np.int64)
+
+def _costs(groups: Sequence[Group], responses: Sequence[Sequence[_Prepared]], prices: Prices) -> tuple[Floats, float]:
+    """What training on each response costs, with an equal share of its prompt, and what all the sampling has cost."""
+    prompts, sizes = [group.prompt.token_ids for group in groups], np.array([len(g.rollouts) for g in groups])
+    shared = 0 if prices.sharing is None else expected_shared(prompts, num_drawn=len(prompts))
+    work = PromptWork.of(list(map(len, prompts)), prices.sharing, shared)
+    of_prompts = np.repeat(work.trained(sizes) / sizes, list(map(len, responses)))
+    of_responses = [len(response.rollout.token_ids) for group in responses for response in group]
+    generated = sum(rollout.num_generated for group in groups for rollout in group.rollouts)
+    sampling = prices.of(generated=generated, prefilled=float(work.prefilled(sizes).sum()))
+    return prices.trained * (of_prompts + of_responses), sampling
+
+
+def _on_common_scale(rewards: Floats, is_accepted: NDArray[np.bool_]) -> Floats:
+    low, span = low_and_span(rewards, is_accepted)
+    return np.clip((rewards - low) / span, *_USUAL_REWARDS)
 
 
 def log_odds(accept_rates: Floats | float) -> Floats:

@@ -1,10 +1,13 @@
 """Fits the job's baseline after each iteration. The estimator subtracts it in the next one."""
 
 from collections.abc import Callable
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any
 
+import numpy as np
+
+from gvm_api.figures.wording import percent
 from gvm_trainer.engine.gang import Tensors
 from gvm_trainer.engine.hooks import ForwardHook
 from gvm_trainer.extension import Extension, MiniBatch
@@ -16,13 +19,17 @@ from gvm_trainer.records.iteration_metrics import Trained
 from gvm_trainer.records.work import Updates
 from gvm_trainer.samples import SampledBatch
 
+_MOSTLY_GRADED = 0.3
+"""A `Levels.graded_share` that partial credit rarely reaches. A threshold through a normal distribution leaves 0.36."""
 
-@dataclass(frozen=True)
+
+@dataclass
 class BaselineFitting(Extension):
-    """Keeps a baseline up to date, and warns if it diverges."""
+    """Keeps a baseline up to date, and warns if it diverges or lacks the groups that it needs."""
 
     baseline: Baseline[Any]
     warn: Callable[[str], None]
+    _has_advised_groups: bool = field(default=False, init=False)
 
     def prepare(self, batch: SampledBatch) -> None:
         """See `Baseline.prepare`."""
@@ -41,7 +48,22 @@ class BaselineFitting(Extension):
         decisions = {**trained.decisions, "baseline": self.baseline.decision}
         if warning := self.baseline.learn(batch.groups, [(samples, stats.for_baseline) for samples, stats in updates]):
             self.warn(warning)
-        return replace(trained, decisions=decisions)
+        self._advise_groups(batch)
+        # Thinning prefers surprising responses, so the updates would overstate the entropy.
+        updated = trained.updated.model_copy(update={"entropy": _entropy(batch)}) if updates else trained.updated
+        return replace(trained, decisions=decisions, updated=updated)
+
+    def _advise_groups(self, batch: SampledBatch) -> None:
+        if self._has_advised_groups or any(len(group.rollouts) > 1 for group in batch.groups):
+            return
+        share = max((levels.graded_share for levels in self.baseline.levels.by_source.values()), default=0.0)
+        if share > _MOSTLY_GRADED:
+            self._has_advised_groups = True
+            self.warn(
+                f"{percent(share)} of the rewards' variance lies among responses with the same verdict. If that is "
+                "because their level depends on the prompt, a baseline for single samples cannot remove it, and groups "
+                "learn faster: use policy gvm_auto with allocation.maxSamples of at least 4"
+            )
 
     def save(self, directory: Path) -> None:
         """See `Part.save`."""
@@ -50,6 +72,13 @@ class BaselineFitting(Extension):
     def load(self, directory: Path) -> None:
         """See `Part.load`."""
         self.baseline.load(directory)
+
+
+def _entropy(batch: SampledBatch) -> float | None:
+    """The mean of −log π over all sampled tokens."""
+    logprobs = np.concatenate([rollout.logprobs[rollout.loss_mask] for rollout in batch.rollouts])
+    finite = logprobs[np.isfinite(logprobs)]
+    return abs(float(finite.mean(dtype=np.float64))) if finite.size else None
 
 
 class LikelyTokens(ForwardHook):

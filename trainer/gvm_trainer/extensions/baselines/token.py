@@ -2,7 +2,8 @@
 
     Q = low + span·σ(a₀ + a₁·log(p̂/q̂) + b·features)
 
-with the range of the rewards that were seen. It is a ridge logistic regression of the reward on sampled tokens, each
+with the rate p̂ that is expected of the response, and the range of the rewards that were seen.
+ It is a ridge logistic regression of the reward on sampled tokens, each
 weighted by how much it adds to the gradient's noise. The weights add up to the effective number of responses,
 because all tokens of a response share one reward: long responses must not make a fit look better known than it is.
 """
@@ -12,8 +13,8 @@ from typing import NamedTuple
 
 import numpy as np
 
-from gvm_trainer.extensions.baselines.base import Baseline, DivergedError, Responses, log_odds
-from gvm_trainer.extensions.baselines.thinning import FIRST_NORM_RATIO, Floats
+from gvm_trainer.extensions.baselines.base import FIRST_NORM_RATIO, Baseline, DivergedError, Responses, log_odds
+from gvm_trainer.extensions.baselines.thinning import Floats
 from gvm_trainer.extensions.logistic import most_likely, sigmoid
 from gvm_trainer.samples import NUM_TOKEN_FEATURES, TokenBaseline, TrainingSample
 
@@ -102,21 +103,21 @@ class Token(Baseline[TokenFit]):
         if is_large and excess.sum() > _STANDARD_ERRORS * np.linalg.norm(excess):
             raise DivergedError("it predicted this iteration's rewards far worse than their earlier mean did")
 
-    def _subtract_scaled(self, sample: TrainingSample, accept_rate: float, scale: float) -> TrainingSample:
-        """Subtract the prompt's expected reward from the advantages. Q gives the rest to subtract at each token."""
+    def _value(self, rate: float) -> float:
+        """The expected reward. Q gives the rest to subtract at each token."""
+        fit = self.fit or _UNFITTED
+        return fit.low + fit.span * rate
+
+    def _with_token_terms(self, sample: TrainingSample, rate: float, scale: float, /) -> TrainingSample:
         fit = self.fit or _UNFITTED
         constant, slope, *coefficients = fit.coefficients.tolist()
         baseline = TokenBaseline(
-            low=-scale * fit.span * accept_rate,
+            low=-scale * fit.span * rate,
             span=scale * fit.span,
-            intercept=constant + slope * float(log_odds(accept_rate)),
+            intercept=constant + slope * float(log_odds(rate)),
             coefficients=tuple(coefficients),
         )
-        expected = fit.low + fit.span * accept_rate
-        return replace(sample, advantages=sample.advantages - scale * expected, token_baseline=baseline)
-
-    def _terms(self, fit: TokenFit, responses: Responses) -> tuple[Floats, Floats]:
-        return responses.measured[..., -1], fit.predict(responses)
+        return replace(sample, token_baseline=baseline)
 
     def _figures(self, fit: TokenFit) -> dict[str, float | None]:
         return {"explained_in_fit": fit.explained}

@@ -1,22 +1,20 @@
-"""`algorithm.baseline: weighted`: the one number per prompt that gives (r − b)·s the least variance.
+"""`algorithm.baseline: weighted`: the one number per response that gives (r − b)·s the least variance.
 
-    b = E[r‖s‖²]/E‖s‖² = (p̂·G₊·r₊ + q̂·G₋·r₋)/(p̂·G₊ + q̂·G₋)
+    b = E[r‖s‖²]/E‖s‖² = (p·G₊·r₊ + q·G₋·r₋)/(p·G₊ + q·G₋)
 
-s is a response's score ∇ log π, G₊ and G₋ the mean ‖s‖² of accepted and of rejected responses, and r₊ and r₋ their mean
-rewards, weighted by ‖s‖². With rewards of 0 and 1 this is p̂/(p̂ + ρq̂), where ρ = G₋/G₊: RAFT's 0 if rejected responses
-are far noisier, and p̂ if they are not. The norms are those of the head's gradient, from `engine.sketches`.
+p is the rate that is expected of the response, and s its score ∇ log π. G₊ and G₋ are the mean ‖s‖² of accepted and of
+rejected responses, and r₊ and r₋ their mean rewards, weighted by ‖s‖². With rewards of 0 and 1 this is p/(p + ρq),
+where ρ = G₋/G₊: RAFT's 0 if rejected responses are far noisier, and p if they are not. The norms are those of the
+head's gradient, from `engine.sketches`.
 
 Source: Weaver and Tao, The Optimal Reward Baseline for Gradient-Based Reinforcement Learning (2001).
 """
 
-from dataclasses import replace
 from typing import NamedTuple
 
 import numpy as np
 
-from gvm_trainer.extensions.baselines.base import Baseline, Responses
-from gvm_trainer.extensions.baselines.thinning import FIRST_NORM_RATIO, Floats
-from gvm_trainer.samples import TrainingSample
+from gvm_trainer.extensions.baselines.base import FIRST_NORM_RATIO, Baseline, Responses
 
 
 class Moments(NamedTuple):
@@ -34,10 +32,12 @@ class WeightedFit(NamedTuple):
     accepted: Moments
     rejected: Moments
 
-    def baseline(self, accept_rate: float) -> float:
-        """b for a prompt with this p̂."""
-        accepted, rejected = accept_rate * self.accepted.square, (1 - accept_rate) * self.rejected.square
-        share = accepted / (accepted + rejected) if accepted + rejected else accept_rate
+    def baseline(self, rate: float) -> float:
+        """b for a response with this expected rate. If only one kind has been seen, that is the rate itself."""
+        accepted, rejected = rate * self.accepted.square, (1 - rate) * self.rejected.square
+        if not self.accepted.square or not self.rejected.square:
+            return rate
+        share = accepted / (accepted + rejected)
         return share * self.accepted.reward + (1 - share) * self.rejected.reward
 
 
@@ -58,19 +58,15 @@ def fit_weighted(responses: Responses) -> WeightedFit:
 
 
 class Weighted(Baseline[WeightedFit]):
-    """One number per prompt. It lies within the rewards that were seen, so it cannot diverge."""
+    """One number per response. It lies within the rewards that were seen, so it cannot diverge."""
 
     name = "weighted"
 
     def _compute_fit(self, responses: Responses) -> WeightedFit:
         return fit_weighted(responses)
 
-    def _subtract_scaled(self, sample: TrainingSample, accept_rate: float, scale: float) -> TrainingSample:
-        baseline = (self.fit or _UNFITTED).baseline(accept_rate)
-        return replace(sample, advantages=sample.advantages - scale * baseline)
-
-    def _terms(self, fit: WeightedFit, responses: Responses) -> tuple[Floats, None]:  # noqa: ARG002 (for all forms)
-        return responses.measured[:, None], None
+    def _value(self, rate: float) -> float:
+        return (self.fit or _UNFITTED).baseline(rate)
 
     def _figures(self, fit: WeightedFit) -> dict[str, float | None]:
         return {"norm_ratio": fit.rejected.square / fit.accepted.square if fit.accepted.square else None}

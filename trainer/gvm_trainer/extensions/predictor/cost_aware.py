@@ -29,7 +29,6 @@ class Forecast:
     prompts: Sequence[Prompt]
     outlines: FloatArray
     counts: FloatArray
-    by_outline: FloatArray | None = None
     by_tokens: FloatArray | None = None
     """The rates without reading, shape (m,). None before the first results."""
     features: dict[int, np.ndarray] = field(default_factory=dict)
@@ -57,7 +56,7 @@ class CostAwarePredictor:
     def forget(self, forecast: Forecast) -> None:
         """Start again, so that the results of this forecast count as the first."""
         self._new_regressions()
-        forecast.by_outline = forecast.by_tokens = None
+        forecast.by_tokens = None
 
     @property
     def evidence(self) -> Evidence:
@@ -72,9 +71,8 @@ class CostAwarePredictor:
             outlines=self._outlines(prompts),
             counts=self._counts.of(prompts),
         )
-        forecast.by_outline = self._outline.predict(forecast.outlines)
-        if forecast.by_outline is not None:
-            forecast.by_tokens = self._tokens.correct(forecast.by_outline, forecast.counts)
+        if (by_outline := self._outline.predict(forecast.outlines)) is not None:
+            forecast.by_tokens = self._tokens.correct(by_outline, forecast.counts)
             forecast.features = self._store.fresh_features([prompt.id for prompt in prompts], iteration=iteration)
             forecast.num_reused = len(forecast.features)
         return forecast
@@ -112,9 +110,9 @@ class CostAwarePredictor:
     def learn(self, forecast: Forecast, judged: FloatArray, accepted: FloatArray) -> str:
         """Learn from the results, see `first_rounds`. Returns the reason if a fit was abandoned, or an empty string."""
         self._outline.observe(forecast.outlines, judged, accepted)
-        # The first results have no prediction to correct, so the fit to them stands in for one.
-        by_outline = self._outline.predict(forecast.outlines) if forecast.by_outline is None else forecast.by_outline
-        if by_outline is not None:
+        # The tokens learn what the new fit still misses. If both corrected the same surprise, they would overshoot,
+        # and the choice would swing between easy and hard prompts.
+        if (by_outline := self._outline.predict(forecast.outlines)) is not None:
             self._tokens.observe(by_outline, forecast.counts, judged, accepted)
         faults = [self._outline.fault, self._tokens.predictor.fault]
         if forecast.features and forecast.by_tokens is not None:

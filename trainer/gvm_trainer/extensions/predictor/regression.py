@@ -80,7 +80,7 @@ class Predictor:
         if self._learnt is None or not np.isfinite(features).all():
             return None
         x = self._learnt.rows(features)
-        variance = np.einsum("ij,ji->i", x, np.linalg.solve(self._learnt.precision, x.T))
+        variance = np.einsum("ij,ij->i", x @ np.linalg.inv(self._learnt.precision), x)
         return sigmoid(offsets + x @ self._learnt.mean / np.sqrt(1.0 + np.pi / 8.0 * variance))
 
     def observe(

@@ -83,7 +83,8 @@ class CostModel:
     def benefit(self, rates: FloatArray) -> FloatArray:
         """Benefit of a first sample as the allocator values it, averaged over true rates around the predicted ones."""
         a, b = STRENGTH * rates, STRENGTH * (1.0 - rates)
-        solved = 1.0 if self.estimator == "rloo" else self.rejected_share / REJECTED_NOISE
+        is_broad = self.selection is not None and self.selection.is_broad
+        solved = 1.0 if self.estimator == "rloo" or is_broad else self.rejected_share / REJECTED_NOISE
         return a * b * (b + 1.0 + solved * (a + 1.0))
 
     @property

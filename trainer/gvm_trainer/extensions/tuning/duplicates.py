@@ -17,10 +17,10 @@ def duplicate_probability(groups: Sequence[Group]) -> float:
     total_probability, total_rate = 0.0, 0.0
     for group in groups:
         prior_rate = 0.5 if np.isnan(group.accept_rate) else group.accept_rate
-        for rollout in group.rollouts:
-            if rollout.is_accepted:
-                total_probability += float(np.exp(rollout.logprobs.sum(dtype=np.float64)))
-                total_rate += (2.0 * prior_rate + group.num_accepted) / (2.0 + group.num_judged)
+        better = group.better_rollouts
+        for rollout in better:
+            total_probability += float(np.exp(rollout.logprobs.sum(dtype=np.float64)))
+            total_rate += (2.0 * prior_rate + len(better)) / (2.0 + group.num_judged)
     return min(total_probability / total_rate, 1.0) if total_rate and np.isfinite(total_probability) else 0.0
 
 

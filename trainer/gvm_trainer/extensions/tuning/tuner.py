@@ -9,6 +9,7 @@ import numpy as np
 
 from gvm_api import wire
 from gvm_api.cost import Prices
+from gvm_api.iteration import Decision
 from gvm_api.rounds import FEW, GROUP, selected_width
 from gvm_api.spec import JobSpec
 from gvm_api.spec.policies import estimator_kind
@@ -19,13 +20,15 @@ from gvm_trainer.extensions.predictor.correction import Evidence
 from gvm_trainer.extensions.tuning.cost_model import CostModel, Selection
 from gvm_trainer.extensions.tuning.duplicates import duplicate_probability
 from gvm_trainer.extensions.tuning.reading import Reading, choose_reading, trial_reads
-from gvm_trainer.extensions.tuning.width import choose_width
+from gvm_trainer.extensions.tuning.width import baseline_width, choose_width
 from gvm_trainer.losses.prefixes import expected_shared
 from gvm_trainer.samples import Group, Prompt
 from gvm_trainer.schedules.parts import SamplingSettings
 
 _KEPT = 0.9
 """Discount factor applied to the measurements at each iteration."""
+_FEW_RESPONSES = 16
+"""Fewer recent accepted responses say too little about how alike they are."""
 
 _LENGTHS_FILE, _DUPLICATES_FILE, _SAMPLED_FILE = "reading.safetensors", "alikeness.safetensors", "sampled.safetensors"
 
@@ -45,6 +48,8 @@ class Tuner:
         """Discounted sum of the duplicate probability of accepted responses, and their number."""
         self._sampled: FloatArray = np.zeros((3, 0))
         """Estimated rates, lengths and shared tokens of the prompts that the last iteration sampled."""
+        self._width = 1
+        """The most samples that the last iteration drew of a prompt."""
         self._reading_budget = 0.0
         """Cost that has been put aside for trial reads, and not spent yet."""
         self._considered: tuple[Sequence[Prompt], FloatArray] | None = None
@@ -53,11 +58,21 @@ class Tuner:
     def for_sampling(self, num_prompts: int) -> SamplingSettings:
         """The settings of a job without a predictor, if the next sampled prompts are like the last ones."""
         allocation, rates, prompt_tokens = self._spec.allocation, self._sampled[0], self._sampled[1:]
-        if not allocation.facts.selects or not rates.size:
+        if not allocation.facts.selects:
             return SamplingSettings()
-        if selected_width(self._estimator, allocation.samples_per_prompt, allocation) > 1:
-            return SamplingSettings()
-        return self._with_width(self._cost_model(np.clip(rates, 0.01, 0.99), prompt_tokens, num_prompts))
+        decision = None
+        if rates.size and selected_width(self._estimator, allocation.samples_per_prompt, allocation) == 1:
+            decision = self._width_by_cost(self._cost_model(np.clip(rates, 0.01, 0.99), prompt_tokens, num_prompts))
+        if self._baseline is not None and allocation.facts.predicts == "groups":
+            total, num_better = self._duplicates.tolist()
+            decision = baseline_width(
+                self._spec,
+                earlier=self._width,
+                by_cost=decision,
+                p_duplicate=total / num_better if num_better >= _FEW_RESPONSES else None,
+                prompt_share=max((each.prompt_share for each in self._baseline.levels.by_source.values()), default=0.0),
+            )
+        return _with_width(decision)
 
     def for_predicted(
         self, prompts: Sequence[Prompt], settings: SamplingSettings, rates: FloatArray, evidence: Evidence
@@ -66,12 +81,15 @@ class Tuner:
         allocation = self._spec.allocation
         model = self._cost_model(rates, self._considered_tokens(prompts), len(prompts))
         if allocation.facts.has_price and self._estimator != "rloo" and model.num_samples <= FEW * len(prompts):
-            settings = self._with_width(model.chosen())  # a budget this small would otherwise buy single samples
+            settings = _with_width(
+                self._width_by_cost(model.chosen())
+            )  # a budget this small would otherwise buy single samples
         if not allocation.facts.uses_rates:
             return settings, Reading(reason=f"policy {allocation.policy} does not choose prompts by their rates")
         width = GROUP if self._estimator == "rloo" else settings.width
         if allocation.facts.selects:
-            width = selected_width(self._estimator, allocation.samples_per_prompt, allocation)
+            asked = 1 if self._baseline is None else settings.width
+            width = selected_width(self._estimator, allocation.samples_per_prompt, allocation, asked=asked)
         model = replace(model, width=width)
         return settings, choose_reading(model, evidence)
 
@@ -95,20 +113,23 @@ class Tuner:
         for rollout in (rollout for group in sampled for rollout in group.rollouts):
             lengths[0 if rollout.is_accepted else 1] += (rollout.num_generated, 1)
         self._lengths = _KEPT * self._lengths + lengths
-        self._duplicates = _KEPT * self._duplicates + lengths[0, 1] * np.array([duplicate_probability(sampled), 1.0])
+        num_better = sum(len(group.better_rollouts) for group in sampled)
+        self._duplicates = _KEPT * self._duplicates + num_better * np.array([duplicate_probability(sampled), 1.0])
+        self._width = max((len(group.rollouts) for group in sampled), default=self._width)
         self._sampled = np.array([[g.accept_rate for g in sampled], *self._prompt_tokens([g.prompt for g in sampled])])
 
     def save(self, directory: Path) -> None:
         """See `Part.save`."""
         save_arrays(directory / _LENGTHS_FILE, lengths=self._lengths, allowance=np.array([self._reading_budget]))
-        save_arrays(directory / _DUPLICATES_FILE, alike=self._duplicates)
+        save_arrays(directory / _DUPLICATES_FILE, alike=self._duplicates, width=np.array([self._width]))
         add_arrays(directory / _SAMPLED_FILE, sampled=self._sampled)
 
     def load(self, directory: Path) -> None:
         """See `Part.load`."""
         if arrays := load_arrays(directory / _LENGTHS_FILE, "lengths", "allowance"):
             self._lengths, self._reading_budget = arrays["lengths"], float(arrays["allowance"][0])
-            self._duplicates = load_arrays(directory / _DUPLICATES_FILE, "alike").get("alike", self._duplicates)
+            saved = load_arrays(directory / _DUPLICATES_FILE)
+            self._duplicates, self._width = saved.get("alike", self._duplicates), int(saved.get("width", [1])[0])
         sampled = load_arrays(directory / _SAMPLED_FILE, "sampled").get("sampled", self._sampled)
         self._sampled = np.pad(sampled, ((0, 3 - len(sampled)), (0, 0)))  # formats up to 6 have no shared tokens
 
@@ -133,10 +154,9 @@ class Tuner:
         tokens = self._spec.allocation.tokens_per_prompt
         return (tokens / self._response_tokens if tokens else self._spec.allocation.samples_per_prompt) * num_prompts
 
-    def _with_width(self, sampled: CostModel) -> SamplingSettings:
+    def _width_by_cost(self, sampled: CostModel) -> Decision:
         total, num_accepted = self._duplicates.tolist()
-        decision = choose_width(sampled, self._spec, p_duplicate=total / num_accepted if num_accepted else 1.0)
-        return SamplingSettings(width=int(decision.value or 1), decisions={"width": decision})
+        return choose_width(sampled, self._spec, p_duplicate=total / num_accepted if num_accepted else 1.0)
 
     def _cost_model(self, rates: FloatArray, prompt_tokens: FloatArray, num_prompts: int) -> CostModel:
         tokens, numbers = self._lengths.T
@@ -153,3 +173,9 @@ class Tuner:
             prices=self._prices,
             selection=self._selection,
         )
+
+
+def _with_width(decision: Decision | None) -> SamplingSettings:
+    if decision is None:
+        return SamplingSettings()
+    return SamplingSettings(width=int(decision.value or 1), decisions={"width": decision})

@@ -1,8 +1,11 @@
-"""Decides how many samples a prompt gets where one would do, so that they share the work on it. Pure.
+"""Decides how many samples a prompt gets where one would do. Pure.
 
-A second sample of a prompt is cheaper, but teaches less than the first of another prompt, because a prompt's accepted
-responses have part of their gradient in common. The width with the most squared signal per noise and total cost wins.
-That is 1 unless prompts, apart from a common template, are long in comparison with responses.
+`choose_width` weighs the cost. A second sample of a prompt is cheaper, but teaches less than the first of another
+prompt, because a prompt's accepted responses have part of their gradient in common. The width with the most squared
+signal per noise and total cost wins. That is 1 unless prompts, apart from a common template, are long in comparison
+with responses.
+
+`baseline_width` adds what a fitted baseline gains from a prompt's other responses.
 """
 
 from dataclasses import replace
@@ -12,8 +15,9 @@ import numpy as np
 
 from gvm_api.iteration import Decision
 from gvm_api.resolved import cache_block_size
+from gvm_api.rounds import selected_width
 from gvm_api.spec import JobSpec
-from gvm_api.spec.policies import EstimatorKind
+from gvm_api.spec.policies import GROUP, EstimatorKind
 from gvm_api.spec.roles import RolloutSpec
 from gvm_trainer.extensions.tuning.cost_model import STRENGTH, CostModel, FloatArray
 from gvm_trainer.extensions.tuning.duplicates import common_share
@@ -26,6 +30,10 @@ _FEWEST_PROMPTS = 8
 """Minimum number of prompts per update. With fewer, an update would often have no accepted response."""
 _MOSTLY = 0.5
 """Minimum fraction of the prompts' tokens that the prefix cache must hold, in a run whose costs ignore the cache."""
+_MOSTLY_ALIKE = 0.5
+"""With a smaller chance that two accepted responses are the same, they count as varied."""
+_LEVELS_DIFFER = 0.1
+"""The `Levels.prompt_share` from which the level of the rewards counts as depending on the prompt."""
 
 
 def choose_width(model: CostModel, spec: JobSpec, *, p_duplicate: float) -> Decision:
@@ -48,6 +56,46 @@ def choose_width(model: CostModel, spec: JobSpec, *, p_duplicate: float) -> Deci
     else:
         reason = f"prompts are long, so it is cheaper to draw {_WIDTHS[width]} samples of each"
     return Decision(value=width, reason=reason, measured={"alike": p_duplicate, "expected_saving": saving})
+
+
+def baseline_width(
+    spec: JobSpec,
+    *,
+    earlier: int = 1,
+    by_cost: Decision | None = None,
+    p_duplicate: float | None = None,
+    prompt_share: float = 0.0,
+) -> Decision:
+    """The width of gvm_auto with a fitted baseline: pairs, or more if there is a reason.
+
+    Pairs learn as much per cost as single samples, and show how much a prompt's responses say about each other. The
+    width never falls, because responses become alike as a model learns, whatever their task is.
+
+    Args:
+        spec: the job, whose maxSamples and size of an update are the limits.
+        earlier: the width so far.
+        by_cost: the result of `choose_width`, if there have been samples.
+        p_duplicate: as there. None until enough responses have been accepted.
+        prompt_share: the largest `Levels.prompt_share` of any source.
+    """
+    algorithm, allocation = spec.algorithm, spec.allocation
+    wanted = {2: "a second sample of a prompt improves the baseline of the first, and shares its prefill"}
+    if earlier > 2:
+        wanted[earlier] = "earlier iterations have shown that larger groups suit this task"
+    if by_cost is not None and int(by_cost.value or 1) > 2:
+        wanted[int(by_cost.value or 1)] = by_cost.reason
+    if p_duplicate is not None and p_duplicate < _MOSTLY_ALIKE:
+        wanted[GROUP] = "correct responses vary, so each further sample of a prompt teaches something new"
+    if prompt_share > _LEVELS_DIFFER:
+        wanted[GROUP] = "the level of the rewards differs between prompts, so samples are compared within groups"
+    per_update = allocation.samples_per_prompt * algorithm.prompts_per_iteration / algorithm.updates_per_iteration
+    width, most = max(wanted), min(allocation.max_samples, max(int(round(per_update, 6)), 1))
+    reason = wanted[width] if width <= most else "maxSamples or the size of an update leaves no room for larger groups"
+    if (least := selected_width("baseline", allocation.samples_per_prompt, allocation)) > min(width, most):
+        width, most, reason = least, least, "minSamples or samplesPerPrompt asks for groups of this size"
+    return Decision(
+        value=min(width, most), reason=reason, measured={"alike": p_duplicate, "prompt_share": prompt_share}
+    )
 
 
 def _saving(model: CostModel, width: int, p_duplicate: float) -> float:
