@@ -133,14 +133,14 @@ def test_a_fitted_baseline_begins_with_the_scale_of_the_rewards() -> None:
 
 
 def test_with_a_fitted_baseline_samples_count_the_same_whether_or_not_they_share_a_prefill() -> None:
-    def terms(verdicts, width):
+    def weights_at(verdicts, width):
         groups = [group(str(at), each, filters=False) for at, each in enumerate(verdicts)]
         samples = trained_on(groups, [group("stored", "+", filters=False)], width, name="rloo", baseline="weighted")
-        return [sample.weight * sample.advantages[0] for sample in samples]
+        return [sample.weight for sample in samples]
 
-    expected = np.array([8 / 9, -1 / 9, -1 / 9, 8 / 9, 1]) / 50  # the first baseline is 1/9
-    assert terms("+--+", 1) == pytest.approx(expected)
-    assert terms(["+--+", "", "", ""], 4) == pytest.approx(expected)
+    expected = [1 / 50] * 5
+    assert weights_at("+--+", 1) == pytest.approx(expected)
+    assert weights_at(["+--+", "", "", ""], 4) == pytest.approx(expected)
 
 
 @pytest.mark.parametrize(("focus", "expected"), [(0, [1, 1]), (0.5, [2**0.25, 0.5**0.5]), (1, [2**0.5, 0.5])])

@@ -89,3 +89,40 @@ def test_a_threshold_among_the_values_of_a_small_term_does_not_make_that_term_co
         is_right = np.arange(256).reshape(64, 4) > 0
         rewards = is_right + 0.02 * (rng.random(is_right.shape) - 0.5)
         assert count_better(RewardSpread(), rewards.tolist()) == is_right.sum(axis=1).tolist()
+
+
+PARTIAL_CREDIT = [[wrong, 1.0, 1.0, wrong] for wrong in (0.0, 0.2, 0.4, 0.6)] * 10
+
+
+@pytest.mark.parametrize("penalty", [-10.0, -100.0])
+def test_a_rare_penalty_does_not_hide_partial_credit(penalty):
+    assert count_better(RewardSpread(), [*PARTIAL_CREDIT, [penalty, 0.0, 0.0, 0.0]])[:40] == pytest.approx([2] * 40)
+
+
+def test_known_penalties_are_left_out_however_many_there_are_and_whatever_the_threshold_is():
+    groups = [JudgedGroup(rewards, [False] * 4) for rewards in PARTIAL_CREDIT]
+    groups += [JudgedGroup([-10.0] * 4, [False] * 4, is_penalised=[True] * 4)] * 200
+    assert [each.is_useful for each in RewardSpread().measure(groups)] == [True] * 40 + [False] * 200
+
+
+def test_a_penalty_counts_if_it_is_the_only_way_to_be_wrong():
+    solved = JudgedGroup([1.0, 0.99], [True, True], is_penalised=[False, False])
+    failed_once = JudgedGroup([1.0, 0.0], [True, False], is_penalised=[False, True])
+    assert [each.is_useful for each in RewardSpread().measure([solved, failed_once])] == [False, True]
+
+
+def test_a_source_has_its_own_range_once_it_has_had_both_verdicts():
+    groups = [
+        JudgedGroup([0.0, 1.0], [False, True], source="checked"),
+        JudgedGroup([1.0, 1.0], [True, True], source="checked"),
+        JudgedGroup([40.0, 90.0], [False, True], source="judged"),
+        JudgedGroup([0.0, -0.1], [False, False], source="hopeless"),
+    ]
+    assert [each.num_better for each in RewardSpread().measure(groups)] == [1, 2, 1, 0]
+
+
+def test_a_run_of_0_11_resumes_with_the_rewards_that_it_saved(tmp_path):
+    saved = {"rewards": np.array([0.0, 1.0]), "is_accepted": np.array([False, True])}
+    save_arrays(tmp_path / "recent-rewards.safetensors", **saved)
+    (resumed := RewardSpread()).load(tmp_path)
+    assert count_better(resumed, [[0.0, 0.01, 0.0, 0.02]]) == [0]

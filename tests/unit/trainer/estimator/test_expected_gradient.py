@@ -24,7 +24,8 @@ from gvm_trainer.engine.grad_norms.gradients import score_batch
 from gvm_trainer.engine.model.policy_model import TokenLogprobs
 from gvm_trainer.engine.sketches import HeadSketch, SketchSum
 from gvm_trainer.estimator.weighting import training_samples
-from gvm_trainer.extensions.baselines.base import Baseline, Responses
+from gvm_trainer.extensions.baselines.base import Responses
+from gvm_trainer.extensions.baselines.reward_levels import Levels
 from gvm_trainer.extensions.baselines.token import TokenFit, fit_token
 from gvm_trainer.extensions.baselines.weighted import Moments, WeightedFit, fit_weighted
 from gvm_trainer.extensions.teacher.loaded import Teacher
@@ -32,7 +33,7 @@ from gvm_trainer.factory.engine import build_loss
 from gvm_trainer.factory.training import build_estimator
 from gvm_trainer.losses.batching import collate
 from gvm_trainer.losses.control_variate import control_variate, examples
-from gvm_trainer.samples import Group, Prompt, TrainingSample
+from gvm_trainer.samples import Group, Prompt, Rollout, TrainingSample
 
 END, LIKELY = 0, 2
 PROMPT = Prompt(id="x", text="", token_ids=(1, 2), answer="")
@@ -92,17 +93,20 @@ def job(**algorithm: object) -> JobSpec:
     return JobSpec.model_validate(spec | {"algorithm": {"name": "rloo", **algorithm}})
 
 
+def rollout(at: int, index: int = 0, *, temperature: float = 1.0, prompt: str = "x") -> Rollout:
+    fields = {"token_ids": TOKENS[at], "loss_mask": MASKS[at], "logprobs": logprobs(temperature)[at].tolist()}
+    return rollout_of("accepted" if REWARDS[at] > 0.6 else "rejected", prompt, index, reward=REWARDS[at], **fields)
+
+
 def each_alone(spec: JobSpec, fit: object, *, temperature: float = 1.0, rate: float = 0.3) -> list[TrainingSample]:
     """Every response as the only sample of the prompt, with its probability as its weight."""
     estimator, samples = build_estimator(spec, prices=DEAR_TRAINING), []
     estimator.baseline.fit = fit
-    for tokens, mask, reward, token_logprobs in zip(TOKENS, MASKS, REWARDS, logprobs(temperature), strict=True):
-        outcome = "accepted" if reward > 0.6 else "rejected"
-        rollout = rollout_of(
-            outcome, "x", token_ids=tokens, loss_mask=mask, logprobs=token_logprobs.tolist(), reward=reward
-        )
-        (sample,) = training_samples([Group(prompt=PROMPT, rollouts=(rollout,), accept_rate=rate)], estimator)
-        samples.append(replace(sample, weight=sample.weight * token_logprobs.sum().exp().item()))
+    for at, chance in enumerate(chances(temperature).tolist()):
+        groups = [Group(prompt=PROMPT, rollouts=(rollout(at, temperature=temperature),), accept_rate=rate)]
+        estimator.baseline.prepare(groups)
+        (sample,) = training_samples(groups, estimator)
+        samples.append(replace(sample, weight=sample.weight * chance))
     return samples
 
 
@@ -134,15 +138,73 @@ def test_single_sample_gradient_is_unbiased_with_any_baseline_fit(
     assert_same(estimate(spec, samples, policy(temperature)), truth(temperature))
 
 
+LEVELS = Levels(low=-0.3, span=1.4, worse=0.1, better=1.2, correlation=0.6, limits=(0.0, 1.1))
+
+
+def every_batch(spec: JobSpec, sizes: list[int], *, levels: Levels | None, failures: float = 0.0) -> list:
+    """The samples of every batch with groups of these sizes, weighted by its probability, and merged where they can be.
+
+    The reward fails on this share of the samples. Thinning keeps every sample, with its expected weight.
+    """
+    estimator, merged = build_estimator(spec, prices=DEAR_TRAINING), {}
+    estimator.baseline.fit = FITS[spec.algorithm.baseline]
+    estimator.baseline.levels.by_source = {"": levels} if levels else {}
+    results = [(rollout(at), (1 - failures) * chance) for at, chance in enumerate(chances().tolist())]
+    results += [(replace(rollout(0), outcome="timeout", reward=None), failures)] if failures else []
+    for drawn in itertools.product(results, repeat=sum(sizes)):
+        rollouts, chance = (each for each, _ in drawn), math.prod(chance for _, chance in drawn)
+        groups = [
+            Group(
+                prompt=PROMPT,
+                rollouts=tuple(replace(next(rollouts), prompt_id=str(number), index=index) for index in range(size)),
+                accept_rate=0.3,
+            )
+            for number, size in enumerate(sizes)
+        ]
+        for sample in expected_samples(groups, estimator):
+            key = (sample.response_token_ids.tobytes(), sample.advantages[0], sample.token_baseline)
+            merged[key] = replace(sample, weight=chance * sample.weight + (merged[key].weight if key in merged else 0))
+    return list(merged.values())
+
+
+class LuckyDraw:
+    """A uniform draw that is below every chance, and notes them."""
+
+    def __init__(self) -> None:
+        self.chances: list[float] = []
+
+    def __lt__(self, chance: float) -> bool:
+        self.chances.append(chance)
+        return True
+
+
+def expected_samples(groups: list[Group], estimator) -> list[TrainingSample]:
+    draw = LuckyDraw()
+    estimator.baseline._uniform_draw = lambda _: draw
+    estimator.baseline.prepare(groups)
+    samples = training_samples(groups, estimator)
+    kept = draw.chances or [1.0] * len(samples)
+    return [replace(sample, weight=sample.weight * chance) for sample, chance in zip(samples, kept, strict=True)]
+
+
+@pytest.mark.parametrize("cost", ["generated", "total"])
+@pytest.mark.parametrize(
+    ("sizes", "levels"), [([2], LEVELS), ([2], None), ([1, 1], None)], ids=["pair", "first pair", "first singles"]
+)
 @pytest.mark.parametrize("baseline", FITS)
-def test_baseline_shrunk_for_total_cost_is_also_unbiased(baseline: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Responses have the mean of their random factor, which test_thinning.py shows to be 1."""
-    monkeypatch.setattr(Baseline, "factor", lambda *_: 1.0)
-    whole = job(baseline=baseline)
-    priced = whole.model_copy(update={"allocation": whole.allocation.model_copy(update={"cost": "total"})})
-    shrunk, unshrunk = (each_alone(spec, FITS[baseline]) for spec in (priced, whole))
-    assert estimate(priced, shrunk[:1], policy()).norm() != estimate(whole, unshrunk[:1], policy()).norm()
-    assert_same(estimate(priced, shrunk, policy()), truth())
+def test_other_responses_and_thinning_leave_the_gradient_unbiased(baseline, sizes, levels, cost) -> None:
+    spec = job(baseline=baseline)
+    spec = spec.model_copy(update={"allocation": spec.allocation.model_copy(update={"cost": cost})})
+    samples = every_batch(spec, sizes, levels=levels)
+    assert len(samples) > 3 * len(TOKENS), "a response's baseline depends on the others"
+    assert_same(estimate(spec, samples, policy()), truth())
+
+
+@pytest.mark.parametrize("size", [2, pytest.param(3, marks=pytest.mark.slow)])
+def test_unjudged_samples_only_cost_the_groups_in_which_all_are_unjudged(size: int) -> None:
+    spec = job(baseline="weighted")
+    samples = every_batch(spec, [size], levels=LEVELS, failures=0.4)
+    assert_same(estimate(spec, samples, policy()), (1 - 0.4**size) * truth())
 
 
 @pytest.mark.parametrize(("rate", "spread"), [(0.3, 0.21), (0.001, 7 / 64), (1.0, 7 / 64)])

@@ -9,6 +9,7 @@ import torch
 from drawn_samples import named, plain, rollout_of
 
 from gvm_api.cost import Prices
+from gvm_trainer.allocation.saved_arrays import save_arrays
 from gvm_trainer.estimator.advantages.alone import RawReward
 from gvm_trainer.estimator.weighting import Estimator, averaged_groups, training_samples
 from gvm_trainer.extensions.baselines.base import MOST_RESPONSES, Baseline, Responses
@@ -34,6 +35,7 @@ def groups_of(rewards: np.ndarray, rate: float = 0.25) -> list[Group]:
 
 
 def samples_of(baseline: Baseline, groups: list[Group]) -> list[TrainingSample]:
+    baseline.prepare(groups)
     return training_samples(groups, Estimator(advantage=RawReward(), baseline=baseline))
 
 
@@ -67,8 +69,8 @@ def test_the_first_iteration_subtracts_a_part_of_the_expected_rate_whatever_its_
 ) -> None:
     baseline = form()
     assert baseline.decision.value == "rate"
-    first = samples_of(baseline, groups_of(np.array([1.0, 0.0, 0.0])))
-    assert list(map(advantage, first)) == pytest.approx([1 - FIRST, -FIRST, -FIRST])
+    first = samples_of(baseline, groups_of(np.array([1.0, 0.0, 0.0, 1.0])))
+    assert list(map(advantage, first)) == pytest.approx([1 - FIRST, -FIRST, -FIRST, 1 - FIRST])
     assert iterate(baseline, drawn(0)) is None
     assert baseline.decision.value == form.name
 
@@ -80,7 +82,6 @@ def first_terms(form: type[Baseline], verdicts: np.ndarray, low: float, span: fl
         replace(group, rollouts=tuple(replace(r, reward=low + span * r.reward) for r in group.rollouts))
         for group in groups_of(verdicts, rate=0.5)
     ]
-    baseline.prepare(groups)
     return {sample.key[0]: sample.weight * advantage(sample) for sample in samples_of(baseline, groups)}
 
 
@@ -144,14 +145,23 @@ def test_a_checkpoint_without_the_file_starts_anew_and_a_damaged_one_is_named(
         baseline.load(tmp_path)
 
 
+def test_the_responses_that_format_10_saved_are_brought_to_the_common_scale(tmp_path: Path) -> None:
+    is_accepted, ones = drawn(0) > 0, np.ones(100)
+    saved = Responses(np.where(is_accepted, 9.0, 4.0), is_accepted, 0.25 * ones, ones, np.where(is_accepted, 1.0, 3.0))
+    more = {"lengths": np.ones((100, 3), np.int64), "sizes": np.array([100])}
+    save_arrays(tmp_path / "weighted_baseline.safetensors", **saved._asdict(), **more)
+    (baseline := Weighted()).load(tmp_path)
+    assert np.ravel(baseline.fit) == pytest.approx([1.0, 1.0, 3.0, 0.0])
+
+
 def test_old_iterations_are_forgotten_and_a_checkpoint_has_a_largest_size(tmp_path: Path) -> None:
     baseline = Token()
-    iterate(baseline, np.array([9.0, 0.0]))
+    iterate(baseline, np.r_[drawn(9), -100.0])
     spans = [(iterate(baseline, drawn(seed)), baseline.fit.span)[1] for seed in range(6)]
-    assert spans == [9.0] * 5 + [1.0]
+    assert spans == [2.0] * 5 + [1.0], "an extreme reward counts as −1"
     iterate(baseline, drawn(0, MOST_RESPONSES + 1000))
     baseline.save(tmp_path)
-    assert next(tmp_path.iterdir()).stat().st_size < 3.2e6
+    assert sum(file.stat().st_size for file in tmp_path.iterdir()) < 3.3e6
 
 
 @pytest.mark.parametrize("form", FORMS)

@@ -1,47 +1,51 @@
-"""Under `cost: total` rejected responses are left out at random, as far as training on them does not pay."""
+"""Under `cost: total`, responses are left out at random, as far as training on them does not pay."""
 
+from dataclasses import replace
 from pathlib import Path
 
 import numpy as np
 import pytest
 from drawn_samples import named, plain, rollout_of
+from scipy.optimize import minimize
 from token_prices import DEAR_TRAINING
 
 from gvm_api.cost import Prices
 from gvm_api.spec import JobSpec
 from gvm_trainer.estimator.weighting import Estimator, training_samples
-from gvm_trainer.extensions.baselines.thinning import LEAST_KEPT, Observed, fit_thinning
+from gvm_trainer.extensions.baselines.thinning import LEAST_KEPT, expected_norm, kept_chances, noise_price
 from gvm_trainer.factory.training import build_estimator
 from gvm_trainer.losses.control_variate import NUM_EXAMPLES
 from gvm_trainer.samples import NUM_TOKEN_FEATURES, Group
 
-CHEAP = Prices(prefilled=0.0, trained=0.001)
+FREE_TRAINING = Prices(prefilled=0.0, trained=0.0)
+FORMS = ["weighted", "token"]
 
 
-def two_kinds(rate: float, ratio: float) -> Observed:
-    """An accepted response with the squared norm 1, and a longer rejected one with `ratio`."""
-    lengths, ones = np.array([[60, 60, 50], [60, 60, 90]]), np.ones(2)
-    rewards = np.array([1.0, 0.0])
-    return Observed(rewards, rewards > 0, ones, rate * ones, ones, lengths, np.array([[1.0], [ratio]]))
+@pytest.mark.parametrize("sampling", [1.0, 100.0, 3000.0])
+@pytest.mark.parametrize("seed", range(3))
+def test_no_other_chances_have_less_noise_for_their_cost(seed: int, sampling: float) -> None:
+    draw = np.random.default_rng(seed)
+    norms, costs = draw.lognormal(0, 1.5, 12), draw.uniform(10, 100, 12)
+
+    def log_product(kept: np.ndarray) -> float:
+        return np.log((norms**2 / kept).sum() * (sampling + kept @ costs))
+
+    least = minimize(log_product, np.ones(12), bounds=[(LEAST_KEPT, 1)] * 12).fun
+    assert log_product(kept_chances(norms, costs, noise_price(norms, costs, sampling))) < least + 1e-3
 
 
-@pytest.mark.parametrize("prices", [DEAR_TRAINING, Prices(prefilled=0.1, trained=0.4), CHEAP])
-@pytest.mark.parametrize(("p", "ratio"), [(0.15, 2.6), (0.5, 1.0), (0.6, 2.6), (0.9, 2.6), (0.8, 26.0)])
-def test_no_other_share_and_baseline_have_less_noise_for_their_cost(p: float, ratio: float, prices: Prices) -> None:
-    def product(kept: np.ndarray, baseline: np.ndarray) -> np.ndarray:
-        noise = p * (1 - baseline) ** 2 + (1 - p) * ratio * baseline**2 / kept
-        trained = 110 * p + 150 * (1 - p) * kept
-        return noise * prices.of(generated=50 * p + 90 * (1 - p), prefilled=60, trained=trained)
-
-    kept, shrunk = fit_thinning(two_kinds(p, ratio), prices).at(p)
-    least = product(np.linspace(LEAST_KEPT, 1, 200)[:, None], np.linspace(0, 1, 500)).min()
-    assert product(kept, shrunk * p / (p + (1 - p) * ratio)) < 1.01 * least
+def test_a_batch_without_any_gradient_keeps_the_least_share() -> None:
+    norms, costs = np.zeros(3), np.ones(3)
+    assert kept_chances(norms, costs, noise_price(norms, costs, 1.0)).tolist() == [LEAST_KEPT] * 3
 
 
-def test_thinning_price_equals_noise_per_cost() -> None:
-    rule = fit_thinning(two_kinds(0.15, 2.6), DEAR_TRAINING)
-    noise, cost = rule.noise_and_cost(np.array([0.15]), np.ones(1))
-    assert rule.price == pytest.approx(noise[0] / cost[0])
+def test_the_expected_norm_follows_that_of_the_gradient_of_the_logits() -> None:
+    """With two tokens to choose from, the gradient at each position is √2·(1 − π) long."""
+    chances = np.array([0.9, 0.3, 0.5, 0.01])
+    gradient = np.concatenate([[1 - chance, chance - 1] for chance in chances])
+    assert expected_norm(np.log(chances)) == pytest.approx(np.linalg.norm(gradient) / 2**0.5, rel=1e-3)
+    assert 0 < expected_norm(np.zeros(4)) < 0.05
+    assert np.isfinite(expected_norm(np.array([-np.inf, np.nan])))
 
 
 def estimator(baseline: str, prices: Prices = DEAR_TRAINING, cost: str = "total") -> Estimator:
@@ -50,62 +54,86 @@ def estimator(baseline: str, prices: Prices = DEAR_TRAINING, cost: str = "total"
     return build_estimator(JobSpec.model_validate(spec), prices=prices)
 
 
-def groups_of(rewards: list[float], rate: float = 0.15) -> list[Group]:
-    rollouts = [rollout_of("accepted" if r > 0.5 else "rejected", str(i), reward=r) for i, r in enumerate(rewards)]
+def groups_of(rewards: list[float], rate: float = 0.15, logprobs: list[float] | None = None) -> list[Group]:
+    rollouts = [
+        rollout_of("accepted" if reward > 0.5 else "rejected", str(at), reward=reward, logprobs=[logprob])
+        for at, (reward, logprob) in enumerate(zip(rewards, logprobs or [-0.5] * len(rewards), strict=True))
+    ]
     return [Group(prompt=named(each.prompt_id), rollouts=(each,), accept_rate=rate) for each in rollouts]
 
 
-def iterate(thinning_estimator: Estimator, rewards: list[float]) -> int:
-    """Returns how many responses were trained on."""
-    groups = groups_of(rewards)
-    samples = training_samples(groups, thinning_estimator)
-    shape = (NUM_EXAMPLES, NUM_TOKEN_FEATURES + 1) if thinning_estimator.baseline.name == "token" else ()
-    assert thinning_estimator.baseline.learn(groups, [(samples, np.ones((len(samples), *shape), np.float32))]) is None
-    return len(samples)
+def samples_of(made: Estimator, groups: list[Group]) -> list:
+    made.baseline.prepare(groups)
+    return training_samples(groups, made)
 
 
-@pytest.mark.parametrize("baseline", ["weighted", "token"])
-def test_on_hard_prompts_few_rejected_responses_are_trained_on_unless_training_is_cheap(baseline: str) -> None:
-    rewards = [1.0] * 60 + [0.0] * 340
-    dear, cheap, unpriced = estimator(baseline), estimator(baseline, CHEAP), estimator(baseline, cost="generated")
-    assert [60 < iterate(dear, rewards) < 80 for _ in range(2)] == [True, True]
-    assert dear.baseline.decision.measured["rejected_trained"] == pytest.approx(LEAST_KEPT)
-    assert [iterate(each, rewards) for each in (cheap, cheap, unpriced, unpriced)] == [400] * 4
-    assert len(training_samples(groups_of([0.0] * 10, rate=0.95), dear)) == 10, "on easy prompts it pays"
+def iterate(made: Estimator, groups: list[Group]) -> list:
+    samples = samples_of(made, groups)
+    shape = (NUM_EXAMPLES, NUM_TOKEN_FEATURES + 1) if made.baseline.name == "token" else ()
+    assert made.baseline.learn(groups, [(samples, np.ones((len(samples), *shape), np.float32))]) is None
+    return samples
 
 
-@pytest.mark.parametrize("baseline", ["weighted", "token"])
-def test_thinning_subtracts_the_same_baseline_from_every_reward_on_average(baseline: str) -> None:
-    """This keeps the gradient unbiased. Only rejected responses with the usual reward are left out."""
-    thinning_estimator, size = estimator(baseline), 2000
-    iterate(thinning_estimator, [2.0] * 30 + [-1.0] * 100 + [-0.5] * 10)
-    means, counts = {}, {}
-    for reward in (2.0, -0.5, -1.0):
-        samples = training_samples(groups_of([reward] * (size if reward == -1.0 else 5), rate=0.40), thinning_estimator)
-        means[reward], counts[reward] = sum(s.weight * s.advantages[0] for s in samples), len(samples)
-    assert (counts[2.0], counts[-0.5]) == (5, 5)
-    assert 0.1 * size < counts[-1.0] < 0.8 * size
-    assert 2.0 - means[2.0] == pytest.approx(-0.5 - means[-0.5])
-    assert means[-1.0] == pytest.approx(means[2.0] - 3.0, rel=3 / np.sqrt(counts[-1.0]))
+@pytest.mark.parametrize("baseline", FORMS)
+@pytest.mark.parametrize("is_hard", [True, False])
+def test_the_expected_result_is_rarely_trained_on_whether_it_is_accepted_or_not(baseline: str, is_hard: bool) -> None:
+    rewards = [float(is_hard)] * 40 + [float(not is_hard)] * 360
+    groups, dear = groups_of(rewards, rate=0.1 if is_hard else 0.9), estimator(baseline)
+    iterate(dear, groups)
+    trained = [int(sample.key[0]) for sample in iterate(dear, groups)]
+    assert trained[:40] == list(range(40))
+    assert 10 < len(trained) - 40 < 120
+    assert (dear.baseline.rejected_share() < 0.3) == is_hard
+    unthinned = estimator(baseline, FREE_TRAINING), estimator(baseline, cost="generated")
+    assert [len(iterate(each, groups)) for each in unthinned] == [400, 400]
+
+
+def test_a_response_that_the_policy_was_sure_of_is_rarely_trained_on() -> None:
+    groups = groups_of([1.0, 1.0, 0.0, 0.0] * 100, rate=0.5, logprobs=[-1e-3] * 200 + [-2.0] * 200)
+    accepted = [int(sample.key[0]) for sample in samples_of(estimator("weighted"), groups) if sample.advantages[0] > 0]
+    assert sum(at < 200 for at in accepted) < 15
+    assert sum(at >= 200 for at in accepted) == 100
+
+
+@pytest.mark.parametrize("baseline", FORMS)
+def test_thinning_leaves_the_advantages_as_they_are_and_the_weights_on_average(baseline: str) -> None:
+    draw = np.random.default_rng(0)
+    groups = groups_of(draw.choice([2.0, -0.5, -1.0], 12).tolist(), 0.4, (-draw.exponential(0.5, 12)).tolist())
+    whole = {sample.key: sample for sample in samples_of(estimator(baseline, cost="generated"), groups)}
+    made, weights, num_draws = estimator(baseline), {key: [] for key in whole}, 1500
+    for version in range(num_draws):
+        again = [replace(group, rollouts=(replace(group.rollouts[0], policy_version=version),)) for group in groups]
+        for sample in samples_of(made, again):
+            assert sample.advantages[0] == whole[sample.key].advantages[0]
+            weights[sample.key].append(sample.weight)
+    assert min(map(len, weights.values())) < num_draws / 4
+    for key, kept in weights.items():
+        assert sum(kept) / num_draws == pytest.approx(whole[key].weight, rel=3.5 / len(kept) ** 0.5)
+
+
+def test_one_extreme_reward_does_not_displace_the_other_responses() -> None:
+    usual = [1.0, 1.0, 0.0, 0.0] * 50
+    counts = []
+    for last in (0.0, -1000.0):
+        iterate(made := estimator("weighted"), groups_of(usual, rate=0.5))
+        counts.append(len(samples_of(made, groups_of([*usual, last], rate=0.5))))
+    assert counts[1] > 0.9 * counts[0]
 
 
 def test_baseline_fit_reweights_kept_responses_for_the_dropped_ones() -> None:
-    thinning_estimator = estimator("token")
-    iterate(thinning_estimator, [1.0] * 450 + [0.0] * 2550)
-    assert thinning_estimator.baseline.fit.mean == pytest.approx(0.15, abs=0.05)
+    iterate(made := estimator("token"), groups_of([1.0] * 450 + [0.0] * 2550))
+    assert made.baseline.fit.mean == pytest.approx(0.15, abs=0.05)
 
 
-@pytest.mark.parametrize("baseline", ["weighted", "token"])
-@pytest.mark.parametrize("rewards", [[1.0] * 3, [0.0] * 200, [1.0, 0.0]], ids=["accepted", "rejected", "two"])
-def test_odd_iterations_leave_finite_weights_and_resume_exactly(
-    baseline: str, rewards: list[float], tmp_path: Path
-) -> None:
-    thinning_estimator, resumed = estimator(baseline), estimator(baseline)
-    iterate(thinning_estimator, rewards)
-    thinning_estimator.baseline.save(tmp_path)
+@pytest.mark.parametrize("baseline", FORMS)
+@pytest.mark.parametrize("rewards", [[1.0] * 3, [0.0] * 200, [0.0], [1.0, 0.0]], ids=len)
+def test_odd_iterations_leave_finite_weights_and_resume_exactly(baseline: str, rewards: list, tmp_path: Path) -> None:
+    made, resumed = estimator(baseline), estimator(baseline)
+    iterate(made, groups_of(rewards))
+    made.baseline.save(tmp_path)
     resumed.baseline.load(tmp_path)
+    assert resumed.baseline.rejected_share() == made.baseline.rejected_share()
     for rate in (0.0, 0.3, 1.0):
-        samples = training_samples(groups := groups_of([1.0] + [0.0] * 50, rate), thinning_estimator)
-        assert np.isfinite([s.weight * s.advantages[0] for s in samples]).all()
-        assert samples[0].advantages[0] >= 0
-        assert plain(training_samples(groups, resumed)) == plain(samples)
+        samples = samples_of(made, groups := groups_of([1.0] + [0.0] * 50, rate))
+        assert np.isfinite([sample.weight * sample.advantages[0] for sample in samples]).all()
+        assert plain(samples_of(resumed, groups)) == plain(samples)

@@ -2,11 +2,16 @@
 
 import numpy as np
 import pytest
+from drawn_samples import named, rollout_of
 from token_prices import DEAR_TRAINING
 
+from gvm_api.cost import GPU_LIKE
 from gvm_api.spec import JobSpec
+from gvm_trainer.extensions.baselines.weighted import Weighted
 from gvm_trainer.extensions.tuning.cost_model import STRENGTH, CostModel
+from gvm_trainer.extensions.tuning.tuner import Tuner
 from gvm_trainer.extensions.tuning.width import choose_width, information
+from gvm_trainer.samples import Group
 
 
 @pytest.mark.parametrize("width", [1, 2, 8])
@@ -80,3 +85,75 @@ def test_max_samples_and_small_updates_limit_the_width(limit, width) -> None:
 def test_there_are_no_groups_if_the_servers_would_not_share_their_prefill(engine) -> None:
     decision = chosen(engine=engine)
     assert (decision.value, "prefix cache" in decision.reason) == (1, True)
+
+
+def recommended(**allocation):
+    algorithm = {"name": "grpo", "baseline": "weighted", "promptsPerIteration": allocation.pop("prompts", 1024)}
+    paths = {"model": {"path": "m"}, "dataset": {"path": "d"}}
+    return JobSpec.model_validate(paths | {"algorithm": algorithm, "allocation": {"policy": "gvm_auto", **allocation}})
+
+
+def widths(spec, *iterations, tuner=None):
+    """The width before the first iteration and after each. One is the log-probability of its responses, and levels."""
+    baseline, draw = Weighted(), np.random.default_rng(0)
+    tuner = tuner or Tuner(spec, GPU_LIKE, baseline, is_broad=True)
+    decisions = [tuner.for_sampling(1024).decisions["width"]]
+    for logprob, spread in iterations:
+        rewards = draw.normal(0, spread, (64, 1)) + (draw.random((64, decisions[-1].value)) < 0.6)
+        groups = [
+            Group(
+                prompt=named(str(at)),
+                rollouts=tuple(
+                    rollout_of("accepted" if r > 0.5 else "rejected", str(at), i, reward=r, logprobs=[logprob])
+                    for i, r in enumerate(row)
+                ),
+                accept_rate=0.6,
+            )
+            for at, row in enumerate(rewards.tolist())
+        ]
+        tuner.observe_samples(groups)
+        baseline.levels.observe(groups)
+        decisions.append(tuner.for_sampling(1024).decisions["width"])
+    return [decision.value for decision in decisions], decisions[-1].reason
+
+
+ALIKE, VARIED, LEVELS = (-0.5, 0.0), (-6.0, 0.0), (-0.5, 1.0)
+
+
+@pytest.mark.parametrize(
+    ("iterations", "expected", "reason"),
+    [
+        ([ALIKE] * 3, [2, 2, 2, 2], "a second sample"),
+        ([VARIED], [2, 4], "correct responses vary"),
+        ([LEVELS], [2, 4], "the level of the rewards differs"),
+        ([VARIED, ALIKE, ALIKE, ALIKE], [2, 4, 4, 4, 4], "earlier iterations"),
+    ],
+)
+def test_the_recommended_job_draws_pairs_until_it_has_a_reason_for_more(iterations, expected, reason) -> None:
+    drawn, last_reason = widths(recommended(), *iterations)
+    assert (drawn, last_reason[: len(reason)]) == (expected, reason)
+
+
+@pytest.mark.parametrize(
+    ("limits", "expected"),
+    [
+        ({"maxSamples": 1}, [1, 1]),
+        ({"maxSamples": 3}, [2, 3]),
+        ({"minSamples": 6}, [6, 6]),
+        ({"samplesPerPrompt": 3}, [3, 4]),
+        ({"prompts": 64}, [2, 2]),
+        ({"prompts": 8}, [1, 1]),
+    ],
+    ids=str,
+)
+def test_the_recommended_job_keeps_to_its_limits(limits, expected) -> None:
+    assert widths(recommended(**limits), VARIED)[0] == expected
+
+
+def test_a_resumed_run_keeps_its_width(tmp_path) -> None:
+    spec = recommended()
+    tuner, resumed = (Tuner(spec, GPU_LIKE, Weighted()) for _ in range(2))
+    widths(spec, VARIED, ALIKE, ALIKE, ALIKE, tuner=tuner)
+    tuner.save(tmp_path)
+    resumed.load(tmp_path)
+    assert widths(spec, tuner=resumed) == ([4], "earlier iterations have shown that larger groups suit this task")
