@@ -22,10 +22,10 @@ spec:
     pattern: '^#(\d+)$'                    # the last turn, such as #17929
   algorithm:
     name: grpo
-    baseline: weighted                     # predicted, so one episode per prompt is enough
+    baseline: weighted                     # for short responses: noisy failures count less
     maxIterations: 15
   allocation:
-    policy: gvm_auto                       # picks 128 of 1,024 prompts per iteration
+    policy: gvm_auto                       # spends 128 samples on the best of 1,024 prompts
   rollout:
     resources: {requests: {cpu: 500m, memory: 2Gi}, limits: {memory: 4Gi}}
     replicas: 1

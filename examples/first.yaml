@@ -16,10 +16,10 @@ spec:
     type: exact                        # 1 if the response is the answer
   algorithm:
     name: grpo
-    baseline: weighted                 # predicted, so one sample per prompt is enough
+    baseline: weighted                 # for short responses: noisy failures count less
     maxIterations: 20
   allocation:
-    policy: gvm_auto                   # picks 128 of 1,024 prompts per iteration
+    policy: gvm_auto                   # spends 128 samples on the best of 1,024 prompts
   rollout:
     maxResponseTokens: 8
     stop: ["\n"]

@@ -30,7 +30,7 @@ spec:
     knownRates: {column: pass_rate}         # remove it if your data has no such column
   rollout:
     replicas: 1
-    image: registry.example.com/gvm-cuda:0.11.0
+    image: registry.example.com/gvm-cuda:0.12.0
     imagePullSecrets:
     - name: images
     resources:
@@ -46,7 +46,7 @@ spec:
   learner:
     warmupSteps: 10
     adamEpsilon: 1.0e-15                    # the default of 1e-8 is close to the gradients of large models
-    image: registry.example.com/gvm-cuda:0.11.0
+    image: registry.example.com/gvm-cuda:0.12.0
     imagePullSecrets:
     - name: images
     resources:

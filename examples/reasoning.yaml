@@ -13,7 +13,7 @@ spec:
   reward: {type: exact, pattern: '(\d+)\D*$'}   # only the last number counts
   sft: {dataset: {path: examples/reasoning/sft.jsonl}, steps: 12, batchSize: 16, learningRate: 5.0e-4}
   algorithm: {name: grpo, baseline: weighted, maxIterations: 16, promptsPerIteration: 512}
-  allocation: {policy: gvm_auto}   # 64 of the 512 prompts get one sample each
+  allocation: {policy: gvm_auto}   # chooses among the 512 prompts, for 64 samples
   rollout: {maxResponseTokens: 46, stop: ["\n"], resources: {requests: {cpu: 500m, memory: 4Gi}, limits: {memory: 6Gi}}}
   learner: {learningRate: 1.0e-4, adamEpsilon: 1.0e-15, microBatchTokens: 512, resources: {requests: {cpu: 500m, memory: 4Gi}, limits: {memory: 6Gi}}}
   allocator: {resources: {requests: {cpu: 100m, memory: 256Mi}, limits: {memory: 1Gi}}}

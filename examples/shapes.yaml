@@ -22,7 +22,7 @@ spec:
     pattern: '(\d+)'
   algorithm:
     name: grpo
-    baseline: weighted                      # predicted, so one sample per prompt is enough
+    baseline: weighted                      # for short responses: noisy failures count less
     maxIterations: 6
     promptsPerIteration: 200
     updatesPerIteration: 4

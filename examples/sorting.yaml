@@ -17,10 +17,10 @@ spec:
     function: examples.sorting.verifier:verify   # imported from the learner's working directory or its PYTHONPATH
   algorithm:
     name: grpo
-    baseline: weighted                      # one sample per prompt, which was measured to pay here
+    baseline: weighted                      # for short responses: noisy failures count less
     maxIterations: 20
   allocation:
-    policy: gvm_auto                        # picks 128 of 1,024 prompts per iteration
+    policy: gvm_auto                        # spends 128 samples on the best of 1,024 prompts
   rollout:
     resources: {requests: {cpu: 500m, memory: 2Gi}, limits: {memory: 4Gi}}
     replicas: 1

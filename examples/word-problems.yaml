@@ -18,12 +18,12 @@ spec:
     pattern: '(-?\d+(?:,\d{3})*(?:\.\d+)?)\D*$'
   algorithm:
     name: grpo
-    baseline: weighted                      # predicted, so one sample per prompt is enough
+    baseline: weighted                      # for short responses: noisy failures count less
     maxIterations: 8
     promptsPerIteration: 1024
     updatesPerIteration: 2
   allocation:
-    policy: gvm_auto                        # 128 of these prompts get one sample each
+    policy: gvm_auto                        # chooses among these prompts, for 128 samples
   rollout:
     resources: {requests: {cpu: 500m, memory: 4Gi}, limits: {memory: 8Gi}}
     maxResponseTokens: 96

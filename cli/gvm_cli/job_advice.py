@@ -2,7 +2,7 @@
 
 from collections.abc import Iterator
 
-from gvm_api.job_file.recommended import MIN_VISITS, POLICY
+from gvm_api.job_file.recommended import MIN_VISITS, POLICY, baseline_advice
 from gvm_api.job_file.small_data import fitted
 from gvm_api.job_file.training_warnings import allocation_advice
 from gvm_api.model_size import ModelSize
@@ -17,13 +17,16 @@ _TINY_MODEL = 1_000_000
 
 
 def efficiency_advice(spec: JobSpec, *, asks_hub: bool) -> Iterator[str]:
-    """One line each if the allocation is not the recommended one, GPUs take turns, or prompts come back too rarely."""
+    """One line each if allocation or baseline are not as recommended, GPUs take turns, or prompts come back too rarely."""
     needs_size = _needs_repeats(spec) or allocation_advice(spec)
     counts = training_sizes(spec, asks_hub=asks_hub) if needs_size else []
     num_prompts = sum(filter(None, counts))
     is_counted = bool(num_prompts) and None not in counts
     spec = fitted(spec, num_prompts) if is_counted else spec
     yield from _policy_advice(spec, num_prompts, is_counted=is_counted)
+    is_plain = not spec.allocation.facts.selects and not spec.allocation.facts.has_price  # chosen for a comparison
+    if not is_plain and (advice := baseline_advice(spec)):
+        yield advice
     has_gpus = spec.rollout.resources.num_gpus and spec.learner.resources.num_gpus
     if has_gpus and not spec.rollout.colocate and not spec.algorithm.max_staleness:
         fix = "algorithm.maxStaleness: 1 overlaps them"

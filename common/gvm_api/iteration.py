@@ -565,7 +565,7 @@ class Updated(Figures):
     """KL(π, π_teacher), in nats per token, at the positions of the samples. Null without `algorithm.teacher`."""
 
     entropy: Annotated[float | None, Gauge("gvm_entropy_nats", unit="nats")] = None
-    """Entropy of the policy, in nats per token."""
+    """Entropy of the policy, in nats per token. With a fitted baseline, the mean of −log π over all sampled tokens."""
 
     clip_fraction: Annotated[float | None, Gauge("gvm_clip_fraction")] = None
     """Share of tokens whose importance ratio was clipped. 0 if the loss has no ratio."""
@@ -595,7 +595,7 @@ class RandomGroups(Figures):
 
     useful_fraction: Annotated[float | None, Gauge("gvm_useful_fraction")] = None
     """Share of the sampled groups whose rewards differ clearly, and not just by a small term such as a length penalty.
-    Null unless the algorithm compares a group's samples, and before release 0.11.0."""
+    Null unless prompts are chosen for such differences and get several samples, and before release 0.11.0."""
 
     useful_fraction_uniform: Annotated[float | None, Gauge("gvm_useful_fraction_uniform")] = None
     """The estimate of `useful_fraction` for random groups."""

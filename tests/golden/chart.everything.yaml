@@ -1,6 +1,6 @@
 ---
 # NOTES.txt
-The GVM operator 0.11.0 is installed and runs the GVMTrainingJobs of red, blue.
+The GVM operator 0.12.0 is installed and runs the GVMTrainingJobs of red, blue.
 
 1. Wait until it is ready:
 
@@ -28,8 +28,8 @@ metadata:
     app.kubernetes.io/instance: gvm-operator
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: gvm-operator
-    app.kubernetes.io/version: 0.11.0
-    helm.sh/chart: gvm-operator-0.11.0
+    app.kubernetes.io/version: 0.12.0
+    helm.sh/chart: gvm-operator-0.12.0
     team: research
 spec:
   # Two operators at a time would work on the same jobs.
@@ -48,9 +48,9 @@ spec:
         app.kubernetes.io/instance: gvm-operator
         app.kubernetes.io/managed-by: Helm
         app.kubernetes.io/name: gvm-operator
-        app.kubernetes.io/version: 0.11.0
+        app.kubernetes.io/version: 0.12.0
         example/pod: two
-        helm.sh/chart: gvm-operator-0.11.0
+        helm.sh/chart: gvm-operator-0.12.0
         team: research
       annotations:
         checksum/token-key: e5a546c3ce0e740cff61b77c5554fd31da35db2b5e4c9c8e665e94769ce5125c
@@ -86,13 +86,13 @@ spec:
         - name: GVM_OPERATOR_ROLLOUT_IMAGE
           value: registry.example/team/vllm-gvm:1.2
         - name: GVM_OPERATOR_ALLOCATOR_IMAGE
-          value: registry.example/team/gvm-allocator:0.11.0
+          value: registry.example/team/gvm-allocator:0.12.0
         - name: GVM_OPERATOR_LEARNER_IMAGE
-          value: registry.example/team/gvm-trainer:0.11.0
+          value: registry.example/team/gvm-trainer:0.12.0
         - name: GVM_OPERATOR_ROLLOUT_CUDA_IMAGE
           value: registry.example/team/vllm-gvm:1.2
         - name: GVM_OPERATOR_LEARNER_CUDA_IMAGE
-          value: registry.example/team/gvm-cuda:0.11.0
+          value: registry.example/team/gvm-cuda:0.12.0
         - name: GVM_OPERATOR_IMAGE_PULL_SECRETS
           value: "registry,mirror"
         - name: GVM_OPERATOR_IMAGE_PULL_POLICY
@@ -220,8 +220,8 @@ metadata:
     app.kubernetes.io/instance: gvm-operator
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: gvm-operator
-    app.kubernetes.io/version: 0.11.0
-    helm.sh/chart: gvm-operator-0.11.0
+    app.kubernetes.io/version: 0.12.0
+    helm.sh/chart: gvm-operator-0.12.0
     team: research
 spec:
   podSelector:
@@ -274,8 +274,8 @@ metadata:
     app.kubernetes.io/instance: gvm-operator
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: gvm-operator
-    app.kubernetes.io/version: 0.11.0
-    helm.sh/chart: gvm-operator-0.11.0
+    app.kubernetes.io/version: 0.12.0
+    helm.sh/chart: gvm-operator-0.12.0
     release: prom
     team: research
 spec:
@@ -302,8 +302,8 @@ metadata:
     app.kubernetes.io/instance: gvm-operator
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: gvm-operator
-    app.kubernetes.io/version: 0.11.0
-    helm.sh/chart: gvm-operator-0.11.0
+    app.kubernetes.io/version: 0.12.0
+    helm.sh/chart: gvm-operator-0.12.0
     release: prom
     team: research
 spec:
@@ -348,8 +348,8 @@ metadata:
     app.kubernetes.io/instance: gvm-operator
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: gvm-operator
-    app.kubernetes.io/version: 0.11.0
-    helm.sh/chart: gvm-operator-0.11.0
+    app.kubernetes.io/version: 0.12.0
+    helm.sh/chart: gvm-operator-0.12.0
     release: prom
     team: research
 spec:
@@ -635,8 +635,8 @@ metadata:
     app.kubernetes.io/instance: gvm-operator
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: gvm-operator
-    app.kubernetes.io/version: 0.11.0
-    helm.sh/chart: gvm-operator-0.11.0
+    app.kubernetes.io/version: 0.12.0
+    helm.sh/chart: gvm-operator-0.12.0
     team: research
 rules:
 - apiGroups: [gvm.rlhflow.dev]
@@ -692,8 +692,8 @@ metadata:
     app.kubernetes.io/instance: gvm-operator
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: gvm-operator
-    app.kubernetes.io/version: 0.11.0
-    helm.sh/chart: gvm-operator-0.11.0
+    app.kubernetes.io/version: 0.12.0
+    helm.sh/chart: gvm-operator-0.12.0
     team: research
 roleRef:
   apiGroup: rbac.authorization.k8s.io
@@ -714,8 +714,8 @@ metadata:
     app.kubernetes.io/instance: gvm-operator
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: gvm-operator
-    app.kubernetes.io/version: 0.11.0
-    helm.sh/chart: gvm-operator-0.11.0
+    app.kubernetes.io/version: 0.12.0
+    helm.sh/chart: gvm-operator-0.12.0
     team: research
 rules:
 - apiGroups: [gvm.rlhflow.dev]
@@ -771,8 +771,8 @@ metadata:
     app.kubernetes.io/instance: gvm-operator
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: gvm-operator
-    app.kubernetes.io/version: 0.11.0
-    helm.sh/chart: gvm-operator-0.11.0
+    app.kubernetes.io/version: 0.12.0
+    helm.sh/chart: gvm-operator-0.12.0
     team: research
 roleRef:
   apiGroup: rbac.authorization.k8s.io
@@ -793,8 +793,8 @@ metadata:
     app.kubernetes.io/instance: gvm-operator
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: gvm-operator
-    app.kubernetes.io/version: 0.11.0
-    helm.sh/chart: gvm-operator-0.11.0
+    app.kubernetes.io/version: 0.12.0
+    helm.sh/chart: gvm-operator-0.12.0
     team: research
 rules:
 - apiGroups: [kueue.x-k8s.io]
@@ -813,8 +813,8 @@ metadata:
     app.kubernetes.io/instance: gvm-operator
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: gvm-operator
-    app.kubernetes.io/version: 0.11.0
-    helm.sh/chart: gvm-operator-0.11.0
+    app.kubernetes.io/version: 0.12.0
+    helm.sh/chart: gvm-operator-0.12.0
     team: research
 roleRef:
   apiGroup: rbac.authorization.k8s.io
@@ -835,8 +835,8 @@ metadata:
     app.kubernetes.io/instance: gvm-operator
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: gvm-operator
-    app.kubernetes.io/version: 0.11.0
-    helm.sh/chart: gvm-operator-0.11.0
+    app.kubernetes.io/version: 0.12.0
+    helm.sh/chart: gvm-operator-0.12.0
     team: research
 rules:
 - apiGroups: [gvm.rlhflow.dev]
@@ -852,8 +852,8 @@ metadata:
     app.kubernetes.io/instance: gvm-operator
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: gvm-operator
-    app.kubernetes.io/version: 0.11.0
-    helm.sh/chart: gvm-operator-0.11.0
+    app.kubernetes.io/version: 0.12.0
+    helm.sh/chart: gvm-operator-0.12.0
     team: research
 roleRef:
   apiGroup: rbac.authorization.k8s.io
@@ -875,8 +875,8 @@ metadata:
     app.kubernetes.io/instance: gvm-operator
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: gvm-operator
-    app.kubernetes.io/version: 0.11.0
-    helm.sh/chart: gvm-operator-0.11.0
+    app.kubernetes.io/version: 0.12.0
+    helm.sh/chart: gvm-operator-0.12.0
     team: research
   annotations:
     # Another key would give running jobs' pods tokens that no longer fit.
@@ -898,8 +898,8 @@ metadata:
     app.kubernetes.io/instance: gvm-operator
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: gvm-operator
-    app.kubernetes.io/version: 0.11.0
-    helm.sh/chart: gvm-operator-0.11.0
+    app.kubernetes.io/version: 0.12.0
+    helm.sh/chart: gvm-operator-0.12.0
     team: research
   annotations:
     example/service: three
@@ -925,8 +925,8 @@ metadata:
     app.kubernetes.io/instance: gvm-operator
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: gvm-operator
-    app.kubernetes.io/version: 0.11.0
-    helm.sh/chart: gvm-operator-0.11.0
+    app.kubernetes.io/version: 0.12.0
+    helm.sh/chart: gvm-operator-0.12.0
     team: research
   annotations:
     example/role: gvm

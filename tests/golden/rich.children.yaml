@@ -549,7 +549,7 @@ spec:
     spec:
       containers:
       - name: allocator
-        image: gvm-allocator:0.11.0
+        image: gvm-allocator:0.12.0
         command:
         - python
         - -m
@@ -859,7 +859,7 @@ spec:
     spec:
       containers:
       - name: learner
-        image: gvm-cuda:0.11.0
+        image: gvm-cuda:0.12.0
         command:
         - python
         - -c
@@ -921,7 +921,7 @@ spec:
             fieldRef:
               fieldPath: metadata.uid
         - name: GVM_GPU_IMAGE
-          value: gvm-cuda:0.11.0
+          value: gvm-cuda:0.12.0
         resources:
           limits:
             nvidia.com/gpu: 8

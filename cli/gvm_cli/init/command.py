@@ -54,7 +54,7 @@ def init(
     ] = "",
     baseline: Annotated[
         str,
-        typer.Option(help="GRPO's baseline: weighted for one sample per prompt, as we recommend, or group (default)."),
+        typer.Option(help="GRPO's baseline: weighted, which we recommend for short responses, or group (default)."),
     ] = "",
     prompt_field: Annotated[str, typer.Option(help="Column with the question. Default: detected.")] = "",
     answer_field: Annotated[str, typer.Option(help="Column with the answer. Default: detected.")] = "",

@@ -16,7 +16,7 @@ _COMMENTS = {
     "dataset.maxPromptTokens": "longer prompts are dropped",
     "reward.type": "math | exact | regex | python | http",
     "algorithm.name": "raft | raftpp | grpo | dr_grpo | rloo | maxrl",
-    "algorithm.baseline": "fitted on earlier iterations, so that one sample per prompt is enough",
+    "algorithm.baseline": "for short responses: noisy failures count less",
     "algorithm.promptsPerIteration": "considered per iteration; many get no sample",
     "algorithm.maxStaleness": "servers sample while the learner trains",
     "allocation.cost": "count prefill and training too",

@@ -5,7 +5,7 @@ from collections.abc import Iterator
 from dataclasses import replace
 
 from gvm_api.figures.wording import counted
-from gvm_api.job_file.recommended import BASELINE
+from gvm_api.job_file.recommended import baseline_advice
 from gvm_api.load import parse_job
 from gvm_api.spec import GVMTrainingJob, JobSpec
 from gvm_cli.init.cpu_sizing import sized_for_cpus
@@ -236,12 +236,8 @@ def _budget_notes(recipe: Recipe, spec: JobSpec, machine: Machine) -> Iterator[s
         f"{num_samples:,} samples, of up to {spec.rollout.max_response_tokens:,} tokens"
         f"{' because the model thinks' if recipe.model.thinks else ''}. {per_prompt}"
     )
-    if not recipe.baseline:
-        yield f"With --baseline {BASELINE}, it samples each prompt once, which we recommend (docs/convergence.md)."
-    elif algorithm.fits_baseline:
-        yield "For long reasoning, compare it with --baseline group in a short run (docs/convergence.md)."
-        if spec.allocation.samples_per_prompt > 1:
-            yield "The data has fewer prompts than an iteration has samples, so a prompt can get more than one."
+    if advice := baseline_advice(spec, recipe.response_tokens):
+        yield f"{advice[0].upper()}{advice[1:]}."
     limit, num_short = prompt_limit(recipe.model, data, has_gpus=machine.num_gpus > 0)
     if num_short < 0.9 * data.num_prompts:
         yield (

@@ -17,7 +17,7 @@ _TERMS = (
     (
         "prompts with a gradient",
         "A prompt gives no gradient if all samples of its group had the same reward (GRPO), or if none was accepted "
-        "(RAFT). A fitted baseline also trains on some rejected ones. A KL penalty does not count.",
+        "(RAFT). A fitted baseline skips most responses whose gradient is small. A KL penalty does not count.",
     ),
     (
         "cost",
@@ -29,7 +29,7 @@ _TERMS = (
         "tokens without gradient",
         "Generated tokens of responses that moved no weight: not judged, rejected under RAFT, with an advantage of 0 "
         "as in a GRPO group with equal rewards, masked, or in a skipped update. With a fitted baseline and cost: "
-        "total, they are mostly rejected responses that were left out at random to save training.",
+        "total, they are mostly responses with a small gradient, left out at random to save training.",
     ),
     (
         "replayed responses",

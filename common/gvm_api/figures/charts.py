@@ -78,8 +78,8 @@ CHARTS = (
         on_page="gradient-share",
         in_report="groups_with_gradient",
         title="Prompts with a gradient",
-        caption="Sampled prompts that the model learned from: a group's rewards must differ, and a single sample must "
-        "be accepted, or be among the rejected ones that a fitted baseline trains on.",
+        caption="Sampled prompts that the model learned from: a group's rewards must differ, and RAFT needs an "
+        "accepted sample. A fitted baseline skips most responses whose gradient is small.",
         unit="share of the sampled prompts",
         scale="whole",
         only_if="derived.values.gradient_share_differs",

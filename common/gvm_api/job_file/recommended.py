@@ -3,9 +3,12 @@
 docs/convergence.md has the evidence for them.
 """
 
+from pydantic import ValidationError
+
 from gvm_api.spec import JobSpec
 from gvm_api.spec.policies import CHOSEN_SHARE as CHOSEN_SHARE
 from gvm_api.spec.policies import GROUP
+from gvm_api.spec.values import WITH_BASELINES
 
 POLICY, BASELINE = "gvm_auto", "weighted"
 MIN_VISITS = 2
@@ -15,6 +18,35 @@ LEARNING_RATE, ADAPTER_LEARNING_RATE = 1e-6, 3e-5
 """For models of a billion parameters or more, with a warm-up. docs/tuning.md has the published sweeps."""
 TYPICAL_LENGTH_SHARE = 0.25
 """Assumed mean length of a response, as a share of `rollout.maxResponseTokens`."""
+SHORT_RESPONSE_TOKENS = 512
+"""Up to this length, we recommend `BASELINE`. For longer reasoning we have no evidence from training."""
+
+
+def baseline_advice(spec: JobSpec, response_tokens: int | None = None) -> str:
+    """Says if the job should have another baseline. Its responses are as long as given, or else as its limit."""
+    length = response_tokens or spec.rollout.max_response_tokens
+    responses = f"responses of {'about' if response_tokens else 'up to'} {length:,} tokens"
+    if length > SHORT_RESPONSE_TOKENS and spec.algorithm.fits_baseline:
+        return (
+            f"a fitted baseline is only measured with short responses, and this job has {responses}; if they are long "
+            "reasoning, we recommend algorithm.baseline: group (docs/convergence.md)"
+        )
+    if length > SHORT_RESPONSE_TOKENS or spec.algorithm.fits_baseline or not can_fit_baseline(spec):
+        return ""
+    fields = "algorithm.baseline" if spec.algorithm.name in WITH_BASELINES else "algorithm.name: grpo with baseline"
+    return f"for {responses}, we recommend {fields}: {BASELINE} (docs/convergence.md)"
+
+
+def can_fit_baseline(spec: JobSpec) -> bool:
+    """Whether the job would be valid, and learn from the same rewards, as the recommended one."""
+    fields = spec.model_dump(mode="json", exclude_unset=True)
+    fields["algorithm"] = fields.get("algorithm", {}) | {"name": "grpo", "baseline": BASELINE}
+    fields["allocation"] = {"policy": POLICY}
+    try:
+        JobSpec.model_validate(fields)
+    except ValidationError:
+        return False
+    return True
 
 
 def usual_learning_rate(spec: JobSpec) -> float:

@@ -161,7 +161,7 @@ def _baseline_cost_warnings(spec: JobSpec) -> Iterator[str]:
     if spec.algorithm.fits_baseline and spec.allocation.cost != "total":
         yield SpecWarning(
             "spec.algorithm.baseline",
-            f"{spec.algorithm.baseline} trains on every rejected response, which can cost more than groups do",
+            f"{spec.algorithm.baseline} trains on every response, which can cost more than groups do",
             "set allocation.cost: total to train on only as many as pay",
         )
 

@@ -121,7 +121,7 @@ class AllocationSpec(SpecPart):
 
     min_samples: Learning[Annotated[int, Field(ge=0)]] = 1
     """gvm_auto and gvm_select: minimum number of samples of a chosen prompt, which otherwise gets 1, or 4 with groups.
-    two_stage: minimum number of samples per prompt after the pilot."""
+    With a fitted baseline, gvm_auto chooses 2 or 4. two_stage: minimum number of samples per prompt after the pilot."""
 
     max_samples: Learning[Positive] = 64
     """Maximum number of samples per prompt in an iteration; with two_stage, after the pilot."""

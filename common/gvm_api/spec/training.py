@@ -51,9 +51,10 @@ class AlgorithmSpec(SpecPart):
 
     baseline: Learning[Literal["group", "weighted", "token"]] = "group"
     """What grpo, dr_grpo and rloo subtract from a reward. group: the mean reward of the prompt's samples, so a prompt
-    needs several, and teaches nothing if they are all alike. weighted: the prompt's predicted reward, with accepted and
-    rejected responses weighted by their measured gradient norms. token: the reward as predicted at every token, from
-    the policy's probabilities. The last two are fitted on earlier iterations, and need only one sample per prompt."""
+    needs several, and teaches nothing if they are all alike. weighted, which we recommend for short responses: the
+    reward as predicted from earlier iterations and the prompt's other samples, with accepted and rejected responses
+    weighted by their measured gradient norms. token: the reward as predicted at every token, from the policy's
+    probabilities. The last two also work with one sample per prompt."""
 
     partial_credit: Learning[bool | None] = None
     """Whether grpo, dr_grpo and rloo with baseline group learn from the values of rewards under policies that stop by

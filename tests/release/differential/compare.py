@@ -30,6 +30,7 @@ RELEASES = {
     "0.8.0": "8dfedd3c",
     "0.9.0": "8eca9fe7",
     "0.10.0": "a0ce193b",
+    "0.11.0": "3e771b7d",
 }
 WITHOUT_TOOLS = ("0.1.0", "0.2.0")
 FORMER_PACKAGES = ["pebble==5.2.3"]

@@ -17,11 +17,11 @@ def test_the_operator_is_given_every_setting_and_no_other() -> None:
 def test_default_chart_settings_match_the_operator_defaults() -> None:
     given = {
         "watch_namespaces": ("research",),
-        "rollout_image": "gvm-rollout:0.11.0",
-        "allocator_image": "gvm-allocator:0.11.0",
-        "learner_image": "gvm-trainer:0.11.0",
-        "rollout_cuda_image": "gvm-cuda:0.11.0",
-        "learner_cuda_image": "gvm-cuda:0.11.0",
+        "rollout_image": "gvm-rollout:0.12.0",
+        "allocator_image": "gvm-allocator:0.12.0",
+        "learner_image": "gvm-trainer:0.12.0",
+        "rollout_cuda_image": "gvm-cuda:0.12.0",
+        "learner_cuda_image": "gvm-cuda:0.12.0",
     }
     assert settings({}) == Settings().model_copy(update=given)
 
@@ -91,7 +91,7 @@ def test_images_take_registry_tag_and_digest() -> None:
     assert each["image"] == "registry.example/team/gvm-operator@sha256:" + "0" * 64
     assert each["imagePullPolicy"] == "Always"
     assert variables["GVM_OPERATOR_ROLLOUT_IMAGE"] == "registry.example/team/vllm-gvm:1.2"
-    assert variables["GVM_OPERATOR_LEARNER_IMAGE"] == "registry.example/team/gvm-trainer:0.11.0"
+    assert variables["GVM_OPERATOR_LEARNER_IMAGE"] == "registry.example/team/gvm-trainer:0.12.0"
     assert variables["GVM_OPERATOR_IMAGE_PULL_POLICY"] == "IfNotPresent"
 
 

@@ -19,4 +19,4 @@ def test_in_a_cluster_processes_find_one_another_by_the_names_of_services() -> N
     assert site.weights_host == site.rendezvous_host == "math-learner-0-0.math-learner.research.svc"
     assert site.weights_port != site.rendezvous_port
     assert (site.run_dir, site.job_file) == ("/gvm/run/math", "/gvm/job/job.yaml"), "jobs may share a volume"
-    assert (site.images.rollout, site.images.learner) == ("r:1", "gvm-trainer:0.11.0")
+    assert (site.images.rollout, site.images.learner) == ("r:1", "gvm-trainer:0.12.0")
