@@ -19,6 +19,7 @@ from benchmarks.studies.tasks import examples
 
 from gvm_api.figures.evaluations import values_of
 from gvm_api.figures.health.collapse import collapse_finding
+from gvm_api.figures.health.good_models import GoodModels
 from gvm_api.rewind import ANNOTATION, Rewind
 from gvm_api.run_directory import RunDirectory
 
@@ -44,7 +45,8 @@ def _run(study: Study, trial: Trial, folder: Path, *, is_guarded: bool) -> dict[
             in_new_process(_train, manifest, run, study)
             lines = run.read_metrics().records
             accuracies = values_of(lines, "heldout", "accuracy")
-            finding = collapse_finding(run.read_job().spec, lines) if is_guarded else None
+            recorded = run.read_job().spec
+            finding = collapse_finding(recorded, lines, GoodModels(recorded, lines)) if is_guarded else None
             if finding is None:
                 return {"start": accuracies[0], "end": accuracies[lines[-1].iteration], "returns": returns}
             ((iteration, rate),) = re.findall(r"--iteration (\d+) --set \S+=(\S+)", finding.resume_command)

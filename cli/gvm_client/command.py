@@ -64,7 +64,8 @@ def submit(
 
     With --wait it prints the job's progress, and exits like gvm run: with 0 if the
     job has succeeded, 1 if it has failed, 2 if it is invalid, and 130 if it was
-    suspended. Ctrl-C only ends the waiting.
+    suspended. A job that has collapsed and left no good model also gives 1. Ctrl-C
+    only ends the waiting.
 
     Example: gvm submit arithmetic.yaml -n research --wait
 
@@ -120,6 +121,10 @@ def _follow(job: JobInCluster, *, quiet: bool, as_json: bool) -> None:
         if as_json:
             run_policy = (manifest or {}).get("spec", {}).get("runPolicy", {})
             records.print_new(status, has_ended=has_ended, expires="ttlSecondsAfterFinished" in run_policy)
+        if status.has_ended_without_model:
+            learning = conditions.find(status.conditions, conditions.LEARNING)
+            warn(learning.message.splitlines() if learning else ())
+            _exit(_FAILED, f"job {job.name} has no good model: {status.message}")
         if status.phase == "Succeeded":
             typer.echo(printable(f"{job.name}: Succeeded: {status.message}"), err=as_json)
             return

@@ -4,7 +4,8 @@ from collections.abc import Sequence
 
 from gvm_api import names
 from gvm_api.errors import SpecError
-from gvm_api.figures.early_stop import collapse_stop_message, stop_reason
+from gvm_api.figures.early_stop import stop_reason
+from gvm_api.figures.health.good_models import GoodModels
 from gvm_api.iteration import IterationRecord
 from gvm_api.job_file.changes import Change
 from gvm_api.job_file.recorded import with_recorded_defaults
@@ -46,8 +47,8 @@ def obstacle(spec: JobSpec, run: RunDirectory, inputs: RunInputs | None, *, name
     if error := length_obstacle(spec, iteration=iteration, name=name):
         return error
     lines = [line for line in RunModels(run, spec).saved_lines if line.iteration <= iteration]
-    if collapse_stop_message(spec, lines):
-        return collapse_obstacle(name, lines[-1].last_good_checkpoint or 0)
+    if (models := GoodModels(spec, lines)).ends_run:
+        return collapse_obstacle(name, models.newest_good(run.find_checkpoints()) or 0)
     if (why := stop_reason(spec, lines)) and _has_current_score(spec, lines, inputs):
         return SpecError("spec.evaluation.stop", f"would end {name} at once, because {why}", STOP_AGAIN)
     return None

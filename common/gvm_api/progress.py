@@ -6,7 +6,7 @@ from pydantic import Field
 
 from gvm_api.base import Contract, Count
 from gvm_api.figures.health.finding import Finding
-from gvm_api.status import MeanReward, Resumed, SftProgress
+from gvm_api.status import DefaultModel, MeanReward, Resumed, SftProgress
 
 REASON_HEADER, NOT_REGISTERED = "Gvm-Reason", "NotRegistered"
 """The header and its value that mark the allocator's 404 for an unknown job."""
@@ -70,6 +70,12 @@ class Progress(Contract):
 
     best_iteration: Count | None = Field(default=None, exclude_if=lambda iteration: iteration is None)
     """The iteration of checkpoints/best, once there is one."""
+
+    model: DefaultModel | None = Field(default=None, exclude_if=lambda model: model is None)
+    """The model that the run hands out by default, once it has a checkpoint."""
+
+    has_no_good_model: bool | None = Field(default=None, exclude_if=lambda has_none: not has_none)
+    """True if `learner.stopOnCollapse` has met a collapse, and no checkpoint is from before it."""
 
     accept_rate: float | None = None
     """Share of the last iteration's judged samples that were accepted."""

@@ -4,6 +4,7 @@ The annotation stays on the job. Its ID tells a restarted learner that the run h
 """
 
 import shlex
+from collections.abc import Iterable
 from typing import Annotated, Self
 
 from pydantic import Field, ValidationError
@@ -26,7 +27,7 @@ class Rewind(Contract):
     iteration: Annotated[int, Field(ge=0)]
     """0 is the result of `sft`, or else the beginning."""
     deletes_checkpoints: bool = False
-    """Whether the user has agreed to delete abandoned checkpoints. Records are always kept."""
+    """Whether the user has agreed to delete abandoned checkpoints, also later. Records are always kept."""
 
     @classmethod
     def of(cls, job: GVMTrainingJob) -> Self | None:
@@ -52,12 +53,18 @@ class Rewind(Contract):
         recorded = checkpoints[max(checkpoints)] / run.job.name
         return not (recorded.exists() and self.id in recorded.read_text(encoding="utf-8", errors="replace"))
 
-    def check(self, run: RunDirectory) -> None:
-        """Raise SpecError unless the run has the checkpoint."""
-        possible = sorted({0, *run.find_checkpoints()})
+    def check(self, checkpoints: Iterable[int]) -> None:
+        """Raise SpecError unless the checkpoint is one of these."""
+        possible = sorted({0, *checkpoints})
         if self.iteration not in possible:
             fix = f"give gvm resume one of {', '.join(map(str, possible))}"
             raise SpecError("--iteration", f"the run has no checkpoint of iteration {self.iteration}", fix)
+
+    def unusable(self, fault: str) -> SpecError:
+        """The error for a checkpoint that is damaged."""
+        return SpecError(
+            "--iteration", f"iteration-{self.iteration:06} cannot be used ({fault})", "give an earlier one"
+        )
 
 
 def annotation_of(job: GVMTrainingJob) -> str:
@@ -70,6 +77,12 @@ def due_rewind(job: GVMTrainingJob, run: RunDirectory) -> Rewind | None:
     """The job's request, unless the run has already gone back."""
     rewind = Rewind.of(job)
     return rewind if rewind is not None and rewind.is_due(run) else None
+
+
+def is_untaken(job: GVMTrainingJob, recorded: GVMTrainingJob) -> bool:
+    """Whether the job has a request that no learner has accepted. `recorded` is the job in the run directory."""
+    asked, taken = Rewind.of(job), Rewind.of(recorded)
+    return asked is not None and (taken is None or taken.id != asked.id)
 
 
 def run_arguments(job: GVMTrainingJob, run: RunDirectory) -> str:

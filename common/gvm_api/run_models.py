@@ -10,7 +10,7 @@ from typing import Self
 
 from gvm_api.figures.best import best_of
 from gvm_api.figures.early_stop import has_ended
-from gvm_api.figures.health.collapse import Collapse, find_collapse, newest_until
+from gvm_api.figures.health.good_models import GoodModels
 from gvm_api.finite_json import read_object
 from gvm_api.iteration import IterationRecord, read_record
 from gvm_api.load import load_job
@@ -31,7 +31,7 @@ class ChosenModel:
 
     iteration: int
     role: str
-    """best, final, last good, latest (of a run that has not finished), or empty if it was chosen by its number."""
+    """A `Default.role`, final, or empty if it was chosen by its number. Only an unfinished run has a latest one."""
     model: Path
     checkpoint: Path | None
     """The checkpoint that contains the model. None if only checkpoints/final is left."""
@@ -50,30 +50,30 @@ class RunModels:
         return cls(run, load_job(run.job, is_recorded=True, skips_unknown=True).spec) if run.job.is_file() else None
 
     def choose(self, asked: str | None = None) -> ChosenModel:
-        """The model for best, final, latest or an iteration. By default the best if it was kept, else the latest.
-
-        After a collapse under `learner.stopOnCollapse`, the default is the last good model.
+        """The model for best, final, latest or an iteration. Without any, `GoodModels.default`.
 
         Raises:
             NoSuchModelError: it was not kept, or the run has been trained beyond its final model.
         """
         if not self.iterations:
             raise NoSuchModelError("the run has no checkpoint yet")
-        if asked is None and self.defaults_to_last_good:
-            if self.last_good is None:
+        if asked is None:
+            if (default := self.good.default(self.iterations)) is None:
                 raise NoSuchModelError(
                     "the run has no good model, because it has no checkpoint from before its collapse; train again "
                     "with gvm resume --iteration 0 and a lower learner.learningRate, or ask for the final model by name"
                 )
-            return self.last_good
+            return (
+                self.choose("latest") if default.role == "latest" else self._model_at(default.iteration, default.role)
+            )
         latest = self.iterations[-1]
-        if asked in (None, "best") and self.best is not None:
+        if asked == "best" and self.best is not None:
             return self.best
-        if asked in (None, "latest", "final") and self._is_final_current:
+        if asked in ("latest", "final") and self._is_final_current:
             return self._model_at(latest, "final")
-        if asked in (None, "latest"):
+        if asked == "latest":
             return self._model_at(latest, "latest")
-        if asked is not None and asked.isdecimal() and int(asked) in self.iterations:
+        if asked.isdecimal() and int(asked) in self.iterations:
             return self._model_at(int(asked), "")
         kept = ", ".join(map(str, self.iterations))
         raise NoSuchModelError(f"{self._why_missing(asked)}; the run has the models of these iterations: {kept}")
@@ -86,25 +86,13 @@ class RunModels:
     @cached_property
     def best(self) -> ChosenModel | None:
         """The best model, if it was kept. The records decide, because earlier releases and mirrors have no link."""
-        best = best_of(self.saved_lines, self.spec.evaluation)
-        iteration = None if best is None else best.latest_among(self.iterations)
+        iteration = self.good.best(self.iterations)
         return None if iteration is None else self._model_at(iteration, "best")
 
     @cached_property
-    def collapse(self) -> Collapse | None:
-        """The collapse that holds after the newest record."""
-        return find_collapse(self.spec, self._lines)
-
-    @property
-    def defaults_to_last_good(self) -> bool:
-        """Whether the model has collapsed, in a job that guards against that."""
-        return bool(self.spec.learner.stop_on_collapse) and self.collapse is not None
-
-    @property
-    def last_good(self) -> ChosenModel | None:
-        """The newest model from before the collapse, if there are both."""
-        iteration = None if self.collapse is None else newest_until(self.collapse.last_good, self.iterations)
-        return None if iteration is None else self._model_at(iteration, "last good")
+    def good(self) -> GoodModels:
+        """The verdict on the models after the newest record."""
+        return GoodModels(self.spec, [*self.saved_lines, *self._lines])
 
     @cached_property
     def saved_lines(self) -> list[IterationRecord]:
@@ -120,7 +108,8 @@ class RunModels:
     @property
     def has_finished(self) -> bool:
         """Whether the run has reached its end and written that model. For runs that have no status."""
-        return self._is_final_current and has_ended(self.spec, self._lines)
+        # Release 0.11.0 did not wait for an evaluation to confirm a collapse.
+        return self._is_final_current and (has_ended(self.spec, self._lines) or self.good.excludes_later_models)
 
     @cached_property
     def _lines(self) -> list[IterationRecord]:
@@ -154,7 +143,7 @@ class RunModels:
         model = self.run.final_model if checkpoint is None else checkpoint / "model"
         return ChosenModel(iteration=iteration, role=role, model=model, checkpoint=checkpoint)
 
-    def _why_missing(self, asked: str | None) -> str:
+    def _why_missing(self, asked: str) -> str:
         if asked == "best":
             best = best_of(self.saved_lines, self.spec.evaluation)
             return f"iteration {best.iteration} was not kept" if best else "the run has no evaluation after training"

@@ -125,6 +125,25 @@ class Resumed(Contract):
         return f"{resumed}; changed {self.changes}" if self.changes else resumed
 
 
+class DefaultModel(Contract):
+    """The model that `gvm export` and job:// take unless another is named."""
+
+    iteration: int
+    """The iteration of its checkpoint."""
+
+    accuracy: float | None = None
+    """Its accuracy on the first evaluation set. Unset if it was not evaluated."""
+
+    reward: float | None = None
+    """Its mean reward on that set."""
+
+    @property
+    def scores(self) -> str:
+        """For example: accuracy 0.883 and mean reward 1.250. Empty if it was not evaluated."""
+        figures = {"accuracy": self.accuracy, "mean reward": None if self.reward == self.accuracy else self.reward}
+        return " and ".join(f"{name} {value:.3f}" for name, value in figures.items() if value is not None)
+
+
 class JobProgress(Contract):
     """Training progress."""
 
@@ -161,6 +180,13 @@ class JobProgress(Contract):
     best_checkpoint: str | None = None
     """The model of that iteration in the run directory: checkpoints/best."""
 
+    model: DefaultModel | None = UNSET
+    """The model that `gvm export` and job:// take: the best one, or else the latest. After a collapse under
+    learner.stopOnCollapse, only good ones count."""
+
+    has_no_good_model: bool | None = UNSET
+    """True if learner.stopOnCollapse has met a collapse, and no checkpoint is from before it."""
+
     accept_rate: float | None = None
     """Share of the last iteration's samples that were accepted."""
 
@@ -193,8 +219,8 @@ class JobProgress(Contract):
 
 
 def _rounded(value: Any) -> Any:
-    if isinstance(value, MeanReward):
-        return MeanReward(**{name: _rounded(figure) for name, figure in value})
+    if isinstance(value, MeanReward | DefaultModel):
+        return type(value)(**{name: _rounded(figure) for name, figure in value})
     return round(value, 4) if isinstance(value, float) else value
 
 
@@ -370,6 +396,11 @@ class JobStatus(Contract):
         if roles and "roles" not in status:
             status["roles"] = [{"name": name, **role} for name, role in roles.items() if isinstance(role, dict)]
         return status
+
+    @property
+    def has_ended_without_model(self) -> bool:
+        """Whether the job has succeeded, but has collapsed and left no good model."""
+        return self.phase == "Succeeded" and bool(self.progress.has_no_good_model)
 
     def role(self, name: str) -> RoleStatus:
         """Pods of one role; all counts are 0 if nothing has been reported yet."""

@@ -59,7 +59,7 @@ def test_a_sweep_is_submitted_and_selected_by_its_labels(bench, gvm):
     assert bench.kubectl("get", "gvmjobs", "-o", "name").count("\n") == 2
 
 
-@pytest.mark.parametrize(("end", "code"), [("succeeds", 0), ("fails", 1), ("is suspended", 130)])
+@pytest.mark.parametrize(("end", "code"), [("succeeds", 0), ("fails", 1), ("collapses", 1), ("is suspended", 130)])
 def test_submit_waits_and_exits_like_a_run(bench, operator, gvm, end, code):
     expires_at_once = "--set=runPolicy.ttlSecondsAfterFinished=0"
     with ThreadPoolExecutor(1) as pool:
@@ -68,6 +68,9 @@ def test_submit_waits_and_exits_like_a_run(bench, operator, gvm, end, code):
             bench.wait_for_pods("a", "learner", 1)
             if end == "is suspended":
                 bench.patch("a", {"suspend": True})
+            elif end == "collapses":
+                result = {"phase": "Succeeded", "hasNoGoodModel": True}
+                bench.end_learner("a", exit_code=0, message=env.SUCCEEDED + json.dumps(result))
             else:
                 result = env.SUCCEEDED + '{"phase": "Succeeded"}'
                 bench.end_learner("a", exit_code=code, message=f"{env.INVALID_INPUT}no column" if code else result)
@@ -76,6 +79,7 @@ def test_submit_waits_and_exits_like_a_run(bench, operator, gvm, end, code):
             bench.kubectl("delete", "gvmjob", "a", "--wait=false", "--ignore-not-found")
     assert outcome.exit_code == code, outcome.output
     assert ("no column" in outcome.stderr) == (end == "fails")
+    assert ("has no good model" in outcome.stderr) == (end == "collapses")
 
 
 def test_kustomize_names_the_reward_and_the_job_starts_once_its_source_has_succeeded(bench, operator, wait):

@@ -1,6 +1,7 @@
 """The real learner stops at a collapse, and `gvm resume --iteration` takes a run back, also across a kill."""
 
 import itertools
+import json
 import os
 import shlex
 import shutil
@@ -10,10 +11,13 @@ from pathlib import Path
 import pytest
 import torch
 from tests.support.sequences import project
-from tests.support.sequences.commands import gvm, learner_pod
+from tests.support.sequences.collapses import CollapseMachine
+from tests.support.sequences.commands import AT_START, gvm, learner_pod
+from tests.support.sequences.project import ARITHMETIC, SOLVING
 
 from gvm_api import env
 from gvm_api.load import load_job
+from gvm_api.progress import Progress
 from gvm_api.rewind import Rewind
 from gvm_api.run_directory import RunDirectory
 from gvm_api.run_models import NoSuchModelError, RunModels
@@ -22,25 +26,15 @@ from gvm_cli.records.recorded_job import with_changes
 from gvm_operator.children.manifests import job_file
 from gvm_trainer.checkpoints import rewinding
 from gvm_trainer.checkpoints.mirror.bucket import Bucket
+from gvm_trainer.collapse_guard import task_fingerprint
 
 RUN = RunDirectory(Path("runs/sums"))
-ARITHMETIC = Path(__file__).parents[2] / "examples/arithmetic"
 LOWER = ("--set", "learner.learningRate=0.005")
 CHOOSING = {
     "allocation": {"policy": "gvm_auto", "samplesPerPrompt": 2},
     "algorithm.maxIterations": 6,
     "storage.keepLast": 6,
     "storage.saveSamples": True,
-}
-SOLVING = {
-    "model.path": str(ARITHMETIC / "stronger_policy"),
-    "dataset": {"path": str(ARITHMETIC / "tune.jsonl"), "maxPromptTokens": 10},
-    "reward": {"type": "exact", "pattern": r"#(\d+)$", "workers": 1},
-    "algorithm": {"name": "raftpp", "maxIterations": 12, "promptsPerIteration": 16, "updatesPerIteration": 1},
-    "allocation": {"policy": "uniform", "samplesPerPrompt": 1, "measureVariance": False},
-    "rollout.maxResponseTokens": 44,
-    "learner.stopOnCollapse": True,
-    "evaluation": {},
 }
 
 
@@ -68,8 +62,14 @@ def abandoned(folder=RUN.path):
     return RunDirectory(path)
 
 
-def test_a_collapse_ends_the_run_and_the_printed_command_continues_from_the_last_good_model():
-    project.write_project(Path(), SOLVING | {"learner.learningRate": 1e-5, "storage.checkpointEveryIterations": 1})
+def final_report(run_dir):
+    message, _ = learner_pod(RUN.job.read_text(), run_dir)
+    return Progress.model_validate_json(message.removeprefix(env.SUCCEEDED))
+
+
+def test_a_collapse_ends_the_run_and_the_printed_command_continues_from_the_last_good_model(tmp_path):
+    storage = {"storage.checkpointEveryIterations": 1, "storage.mirror.url": f"file://{tmp_path}/mirror"}
+    project.write_project(Path(), SOLVING | storage | {"learner.learningRate": 1e-5})
     good = succeeds("run", "job.yaml", "--set", "algorithm.maxIterations=3").weights[3]
 
     ruined = succeeds("resume", RUN.path, "--set", "algorithm.maxIterations=12", "--set", "learner.learningRate=0.1")
@@ -82,7 +82,10 @@ def test_a_collapse_ends_the_run_and_the_printed_command_continues_from_the_last
     assert resolve(None, lambda: nullcontext(models))[0] == "checkpoints/iteration-000003/model"
     assert resolve("checkpoints/final", lambda: nullcontext(models))[0] == "checkpoints/final"
     assert "gvm resume --iteration 3" in gvm("resume", RUN.path).stderr
-    assert "one of 0, 3, 6" in gvm("resume", RUN.path, "--iteration", 2).stderr
+    assert "one of 0, 3, 6" in gvm("resume", RUN.path, "--iteration", 2, "--set=storage.mirror=null").stderr
+    for volume in (tmp_path / "empty", RUN.path):  # a learner starts again, with the mirror alone or with its volume
+        assert final_report(volume).model.iteration == 3
+        assert list(RunDirectory(volume).find_checkpoints()) == [3, 6]
 
     _, *command = shlex.split(ruined.stdout.splitlines()[-1])
     continued = succeeds(*command, "--set", "algorithm.maxIterations=4")
@@ -98,6 +101,7 @@ def test_a_run_that_collapses_at_once_has_no_model_to_export_and_can_start_again
     assert "gvm export" not in ruined.stdout
     with pytest.raises(NoSuchModelError, match="has no good model"):
         RunModels.read(RUN).choose()
+    assert final_report(RUN.path).has_no_good_model
     succeeds("report", RUN.path)
     assert "gvm resume runs/sums --iteration 0 --set" in RUN.report.read_text()
 
@@ -110,6 +114,76 @@ def test_a_run_that_collapses_at_once_has_no_model_to_export_and_can_start_again
     shutil.rmtree(RUN.abandoned)
     succeeds("report", RUN.path)
     assert "went back to iteration 0. " in RUN.report.read_text()
+
+
+HELD_OUT = {
+    "everyIterations": 100,
+    "datasets": [{"name": "heldout", "path": str(ARITHMETIC / "eval.jsonl"), "limit": 24}],
+}
+
+
+def test_data_that_gets_harder_is_evaluated_and_does_not_end_the_run():
+    settings = {"dataset.path": "levels.jsonl", "dataset.shuffle": False, "algorithm.maxIterations": 8}
+    project.write_project(Path(), SOLVING | settings | {"evaluation": HELD_OUT, "learner.learningRate": 1e-6})
+    rows = [json.loads(row) for row in (ARITHMETIC / "tune.jsonl").read_text().splitlines()[:128]]
+    levels = [*rows[:48], *(row | {"answer": "0"} for row in rows[48:])]
+    Path("levels.jsonl").write_text("".join(json.dumps(row) + "\n" for row in levels))
+
+    outcome = succeeds("run", "job.yaml")
+
+    evaluated = [line.iteration for line in RUN.read_metrics().records if line.scores]
+    assert (evaluated[0], 4 < evaluated[1] < 8, evaluated[2:]) == (0, True, [8])
+    assert "the order of the data (dataset.shuffle is false)" in outcome.log
+    assert RunModels.read(RUN).choose().role == "best"
+
+
+def test_rewards_are_only_compared_while_their_settings_and_their_code_stay_the_same():
+    project.write_project(Path(), SOLVING)
+    job = load_job(Path("job.yaml"))
+    edited, slower = (with_changes(job, [change]).spec for change in ("reward.pattern=(.)$", LOWER[1]))
+    own = task_fingerprint(job.spec, "code")
+    assert task_fingerprint(slower, "code") == own
+    assert own not in (task_fingerprint(edited, "code"), task_fingerprint(job.spec, "other code"))
+
+
+def test_a_request_outlives_a_kill_during_start_up_but_not_a_refusal():
+    project.write_project(Path(), CHOOSING | {"storage.checkpointEveryIterations": 1, "algorithm.maxIterations": 3})
+    succeeds("run", "job.yaml")
+    weights = RUN.checkpoint(2) / "model/model.safetensors"
+    weights.write_bytes(weights.read_bytes()[:-1])
+    damaged = Rewind(id="damaged", iteration=2).added_to(RUN.read_job())
+    for said in (gvm("resume", RUN.path, "--iteration", 2).stderr, learner_pod(job_file(damaged), RUN.path)[0]):
+        assert "iteration-000002 cannot be used" in said
+    assert (RUN.final_model.exists(), RUN.abandoned.exists(), RUN.pending_job.exists()) == (True, False, False)
+    assert "has not gone back" in gvm("resume", RUN.path, "--delete-abandoned").stderr
+
+    interrupted = gvm("resume", RUN.path, "--iteration", 1, *LOWER, kill_at=AT_START)
+
+    assert interrupted.stderr.endswith("run gvm resume runs/sums to go back to iteration 1\n")
+    assert "was interrupted while going back" in gvm("run", "job.yaml").stderr
+    succeeds("resume", RUN.path)
+    assert [line.learning_rate for line in RUN.read_metrics().records[1:]] == [0.03, 0.005, 0.005]
+    assert (list(abandoned().find_checkpoints()), RUN.pending_job.exists()) == ([2, 3], False)
+    assert min(succeeds("resume", RUN.path, "--delete-abandoned", "--set=algorithm.maxIterations=4").weights) == 3
+    assert (abandoned().checkpoints.exists(), abandoned().metrics.exists()) == (False, True)
+
+
+def test_a_late_collapse_a_refusal_and_a_kill_lose_neither_the_best_model_nor_progress(tmp_path):
+    machine = CollapseMachine(0, tmp_path)
+
+    def go_back_with_a_kill():
+        machine.go_back(kill_at=6)
+
+    machine.take([machine.run, machine.ruin, machine.ask_wrongly, go_back_with_a_kill])
+    assert machine.counts["learners killed"]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("seed", range(1, 5))
+def test_a_random_sequence_with_collapses_keeps_the_best_good_model(seed, tmp_path):
+    machine = CollapseMachine(seed, tmp_path)
+    machine.play(6)
+    assert machine.counts["defaults checked"] == 6
 
 
 def with_a_change_after_iteration_2(settings):

@@ -13,11 +13,12 @@ from transformers import PreTrainedTokenizerBase
 
 from gvm_api.continuation import check_continuation
 from gvm_api.figures.best import best_of
-from gvm_api.figures.health.collapse import last_good_iteration
+from gvm_api.figures.health.good_models import GoodModels
 from gvm_api.figures.summary import UNMOVED
 from gvm_api.figures.variance import RECENT_ITERATIONS
 from gvm_api.iteration import IterationRecord
-from gvm_api.rewind import due_rewind
+from gvm_api.outages import Outage
+from gvm_api.rewind import Rewind, due_rewind
 from gvm_api.run_conventions import RunConventions
 from gvm_api.run_directory import RunDirectory
 from gvm_api.run_inputs import ModelOrigin, RunInputs
@@ -56,17 +57,17 @@ async def prepare(
 ) -> str:
     """Make `checkpoints.latest` the newest intact checkpoint on the volume or in the mirror. Returns any warning.
 
-    If `gvm resume` has asked for an earlier checkpoint, the run goes back to that one.
+    If `gvm resume` has asked for an earlier checkpoint, `latest` is that one, but nothing moves before `go_back`.
 
     Raises:
         InvalidInputError: the checkpoint is another job's, all checkpoints are damaged, or the mirror is unusable.
-            Or see `check_continuation`.
+            Or see `check_continuation` and `rewinding.check`.
         OutageError: the mirror is needed, and fails.
     """
     with as_invalid_input():
         bucket = None if job.spec.storage.mirror is None else connect(job.spec.storage.mirror)
     run, all_damaged = RunDirectory(run_dir), None
-    outage = startup.outage("the mirror", has_worked=(run_dir / OWNER).exists(), condition="Mirrored")
+    outage, checkpoints.until = _mirror_outage(startup, run_dir), None
     if interrupted := rewinding.unfinished(run):
         await rewinding.finish(interrupted, run, bucket, outage)
     try:
@@ -81,12 +82,34 @@ async def prepare(
         raise all_damaged
     with as_invalid_input():
         rewind = due_rewind(job, run)
+        if rewind is None:
+            await asyncio.to_thread(check_continuation, job, run, inputs)
     if rewind is not None:
-        await rewinding.begin(job, rewind, run, bucket)
-        await rewinding.finish(rewind, run, bucket, outage)
-    with as_invalid_input():
-        await asyncio.to_thread(check_continuation, job, run, inputs)
+        await rewinding.check(rewind, run, bucket)
+        checkpoints.until = rewind.iteration
     return "; ".join(dict.fromkeys(filter(None, notes)))
+
+
+async def go_back(job: GVMTrainingJob, run_dir: Path, checkpoints: Checkpoints, startup: Startup) -> None:
+    """Do what `gvm resume` has asked for. Call it once nothing else can refuse the job.
+
+    Raises:
+        OutageError: the mirror fails.
+    """
+    if (rewind := Rewind.of(job)) is None:
+        return
+    run = RunDirectory(run_dir)
+    if checkpoints.until is not None:
+        bucket = None if job.spec.storage.mirror is None else connect(job.spec.storage.mirror)
+        rewinding.begin(job, rewind, run)
+        await rewinding.finish(rewind, run, bucket, _mirror_outage(startup, run_dir))
+        checkpoints.until = None
+    if rewind.deletes_checkpoints:
+        await asyncio.to_thread(rewinding.delete_abandoned_checkpoints, run)
+
+
+def _mirror_outage(startup: Startup, run_dir: Path) -> Outage:
+    return startup.outage("the mirror", has_worked=(run_dir / OWNER).exists(), condition="Mirrored")
 
 
 def uploader_of(
@@ -288,8 +311,7 @@ class Checkpointer:
         kept = {*RunDirectory(self.run_dir).find_checkpoints(), saved.best_iteration}
         if (best := best_of(state.evaluations, self.spec.evaluation)) and (iteration := best.latest_among(kept)):
             state.choose_best(iteration, self.spec.evaluation)
-        if self.spec.learner.stop_on_collapse:
-            self.checkpoints.last_good = last_good_iteration(self.spec, lines)
+        self.checkpoints.good = GoodModels(self.spec, [line for line in lines if line.iteration <= saved.iteration])
         await self.prune(state)  # a lower keepLast has to help before the disk is full again
         self._keep_job(saved.iteration)
         await self.allocator.restore(saved.allocator, saved.allocator_journal)

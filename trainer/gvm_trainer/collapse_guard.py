@@ -1,11 +1,11 @@
-"""Keeps a checkpoint to go back to, and ends a run whose model has collapsed, if the job asks for that."""
+"""Gives the verdict on a run's models to the loop, to its checkpoints and to its records."""
 
 import hashlib
 import json
 from dataclasses import dataclass
 
 from gvm_api.figures.early_stop import collapse_stop_message
-from gvm_api.figures.health.collapse import find_collapse, last_good_iteration, newest_until
+from gvm_api.figures.health.good_models import GoodModels
 from gvm_api.iteration import IterationRecord
 from gvm_api.job_file.changes import settings
 from gvm_api.spec import JobSpec
@@ -36,19 +36,27 @@ class CollapseGuard:
     checkpointer: Checkpointer
     reporter: Reporter
 
-    def stop_message(self, *unwritten: IterationRecord) -> str:
-        """Why the run ends after the newest record. Empty if it goes on."""
-        return collapse_stop_message(self.spec, [*self.reporter.relevant, *unwritten])
+    def verdict(self, state: RunState, *unwritten: IterationRecord) -> GoodModels:
+        """The verdict after the newest record."""
+        return GoodModels(self.spec, [*self.reporter.relevant, *unwritten], state.evaluations)
+
+    def wants_evaluation(self, state: RunState, *unwritten: IterationRecord) -> bool:
+        """Whether only an evaluation can tell if the run has to end."""
+        return bool(self.spec.learner.stop_on_collapse) and self.verdict(state, *unwritten).awaits_evaluation
 
     async def observe(self, state: RunState, line: IterationRecord) -> IterationRecord:
-        """Protect the last good checkpoint before this iteration's is saved. After a collapse, the record names it."""
-        lines, checkpoints = [*self.reporter.relevant, line], self.checkpointer.checkpoints
+        """Protect the good checkpoints before this iteration's is saved. After a collapse, the record names one."""
+        checkpoints = self.checkpointer.checkpoints
+        models = checkpoints.good = self.verdict(state, line)
         if self.spec.learner.stop_on_collapse:
-            checkpoints.last_good = last_good_iteration(self.spec, lines)
-            line = line.model_copy(update={"last_good_iteration": checkpoints.last_good})
-        if (collapse := find_collapse(self.spec, lines)) is None:
+            line = line.model_copy(update={"last_good_iteration": models.last_good})
+        if models.collapse is None:
             return line
         await self.checkpointer.saving.finish()
         is_saved = state.best_iteration == line.iteration or self.spec.checkpoints_after(line.iteration)
         kept = checkpoints.kept(sorted({*checkpoints.iterations(), *([line.iteration] if is_saved else [])}))
-        return line.model_copy(update={"last_good_checkpoint": newest_until(collapse.last_good, kept)})
+        return line.model_copy(update={"last_good_checkpoint": models.newest_good(kept)})
+
+    def stop_message(self, state: RunState) -> str:
+        """Why a collapse has ended the run early, and which model is left. Empty if none has."""
+        return collapse_stop_message(self.spec, self.reporter.relevant, self.verdict(state))

@@ -157,6 +157,7 @@ async def _build_loop(
             *(data.examples.changes if data.examples else ()),
         ],
     )
+    await setup.go_back()
     return loop, method.extensions
 
 

@@ -16,6 +16,7 @@ from gvm_api import env
 from gvm_api.continuation import check_continuation
 from gvm_api.cost import Prices
 from gvm_api.figures.choice import choice_warning
+from gvm_api.figures.early_stop import default_model
 from gvm_api.figures.health.finding import Finding
 from gvm_api.figures.health.judgement import findings
 from gvm_api.iteration import IterationRecord
@@ -30,7 +31,7 @@ from gvm_api.trial import TRIAL
 from gvm_host import hub
 from gvm_host.model_source import locate
 from gvm_trainer.allocation.stored_rates import StoredRates
-from gvm_trainer.checkpointing import prepare, uploader_of
+from gvm_trainer.checkpointing import go_back, prepare, uploader_of
 from gvm_trainer.checkpoints import Checkpoints
 from gvm_trainer.checkpoints.mirror.uploading import Uploader
 from gvm_trainer.checkpoints.prices import run_prices
@@ -121,10 +122,10 @@ class LeaderSetup:
                 with as_invalid_input():
                     encoder = example_tokenizer(spec, self.tokenizer, self.training, self.conventions)
                     examples = await asyncio.to_thread(self._examples, rows, encoder)
-        if self.checkpoints.latest() is None:  # a resumed run records its job once the checkpoint has loaded
+        if not RunDirectory(run_dir).find_checkpoints():  # a resumed run records its job once it has loaded one
             self.records.keep_history(self.job)
             self.records.keep_job(self.settings.job_file)
-        elif examples:
+        elif examples and self.checkpoints.latest() is not None:
             data = replace(data, held_out=with_recorded_overlap(data.held_out, run_dir))
         return replace(data, examples=examples)
 
@@ -174,7 +175,7 @@ class LeaderSetup:
             trackers=trackers,
             prices=prices,
             mirror=lambda: None if mirror is None else mirror.state(),
-            best_iteration=lambda: self.checkpoints.linked,
+            models=self._models,
             troubles=self._troubles,
             judge=self._findings,
             judge_choice=partial(choice_warning, spec),
@@ -214,7 +215,7 @@ class LeaderSetup:
                 columns=reward.columns,
                 rows=RowRecord.read(RunDirectory(self.settings.run_dir).training_rows, self.training.checksum),
             )
-            if inputs.code:
+            if inputs.code and self.checkpoints.until is None:
                 await asyncio.to_thread(check_continuation, self.job, RunDirectory(self.settings.run_dir), inputs)
         return inputs, warnings
 
@@ -227,6 +228,17 @@ class LeaderSetup:
             if stored.rates.warnings:
                 reporter.warn("; ".join(stored.rates.warnings))
         return stored
+
+    async def go_back(self) -> None:
+        """Go back if `gvm resume` has asked for that. This is the last step, so that a refusal has moved nothing."""
+        async with self._startup.reporting(self.peers.allocator):
+            await go_back(self.job, self.settings.run_dir, self.checkpoints, self._startup)
+
+    def _models(self) -> dict[str, object]:
+        good, remaining = self.checkpoints.good, self.checkpoints.remaining
+        model = None if good is None else default_model(good, remaining)
+        has_none = model is None and good is not None and good.ends_run
+        return {"best_iteration": self.checkpoints.linked, "model": model, "has_no_good_model": has_none or None}
 
     def _findings(self, lines: Sequence[IterationRecord]) -> list[Finding]:
         arguments = run_arguments(self.job, RunDirectory(self.settings.run_dir))

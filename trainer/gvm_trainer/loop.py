@@ -80,7 +80,7 @@ class TrainingLoop:
                 await self.checkpointer.save_on_stop()
                 raise StoppedError
         await self.checkpointer.save_final(state.iteration)
-        if message := self._early_stop_message(state):
+        if message := self.guard.stop_message(state) or self.evaluator.early_stop_message(state):
             self.reporter.conclude(message)
 
     async def _iterate(self, state: RunState) -> None:
@@ -94,7 +94,7 @@ class TrainingLoop:
             trained, state.ahead = await self._train(state, batch), None
         state.count(batch)
         synced = await self._sync_if_due(state, batch)
-        scores = await self._evaluate_if_due(state)
+        scores = await self._evaluate(state) if self.spec.evaluates_after(state.iteration) else None
         await self._record(state, batch, trained, synced, scores)
 
     async def _sample(self, state: RunState) -> SampledBatch:
@@ -123,9 +123,7 @@ class TrainingLoop:
         state.served_version = state.iteration
         return synced
 
-    async def _evaluate_if_due(self, state: RunState) -> dict[str, EvaluationScore] | None:
-        if not self.spec.evaluates_after(state.iteration):
-            return None
+    async def _evaluate(self, state: RunState) -> dict[str, EvaluationScore] | None:
         try:
             scores = await interruptible(self.evaluator.run(state.iteration))
         except StoppedError:  # at once if the sync was abandoned; a resumed run makes up for it
@@ -147,9 +145,11 @@ class TrainingLoop:
         line = reporter.record(state, batch, trained, synced, scores, num_dropped=self.training.num_dropped)
         rejections = await asyncio.to_thread(self.reward_watch.rejections, batch)
         line = line.model_copy(update={"rejections": rejections, "task": self.guard.task})
+        if not scores and self.spec.syncs_after(state.iteration) and self.guard.wants_evaluation(state, line):
+            line = line.model_copy(update={"eval": await self._evaluate(state)})
         line = await self.guard.observe(state, line)
         is_best = state.best_iteration == state.iteration
-        if is_best or self.spec.checkpoints_after(state.iteration) or self._early_stop_message(state, line):
+        if is_best or self.spec.checkpoints_after(state.iteration) or self._ends_early(state, line):
             with reporter.timed("checkpoint"):
                 await self.checkpointer.save(state, reporter.with_times(line, state))
         elif self._is_resumable(state):
@@ -193,18 +193,18 @@ class TrainingLoop:
             if scores:
                 state.note_scores(scores, self.spec.evaluation)
             self.reporter.write(self.reporter.with_times(line, state), [])
-        elif self.evaluator.is_overdue(state):
+        elif self.evaluator.is_overdue(state) or self.guard.wants_evaluation(state):
             scores = await self.evaluator.run(state.iteration)
             state.note_scores(scores, self.spec.evaluation)
             line = self.reporter.relevant[-1].model_copy(update={"eval": scores})
             self.reporter.add_scores(await self.guard.observe(state, line))
             await self.checkpointer.prune(state)
 
-    def _early_stop_message(self, state: RunState, *unwritten: IterationRecord) -> str:
-        return self.guard.stop_message(*unwritten) or self.evaluator.early_stop_message(state)
+    def _ends_early(self, state: RunState, *unwritten: IterationRecord) -> bool:
+        return self.guard.verdict(state, *unwritten).ends_run or bool(self.evaluator.early_stop_message(state))
 
     def _continues(self, state: RunState) -> bool:
-        if state.iteration >= self.spec.algorithm.max_iterations or self._early_stop_message(state):
+        if state.iteration >= self.spec.algorithm.max_iterations or self._ends_early(state):
             return False
         return not (stopping.is_requested() and self._is_resumable(state))
 

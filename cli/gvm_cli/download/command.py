@@ -27,7 +27,7 @@ def download(
 
     The job may be running or finished, or deleted if its claim was retained.
     checkpoints/final is refused if the run has since been trained further. After a
-    collapse under learner.stopOnCollapse, the default is the last good model.
+    collapse under learner.stopOnCollapse, the default is the best good model.
 
     Example: gvm download arithmetic model -n research
     """

@@ -13,7 +13,7 @@ FINAL_MODEL = "checkpoints/final"
 def resolve(wanted: str | None, read_models: Callable[[], AbstractContextManager[RunModels | None]]) -> tuple[str, str]:
     """The path to copy for the wanted one, and how to name it: a model with its iteration.
 
-    None stands for the final model, or for the last good one if `learner.stopOnCollapse` has met a collapse.
+    None stands for the final model, or for the best good one if `learner.stopOnCollapse` has met a collapse.
 
     Raises:
         NoSuchModelError: the run has no such model, or has been trained beyond its final one.
@@ -23,10 +23,10 @@ def resolve(wanted: str | None, read_models: Callable[[], AbstractContextManager
     if (asked := model_named_by("/".join(parts[:2]))) not in ("best", "final"):
         return path, path
     with read_models() as models:
-        if wanted is None and models is not None and models.defaults_to_last_good:
+        if wanted is None and models is not None and models.good.excludes_later_models:
             good = models.choose()
             source = good.model.relative_to(models.run.path).as_posix()
-            return source, f"the last good model (iteration {good.iteration})"
+            return source, f"the {good.role} model (iteration {good.iteration})"
         if models is None or not (models.run.final_model.is_dir() if asked == "final" else models.iterations):
             return path, path  # the caller knows the job's phase, which explains why it is missing
         try:

@@ -37,7 +37,7 @@ def export(
         str | None,
         typer.Option(
             help="best, final, or an iteration. Default: best if the run has it, else final; after a collapse under "
-            "learner.stopOnCollapse, the last good one."
+            "learner.stopOnCollapse, the best good one."
         ),
     ] = None,
     form: Annotated[
@@ -164,8 +164,9 @@ def _write(
         )
         (folder / "README.md").write_text(text, encoding="utf-8")
     warn(card.health_warnings(job.spec, lines, chosen))
-    if chosen.role == "last good":
-        warn([f"the model of {location.name} has collapsed, so this is its last checkpoint from before that"])
+    if asked is None and models.good.excludes_later_models:
+        fault = "model of {} has collapsed" if models.good.collapse else "training reward of {} has fallen"
+        warn([f"the {fault.format(location.name)}, so this checkpoint is from before that"])
     if chosen.role == "latest":
         warn([f"{location.name} has not finished, so this is its latest checkpoint"])
     if form == "adapter" and repository and not base.is_on_hub:

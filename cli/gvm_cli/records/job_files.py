@@ -129,6 +129,10 @@ class JobFiles:
         """The size in bytes of each file at or below these paths. All paths are relative to the run directory."""
         return self._transfer("find", paths, None)
 
+    def free_bytes(self) -> int:
+        """The free space on the job's volume."""
+        return self._transfer("free", [], None)["."]
+
     def download(
         self, destination: Path, paths: Sequence[str], on_progress: Callable[[int, int], None] | None = None
     ) -> list[str]:

@@ -222,18 +222,19 @@ def changes(job: GVMTrainingJob, recorded: GVMTrainingJob) -> list[Change]:
 
 
 def job_file(run_dir: Path) -> Path:
-    """The job file for the run's processes. With checkpoints, job.yaml stays until the learner has loaded one."""
+    """The job file for the run's processes. If the run continues, job.yaml stays until the learner has accepted it."""
     run = RunDirectory(run_dir)
-    return run.logs / run.job.name if run.find_checkpoints() and run.job.exists() else run.job
+    continues = bool(run.find_checkpoints()) or run.pending_job.exists()
+    return run.logs / run.job.name if continues and run.job.exists() else run.job
 
 
-def write_job(run_dir: Path, job: GVMTrainingJob) -> None:
-    """Write `job_file`.
+def write_job(run_dir: Path, job: GVMTrainingJob, *, to: Path | None = None) -> None:
+    """Write the job, by default to `job_file`.
 
     Raises:
         InvalidJobError: it cannot be written.
     """
-    path = job_file(run_dir)
+    path = to or job_file(run_dir)
     try:
         path.parent.mkdir(exist_ok=True)
         replace_file(path, manifests.job_file(job))

@@ -3,12 +3,14 @@
 `job_files` runs this source in a pod of any release, so it only uses the standard library. The list proves that the
 archive is complete, because kubectl may end a stream early without an error.
 
-Arguments: `send` or `find` (only the list), the run directory, and paths in it.
+Arguments: `send`, `find` (only the list) or `free` (the volume's free bytes, as the size of `.`), the run
+directory, and paths in it.
 """
 
 import io
 import json
 import os
+import shutil
 import sys
 import tarfile
 from collections.abc import Iterator
@@ -32,6 +34,8 @@ def main(action: str, run_dir: str, *paths: str) -> None:
                     archive.addfile(entry, file)
         if gone := [path for path in files if root / "checkpoints" in path.parents and not path.exists()]:
             sys.exit(f"the job has removed {gone[0].relative_to(root)} meanwhile; copy a newer checkpoint")
+        if action == "free":
+            sizes["."] = shutil.disk_usage(root).free
         text = json.dumps(sizes).encode()
         archive.addfile(_entry(LIST, len(text)), io.BytesIO(text))
 

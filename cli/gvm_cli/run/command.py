@@ -23,8 +23,9 @@ from gvm_cli.packages import exit_unless_installed
 from gvm_cli.records import run_directory
 from gvm_cli.report.command import write_report
 from gvm_cli.run.display import Display
+from gvm_cli.run.going_back import check_request, plain_resume, recording_request
 from gvm_cli.run.gpus import visible_gpus
-from gvm_cli.run.local import LocalRun, RunFailedError, interrupted_message
+from gvm_cli.run.local import SAME_COMMAND, LocalRun, RunFailedError
 from gvm_cli.run.results import closing_rows, closing_table, resume_command
 from gvm_cli.run.resuming import (
     check_goes_on,
@@ -82,7 +83,16 @@ def run(
         warnings.append(
             "spec.storage.mirror.url: if it holds a run, that one continues in spite of --new; use a new url"
         )
-    run_job(job, chosen, warnings, is_asked_to_resume=resume, static=static, quiet=quiet, as_json=as_json)
+    run_job(
+        job,
+        chosen,
+        warnings,
+        is_asked_to_resume=resume,
+        is_repeatable=not new,
+        static=static,
+        quiet=quiet,
+        as_json=as_json,
+    )
 
 
 def run_job(
@@ -92,11 +102,15 @@ def run_job(
     *,
     is_asked_to_resume: bool,
     may_change_rate: bool = False,
+    is_repeatable: bool = True,
     static: bool = False,
     quiet: bool = False,
     as_json: bool = False,
 ) -> None:
-    """Check the job, and run it in the chosen directory. `warnings` are those about its file."""
+    """Check the job, and run it in the chosen directory. `warnings` are those about its file.
+
+    `is_repeatable` is False if the same command would not continue the run after an interruption.
+    """
     if not chosen.resumes:
         refuse_unknown_keys(job)
     files = RunDirectory(chosen.path)
@@ -120,6 +134,7 @@ def run_job(
     with run_directory.lock(chosen.path):
         if chosen.resumes:
             with exit_on_problems():
+                check_request(job, files)
                 job = check_same_inputs(
                     job, files, is_asked_to_resume=is_asked_to_resume, may_change_rate=may_change_rate
                 )
@@ -128,7 +143,9 @@ def run_job(
                 warnings = [_first_release_warning(job, chosen.path)]
             warnings += _check_length(job, files)
         warn([*warnings, *(key.warning for key in unknown_keys(job)), *remarks])
-        _execute(job, chosen, quiet=quiet, as_json=as_json, printed_warnings=remarks)
+        again = SAME_COMMAND if is_repeatable else plain_resume(files)
+        with recording_request(job, files):
+            _execute(job, chosen, again, quiet=quiet, as_json=as_json, printed_warnings=remarks)
 
 
 def _check_mirror(job: GVMTrainingJob, *, beside: Path) -> None:
@@ -184,13 +201,19 @@ def _first_release_warning(job: GVMTrainingJob, run_dir: Path) -> str:
 
 
 def _execute(
-    job: GVMTrainingJob, chosen: run_directory.Choice, *, quiet: bool, as_json: bool, printed_warnings: list[str]
+    job: GVMTrainingJob,
+    chosen: run_directory.Choice,
+    again: str,
+    *,
+    quiet: bool,
+    as_json: bool,
+    printed_warnings: list[str],
 ) -> None:
     console, run_dir, files = new_console(stderr=as_json), chosen.path, RunDirectory(chosen.path)
     display = Display(
         console=console, run_dir=run_dir, spec=job.spec, quiet=quiet, as_json=as_json, printed_warnings=printed_warnings
     )
-    local = LocalRun(job=job, run_dir=run_dir, on_poll=display.show)
+    local = LocalRun(job=job, run_dir=run_dir, on_poll=display.show, again=again)
     end_on_signals(local)
     if not quiet:
         verb, hint = ("resuming", "; use gvm run --new to start a new run") if chosen.resumes else ("starting", "")
@@ -208,7 +231,7 @@ def _execute(
         typer.echo(f"gvm: {printable(str(error))}", err=True)
         raise typer.Exit(1) from error
     except KeyboardInterrupt as error:
-        typer.echo(f"gvm: {interrupted_message(files)}", err=True)
+        typer.echo(f"gvm: {local.interrupted_message()}", err=True)
         raise typer.Exit(130) from error
     lines = files.read_metrics().records
     rows = closing_rows(

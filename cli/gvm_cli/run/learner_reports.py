@@ -56,7 +56,8 @@ class LearnerReports:
         if progress.phase != "Starting":  # there are no figures yet, so the old ones are kept
             figures = {name: value for name, value in progress if name in JobProgress.model_fields}
             measured = {name: value for name, value in figures.items() if value is not None}
-            changes["progress"] = status.progress.updated(**measured)
+            models = {name: figures[name] for name in ("model", "has_no_good_model")}  # going back unsets them
+            changes["progress"] = status.progress.updated(**measured | models)
         was_silent, self._is_silent = self._is_silent, progress.silent_since is not None
         message = progress.message if progress.silent_since is None else self._silence(progress.silent_since)
         if message != self._last_message and (message or was_silent):

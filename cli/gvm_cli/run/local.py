@@ -22,6 +22,7 @@ from gvm_api.figures.wording import counted
 from gvm_api.grace_period import stop_seconds
 from gvm_api.load import InvalidJobError
 from gvm_api.progress import Progress
+from gvm_api.rewind import due_rewind
 from gvm_api.run_directory import RunDirectory
 from gvm_api.spec import GVMTrainingJob
 from gvm_api.status import JobStatus, RoleStatus
@@ -35,6 +36,7 @@ from gvm_cli.run.restarts import MAX_RESTARTS, Restarts
 from gvm_host.temporary import TemporaryFolder
 from gvm_operator.decision.observed import stamp
 
+SAME_COMMAND = "the same command"
 _POLL_SECONDS = 0.5
 _MEMORY_EVERY_SECONDS = 15.0
 
@@ -62,6 +64,8 @@ class LocalRun:
     job: GVMTrainingJob
     run_dir: Path
     on_poll: Callable[[JobStatus, Progress | None], None]
+    again: str = SAME_COMMAND
+    """The command that continues the run if it is interrupted."""
     token: str = field(default_factory=lambda: secrets.token_urlsafe(24))
     most_restarts: int = MAX_RESTARTS
     """How often in a row a server or the allocator is restarted."""
@@ -99,6 +103,14 @@ class LocalRun:
     def page_url(self) -> str:
         """The live page. The token only reads, and is in the fragment, which browsers do not send."""
         return f"{self._layout.site.allocator_url}/#token={read_token(self.token)}"
+
+    def interrupted_message(self) -> str:
+        """What to do about a run that was interrupted."""
+        return f"interrupted; run {self.again} to {self._resumption()}"
+
+    def _resumption(self) -> str:
+        rewind = due_rewind(self.job, self._files)
+        return self._files.resumption() if rewind is None else f"go back to iteration {rewind.iteration}"
 
     def execute(self) -> JobStatus:
         """Run the job to its end.
@@ -143,7 +155,7 @@ class LocalRun:
         except (RunFailedError, InvalidJobError) as error:
             self._update_status(phase="Failed", completion_time=_now(), message=str(error).splitlines()[0])
             is_refused = isinstance(error, InvalidJobError) and self._files.job.read_bytes() == recorded_job
-            if is_refused and before.phase == "Succeeded":  # the learner has left the finished run as it was
+            if is_refused and (before.phase == "Succeeded" or self._files.pending_job.exists()):  # it is as it was
                 self._update_status(**dict(before))
             raise
         except (KeyboardInterrupt, SystemExit, BrokenPipeError):  # the last if the reader of our output has ended
@@ -151,7 +163,7 @@ class LocalRun:
             self._suspend()
             raise
         except OSError as error:  # from our own files, mostly because of a full disk
-            message = f"{self.run_dir}: cannot be written ({error}); fix this, then run the same command again"
+            message = f"{self.run_dir}: cannot be written ({error}); fix this, then run {self.again}"
             self._update_status(phase="Failed", completion_time=_now(), message=message)
             raise RunFailedError(message, "volume") from error
         finally:
@@ -163,13 +175,13 @@ class LocalRun:
     def _suspend(self) -> None:
         """Give the learner time to save the last finished iteration, and record where the run will resume."""
         was_training = self._status.phase == "Running" and self._files.metrics.exists()  # a trial has no records
-        self._update_status(phase="Suspended", message=interrupted_message(self._files))
+        self._update_status(phase="Suspended", message=self.interrupted_message())
         if was_training:
             waiting = f"stopping after a checkpoint; press Ctrl-C to stop at once and later {self._files.resumption()}"
             self._show(self._status.model_copy(update={"message": waiting}))
             seconds = stop_seconds(self.job.spec.learner)
             processes.stop(self._learners(), grace_seconds=seconds, is_hurried=lambda: self.is_hurried)
-            self._update_status(message=interrupted_message(self._files))
+            self._update_status(message=self.interrupted_message())
             self._show(self._status.model_copy(update={"message": ""}))  # an iteration may have ended meanwhile
 
     def _show(self, status: JobStatus) -> None:
@@ -206,7 +218,7 @@ class LocalRun:
             if not ports.is_free(port):
                 raise RunFailedError(
                     f"{name}: port {port} is used by {ports.holder(port)}; "
-                    "stop that process, or run the same command again to resume with other ports",
+                    f"stop that process, or run {self.again} to resume with other ports",
                     name,
                 )
 
@@ -392,11 +404,6 @@ class LocalRun:
         failed = {role: self._status.role(role).failed for role in names.ROLES}
         over = tuple(RoleStatus.of(role, desired=0, ready=0, failed=num) for role, num in failed.items())
         self._update_status(roles=over, replicas=0)
-
-
-def interrupted_message(run: RunDirectory) -> str:
-    """What to do about a run that was interrupted."""
-    return f"interrupted; run the same command to {run.resumption()}"
 
 
 def _remove(path: Path) -> None:

@@ -148,9 +148,12 @@ def _time(lines: Sequence[IterationRecord]) -> list[str]:
 def _export_commands(run: RunDirectory, spec: JobSpec, lines: Sequence[IterationRecord]) -> list[str]:
     """Also names the result of sft if no iteration has improved on it, since `gvm export` never chooses that itself."""
     command, models = f"gvm export {run.path} my-model", RunModels(run, spec)
-    if models.collapse is not None:
-        good = models.last_good
-        return [] if good is None else [f"{command} --checkpoint {good.iteration}  # the last good model"]
+    if models.good.ends_run:
+        good = models.good.default(models.iterations)
+        return [] if good is None else [f"{command}  # the {good.role} model, from iteration {good.iteration}"]
+    if models.good.collapse is not None:
+        last = models.good.newest_good(models.iterations)
+        return [] if last is None else [f"{command} --checkpoint {last}  # the last good model"]
     if spec.sft is None or models.best is None or 0 not in models.iterations:
         return [command]
     values = values_of(lines, spec.evaluation.datasets[0].name, spec.evaluation.metric)
@@ -160,7 +163,8 @@ def _export_commands(run: RunDirectory, spec: JobSpec, lines: Sequence[Iteration
 
 
 def _best(run: RunDirectory, spec: JobSpec, lines: Sequence[IterationRecord]) -> str:
-    if (best := RunModels(run, spec).best) is None:
+    models = RunModels(run, spec)
+    if (best := models.best) is None or (models.good.ends_run and best.iteration > models.good.last_good):
         return ""
     name, metric = spec.evaluation.datasets[0].name, spec.evaluation.metric
     iteration = best.iteration

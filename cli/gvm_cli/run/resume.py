@@ -13,7 +13,7 @@ from gvm_cli.records.location import NAMESPACE_HELP
 from gvm_cli.records.recorded_job import in_working_directory, with_changes
 from gvm_cli.records.run import open_run
 from gvm_cli.records.run_directory import choose_to_continue
-from gvm_cli.run.going_back import after_asking, new_rewind
+from gvm_cli.run.going_back import after_asking, deleting_later, new_rewind, pending_job, space_here
 from gvm_cli.terminal import exit_on_problems
 
 
@@ -24,6 +24,10 @@ def resume(
     iteration: Annotated[
         int | None, typer.Option(min=0, help="Go back to this iteration's checkpoint, or with 0 to the beginning.")
     ] = None,
+    delete_abandoned: Annotated[
+        bool,
+        typer.Option("--delete-abandoned", help="Delete the checkpoints in abandoned/ without asking. Records stay."),
+    ] = False,
 ) -> None:
     """Continue a run that was interrupted, train it further, or go back.
 
@@ -42,12 +46,12 @@ def resume(
 
     Example: gvm resume runs/first --iteration 10 --set learner.learningRate=3e-5
     """
-    rewind = None if iteration is None else new_rewind(iteration)
+    rewind = None if iteration is None else new_rewind(iteration, deletes_checkpoints=delete_abandoned)
     # A downloaded copy of a job's run may have the job's name, but has no status.json.
     if namespace is not None or (re.fullmatch(r"[a-z0-9-]+", name) and not RunDirectory(Path(name)).status.exists()):
         from gvm_cli.run import resume_in_cluster  # its client is slow to load
 
-        resume_in_cluster.resume(name, overrides, namespace, rewind)
+        resume_in_cluster.resume(name, overrides, namespace, rewind, deletes_abandoned=delete_abandoned)
         return
     from gvm_cli.run.command import run_job
 
@@ -57,11 +61,13 @@ def resume(
         run = open_run(Path(name))
         if not any(path.exists() for path in (run.status, run.metrics)) and not run.find_checkpoints():
             raise SpecError(name, "has a job file, but no run", f"give the run's directory, or use gvm run {run.job}")
-        job = with_changes(run.read_job(), overrides)
+        job = with_changes(pending_job(run) or run.read_job(), overrides)
         if rewind is not None:
             if job.spec.storage.mirror is None:  # which may have more checkpoints
-                rewind.check(run)
-            job = after_asking(rewind).added_to(job)
+                rewind.check(run.find_checkpoints())
+            job = after_asking(rewind, job.spec, *space_here(run)).added_to(job)
+        elif delete_abandoned:
+            job = deleting_later(job).added_to(job)
         with in_working_directory(run, job.spec) as moved:
             chosen = choose_to_continue(moved.path, job=job)
-            run_job(job, chosen, [], is_asked_to_resume=True, may_change_rate=True)
+            run_job(job, chosen, [], is_asked_to_resume=True, may_change_rate=True, is_repeatable=rewind is None)

@@ -19,13 +19,14 @@ from gvm_api.grace_period import stop_seconds
 from gvm_api.job_file.changes import Change
 from gvm_api.job_models import SCHEME
 from gvm_api.load import InvalidJobError, validate_job, with_overrides
-from gvm_api.rewind import ANNOTATION, LEARNING_RATE, Rewind
+from gvm_api.rewind import LEARNING_RATE, Rewind
 from gvm_api.spec import KIND, GVMTrainingJob
 from gvm_api.status import TERMINAL, JobStatus
 from gvm_cli.cluster_job import create_job, no_such_job
 from gvm_cli.job_checks import warn
 from gvm_cli.records.run_directory import changes
-from gvm_cli.run.going_back import after_asking
+from gvm_cli.run import going_back_in_cluster
+from gvm_cli.run.going_back import deleting_later
 from gvm_cli.run.resuming import is_path_of_input, schedule_warnings
 from gvm_cli.status.view import read_status
 from gvm_cli.terminal import exit_on_problems, printable
@@ -40,7 +41,14 @@ _VOLUME_FIELDS = ("existing_claim", "volume", "size", "storage_class_name", "acc
 
 
 @exit_on_problems()
-def resume(name: str, overrides: list[str] | None, namespace: str | None, rewind: Rewind | None = None) -> None:
+def resume(
+    name: str,
+    overrides: list[str] | None,
+    namespace: str | None,
+    rewind: Rewind | None = None,
+    *,
+    deletes_abandoned: bool = False,
+) -> None:
     """Keep the volume of a job that has ended, and create the job again with the changes of `--set`."""
     names.check_job_name(name)
     logging.getLogger("urllib3").setLevel(logging.ERROR)  # it would log each attempt
@@ -50,11 +58,14 @@ def resume(name: str, overrides: list[str] | None, namespace: str | None, rewind
             cluster = Cluster(api, namespaces=(namespace or default,))
             old = _read(cluster, name, namespace or default)
             has_volume = _has_volume(cluster, old)
-            new, job = _successor(old, overrides or [], has_volume=has_volume, rewind=rewind)
+            accepted = going_back_in_cluster.without_refused_request(old)
+            may_stop = rewind is not None or deletes_abandoned
+            new, job = _successor(accepted, overrides or [], has_volume=has_volume, rewind=rewind, may_stop=may_stop)
             _check_admission(cluster, new)
             if rewind is not None:
-                request = {ANNOTATION: after_asking(rewind).model_dump_json()}
-                new["metadata"]["annotations"] = (new["metadata"].get("annotations") or {}) | request
+                new = going_back_in_cluster.with_request(new, going_back_in_cluster.checked(rewind, job))
+            elif deletes_abandoned:
+                new = going_back_in_cluster.with_request(new, deleting_later(job))
             if read_status(old).phase not in TERMINAL:
                 _stop(cluster, job)
             if has_volume and _has_own_claim(job):
@@ -117,7 +128,7 @@ def _check_admission(cluster: Cluster, successor: Manifest) -> None:
 
 
 def _successor(
-    old: Manifest, overrides: list[str], *, has_volume: bool = True, rewind: Rewind | None = None
+    old: Manifest, overrides: list[str], *, has_volume: bool, rewind: Rewind | None, may_stop: bool
 ) -> tuple[Manifest, GVMTrainingJob]:
     """The manifest to create, and the job in it.
 
@@ -137,7 +148,7 @@ def _successor(
     job, status = validate_job(new), read_status(old)
     refuse_unknown_keys(job)
     has_new_rate = job.spec.learner.learning_rate != before.spec.learner.learning_rate
-    if status.phase not in TERMINAL and rewind is None and not has_new_rate:
+    if status.phase not in TERMINAL and not (may_stop or has_new_rate):
         fix = "set spec.suspend: false" if status.phase == "Suspended" else "wait until it has ended"
         raise InvalidJobError([f"{before.metadata.name}: is {status.phase}; {fix}"])
     _check_changes(job, before, status, has_volume=has_volume)

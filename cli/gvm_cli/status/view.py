@@ -12,7 +12,7 @@ from rich.table import Table
 from rich.text import Text
 
 from gvm_api import names
-from gvm_api.status import Condition, JobStatus
+from gvm_api.status import Condition, DefaultModel, JobStatus
 from gvm_cli.status.hints import is_bad, next_steps
 from gvm_operator.decision.conditions import HEALTH, LEARNING, find
 from gvm_operator.decision.observed import time_of
@@ -105,10 +105,15 @@ def detail(job: Manifest, events: Sequence[Manifest], now: datetime) -> View:
             if best.best_checkpoint
             else []
         ),
+        *([Text(f"model        {_model_text(best.model)}")] if best.model else []),
         *([Text("\nnext", style="bold")] if steps else []),
         *(Text(f"  {step}") for step in steps),
     )
     return View(shown=shown, data=_as_dict(job, status) | {"events": [_event(e) for e in recent], "next": steps})
+
+
+def _model_text(model: DefaultModel) -> str:
+    return ", ".join(filter(None, [f"iteration {model.iteration}", model.scores]))
 
 
 def read_status(job: Manifest) -> JobStatus:

@@ -1,15 +1,16 @@
 """Whether a run ends before maxIterations. It follows from the records, so a resumed run decides the same."""
 
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from pathlib import Path
 
 from gvm_api.figures.best import best_of
 from gvm_api.figures.evaluations import values_of
-from gvm_api.figures.health.collapse import find_collapse
+from gvm_api.figures.health.good_models import GoodModels
 from gvm_api.figures.wording import counted
-from gvm_api.iteration import IterationRecord
+from gvm_api.iteration import EvaluationScore, IterationRecord
 from gvm_api.run_directory import RunDirectory
 from gvm_api.spec import JobSpec
+from gvm_api.status import DefaultModel
 
 
 def stop_reason(spec: JobSpec, lines: Sequence[IterationRecord]) -> str:
@@ -33,19 +34,31 @@ def stop_reason(spec: JobSpec, lines: Sequence[IterationRecord]) -> str:
 
 def recorded_stop_message(spec: JobSpec, lines: Sequence[IterationRecord]) -> str:
     """Why the run ends early after the last of these records, and which model to use. Empty if it goes on."""
-    return collapse_stop_message(spec, lines) or score_stop_message(spec, lines)
+    return collapse_stop_message(spec, lines, GoodModels(spec, lines)) or score_stop_message(spec, lines)
 
 
-def collapse_stop_message(spec: JobSpec, lines: Sequence[IterationRecord]) -> str:
+def default_model(models: GoodModels, checkpoints: Collection[int]) -> DefaultModel | None:
+    """`GoodModels.default` as the status shows it."""
+    if (default := models.default(checkpoints)) is None:
+        return None
+    score = default.score or EvaluationScore()
+    return DefaultModel(iteration=default.iteration, accuracy=score.accuracy, reward=score.reward_mean)
+
+
+def collapse_stop_message(spec: JobSpec, lines: Sequence[IterationRecord], models: GoodModels) -> str:
     """The message if `learner.stopOnCollapse` ends the run."""
-    if not spec.learner.stop_on_collapse or find_collapse(spec, lines) is None:
+    if not models.ends_run or (iteration := lines[-1].iteration) >= spec.algorithm.max_iterations:
         return ""
-    last, model = lines[-1], "no checkpoint is from before that"
-    if last.iteration >= spec.algorithm.max_iterations:
-        return ""
-    if last.last_good_checkpoint is not None:
-        model = f"the last good model is {RunDirectory(Path()).checkpoint(last.last_good_checkpoint) / 'model'}"
-    return f"stopped early after iteration {last.iteration}, because the model has collapsed; {model}"
+    model = good_model_text(default_model(models, models.recorded_checkpoints))
+    return f"stopped early after iteration {iteration}, because the model has collapsed; {model}"
+
+
+def good_model_text(model: DefaultModel | None) -> str:
+    """What is left after a collapse, as a clause."""
+    if model is None:
+        return "there is no good model, because no checkpoint is from before the collapse"
+    path = RunDirectory(Path()).checkpoint(model.iteration) / "model"
+    return f"the best good model is {path}, with {model.scores}" if model.scores else f"the last good model is {path}"
 
 
 def score_stop_message(spec: JobSpec, lines: Sequence[IterationRecord]) -> str:
@@ -67,4 +80,5 @@ def has_ended(spec: JobSpec, lines: Sequence[IterationRecord]) -> bool:
     """Whether the last of these records is that of the job's last iteration."""
     if not lines:
         return False
-    return lines[-1].iteration >= spec.algorithm.max_iterations or bool(recorded_stop_message(spec, lines))
+    is_last = lines[-1].iteration >= spec.algorithm.max_iterations
+    return is_last or GoodModels(spec, lines).ends_run or bool(stop_reason(spec, lines))

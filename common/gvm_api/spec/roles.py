@@ -148,8 +148,9 @@ class LearnerSpec(PodSpec):
     """AdamW learning rate after the warm-up. The default suits all weights; an adapter needs about 3e-5."""
 
     stop_on_collapse: Setup[bool | None] = UNSET
-    """End the job if its reward or held-out score collapses, and always keep a checkpoint to go back to. The job then
-    succeeds, and its model is the last good one. Unset: it only warns."""
+    """End the job if its model collapses, and always keep a checkpoint to go back to. With an evaluation set, a fall of
+    the reward only counts once an evaluation confirms it. The job then succeeds, and its model is the best good one; if
+    there is none, it is Stalled. Unset: it only warns."""
 
     warmup_steps: Learning[Annotated[int, Field(ge=0)]] = 0
     """Optimiser steps over which the learning rate rises linearly."""

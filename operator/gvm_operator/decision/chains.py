@@ -30,10 +30,14 @@ class Link:
 
 def sources_of(job: Manifest) -> list[str]:
     """The jobs that a stored job names, whether it is valid or not."""
+    return [model.job for model in _models_of(job)]
+
+
+def _models_of(job: Manifest) -> list[JobModel]:
     spec = job.get("spec") or {}
     sections = (spec.get("model"), (spec.get("algorithm") or {}).get("teacher"))
     models = [JobModel.named_by(str(section.get("path"))) for section in sections if isinstance(section, dict)]
-    return [model.job for model in models if model is not None]
+    return [model for model in models if model is not None]
 
 
 def failed_source(observed: Observed, source: str) -> str | None:
@@ -41,6 +45,18 @@ def failed_source(observed: Observed, source: str) -> str | None:
     for link in _upstream(observed, source):
         job = observed.jobs.get(link.name)
         if job is not None and not is_leaving(job) and read_status(job).phase == "Failed":
+            return link.name
+    return None
+
+
+def collapsed_source(observed: Observed, source: str) -> str | None:
+    """Like `failed_source`, for a job that has left no good model. Its final one and its iterations can be named."""
+    for link in _upstream(observed, source):
+        job = observed.jobs.get(link.name)
+        if job is None or is_leaving(job) or not read_status(job).has_ended_without_model:
+            continue
+        waiter = observed.job if len(link.names) == 2 else observed.jobs[link.names[-2]]
+        if any(model.job == link.name and model.checkpoint in (None, "best") for model in _models_of(waiter)):
             return link.name
     return None
 

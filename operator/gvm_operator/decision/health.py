@@ -9,6 +9,8 @@ from gvm_operator.decision.conditions import Verdict
 from gvm_operator.decision.observed import Observed
 from gvm_operator.decision.reasons import SILENT
 
+NO_GOOD_MODEL = "NoGoodModel"
+
 
 def with_health(observed: Observed, status: JobStatus) -> JobStatus:
     """The status with the three conditions that follow from the rest of it."""
@@ -32,6 +34,8 @@ def _health(status: JobStatus) -> tuple[str, str, str]:
     if status.phase == "Failed":
         failed = conditions.find(status.conditions, conditions.FAILED)
         return conditions.STALLED, failed.reason if failed else "Failed", status.message
+    if status.has_ended_without_model:
+        return conditions.STALLED, NO_GOOD_MODEL, status.message
     if status.phase not in TERMINAL and accepted is not None and accepted.status == "False":
         return conditions.STALLED, accepted.reason, accepted.message
     if status.phase not in TERMINAL and suspended is not None and suspended.reason != "Resumed":

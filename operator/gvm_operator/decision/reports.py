@@ -3,6 +3,8 @@
 import math
 from typing import Any
 
+from gvm_api.figures.early_stop import good_model_text
+from gvm_api.figures.health.collapse import COLLAPSED
 from gvm_api.figures.summary import UNCHANGED
 from gvm_api.figures.wording import counted, percent
 from gvm_api.load import one_line
@@ -41,7 +43,7 @@ def figures(status: JobStatus, report: Progress | None, max_iterations: int | No
         new |= {name: value for name, value in reported.items() if value is not None and math.isfinite(value)}
         new |= {"eval_reward": report.eval_reward} if report.eval_reward else {}
         new |= {"sft": report.sft} if report.sft else {}
-        new["resumed"] = report.resumed
+        new |= {"resumed": report.resumed, "model": report.model, "has_no_good_model": report.has_no_good_model}
     return status.progress.updated(**new)
 
 
@@ -77,7 +79,17 @@ def result(status: JobStatus, report: Progress | None) -> str:
         return report.message + after_sft
     accuracy = "" if progress.accuracy is None else f", accuracy {progress.accuracy:.3f}{after_sft}"
     reward = f", mean reward {progress.eval_reward.text}" if progress.eval_reward else ""
-    return f"{counted(progress.iteration, 'iteration')}{accuracy}{reward}"
+    return f"{counted(progress.iteration, 'iteration')}{accuracy}{reward}{_collapse_note(progress, report)}"
+
+
+def _collapse_note(progress: JobProgress, report: Progress | None) -> str:
+    """After a collapse, the newest scores are not those of the model that is handed out."""
+    if progress.has_no_good_model:
+        return f"; {good_model_text(None)}"
+    if report is None or progress.model is None or all(finding.reason != COLLAPSED for finding in report.findings):
+        return ""
+    scores = f", with {progress.model.scores}" if progress.model.scores else ""
+    return f"; its model is that of iteration {progress.model.iteration}{scores}"
 
 
 def resumption_note(report: Progress | None) -> str:

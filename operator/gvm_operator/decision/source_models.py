@@ -156,6 +156,11 @@ def _source(observed: Observed, field: str, name: str) -> GVMTrainingJob | Verdi
         subject = f"job {name}" if failed == name else f"job {name} cannot start, because job {failed}"
         message = f"{field}: {subject} has failed; this job goes on if that one is resumed and succeeds"
         return _verdict(SOURCE_FAILED, message, is_trouble=True)
+    collapsed = chains.collapsed_source(observed, name)
+    if collapsed is not None:
+        subject = f"job {name}" if collapsed == name else f"job {name} cannot start, because job {collapsed}"
+        message = f"{field}: {subject} has no good model; this job goes on if that one goes back and succeeds"
+        return _verdict(SOURCE_FAILED, message, is_trouble=True)
     refusal = chains.refused_source(observed, name)
     if refusal is not None:
         refused, cause = refusal

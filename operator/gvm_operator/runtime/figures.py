@@ -10,7 +10,7 @@ from gvm_operator.runtime.cache import JobKey
 TURN_SECONDS = 0.25
 """Time between two jobs whose figures are written."""
 _FIGURES = {
-    *("stage", "stage_fraction", "iteration", "step", "sft", "best_iteration", "accuracy", "eval_reward"),
+    *("stage", "stage_fraction", "iteration", "step", "sft", "best_iteration", "model", "accuracy", "eval_reward"),
     *("accept_rate", "samples_per_second", "variance_reduction", "realised_variance_reduction"),
 }
 

@@ -1,6 +1,8 @@
 """Plays random sequences of run, interrupt, extend, append rows, change the base, move the folder, eval and export.
 
 python -m tests.support.sequences --sequences 200
+
+With --collapses, the steps are those of a guarded run with a mirror: ruin, kill, edit, go back and lose the volume.
 """
 
 import argparse
@@ -12,6 +14,7 @@ import traceback
 from collections import Counter
 from pathlib import Path
 
+from tests.support.sequences.collapses import CollapseMachine
 from tests.support.sequences.machine import Machine
 from tests.support.sequences.project import warm_up
 
@@ -22,13 +25,14 @@ def main() -> None:
     parser.add_argument("--sequences", type=int, default=200)
     parser.add_argument("--first-seed", type=int, default=0)
     parser.add_argument("--steps", type=int, default=6, help="per sequence")
+    parser.add_argument("--collapses", action="store_true")
     options = parser.parse_args()
     warm_up()
     gc.freeze()
     counts, begun = Counter[str](failed=0), sum(os.times()[:4])
     for seed in range(options.first_seed, options.first_seed + options.sequences):
         with tempfile.TemporaryDirectory(prefix="gvm-sequence-") as folder:
-            machine = Machine(seed, Path(folder))
+            machine = (CollapseMachine if options.collapses else Machine)(seed, Path(folder))
             try:
                 machine.play(options.steps)
             except Exception:  # noqa: BLE001 - a command that crashes fails its sequence, and not the others

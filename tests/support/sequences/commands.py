@@ -44,6 +44,8 @@ Weights = dict[str, Tensor]
 
 EVALUATION_TEMPERATURE = 0.9
 """The temperature by which the sampler tells evaluation from training."""
+AT_START = -1
+"""As `kill_at`: before the learner has read anything."""
 _KILLED, _SECONDS = 137, 600
 
 
@@ -134,6 +136,8 @@ def _execute(local: LocalRun, seen: Path, kill_at: int | None) -> JobStatus:
 
 
 def _learn(job_file: Path, run_dir: Path, seen: Path, log: Path, kill_at: int | None) -> None:
+    if kill_at == AT_START:
+        os._exit(_KILLED)
     gc.disable()  # a collection would copy all pages of the parent
     sys.stdout = sys.stderr = log.open("w")
     for descriptor in (1, 2):

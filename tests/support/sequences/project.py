@@ -18,7 +18,19 @@ from gvm_api import yaml_format
 from gvm_api.spec import API_VERSION, KIND
 
 NUM_ROWS, NUM_HELD_OUT = 18, 6
-_POLICY = Path(__file__).parents[3] / "examples/arithmetic/policy"
+ARITHMETIC = Path(__file__).parents[3] / "examples/arithmetic"
+SOLVING = {
+    "model.path": str(ARITHMETIC / "stronger_policy"),
+    "dataset": {"path": str(ARITHMETIC / "tune.jsonl"), "maxPromptTokens": 10},
+    "reward": {"type": "exact", "pattern": r"#(\d+)$", "workers": 1},
+    "algorithm": {"name": "raftpp", "maxIterations": 12, "promptsPerIteration": 16, "updatesPerIteration": 1},
+    "allocation": {"policy": "uniform", "samplesPerPrompt": 1, "measureVariance": False},
+    "rollout.maxResponseTokens": 44,
+    "learner.stopOnCollapse": True,
+    "evaluation": {},
+}
+"""The settings for a model that solves most sums, and so has something to lose."""
+_POLICY = ARITHMETIC / "policy"
 _IMPORTED_LATE = ("deepspeed.runtime.zero.muon.muon_optimizer", "transformers.models.qwen2.tokenization_qwen2")
 
 

@@ -156,7 +156,7 @@ def test_a_run_is_running_during_its_first_evaluation_whose_score_reaches_the_sc
         "schedule": SimpleNamespace(run=sample),
         "reward_watch": None,
         "updater": None,
-        "guard": SimpleNamespace(stop_message=lambda: ""),
+        "guard": SimpleNamespace(verdict=lambda _: SimpleNamespace(ends_run=False)),
         "policy_sync": SimpleNamespace(push=noting("sync", Synced()), warnings=[]),
         "evaluator": SimpleNamespace(
             held_out={}, early_stop_message=lambda _: "", run=noting("evaluation", {"test": score})

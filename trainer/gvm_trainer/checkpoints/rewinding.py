@@ -1,7 +1,7 @@
 """Takes a run back to an earlier checkpoint, by moving everything that came after it to abandoned/ID.
 
-An ordinary resume then takes optimiser, allocator and metrics back. The learner may be killed at any point. `begin`
-changes nothing until it records the job with its request, and from then on every start calls `finish` until it is done.
+An ordinary resume then takes optimiser, allocator and metrics back. The learner may be killed at any point. `check`
+moves nothing. `begin` records the job with its request, and from then on every start calls `finish` until it is done.
 """
 
 import asyncio
@@ -32,8 +32,8 @@ _NUMBERED = re.compile(r"(?:plans/|samples/|previews/|evaluations/|checkpoints/i
 _OF_THE_END = re.compile(r"checkpoints/final(/|$)|latest_samples\.json|report\.html")
 
 
-async def begin(job: GVMTrainingJob, rewind: Rewind, run: RunDirectory, bucket: Bucket | None) -> None:
-    """Copy the records, and commit the run to going back.
+async def check(rewind: Rewind, run: RunDirectory, bucket: Bucket | None) -> None:
+    """Make sure that the run directory has the checkpoint, intact.
 
     Raises:
         InvalidInputError: the checkpoint is missing or damaged.
@@ -45,11 +45,16 @@ async def begin(job: GVMTrainingJob, rewind: Rewind, run: RunDirectory, bucket: 
     elif bucket is not None and rewind.iteration in layout.complete_checkpoints(sizes := await bucket.sizes()):
         fault = await Fetch(bucket, run, sizes, rewind.iteration).run()
     if fault:
-        raise InvalidInputError("--iteration", f"{checkpoint.name} cannot be used ({fault})", "give an earlier one")
+        raise InvalidInputError.wrapping(rewind.unusable(fault))
     with as_invalid_input():
-        rewind.check(run)
-        history = History(job)
-        if checkpoint.exists():
+        rewind.check(run.find_checkpoints())
+
+
+def begin(job: GVMTrainingJob, rewind: Rewind, run: RunDirectory) -> None:
+    """Copy the records, and commit the run to going back."""
+    history = History(job)
+    if run.checkpoint(rewind.iteration).exists():
+        with as_invalid_input():
             history = History.read(run, run.read_job(), until=rewind.iteration).followed_by(job, after=rewind.iteration)
     folder = _unfinished_folder(rewind, run)
     with writing(folder):
@@ -89,6 +94,13 @@ async def finish(rewind: Rewind, run: RunDirectory, bucket: Bucket | None, outag
     logger.info("went back to iteration %d; the later ones are in %s", rewind.iteration, run.abandoned / rewind.id)
 
 
+def delete_abandoned_checkpoints(run: RunDirectory) -> None:
+    """Leave only the records in abandoned/."""
+    with writing(run.abandoned):
+        for checkpoints in list(run.abandoned.glob("*/checkpoints")):
+            shutil.rmtree(checkpoints)
+
+
 def _unfinished_folder(rewind: Rewind, run: RunDirectory) -> Path:
     return run.abandoned / f"{_UNFINISHED}{rewind.id}"
 
@@ -113,9 +125,6 @@ def _move_on_volume(rewind: Rewind, run: RunDirectory) -> None:
                 (folder / name).parent.mkdir(exist_ok=True)
                 path.rename(folder / name)
     flush(run.checkpoints)
-    if rewind.deletes_checkpoints:
-        for checkpoints in list(run.abandoned.glob("*/checkpoints")):
-            shutil.rmtree(checkpoints)
     folder.rename(run.abandoned / rewind.id)
     flush(run.abandoned)
 

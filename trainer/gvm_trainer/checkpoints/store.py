@@ -18,7 +18,7 @@ from typing import Annotated, Any
 from pydantic import BaseModel, Field, ValidationError, field_serializer
 
 from gvm_api.base import Contract
-from gvm_api.figures.health.collapse import newest_until
+from gvm_api.figures.health.good_models import GoodModels
 from gvm_api.iteration import IterationRecord
 from gvm_api.run_directory import RunDirectory, flush
 from gvm_api.wire import Snapshot
@@ -100,8 +100,12 @@ class Checkpoints:
         self.keep_last, self.keep_best = keep_last, keep_best
         self.best: int | None = None
         self.former_best: int | None = None
-        self.last_good: int | None = None
-        """With `learner.stopOnCollapse`, the last iteration whose model is known to be good."""
+        self.good: GoodModels | None = None
+        """The verdict on the run's models, once it has records."""
+        self.until: int | None = None
+        """The iteration to which the run is about to go back. Later checkpoints no longer count."""
+        self.remaining: list[int] = []
+        """The iterations that the last `prune` has left."""
         self.linked: int | None = None
         """The iteration whose model checkpoints/best is."""
         self._held: set[int] = set()
@@ -214,7 +218,7 @@ class Checkpoints:
 
     def iterations(self) -> list[int]:
         """The iterations that have a checkpoint, ascending."""
-        return list(self._run.find_checkpoints())
+        return [at for at in self._run.find_checkpoints() if self.until is None or at <= self.until]
 
     def prune(self, best: int | None) -> None:
         """Delete all checkpoints except those that are held or `kept`."""
@@ -224,6 +228,7 @@ class Checkpoints:
             self._link_best(best if self.keep_best and best in iterations else None)
             for iteration in set(iterations) - self.kept(iterations) - self._held:
                 _delete(self._run.checkpoint(iteration))
+            self.remaining = sorted(self.kept(self.iterations()))
 
     def delete(self, iteration: int) -> None:
         """Delete one checkpoint."""
@@ -249,9 +254,8 @@ class Checkpoints:
     def kept(self, iterations: Sequence[int]) -> set[int]:
         """The iterations whose checkpoints the job wants to keep. `iterations` must be ascending."""
         best = {0, self.best, self.former_best} if self.keep_best else set()  # 0 is the result of sft
-        if self.last_good is not None:  # a held-out score may yet show that only the best one is good
-            best |= {0, self.best, newest_until(self.last_good, iterations)}
-        return {*iterations[-self.keep_last :], *(iteration for iteration in iterations if iteration in best)}
+        kept = {*iterations[-self.keep_last :], *(iteration for iteration in iterations if iteration in best)}
+        return kept if self.good is None else kept | self.good.to_keep(iterations, kept)
 
     @asynccontextmanager
     async def held(self, iteration: int) -> AsyncIterator[bool]:

@@ -70,8 +70,8 @@ def folder_bytes(folder: Path) -> int:
 def _suggest_fix(fault: OSError, folder: Path, needed_bytes: int | None, free_bytes: int, remedy: str) -> str:
     if fault.errno not in (errno.ENOSPC, errno.EDQUOT, errno.EFBIG):
         return f"Check the volume of {folder} and its permissions"
-    needed = f"It needs about {_format_size(needed_bytes)}, and " if needed_bytes else ""
-    return f"{needed}{_format_size(free_bytes)} were free. Free some space on the disk of {folder}, or {remedy}"
+    needed = f"It needs about {format_size(needed_bytes)}, and " if needed_bytes else ""
+    return f"{needed}{format_size(free_bytes)} were free. Free some space on the disk of {folder}, or {remedy}"
 
 
 def _os_error_in(error: Exception) -> OSError | None:
@@ -101,7 +101,8 @@ def _free_bytes(folder: Path) -> int:
         return 0
 
 
-def _format_size(num_bytes: int) -> str:
+def format_size(num_bytes: int) -> str:
+    """For example: 1.5 GiB."""
     for unit, size in (("GiB", 2**30), ("MiB", 2**20)):
         if num_bytes >= size:
             return f"{num_bytes / size:.1f} {unit}"

@@ -63,7 +63,7 @@ class Reporter:
 
     Args:
         mirror: reads the state of `storage.mirror`.
-        best_iteration: reads the iteration of checkpoints/best, which is written in the background.
+        models: reads the fields of `Progress` that name checkpoints, which are written in the background.
         troubles: where other threads and tasks leave messages for `trouble`.
         judge: turns the run's records into findings about its health.
         judge_choice: turns the newest records into a warning about the choice of prompts, or an empty string.
@@ -81,7 +81,7 @@ class Reporter:
         trackers: Trackers,
         prices: Prices,
         mirror: Callable[[], Mirror | None] = lambda: None,
-        best_iteration: Callable[[], int | None] = lambda: None,
+        models: Callable[[], Mapping[str, object]] = dict,
         troubles: dict[LearnerCondition, str] | None = None,
         judge: Callable[[Sequence[IterationRecord]], Sequence[Finding]] = lambda _: (),
         judge_choice: Callable[[Sequence[IterationRecord]], str] = lambda _: "",
@@ -106,7 +106,7 @@ class Reporter:
         """Total work up to the newest record, which a checkpoint contains. None if an earlier release began the run."""
         self.stopwatch = Stopwatch()
         """Measures the current iteration."""
-        self._mirror, self._best_iteration, self._troubles = mirror, best_iteration, troubles
+        self._mirror, self._models, self._troubles = mirror, models, troubles
 
     @asynccontextmanager
     async def reporting(self) -> AsyncIterator[None]:
@@ -117,7 +117,7 @@ class Reporter:
                 self._count_retries()
                 self._collect_troubles()
                 with suppress(AllocatorError):  # only progress; a lasting failure stops the loop's own requests
-                    now = {"waiting": self._client.waiting, "best_iteration": self._best_iteration()}
+                    now = {"waiting": self._client.waiting, **self._models()}
                     await self._allocator.progress(self._progress.model_copy(update=now))
                 await asyncio.sleep(_EVERY_SECONDS)
 
@@ -151,9 +151,7 @@ class Reporter:
                 "is_unchanged": bool(self._unchanged),
             }
         )
-        last = self._progress.model_copy(
-            update={"phase": "Succeeded", "stage": "", "best_iteration": self._best_iteration()}
-        )
+        last = self._progress.model_copy(update={"phase": "Succeeded", "stage": "", **self._models()})
         leave_result(last)
         with suppress(AllocatorError):
             await self._allocator.progress(last)
@@ -166,7 +164,7 @@ class Reporter:
         figures = {name: value for name, value in self._progress if name in kept}
         if iteration is not None:
             lines = [line for line in self._records.newest(sys.maxsize) if line.iteration <= iteration]
-            figures |= _figures(lines) | {"iteration": iteration, "best_iteration": self._best_iteration()}
+            figures |= _figures(lines) | {"iteration": iteration, **self._models()}
             figures["score_limits"] = _score_limits(lines)
         leave_stop_message(message, Progress(**figures))
 

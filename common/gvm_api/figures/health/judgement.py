@@ -6,9 +6,10 @@ when their fault does. A figure that an earlier release did not record gives no 
 
 from collections.abc import Iterator, Sequence
 
-from gvm_api.figures.health.collapse import collapse_finding
+from gvm_api.figures.health.collapse import collapse_finding, falling_reward
 from gvm_api.figures.health.constant_answer import is_at_baseline, repeats_one_answer
 from gvm_api.figures.health.finding import Finding
+from gvm_api.figures.health.good_models import GoodModels
 from gvm_api.figures.health.learning_signal import accepts_everything, no_entropy, no_gradient
 from gvm_api.figures.health.rejections import cut_off, wrong_form
 from gvm_api.figures.health.relevant import relevant_records, with_current_reward
@@ -37,8 +38,10 @@ def findings(spec: JobSpec, lines: Sequence[IterationRecord]) -> list[Finding]:
     if not trained:
         return []
     evaluated = next((line for line in reversed(trained) if line.scores), None)
-    collapse = collapse_finding(spec, lines)
+    models = GoodModels(spec, lines)
+    collapse = collapse_finding(spec, lines, models)
     candidates = [collapse or (_constant_answer(spec, evaluated) if evaluated else None)]
+    candidates.append(falling_reward(spec, models))
     if spec.algorithm.trains_on_reward:
         candidates += _reward_findings(spec, trained, has_collapsed=collapse is not None)
     # A policy without entropy also stands still, but a higher learning rate would be the wrong advice.

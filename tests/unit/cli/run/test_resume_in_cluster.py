@@ -2,6 +2,7 @@
 
 import io
 import json
+from contextlib import nullcontext
 from types import SimpleNamespace
 
 import pytest
@@ -13,8 +14,11 @@ from gvm_api import env
 from gvm_api.load import parse_job
 from gvm_api.progress import Progress
 from gvm_api.rewind import Rewind
+from gvm_api.run_directory import RunDirectory
+from gvm_api.run_models import RunModels
 from gvm_cli.main import app
-from gvm_cli.run import going_back, resume_in_cluster
+from gvm_cli.records.job_files import ClusterFilesError
+from gvm_cli.run import going_back, going_back_in_cluster, resume_in_cluster
 
 
 @pytest.fixture
@@ -28,7 +32,7 @@ def progress():
 
 
 @pytest.fixture
-def ended(monkeypatch, evaluation, progress):
+def ended(monkeypatch, evaluation, progress, tmp_path):
     """A job that has succeeded, and its operator, which only acts while the command waits."""
     cluster = FakeCluster()
     operator = FakeOperator(cluster)
@@ -43,6 +47,15 @@ def ended(monkeypatch, evaluation, progress):
     monkeypatch.setattr(
         resume_in_cluster, "time", SimpleNamespace(monotonic=lambda: 0, sleep=lambda _: operator.run(1))
     )
+    run = RunDirectory(tmp_path)
+    run.checkpoint(1).mkdir(parents=True)
+    run.job.write_text(cluster.list("ConfigMap").items[0]["data"]["job.yaml"])
+    files = SimpleNamespace(
+        models=lambda: nullcontext(RunModels.read(run)),
+        find=lambda _: {"checkpoints/iteration-000001/weights": 2**30},
+        free_bytes=lambda: 2**20,
+    )
+    monkeypatch.setattr(going_back_in_cluster, "JobFiles", lambda *_: nullcontext(files))
     return cluster, operator
 
 
@@ -137,6 +150,57 @@ def test_a_collapsed_job_has_an_event_and_its_successor_is_told_to_go_back(ended
     job = learners_job(cluster)
     assert (Rewind.of(job).iteration, Rewind.of(job).deletes_checkpoints) == (1, False)
     assert (job.spec.learner.learning_rate, uids(cluster)[1]) == (3e-7, claim)
+
+
+def test_a_missing_checkpoint_is_refused_before_the_job_is_touched(ended):
+    before, result = json.dumps(ended[0].job()), go_back("--iteration=2", "--set=algorithm.maxIterations=4")
+    assert (result.exit_code, json.dumps(ended[0].job())) == (2, before)
+    assert "no checkpoint of iteration 2; give gvm resume one of 0, 1" in result.stderr
+
+
+def test_a_user_who_may_not_read_the_volume_can_still_go_back(ended, monkeypatch):
+    def forbidden(*_):
+        raise ClusterFilesError("pods is forbidden")
+
+    monkeypatch.setattr(going_back_in_cluster, "JobFiles", forbidden)
+    result = go_back("--iteration=1")
+    assert (result.exit_code, "cannot be checked (pods is forbidden)" in result.stderr) == (0, True)
+
+
+def test_a_request_that_the_learner_has_refused_is_not_inherited(ended):
+    cluster, operator = ended
+    rate, operator.progress = learners_job(cluster).spec.learner.learning_rate, None
+    assert "needs up to 1.0 GiB more" in go_back("--iteration=1", "--delete-abandoned").stderr
+    operator.run(8)
+    assert Rewind.of(learners_job(cluster)).deletes_checkpoints
+    cluster.end("learner", exit_code=1, message=f"{env.INVALID_INPUT}the prompts have changed")
+    operator.run(8)
+    assert cluster.status()["phase"] == "Failed"
+
+    assert "that request is dropped" in resume().stderr
+
+    operator.run(8)
+    assert (Rewind.of(learners_job(cluster)), learners_job(cluster).spec.learner.learning_rate) == (None, rate)
+
+
+@pytest.mark.parametrize(
+    ("progress", "health", "said"),
+    [
+        ({"iteration": 2, "findings": [COLLAPSED], "hasNoGoodModel": True}, "Stalled", "there is no good model"),
+        (
+            {"iteration": 2, "findings": [COLLAPSED], "accuracy": 0.2, "model": {"iteration": 1, "accuracy": 0.883}},
+            "Ready",
+            "its model is that of iteration 1, with accuracy 0.883",
+        ),
+    ],
+)
+def test_a_collapsed_job_is_only_ready_with_a_good_model_and_names_it(ended, progress, health, said):
+    cluster, _ = ended
+    assert [kind for kind in ("Ready", "Stalled") if cluster.condition(kind)["status"] == "True"] == [health]
+    assert (cluster.status()["phase"], said in cluster.status()["message"]) == ("Succeeded", True)
+    assert (cluster.status()["progress"].get("model") or {}).get("accuracy") == progress.get("model", {}).get(
+        "accuracy"
+    )
 
 
 def test_a_running_job_is_stopped_before_it_is_replaced(ended, monkeypatch):

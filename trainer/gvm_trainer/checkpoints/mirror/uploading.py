@@ -12,7 +12,6 @@ from collections.abc import AsyncIterator, Callable, Iterable
 from contextlib import asynccontextmanager, suppress
 from pathlib import Path
 
-from gvm_api.figures.health.collapse import newest_until
 from gvm_api.iteration import Mirror
 from gvm_api.outages import Outage, backoff_seconds
 from gvm_api.run_directory import RunDirectory
@@ -38,7 +37,7 @@ class TakenError(MirrorError):
 
 
 class Uploader:
-    """Uploads one run directory, and downloads the best checkpoint if only the mirror has it.
+    """Uploads one run directory, and downloads the best and the good checkpoints if only the mirror has them.
 
     Args:
         on_trouble: called after every pass with what went wrong, or with an empty string.
@@ -148,7 +147,7 @@ class Uploader:
         if not on_volume:
             await self._send_records()
         for iteration in reversed(on_volume):
-            is_needed = is_last or iteration in (max(on_volume), self._checkpoints.best)
+            is_needed = is_last or iteration in (max(on_volume), *self._wanted(list(on_volume)))
             if self._due.is_set() and not is_needed:
                 continue  # a newer one goes first
             async with self._checkpoints.held(iteration) as is_there:
@@ -156,21 +155,29 @@ class Uploader:
                     await self._send_records()  # first, so that each checkpoint in the mirror has its records
                     await self._send_folder(on_volume[iteration])
                     await self._prune(max(on_volume))
-        await self._fetch_best()
+        await self._fetch_wanted()
         if is_last:
             await self._send_folder(self._run.final_model)
             await asyncio.to_thread(self._checkpoints.prune, self._checkpoints.best)
             await self._prune(max(on_volume, default=0))
 
-    async def _fetch_best(self) -> None:
-        """Fetch the best and the last good checkpoint, if the run keeps them and only the mirror has them."""
-        checkpoints, mirrored = self._checkpoints, layout.complete_checkpoints(self._sizes)
-        wanted = {checkpoints.best: "best"} if checkpoints.keep_best else {}
-        if checkpoints.last_good is not None:
-            wanted[newest_until(checkpoints.last_good, [*mirrored, *checkpoints.iterations()])] = "last good"
-        for iteration in set(mirrored).intersection(wanted) - {*self._damaged, *checkpoints.iterations()}:
+    def _wanted(self, iterations: list[int]) -> set[int]:
+        """Which of these checkpoints the run keeps for their model, and not for being among the newest."""
+        checkpoints = self._checkpoints
+        best = {checkpoints.best} if checkpoints.keep_best and checkpoints.best is not None else set()
+        if checkpoints.good is None:
+            return best
+        return best | checkpoints.good.to_keep(iterations, ()) & checkpoints.kept(iterations)
+
+    async def _fetch_wanted(self) -> None:
+        """Fetch the `_wanted` checkpoints that only the mirror has."""
+        checkpoints = self._checkpoints
+        mirrored = {at for at in layout.complete_checkpoints(self._sizes) if at < checkpoints.next_iteration}
+        wanted = self._wanted(sorted({*mirrored, *checkpoints.iterations()}))
+        for iteration in mirrored & wanted - {*self._damaged, *checkpoints.iterations()}:
             if fault := await Fetch(self._bucket, self._run, self._sizes, iteration).run():
-                logger.warning("the %s checkpoint is not restored: %s", wanted[iteration], fault)
+                role = "best" if iteration == checkpoints.best else "good"
+                logger.warning("the %s checkpoint is not restored: %s", role, fault)
                 self._damaged.add(iteration)
             await asyncio.to_thread(lambda: checkpoints.prune(checkpoints.best))
 

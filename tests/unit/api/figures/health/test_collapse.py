@@ -5,7 +5,7 @@ import pytest
 from health_records import iteration, iterations, job_spec, scores
 
 from gvm_api.figures.early_stop import has_ended, recorded_stop_message
-from gvm_api.figures.health.collapse import find_collapse, last_good_iteration, newest_until
+from gvm_api.figures.health.good_models import GoodModels
 from gvm_api.figures.health.judgement import findings
 from gvm_api.figures.health.relevant import relevant_records
 from gvm_api.iteration import EvaluationScore, IterationRecord, Source
@@ -22,6 +22,10 @@ def simulated(rates, seed=0, *, prompts=32, scale=1.0, shift=0.0, has_deviations
         figures = {"reward_mean": rewards.mean(), "reward_std": rewards.std() if has_deviations else None}
         lines.append(IterationRecord(iteration=number, num_sampled=prompts, **figures))
     return lines
+
+
+def find_collapse(spec, lines):
+    return GoodModels(spec, lines).collapse
 
 
 def first_alarm(lines, spec=SPEC):
@@ -172,10 +176,10 @@ def test_the_checkpoint_that_is_protected_in_advance_turns_out_to_be_good(every,
     for seed in range(8):
         lines, kept = simulated(rates, seed, prompts=prompts), set()
         for end in range(1, first_alarm(lines) + 1):
-            last_good = last_good_iteration(GUARDED, lines[:end])
-            lines[end - 1] = lines[end - 1].model_copy(update={"last_good_iteration": last_good})
+            models = GoodModels(GUARDED, lines[:end])
+            lines[end - 1] = lines[end - 1].model_copy(update={"last_good_iteration": models.last_good})
             if end % every == 0:
-                kept = {end, newest_until(last_good, kept)} - {None}
-        good = newest_until(find_collapse(GUARDED, lines[:end]).last_good, kept)
+                kept = {end, models.newest_good(kept)} - {None}
+        good = GoodModels(GUARDED, lines[:end]).newest_good(kept)
         assert good is not None, seed
         assert rates[good] > 0.4, seed

@@ -122,6 +122,22 @@ def test_a_failure_passes_down_a_chain_with_the_name_of_the_first_job(cluster, o
     assert (cluster.condition("Stalled")["status"], cluster.condition("ModelsCopied")) == ("False", {})
 
 
+@pytest.mark.parametrize(
+    ("path", "waits"), [("first", True), ("first/best", True), ("j0", True), ("first/final", False)]
+)
+def test_a_job_waits_for_a_source_without_a_good_model_until_that_is_rescued(cluster, operator, path, waits):
+    source(cluster)
+    cluster.set_status(cluster.job("first"), {"phase": "Succeeded", "progress": {"hasNoGoodModel": True}})
+    source(cluster, "j0", phase="Pending", model={"path": "job://first"})
+    second(cluster, model={"path": f"job://{path}"})
+    operator.run(3)
+    assert (cluster.status()["phase"], "first has no good model" in cluster.status()["message"]) == ("Pending", waits)
+    assert (cluster.condition("Stalled")["status"] == "True", COPY in cluster.objects) == (waits, not waits)
+    for name in ("first", "j0"):
+        cluster.set_status(cluster.job(name), {"phase": "Succeeded", "progress": {}})
+    copy_and_run(cluster, operator)
+
+
 def test_a_failure_does_not_pass_a_job_that_has_its_copy(cluster, operator):
     source(cluster, phase="Failed")
     chain(cluster, 1, "job://first")

@@ -1,0 +1,81 @@
+"""What the held-out scores say about a run's models: how long they stayed near their best, and how far they fell.
+
+This is only evidence. `good_models` weighs it against the training samples.
+"""
+
+import math
+from collections.abc import Sequence
+from dataclasses import dataclass
+from statistics import fmean
+
+from gvm_api.figures.evaluations import scores_of, values_of
+from gvm_api.figures.health.reward_fall import RARELY_ACCEPTED, TOLERATED
+from gvm_api.figures.health.shares import FEWEST_PROMPTS
+from gvm_api.figures.intervals import score_estimate
+from gvm_api.iteration import EvaluationScore, IterationRecord, Metric
+from gvm_api.spec import JobSpec
+
+_CLEAR = 3.0
+"""Standard errors of a fall that confirms one in training. Two are too few, as it is measured from the best of many."""
+_LOST, _CERTAIN = 1 / 3, 4.0
+"""A score has collapsed if it is below the best by this share, and by this many standard errors."""
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class ScoreTrend:
+    """The newest value of one metric, compared with its best."""
+
+    last_good: int
+    """The newest iteration that has evaluated about as well as the best."""
+    has_fallen: bool
+    has_collapsed: bool
+    evidence: str
+
+
+def first_set(lines: Sequence[IterationRecord]) -> str:
+    """The name of the set that counts, as for the best checkpoint. Others may be there to show what is forgotten."""
+    return next((name for line in reversed(lines) for name in line.scores), "")
+
+
+def score_trends(spec: JobSpec, lines: Sequence[IterationRecord]) -> list[ScoreTrend]:
+    """The trends of `evaluation.metric` and of the accuracy, or of the mean reward if hardly anything is accepted."""
+    name = first_set(lines)
+    highest = max(values_of(lines, name, "accuracy").values(), default=0.0)
+    other: Metric = "accuracy" if highest >= RARELY_ACCEPTED else "reward"
+    metrics = dict.fromkeys([spec.evaluation.metric, other])
+    return [_trend(lines, name, metric) for metric in metrics if values_of(lines, name, metric)]
+
+
+def is_stuck_below(scores: Sequence[EvaluationScore], reward: float) -> bool:
+    """Whether the last of these scores is clearly below a mean reward, and not clearly above the earlier ones."""
+    *earlier, newest = scores
+    if (estimate := score_estimate(newest, "reward")) is None:  # e.g. because all prompts had the same reward
+        if newest.reward_mean is None or (newest.num_prompts or 0) < FEWEST_PROMPTS:
+            return False
+        low = high = newest.reward_mean
+    else:
+        low, high = estimate.low, estimate.high
+    return high < reward and all(low <= score.reward_mean for score in earlier[:1] if score.reward_mean is not None)
+
+
+def _trend(lines: Sequence[IterationRecord], name: str, metric: Metric) -> ScoreTrend:
+    scores, values = scores_of(lines, name), values_of(lines, name, metric)
+    best, newest = max(reversed(values), key=values.__getitem__), max(values)
+    fall, num_prompts = values[best] - values[newest], scores[newest].num_prompts or 0
+    estimates = filter(None, (score_estimate(scores[at], metric) for at in (best, newest)))
+    errors = [(estimate.high - estimate.low) / 2 / 1.96 for estimate in estimates]
+    whole = values[best]
+    if metric == "reward":  # 0 need not be the worst one. Rewards of 0 and 1 span about two standard deviations.
+        spread = 2 * fmean(errors or [0.0]) * math.sqrt(num_prompts)
+        whole = max(values[best] - min(values.values()), spread)
+    last_good = max(at for at, value in values.items() if value >= values[best] - TOLERATED * whole)
+    is_measurable = bool(errors) or num_prompts >= FEWEST_PROMPTS
+    has_fallen = is_measurable and last_good < newest and fall > _CLEAR * math.hypot(*errors)
+    when = f"after iteration {best:,}" if best else "at the start"
+    return ScoreTrend(
+        last_good=last_good,
+        has_fallen=has_fallen,
+        has_collapsed=has_fallen and fall >= _LOST * whole and fall >= _CERTAIN * math.hypot(*errors),
+        evidence=f"the {scores[newest].label(metric)} on {name} fell from {values[best]:.3g} {when} to "
+        f"{values[newest]:.3g} after iteration {newest:,}",
+    )

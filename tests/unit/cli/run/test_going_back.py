@@ -1,0 +1,27 @@
+"""Going back compares the free space with what the run will need."""
+
+import pytest
+from health_records import job_spec
+
+from gvm_api.rewind import Rewind
+from gvm_cli.run.going_back import space_warnings
+
+GIB = 2**30
+SIZES = {f"checkpoints/iteration-{at:06}/state/weights": 107 * GIB for at in (20, 35, 40, 43)}
+
+
+@pytest.mark.parametrize(
+    ("free", "length", "deletes", "said"),
+    [
+        (192, 100, False, "needs up to 321.0 GiB more for checkpoints, but 192.0 GiB are free"),
+        (192, 100, False, "--delete-abandoned frees 214.0 GiB"),
+        (192, 100, True, ""),
+        (321, 100, False, ""),
+        (192, 36, False, ""),
+        (100, 100, True, "314.0 GiB are free"),
+    ],
+)
+def test_a_volume_that_would_fill_up_later_is_named_at_once(free, length, deletes, said):
+    spec = job_spec(learner={"stopOnCollapse": True}, algorithm={"name": "grpo", "maxIterations": length})
+    warnings = space_warnings(Rewind(id="a", iteration=35, deletes_checkpoints=deletes), spec, SIZES, free * GIB)
+    assert [said in warning for warning in warnings] == ([True] if said else [])
