@@ -125,14 +125,15 @@ HELD_OUT = {
 def test_data_that_gets_harder_is_evaluated_and_does_not_end_the_run():
     settings = {"dataset.path": "levels.jsonl", "dataset.shuffle": False, "algorithm.maxIterations": 8}
     project.write_project(Path(), SOLVING | settings | {"evaluation": HELD_OUT, "learner.learningRate": 1e-6})
-    rows = [json.loads(row) for row in (ARITHMETIC / "tune.jsonl").read_text().splitlines()[:128]]
-    levels = [*rows[:48], *(row | {"answer": "0"} for row in rows[48:])]
+    rows = [json.loads(row) for row in (ARITHMETIC / "tune.jsonl").read_text().splitlines()]
+    rows = [row for row in rows if len(row["prompt"]) <= 10]
+    levels = [*rows[:64], *(row | {"answer": "0"} for row in rows[64:])]
     Path("levels.jsonl").write_text("".join(json.dumps(row) + "\n" for row in levels))
 
     outcome = succeeds("run", "job.yaml")
 
     evaluated = [line.iteration for line in RUN.read_metrics().records if line.scores]
-    assert (evaluated[0], 4 < evaluated[1] < 8, evaluated[2:]) == (0, True, [8])
+    assert (evaluated[0], evaluated[1] < 8, evaluated[2:]) == (0, True, [8])
     assert "the order of the data (dataset.shuffle is false)" in outcome.log
     assert RunModels.read(RUN).choose().role == "best"
 

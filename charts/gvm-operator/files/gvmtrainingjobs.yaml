@@ -2013,8 +2013,8 @@ spec:
                     default: 1.0e-06
                   stopOnCollapse:
                     type: boolean
-                    description: 'End the job if its reward or held-out score collapses, and always keep a checkpoint to go back to. The job then succeeds, and its model is the last good one. Unset: it
-                      only warns.'
+                    description: 'End the job if its model collapses, and always keep a checkpoint to go back to. With an evaluation set, a fall of the reward only counts once an evaluation confirms it.
+                      The job then succeeds, and its model is the best good one; if there is none, it is Stalled. Unset: it only warns.'
                   warmupSteps:
                     type: integer
                     description: Optimiser steps over which the learning rate rises linearly.
@@ -3023,6 +3023,24 @@ spec:
                   bestCheckpoint:
                     type: string
                     description: 'The model of that iteration in the run directory: checkpoints/best.'
+                  model:
+                    type: object
+                    description: 'The model that `gvm export` and job:// take: the best one, or else the latest. After a collapse under learner.stopOnCollapse, only good ones count.'
+                    properties:
+                      iteration:
+                        type: integer
+                        description: The iteration of its checkpoint.
+                      accuracy:
+                        type: number
+                        description: Its accuracy on the first evaluation set. Unset if it was not evaluated.
+                      reward:
+                        type: number
+                        description: Its mean reward on that set.
+                    required:
+                    - iteration
+                  hasNoGoodModel:
+                    type: boolean
+                    description: True if learner.stopOnCollapse has met a collapse, and no checkpoint is from before it.
                   acceptRate:
                     type: number
                     description: Share of the last iteration's samples that were accepted.

@@ -23,12 +23,13 @@ def checked(rewind: Rewind, job: GVMTrainingJob) -> Rewind:
     sizes, free_bytes, fix = {}, 0, "the learner refuses the request if the checkpoint is missing"
     try:
         with JobFiles(job.metadata.name, job.metadata.namespace) as files, files.models() as models:
-            if models is not None:
+            checkpoints = {} if models is None else models.run.find_checkpoints()
+            if models is not None and job.spec.storage.mirror is None:
+                rewind.check(checkpoints)
+            elif rewind.iteration not in (0, *checkpoints):  # the mirror may have it, or the volume cannot be read yet
+                warn([SpecWarning("--iteration", f"iteration {rewind.iteration} was not found on the volume", fix)])
+            if checkpoints:
                 sizes, free_bytes = files.find(["checkpoints", "abandoned"]), files.free_bytes()
-            if job.spec.storage.mirror is None:
-                rewind.check(() if models is None else models.run.find_checkpoints())
-            elif rewind.iteration not in (0, *(models.iterations if models else ())):
-                warn([SpecWarning("--iteration", f"only the mirror can have iteration {rewind.iteration}", fix)])
     except ClusterFilesError as error:  # e.g. the user may edit jobs, but not run commands in pods
         warn([SpecWarning("--iteration", f"the checkpoint and the free space cannot be checked ({error})", fix)])
     return after_asking(rewind, job.spec, sizes, free_bytes)
@@ -60,4 +61,4 @@ def without_refused_request(manifest: Manifest) -> Manifest:
     rate = (recorded or job).spec.learner.learning_rate
     warn([f"{dropped}; unless you set another, learner.learningRate is {rate:g}"])
     spec = with_overrides(content, [f"learner.learningRate={rate:.17e}"])["spec"]
-    return with_request(manifest | {"spec": spec}, recorded and Rewind.of(recorded))
+    return with_request(manifest | {"spec": spec}, None if recorded is None else Rewind.of(recorded))

@@ -56,6 +56,7 @@ def test_init_clips_as_trl_does_and_sets_nothing_without_effect(tmp_path: Path, 
     job, warnings = load_with_warnings(tmp_path / "job.yaml")
     assert (job.spec.learner.max_grad_norm, job.spec.allocation.policy, warnings) == (1, "gvm_auto", [])
     assert not job.spec.rollout.engine_args
+    assert job.spec.learner.stop_on_collapse
 
 
 @pytest.mark.parametrize("algorithm", ["grpo", "raftpp"])

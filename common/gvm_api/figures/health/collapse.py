@@ -11,8 +11,6 @@ COLLAPSED = "Collapsed"
 
 _EARLY = 5
 """A rate with which the model does not outlast this many iterations is far too high."""
-_RISE = 0.1
-"""A part of the reward has risen if it has gained this share of its size."""
 
 
 def collapse_finding(spec: JobSpec, lines: Sequence[IterationRecord], models: GoodModels) -> Finding | None:
@@ -29,12 +27,12 @@ def collapse_finding(spec: JobSpec, lines: Sequence[IterationRecord], models: Go
     when = f"after iteration {collapse.last_good:,}" if collapse.last_good else "from the first iteration on"
     trained = [line for line in lines if line.iteration]
     before = next((line for line in reversed(trained) if line.iteration <= collapse.last_good + 1), trained[0])
-    risen = _risen_parts(spec, before, trained[-1])
+    part, rise = _risen_part(spec, before, trained[-1])
     return Finding(
         reason=COLLAPSED,
         summary=f"the model has collapsed {when}",
-        evidence=", while ".join([collapse.evidence, *list(risen.values())[:1]]),
-        advice=f"Likely causes: {'; '.join(_causes(spec, before, trained[-1], list(risen)))}. {start} at a lower rate "
+        evidence=f"{collapse.evidence}, while {rise}" if rise else collapse.evidence,
+        advice=f"Likely causes: {'; '.join(_causes(spec, before, trained[-1], part))}. {start} at a lower rate "
         f"with `{RESUME} --iteration {checkpoint or 0} --set learner.learningRate={rate:.1e}`",
     )
 
@@ -56,24 +54,25 @@ def falling_reward(spec: JobSpec, models: GoodModels) -> Finding | None:
     )
 
 
-def _risen_parts(spec: JobSpec, before: IterationRecord, after: IterationRecord) -> dict[str, str]:
-    """By name, the evidence for each part that pays more than before the collapse, the largest gain first."""
+def _risen_part(spec: JobSpec, before: IterationRecord, after: IterationRecord) -> tuple[str, str]:
+    """The part of the reward that has gained most since the collapse, and the evidence. Empty if none has."""
     gains = []
     for part in spec.reward.parts:
         old, new = ((line.reward_parts or {}).get(part.name, RewardPart()).mean for line in (before, after))
-        if old is not None and new is not None and abs(new - old) > _RISE * max(abs(old), abs(new)):
+        if old is not None and new is not None and (gain := part.weight * (new - old)) > 0:
             change = f"the reward's part {part.name} {'rose' if new > old else 'went'} from {old:.3g} to {new:.3g}"
-            gains.append((part.weight * (new - old), part.name, change))
-    return {name: change for gain, name, change in sorted(gains, reverse=True) if gain > 0}
+            gains.append((gain, part.name, change))
+    return max(gains)[1:] if gains else ("", "")
 
 
-def _causes(spec: JobSpec, before: IterationRecord, after: IterationRecord, risen: Sequence[str]) -> list[str]:
-    causes = [f"the part {name} pays for wrong responses, and needs less weight in a new run" for name in risen[:1]]
-    causes.append(f"learner.learningRate {spec.learner.learning_rate:g} is too high")
+def _causes(spec: JobSpec, before: IterationRecord, after: IterationRecord, risen_part: str) -> list[str]:
+    causes = [f"learner.learningRate {spec.learner.learning_rate:g} is too high"]
     if (after.truncated_fraction or 0.0) > (before.truncated_fraction or 0.0) + 0.3:
         causes.append("responses have grown beyond rollout.maxResponseTokens")
     parts = spec.reward.resolved_parts
-    if not risen and (len(parts) > 1 or parts[0].type not in ("math", "exact")):
+    if risen_part:
+        causes.append(f"the part {risen_part} pays for wrong responses, and needs less weight in a new run")
+    elif len(parts) > 1 or parts[0].type not in ("math", "exact"):
         causes.append("a part of the reward, such as a length penalty, pays for wrong responses")
     if spec.algorithm.max_staleness > 1:
         causes.append(f"algorithm.maxStaleness {spec.algorithm.max_staleness} is too high")

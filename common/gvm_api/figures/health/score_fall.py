@@ -16,7 +16,7 @@ from gvm_api.iteration import EvaluationScore, IterationRecord, Metric
 from gvm_api.spec import JobSpec
 
 _CLEAR = 3.0
-"""Standard errors of a fall that confirms one in training. Two are too few, as it is measured from the best of many."""
+"""Standard errors by which a score must be below the good ones to confirm a fall in training. It is tested often."""
 _LOST, _CERTAIN = 1 / 3, 4.0
 """A score has collapsed if it is below the best by this share, and by this many standard errors."""
 
@@ -68,14 +68,17 @@ def _trend(lines: Sequence[IterationRecord], name: str, metric: Metric) -> Score
     if metric == "reward":  # 0 need not be the worst one. Rewards of 0 and 1 span about two standard deviations.
         spread = 2 * fmean(errors or [0.0]) * math.sqrt(num_prompts)
         whole = max(values[best] - min(values.values()), spread)
-    last_good = max(at for at, value in values.items() if value >= values[best] - TOLERATED * whole)
-    is_measurable = bool(errors) or num_prompts >= FEWEST_PROMPTS
-    has_fallen = is_measurable and last_good < newest and fall > _CLEAR * math.hypot(*errors)
+    good = {at: value for at, value in values.items() if value >= values[best] - TOLERATED * whole}
+    last_good, error = max(good), math.hypot(*errors)
+    is_lower = last_good < newest and (bool(errors) or num_prompts >= FEWEST_PROMPTS)
+    has_collapsed = is_lower and fall >= _LOST * whole and fall >= _CERTAIN * error
+    # The best of many scores has had luck, so a smaller fall is measured from all that are near it.
+    has_fallen = has_collapsed or (is_lower and fmean(good.values()) - values[newest] > _CLEAR * error)
     when = f"after iteration {best:,}" if best else "at the start"
     return ScoreTrend(
         last_good=last_good,
         has_fallen=has_fallen,
-        has_collapsed=has_fallen and fall >= _LOST * whole and fall >= _CERTAIN * math.hypot(*errors),
+        has_collapsed=has_collapsed,
         evidence=f"the {scores[newest].label(metric)} on {name} fell from {values[best]:.3g} {when} to "
         f"{values[newest]:.3g} after iteration {newest:,}",
     )

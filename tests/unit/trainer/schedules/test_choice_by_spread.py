@@ -1,6 +1,7 @@
 """gvm_auto's schedule with the real allocator and predictor, on prompts whose rewards are simulated."""
 
 import asyncio
+import itertools
 from collections import Counter
 from contextlib import nullcontext
 from dataclasses import replace
@@ -150,6 +151,20 @@ def test_a_small_length_penalty_changes_neither_choice_nor_estimates_at_any_scal
         return chosen, [(each.useful_fraction, each.useful_fraction_uniform) for each in estimates]
 
     assert outcome(lambda *arguments: scale * with_length_penalty(*arguments) + shift) == outcome(binary)
+
+
+def test_what_the_predictor_learned_from_a_small_penalty_does_not_outlast_the_first_success():
+    num_drawn = itertools.count()
+
+    def late_success(rng, kind):
+        """At first only the penalties of kinds 0 and 1 differ. After twelve iterations, kind 1 is half solved."""
+        is_solved = next(num_drawn) >= 1200 and kind == 1 and rng.random() < 0.5
+        return float(is_solved) - (0.01 * rng.random() if kind < 2 else 0.0)
+
+    batches, _ = run(late_success, num_iterations=16)
+    first = next(at for at, batch in enumerate(batches) if any(rollout.reward > 0.5 for rollout in batch.rollouts))
+    kinds = Counter(group.prompt.answer for batch in batches[first + 1 :] for group in batch.groups if group.rollouts)
+    assert kinds[1] > 2 * kinds[0]
 
 
 def test_the_focus_is_measured_even_if_no_sample_reaches_the_threshold():
