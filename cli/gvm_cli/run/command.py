@@ -145,7 +145,7 @@ def run_job(
         warn([*warnings, *(key.warning for key in unknown_keys(job)), *remarks])
         again = SAME_COMMAND if is_repeatable else plain_resume(files)
         with recording_request(job, files):
-            _execute(job, chosen, again, quiet=quiet, as_json=as_json, printed_warnings=remarks)
+            _execute(job, chosen, again=again, quiet=quiet, as_json=as_json, printed_warnings=remarks)
 
 
 def _check_mirror(job: GVMTrainingJob, *, beside: Path) -> None:
@@ -203,8 +203,8 @@ def _first_release_warning(job: GVMTrainingJob, run_dir: Path) -> str:
 def _execute(
     job: GVMTrainingJob,
     chosen: run_directory.Choice,
-    again: str,
     *,
+    again: str,
     quiet: bool,
     as_json: bool,
     printed_warnings: list[str],
