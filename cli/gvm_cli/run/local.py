@@ -218,7 +218,7 @@ class LocalRun:
             if not ports.is_free(port):
                 raise RunFailedError(
                     f"{name}: port {port} is used by {ports.holder(port)}; "
-                    f"stop that process, or run {self.again} to resume with other ports",
+                    f"stop that process, or run {self.again} again to resume with other ports",
                     name,
                 )
 

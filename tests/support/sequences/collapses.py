@@ -110,7 +110,8 @@ class CollapseMachine:
         shutil.copy(_MIRROR.job, "recorded.yaml")
         before = max(_MIRROR.find_checkpoints())
         outcome = gvm("run", "recorded.yaml")
-        assert (outcome.code, list(outcome.weights)) == (0, [before]), outcome.stderr
+        assert outcome.code == 0, outcome.stderr
+        assert list(outcome.weights) == [before], f"it had {before} iterations, and trained {sorted(outcome.weights)}"
 
     def _complete(self, *command: object, kill_at: int | None = None) -> None:
         """Run a command, perhaps kill it, and then do what it has printed."""

@@ -119,6 +119,7 @@ def _run_learner(job_file: Path, run_dir: Path, seen: Path, log: Path, kill_at: 
 
 def _execute(local: LocalRun, seen: Path, kill_at: int | None) -> JobStatus:
     run_directory.write_job(local.run_dir, local.job)
+    before = run_directory.read_status(local.run_dir)
     run_directory.write_status(local.run_dir, JobStatus(phase="Running"))
     log = RunDirectory(local.run_dir).log("learner-0")
     log.parent.mkdir(exist_ok=True)
@@ -127,7 +128,7 @@ def _execute(local: LocalRun, seen: Path, kill_at: int | None) -> JobStatus:
         raise KeyboardInterrupt
     refusal = seen / "refusal"
     status = JobStatus(phase="Succeeded" if exit_code == 0 and not refusal.exists() else "Failed")
-    run_directory.write_status(local.run_dir, status)
+    run_directory.write_status(local.run_dir, before if refusal.exists() and before.phase == "Succeeded" else status)
     if refusal.exists():
         raise InvalidJobError([refusal.read_text()])
     if status.phase == "Failed":

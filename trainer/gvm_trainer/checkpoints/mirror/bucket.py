@@ -178,7 +178,7 @@ def check_credentials(spec: MirrorSpec, credentials: Mapping[str, str]) -> None:
 
 def _options(spec: MirrorSpec) -> dict[str, Any]:
     if spec.url.startswith("file:"):
-        return {"mkdir": True}
+        return {"mkdir": True, "automatic_cleanup": True}  # an empty folder would look like a checkpoint
     timeout = timedelta(seconds=spec.timeout_seconds)
     options: dict[str, Any] = {
         "client_options": {"timeout": timeout},
