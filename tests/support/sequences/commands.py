@@ -44,6 +44,8 @@ Weights = dict[str, Tensor]
 
 EVALUATION_TEMPERATURE = 0.9
 """The temperature by which the sampler tells evaluation from training."""
+AT_START = -1
+"""As `kill_at`: before the learner has read anything."""
 _KILLED, _SECONDS = 137, 600
 
 
@@ -117,6 +119,7 @@ def _run_learner(job_file: Path, run_dir: Path, seen: Path, log: Path, kill_at: 
 
 def _execute(local: LocalRun, seen: Path, kill_at: int | None) -> JobStatus:
     run_directory.write_job(local.run_dir, local.job)
+    before = run_directory.read_status(local.run_dir)
     run_directory.write_status(local.run_dir, JobStatus(phase="Running"))
     log = RunDirectory(local.run_dir).log("learner-0")
     log.parent.mkdir(exist_ok=True)
@@ -125,7 +128,7 @@ def _execute(local: LocalRun, seen: Path, kill_at: int | None) -> JobStatus:
         raise KeyboardInterrupt
     refusal = seen / "refusal"
     status = JobStatus(phase="Succeeded" if exit_code == 0 and not refusal.exists() else "Failed")
-    run_directory.write_status(local.run_dir, status)
+    run_directory.write_status(local.run_dir, before if refusal.exists() and before.phase == "Succeeded" else status)
     if refusal.exists():
         raise InvalidJobError([refusal.read_text()])
     if status.phase == "Failed":
@@ -134,6 +137,8 @@ def _execute(local: LocalRun, seen: Path, kill_at: int | None) -> JobStatus:
 
 
 def _learn(job_file: Path, run_dir: Path, seen: Path, log: Path, kill_at: int | None) -> None:
+    if kill_at == AT_START:
+        os._exit(_KILLED)
     gc.disable()  # a collection would copy all pages of the parent
     sys.stdout = sys.stderr = log.open("w")
     for descriptor in (1, 2):
