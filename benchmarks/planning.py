@@ -1,82 +1,128 @@
-"""How long rank 0 and the allocator take to choose an iteration's prompts, with gvm_auto and with gvm_select.
+"""How long all GPUs of a job wait for rank 0 and the allocator in each iteration.
 
-    python -m benchmarks.planning [--prompts 4096] [--tokens 200] [--json]
+    python -m benchmarks.planning JOB_FILE [--gpu H100] [--response-tokens 800] [--iterations 5] [--json]
 
-The loop and the allocator are real, and learner and servers answer at once. The figure is the processor time of
-`Schedule.plan` and `Schedule.finish` together: smallest, median and largest over the iterations that have predictions.
-It leaves out tokenising, which every policy needs. Prefill is priced so high that no hidden states are computed.
+Loop, data, tokenizer, predictor, allocator and records are real. Learner and servers are stand-ins that take the time
+that `gvm plan` gives their stages, so the model's folder needs no weights. The wait is the time in which neither works,
+from the second iteration's update to the last one's. Hidden states are free, and responses have two tokens.
 """
 
 import argparse
-import random
+import gc
+import json
+import resource
 import tempfile
 import time
-from collections import defaultdict
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
+from dataclasses import replace
+from itertools import pairwise
 from pathlib import Path
 from typing import Any
 from unittest import mock
 
+import numpy as np
 from benchmarks.figures import spread, tell
-from benchmarks.studies.records import write_rows
 from tests.support.job_files import read_job, set_fields
 from tests.support.lab import stand_ins
 
 from gvm_api import yaml_format
-from gvm_trainer.prompt import Prompt
-from gvm_trainer.samples import SampledBatch
-from gvm_trainer.schedules.base import Schedule
+from gvm_api.cost import prices_of
+from gvm_api.load import load_job
+from gvm_api.run_directory import RunDirectory
+from gvm_cli.plan.estimate import Estimate, estimate
+from gvm_cli.plan.model_shape import model_shape
+from gvm_cli.plan.workload import default_assumptions
+from gvm_trainer.checkpoints import prices
+from gvm_trainer.engine.update_stats import UpdateStats
+from gvm_trainer.samples import TrainingSample
 
-_ITERATIONS = 6
-
-
-def measure(policy: str, num_prompts: int, num_tokens: int) -> list[float]:
-    """Seconds of each iteration after the second."""
-    seconds: dict[int, float] = defaultdict(float)
-
-    async def timed_run(schedule: Schedule, prompts: Sequence[Prompt], **options: Any) -> SampledBatch:
-        began = time.process_time()
-        plan = await schedule.plan(prompts, **options)
-        seconds[plan.iteration] += time.process_time() - began
-        batch = await schedule.sample(plan)
-        began = time.process_time()
-        batch = await schedule.finish(batch)
-        seconds[plan.iteration] += time.process_time() - began
-        return batch
-
-    with tempfile.TemporaryDirectory() as name, mock.patch.object(Schedule, "run", timed_run):
-        job = _write_job(Path(name), policy, num_prompts, num_tokens)
-        stand_ins.run(job, Path(name, "run"), update=lambda: None, draw=lambda _: None)
-    return list(seconds.values())[2:]
+Interval = tuple[float, float]
 
 
-def _write_job(folder: Path, policy: str, num_prompts: int, num_tokens: int) -> Path:
-    rng, file = random.Random(0), stand_ins.write_job(folder, checkpoint_every=_ITERATIONS)
-    prompts = ("".join(rng.choices("0123456789+", k=rng.randint(1, 2 * num_tokens))) for _ in range(num_prompts))
-    write_rows(folder / "rows.jsonl", ({"prompt": prompt, "answer": "7"} for prompt in prompts))
-    changes = {
-        "dataset": {"path": str(folder / "rows.jsonl"), "maxPromptTokens": 2 * num_tokens + 2},
-        "algorithm": {"name": "grpo", "maxIterations": _ITERATIONS, "promptsPerIteration": num_prompts},
-        "algorithm.updatesPerIteration": stand_ins.UPDATES,
-        "algorithm.replay.responsesPerIteration": 0,
-        "allocation": {"policy": policy, "samplesPerPrompt": 0.5, "measureVariance": False},
-        "allocation.prices": {"prefilled": 1000, "trained": 3},
+class _Learner(stand_ins.Learner):
+    """Does not read its samples, which would take longer than the work that is measured."""
+
+    def update(self, samples: Sequence[TrainingSample], position: int, *rest: Any) -> UpdateStats:
+        return replace(super().update((), position, *rest), sketches=None, for_baseline=np.ones(len(samples)))
+
+    def prompt_features(self, prompts: Sequence[tuple[int, ...]]) -> np.ndarray:
+        return np.random.default_rng(0).standard_normal((len(prompts), 256), np.float32)
+
+
+def measure(file: Path, planned: Estimate, num_iterations: int) -> dict[str, Any]:
+    """The seconds of waiting in each iteration, and what the run itself recorded for its allocation."""
+    spec, seconds = load_job(file).spec, {stage.name: stage.seconds for stage in planned.stages}
+    busy, updates = list[Interval](), list[float]()
+
+    def work(duration: float) -> None:
+        began = time.perf_counter()
+        time.sleep(duration)
+        busy.append((began, time.perf_counter()))
+
+    def update() -> None:
+        updates.append(time.perf_counter())
+        work(seconds["training"] / spec.algorithm.updates_per_iteration)
+
+    stages: dict[str, Callable[..., None]] = {
+        "update": update,
+        "draw": lambda num: work(seconds["sampling"] * num / planned.work.num_samples),
+        "load": lambda: work(seconds["weight sync"]),
     }
+    with (
+        tempfile.TemporaryDirectory() as folder,
+        mock.patch.object(stand_ins, "Learner", _Learner),
+        mock.patch.object(stand_ins, "UPDATES", spec.algorithm.updates_per_iteration),
+        mock.patch.object(prices, "prices_of", lambda _, config: prices_of(spec, config)),
+    ):
+        stand_ins.run(_job_for_stand_ins(file, Path(folder), num_iterations), Path(folder, "run"), **stages)
+        records = RunDirectory(Path(folder, "run")).read_metrics().records[2:-1]
+    starts = updates[:: spec.algorithm.updates_per_iteration][1:]
+    waits = [_uncovered(iteration, busy) for iteration in pairwise(starts)]
+    return {
+        "planned_seconds": round(planned.seconds, 1),
+        "wait_seconds": spread(waits),
+        "wait_percent": round(100 * float(np.mean(waits)) / planned.seconds, 1),
+        "recorded_allocation_seconds": spread([line.stage_seconds("plan") or 0.0 for line in records]),
+        "peak_megabytes": resource.getrusage(resource.RUSAGE_SELF).ru_maxrss // 1024,
+    }
+
+
+def _uncovered(whole: Interval, parts: Sequence[Interval]) -> float:
+    """How much of an interval lies in none of the parts."""
+    (reached, end), uncovered = whole, 0.0
+    for start, stop in sorted(part for part in parts if part[0] < end):
+        uncovered, reached = uncovered + max(start - reached, 0.0), max(reached, stop)
+    return uncovered + max(end - reached, 0.0)
+
+
+def _job_for_stand_ins(file: Path, folder: Path, num_iterations: int) -> Path:
     job = read_job(file)
-    set_fields(job["spec"], changes)
-    file.write_text(yaml_format.dump(job))
-    return file
+    sizes = {"algorithm.maxIterations": num_iterations, "learner.processesPerNode": 1, "rollout.replicas": 1}
+    without = {"evaluation": {}, "rollout.resources": {}, "learner.resources": {}, "rollout.colocate": False}
+    set_fields(
+        job["spec"], sizes | without | {"reward": {"type": "regex", "pattern": stand_ins.ACCEPTED, "workers": 1}}
+    )
+    (folder / "job.yaml").write_text(yaml_format.dump(job))
+    return folder / "job.yaml"
+
+
+def _planned(file: Path, gpu: str, response_tokens: int) -> Estimate:
+    job = load_job(file)
+    shape = model_shape(json.loads(Path(job.spec.model.path, "config.json").read_text()))
+    return estimate(job, shape, gpu, replace(default_assumptions(job.spec), response_tokens=response_tokens))
 
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--prompts", type=int, default=4096, help="considered per iteration")
-    parser.add_argument("--tokens", type=int, default=200, help="of a prompt, on average")
+    parser.add_argument("job", type=Path)
+    parser.add_argument("--gpu", default="H100")
+    parser.add_argument("--response-tokens", type=int, default=800, help="for the planned times")
+    parser.add_argument("--iterations", type=int, default=5, help="at least 4")
     parser.add_argument("--json", action="store_true")
     options = parser.parse_args()
-    for policy in ("gvm_select", "gvm_auto"):
-        figures = {"cpu_seconds": spread(measure(policy, options.prompts, options.tokens))}
-        tell({"benchmark": "planning", "policy": policy, "prompts": options.prompts} | figures, as_json=options.json)
+    gc.freeze()  # as the learner does after its imports
+    planned = _planned(options.job, options.gpu, options.response_tokens)
+    tell({"benchmark": "planning"} | measure(options.job, planned, options.iterations), as_json=options.json)
 
 
 if __name__ == "__main__":

@@ -23,9 +23,8 @@ from gvm_api.spec import JobSpec
 from gvm_cli.simulate.allocator import InMemoryAllocator
 from gvm_trainer.estimator.scale import trl_scale
 from gvm_trainer.estimator.weighting import training_samples
-from gvm_trainer.extensions.baselines.base import Baseline
 from gvm_trainer.extensions.tuning.tuner import Tuner
-from gvm_trainer.factory.training import build_estimator
+from gvm_trainer.factory.training import build_estimator, fitted_baseline
 from gvm_trainer.prompts.order import PromptOrder
 from gvm_trainer.samples import Group, Prompt, Rollout
 from gvm_trainer.schedules.requests import Requests
@@ -65,13 +64,15 @@ def _spec(job: str, num_prompts: int) -> JobSpec:
     return JobSpec.model_validate(paths | {"algorithm": algorithm, "allocation": allocation})
 
 
-def signal_per_cost(job: str, rates: NDArray[np.float64], *, noise: float, iterations: int, seed: int) -> float:
-    """The squared signal of a run's gradients, divided by their variance and their cost."""
+def signal_per_cost(
+    job: str, rates: NDArray[np.float64], *, noise: float, iterations: int, seed: int
+) -> tuple[float, float]:
+    """The squared signal of a run's gradients per variance and cost, and the share of its tokens that it trains on."""
     spec, random = _spec(job, rates.size), np.random.default_rng(seed)
     estimator, allocator = build_estimator(spec, GPU_LIKE), InMemoryAllocator(spec.allocation)
-    baseline = estimator.baseline if isinstance(estimator.baseline, Baseline) else None
+    baseline = fitted_baseline(estimator)
     tuner, order = Tuner(spec, GPU_LIKE, baseline, is_broad=True), PromptOrder(num_prompts=rates.size, seed=seed)
-    totals = dict.fromkeys(("signal", "variance", "cost"), 0.0)
+    totals = dict.fromkeys(("signal", "variance", "cost", "generated", "trained"), 0.0)
     for iteration in range(1, iterations + 1):
         drawn, requests = (
             list(order.draw(spec.algorithm.prompts_per_iteration)),
@@ -102,9 +103,11 @@ def signal_per_cost(job: str, rates: NDArray[np.float64], *, noise: float, itera
         totals["variance"] += sum(signal**2 for signal in signals.values())
         read = {"prefilled": len(_PROMPT) * len(groups), "trained": lengths.sum() + len(_PROMPT) * len(signals)}
         totals["cost"] += GPU_LIKE.of(generated=generated, **read)
+        totals["generated"] += generated
+        totals["trained"] += lengths.sum()
         if baseline:
             baseline.learn(groups, [(trained, lengths.astype(float))])
-    return totals["signal"] ** 2 / totals["variance"] / totals["cost"]
+    return totals["signal"] ** 2 / totals["variance"] / totals["cost"], totals["trained"] / totals["generated"]
 
 
 def _outcome(group: Group) -> wire.PromptOutcome:
@@ -123,20 +126,25 @@ def main() -> None:
     parser.add_argument("--seeds", type=int, default=3)
     options = parser.parse_args()
     table = pd.read_csv(options.file)
-    print("| rates | prompts | chosen groups | ours | ours over chosen groups |\n|---|---|---|---|---|")
+    print("| rates | prompts | chosen groups | ours | ours over chosen groups | tokens that we train on |")
+    print("|---" * 6 + "|")
     for column, num_prompts in (case.split(":") for case in options.cases):
-        gains = []
+        gains, shares = [], []
         for seed in range(options.seeds):
             shuffled = np.random.default_rng((seed, 1)).permutation(table[column].to_numpy()) / _NUM_RESPONSES
             rates = np.resize(shuffled, int(num_prompts) // _PART)
-            plain, *chosen = (
+            (plain, _), (groups, _), (ours, share) = (
                 signal_per_cost(job, rates, noise=options.noise, iterations=options.iterations, seed=seed)
                 for job in _JOBS
             )
-            gains.append([each / plain for each in chosen])
+            gains.append([groups / plain, ours / plain])
+            shares.append(share)
         (groups, ours), ratios = np.mean(gains, axis=0), [ours / groups for groups, ours in gains]
         ratio = f"{fmean(ratios):.2f} ({min(ratios):.2f} to {max(ratios):.2f})"
-        print(f"| {column} | {int(num_prompts):,} | {groups:.2f} | {ours:.2f} | {ratio} |", flush=True)
+        print(
+            f"| {column} | {int(num_prompts):,} | {groups:.2f} | {ours:.2f} | {ratio} | {fmean(shares):.0%} |",
+            flush=True,
+        )
 
 
 if __name__ == "__main__":

@@ -79,7 +79,9 @@ class Progress:
                 if means[rate * factor] <= means[rate]:
                     break
                 rate *= factor
-        if self.study.target == "tuned" and means[rate] - means[rate / 2] < self.study.tie:
+        catches_up = name not in self.study.references and self.study.designs[name].num_seeds is None
+        may_continue = self.study.target == "tuned" or (self.study.target == "reference" and catches_up)
+        if may_continue and means[rate] - means[rate / 2] < self.study.tie:
             rate /= 2  # the runs may continue, and long ones need lower rates
         return Tuned(rate, means[rate])
 
@@ -92,8 +94,8 @@ class Progress:
                     self.tuned[name] = Tuned(rate, fmean(run.accuracy for run in runs))
 
     def _tuning_runs(self, name: str, rate: float) -> list[Record]:
-        iterations = self.study.iterations(name)
-        return self._look_up([Trial(name, rate, "tune", seed, iterations) for seed in self.study.tuning_seeds])
+        iterations, seeds = self.study.iterations(name), self.study.designs[name].tuning_seeds
+        return self._look_up([Trial(name, rate, "tune", seed, iterations) for seed in seeds or self.study.tuning_seeds])
 
     def _runs(self, name: str, iterations: int) -> list[Record]:
         design = self.study.designs[name]

@@ -43,7 +43,8 @@ class Design:
     num_seeds: int | None = None
     """Limits the design to the study's first seeds, and leaves out its `final` evaluations."""
     products: Products | None = None
-    """Replaces the study's."""
+    tuning_seeds: Sequence[int] = ()
+    """These two replace the study's."""
 
 
 @dataclass(frozen=True, kw_only=True)

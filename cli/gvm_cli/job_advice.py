@@ -17,7 +17,7 @@ _TINY_MODEL = 1_000_000
 
 
 def efficiency_advice(spec: JobSpec, *, asks_hub: bool) -> Iterator[str]:
-    """One line each if allocation or baseline are not as recommended, GPUs take turns, or prompts come back too rarely."""
+    """One line each if policy or baseline are not as recommended, GPUs take turns, or prompts come back too rarely."""
     needs_size = _needs_repeats(spec) or allocation_advice(spec)
     counts = training_sizes(spec, asks_hub=asks_hub) if needs_size else []
     num_prompts = sum(filter(None, counts))

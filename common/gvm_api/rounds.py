@@ -3,6 +3,7 @@
 import math
 from typing import Any, TypeVar, cast
 
+from gvm_api.job_file.recommended import SHORT_RESPONSE_TOKENS
 from gvm_api.spec import AllocationSpec, JobSpec
 from gvm_api.spec.policies import GROUP as GROUP
 from gvm_api.spec.policies import EstimatorKind, estimator_kind
@@ -73,7 +74,10 @@ def usual_width(spec: JobSpec, mean_size: float) -> int:
     if policy.has_group:
         return allocation.group_size
     estimator = estimator_kind(algorithm.family, fits_baseline=algorithm.fits_baseline)
-    return selected_width(estimator, mean_size, allocation)
+    asked = 1
+    if estimator == "baseline" and policy.predicts == "groups":  # long responses always vary
+        asked = GROUP if spec.rollout.max_response_tokens > SHORT_RESPONSE_TOKENS else 2
+    return selected_width(estimator, mean_size, allocation, asked=asked)
 
 
 def accepted_weight(accept_rate: Rates, focus: float = 1.0) -> Rates:

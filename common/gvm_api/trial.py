@@ -48,6 +48,8 @@ class Forecast(Contract):
     """On top of breadth: choosing prompts by the predictor, on prompts it has not learned from, its prefill paid."""
     share: float
     """The share of the considered prompts that is sampled for `realised`."""
+    baseline: Interval | None = None
+    """`baseline: weighted` instead of groups, each in its best group size. None from a learner before 0.12.0."""
 
 
 class Quantiles(Contract):

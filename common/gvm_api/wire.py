@@ -470,6 +470,12 @@ class Rules(Contract):
         looks = (first, *(size for size in self.looks if size > first)) if first else ()
         return StoppingRule(looks=looks, limits=self.limits[at])
 
+    def all_rules(self) -> list[StoppingRule]:
+        """The rule of each prompt. Most are equal, and those are built only once."""
+        keys = list(zip(self.first_rounds, self.limits, strict=True))
+        rules = {key: self.rule(at) for key, at in {key: at for at, key in enumerate(keys)}.items()}
+        return [rules[key] for key in keys]
+
 
 class GradientMoments(Contract):
     """Sums over those responses of a prompt that have the same result.

@@ -31,6 +31,7 @@ from gvm_trainer.process.termination import as_invalid_input
 from gvm_trainer.prompts.mixture import largest_draw
 from gvm_trainer.prompts.prompt_set import PromptSet
 from gvm_trainer.prompts.tokenizer import end_of_turn
+from gvm_trainer.prompts.upcoming import UpcomingPrompts
 from gvm_trainer.records.prometheus import LearnerMetrics
 from gvm_trainer.records.reporter import Reporter
 from gvm_trainer.records.run_directory import Records
@@ -121,6 +122,9 @@ async def _build_loop(
     loop = TrainingLoop(
         spec=spec,
         training=setup.training,
+        upcoming=UpcomingPrompts(
+            setup.training.prompts, spec.algorithm.prompts_per_iteration, method.schedule.anticipate
+        ),
         schedule=method.schedule,
         reward_watch=RewardWatch(
             spec,

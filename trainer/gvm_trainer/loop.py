@@ -17,8 +17,9 @@ finish. So the weights are those of a whole iteration, and are saved.
 import asyncio
 import time
 from collections.abc import Sequence
-from contextlib import suppress
+from contextlib import closing, suppress
 from dataclasses import dataclass
+from functools import partial
 
 from gvm_api.iteration import EvaluationScore, IterationRecord, Synced
 from gvm_api.spec import JobSpec
@@ -32,6 +33,7 @@ from gvm_trainer.process.termination import InvalidInputError
 from gvm_trainer.prompt import Prompt
 from gvm_trainer.prompts.mixture import prompt_order
 from gvm_trainer.prompts.prompt_set import PromptSet, remarks
+from gvm_trainer.prompts.upcoming import UpcomingPrompts
 from gvm_trainer.records.iteration_metrics import Trained
 from gvm_trainer.records.reporter import Reporter
 from gvm_trainer.rewards.watch import RewardWatch
@@ -49,6 +51,7 @@ class TrainingLoop:
 
     spec: JobSpec
     training: PromptSet
+    upcoming: UpcomingPrompts
     schedule: Schedule
     reward_watch: RewardWatch
     updater: Updater
@@ -70,7 +73,7 @@ class TrainingLoop:
         state = await self.checkpointer.restore()
         await self._start(state)
         with stopping.deferred(self.checkpointer.announce_stop):
-            with suppress(StoppedError):
+            with suppress(StoppedError), closing(self.upcoming):
                 while self._continues(state):
                     await self._iterate(state)
                     self.checkpointer.check()
@@ -100,7 +103,11 @@ class TrainingLoop:
     async def _sample(self, state: RunState) -> SampledBatch:
         prompts = await self._next_prompts(state)
         batch = await self.schedule.run(
-            prompts, iteration=state.iteration + 1, policy_version=state.served_version, first_score=state.first_score
+            prompts,
+            iteration=state.iteration + 1,
+            policy_version=state.served_version,
+            first_score=state.first_score,
+            after_plan=partial(self._prepare_prompts, state, iteration=state.iteration + 2),
         )
         return await self._check_reward(batch)
 
@@ -157,9 +164,13 @@ class TrainingLoop:
         reporter.write(reporter.with_times(line, state), [rollout.num_generated for rollout in batch.rollouts])
 
     async def _next_prompts(self, state: RunState) -> list[Prompt]:
-        indices = state.order.draw(self.spec.algorithm.prompts_per_iteration)
-        with self.reporter.timed("plan"):  # they are tokenised now
-            return await asyncio.to_thread(lambda: [self.training.prompts[i] for i in indices])
+        with self.reporter.timed("plan"):
+            return await self.upcoming.draw(state.order)
+
+    def _prepare_prompts(self, state: RunState, *, iteration: int) -> None:
+        """Not with images, whose processor cannot be shared with another thread."""
+        if iteration <= self.spec.algorithm.max_iterations and not self.spec.has_images:
+            self.upcoming.begin(state.order)
 
     async def _check_reward(self, batch: SampledBatch) -> SampledBatch:
         """End the run if the reward does not work, before a checkpoint contains unusable rollouts."""
@@ -220,6 +231,7 @@ class TrainingLoop:
             prompts, iteration=batch.iteration + 1, policy_version=state.served_version, first_score=state.first_score
         )
         plan = await interruptible(planning, when=lambda: self._is_resumable(state) or self._stop_abandons_samples())
+        self._prepare_prompts(state, iteration=batch.iteration + 2)
         started = time.perf_counter()
         async with beside(self.schedule.sample(plan)) as sampling:
             trained = await self._train(state, batch)

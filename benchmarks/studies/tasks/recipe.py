@@ -91,6 +91,13 @@ def _in_bfloat16(study: Study) -> Study:
     return replace(study, designs={**study.designs, **faster})
 
 
+def _first_job() -> Study:
+    """The recipe's two best rates tie on the first tuning seed, so it gets two more."""
+    study = _in_bfloat16(_with_its_parts(_against_groups(examples.FIRST, 2, is_slow=True)))
+    recipe = replace(study.designs[RECIPE], tuning_seeds=_THREE_SEEDS)
+    return replace(study, designs={**study.designs, RECIPE: recipe}, first_rate=2e-4)
+
+
 def _chosen_against_random(name: str, chosen: Settings, at_random: Settings) -> Study:
     return replace(
         sums.UNFILTERED,
@@ -110,7 +117,7 @@ STUDIES = [
     _against_groups(examples.PARTIAL_CREDIT, 4),
     _chosen_against_random("weighted", _recipe(), _random_pairs()),
     _chosen_against_random("raftpp", _RAFT | sampling("gvm_auto", 1 / 8, 128), _RAFT | sampling("uniform", 1, 128)),
-    _in_bfloat16(_with_its_parts(_against_groups(examples.FIRST, 2, is_slow=True))),
+    _first_job(),
     _against_groups(examples.REASONING, 4, num_samples=32, is_slow=True),
     _at_equal_cost(_against_groups(word_problems.TASK, 4, num_samples=32, is_slow=True), word_problems.TASK),
 ]

@@ -64,7 +64,7 @@ def _prompt_findings(
         yield shown_messages(where, row.messages)
         yield Finding.of(error)._replace(kind="warning")
         return
-    token_ids = renderer.prompt_tokens(row.problem, text)
+    (token_ids,) = renderer.prompt_tokens([row.problem], [text])
     yield shown_prompt(where, token_ids, tokenizer)
     if tag := thinking.opened_by(renderer.special.unmarked(text)):
         yield Finding(

@@ -24,6 +24,8 @@ EFFICIENT_TRAFFIC = 0.25
 """Largest share of the training time for traffic between nodes that is called efficient."""
 _CPU_ADAM_RATE = 1e9
 """Parameters per second that a process updates with an offloaded optimiser. An estimate."""
+_SECONDS_PER_PROMPT, _SECONDS_PER_PREDICTED_PROMPT, _SECONDS_PER_SAMPLE = 1e-5, 2e-5, 5e-5
+"""For `allocation`, as benchmarks/planning.py measures them on an AMD EPYC."""
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -168,6 +170,13 @@ def weight_sync(spec: JobSpec, work: Workload, assumed: Assumptions, *, model_by
             "model.lora.serving adapter avoids this, but samples more slowly"
         )
     return Stage(name="weight sync", seconds=sync_share(spec) * seconds, bound=bound)
+
+
+def allocation(spec: JobSpec, work: Workload) -> Stage:
+    """Rank 0 and the allocator learn from the results and choose the next prompts. No GPU works meanwhile."""
+    per_prompt = _SECONDS_PER_PREDICTED_PROMPT if spec.predicts_accept_rates else _SECONDS_PER_PROMPT
+    seconds = per_prompt * spec.algorithm.prompts_per_iteration + _SECONDS_PER_SAMPLE * work.num_samples
+    return Stage(name="allocation", seconds=seconds, bound="one CPU core; fewer algorithm.promptsPerIteration help")
 
 
 def sync_share(spec: JobSpec) -> float:

@@ -8,7 +8,7 @@ from gvm_api.errors import SpecError
 from gvm_api.gpu_time.server_memory import ServerMemory
 from gvm_api.gpu_time.speed import hand_over_seconds
 from gvm_api.spec import GVMTrainingJob, JobSpec
-from gvm_cli.plan.duration import Stage, sampling, sync_share, training, weight_sync
+from gvm_cli.plan.duration import Stage, allocation, sampling, sync_share, training, weight_sync
 from gvm_cli.plan.gpus import GB, GPUS
 from gvm_cli.plan.learner import LearnerMemory, learner_memory, offloaded_bytes
 from gvm_cli.plan.model_shape import ModelShape
@@ -45,6 +45,8 @@ class Estimate:
     """Bytes that a colocated learner keeps on the GPU while the servers sample."""
     work: Workload
     stages: tuple[Stage, ...]
+    """Those in which GPUs work: sampling, training and the weight sync."""
+    allocation: Stage
 
     @property
     def learner_parts(self) -> Mapping[str, int]:
@@ -71,9 +73,9 @@ class Estimate:
         """Seconds per iteration."""
         sampling, training, sync = (stage.seconds for stage in self.stages)
         if not self.is_overlapped:
-            return sampling + training + sync
+            return sampling + training + sync + self.allocation.seconds
         hidden = self.sync_share * max(0.0, sampling - training) if self.sends_ahead else 0.0
-        return max(sampling, training) + max(0.0, sync - hidden)
+        return max(sampling, training) + max(0.0, sync - hidden) + self.allocation.seconds
 
     @property
     def gpu_hours(self) -> float:
@@ -119,6 +121,7 @@ def estimate(job: GVMTrainingJob, shape: ModelShape, gpu: str, assumed: Assumpti
         server=server,
         left_by_learner=GB + buffer if spec.rollout.colocate else 0,
         work=work,
+        allocation=allocation(spec, work),
         stages=(
             sampling(spec, shape, card, server, work, assumed),
             training(spec, shape, card, work, assumed),

@@ -36,7 +36,8 @@ def memory_table(estimate: Estimate) -> Table:
 def time_table(estimate: Estimate) -> Table:
     """A row for each stage of an iteration."""
     rows: Table = [("stage", "time", "share", "bound by")]
-    rows += [(s.name, seconds(s.seconds), f"{s.seconds / estimate.seconds:.0%}", s.bound) for s in estimate.stages]
+    stages = (*estimate.stages, estimate.allocation)
+    rows += [(s.name, seconds(s.seconds), f"{s.seconds / estimate.seconds:.0%}", s.bound) for s in stages]
     return [*rows, ("iteration", seconds(estimate.seconds), "", "")]
 
 
@@ -142,6 +143,7 @@ def as_object(
         "gpu_hours_range": list(likely_range(estimate.gpu_hours)),
         "idle_share": estimate.idle_share,
         "stages": [asdict(stage) for stage in estimate.stages],
+        "allocation": asdict(estimate.allocation),
         "assumed": asdict(assumed),
         "problems": list(problems),
     }

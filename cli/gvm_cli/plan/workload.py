@@ -16,6 +16,8 @@ ACCEPT_RATE = 0.5
 _RANDOM_PROMPTS, _CHOSEN_PROMPTS = 1.0, 2.0
 """Concentration a + b of the Beta distribution of the sampled prompts' acceptance rates. Policies that estimate rates
 avoid those near 0 and 1. A recorded run of Qwen2.5-Math-1.5B on random prompts has 0.7."""
+_THINNED_SHARE = 0.6
+"""What a fitted baseline trains on under `cost: total`. benchmarks/real_rates.py measures it at GPU prices."""
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -127,8 +129,10 @@ def _num_hand_overs(spec: JobSpec, mean_size: float) -> int:
 
 
 def _trained_share(spec: JobSpec, mean_size: float, accept_rate: float) -> float:
-    """Share of the new samples that have a gradient. With a fitted baseline, thinning may leave fewer."""
+    """Share of the new samples' tokens that are trained on."""
     algorithm, allocation = spec.algorithm, spec.allocation
+    if algorithm.fits_baseline and allocation.cost == "total":
+        return _THINNED_SHARE
     if algorithm.trains_on_every_sample or algorithm.advantage is not None or algorithm.fits_baseline:
         return 1.0
     # The paper's code draws its pilot in addition to the budget.

@@ -1,15 +1,15 @@
 """The settings that follow from a probe. Pure."""
 
 from dataclasses import dataclass
+from typing import Any
 
-from gvm_api.job_file.recommended import BASELINE, CHOSEN_SHARE, MIN_VISITS, POLICY
+from gvm_api.job_file.recommended import MIN_VISITS, POLICY
 from gvm_api.job_file.small_data import fitted
 from gvm_api.job_file.training_warnings import allocation_advice
 from gvm_api.load import InvalidJobError, validate_job
-from gvm_api.rounds import usual_width
 from gvm_api.spec import GVMTrainingJob, JobSpec
 from gvm_api.spec.training import MAX_PROMPTS
-from gvm_api.trial import Forecast, Probe
+from gvm_api.trial import Forecast, Interval, Probe
 from gvm_cli.job_advice import repeats_advice
 
 _WORTH_IT = 1.15
@@ -36,14 +36,12 @@ def advise(job: GVMTrainingJob, probe: Probe) -> Advice:
         return Advice(settings={}, reasons=[_too_few(probe)])
     if spec.reward.compares_groups and not algorithm.needs_groups:
         return Advice(settings={}, reasons=["the reward has scope group, so savings from single samples do not apply"])
-    reasons = _estimator_advice(job)
     if allocation.policy == POLICY and not allocation_advice(spec, probe.num_training_prompts):
-        reasons += ["the job already has the recommended allocation", *_remarks(job, {}, probe.num_training_prompts)]
-        return Advice(settings={}, reasons=reasons)
+        return Advice(settings={}, reasons=_remarks(job, {}, probe.num_training_prompts))
     num_samples = _num_samples(spec, probe)
     are_visits_rare = num_samples * algorithm.max_iterations < MIN_VISITS * probe.num_training_prompts
     policy, per_prompt, why = _design(spec, forecast, are_visits_rare=are_visits_rare)
-    reasons.append(why)
+    reasons = [why]
     wanted = max(algorithm.updates_per_iteration, round(num_samples / per_prompt))
     num_prompts = min(wanted, probe.num_training_prompts, MAX_PROMPTS)
     if num_prompts < wanted:
@@ -69,31 +67,22 @@ def advise(job: GVMTrainingJob, probe: Probe) -> Advice:
     return Advice(settings=needed, reasons=[*reasons, *_remarks(job, needed, probe.num_training_prompts)])
 
 
-def _estimator_advice(job: GVMTrainingJob) -> list[str]:
-    """It changes what the job optimises, so it is not among the settings."""
-    algorithm = job.spec.algorithm
-    if algorithm.family == "raft":
-        return [f"for a pretrained model, we recommend algorithm.name: grpo with baseline: {BASELINE}"]
-    if algorithm.fits_baseline or job.spec.reward.compares_groups:
-        return []
-    try:
-        _changed(job, {"algorithm": {"baseline": BASELINE}, "allocation": {"policy": POLICY}})
-    except InvalidJobError:  # the job needs its groups
-        return []
-    return [f"algorithm.baseline: {BASELINE} needs only one sample per prompt; docs/convergence.md says when that pays"]
-
-
-def _changed(job: GVMTrainingJob, settings: dict[str, Fields]) -> JobSpec:
-    """The job with these settings. Raises InvalidJobError if they do not fit it."""
+def changed_manifest(job: GVMTrainingJob, settings: dict[str, Fields]) -> dict[str, Any]:
+    """The job's file with these settings."""
     manifest = job.model_dump(mode="json", exclude_unset=True)
     manifest["spec"] |= {part: manifest["spec"].get(part, {}) | fields for part, fields in settings.items()}
-    return validate_job(manifest).spec
+    return manifest
+
+
+def format_saving(saving: Interval) -> str:
+    """For example: 1.52 (1.20 to 1.91)."""
+    return f"{saving.value:.2f} ({saving.low:.2f} to {saving.high:.2f})"
 
 
 def _design(spec: JobSpec, forecast: Forecast, *, are_visits_rare: bool) -> tuple[str, float, str]:
     """Policy, samples per prompt, and the reason for them."""
     allocation = spec.allocation.model_copy(update={"policy": POLICY})
-    per_prompt = CHOSEN_SHARE * usual_width(spec.model_copy(update={"allocation": allocation}), CHOSEN_SHARE)
+    per_prompt = allocation.default_size(needs_groups=spec.algorithm.needs_groups)
     if allocation.known_rates is not None:
         return POLICY, per_prompt, "the known rates find the prompts that are worth a sample"
     if forecast.ceiling.value < _WORTH_IT:
@@ -118,7 +107,7 @@ def _num_samples(spec: JobSpec, probe: Probe) -> float:
 def _remarks(job: GVMTrainingJob, settings: dict[str, Fields], num_prompts: int) -> list[str]:
     """What gvm validate would say: what else has to change, or that gvm_select has little to choose by."""
     try:
-        spec = _changed(job, settings)
+        spec = validate_job(changed_manifest(job, settings)).spec
     except InvalidJobError as error:
         return [f"with these settings, {problem}" for problem in error.problems]
     advice = repeats_advice(spec, num_prompts) if spec.allocation.facts.selects else ""

@@ -20,7 +20,8 @@ from gvm_api.trial import PROBE_PROMPTS, Forecast, Interval, Probe, Quantiles
 from gvm_cli.job_argument import JobFile, Overrides, read_here
 from gvm_cli.job_checks import check_job, warn
 from gvm_cli.packages import exit_unless_installed
-from gvm_cli.probe.advice import Advice, advise
+from gvm_cli.probe.advice import Advice, advise, format_saving
+from gvm_cli.probe.verdict import Verdict, verdict_on
 from gvm_cli.run.gpus import visible_gpus
 from gvm_cli.terminal import new_console, print_table, printable
 from gvm_cli.trials.running import (
@@ -55,7 +56,7 @@ def probe(
 
     Samples a few hundred responses with the job's servers and reward, and trains on
     none. Prints acceptance rates, lengths and gradient norms, the savings in total
-    cost with their intervals, and the settings to use. The job's run directory is
+    cost with their intervals, which baseline to use, and the settings. The job's run directory is
     left alone. A job with sft takes those steps first, within --timeout.
 
     Example: gvm probe arithmetic.yaml
@@ -77,14 +78,16 @@ def probe(
     measured = finding_of(outcome, Probe, "a probe")
     if not measured.remarks:  # which refer to the samples
         outcome.tidy()
-    advice = advise(job, measured)
+    advice, verdict = advise(job, measured), verdict_on(job, measured)
     if as_json:
-        typer.echo(json.dumps(measured.model_dump(mode="json") | asdict(advice), indent=2))
+        typer.echo(
+            json.dumps(measured.model_dump(mode="json") | asdict(advice) | {"verdict": asdict(verdict)}, indent=2)
+        )
     else:
-        print_probe(new_console(), measured, advice)
+        print_probe(new_console(), measured, advice, verdict)
 
 
-def print_probe(console: Console, measured: Probe, advice: Advice) -> None:
+def print_probe(console: Console, measured: Probe, advice: Advice, verdict: Verdict) -> None:
     """Print a probe for people."""
     counts = measured.prompts_by_accepted
     rows = [
@@ -113,9 +116,12 @@ def print_probe(console: Console, measured: Probe, advice: Advice) -> None:
         _print_forecast(console, measured.forecast, measured.prices)
     for line in (*measured.remarks, *advice.reasons):
         console.print(f"\n{printable(line[0].upper() + line[1:])}.")
-    if advice.settings:
+    console.print(f"\nVerdict: {verdict.reason}.")
+    if verdict.settings:
         console.print("Use these settings, which keep the number of samples per iteration:\n")
-        console.print(textwrap.indent(yaml_format.dump(advice.settings), "  "), end="")
+        console.print(textwrap.indent(yaml_format.dump(verdict.settings), "  "), end="")
+    elif measured.forecast is not None:
+        console.print("The job needs no other settings.")
 
 
 def _opening_sentences(counts: Sequence[int]) -> str:
@@ -140,12 +146,13 @@ def _opening_sentences(counts: Sequence[int]) -> str:
 
 def _print_forecast(console: Console, forecast: Forecast, prices: dict[str, float]) -> None:
     ways = {
+        "the fitted baseline instead of groups": forecast.baseline,
         f"1 sample each of more prompts, instead of groups of {forecast.width}": forecast.breadth,
-        "on top: choosing prompts by their predicted difficulty": forecast.realised,
+        "on top of 1 sample: reading every prompt to choose (gvm_auto only does if it pays)": forecast.realised,
         "or, at best: if their difficulty were known for free": forecast.ceiling,
     }
-    rows = [(way, _format_saving(saving), _verdict(saving)) for way, saving in ways.items()]
-    header = ("way of sampling", "times cheaper (90 % interval)", "verdict")
+    rows = [(way, format_saving(saving), _meaning(saving)) for way, saving in ways.items() if saving]
+    header = ("way of sampling", "times cheaper (90 % interval)", "result")
     print_table(console, "total cost of an equally precise gradient", [header, *rows])
     console.print(
         f"Reading a prompt's token costs {prices['prefilled']:g} times as much as generating one, and training on a "
@@ -154,7 +161,7 @@ def _print_forecast(console: Console, forecast: Forecast, prices: dict[str, floa
     )
 
 
-def _verdict(saving: Interval) -> str:
+def _meaning(saving: Interval) -> str:
     if saving.low <= 1 <= saving.high:
         return "no clear difference"
     if saving.value >= 1:
@@ -167,7 +174,3 @@ def _format_quantiles(quantiles: Quantiles) -> str:
         f"{x:,.0f}" if x >= 100 else f"{x:.3g}" for x in (quantiles.p10, quantiles.median, quantiles.p90)
     )
     return f"{median} ({p10} to {p90})"
-
-
-def _format_saving(saving: Interval) -> str:
-    return f"{saving.value:.2f} ({saving.low:.2f} to {saving.high:.2f})"

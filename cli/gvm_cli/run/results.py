@@ -141,7 +141,10 @@ def _training_rows(spec: JobSpec, lines: Sequence[IterationRecord], *, has_one_r
 
 def _time(lines: Sequence[IterationRecord]) -> list[str]:
     seconds = total(lines, lambda line: line.stage_seconds("total"))
-    stages = ", ".join(f"{name} {percent(spent / seconds)}" for name, spent in largest_stages(lines).items())
+    largest = largest_stages(lines)
+    if largest and (rest := seconds - sum(largest.values())) >= 0.01 * seconds:
+        largest["other"] = rest
+    stages = ", ".join(f"{name} {percent(spent / seconds)}" for name, spent in largest.items())
     return [f"{duration(seconds)} in iterations{': ' if stages else ''}{stages}"] if seconds else []
 
 

@@ -34,13 +34,14 @@ def baseline_advice(spec: JobSpec, response_tokens: int | None = None) -> str:
     if length > SHORT_RESPONSE_TOKENS or spec.algorithm.fits_baseline or not can_fit_baseline(spec):
         return ""
     fields = "algorithm.baseline" if spec.algorithm.name in WITH_BASELINES else "algorithm.name: grpo with baseline"
-    return f"for {responses}, we recommend {fields}: {BASELINE} (docs/convergence.md)"
+    weights = "" if spec.algorithm.weights == "prompt_mean" else " and weights: prompt_mean"
+    return f"for {responses}, we recommend {fields}: {BASELINE}{weights} (docs/convergence.md)"
 
 
 def can_fit_baseline(spec: JobSpec) -> bool:
-    """Whether the job would be valid, and learn from the same rewards, as the recommended one."""
+    """Whether the job would be valid with the recommended algorithm and allocation."""
     fields = spec.model_dump(mode="json", exclude_unset=True)
-    fields["algorithm"] = fields.get("algorithm", {}) | {"name": "grpo", "baseline": BASELINE}
+    fields["algorithm"] = fields.get("algorithm", {}) | {"name": "grpo", "baseline": BASELINE, "weights": "prompt_mean"}
     fields["allocation"] = {"policy": POLICY}
     try:
         JobSpec.model_validate(fields)

@@ -323,7 +323,9 @@ def test_json_has_the_same_in_bytes_and_adds_up(tmp_path: Path) -> None:
     assert parts.pop("peak") == sum(parts.values())
     assert parts["weights"] == 2 * 1_543_714_304
     assert plan["iteration"]["bytes_per_sync"] == 4 * 2 * 1_543_714_304
-    assert plan["iteration"]["seconds"] == pytest.approx(sum(stage["seconds"] for stage in plan["stages"]))
+    assert plan["iteration"]["seconds"] == pytest.approx(
+        sum(stage["seconds"] for stage in (*plan["stages"], plan["allocation"]))
+    )
     assert plan["problems"] == []
 
 

@@ -189,7 +189,11 @@ CASES = (
     Case(
         "GVMJobDiverging",
         "0.4 nats before, 0.02 now",
-        series={job("gvm_entropy_nats"): "0.4x10 0.02x40", job("gvm_accept_rate"): "0.3x50"},
+        series={
+            job("gvm_entropy_nats"): "0.4x10 0.02x40",
+            job("gvm_accept_rate"): "0.3x50",
+            job("gvm_reward_mean"): "0.3x50",
+        },
         at="40m",
         says="5%",
         sign="entropy",
@@ -197,8 +201,47 @@ CASES = (
     Case(
         "GVMJobDiverging",
         "sure of itself and right",
-        series={job("gvm_entropy_nats"): "0.4x10 0.02x40", job("gvm_accept_rate"): "0.3x10 0.97x40"},
+        series={
+            job("gvm_entropy_nats"): "0.4x10 0.02x40",
+            job("gvm_accept_rate"): "0.97x50",
+            job("gvm_reward_mean"): "0.97x50",
+        },
         at="40m",
+        sign="entropy",
+    ),
+    Case(
+        "GVMJobDiverging",
+        "sure of itself on a plateau",
+        series={
+            job("gvm_entropy_nats"): "0.9x10 0.02x40",
+            job("gvm_accept_rate"): "0.02x5 0.9x5 0.5x40",
+            job("gvm_reward_mean"): "0.02x5 0.9x5 0.5x40",
+        },
+        at="40m",
+        sign="entropy",
+    ),
+    Case(
+        "GVMJobDiverging",
+        "the chosen prompts stay hard, but all prompts get easier",
+        series={
+            job("gvm_entropy_nats"): "0.4x10 0.02x40",
+            job("gvm_accept_rate"): "0.5x50",
+            job("gvm_reward_mean"): "0.5x50",
+            job("gvm_reward_mean_uniform"): "0.4x10 0.88x40",
+        },
+        at="40m",
+        sign="entropy",
+    ),
+    Case(
+        "GVMJobDiverging",
+        "sure of itself, and has lost what it had learned",
+        series={
+            job("gvm_entropy_nats"): "0.4x10 0.02x40",
+            job("gvm_accept_rate"): "0.1x5 0.5x5 0x40",
+            job("gvm_reward_mean"): "-0.8x5 0x5 -1x40",
+        },
+        at="40m",
+        says="5%",
         sign="entropy",
     ),
     Case(

@@ -23,6 +23,7 @@ from gvm_trainer.loop import TrainingLoop
 from gvm_trainer.process.termination import InvalidInputError
 from gvm_trainer.prompts.order import PromptOrder
 from gvm_trainer.prompts.prompt_set import PromptSet
+from gvm_trainer.prompts.upcoming import UpcomingPrompts
 from gvm_trainer.records.stopwatch import Stopwatch
 from gvm_trainer.rewards.watch import RewardWatch
 from gvm_trainer.rollouts.client import RolloutError
@@ -113,6 +114,7 @@ def third_iteration(
     loop = TrainingLoop(
         spec=spec,
         training=PromptSet(prompts=(PROMPT,), num_dropped=0),
+        upcoming=UpcomingPrompts((PROMPT,), 1, lambda _: None),
         schedule=cast(Any, schedule or ScheduleWithoutVerdicts()),
         reward_watch=RewardWatch(spec, nobody, needs_positive_rewards=False),
         updater=cast(Any, updater),
@@ -164,7 +166,12 @@ def test_a_run_is_running_during_its_first_evaluation_whose_score_reaches_the_sc
         "checkpointer": MagicMock(restore=noting("restore", RunState(order=PromptOrder(num_prompts=1, seed=0)))),
         "reporter": MagicMock(running=lambda _: events.append("Running"), timed=lambda *_, **__: nullcontext()),
     }
-    loop = TrainingLoop(spec=spec_of(), training=PromptSet(prompts=(PROMPT,), num_dropped=0), **parts)
+    loop = TrainingLoop(
+        spec=spec_of(),
+        training=PromptSet(prompts=(PROMPT,), num_dropped=0),
+        upcoming=UpcomingPrompts((PROMPT,), 1, lambda _: None),
+        **parts,
+    )
     with pytest.raises(RolloutError):
         asyncio.run(loop.run())
     assert events == ["restore", "sync", "Running", "evaluation", score]

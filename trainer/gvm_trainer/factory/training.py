@@ -81,7 +81,10 @@ def build_schedule(
 ) -> tuple[Schedule, list[Part]]:
     """The job's schedule, and the parts to save with it."""
     is_tuned = spec.allocation.cost == "total"
-    focus, tuner = Focus(), Tuner(spec, prices, _baseline(estimator), is_broad=chooses_by_spread(spec, conventions))
+    focus, tuner = (
+        Focus(),
+        Tuner(spec, prices, fitted_baseline(estimator), is_broad=chooses_by_spread(spec, conventions)),
+    )
     # Checkpoints of gvm_select have the tuner's files even if it is idle, and the focus shares one of them.
     parts: list[Part] = [focus, tuner] if is_tuned or spec.allocation.facts.selects else []
     measures_spread = spec.algorithm.needs_groups or chooses_by_spread(spec, conventions)
@@ -140,7 +143,7 @@ async def open_extensions(
 ) -> list[Extension]:
     """The job's extensions, in the order in which they act. Their connections last as long as the stack is open."""
     extensions: list[Extension] = [] if prices.sharing else [EarlierAccounting(spec)]
-    if (baseline := _baseline(estimator)) is not None:  # before replay, whose samples it must not weigh
+    if (baseline := fitted_baseline(estimator)) is not None:  # before replay, whose samples it must not weigh
         extensions.append(BaselineFitting(baseline, warn))
     if spec.replays:
         extensions.append(
@@ -156,5 +159,6 @@ async def open_extensions(
     return extensions
 
 
-def _baseline(estimator: Estimator) -> Baseline[Any] | None:
+def fitted_baseline(estimator: Estimator) -> Baseline[Any] | None:
+    """The estimator's fitted baseline, if it has one."""
     return estimator.baseline if isinstance(estimator.baseline, Baseline) else None

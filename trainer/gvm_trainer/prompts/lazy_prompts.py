@@ -5,14 +5,11 @@ import itertools
 import re
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
-from typing import TYPE_CHECKING, overload
+from typing import overload
 
 from gvm_trainer.prompt import Prompt
 from gvm_trainer.prompts.problems import Problem, Problems
 from gvm_trainer.prompts.rendering import PromptRenderer
-
-if TYPE_CHECKING:
-    pass
 
 _MAX_REMEMBERED_TOKENS = 2**21
 """About 100 MB of prompts, which is all of a small data set."""
@@ -20,13 +17,22 @@ _MAX_REMEMBERED_TOKENS = 2**21
 
 def rendered_prompt(prompt: Prompt, problem: Problem, renderer: PromptRenderer) -> Prompt:
     """A problem's prompt with its text and tokens."""
-    text = renderer.short_text(problem)
-    return replace(
-        prompt,
-        text=renderer.special.unmarked(text),
-        token_ids=renderer.prompt_tokens(problem, text),
-        messages=renderer.messages(problem) if renderer.is_chat else (),
-    )
+    return _rendered([prompt], [problem], renderer)[0]
+
+
+def _rendered(prompts: Sequence[Prompt], problems: Sequence[Problem], renderer: PromptRenderer) -> list[Prompt]:
+    texts = list(map(renderer.short_text, problems))
+    return [
+        replace(
+            prompt,
+            text=renderer.special.unmarked(text),
+            token_ids=tokens,
+            messages=renderer.messages(problem) if renderer.is_chat else (),
+        )
+        for prompt, problem, text, tokens in zip(
+            prompts, problems, texts, renderer.prompt_tokens(problems, texts), strict=True
+        )
+    ]
 
 
 class LazyPrompts(Sequence[Prompt]):
@@ -67,18 +73,30 @@ class LazyPrompts(Sequence[Prompt]):
         assert problem is not None, "rows without an answer were left out"
         return problem
 
+    def at(self, indices: Sequence[int]) -> list[Prompt]:
+        """Several prompts, which are tokenised together."""
+        return self._prompts([self.numbers[index] for index in indices])
+
     def _prompt(self, number: int) -> Prompt:
-        if number in self._remembered:
-            return self._remembered[number]
-        problem = self._problem(number)
-        prompt = rendered_prompt(self.problems.prompt(problem, source=self._source), problem, self.renderer)
+        return self._remembered.get(number) or self._prompts([number])[0]
+
+    def _prompts(self, numbers: Sequence[int]) -> list[Prompt]:
+        known = {number: self._remembered[number] for number in numbers if number in self._remembered}
+        if missing := [number for number in numbers if number not in known]:
+            problems = list(map(self._problem, missing))
+            bare = [self.problems.prompt(problem, source=self._source) for problem in problems]
+            for number, prompt in zip(missing, _rendered(bare, problems, self.renderer), strict=True):
+                known[number] = prompt
+                self._remember(number, prompt)
+        return [known[number] for number in numbers]
+
+    def _remember(self, number: int, prompt: Prompt) -> None:
         if self._num_tokens < _MAX_REMEMBERED_TOKENS:
             self._remembered[number] = prompt
             self._num_tokens += len(prompt.token_ids) + len(repr(prompt.row)) // 32 + 16
             self._num_tokens += (
                 sum(len(image.source) for image in prompt.images if isinstance(image.source, bytes)) // 32
             )
-        return prompt
 
 
 class JoinedPrompts(Sequence[Prompt]):
@@ -101,6 +119,16 @@ class JoinedPrompts(Sequence[Prompt]):
             return tuple(self[position] for position in place)
         at = bisect.bisect(self._starts, place) - 1
         return self.parts[at][place - self._starts[at]]
+
+
+def prompts_at(prompts: Sequence[Prompt], indices: Sequence[int]) -> list[Prompt]:
+    """The prompts at these ascending indices."""
+    found, start = list[Prompt](), 0
+    for part in source_parts(prompts):
+        own = [index - start for index in indices if start <= index < start + len(part)]
+        found += part.at(own) if isinstance(part, LazyPrompts) else [part[index] for index in own]
+        start += len(part)
+    return found
 
 
 def source_parts(prompts: Sequence[Prompt]) -> Sequence[Sequence[Prompt]]:

@@ -5,7 +5,6 @@ import json
 import logging
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from typing import TYPE_CHECKING
 
 from gvm_api.errors import SpecError
 from gvm_api.run_inputs import EvaluationInput
@@ -13,9 +12,6 @@ from gvm_api.spec import JobSpec
 from gvm_trainer.prompt import Prompt
 from gvm_trainer.prompts.lazy_prompts import LazyPrompts, source_parts
 from gvm_trainer.prompts.problems import Problem
-
-if TYPE_CHECKING:
-    pass
 
 logger = logging.getLogger(__name__)
 

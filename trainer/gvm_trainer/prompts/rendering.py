@@ -88,10 +88,13 @@ class PromptRenderer:
         except ValueError as error:
             raise SpecError("spec.dataset.imageField", str(error), "change the row, or the template") from error
 
-    def prompt_tokens(self, problem: Problem, short_text: str) -> ModelInput:
-        """The token IDs of the whole prompt, with its images."""
-        (ids,) = self.token_ids([self._expand_images(short_text, problem)])
-        return self._images.with_images(ids, problem.images) if self._images and problem.images else tuple(ids)
+    def prompt_tokens(self, problems: Sequence[Problem], short_texts: Sequence[str]) -> list[ModelInput]:
+        """The token IDs of whole prompts, with their images."""
+        encoded = self.token_ids(list(map(self._expand_images, short_texts, problems)))
+        return [
+            self._images.with_images(ids, problem.images) if self._images and problem.images else tuple(ids)
+            for ids, problem in zip(encoded, problems, strict=True)
+        ]
 
     def short_text(self, problem: Problem) -> str:
         """`text` with one placeholder for each image."""

@@ -4,8 +4,10 @@ A tokenizer cannot distinguish the template's special tokens from the same chara
 before the template is applied, and the result is tokenised around the marks.
 """
 
+import copy
 import re
 from collections.abc import Sequence
+from functools import cached_property
 from itertools import takewhile
 from typing import Any
 
@@ -70,7 +72,15 @@ class SpecialText:
     def _encode_marked(self, text: str) -> list[int]:
         parts = _MARKED.split(text)  # every second part is the number of a special token
         ids = [
-            self.encode(self._tokens[int(part)], as_text=True) if place % 2 else self.encode(part, as_text=False)
+            self._as_text(self._tokens[int(part)]) if place % 2 else self.encode(part, as_text=False)
             for place, part in enumerate(parts)
         ]
         return [token_id for part in ids for token_id in part]
+
+    def _as_text(self, token: str) -> list[int]:
+        return list(self._own_tokenizer(token, split_special_tokens=True, **_BARE).input_ids)
+
+    @cached_property
+    def _own_tokenizer(self) -> PreTrainedTokenizerBase:
+        """A copy, because splitting special tokens changes a tokenizer, and prompts are rendered beside other work."""
+        return copy.deepcopy(self._tokenizer)

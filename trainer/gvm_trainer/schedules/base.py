@@ -6,7 +6,7 @@ learner and the allocator, `sample` needs only servers and reward, and `finish` 
 
 import time
 from abc import ABC, abstractmethod
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
@@ -65,12 +65,17 @@ class Schedule(ABC):
         iteration: int,
         policy_version: int,
         first_score: EvaluationScore | None = None,
+        after_plan: Callable[[], None] = lambda: None,
     ) -> SampledBatch:
         """Plan, sample and finish, one after the other."""
         plan = await self.plan(prompts, iteration=iteration, policy_version=policy_version, first_score=first_score)
+        after_plan()
         with self.reporter.timed("main"):
             batch = await self.sample(plan)
         return await self.finish(batch)
+
+    def anticipate(self, prompts: Sequence[Prompt]) -> None:  # noqa: B027 (a schedule need not have such work)
+        """Do the work on a later plan's prompts that needs no results. It runs in a thread, beside other methods."""
 
     @abstractmethod
     async def plan(
@@ -94,7 +99,7 @@ class Schedule(ABC):
         return SampledBatch(
             iteration=plan.iteration,
             policy_version=plan.policy_version,
-            groups=[replace(group, planned_size=group.size("main")) for group in groups],
+            groups=[replace(g, planned_size=g.size("main")) if g.rollouts or g.planned_size else g for g in groups],
             plan=plan.figures,
             sampling_seconds=plan.sampling_seconds + time.perf_counter() - begun,
         )

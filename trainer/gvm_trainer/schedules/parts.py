@@ -30,6 +30,9 @@ class SamplingSettings:
 class Tuning(Protocol):
     """Chooses the width by what samples cost, under `allocation.cost: total`."""
 
+    def anticipate(self, prompts: Sequence[Prompt]) -> None:
+        """See `Schedule.anticipate`."""
+
     def for_sampling(self, num_prompts: int) -> SamplingSettings:
         """The settings that follow from the iterations so far."""
 
@@ -42,6 +45,9 @@ class Tuning(Protocol):
 
 class Prediction(Part, Protocol):
     """Predicts the results of prompts. Each iteration calls the methods in this order."""
+
+    def anticipate(self, prompts: Sequence[Prompt]) -> None:
+        """See `Schedule.anticipate`."""
 
     async def predict(self, prompts: Sequence[Prompt], settings: SamplingSettings, iteration: int) -> SamplingSettings:
         """The settings with the predictions."""

@@ -31,6 +31,11 @@ class Sequential(Schedule):
     predictor: Prediction | None = None
     conventions: RunConventions = CURRENT
 
+    def anticipate(self, prompts: Sequence[Prompt]) -> None:
+        """See `Schedule.anticipate`."""
+        for part in filter(None, (self.predictor, self.tuner)):
+            part.anticipate(prompts)
+
     async def plan(
         self,
         prompts: Sequence[Prompt],
@@ -121,7 +126,7 @@ class Sequential(Schedule):
             answer = await self.allocator.rules(request)
         if answer.bound:
             logger.warning("iteration %d: %s", requests.iteration, answer.bound)
-        rules = [answer.rule(at) for at in range(len(prompts))]
+        rules = answer.all_rules()
         figures = PlanFigures(
             policy=answer.policy,
             predicted_error=Variances(plan=answer.predicted_error, uniform=answer.predicted_error_uniform),

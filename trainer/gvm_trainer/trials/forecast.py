@@ -137,7 +137,7 @@ def _breadth_saving(single: _SingleSampleDesign, width: int) -> Interval:
         group_expense = max(0.0, group_noise[rows].mean() - signal) * group_cost[rows].mean()
         return float(group_expense / (max(_TINY, noise[rows].mean() - signal) * cost[rows].mean()))
 
-    return _interval(saving, m)
+    return with_interval(saving, m)
 
 
 def _trained_share(single: _SingleSampleDesign, width: int) -> FloatArray:
@@ -158,7 +158,7 @@ def _ceiling_saving(single: _SingleSampleDesign) -> Interval:
         noise, cost = single.expected_noise_and_cost(rows, rates, rates.values)
         return float(noise.mean() * cost.mean() / np.sqrt(noise * cost).mean() ** 2)
 
-    plain, upper = (_interval(fit, len(single.predicted)) for fit in (saving, partial(saving, with_hopeless=True)))
+    plain, upper = (with_interval(fit, len(single.predicted)) for fit in (saving, partial(saving, with_hopeless=True)))
     return Interval(value=max(1, plain.value), low=max(1, plain.low), high=max(1, plain.high, upper.high))
 
 
@@ -177,7 +177,7 @@ def _realised_saving(single: _SingleSampleDesign) -> tuple[float, Interval]:
     chances = {share: _chances(np.sqrt(expected[0] / expected[1]), share) for share in _SHARES}
     # By the forecast and not by the results, because the best of several results would flatter.
     share = max(_SHARES, key=lambda share: saving(chances[share], *expected, everything))
-    return share, _interval(partial(saving, chances[share], *single.measured_noise_and_cost()), len(reading))
+    return share, with_interval(partial(saving, chances[share], *single.measured_noise_and_cost()), len(reading))
 
 
 def _chances(values: FloatArray, share: float) -> FloatArray:
@@ -188,7 +188,7 @@ def _chances(values: FloatArray, share: float) -> FloatArray:
     return chances
 
 
-def _interval(saving: Callable[[Rows], float], num_prompts: int) -> Interval:
+def with_interval(saving: Callable[[Rows], float], num_prompts: int) -> Interval:
     """A saving and its 90 % interval, from resamples of the prompts.
 
     Chance differences look like room for allocation. Resamples add as much of that as the pool has, so it is taken off.

@@ -10,8 +10,9 @@ from numpy.typing import NDArray
 from gvm_api import env
 from gvm_api.cost import Sharing, prices_of
 from gvm_api.model_size import language_config
-from gvm_api.rounds import usual_width
+from gvm_api.rounds import selected_width
 from gvm_api.spec import JobSpec
+from gvm_api.spec.policies import estimator_kind
 from gvm_api.trial import PROBE_PROMPTS, PROBE_SAMPLES, Probe, Quantiles, Responses
 from gvm_trainer.engine.collective import Collective
 from gvm_trainer.loop import TrainingLoop
@@ -19,6 +20,7 @@ from gvm_trainer.losses.prefixes import expected_shared
 from gvm_trainer.process.termination import InvalidInputError
 from gvm_trainer.prompts.mixture import largest_draw
 from gvm_trainer.samples import Group, TrainingSample
+from gvm_trainer.trials.baseline_saving import baseline_saving
 from gvm_trainer.trials.forecast import forecast
 from gvm_trainer.trials.pool import Pool
 from gvm_trainer.trials.steps import begin, reward_remarks, sample_evenly, say
@@ -57,6 +59,9 @@ async def probe(loop: TrainingLoop) -> None:
     sharing = Sharing.of(spec, config, in_training=collective.engine.shares_prefixes)
     prices = replace(prices_of(spec, config), sharing=sharing)
     savings = await asyncio.to_thread(forecast, pool, prices, family=spec.algorithm.family, width=_width(spec))
+    if savings is not None:
+        saving = await asyncio.to_thread(baseline_saving, spec, groups, pool, prices)
+        savings = savings.model_copy(update={"baseline": saving})
     say(
         Probe(
             num_training_prompts=largest_draw(spec, loop.training.sizes),
@@ -97,7 +102,8 @@ async def _pool(spec: JobSpec, groups: Sequence[Group], collective: Collective) 
 def _width(spec: JobSpec) -> int:
     """The size of the job's groups, if it samples in groups."""
     size = spec.allocation.samples_per_prompt
-    width = usual_width(spec, size) if spec.allocation.facts.selects else round(size)
+    estimator = estimator_kind(spec.algorithm.family, fits_baseline=spec.algorithm.fits_baseline)
+    width = selected_width(estimator, size, spec.allocation) if spec.allocation.facts.selects else round(size)
     return width if width > 1 else _USUAL_WIDTH
 
 

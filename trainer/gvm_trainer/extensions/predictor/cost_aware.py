@@ -16,6 +16,7 @@ from gvm_trainer.extensions.predictor.outlines import outlines
 from gvm_trainer.extensions.predictor.regression import Predictor
 from gvm_trainer.extensions.predictor.token_counts import TokenCounts
 from gvm_trainer.samples import Group, Prompt
+from gvm_trainer.schedules.anticipation import Anticipated
 
 Read = Callable[[Sequence[Prompt]], Awaitable[np.ndarray]]
 """Lets the model read prompts, and returns their features [m, D]."""
@@ -47,6 +48,7 @@ class CostAwarePredictor:
     def __init__(self, sources: Sequence[str], *, selects_tokens: bool = False) -> None:
         self._sources, self._counts = sources, TokenCounts(may_select=selects_tokens)
         self._store = FeatureStore()
+        self._features = Anticipated(lambda prompts: (self._outlines(prompts), self._counts.of(prompts)))
         self._new_regressions()
 
     def _new_regressions(self) -> None:
@@ -63,14 +65,15 @@ class CostAwarePredictor:
         """How well hidden states have predicted."""
         return self._hidden.evidence
 
+    def anticipate(self, prompts: Sequence[Prompt]) -> None:
+        """Compute the features that `begin` needs, unless it is still open which tokens are counted."""
+        if self._counts.is_settled:
+            self._features(prompts)
+
     def begin(self, prompts: Sequence[Prompt], iteration: int) -> Forecast:
         """The predictions that cost nothing."""
-        forecast = Forecast(
-            iteration=iteration,
-            prompts=prompts,
-            outlines=self._outlines(prompts),
-            counts=self._counts.of(prompts),
-        )
+        outlines, counts = self._features(prompts)
+        forecast = Forecast(iteration=iteration, prompts=prompts, outlines=outlines, counts=counts)
         if (by_outline := self._outline.predict(forecast.outlines)) is not None:
             forecast.by_tokens = self._tokens.correct(by_outline, forecast.counts)
             forecast.features = self._store.fresh_features([prompt.id for prompt in prompts], iteration=iteration)

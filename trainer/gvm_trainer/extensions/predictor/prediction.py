@@ -57,6 +57,9 @@ class FullPrediction:
         self._reader, self._reporter, self._predictor = reader, reporter, Predictor()
         self._features: np.ndarray = np.empty((0, 0))
 
+    def anticipate(self, prompts: Sequence[Prompt]) -> None:
+        """Does nothing, because hidden states depend on the policy."""
+
     async def predict(
         self,
         prompts: Sequence[Prompt],
@@ -109,6 +112,10 @@ class BudgetedPrediction:
         self._reading = _NO_RESULTS
         self._postponed: list[int] = []
         """Positions of the trial reads that wait for the end of sampling."""
+
+    def anticipate(self, prompts: Sequence[Prompt]) -> None:
+        """See `Schedule.anticipate`."""
+        self._predictor.anticipate(prompts)
 
     async def predict(self, prompts: Sequence[Prompt], settings: SamplingSettings, iteration: int) -> SamplingSettings:
         """See `Prediction.predict`."""

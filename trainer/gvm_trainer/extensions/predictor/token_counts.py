@@ -31,6 +31,11 @@ class TokenCounts:
         self._selected: Tokens | None = None if may_select else _NONE
         """In ascending order. Empty means buckets, and None that no prompts have been seen."""
 
+    @property
+    def is_settled(self) -> bool:
+        """Whether it is known what is counted."""
+        return self._selected is not None
+
     def of(self, prompts: Sequence[Prompt]) -> FloatArray:
         """The square roots of each prompt's counts; [m, D]. The first call determines what is counted."""
         sequences = [np.fromiter(prompt.token_ids, np.int64) for prompt in prompts]

@@ -23,6 +23,7 @@ from gvm_trainer.extensions.tuning.reading import Reading, choose_reading, trial
 from gvm_trainer.extensions.tuning.width import baseline_width, choose_width
 from gvm_trainer.losses.prefixes import expected_shared
 from gvm_trainer.samples import Group, Prompt
+from gvm_trainer.schedules.anticipation import Anticipated
 from gvm_trainer.schedules.parts import SamplingSettings
 
 _KEPT = 0.9
@@ -52,8 +53,11 @@ class Tuner:
         """The most samples that the last iteration drew of a prompt."""
         self._reading_budget = 0.0
         """Cost that has been put aside for trial reads, and not spent yet."""
-        self._considered: tuple[Sequence[Prompt], FloatArray] | None = None
-        """The prompts of the last plan, and their `_prompt_tokens`."""
+        self._considered_tokens = Anticipated(self._prompt_tokens)
+
+    def anticipate(self, prompts: Sequence[Prompt]) -> None:
+        """See `Schedule.anticipate`."""
+        self._considered_tokens(prompts)
 
     def for_sampling(self, num_prompts: int) -> SamplingSettings:
         """The settings of a job without a predictor, if the next sampled prompts are like the last ones."""
@@ -132,12 +136,6 @@ class Tuner:
             self._duplicates, self._width = saved.get("alike", self._duplicates), int(saved.get("width", [1])[0])
         sampled = load_arrays(directory / _SAMPLED_FILE, "sampled").get("sampled", self._sampled)
         self._sampled = np.pad(sampled, ((0, 3 - len(sampled)), (0, 0)))  # formats up to 6 have no shared tokens
-
-    def _considered_tokens(self, prompts: Sequence[Prompt]) -> FloatArray:
-        """`_prompt_tokens`, which a plan needs twice, and which is its slowest part."""
-        if self._considered is None or self._considered[0] is not prompts:
-            self._considered = prompts, self._prompt_tokens(prompts)
-        return self._considered[1]
 
     def _prompt_tokens(self, prompts: Sequence[Prompt]) -> FloatArray:
         """The prompts' lengths, and how many of their tokens they will share with others in an update, shape (2, m)."""

@@ -1,0 +1,74 @@
+"""Which baseline a probe's measurements favour, and the settings for it. Pure."""
+
+from dataclasses import dataclass
+from typing import Literal
+
+from gvm_api.job_file.recommended import BASELINE, POLICY, SHORT_RESPONSE_TOKENS, can_fit_baseline
+from gvm_api.load import validate_job
+from gvm_api.spec import GVMTrainingJob
+from gvm_api.spec.values import WITH_BASELINES
+from gvm_api.trial import Interval, Probe
+from gvm_cli.probe.advice import Fields, advise, changed_manifest, format_saving
+
+Choice = Literal["weighted", "group", "undecided"]
+
+_CLEAR_SAVING = 1.1
+"""A smaller saving of noise does not show in training, so the whole interval must lie above this."""
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Verdict:
+    """The probe's conclusion."""
+
+    baseline: Choice
+    reason: str
+    settings: dict[str, Fields]
+    """Like `Advice.settings`, but with any change of algorithm and baseline."""
+
+
+def choice_of(saving: Interval | None) -> Choice:
+    """What a measured saving of the fitted baseline says."""
+    if saving is not None and saving.low > _CLEAR_SAVING:
+        return "weighted"
+    return "group" if saving is not None and saving.high < 1 else "undecided"
+
+
+def verdict_on(job: GVMTrainingJob, probe: Probe) -> Verdict:
+    """The baseline to use. If neither is clearly better, the job keeps its own."""
+    spec, forecast = job.spec, probe.forecast
+    saving = forecast and forecast.baseline
+    if forecast and saving is None and spec.algorithm.family == "rloo":  # from the learner of an earlier release
+        saving = forecast.breadth
+    if spec.reward.compares_groups or not can_fit_baseline(spec):
+        reason = "use groups, because other settings of this job need them"
+        return Verdict(baseline="group", reason=reason, settings=advise(job, probe).settings)
+    if saving is None:
+        return Verdict(baseline="undecided", reason="these samples cannot tell which baseline is better", settings={})
+    choice, factor = choice_of(saving), f"an equally precise gradient is {format_saving(saving)} times as cheap"
+    reason = {
+        "weighted": f"use the fitted baseline, with which {factor} as with groups",
+        "group": f"use groups, because with the fitted baseline {factor}, which is a loss",
+        "undecided": f"too close to call, so keep the job's algorithm: with the fitted baseline {factor} as with groups",
+    }[choice]
+    if choice == "weighted" and probe.accepted and probe.accepted.tokens.median > SHORT_RESPONSE_TOKENS:
+        reason += ". We have not trained with such long responses, so confirm that in a short run with each baseline"
+    return Verdict(baseline=choice, reason=reason, settings=_settings(job, probe, choice))
+
+
+def _settings(job: GVMTrainingJob, probe: Probe, choice: Choice) -> dict[str, Fields]:
+    algorithm, allocation = job.spec.algorithm, job.spec.allocation
+    has_it = algorithm.fits_baseline if choice == BASELINE else algorithm.needs_groups
+    if choice == "undecided" or has_it:
+        return advise(job, probe).settings
+    # Parts of the allocation that gvm_auto lacks go, and the budget stays although its default depends on the baseline.
+    needed = advise(job, probe).settings
+    sizes = {"samplesPerPrompt": allocation.samples_per_prompt} | needed.get("allocation", {})
+    name = algorithm.name if algorithm.name in WITH_BASELINES else "grpo"
+    switch: dict[str, Fields] = {
+        "algorithm": needed.get("algorithm", {}) | {"name": name, "baseline": choice},
+        "allocation": sizes | {"policy": POLICY},
+    }
+    if choice == BASELINE and algorithm.weights != "prompt_mean":
+        switch["algorithm"]["weights"] = "prompt_mean"
+    further = advise(validate_job(changed_manifest(job, switch)), probe).settings
+    return {part: fields | further.get(part, {}) for part, fields in switch.items()}
