@@ -43,14 +43,14 @@ def falling_reward(spec: JobSpec, models: GoodModels) -> Finding | None:
         return None
     if not (curve.speaks_for_all_prompts or models.awaits_evaluation):  # the policy has turned to harder prompts
         return None
-    verdict = "no evaluation has followed yet" if models.awaits_evaluation else "the held-out score has not followed"
+    verdict = "no evaluation has followed yet" if models.awaits_evaluation else "the held-out set shows no worse model"
     order = "" if spec.dataset.shuffle else " (dataset.shuffle is false)"
     return Finding(
         reason="RewardFalling",
         summary=f"the training {curve.name.removeprefix('mean ')} has fallen",
         evidence=f"{curve.evidence}, but {verdict}",
         advice=f"Possible causes besides a worse model are the order of the data{order}, and a reward that changes "
-        "during the run. Judge the run by its held-out score",
+        "during the run. Judge the run by its held-out accuracy",
     )
 
 

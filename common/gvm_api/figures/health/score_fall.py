@@ -17,6 +17,8 @@ from gvm_api.spec import JobSpec
 
 _CLEAR = 3.0
 """Standard errors by which a score must be below the good ones to confirm a fall in training. It is tested often."""
+_ALWAYS_ACCEPTED = 0.99
+"""An accuracy that was never below this says nothing about a graded reward."""
 _LOST, _CERTAIN = 1 / 3, 4.0
 """A score has collapsed if it is below the best by this share, and by this many standard errors."""
 
@@ -38,12 +40,20 @@ def first_set(lines: Sequence[IterationRecord]) -> str:
 
 
 def score_trends(spec: JobSpec, lines: Sequence[IterationRecord]) -> list[ScoreTrend]:
-    """The trends of `evaluation.metric` and of the accuracy, or of the mean reward if hardly anything is accepted."""
+    """The trends of `evaluation.metric` and of the accuracy, or of the mean reward if hardly anything is accepted.
+
+    While the accuracy holds, the mean reward does not count, because a part of it may fade during the run.
+    """
     name = first_set(lines)
-    highest = max(values_of(lines, name, "accuracy").values(), default=0.0)
+    accuracies = list(values_of(lines, name, "accuracy").values())
+    highest = max(accuracies, default=0.0)
     other: Metric = "accuracy" if highest >= RARELY_ACCEPTED else "reward"
     metrics = dict.fromkeys([spec.evaluation.metric, other])
-    return [_trend(lines, name, metric) for metric in metrics if values_of(lines, name, metric)]
+    trends = {metric: _trend(lines, name, metric) for metric in metrics if values_of(lines, name, metric)}
+    is_telling = other == "accuracy" and min(accuracies) < _ALWAYS_ACCEPTED
+    if is_telling and not trends["accuracy"].has_fallen and accuracies[-1] > highest / 2:
+        return [trends["accuracy"]]
+    return list(trends.values())
 
 
 def is_stuck_below(scores: Sequence[EvaluationScore], reward: float) -> bool:

@@ -1,13 +1,27 @@
 """Going back compares the free space with what the run will need."""
 
+import io
+import json
+import shutil
+import tarfile
+
 import pytest
 from health_records import job_spec
 
 from gvm_api.rewind import Rewind
+from gvm_cli.records import sender
 from gvm_cli.run.going_back import space_warnings
 
 GIB = 2**30
 SIZES = {f"checkpoints/iteration-{at:06}/state/weights": 107 * GIB for at in (20, 35, 40, 43)}
+
+
+def test_a_pod_reports_the_free_space_of_its_volume(tmp_path, capsysbinary):
+    sender.main("free", str(tmp_path))
+    with tarfile.open(fileobj=io.BytesIO(capsysbinary.readouterr().out)) as archive:
+        assert json.load(archive.extractfile(sender.LIST)) == {
+            ".": pytest.approx(shutil.disk_usage(tmp_path).free, rel=0.2)
+        }
 
 
 @pytest.mark.parametrize(

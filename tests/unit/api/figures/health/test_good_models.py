@@ -105,6 +105,16 @@ def test_a_collapse_of_accuracy_counts_although_the_sum_rises_and_names_the_part
     assert "while the reward's part brevity rose from 0.35 to 0.5" in finding.evidence
 
 
+@pytest.mark.parametrize(("accuracy", "has_collapsed"), [(0.7, False), (0.0, True), (1.0, True)])
+def test_a_held_out_reward_that_fades_is_no_collapse_if_the_accuracy_shows_that(accuracy, has_collapsed):
+    def evaluated(at, mean):
+        figures = {"accuracy": accuracy, "reward_mean": mean, "reward_interval": (mean - 0.05, mean + 0.05)}
+        return iteration(at, eval={"heldout": EvaluationScore(num_prompts=256, **figures)})
+
+    spec = guarded(evaluation=HELD_OUT | {"metric": "reward"})
+    assert GoodModels(spec, [evaluated(5, 2.0), evaluated(10, 0.7)]).ends_run == has_collapsed
+
+
 def test_the_best_good_model_is_kept_when_a_worse_one_has_the_higher_reward():
     spec = guarded(reward=PARTS, evaluation=HELD_OUT | {"metric": "reward"}, storage={"keepLast": 1})
     lines, kept = trading([0.7] * 5 + [0.55] * 80 + [0.1] * 4), set()
