@@ -28,10 +28,10 @@ def _random_pairs(num_samples: int = 128) -> Settings:
     return _WEIGHTED | sampling("uniform", 2, num_samples) | {"allocation.cost": "total"}
 
 
-def _chosen_groups(num_samples: int = 128) -> Design:
+def _chosen_groups(num_samples: int = 128, num_seeds: int = _RIVAL_SEEDS) -> Design:
     """Its iterations are cheaper than the recipe's, so it has half as many again."""
     longer = {"algorithm.maxIterations": 3 * examples.ITERATIONS // 2, "evaluation.everyIterations": 10}
-    return Design(_GRPO | sampling("gvm_auto", 0.5, num_samples) | longer, num_seeds=_RIVAL_SEEDS)
+    return Design(_GRPO | sampling("gvm_auto", 0.5, num_samples) | longer, num_seeds=num_seeds)
 
 
 def _against_groups(task: Study, width: int, *, num_samples: int = 128, is_slow: bool = False) -> Study:
@@ -43,7 +43,7 @@ def _against_groups(task: Study, width: int, *, num_samples: int = 128, is_slow:
         designs={
             f"groups-of-{width}": plain,
             RECIPE: Design(_recipe(num_samples)),
-            CHOSEN_GROUPS: _chosen_groups(num_samples),
+            CHOSEN_GROUPS: _chosen_groups(num_samples, _PART_SEEDS if is_slow else _RIVAL_SEEDS),
         },
         tuning_seeds=_ONE_SEED if is_slow else _THREE_SEEDS,
         references=[f"groups-of-{width}"],
@@ -60,10 +60,10 @@ def _against_chosen_groups(task: Study) -> Study:
 
 
 def _at_equal_cost(study: Study, task: Study) -> Study:
-    """Plain GRPO and the recipe end at the task's budget, however many iterations that is."""
+    """Both sides end at the task's budget. The recipe has the learning rate that was tuned for release 0.11.0."""
     unlimited = {"algorithm.maxIterations": task.job["algorithm.maxIterations"]}
     designs = {name: Design(study.designs[name].settings | unlimited) for name in (*study.references, RECIPE)}
-    return replace(study, designs=designs, target=None)
+    return replace(study, designs=designs | {RECIPE: replace(designs[RECIPE], learning_rate=1e-4)}, target=None)
 
 
 def _with_its_parts(study: Study) -> Study:
@@ -118,6 +118,6 @@ STUDIES = [
     _chosen_against_random("weighted", _recipe(), _random_pairs()),
     _chosen_against_random("raftpp", _RAFT | sampling("gvm_auto", 1 / 8, 128), _RAFT | sampling("uniform", 1, 128)),
     _first_job(),
-    _against_groups(examples.REASONING, 4, num_samples=32, is_slow=True),
+    replace(_against_groups(examples.REASONING, 4, num_samples=32, is_slow=True), first_rate=1e-4),
     _at_equal_cost(_against_groups(word_problems.TASK, 4, num_samples=32, is_slow=True), word_problems.TASK),
 ]

@@ -48,7 +48,7 @@ def verdict_on(job: GVMTrainingJob, probe: Probe) -> Verdict:
     reason = {
         "weighted": f"use the fitted baseline, with which {factor} as with groups",
         "group": f"use groups, because with the fitted baseline {factor}, which is a loss",
-        "undecided": f"too close to call, so keep the job's algorithm: with the fitted baseline {factor} as with groups",
+        "undecided": f"too close to call, so keep the algorithm. With the fitted baseline, {factor} as with groups",
     }[choice]
     if choice == "weighted" and probe.accepted and probe.accepted.tokens.median > SHORT_RESPONSE_TOKENS:
         reason += ". We have not trained with such long responses, so confirm that in a short run with each baseline"
