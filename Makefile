@@ -110,10 +110,10 @@ $(OPENENV): | $(READY)
 $(AGENTS): | $(READY)
 	$(BIN)/python -m pip install --quiet --no-deps --target $@ openai-agents==0.30.0 griffelib==2.5.0
 
-gpu: ## on a machine with NVIDIA GPUs: tests, a job (MODEL=folder) and benchmarks, into docs/gpu-results.md
+gpu: ## on a machine with NVIDIA GPUs: a probe and init's jobs (MODEL=, DATASET=), tests and benchmarks (ONLY=first-hour skips those), into docs/gpu-results.md
 	@PATH="$$PATH:/usr/lib/wsl/lib" nvidia-smi -L >/dev/null 2>&1 || { echo "make: no NVIDIA GPU here; run make gpu on a machine that has one"; exit 1; }
 	$(call environment,$(VENV)-cuda,cuda dev)
-	$(VENV)-cuda/bin/python -m benchmarks.gpu $(if $(MODEL),--model $(MODEL))
+	$(VENV)-cuda/bin/python -m benchmarks.gpu $(if $(MODEL),--model='$(MODEL)') $(if $(DATASET),--dataset='$(DATASET)') $(addprefix --only=,$(ONLY))
 
 lint: $(READY) docs ## ruff, mypy, import-linter, and the documentation's links
 	$(BIN)/ruff check .

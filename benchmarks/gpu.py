@@ -1,11 +1,11 @@
 """Tests a machine with NVIDIA GPUs. `make gpu` runs this in an environment with CUDA.
 
-    python -m benchmarks.gpu [--model FOLDER] [--only PART …] [--device cpu] [--output FILE]
+    python -m benchmarks.gpu [--model ID] [--dataset FILE] [--only PART …] [--device cpu] [--output FILE]
 
-Runs the tests marked `gpu`, a job with `gvm run` (random weights in the shape of Qwen2.5-0.5B, or your own model),
-short variants of it with an adapter, colocation and NCCL, a job with Qwen3.5's linear attention on long responses, the
-rehearsal of init's jobs, and the benchmarks. The result, time and last lines of each part are written to
-docs/gpu-results.md under the device's name. If a part fails, the next ones still run, and the exit code is 1.
+Begins with `first_hour`, which probes the model and trains init's jobs. Then it runs the tests marked `gpu`, short jobs
+with an adapter, colocation and NCCL (on your model, or random weights in the shape of Qwen2.5-0.5B), one with Qwen3.5's
+linear attention on long responses, the rehearsal of init's jobs, and the benchmarks. The result, time and last lines of
+each part are written to docs/gpu-results.md. If a part fails, the next ones still run, and the exit code is 1.
 `--device cpu` tries the same without a GPU, as far as that is possible.
 """
 
@@ -19,6 +19,7 @@ import time
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from datetime import UTC, datetime
+from importlib import metadata
 from pathlib import Path
 from typing import Any
 
@@ -40,14 +41,12 @@ TESTS = {
     "hang-up": ["-k", "nobody_waits", "tests/integration/test_servers.py"],
 }
 JOBS: Mapping[str, Settings] = {
-    "job": {},
-    "adapter": {"algorithm.maxIterations": 3, "algorithm.maxStaleness": 1, "model.lora": {"rank": 8}},
-    "served-adapter": {"algorithm.maxIterations": 3, "model.lora": {"rank": 8, "serving": "adapter"}},
-    "colocation": {"algorithm.maxIterations": 3, "rollout.colocate": True},
-    "nccl": {"algorithm.maxIterations": 3, "weightSync.backend": "nccl"},
+    "adapter": {"algorithm.maxStaleness": 1, "model.lora": {"rank": 8}},
+    "served-adapter": {"model.lora": {"rank": 8, "serving": "adapter"}},
+    "colocation": {"rollout.colocate": True},
+    "nccl": {"weightSync.backend": "nccl"},
     "linear-attention": {
         "model.dtype": "bfloat16",
-        "algorithm.maxIterations": 3,
         "algorithm.promptsPerIteration": 8,
         "rollout.maxResponseTokens": 3968,
     },
@@ -62,7 +61,8 @@ VARIANTS = {
     "two-stages": ["benchmarks.rollout", "--schedule", "two_stage"],
     "download": ["benchmarks.weight_sync", "--folder", "/dev/shm"],  # another disk, so files cannot be linked
 }
-PARTS = (*TESTS, *JOBS, *rehearsal.JOBS, *BENCHMARKS, *VARIANTS)
+FIRST_HOUR = "first-hour"
+PARTS = (FIRST_HOUR, *TESTS, *JOBS, *rehearsal.JOBS, *BENCHMARKS, *VARIANTS)
 LAST_LINES = 30
 
 
@@ -80,13 +80,17 @@ class Outcome:
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__.partition("\n")[0])
-    parser.add_argument("--model", type=Path, help="folder of a model; default: random weights")
-    parser.add_argument("--iterations", type=int, default=20, help="of the job")
+    parser.add_argument("--model", help="a hub ID or a folder")
+    parser.add_argument("--dataset", help="for init's jobs")
+    parser.add_argument("--iterations", type=int, default=5, help="of each of init's jobs")
     parser.add_argument("--only", action="append", choices=PARTS, help="these parts only")
     parser.add_argument("--timeout", type=float, default=3600, help="seconds after which a part is stopped")
     add_device(parser, default="cuda")
     parser.add_argument("--output", type=Path, default=ROOT / "docs/gpu-results.md")
     arguments = parser.parse_args()
+    for name in ("model", "dataset"):  # the parts run in the repository's root
+        if (value := getattr(arguments, name)) and Path(value).exists():
+            setattr(arguments, name, str(Path(value).absolute()))
     if arguments.device == "cuda" and not torch.cuda.is_available():
         sys.exit("gpu: torch finds no NVIDIA GPU here; run `make gpu` on a machine that has one")
     num_gpus = torch.cuda.device_count() if arguments.device == "cuda" else 0
@@ -110,12 +114,15 @@ def needed_gpus(part: str, device: Device) -> int:
 
 def run(part: str, folder: Path, arguments: argparse.Namespace) -> Outcome:
     environment: Mapping[str, str] = os.environ
-    if part in TESTS:
+    if part == FIRST_HOUR:
+        given = {name: getattr(arguments, name) for name in ("model", "dataset", "iterations", "device")}
+        command = ["benchmarks.first_hour", *(f"--{name}={value}" for name, value in given.items() if value)]
+    elif part in TESTS:
         command = ["pytest", "-q", *TESTS[part]]
     elif part in JOBS:
         is_trained = arguments.model is not None and part not in OWN_MODELS
         job = manifest(policy(part, folder, arguments.model), arguments.device, is_trained=is_trained)
-        set_fields(job["spec"], {"algorithm.maxIterations": arguments.iterations, **JOBS[part]})
+        set_fields(job["spec"], JOBS[part])
         (file := folder / f"{part}.json").write_text(json.dumps(job))
         command = ["gvm_cli.main", "run", str(file), "--run-dir", str(folder / part)]
         if len(visible := gpus.visible_gpus()) == 1:  # named twice, so that server and learner share it
@@ -146,11 +153,13 @@ def run(part: str, folder: Path, arguments: argparse.Namespace) -> Outcome:
         command=" ".join(["python -m", *command]).replace(str(folder), "FOLDER"),
         exit_code=done.returncode,
         seconds=time.monotonic() - start,
-        output="\n".join(output.splitlines()[-LAST_LINES:]),
+        output=output.strip()
+        if part == FIRST_HOUR and not done.returncode
+        else "\n".join(output.splitlines()[-LAST_LINES:]),
     )
 
 
-def policy(part: str, folder: Path, model: Path | None) -> Path:
+def policy(part: str, folder: Path, model: str | None) -> Path | str:
     """The part's own model, or the user's, or else random weights, which are written once."""
     if part in OWN_MODELS:
         name, changes = OWN_MODELS[part]
@@ -158,10 +167,10 @@ def policy(part: str, folder: Path, model: Path | None) -> Path:
         return folder / name
     if model is None and not (folder / "policy").exists():
         write_policy(folder / "policy", "Qwen2.5-0.5B")
-    return (model or folder / "policy").absolute()
+    return model or folder / "policy"
 
 
-def manifest(model: Path, device: Device, *, is_trained: bool) -> dict[str, Any]:
+def manifest(model: Path | str, device: Device, *, is_trained: bool) -> dict[str, Any]:
     """A job with sums from the arithmetic example. It fits a single GPU of 24 GB with a model of 0.5B parameters.
 
     Unless the model is trained, every response that ends with an even digit is accepted.
@@ -170,8 +179,8 @@ def manifest(model: Path, device: Device, *, is_trained: bool) -> dict[str, Any]
         "model": {"path": str(model)},
         "dataset": {"path": str(ROOT / "examples/arithmetic/train.jsonl"), "idField": "id", "maxPromptTokens": 128},
         "reward": {"type": "math"} if is_trained else {"type": "regex", "pattern": "[02468]$"},
-        "algorithm": {"promptsPerIteration": 256},
-        "allocation": {"samplesPerPrompt": 4},
+        "algorithm": {"name": "grpo", "baseline": "weighted", "promptsPerIteration": 256, "maxIterations": 3},
+        "allocation": {"policy": "gvm_auto", "samplesPerPrompt": 4 if device == "cuda" else 0.125},
         "rollout": {"maxResponseTokens": 256},
         "learner": {"gradientCheckpointing": True, "microBatchTokens": 4096},
     }
@@ -191,7 +200,8 @@ def device_name(device: str) -> str:
 
 def page(device: str, outcomes: Sequence[Outcome], skipped: Sequence[str]) -> str:
     """The results as Markdown."""
-    versions = f"torch {torch.__version__}, {datetime.now(UTC):%Y-%m-%d}"
+    packages = (f"{name} {metadata.version(name)}" for name in ("gvm-operator", "torch", "transformers", "deepspeed"))
+    versions = f"{', '.join(packages)}, {datetime.now(UTC):%Y-%m-%d}"
     lines = [f"# Measured on {device}", "", f"Written by `make gpu`; {versions}.", "", "| part | outcome | time |"]
     lines.append("|---|---|---|")
     for outcome in outcomes:
@@ -199,7 +209,9 @@ def page(device: str, outcomes: Sequence[Outcome], skipped: Sequence[str]) -> st
         lines.append(f"| {outcome.part} | {word} | {outcome.seconds:.0f} s |")
     lines += [f"| {part} | not run, because there are too few GPUs | |" for part in skipped]
     for outcome in outcomes:
-        lines += ["", f"## {outcome.part}", "", f"    {outcome.command}", "", "```", outcome.output, "```"]
+        is_markdown = outcome.part == FIRST_HOUR and not outcome.exit_code
+        output = [outcome.output] if is_markdown else ["```", outcome.output, "```"]
+        lines += ["", f"## {outcome.part}", "", f"    {outcome.command}", "", *output]
     return "\n".join(lines) + "\n"
 
 

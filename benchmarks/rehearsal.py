@@ -75,16 +75,21 @@ def small_job(name: str, device: Device, *, dataset: Path = DATASET, model: str 
             Path(folder, empty).touch()
         _gvm("init", file := Path(folder, "job.yaml"), "--model", folder, "--dataset", dataset, *JOBS[name].split())
         job = read_job(file)
-    spec, job["metadata"]["name"] = job["spec"], name
-    set_fields(spec, {"model.path": model, "reward": {"type": "regex", "pattern": "[a-m]$"}})
+    job["metadata"]["name"], job["spec"]["model"]["path"] = name, model
+    shrink(job["spec"], device)
+    return job
+
+
+def shrink(spec: dict[str, Any], device: Device) -> None:
+    """Give a job of `gvm init` the sizes and the reward of a rehearsal."""
+    spec["reward"] = {"type": "regex", "pattern": "[a-m]$"}
     set_fields(spec, _sizes(spec, scale=1 if device == "cpu" else 6) | _hardware(spec, device))
     spec["evaluation"]["datasets"][0] |= {"holdOut": 1, "samples": 2, "passAt": [2]}
-    return job
 
 
 def _sizes(spec: dict[str, Any], *, scale: int) -> Settings:
     per_prompt = spec["allocation"]["samplesPerPrompt"]
-    if "baseline" in spec["algorithm"]:  # single samples, as on a larger data set
+    if "baseline" in spec["algorithm"]:  # it chooses among more prompts, as on a larger data set
         per_prompt = min(per_prompt, 0.5)
     return {
         "allocation.samplesPerPrompt": per_prompt,

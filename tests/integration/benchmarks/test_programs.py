@@ -9,7 +9,7 @@ import sys
 
 import pytest
 from job_cases import ROOT
-from tests.support.job_files import RAFT_JOB
+from tests.support.job_files import RAFT_JOB, read_job
 
 pytestmark = pytest.mark.slow
 
@@ -18,10 +18,12 @@ PRETRAINED = "HuggingFaceTB/SmolLM2-135M-Instruct"
 TESTED_ELSEWHERE = {
     "allocator_load": "test_allocator_under_load.py",
     "chaos": "test_chaos.py",
+    "first_hour": "benchmarks/test_gpu_jobs.py",
     "gpu": "benchmarks/test_gpu_jobs.py",
     "lab": "test_mirror_on_s3.py",
     "many_jobs": "test_many_jobs.py",
     "rehearsal": "test_rehearsal.py",
+    "studies.probes": "benchmarks/test_studies.py",
     "studies.summary": "benchmarks/test_studies.py",
 }
 
@@ -89,9 +91,21 @@ def test_the_learner_s_memory_is_close_to_the_plan():
     assert result["measured"] == pytest.approx(result["planned"], rel=0.2)
 
 
-def test_both_policies_plan_an_iteration():
-    policies = [result["policy"] for result in results("planning", "--prompts=64", "--tokens=20", "--json")]
-    assert policies == ["gvm_select", "gvm_auto"]
+def test_the_wait_of_a_job_for_gpus_is_measured(tmp_path):
+    job = read_job(RAFT_JOB)
+    on_a_gpu = {"resources": {"limits": {"nvidia.com/gpu": 1}}}
+    changes = {"rollout": on_a_gpu, "learner": on_a_gpu, "algorithm": {"name": "grpo", "promptsPerIteration": 64}}
+    job["spec"] |= changes | {"allocation": {"policy": "gvm_auto"}}
+    (file := tmp_path / "job.yaml").write_text(json.dumps(job))
+    (result,) = results("planning", file, "--response-tokens=20", "--iterations=4", "--json")
+    assert len(result["wait_seconds"]) == 3
+
+
+def test_the_recommended_job_is_simulated_on_rates_from_a_file(tmp_path):
+    (file := tmp_path / "rates.csv").write_text("model\n" + "0\n25\n50\n" * 20)
+    (_, _, row) = output("real_rates", file, "model:8000", "--iterations=20", "--seeds=1").splitlines()[-3:]
+    _, groups, ours, *_ = row.strip("| ").split(" | ")[1:]
+    assert min(float(groups), float(ours)) > 1.2, "two of three prompts teach nothing"
 
 
 def test_planned_times_are_compared_with_published_ones():

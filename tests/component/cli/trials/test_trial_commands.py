@@ -16,8 +16,9 @@ from gvm_api.load import load_job, validate_job
 from gvm_api.trial import Check, Forecast, Interval, Probe, Quantiles, Responses, as_line, read_findings
 from gvm_cli.doctor import STEPS
 from gvm_cli.main import app
-from gvm_cli.probe.advice import Advice, advise
+from gvm_cli.probe.advice import Advice, advise, changed_manifest
 from gvm_cli.probe.command import print_probe
+from gvm_cli.probe.verdict import Verdict, verdict_on
 from gvm_cli.trials.running import trial_job
 
 
@@ -61,6 +62,9 @@ def ending_with(message):
     return f"import os; open(os.environ['GVM_TERMINATION_LOG'], 'w').write({message!r}); exit(1)"
 
 
+UNDECIDED = Verdict(baseline="undecided", reason="too close to call", settings={})
+
+
 def test_a_probe_prints_forecast_and_settings_and_leaves_the_run_alone():
     Path("runs/a").mkdir(parents=True)
     Path("runs/a/metrics.jsonl").write_text("mine")
@@ -74,7 +78,7 @@ def test_a_probe_prints_forecast_and_settings_and_leaves_the_run_alone():
 
 def test_a_probe_first_says_whether_there_is_something_to_learn_and_calls_a_loss_a_loss():
     console = Console(record=True, width=200)
-    print_probe(console, probe_of(ceiling=1.05, realised=0.65), Advice(settings={}, reasons=[]))
+    print_probe(console, probe_of(ceiling=1.05, realised=0.65), Advice(settings={}, reasons=[]), UNDECIDED)
     text = console.export_text()
     assert text.startswith("The reward accepts 23 % of the model's responses, and 44 % of the prompts get both")
     assert "56 % of these groups have no gradient" in text
@@ -90,7 +94,9 @@ def test_a_probe_first_says_whether_there_is_something_to_learn_and_calls_a_loss
 )
 def test_a_probe_does_not_give_up_on_a_task_after_a_few_prompts(num_prompts, words):
     console = Console(record=True, width=400)
-    print_probe(console, probe_of(prompts_by_accepted=(num_prompts, 0, 0, 0, 0)), Advice(settings={}, reasons=[]))
+    print_probe(
+        console, probe_of(prompts_by_accepted=(num_prompts, 0, 0, 0, 0)), Advice(settings={}, reasons=[]), UNDECIDED
+    )
     assert words in console.export_text().splitlines()[0]
 
 
@@ -258,19 +264,39 @@ def test_the_recommended_job_is_not_advised_to_change(algorithm):
         assert advise(job, probe).settings == {}
 
 
+def with_baseline_saving(low, high):
+    probe, saving = probe_of(), Interval(value=(low + high) / 2, low=low, high=high)
+    return probe.model_copy(update={"forecast": probe.forecast.model_copy(update={"baseline": saving})})
+
+
+@pytest.mark.parametrize("allocation", [{"policy": "gvm_auto"}, {"policy": "uniform", "samplesPerPrompt": 2}], ids=str)
 @pytest.mark.parametrize(
-    ("algorithm", "is_advised"),
+    ("algorithm", "saving", "expected", "baseline"),
     [
-        ({"name": "grpo"}, True),
-        ({"name": "raftpp"}, True),
-        ({"name": "grpo", "baseline": "weighted"}, False),
-        ({"name": "grpo", "maskTruncated": True}, False),
-        ({"name": "maxrl"}, False),
+        ({"name": "grpo"}, (1.5, 3), "weighted", "weighted"),
+        ({"name": "raftpp"}, (1.5, 3), "weighted", "weighted"),
+        ({"name": "rloo", "weights": "token_mean"}, (1.5, 3), "weighted", "weighted"),
+        ({"name": "grpo", "baseline": "weighted"}, (1.5, 3), "weighted", "weighted"),
+        ({"name": "grpo", "baseline": "weighted"}, (0.4, 0.6), "group", "group"),
+        ({"name": "grpo"}, (0.4, 0.6), "group", "group"),
+        ({"name": "grpo", "baseline": "weighted"}, (0.9, 3), "undecided", "weighted"),
+        ({"name": "grpo"}, (1.05, 1.2), "undecided", "group"),
+        ({"name": "grpo", "maskTruncated": True}, (1.5, 3), "group", "group"),
     ],
+    ids=str,
 )
-def test_a_fitted_baseline_is_advised_if_the_job_allows_one(algorithm, is_advised):
-    job = validate_job(job_with({"spec/algorithm": algorithm, "spec/allocation": {"policy": "gvm_auto"}}))
-    assert any("baseline: weighted" in reason for reason in advise(job, probe_of()).reasons) == is_advised
+def test_the_verdict_follows_the_measurement_and_keeps_the_budget(algorithm, allocation, saving, expected, baseline):
+    job = validate_job(job_with({"spec/algorithm": algorithm, "spec/allocation": allocation}))
+    verdict = verdict_on(job, with_baseline_saving(*saving))
+    old, new = job.spec, validate_job(changed_manifest(job, verdict.settings)).spec
+    assert (verdict.baseline, new.algorithm.baseline) == (expected, baseline)
+    before, after = (spec.algorithm.prompts_per_iteration * spec.allocation.samples_per_prompt for spec in (old, new))
+    assert after == pytest.approx(before, rel=0.01)
+
+
+def test_a_loss_that_an_earlier_learner_measured_also_leads_to_groups():
+    job = validate_job(job_with({"spec/algorithm": {"name": "grpo", "baseline": "weighted"}}))
+    assert verdict_on(job, probe_of(breadth=0.5)).baseline == "group"
 
 
 def test_the_advice_says_what_else_has_to_change():
