@@ -8,7 +8,6 @@ Prints measured times and memory beside those of `gvm plan`, as Markdown. The pl
 
 import argparse
 import json
-import shutil
 import subprocess
 import sys
 import tempfile
@@ -27,6 +26,7 @@ from tests.support.job_files import Settings, read_job, set_fields
 from gvm_api import yaml_format
 from gvm_api.iteration import IterationRecord
 from gvm_api.run_directory import RunDirectory
+from gvm_cli.local_gpus import query
 from gvm_cli.run.gpus import visible_gpus
 
 MODELS: dict[Device, str] = {"cuda": "Qwen/Qwen2.5-Math-1.5B", "cpu": rehearsal.MODEL}
@@ -129,12 +129,9 @@ def comparison(lines: Sequence[IterationRecord], plan: dict[str, Any], peaks: di
 
 
 def _note_memory(peaks: dict[str, float]) -> None:
-    if shutil.which("nvidia-smi"):
-        query = ["nvidia-smi", "--query-gpu=index,memory.used", "--format=csv,noheader,nounits"]
-        answer = subprocess.run(query, capture_output=True, text=True, timeout=30, check=True).stdout
-        for index, used in (line.split(", ") for line in answer.splitlines()):
-            if used.isdecimal():  # MIG slices and WSL do not tell
-                peaks[index] = max(peaks.get(index, 0.0), int(used) * 2**20 / 1e9)
+    for index, used in query("index", "memory.used"):
+        if used.isdecimal():  # MIG slices do not tell
+            peaks[index] = max(peaks.get(index, 0.0), int(used) * 2**20 / 1e9)
 
 
 def _gvm(*arguments: object, meanwhile: Callable[[], None] = lambda: None) -> str:

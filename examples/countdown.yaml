@@ -16,11 +16,12 @@ spec:
     type: python
     function: examples.countdown.verifier:verify   # imported from the learner's working directory or its PYTHONPATH
   algorithm:
-    name: grpo                              # with groups, because single samples cost more here
+    name: grpo
+    baseline: weighted                      # for short responses: noisy failures count less
     maxIterations: 20
-    promptsPerIteration: 256
+    promptsPerIteration: 1024
   allocation:
-    policy: gvm_auto                        # 32 of these prompts get four samples each
+    policy: gvm_auto                        # chooses among these prompts, for 128 samples
   rollout:
     resources: {requests: {cpu: 500m, memory: 2Gi}, limits: {memory: 4Gi}}
     replicas: 1

@@ -24,7 +24,7 @@ spec:
     maxResponseTokens: 8
     stop: ["\n"]
   learner:
-    learningRate: 4.0e-4
+    learningRate: 2.0e-4
   evaluation:
     datasets:
       - name: heldout

@@ -72,7 +72,7 @@ def detect_gpus() -> LocalGpus:
     names = list(takewhile(_DEVICE_NAME.fullmatch, (name.strip() for name in (named or "").split(","))))
     if named is not None and not names:
         return LocalGpus()
-    drivers = _query("driver_version", warns=True)
+    drivers = query("driver_version", warns=True)
     if drivers and (listed := _listed_gpus()):
         chosen = sorted(listed, key=lambda gpu: (bool(gpu.why_unusable("bfloat16")), -(gpu.memory or 0)))
         return LocalGpus(devices=tuple(_named_gpus(names, listed) if names else chosen), driver=drivers[0][0])
@@ -84,7 +84,7 @@ def detect_gpus() -> LocalGpus:
 def _listed_gpus() -> list[LocalGpu]:
     """All GPUs in nvidia-smi's order. One that is divided into MIG slices is replaced by them."""
     gpus = []
-    rows = _query(*_FIELDS) or _query(*_FIELDS[:2])  # old drivers refuse compute_cap
+    rows = query(*_FIELDS) or query(*_FIELDS[:2])  # old drivers refuse compute_cap
     for number, row in enumerate(rows):
         name, mebibytes, capability, uuid = (*row, "", "", "")[: len(_FIELDS)]
         version = re.fullmatch(r"(\d+)\.(\d+)", capability)
@@ -128,7 +128,7 @@ def _named_gpus(names: list[str], listed: list[LocalGpu]) -> list[LocalGpu]:
     return list(map(find_gpu, names))
 
 
-def _query(*fields: str, warns: bool = False) -> list[list[str]]:
+def query(*fields: str, warns: bool = False) -> list[list[str]]:
     """A row of values for each GPU."""
     output = _nvidia_smi(f"--query-gpu={','.join(fields)}", "--format=csv,noheader,nounits", warns=warns)
     return [[value.strip() for value in line.split(",")] for line in output.splitlines() if line.strip()]

@@ -146,7 +146,7 @@ def test_jobs_are_valid_and_published_tables_follow_from_the_records(study):
     for name in study.designs:
         GVMTrainingJob.model_validate(study.manifest(Trial(name, 1e-4, "eval", 0, study.iterations(name)), Path()))
     progress = Progress(study, records := read_records(PUBLISHED / f"{study.name}.jsonl"))
-    if records and not study.name.startswith(("screen", "recipe")):  # `summary` writes the tables of the others
+    if records and not study.name.startswith("recipe"):  # `summary` writes the tables of the others
         pages = PAGE.read_text()
         assert not progress.missing
         assert f"<!-- study: {study.name} -->" in pages
@@ -168,9 +168,9 @@ def test_the_tables_of_the_recommended_job_follow_from_the_records(page):
         (0.9, 60, ["none", "none"]),
     ],
 )
-def test_the_recipe_continues_until_it_has_the_final_accuracy_of_the_best_group_size(pace, iterations, cells):
+def test_the_recipe_continues_until_it_has_the_final_accuracy_of_plain_grpo(pace, iterations, cells):
     study, records = STUDIES["recipe-sorting"], {}
-    paces = {"groups-of-2": 1, "groups-of-4": 0.5, "groups-of-8": 0.7, "recipe": pace}
+    paces = {"groups-of-2": 1, "chosen-groups": 0.5, "recipe": pace}
     while (progress := Progress(study, records)).missing:
         assert not summary.has_result(progress)
         for trial in progress.missing:
@@ -181,6 +181,16 @@ def test_the_recipe_continues_until_it_has_the_final_accuracy_of_the_best_group_
     assert (progress.reference, progress.longest["recipe"][0].trial.iterations) == ("groups-of-2", iterations)
     row = summary.speedup_row(progress)
     assert [row["speed-up in samples"], row["in cost"]] == cells
+    assert row["in cost, to 75 % of the gain"].startswith(f"{pace / 2:.1f}")
+    lead = summary.lead_at_equal_cost(progress.runs["recipe"], progress.runs["groups-of-2"])
+    assert lead.startswith(f"{20 * pace - 40:+.1f}"), "20 of its iterations cost as much as 40"
+
+
+def test_the_probe_never_points_clearly_in_the_wrong_direction():
+    page = summary.with_tables("<!-- probes --><!-- end -->", summary.published())
+    rows = re.findall(r"\| (fitted baseline|groups) \| \S+ \((\S+) to (\S+)\) \|", page)
+    assert rows
+    assert all(float(low) < 0 if verdict == "groups" else float(high) > 0 for verdict, low, high in rows)
 
 
 @pytest.mark.parametrize(
