@@ -867,8 +867,8 @@ spec:
                   baseline:
                     type: string
                     description: 'What grpo, dr_grpo and rloo subtract from a reward. group: the mean reward of the prompt''s samples, so a prompt needs several, and teaches nothing if they are all alike.
-                      weighted: the prompt''s predicted reward, with accepted and rejected responses weighted by their measured gradient norms. token: the reward as predicted at every token, from the policy''s
-                      probabilities. The last two are fitted on earlier iterations, and need only one sample per prompt.'
+                      weighted, which we recommend for short responses: the reward as predicted from earlier iterations and the prompt''s other samples, with accepted and rejected responses weighted by
+                      their measured gradient norms. token: the reward as predicted at every token, from the policy''s probabilities. The last two also work with one sample per prompt.'
                     enum:
                     - group
                     - weighted
@@ -1211,8 +1211,8 @@ spec:
                     default: auto
                   minSamples:
                     type: integer
-                    description: 'gvm_auto and gvm_select: minimum number of samples of a chosen prompt, which otherwise gets 1, or 4 with groups. two_stage: minimum number of samples per prompt after the
-                      pilot.'
+                    description: 'gvm_auto and gvm_select: minimum number of samples of a chosen prompt, which otherwise gets 1, or 4 with groups. With a fitted baseline, gvm_auto chooses 2 or 4. two_stage:
+                      minimum number of samples per prompt after the pilot.'
                     minimum: 0
                     default: 1
                   maxSamples:

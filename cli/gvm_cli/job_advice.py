@@ -23,10 +23,11 @@ def efficiency_advice(spec: JobSpec, *, asks_hub: bool) -> Iterator[str]:
     num_prompts = sum(filter(None, counts))
     is_counted = bool(num_prompts) and None not in counts
     spec = fitted(spec, num_prompts) if is_counted else spec
-    yield from _policy_advice(spec, num_prompts, is_counted=is_counted)
-    is_plain = not spec.allocation.facts.selects and not spec.allocation.facts.has_price  # chosen for a comparison
-    if not is_plain and (advice := baseline_advice(spec)):
-        yield advice
+    about_policy = list(_policy_advice(spec, num_prompts, is_counted=is_counted))
+    if (about_policy or spec.allocation.policy == POLICY) and (about_baseline := baseline_advice(spec)):
+        about_policy.append(about_baseline)
+    if about_policy:
+        yield "; ".join(about_policy)
     has_gpus = spec.rollout.resources.num_gpus and spec.learner.resources.num_gpus
     if has_gpus and not spec.rollout.colocate and not spec.algorithm.max_staleness:
         fix = "algorithm.maxStaleness: 1 overlaps them"

@@ -26,6 +26,7 @@ spec:
       weight: 0.2
   algorithm:
     name: rloo
+    baseline: weighted
     maxIterations: 8
     promptsPerIteration: 256
     updatesPerIteration: 2

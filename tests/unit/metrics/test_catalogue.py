@@ -97,6 +97,6 @@ def test_released_keys_of_the_record_stay():
 def test_a_marked_field_becomes_a_gauge_with_its_docstring_and_value():
     gauge = next(family for family in BY_PROCESS["learner"] if family.key == "entropy")
     assert (gauge.name, gauge.unit) == ("gvm_entropy_nats", "nats")
-    assert gauge.meaning == "Entropy of the policy, in nats per token."
+    assert gauge.meaning.startswith("Entropy of the policy, in nats per token. With a fitted baseline, the mean")
     assert ITERATION_GAUGES[gauge](IterationRecord(iteration=1, entropy=0.25)) == 0.25
     assert ITERATION_GAUGES[gauge](IterationRecord(iteration=1)) is None

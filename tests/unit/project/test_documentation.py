@@ -97,7 +97,7 @@ def test_the_laptop_tutorial_compares_jobs_with_the_same_samples_and_replay() ->
     for spec in (job.spec for job, _ in loaded):
         assert spec.allocation.samples_per_prompt * spec.algorithm.prompts_per_iteration == 32 * 4
         assert not spec.replays
-    assert f"considers {loaded[0][0].spec.algorithm.prompts_per_iteration:,} prompts, chooses 128" in page
+    assert f"considers {loaded[0][0].spec.algorithm.prompts_per_iteration:,} prompts, chooses 64" in page
     assert [job.spec.algorithm.baseline for job, _ in loaded] == ["weighted", "group"]
 
 

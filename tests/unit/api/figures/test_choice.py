@@ -118,5 +118,7 @@ def test_single_samples_are_not_described_as_groups():
 )
 def test_a_fitted_baseline_warns_of_a_threshold_that_separates_no_rewards(accept_rate, deviation, num, said):
     spec = job().model_copy(update={"algorithm": job().algorithm.model_copy(update={"baseline": "weighted"})})
-    warning = choice_warning(spec, run(0.9, 0.9, num=num, accept_rate=accept_rate, reward_std=deviation))
+    figures = {"num": num, "accept_rate": accept_rate, "reward_std": deviation}
+    assert not choice_warning(spec, run(0.9, 0.9, **figures)), "groups are chosen by their rewards"
+    warning = choice_warning(spec, run(0.9, 0.9, **figures, useful_fraction=None))
     assert f"{said} them reach reward.acceptThreshold (1, in iterations 1 to 4)" in warning if said else not warning

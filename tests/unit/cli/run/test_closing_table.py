@@ -35,7 +35,7 @@ def test_it_has_ten_rows_at_most_however_many_sets_there_are(tmp_path, monkeypat
     assert change.startswith("change +4.000 (95 % interval +3.")
     assert rows["training samples"] == "200 responses with 2,000 tokens"
     assert rows["optimiser steps"] == "4 in 2 iterations"
-    assert rows["time, memory"] == "8.0 s in iterations: training 75 %\npeak memory 1.0 GiB"
+    assert rows["time, memory"] == "8.0 s in iterations: training 75 %, other 25 %\npeak memory 1.0 GiB"
 
 
 def test_unrecorded_figures_have_no_row(tmp_path):

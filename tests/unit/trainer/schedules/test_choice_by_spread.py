@@ -192,7 +192,7 @@ def test_a_run_that_an_earlier_release_began_still_goes_by_the_threshold():
 def test_the_estimates_are_those_of_random_groups(reward, options):
     rng = np.random.default_rng(1)
     groups = np.array([[reward(rng, at % len(RATES)) for _ in range(4)] for at in range(10_000)])
-    _, estimates = run(reward, num_iterations=30, **options)
+    _, estimates = run(reward, num_iterations=60, **options)
     for name, truth in (
         ("reward_mean", groups.mean()),
         ("zero_gradient_fraction", np.mean(np.ptp(groups, axis=1) == 0)),
