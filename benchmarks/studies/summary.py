@@ -4,7 +4,7 @@ python -m benchmarks.studies.summary
 """
 
 import re
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from pathlib import Path
 from statistics import fmean, stdev
 
@@ -77,7 +77,7 @@ def _ours(progress: Progress) -> str:
 def with_tables(page: str, studies: Mapping[str, Progress]) -> str:
     """The page with each table between `<!-- NAME -->` and `<!-- end -->`, if it has them."""
     tasks = {task: progress for task, progress in studies.items() if task in _TASKS}
-    tables = {
+    tables: dict[str, Callable[[], list[Row]]] = {
         "speed-ups": lambda: [{"task": task} | speedup_row(each) for task, each in tasks.items() if each.target],
         "leads": lambda: [{"task": task} | _lead_row(each, tasks) for task, each in tasks.items()],
         "choice": lambda: [{"estimator": name} | _choice_row(studies[name]) for name in _UNFILTERED if name in studies],

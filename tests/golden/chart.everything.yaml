@@ -522,11 +522,15 @@ spec:
           below its best value of three days. Look at KL, entropy and response length in the training dashboard. The best
           checkpoint is kept unless storage.keepBest is false.
     - alert: GVMJobDiverging
-      # A model that solves its prompts may be sure of its answers.
+      # A model may be sure of its answers if it solves its prompts, or has kept what it has learned. The reward is
+      # that of all prompts where the run estimates it, because the chosen ones are harder.
       expr: |-
         max by (namespace, job) (gvm_entropy_nats)
         / max by (namespace, job) (max_over_time(gvm_entropy_nats[3d])) < 0.1
         and max by (namespace, job) (gvm_accept_rate) < 0.9
+        and max by (namespace, job) (gvm_reward_mean_uniform or gvm_reward_mean) <= 1e-9
+        + 0.6 * min by (namespace, job) (min_over_time(gvm_reward_mean_uniform[3d]) or min_over_time(gvm_reward_mean[3d]))
+        + 0.4 * max by (namespace, job) (max_over_time(gvm_reward_mean_uniform[3d]) or max_over_time(gvm_reward_mean[3d]))
       for: 15m
       labels:
         sign: entropy
@@ -537,7 +541,7 @@ spec:
         summary: The model's entropy has collapsed.
         description: >-
           The entropy of {{ $labels.namespace }}/{{ $labels.job }} is {{ $value | humanizePercentage }} of its highest value of three days, but many prompts
-          are unsolved. The model repeats the same wrong answers, from which it learns nothing.
+          are unsolved, and its reward is near its lowest. The model repeats the same wrong answers, from which it learns nothing.
     - alert: GVMJobDiverging
       expr: max by (namespace, job) (gvm_truncated_fraction) > 0.5
       for: 15m

@@ -236,7 +236,7 @@ def _budget_notes(recipe: Recipe, spec: JobSpec, machine: Machine) -> Iterator[s
         f"{num_samples:,} samples, of up to {spec.rollout.max_response_tokens:,} tokens"
         f"{' because the model thinks' if recipe.model.thinks else ''}. {per_prompt}"
     )
-    if advice := baseline_advice(spec, recipe.response_tokens):
+    if advice := baseline_advice(spec, recipe.response_tokens, as_option=True):
         yield f"{advice[0].upper()}{advice[1:]}."
     limit, num_short = prompt_limit(recipe.model, data, has_gpus=machine.num_gpus > 0)
     if num_short < 0.9 * data.num_prompts:

@@ -36,14 +36,15 @@ def choice_of(saving: Interval | None) -> Choice:
 def verdict_on(job: GVMTrainingJob, probe: Probe) -> Verdict:
     """The baseline to use. If neither is clearly better, the job keeps its own."""
     spec, forecast = job.spec, probe.forecast
-    saving = forecast and forecast.baseline
+    saving = forecast.baseline if forecast else None
     if forecast and saving is None and spec.algorithm.family == "rloo":  # from the learner of an earlier release
         saving = forecast.breadth
     if spec.reward.compares_groups or not can_fit_baseline(spec):
         reason = "use groups, because other settings of this job need them"
         return Verdict(baseline="group", reason=reason, settings=advise(job, probe).settings)
     if saving is None:
-        return Verdict(baseline="undecided", reason="these samples cannot tell which baseline is better", settings={})
+        reason = "these samples cannot tell which baseline is better"
+        return Verdict(baseline="undecided", reason=reason, settings=advise(job, probe).settings)
     choice, factor = choice_of(saving), f"an equally precise gradient is {format_saving(saving)} times as cheap"
     reason = {
         "weighted": f"use the fitted baseline, with which {factor} as with groups",

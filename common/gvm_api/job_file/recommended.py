@@ -22,20 +22,27 @@ SHORT_RESPONSE_TOKENS = 512
 """Up to this length, we recommend `BASELINE`. For longer reasoning we have no evidence from training."""
 
 
-def baseline_advice(spec: JobSpec, response_tokens: int | None = None) -> str:
-    """Says if the job should have another baseline. Its responses are as long as given, or else as its limit."""
-    length = response_tokens or spec.rollout.max_response_tokens
+def baseline_advice(spec: JobSpec, response_tokens: int | None = None, *, as_option: bool = False) -> str:
+    """Says if the job should have another baseline. Its responses are as long as given, or else as its limit.
+
+    `as_option` names the option of `gvm init` instead of the fields.
+    """
+    algorithm, length = spec.algorithm, response_tokens or spec.rollout.max_response_tokens
     responses = f"responses of {'about' if response_tokens else 'up to'} {length:,} tokens"
-    if length > SHORT_RESPONSE_TOKENS and spec.algorithm.fits_baseline:
+    setting = "--baseline" if as_option else "algorithm.baseline:"
+    if length > SHORT_RESPONSE_TOKENS and algorithm.fits_baseline:
         return (
             f"a fitted baseline is only measured with short responses, and this job has {responses}; if they are long "
-            "reasoning, we recommend algorithm.baseline: group (docs/convergence.md)"
+            f"reasoning, we recommend {setting} group (docs/convergence.md)"
         )
-    if length > SHORT_RESPONSE_TOKENS or spec.algorithm.fits_baseline or not can_fit_baseline(spec):
+    if length > SHORT_RESPONSE_TOKENS or algorithm.fits_baseline or not can_fit_baseline(spec):
         return ""
-    fields = "algorithm.baseline" if spec.algorithm.name in WITH_BASELINES else "algorithm.name: grpo with baseline"
-    weights = "" if spec.algorithm.weights == "prompt_mean" else " and weights: prompt_mean"
-    return f"for {responses}, we recommend {fields}: {BASELINE}{weights} (docs/convergence.md)"
+    others = {
+        "name: grpo": algorithm.name not in WITH_BASELINES,
+        "weights: prompt_mean": algorithm.weights != "prompt_mean",
+    }
+    besides = "".join(f" and {field}" for field, is_needed in others.items() if is_needed and not as_option)
+    return f"for {responses}, we recommend {setting} {BASELINE}{besides} (docs/convergence.md)"
 
 
 def can_fit_baseline(spec: JobSpec) -> bool:

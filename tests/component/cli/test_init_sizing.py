@@ -188,34 +188,28 @@ def test_lora_is_used_if_asked_or_if_nothing_else_fits(tmp_path, name, machine, 
     assert (spec.model.lora is not None) == has_lora
 
 
-def test_single_samples_are_planned_with_their_own_prefill_and_training(tmp_path):
-    machine, shape = choose_machine(8, "H100"), model_shape(CONFIGS["Qwen2.5-1.5B"])
-    groups, single = (
-        parse_job(sized(tmp_path, "Qwen2.5-1.5B", machine, baseline=baseline)[0], source="job").spec
-        for baseline in ("group", "weighted")
-    )
-    assumed = default_assumptions(single)
-    few, many = (workload(spec, shape, assumed, value_bytes=2) for spec in (groups, single))
-    assert few.num_samples == many.num_samples == 4096
-    assert (many.tokens_trained, many.tokens_shared) == (4096 * (assumed.prompt_tokens + assumed.response_tokens), 0)
-    assert few.tokens_trained < 0.7 * many.tokens_trained
-    assert single.learner.processes_per_node > groups.learner.processes_per_node
+def test_a_fitted_baseline_is_planned_with_its_thinning_and_groups_of_four(tmp_path):
+    text, _ = sized(tmp_path, "Qwen2.5-1.5B", choose_machine(8, "H100"), baseline="weighted")
+    assumed = default_assumptions(spec := parse_job(text, source="job").spec)
+    work = workload(spec, model_shape(CONFIGS["Qwen2.5-1.5B"]), assumed, value_bytes=2)
+    assert work.num_samples == 4096
+    assert work.tokens_trained == round(0.6 * 4096 * (assumed.prompt_tokens + assumed.response_tokens))
+    assert 0 < work.tokens_shared <= 0.6 * 4096 * assumed.prompt_tokens * 3 / 4
 
 
 @pytest.mark.parametrize(
-    ("options", "num_rows", "expected"),
+    ("options", "expected"),
     [
-        ({}, 500_000, {"With --baseline weighted"}),
-        ({"baseline": "group"}, 500_000, set()),
-        ({"baseline": "weighted"}, 500_000, {"--baseline group"}),
-        ({"baseline": "weighted"}, 100, {"--baseline group", "fewer prompts"}),
+        ({}, []),
+        ({"response_tokens": 100}, ["weighted"]),
+        ({"baseline": "weighted"}, ["group"]),
+        ({"baseline": "weighted", "response_tokens": 100}, []),
     ],
+    ids=str,
 )
-def test_the_notes_name_the_other_baseline_and_too_few_prompts(tmp_path, options, num_rows, expected):
-    said = " ".join(sized(tmp_path, "Qwen2.5-1.5B", choose_machine(8, "H100"), num_rows, **options)[1])
-    assert {
-        note for note in ("With --baseline weighted", "--baseline group", "fewer prompts") if note in said
-    } == expected
+def test_the_notes_recommend_the_baseline_that_suits_the_length_of_the_responses(tmp_path, options, expected):
+    said = " ".join(sized(tmp_path, "Qwen2.5-1.5B", choose_machine(8, "H100"), **options)[1])
+    assert re.findall(r"we recommend --baseline (\w+)", said) == expected
 
 
 @pytest.mark.parametrize(("options", "algorithm"), [([], "grpo"), (["--algorithm", "raftpp"], "raftpp")])

@@ -74,7 +74,7 @@ def test_the_recommended_baseline_keeps_the_number_of_samples_and_is_mentioned_w
     options, jobs = ("--model", "org/model", "--gpus", gpus, "--dataset", str(data), "--force"), []
     for choice in (("--algorithm", "grpo"), ("--baseline", "weighted")):
         code, said = init(tmp_path, *options, *choice)
-        assert (code, "--baseline weighted" in said) == (0, "--baseline" not in choice), said
+        assert (code, "--baseline weighted" in said) == (0, "--baseline" not in choice and gpus == "0"), said
         job, warnings = load_with_warnings(tmp_path / "job.yaml")
         assert warnings == []
         jobs.append(job.spec)

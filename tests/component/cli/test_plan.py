@@ -223,7 +223,7 @@ def test_the_time_to_add_an_adapter_is_not_hidden_by_sampling(tmp_path: Path) ->
     plan = json.loads(planned(str(file), "--json").output)
     sampling, _, sync = (stage["seconds"] for stage in plan["stages"])
     assert sync > 3.0e9 / 2e9, "the model's 3 GB are read again"
-    assert plan["iteration"]["seconds"] == pytest.approx(sampling + sync)
+    assert plan["iteration"]["seconds"] == pytest.approx(sampling + sync + plan["allocation"]["seconds"])
 
 
 def test_what_zero_3_keeps_on_the_host_is_not_counted(tmp_path: Path) -> None:
@@ -242,7 +242,8 @@ def test_overlapped_stages_take_as_long_as_the_slower_one(tmp_path: Path) -> Non
         slow_servers = {"replicas": 1, "concurrency": 16}
         file = write_job(tmp_path, algorithm={"maxStaleness": 1}, rollout=slow_servers, weightSync={"backend": backend})
         plan = json.loads(planned(str(file), "--json").output)
-        return [part["seconds"] for part in (*plan["stages"], plan["iteration"])]
+        with_gpus = plan["iteration"]["seconds"] - plan["allocation"]["seconds"]
+        return [*(stage["seconds"] for stage in plan["stages"]), with_gpus]
 
     sampling, training, sync, whole = seconds("nccl")
     assert whole == pytest.approx(max(sampling, training) + sync)
@@ -257,7 +258,8 @@ def test_only_iterations_with_a_weight_sync_can_hide_it(tmp_path: Path) -> None:
     stages = tuple(
         replace(stage, seconds=seconds) for stage, seconds in zip(estimated.stages, (10, 6, 16 / 4), strict=True)
     )
-    assert replace(estimated, stages=stages, sync_share=1 / 4).seconds == (3 * 10 + (6 + 16)) / 4
+    changed = replace(estimated, stages=stages, allocation=replace(estimated.allocation, seconds=1), sync_share=1 / 4)
+    assert changed.seconds == (3 * 10 + (6 + 16)) / 4 + 1
 
 
 @pytest.mark.parametrize(
@@ -554,7 +556,8 @@ def test_a_remedy_gives_a_job_that_fits_and_has_no_warning(tmp_path: Path, gpu: 
 
 def test_gpus_that_take_turns_are_idle_for_half_of_their_hours(tmp_path: Path) -> None:
     result = json.loads(planned(str(write_job(tmp_path)), "--json", "--network", "1e9").stdout)
-    assert result["idle_share"] == pytest.approx(0.5)
+    waiting = result["allocation"]["seconds"] / result["iteration"]["seconds"]
+    assert (0 < waiting < 0.03, result["idle_share"]) == (True, pytest.approx(0.5 + waiting / 2))
     assert result["gpu_hours"] == pytest.approx(8 * 90 * result["iteration"]["seconds"] / 3600)
 
 

@@ -33,8 +33,10 @@ class Sequential(Schedule):
 
     def anticipate(self, prompts: Sequence[Prompt]) -> None:
         """See `Schedule.anticipate`."""
-        for part in filter(None, (self.predictor, self.tuner)):
-            part.anticipate(prompts)
+        if self.predictor is not None:
+            self.predictor.anticipate(prompts)
+        if self.tuner is not None:
+            self.tuner.anticipate(prompts)
 
     async def plan(
         self,

@@ -18,7 +18,7 @@ from gvm_trainer.allocation.prompt_work import PromptWork
 from gvm_trainer.allocation.saved_arrays import FloatArray
 from gvm_trainer.estimator.weighting import Estimator, training_samples
 from gvm_trainer.factory.training import build_estimator, fitted_baseline
-from gvm_trainer.samples import Group
+from gvm_trainer.samples import Group, TrainingKey
 from gvm_trainer.trials.forecast import Rows, with_interval
 from gvm_trainer.trials.pool import Pool
 
@@ -59,7 +59,7 @@ def _estimator(spec: JobSpec, baseline: str, prices: Prices, groups: Sequence[Gr
     parts = {"algorithm": {"name": "rloo", "baseline": baseline}, "allocation": {"policy": "gvm_auto"}}
     estimator = build_estimator(JobSpec.model_validate(paths | parts), prices)
     if (fitted := fitted_baseline(estimator)) is not None:
-        keys = [rollout.key for group in groups for rollout in group.rollouts]
+        keys: list[TrainingKey] = [rollout.key for group in groups for rollout in group.rollouts]
         sq_norms = dict(zip(keys, pool.sq_norms.ravel(), strict=True))
         fitted.levels.observe(groups)
         fitted.prepare(groups)
@@ -69,7 +69,9 @@ def _estimator(spec: JobSpec, baseline: str, prices: Prices, groups: Sequence[Gr
 
 
 def _expense(estimator: Estimator, groups: Sequence[Group], pool: Pool, prices: Prices, size: int) -> _Expense:
-    places = {r.key: (at, index) for at, group in enumerate(groups) for index, r in enumerate(group.rollouts)}
+    places: dict[TrainingKey, tuple[int, int]] = {
+        r.key: (at, index) for at, group in enumerate(groups) for index, r in enumerate(group.rollouts)
+    }
     work, results = PromptWork.of(pool.prompt_tokens, prices.sharing, pool.shared_tokens), []
     for version, indices in enumerate(part for division in _DIVISIONS[size] for part in division):
         batch = [

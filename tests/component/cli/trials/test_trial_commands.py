@@ -318,4 +318,4 @@ def test_the_advice_about_prompts_that_rarely_come_back_is_that_of_validate(prio
     allocation = {"policy": "gvm_auto", "prior": {"source": prior}}
     job = validate_job(job_with({"spec/algorithm": algorithm, "spec/allocation": allocation}))
     reasons = advise(job, probe_of(realised=1.05, num_training_prompts=round(60 * 512 / visits))).reasons
-    assert (f"too rarely for allocation to help much ({visits} visits" in reasons[-1]) == is_too_rare
+    assert (f"too rarely for allocation to help much ({visits} visits" in " ".join(reasons)) == is_too_rare

@@ -17,7 +17,7 @@ from gvm_api.spec import JobSpec
 from gvm_trainer.allocation.prompt_work import sample_costs
 from gvm_trainer.estimator.weighting import training_samples
 from gvm_trainer.extension import MiniBatch
-from gvm_trainer.extensions.baselines.weighted import Weighted
+from gvm_trainer.extensions.baselines.response_costs import response_costs
 from gvm_trainer.extensions.replay.extension import Replay
 from gvm_trainer.extensions.tuning.cost_model import CostModel
 from gvm_trainer.extensions.tuning.tuner import Tuner
@@ -133,27 +133,11 @@ def test_a_stored_response_does_not_pay_for_the_template():
     assert num_replayed(PRICES) > num_replayed(DEAR_TRAINING) == 0
 
 
-def saved_baseline(prices, folder):
-    """Training is so cheap that no rejected response is left out."""
-    baseline = Weighted(prices=replace(prices, trained=0.01))
+def test_a_baseline_charges_a_response_its_share_of_the_question():
     groups = [group_of(at, [True, False], template=200, question=70) for at in range(8)]
-    baseline.learn(groups, [(samples_of(groups), np.ones(16))])
-    baseline.save(folder)
-    return folder / "weighted_baseline.safetensors"
-
-
-def test_a_baseline_charges_a_response_its_share_of_the_question(tmp_path):
-    lengths = load_file(saved_baseline(PRICES, tmp_path))["lengths"]
-    assert lengths.tolist() == [[64 / 2 + 14, 70 / 2, RESPONSE]] * 16
-
-
-def test_a_baseline_of_format_6_keeps_its_whole_prompts(tmp_path):
-    file, resumed = saved_baseline(DEAR_TRAINING, tmp_path), Weighted(prices=DEAR_TRAINING)
-    arrays = load_file(file)
-    save_file(arrays | {"lengths": arrays["lengths"][:, 1:].copy()}, file)
-    resumed.load(tmp_path)
-    resumed.save(tmp_path)
-    assert load_file(file)["lengths"].tolist() == arrays["lengths"].tolist() == [[270, 270, RESPONSE]] * 16
+    training, sampling = response_costs(groups, {sample.key for sample in samples_of(groups)[1:]}, PRICES)
+    assert training == pytest.approx([PRICES.trained * (70 / 2 + RESPONSE)] * 15)
+    assert sampling == pytest.approx(16 * (PRICES.prefilled * (64 / 2 + 14) + RESPONSE))
 
 
 @pytest.mark.parametrize(

@@ -1,19 +1,24 @@
 """The reward that a fitted baseline expects of a response, against simulated prompts whose levels are known."""
 
+import asyncio
 import itertools
 from dataclasses import replace
+from types import SimpleNamespace
 
 import numpy as np
 import pytest
 from drawn_samples import named, plain, rollout_of
 
+from gvm_api.iteration import Updated, Work
 from gvm_api.run_conventions import CURRENT, RunConventions
 from gvm_api.spec import JobSpec
 from gvm_api.stopping import StoppingRule
 from gvm_trainer.estimator.weighting import training_samples
+from gvm_trainer.extensions.baselines.extension import BaselineFitting
 from gvm_trainer.extensions.baselines.reward_levels import RewardLevels
 from gvm_trainer.factory.training import build_estimator
-from gvm_trainer.samples import Group
+from gvm_trainer.records.iteration_metrics import Trained
+from gvm_trainer.samples import Group, PlanFigures, SampledBatch
 
 NUMBERS = itertools.count()
 
@@ -74,8 +79,18 @@ def test_a_level_that_depends_on_the_prompt_is_removed_about_as_well_as_by_the_m
         rate = np.clip(np.mean(rewards >= threshold), 0.01, 0.99)
         advantages = iterate(made, groups_of(rewards, threshold=threshold, rates=rate))
     leave_one_out = (rewards - rewards.mean(axis=1, keepdims=True)) * 4 / 3
-    assert np.mean(advantages**2) < 1.1 * np.mean(leave_one_out**2)
+    assert np.mean(advantages**2) < 1.03 * np.mean(leave_one_out**2)
     assert made.baseline.levels.by_source[""].prompt_share > 0.2
+
+
+def test_noisier_prompts_of_a_low_level_do_not_shift_the_baseline_of_all_others():
+    draw, made = np.random.default_rng(0), estimator()
+    for _ in range(3):
+        rewards = draw.normal(0, 10, (400, 1)) + (draw.random((400, 4)) < 0.5)
+        made.baseline.prepare(groups := groups_of(rewards))
+        samples = training_samples(groups, made)
+        made.baseline.learn(groups, [(samples, np.where(rewards.ravel() < 0.5, 10.0, 1.0))])
+    assert np.mean([sample.advantages[0] ** 2 for sample in samples]) < 1.1 * (1 / 4 + 1 / 12)
 
 
 def mixture(low, high):
@@ -129,3 +144,19 @@ def test_levels_resume_exactly_and_follow_a_change(tmp_path):
     for _ in range(4):
         resumed.observe(groups_of([[-1, 1]] * 50))
     assert [each[:2] for each in resumed.by_source.values()] in ([(-1, 2), (4, 5)], [(4, 5), (-1, 2)])
+
+
+@pytest.mark.parametrize(("size", "spread", "num_warnings"), [(1, 2.0, 1), (2, 2.0, 0), (1, 0.05, 0)])
+def test_single_samples_are_told_once_that_levels_may_need_groups(size, spread, num_warnings):
+    draw, made, warnings = np.random.default_rng(0), estimator(), []
+    fitting = BaselineFitting(made.baseline, warnings.append)
+    for iteration in (1, 2):
+        groups = groups_of(draw.normal(0, spread, (200, 1)) + (draw.random((200, size)) < 0.5))
+        plan = PlanFigures(policy="uniform")
+        batch = SampledBatch(iteration=iteration, policy_version=0, groups=groups, plan=plan, sampling_seconds=1.0)
+        fitting.prepare(batch)
+        samples = training_samples(groups, made)[:5]
+        updates = [(samples, SimpleNamespace(for_baseline=np.ones(5)))]
+        trained = Trained(step=1, updated=Updated(entropy=9.0), realised=None, num_with_gradient=5, work=Work())
+        assert asyncio.run(fitting.after_updates(batch, updates, trained)).updated.entropy == 0.5, "of all samples"
+    assert ["groups learn faster" in warning for warning in warnings] == [True] * num_warnings

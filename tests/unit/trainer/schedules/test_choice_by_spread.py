@@ -44,14 +44,16 @@ async def _nothing(*_):
     pass
 
 
-def run(reward, *, conventions=CURRENT, policy="gvm_auto", num_iterations=14, is_mixture=False, lag=0):
+def run(
+    reward, *, conventions=CURRENT, policy="gvm_auto", num_iterations=14, is_mixture=False, lag=0, baseline="group"
+):
     """Each iteration's batch and estimates. With `lag`, results are reported an iteration late, as with overlap."""
     sources = [{"name": str(kind), "path": f"{kind}.jsonl"} for kind in range(len(RATES))]
     spec = JobSpec.model_validate(
         {
             "model": {"path": "model"},
             "dataset": {"sources": sources} if is_mixture else {"path": "train.jsonl"},
-            "algorithm": {"name": "grpo", "promptsPerIteration": 200},
+            "algorithm": {"name": "grpo", "baseline": baseline, "promptsPerIteration": 200},
             "allocation": {"policy": policy, "samplesPerPrompt": 0.5},
         }
     )
@@ -117,6 +119,8 @@ def run(reward, *, conventions=CURRENT, policy="gvm_auto", num_iterations=14, is
         )
 
     async def estimate(batch):
+        if estimator.baseline is not None:
+            estimator.baseline.prepare(batch.groups)
         updates = [(training_samples(batch.groups, estimator), SimpleNamespace(is_skipped=False, masked=None))]
         trained = Trained(step=0, updated=None, realised=None, num_with_gradient=0)
         return (await extension.after_updates(batch, updates, trained)).random_groups
@@ -171,6 +175,19 @@ def test_the_focus_is_measured_even_if_no_sample_reaches_the_threshold():
     batches, _ = run(with_length_penalty, num_iterations=2)
     assert not any(rollout.is_accepted for rollout in batches[0].rollouts)
     assert batches[1].plan.focus == 0
+
+
+def test_a_fitted_baseline_also_chooses_by_the_spread_unless_an_earlier_release_began_the_run():
+    def share_with_a_gradient(conventions):
+        batches, _ = run(partial_credit, baseline="weighted", conventions=conventions)
+        kinds = [group.prompt.answer for batch in batches[7:] for group in batch.groups if group.rollouts]
+        return np.isin(kinds, (1, 2, 3)).mean(), {
+            group.num_better is None for group in batches[0].groups if group.rollouts
+        }
+
+    share, goes_by_threshold = share_with_a_gradient(CURRENT)
+    assert (share > 0.85, goes_by_threshold) == (True, {False})
+    assert share_with_a_gradient(CURRENT.model_copy(update={"baselines_follow_groups": False}))[1] == {True}
 
 
 def test_a_run_that_an_earlier_release_began_still_goes_by_the_threshold():

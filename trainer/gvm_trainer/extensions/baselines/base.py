@@ -24,11 +24,10 @@ from safetensors.numpy import load_file, save_file
 from gvm_api.cost import Prices
 from gvm_api.iteration import Decision
 from gvm_api.rounds import standardising_factor
-from gvm_trainer.allocation.prompt_work import PromptWork
 from gvm_trainer.estimator.advantages.alone import RawReward
+from gvm_trainer.extensions.baselines.response_costs import response_costs
 from gvm_trainer.extensions.baselines.reward_levels import Levels, RewardLevels, low_and_span
 from gvm_trainer.extensions.baselines.thinning import Floats, expected_norm, kept_chances, noise_price
-from gvm_trainer.losses.prefixes import expected_shared
 from gvm_trainer.samples import Group, Rollout, TrainingKey, TrainingSample
 
 Fit = TypeVar("Fit")
@@ -70,6 +69,7 @@ class _Prepared(NamedTuple):
     reward: float
     """On the common scale."""
     rate: float
+    verdict_weight: float
     scale: float
     """From the common scale to that of advantages."""
     share: float
@@ -108,6 +108,7 @@ class Baseline(ABC, Generic[Fit]):
         self.levels = RewardLevels()
         self._prepared: dict[TrainingKey, _Prepared] = {}
         self._rejected_share = 1.0
+        self._sizes: list[int] = []
         self._forget()
 
     @abstractmethod
@@ -144,10 +145,12 @@ class Baseline(ABC, Generic[Fit]):
     def prepare(self, groups: Sequence[Group]) -> None:
         """Give each judged response of an iteration its baseline, and decide which ones are trained on."""
         sampled = [group for group in groups if group.rollouts]
-        by_group = [list(self._expect(*pair)) for pair in zip(sampled, self.levels.of(sampled), strict=True)]
-        responses = [response for group in by_group for response in group]
+        responses = [
+            each for pair in zip(sampled, self.levels.of(sampled), strict=True) for each in self._expect(*pair)
+        ]
         if self._prices is not None and responses:
-            responses = self._thinned(responses, _costs(sampled, by_group, self._prices))
+            keys = {response.rollout.key for response in responses}
+            responses = self._thinned(responses, *response_costs(sampled, keys, self._prices))
         self._prepared = {response.rollout.key: response for response in responses}
 
     def factor(self, rollout: Rollout) -> float:
@@ -157,9 +160,9 @@ class Baseline(ABC, Generic[Fit]):
     def subtract_from(self, sample: TrainingSample) -> TrainingSample:
         """The sample with its reward minus its baseline as its advantages."""
         response = self._prepared[sample.key]
-        advantage = response.scale * (response.reward - self._value(response.rate))
+        advantage = response.scale * (response.reward - self._baseline_of(response))
         sample = replace(sample, advantages=np.broadcast_to(advantage, sample.advantages.shape))
-        return self._with_token_terms(sample, response.rate, response.scale)
+        return self._with_token_terms(sample, response.rate, response.scale * response.verdict_weight)
 
     def learn(self, groups: Sequence[Group], updates: Updates) -> str | None:
         """Fit the next iteration's baseline. If it has diverged, reset it and return a warning."""
@@ -215,7 +218,7 @@ class Baseline(ABC, Generic[Fit]):
     def _forget(self) -> None:
         self.fit: Fit | None = None
         self._kept: Responses | None = None
-        self._sizes: list[int] = []
+        self._sizes = []
 
     def _keep(self, new: Responses) -> None:
         self._sizes = [*self._sizes, len(new.rewards)][-NUM_ITERATIONS:]
@@ -237,21 +240,20 @@ class Baseline(ABC, Generic[Fit]):
             rewards = [r.reward for r in others if r is not rollout and r.reward is not None]
             expected = (levels.expected(group.accept_rate, rewards) - levels.low) / levels.span
             rate = min(max(expected, 0.0), 1.0)
-            yield _Prepared(rollout, (reward - levels.low) / levels.span - (expected - rate), rate, scale, 1 / divisor)
+            scaled_reward = (reward - levels.low) / levels.span - (expected - rate)
+            yield _Prepared(rollout, scaled_reward, rate, levels.verdict_weight, scale, 1 / divisor)
 
-    def _thinned(self, responses: Sequence[_Prepared], costs: tuple[Floats, float]) -> list[_Prepared]:
-        rewards, values, per_advantage = np.array(
-            [
-                (
-                    r.reward,
-                    self._value(r.rate),
-                    r.scale * r.share * expected_norm(r.rollout.logprobs[r.rollout.loss_mask]),
-                )
-                for r in responses
-            ]
-        ).T
-        price = noise_price(per_advantage * np.abs(np.clip(rewards, *_USUAL_REWARDS) - values), *costs)
-        kept = kept_chances(per_advantage * np.abs(rewards - values), costs[0], price)
+    def _baseline_of(self, response: _Prepared) -> float:
+        """A fit takes the rate for a chance of being right. As far as it is the prompt's level, it stays as it is."""
+        return response.rate + response.verdict_weight * (self._value(response.rate) - response.rate)
+
+    def _thinned(self, responses: Sequence[_Prepared], costs: Floats, sampling_cost: float) -> list[_Prepared]:
+        rewards, values = np.array([(response.reward, self._baseline_of(response)) for response in responses]).T
+        norms = np.array(
+            [r.scale * r.share * expected_norm(r.rollout.logprobs[r.rollout.loss_mask]) for r in responses]
+        )
+        price = noise_price(norms * np.abs(np.clip(rewards, *_USUAL_REWARDS) - values), costs, sampling_cost)
+        kept = kept_chances(norms * np.abs(rewards - values), costs, price)
         if (is_rejected := np.array([not r.rollout.is_accepted for r in responses])).any():
             self._rejected_share = float(kept[is_rejected].mean())
         return [
@@ -277,18 +279,6 @@ class Baseline(ABC, Generic[Fit]):
             return None
         rewards, *others = (np.array(column) for column in zip(*rows, strict=True))
         return Responses(np.clip(rewards, *_USUAL_REWARDS), *others)
-
-
-def _costs(groups: Sequence[Group], responses: Sequence[Sequence[_Prepared]], prices: Prices) -> tuple[Floats, float]:
-    """What training on each response costs, with an equal share of its prompt, and what all the sampling has cost."""
-    prompts, sizes = [group.prompt.token_ids for group in groups], np.array([len(g.rollouts) for g in groups])
-    shared = 0 if prices.sharing is None else expected_shared(prompts, num_drawn=len(prompts))
-    work = PromptWork.of(list(map(len, prompts)), prices.sharing, shared)
-    of_prompts = np.repeat(work.trained(sizes) / sizes, list(map(len, responses)))
-    of_responses = [len(response.rollout.token_ids) for group in responses for response in group]
-    generated = sum(rollout.num_generated for group in groups for rollout in group.rollouts)
-    sampling = prices.of(generated=generated, prefilled=float(work.prefilled(sizes).sum()))
-    return prices.trained * (of_prompts + of_responses), sampling
 
 
 def _on_common_scale(rewards: Floats, is_accepted: NDArray[np.bool_]) -> Floats:

@@ -45,6 +45,9 @@ class Levels(NamedTuple):
     """The share of the rewards' variance that acceptance does not explain."""
     prompt_share: float = 0.0
     """The part of that which lies between prompts. 0 as long as no prompt has had two samples."""
+    verdict_weight: float = 1.0
+    """The variance within a prompt, relative to that of rewards with two levels and the same mean, up to 1. It is small
+    if middling rewards come from prompts with a middling level, and not from a mix of right and wrong responses."""
     has_both_verdicts: bool = False
     limits: tuple[float, float] = (-math.inf, math.inf)
     """Another response's reward counts only up to these, because a rare penalty says nothing about the prompt."""
@@ -118,6 +121,7 @@ def measure_levels(rows: FloatArray) -> Levels:
         correlation=measure_correlation(prompts, rewards - worse - (better - worse) * rates),
         graded_share=float(np.mean(beyond_verdict**2)) / variance,
         prompt_share=max(covariance_within(2 * prompts + is_accepted, beyond_verdict), 0.0) / variance,
+        verdict_weight=_verdict_weight(prompts, (rewards - low) / span),
         has_both_verdicts=0 < is_accepted.sum() < is_accepted.size,
         limits=(float(rewards.min()) - span, float(rewards.max()) + span),
     )
@@ -128,6 +132,13 @@ def low_and_span(rewards: FloatArray, is_accepted: NDArray[np.bool_]) -> tuple[f
     rejected, accepted = _means(rewards, is_accepted)
     span = max(accepted - rejected, float(rewards.std())) if np.ptp(rewards) else 1.0
     return rejected + (accepted - rejected - span) * float(is_accepted.mean()), span
+
+
+def _verdict_weight(prompts: NDArray[np.intp], scaled_rewards: FloatArray) -> float:
+    sizes = np.bincount(prompts)[prompts]
+    means = np.bincount(prompts, scaled_rewards)[prompts] / sizes
+    with_two_levels = float(np.maximum(means * (1 - means), 0.0)[sizes > 1].sum())
+    return min(float(np.square(scaled_rewards - means).sum()) / with_two_levels, 1.0) if with_two_levels > 1e-9 else 1.0
 
 
 def _means(rewards: FloatArray, is_high: NDArray[np.bool_]) -> tuple[float, float]:

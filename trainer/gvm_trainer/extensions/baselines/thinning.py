@@ -33,7 +33,8 @@ def expected_norm(logprobs: NDArray[np.floating]) -> float:
 def kept_chances(norms: Floats, costs: Floats, price: float) -> Floats:
     """κ of responses with these g and c, at the `price` λ."""
     limits = np.sqrt(price * costs)
-    return np.clip(np.divide(norms, limits, out=np.ones_like(norms), where=limits > 0), LEAST_KEPT, 1.0)
+    ratios: Floats = np.divide(norms, limits, out=np.ones_like(norms), where=limits > 0)
+    return np.clip(ratios, LEAST_KEPT, 1.0)
 
 
 def noise_price(norms: Floats, costs: Floats, sampling_cost: float) -> float:
