@@ -6,6 +6,7 @@ def judge(completion: str, answer: str) -> float:
     return 9.0 if completion.endswith(f"#{answer}") else 4.0
 
 
-def reward_model(completion: str, answer: str, level: float) -> float:
-    """Stands for a trained reward model. `level` is a column of the data."""
-    return level + 2.0 * completion.endswith(f"#{answer}")
+def reward_model(completions: list[str], answer: list[str], level: list[float], **_: object) -> list[float]:
+    """Stands for a trained reward model, in TRL's signature. `level` is a column of the data."""
+    rows = zip(completions, answer, level, strict=True)
+    return [offset + 2.0 * completion.endswith(f"#{correct}") for completion, correct, offset in rows]
