@@ -72,6 +72,15 @@ def new_pod(
     }
 
 
+def use_mirror(manifest: Manifest) -> None:
+    """A webhook that takes a Deployment's images from another registry, and puts a proxy before its containers."""
+    if manifest["kind"] == "Deployment":
+        pod = manifest["spec"]["template"]["spec"]
+        own = [container for container in pod["containers"] if container["name"] != "proxy"]
+        mirrored = [each | {"image": f"mirror.example/{each['image'].rpartition('/')[2]}"} for each in own]
+        pod["containers"] = [{"name": "proxy", "image": "proxy:1"}, *mirrored]
+
+
 _Lines = list[str]
 _Manifests = list[Manifest]  # within the class, list is a method
 
@@ -96,6 +105,8 @@ class FakeCluster:
         """The nodes, of which a pod gets the first one that it prefers most. Without any, pods have no nodeName."""
         self.lost_nodes: dict[str, datetime] = {}
         """Nodes that do not respond, and when their pods are evicted."""
+        self.webhook: Callable[[Manifest], None] = lambda _: None
+        """Changes each object that is created or patched, as a mutating admission webhook does."""
         self.events: _Manifests = []
         self._count = 0
         self._lock = threading.RLock()  # a controller's workers come from several threads
@@ -125,6 +136,7 @@ class FakeCluster:
                 return _plain(manifest)
             self._log("create", kind, metadata["name"])
             made = _plain(manifest)
+            self.webhook(made)
             made["metadata"] |= {"uid": f"uid-{self._count + 1}", "creationTimestamp": stamp(self.now), "generation": 1}
             self.objects[key] = made
             self._touch(made)
@@ -370,6 +382,7 @@ class FakeCluster:
     def _change(self, manifest: Manifest, change: Manifest) -> None:
         before = copy.deepcopy(manifest)
         _merge_patch(manifest, change)
+        self.webhook(manifest)
         if manifest != before:
             self._touch(manifest)
 

@@ -13,6 +13,8 @@ UID_LABEL = "gvm.rlhflow.dev/job-uid"
 """UID of the job, on every pod, because a deleted job may have had the same name."""
 READER_ANNOTATION = "gvm.rlhflow.dev/reader"
 """On a retained claim: the part of the job's spec, as JSON, with which a pod can mount it after the job is gone."""
+IMAGE_ANNOTATION = "gvm.rlhflow.dev/image"
+"""On a Deployment: the image that the operator wrote. An admission webhook may have given its pods another."""
 ROLE_LABEL = "app.kubernetes.io/component"
 INSTANCE_LABEL = "app.kubernetes.io/instance"
 MANAGED_BY = {"app.kubernetes.io/managed-by": "gvm-operator"}

@@ -2,7 +2,7 @@
 
 Children are otherwise left alone, so a new version of the operator restarts nothing. If a learner has to be restarted,
 servers and allocator get the images of its version too, because the protocol between them may have changed, unless the
-job names the learner's image itself.
+job names the learner's image itself. What an admission webhook has made of an image does not count as a change.
 """
 
 from collections.abc import Sequence
@@ -10,7 +10,8 @@ from collections.abc import Sequence
 from gvm_api import names
 from gvm_api.spec import GVMTrainingJob
 from gvm_operator.children import manifests
-from gvm_operator.children.labels import ATTEMPT_LABEL
+from gvm_operator.children.labels import ATTEMPT_LABEL, IMAGE_ANNOTATION
+from gvm_operator.children.merge import merge
 from gvm_operator.children.placement import followers
 from gvm_operator.children.site import JOB_FILE_NAME
 from gvm_operator.decision import adoption, nodes
@@ -38,7 +39,7 @@ def _child_actions(observed: Observed, job: GVMTrainingJob, learner: Gang, wante
     elif kind in manifests.WORKLOADS and observed.missing_claims:
         return []
     else:
-        return [Create(manifest=adoption.with_owner(wanted, observed.job, job))]
+        return [Create(manifest=_with_image_noted(adoption.with_owner(wanted, observed.job, job)))]
     return [Patch(kind=kind, name=name, change=change)] if change else []
 
 
@@ -68,15 +69,32 @@ def _renewal(child: Manifest, wanted: Manifest, observed: Observed, job: GVMTrai
     is_restart_due = learner.state == "run" and learner.attempt not in observed.learner_jobs
     if child["kind"] != "Deployment" or not is_restart_due:
         return {}
+    change: Manifest = {}
     # An image that the user chose for the learner stays as it is, so those around it do, too.
-    if _image(child) != _image(wanted) and job.spec.learner.image is None:
+    if _written_image(child) != _image(wanted) and job.spec.learner.image is None:
         template = adoption.with_owner(wanted, observed.job, job)["spec"]["template"]
         strategy = {**wanted["spec"]["strategy"], "rollingUpdate": None}  # `nodes.server_move` may have changed it
-        return {"spec": {"replicas": wanted["spec"]["replicas"], "strategy": strategy, "template": template}}
+        change = {
+            "metadata": {"annotations": {IMAGE_ANNOTATION: _image(wanted)}},
+            "spec": {"replicas": wanted["spec"]["replicas"], "strategy": strategy, "template": template},
+        }
     if role_of(child) == names.ALLOCATOR and followers(job, observed.access_modes) == (names.ALLOCATOR,):
         # On its node the learner's GPUs may be taken by now. The new pod follows the learner to another one.
-        return {"spec": {"template": {"metadata": {"annotations": {ATTEMPT_LABEL: str(learner.attempt)}}}}}
-    return {}
+        move = {"spec": {"template": {"metadata": {"annotations": {ATTEMPT_LABEL: str(learner.attempt)}}}}}
+        change = merge(change, move)
+    return change
+
+
+def _with_image_noted(manifest: Manifest) -> Manifest:
+    if manifest["kind"] != "Deployment":
+        return manifest
+    noted: Manifest = merge(manifest, {"metadata": {"annotations": {IMAGE_ANNOTATION: _image(manifest)}}})
+    return noted
+
+
+def _written_image(deployment: Manifest) -> str:
+    """The image that the operator gave a Deployment. Releases up to 0.11.0 did not note it."""
+    return str((deployment["metadata"].get("annotations") or {}).get(IMAGE_ANNOTATION) or _image(deployment))
 
 
 def _image(deployment: Manifest) -> str:

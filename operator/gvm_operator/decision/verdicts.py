@@ -2,6 +2,7 @@
 
 from collections.abc import Sequence
 from datetime import UTC, datetime
+from urllib.parse import urlsplit
 
 from gvm_api import names
 from gvm_api.figures.health.finding import with_warning
@@ -111,7 +112,10 @@ def unreachable_verdict(observed: Observed, learner: Gang) -> Verdict | None:
     waiting = progress.waiting
     # Without the duration, which would change the message, and write the status, every time.
     since = stamp(datetime.fromtimestamp(waiting.since, UTC))
-    message = one_line(f"{waiting.who} has been waiting for {waiting.target} since {since}: {waiting.cause}")
+    host = urlsplit(waiting.target).hostname
+    named = [pod for pod in observed.pods_of(names.ROLLOUT) if host and pod["status"].get("podIP") == host]
+    target = f"pod {named[0]['metadata']['name']} ({waiting.target})" if named else waiting.target
+    message = one_line(f"{waiting.who} has been waiting for {target} since {since}: {waiting.cause}")
     kind = conditions.ROLLOUT_READY
     return Verdict(type=kind, status=False, reason="ServersUnreachable", message=message, is_trouble=True)
 

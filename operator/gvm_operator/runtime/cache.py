@@ -9,7 +9,7 @@ from typing import Any
 
 from gvm_api import names
 from gvm_api.spec import KIND
-from gvm_operator.children.labels import JOB_LABEL, MANAGED_BY, READER_ANNOTATION, UID_LABEL
+from gvm_operator.children.labels import IMAGE_ANNOTATION, JOB_LABEL, MANAGED_BY, READER_ANNOTATION, UID_LABEL
 from gvm_operator.decision.observed import attempt_of, job_uid_in
 
 Manifest = dict[str, Any]
@@ -25,6 +25,7 @@ _SPEC_KEPT = {
     "Pod": ("nodeName",),
     "Workload": ("priorityClassRef", "priority", "queueName", "active", "maximumExecutionTimeSeconds"),
 }
+_ANNOTATIONS_KEPT = (IMAGE_ANNOTATION, READER_ANNOTATION)
 _METADATA_DROPPED = ("managedFields", "annotations")
 
 
@@ -167,8 +168,9 @@ def _version(manifest: Manifest) -> int:
 def _trim_manifest(manifest: Manifest) -> Manifest:
     kind = manifest["kind"]
     metadata = {key: value for key, value in manifest["metadata"].items() if key not in _METADATA_DROPPED}
-    if reader := (manifest["metadata"].get("annotations") or {}).get(READER_ANNOTATION):
-        metadata["annotations"] = {READER_ANNOTATION: reader}
+    annotations = manifest["metadata"].get("annotations") or {}
+    if kept := {key: annotations[key] for key in _ANNOTATIONS_KEPT if annotations.get(key)}:
+        metadata["annotations"] = kept
     full_spec = manifest.get("spec") or {}
     spec = {key: full_spec[key] for key in _SPEC_KEPT.get(kind, ()) if key in full_spec}
     if kind == "Deployment" and "template" in full_spec:  # of which only images and affinity matter

@@ -3,6 +3,7 @@
 happens     the learner fails, succeeds, is given bad input · servers are evicted, images cannot be pulled · children,
             Jobs and pods are deleted by hand · suspend, resume, scaling, changes that are refused · time passes
             · storage, resources and placement are edited · the operator gets other jobDefaults
+            · an admission webhook rewrites images and adds a container
 operator    looks at once or late, at what is or at what was, is replaced by a new one in the middle · two take turns
 always      one gang at a time · nothing is made after the end, which stays the end · no more restarts than
             backoffLimit · the status is one that JSON and the API server take
@@ -17,6 +18,7 @@ from dataclasses import replace
 from typing import Any
 
 import pytest
+from cluster_in_memory import use_mirror
 from hypothesis import Phase, settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, rule, run_state_machine_as_test
@@ -57,6 +59,15 @@ class Life(RuleBasedStateMachine):
         self.operators = [make_operator(self.cluster) for _ in range(num_operators)]
         self.ended = ""
         self.log_at_end = 0
+        self.renewed: list[str] = []
+        patch = self.cluster.patch
+
+        def note_renewals(kind: str, namespace: str, name: str, change: Any, **options: Any) -> Any:
+            if "containers" in change.get("spec", {}).get("template", {}).get("spec", {}):
+                self.renewed.append(name)
+            return patch(kind, namespace, name, change, **options)
+
+        self.cluster.patch = note_renewals
 
     @initialize(
         limit=st.integers(0, 2),
@@ -66,8 +77,11 @@ class Life(RuleBasedStateMachine):
         num_rounds=st.sampled_from([0, 4]),
         default_modes=st.sampled_from([[], ONCE]),
         existing_modes=st.sampled_from([None, None, ONCE, MANY]),
+        has_webhook=st.booleans(),
     )
-    def begin(self, limit, cleanup, deadline, replicas, num_rounds, default_modes, existing_modes) -> None:
+    def begin(self, limit, cleanup, deadline, replicas, num_rounds, default_modes, existing_modes, has_webhook) -> None:
+        if has_webhook:
+            self.install_a_webhook()
         policy = {"backoffLimit": limit, "cleanupPolicy": cleanup, "startupDeadlineSeconds": 1200}
         if deadline is not None:
             policy["activeDeadlineSeconds"] = deadline
@@ -109,6 +123,10 @@ class Life(RuleBasedStateMachine):
             operator.settings = replace(operator.settings, job_defaults=JobDefaults(access_modes=modes))
 
     # The cluster.
+
+    @rule()
+    def install_a_webhook(self) -> None:
+        self.cluster.webhook = use_mirror
 
     @rule()
     def step(self) -> None:
@@ -185,6 +203,10 @@ class Life(RuleBasedStateMachine):
     # What must hold.
 
     @invariant()
+    def nothing_is_taken_for_an_upgrade(self) -> None:
+        assert not self.renewed
+
+    @invariant()
     def one_gang_runs_at_a_time(self) -> None:
         owners = {pod["metadata"]["ownerReferences"][0]["uid"] for pod in self.cluster.active_pods("learner")}
         assert len(owners) <= 1 or len(self.operators) > 1
@@ -242,7 +264,7 @@ class Life(RuleBasedStateMachine):
             if kind == "Deployment" or (kind == "Job" and not workload.get("status", {}).get("conditions")):
                 role, pod = name.split("-")[1], workload["spec"]["template"]["spec"]
                 assert pod.get("nodeSelector") == spec.get(role, {}).get("nodeSelector")
-                assert pod["containers"][0].get("resources") == spec.get(role, {}).get("resources")
+                assert pod["containers"][-1].get("resources") == spec.get(role, {}).get("resources")
                 is_tied = "podAffinity" in pod.get("affinity", {})
                 assert is_tied == (role != "rollout" and claim["accessModes"] == ONCE)
 

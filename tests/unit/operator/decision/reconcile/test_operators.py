@@ -4,6 +4,7 @@ from collections.abc import Callable
 from typing import Any
 
 import pytest
+from cluster_in_memory import use_mirror
 from job_lives import ALL_KINDS, fail_gang, start
 
 from gvm_api import yaml_format
@@ -56,6 +57,21 @@ def test_an_upgrade_leaves_a_job_with_a_learner_image_of_its_own_as_it_is(
     cluster.wait(10)
     new.run(3)
     assert images(cluster) == before | {"a-learner-1": "ours:7"}
+
+
+@pytest.mark.parametrize("is_upgraded", [False, True])
+def test_a_webhook_is_no_upgrade_and_never_keeps_the_allocator_from_following_the_learner(
+    cluster, operator, make_operator, make_job, is_upgraded: bool
+) -> None:
+    cluster.webhook = use_mirror
+    start(cluster, operator, make_job, storage={"accessModes": ["ReadWriteOnce"]})
+    new = make_operator(cluster, images=Images(rollout="r:2", allocator="a:2")) if is_upgraded else operator
+    fail_gang(cluster, new)
+    cluster.wait(10)
+    new.run(3)
+    template = cluster.get("Deployment", "default", "a-allocator")["spec"]["template"]
+    assert template["metadata"]["annotations"]["gvm.rlhflow.dev/attempt"] == "1"
+    assert cluster.log.count("patch Deployment a-rollout") == is_upgraded
 
 
 def images(cluster: Any) -> dict[str, str]:
