@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from gvm_api import env
 from gvm_api.spec import GVMTrainingJob
 from gvm_trainer.allocation.client import AllocatorClient
+from gvm_trainer.process.tasks import in_background
 from gvm_trainer.rollouts.client import RolloutClient
 from gvm_trainer.weight_sync import WeightSync
 from gvm_trainer.weight_sync.choice import weight_sync
@@ -50,6 +51,7 @@ async def connect_to_peers(
             before_use=wake,
         )
     )
+    await stack.enter_async_context(in_background(client.heartbeat.run()))
     allocator = await stack.enter_async_context(
         AllocatorClient(
             settings.allocator_url,

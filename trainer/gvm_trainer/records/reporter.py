@@ -117,7 +117,7 @@ class Reporter:
                 self._count_retries()
                 self._collect_troubles()
                 with suppress(AllocatorError):  # only progress; a lasting failure stops the loop's own requests
-                    now = {"waiting": self._client.waiting, **self._models()}
+                    now = {"waiting": self._client.waiting or self._client.heartbeat.silent, **self._models()}
                     await self._allocator.progress(self._progress.model_copy(update=now))
                 await asyncio.sleep(_EVERY_SECONDS)
 

@@ -15,6 +15,7 @@ from gvm_trainer.process.readiness import wait_for
 from gvm_trainer.rollouts import samples_api
 from gvm_trainer.rollouts.call import Route
 from gvm_trainer.rollouts.dispatcher import Dispatcher
+from gvm_trainer.rollouts.heartbeat import Heartbeat
 from gvm_trainer.rollouts.messages import SampleRequest, SamplingParams, Stop
 from gvm_trainer.rollouts.servers import (
     LOOKUP_SECONDS,
@@ -91,6 +92,7 @@ class RolloutClient:
             transport=transport,
             trust_env=False,
         )
+        self.heartbeat = Heartbeat(self.http, lambda: self._dispatcher.urls)
         self._stack = AsyncExitStack()
         self._streams: set[SampleStream] = set()
         self._num_retries = 0

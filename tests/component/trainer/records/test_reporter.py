@@ -6,6 +6,7 @@ import logging
 from collections.abc import Mapping
 from functools import partial
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any, cast
 
 import pytest
@@ -70,6 +71,7 @@ class Servers:
     usage = Usage(concurrency=4)
     num_retries = 0
     waiting: Waiting | None = None
+    heartbeat = SimpleNamespace(silent=None)
 
 
 class Sink:

@@ -245,6 +245,13 @@ def test_unreachable_servers_are_not_ready_even_if_their_pods_are(make_job, team
     assert again.message == "iteration 3 of 20"
 
 
+def test_a_server_that_does_not_answer_is_named_by_its_pod(make_job, make_pod, team) -> None:
+    others = [pod for pod in team if "rollout" not in pod["metadata"]["name"]]
+    server = make_pod("rollout", podIP="10.0.0.7")
+    status = live(make_job, *others, server, progress=WORKING.model_copy(update={"waiting": WAITING}))
+    assert "waiting for pod a-rollout-x (http://10.0.0.7:8000) since" in status.message
+
+
 def test_a_learner_that_stops_reporting_is_called_silent(make_job, team) -> None:
     silent = live(make_job, *team, progress=WORKING.model_copy(update={"silent_since": NOW.timestamp()}), now=LATER)
     learner_running = condition(silent, "LearnerRunning")
