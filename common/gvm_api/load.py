@@ -135,11 +135,17 @@ def validate_job(manifest: dict[str, Any], *, is_recorded: bool = False, skips_u
             for fault in faults
             if (skips_unknown and fault["type"] == "extra_forbidden") or _is_empty_section(fault)
         ]
-        if skipped:
-            return validate_job(
-                _without_fields(manifest, skipped), is_recorded=is_recorded, skips_unknown=skips_unknown
-            )
+        whole = [fault["loc"] for fault in faults if _is_whole_number(fault)]
+        if skipped or whole:
+            corrected = _without_fields(manifest, skipped) if skipped else _with_integers(manifest, whole)
+            return validate_job(corrected, is_recorded=is_recorded, skips_unknown=skips_unknown)
         raise InvalidJobError(list(_describe(manifest, [dict(fault) for fault in faults]))) from error
+
+
+def _is_whole_number(fault: Mapping[str, Any]) -> bool:
+    """Helm writes the integer 2592000 as 2.592e+06, which the API server accepts."""
+    number = fault["input"]
+    return fault["type"] == "int_type" and isinstance(number, float) and number.is_integer() and abs(number) <= 2**53
 
 
 def _is_empty_section(fault: Mapping[str, Any]) -> bool:
@@ -163,12 +169,25 @@ def job_warnings(job: GVMTrainingJob, manifest: dict[str, Any], *, written: dict
 
 def _without_fields(manifest: dict[str, Any], places: Sequence[Sequence[str | int]]) -> dict[str, Any]:
     manifest = copy.deepcopy(manifest)
+    for part, name in _holders(manifest, places):
+        del part[name]
+    return manifest
+
+
+def _with_integers(manifest: dict[str, Any], places: Sequence[Sequence[str | int]]) -> dict[str, Any]:
+    manifest = copy.deepcopy(manifest)
+    for part, name in _holders(manifest, places):
+        part[name] = int(part[name])
+    return manifest
+
+
+def _holders(manifest: dict[str, Any], places: Sequence[Sequence[str | int]]) -> Iterator[tuple[Any, str | int]]:
+    """For each place, the object or list that contains its value, and the key there."""
     for *parents, name in map(partial(_existing_prefix, manifest), places):
         part: Any = manifest
         for step in parents:
             part = part[step]
-        del part[name]
-    return manifest
+        yield part, name
 
 
 def _describe(manifest: Any, faults: Sequence[dict[str, Any]]) -> Iterator[SpecError]:

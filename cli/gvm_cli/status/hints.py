@@ -156,14 +156,17 @@ def _words(condition: Condition, status: JobStatus, metadata: Manifest) -> dict[
     role = _ROLES.get(condition.type, "")
     if role == names.ROLLOUT and status.selector.endswith(f"={names.LEARNER}"):  # the servers share its pod
         role = names.LEARNER
+    # The conditions of the whole job name the pod. A job's own name may contain that of a role.
+    pod = re.search(rf"\bpod {re.escape(metadata['name'])}-({'|'.join(names.ROLES)})-", condition.message)
+    at_fault = role or (pod[1] if pod else names.LEARNER)
     return {
         "name": metadata["name"],
         "namespace": metadata["namespace"],
-        "role": role or "ROLE",
+        "role": at_fault,
         "restarts": status.restarts,
         "how": _AFTER_THE_END if status.phase in TERMINAL else _WHILE_SUSPENDED,
         "selector": f"{JOB_LABEL}={metadata['name']}" + (f",{ROLE_LABEL}={role}" if role else ""),
         # The learner's pods are not restarted in place; each attempt has new pods.
         "previous": " --previous" if condition.reason in ("CrashLoopBackOff", "Restarting") else "",
-        "smaller": ", or lower learner.microBatchTokens" if role == names.LEARNER else "",
+        "smaller": ", or lower learner.microBatchTokens" if at_fault == names.LEARNER else "",
     }

@@ -64,6 +64,9 @@ def no_gradient(
     evidence = f"{share.text('prompt')} had none, and {percent(rate)} of their responses were accepted"
     summary = "almost no prompt has a gradient"
     if rate <= 1 - _MOSTLY:
+        if spec.algorithm.fits_baseline:  # it gives failures a gradient too, which is not enough
+            evidence = f"{share.text('prompt')} had no accepted response"
+            summary = "almost no prompt teaches the task"
         advice = _USED_TO_SUCCEED if has_succeeded else _advice_for_failures(spec, share, is_explained=is_explained)
         return Finding(
             reason="AllRejected", summary=f"{summary}, because responses fail", evidence=evidence, advice=advice
