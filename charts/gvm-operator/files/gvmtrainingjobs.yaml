@@ -303,7 +303,8 @@ spec:
                   promptTemplate:
                     type: string
                     description: Template of the user message, or of the last message if a row contains several. `{prompt}` is replaced by the question, `{column}` by the value of any other column. A list
-                      of texts gets one line each, which `{column:A}` labels with letters, and `{column:0}` and `{column:1}` with numbers.
+                      of texts gets one line each, which `{column:A}` labels with letters, and `{column:0}` and `{column:1}` with numbers. `{column.entry}` is an entry of an object. The line with `{column?}`
+                      is left out where the cell is empty.
                     maxLength: 65536
                     default: '{prompt}'
                   useChatTemplate:
@@ -867,8 +868,8 @@ spec:
                   baseline:
                     type: string
                     description: 'What grpo, dr_grpo and rloo subtract from a reward. group: the mean reward of the prompt''s samples, so a prompt needs several, and teaches nothing if they are all alike.
-                      weighted: the prompt''s predicted reward, with accepted and rejected responses weighted by their measured gradient norms. token: the reward as predicted at every token, from the policy''s
-                      probabilities. The last two are fitted on earlier iterations, and need only one sample per prompt.'
+                      weighted, which we recommend for short responses: the reward as predicted from earlier iterations and the prompt''s other samples, with accepted and rejected responses weighted by
+                      their measured gradient norms. token: the reward as predicted at every token, from the policy''s probabilities. The last two also work with one sample per prompt.'
                     enum:
                     - group
                     - weighted
@@ -1211,8 +1212,8 @@ spec:
                     default: auto
                   minSamples:
                     type: integer
-                    description: 'gvm_auto and gvm_select: minimum number of samples of a chosen prompt, which otherwise gets 1, or 4 with groups. two_stage: minimum number of samples per prompt after the
-                      pilot.'
+                    description: 'gvm_auto and gvm_select: minimum number of samples of a chosen prompt, which otherwise gets 1, or 4 with groups. With a fitted baseline, gvm_auto chooses 2 or 4. two_stage:
+                      minimum number of samples per prompt after the pilot.'
                     minimum: 0
                     default: 1
                   maxSamples:

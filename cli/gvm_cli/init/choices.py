@@ -9,6 +9,7 @@ from gvm_api.figures.wording import quoted
 from gvm_cli.terminal import printable
 from gvm_trainer.dry_run.task.choices import Choices, Naming, as_label, labels_in
 from gvm_trainer.prompts.cells import value_of
+from gvm_trainer.prompts.template import OPTIONAL
 
 _READINGS: dict[Naming, str] = {"text": "the choice itself", "0": "counted from 0", "1": "counted from 1"}
 
@@ -76,7 +77,7 @@ def _listing(choices: Choices, naming: Naming) -> str:
     numbers = [str(number) for number in range(len(columns) + 1)]
     labels = {"A": list(string.ascii_uppercase), "0": numbers, "1": numbers[1:], "column": columns}
     pairs = zip(labels.get(naming, choices.suffixes), columns, strict=False)
-    return "\n".join(f"{label}. {{{column}}}" for label, column in pairs)
+    return "\n".join(f"{label}. {{{column}{OPTIONAL if choices.has_gaps(column) else ''}}}" for label, column in pairs)
 
 
 def _request(choices: Choices, naming: Naming) -> str:

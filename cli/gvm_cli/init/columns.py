@@ -6,7 +6,8 @@ from dataclasses import dataclass, field
 
 from gvm_cli.init.choices import choices_template
 from gvm_cli.init.plan import ANSWERS, QUESTIONS
-from gvm_trainer.dry_run.task.choices import NEARLY_ALL, Choices, find_choices, labels_in, offered_labels
+from gvm_trainer.dry_run.task.choice_columns import answers_to_any_choices, find_choices, pointing_columns
+from gvm_trainer.dry_run.task.choices import NEARLY_ALL, Choices, as_label, labels_in, offered_labels
 from gvm_trainer.prompts.cells import Row, folded, is_empty, value_of
 from gvm_trainer.prompts.rows import Rows
 
@@ -16,7 +17,6 @@ _BEFORE = (
     "premise",
 )
 _AFTER = ("input", "hypothesis", "question", "query")
-_POSITIONS = (*ANSWERS, "gold", "answer_idx", "answer_index", "correct_index", "correct_option")
 _NUM_SAMPLED = 1000
 
 
@@ -32,21 +32,47 @@ def choose_columns(rows: Rows, *, question: str, answer: str, needs_answer: bool
         question = f"{conversation}.prompt"
         answer = answer or ("" if _columns_named(rows, ANSWERS) else f"{conversation}.answer")
     is_verl = rows.has(_VERL_ANSWER)
-    answer = answer or ("" if is_verl or not needs_answer else _position_in_answers(rows))
-    has_none = not (needs_answer or answer or is_verl or _columns_named(rows, ANSWERS))
-    return (
+    given, question = (
+        question,
         _choose("--prompt-field", question, ("prompt", *QUESTIONS) if is_verl else QUESTIONS, rows),
-        "" if has_none else _choose("--answer-field", answer or (_VERL_ANSWER if is_verl else ""), ANSWERS, rows),
     )
+    question = question if given else _text_entry(rows, question)
+    answer = answer or (_VERL_ANSWER if is_verl else _answer_to_choices(rows, question) if needs_answer else "")
+    has_none = not (needs_answer or answer or _columns_named(rows, ANSWERS))
+    return question, "" if has_none else _choose("--answer-field", answer, ANSWERS, rows)
 
 
-def _position_in_answers(rows: Rows) -> str:
-    """The column that says which item of the column answers is correct. Without one, all of its items are."""
-    listed = _columns_named(rows, ANSWERS)[:1]
-    for name in _columns_named(rows, _POSITIONS) if listed == _columns_named(rows, ["answers"]) != [] else ():
-        choices = Choices(rows=rows, answer=name, columns=listed, suffixes=[], has_usual_name=False)
-        if choices.needs_labels and all(len(choices.texts(row)) > 1 for row in rows.rows):
-            return name
+def _text_entry(rows: Rows, column: str) -> str:
+    """The column, or if it has objects with only one text, such as a question beside its choices, that entry."""
+    cell = value_of(rows.rows[0], column)
+    if not isinstance(cell, dict):
+        return column
+    texts = [entry for entry, value in cell.items() if isinstance(value, str) and not as_label(value)]
+    return f"{column}.{texts[0]}" if len(texts) == 1 else _choose("--prompt-field", "", (), rows)
+
+
+def _answer_to_choices(rows: Rows, question: str) -> str:
+    """The column that says which choice is correct, if no usual column has the answers, or if that has the choices.
+
+    Raises:
+        ValueError: the values do not decide.
+    """
+    listed = _choose("--answer-field", "", ANSWERS, rows) if _columns_named(rows, ANSWERS) else ""
+    certain, possible = (
+        pointing_columns(rows, listed, question=question)
+        if listed
+        else (answers_to_any_choices(rows, question=question), [])
+    )
+    picks = {tuple(choices.position(answer, row) for row, answer in choices.answered()) for choices in certain}
+    if len(picks) == 1:  # several columns may say the same, as a letter and as a text
+        usual = _columns_named(rows, ANSWERS)
+        return min(certain, key=lambda choices: (not choices.needs_labels, choices.answer not in usual)).answer
+    if listed and (names := [choices.answer for choices in certain] or possible):
+        raise ValueError(
+            f"--answer-field is required here, because the lists in {listed!r} may be choices, of which "
+            f"{' or '.join(map(repr, names))} marks the correct one; name a column with the correct choice, its letter "
+            f"or its position, or give --answer-field {listed} if every item is correct"
+        )
     return ""
 
 
@@ -101,15 +127,17 @@ class TemplateBuilder:
         return "\n\n".join([*before, "{prompt}", *after, *self._choices(self._candidates())])
 
     def build_with_choices(self) -> str:
-        """The template for a question that the user has named. It only adds choices to which the answers refer."""
-        return "\n\n".join(["{prompt}", *self._choices([each for each in self._candidates() if each.namings])])
+        """The template for a question that the user has named. It adds a context, and choices that the answers name."""
+        before = [f"{{{name}}}" for name in self._usable_columns(_BEFORE)]
+        return "\n\n".join([*before, "{prompt}", *self._choices([each for each in self._candidates() if each.namings])])
 
     def _candidates(self) -> list[Choices]:
-        return find_choices(self.rows, answer=self.answer, taken=(self.question, *self.images))
+        return find_choices(self.rows, question=self.question, answer=self.answer, taken=self.images)
 
     def _choices(self, candidates: Sequence[Choices]) -> list[str]:
         for choices in candidates:
-            if all(map(self._is_filled, choices.columns)) and not self._are_offered(choices):
+            needed = choices.columns[:2]  # a row may have fewer choices than others
+            if all(map(self._is_filled, needed)) and not self._are_offered(choices):
                 template, notes = choices_template(choices, self.question)
                 self.notes += notes
                 return [template]
@@ -160,6 +188,7 @@ class TemplateBuilder:
     def _is_in_question(self, column: str) -> bool:
         for row in itertools.islice(self._rows_with_answer(), _NUM_SAMPLED):
             text, value = self._question(row), value_of(row, column)
-            if not all(str(part).strip() in text for part in (value if isinstance(value, list) else [value])):
+            parts = value if isinstance(value, list) else [value]
+            if not all(is_empty(part) or str(part).strip() in text for part in parts):
                 return False
         return True

@@ -185,8 +185,9 @@ def _notes_on_columns(training: Problems, *, is_compared: bool, not_text: Collec
         yield f"The prompt also contains: {', '.join(used)}."
     used += not_text
     used += [TOOLS_COLUMN] if next(iter(training)).tools else []
-    taken = {"", VARIABLES_COLUMN, *used, *(name.partition(".")[0] for name in (data.prompt_field, data.answer_field))}
-    if unused := [name for name in training.rows.columns if name not in taken | {data.prompt_field, data.answer_field}]:
+    named = (*used, data.prompt_field, data.answer_field)
+    taken = {"", VARIABLES_COLUMN, *named, *(name.partition(".")[0] for name in named)}
+    if unused := [name for name in training.rows.columns if name not in taken]:
         yield (
             f"The model does not see these columns: {', '.join(unused)}. If one is part of the question, add it to "
             "promptTemplate in braces. Worked solutions belong in sft.responseField."

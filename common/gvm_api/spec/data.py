@@ -112,7 +112,8 @@ class DatasetSpec(DataSpec):
     prompt_template: Learning[Template] = "{prompt}"
     """Template of the user message, or of the last message if a row contains several. `{prompt}` is replaced by the
     question, `{column}` by the value of any other column. A list of texts gets one line each, which `{column:A}` labels
-    with letters, and `{column:0}` and `{column:1}` with numbers."""
+    with letters, and `{column:0}` and `{column:1}` with numbers. `{column.entry}` is an entry of an object. The line
+    with `{column?}` is left out where the cell is empty."""
 
     use_chat_template: Learning[bool] = True
     """Apply the chat template, if there is one. Set to false for base models that have one but expect plain text."""

@@ -31,6 +31,10 @@ def write_rows(columns, answers, question="Which can fly?"):
         texts.insert(at, "swallow")
         cells = dict(zip(names, texts, strict=True)) if len(names) > 1 else {columns: texts}
         rows.append({"question": f"{question} H{'m' * number}m?", **cells, "label": answers[at]})
+    write(rows)
+
+
+def write(rows):
     Path("rows.jsonl").write_text("".join(json.dumps(row) + "\n" for row in rows))
 
 
@@ -71,6 +75,8 @@ def rewarded_choices():
         ("option1 option2 option3", ["(A) swallow", "(B) swallow", "(C) swallow"]),
         ("options", [1, 2, 3]),
         ("answers", [0, 1, 2]),
+        ("animals", [0, 1, 2]),
+        ("tier_1 tier_2 tier_3", "ABC"),
     ],
 )
 def test_choices_are_labelled_as_the_answers_count_them(columns, answers, options):
@@ -95,7 +101,8 @@ def test_several_correct_choices_get_letters_and_a_form(answers, form):
 
 
 def test_further_answers_are_not_taken_for_choices():
-    write_rows("answer1 answer2 answer3", ["swallow"] * 3)
+    spellings = [{"answer1": f"bird {at}", "answer2": f"the bird {at}", "label": f"bird {at}"} for at in range(12)]
+    write([{"question": f"Who sits on branch {at}?", **cells} for at, cells in enumerate(spellings)])
     init()
     assert load_job(Path("job.yaml")).spec.dataset.prompt_template == "{prompt}"
 
@@ -137,3 +144,117 @@ def test_answers_that_the_prompt_does_not_offer_are_counted_in_any_job(template,
     spec = JobSpec.model_validate({"model": {"path": "m"}, "dataset": dataset, "reward": reward})
     warnings = " ".join(task_warnings(Task(read_problems(spec).training[0]), spec.reward.resolved_parts))
     assert sum(map(int, re.findall(r"offers? in (\d+) of 12 rows", warnings))) == num_rows
+
+
+TREES = ["oak", "elm", "ash", "fir", "yew"]
+STORY = "The gardener walked to plot {} early in the morning, and planted the {} there, although the soil was wet."
+
+
+def quiz(cells, question="Which tree grows on plot {}?"):
+    """Twenty rows. `cells` gets a row's number, its four choices, and the position of the correct one."""
+    rows = [(number, (TREES * 2)[number % 5 :][:4], number % 4) for number in range(20)]
+    write([{"question": question.format(row[0]), **cells(*row)} for row in rows])
+    return [trees[at] for _, trees, at in rows]
+
+
+def accepted_trees():
+    """For each row, the trees in its prompt that are accepted, by their label if they have one."""
+    spec = load_job(Path("job.yaml")).spec
+    part, rows = spec.reward.deciding, Task(read_problems(spec).training[0], spec.dataset.system_prompt).rows
+    return [
+        " ".join(
+            tree
+            for label, tree in re.findall(r"^(?:(\w)\. )?([a-z]{3})$", row.text, re.MULTILINE)
+            if build_reward(part)(right_response(row._replace(final=label or tree), part), row.problem.answer)
+        )
+        for row in rows
+    ]
+
+
+def lettered(trees):
+    return [{"label": label, "text": tree} for label, tree in zip("ABCD", trees, strict=True)]
+
+
+def with_gaps(number, trees, at):
+    cells = dict(zip("ABCD", trees, strict=True)) | {"answer": "ABCD"[at]}
+    return cells | {"D": None} if at < 3 and number % 2 else cells
+
+
+QUIZZES = {
+    "position": lambda _, trees, at: {"answers": trees, "correct_answer_id": at},
+    "any name": lambda _, trees, at: {"answers": trees, "k": at + 1},
+    "text": lambda _, trees, at: {"answers": trees, "correct_answer": trees[at]},
+    "a level fits too": lambda n, trees, at: {"answers": trees, "level": n // 5, "gold": at},
+    "no usual name": lambda _, trees, at: {"baeume": trees, "richtig": "ABCD"[at]},
+    "list as text": lambda _, trees, at: {"answers": json.dumps(trees), "key": at},
+    "gaps": with_gaps,
+    "nested": lambda _, trees, at: {"item": {"choices": trees}, "answer": at},
+    "in the question": lambda n, trees, at: {
+        "question": {"stem": f"What is on plot {n}?", "choices": lettered(trees)},
+        "answerKey": "ABCD"[at],
+    },
+    "objects and numbers": lambda _, trees, at: {"choices": lettered(trees), "answer": at},
+    "keys and numbers": lambda _, trees, at: {"options": dict(zip("ABCD", trees, strict=True)), "answer": at + 1},
+}
+
+
+@pytest.mark.parametrize("shape", QUIZZES)
+def test_the_values_show_which_column_has_the_choices_and_which_the_answer(shape):
+    correct = quiz(QUIZZES[shape])
+    assert "answerField" not in init()
+    assert accepted_trees() == correct
+
+
+@pytest.mark.parametrize(
+    "cells",
+    [
+        lambda _, trees, __: {"answers": trees, "best": trees[0]},
+        lambda n, trees, at: {"answers": trees, "x": at, "y": n // 5},
+        lambda _, trees, at: {"answers": trees, "marks": [int(place == at) for place in range(4)]},
+    ],
+)
+def test_init_refuses_lists_that_may_be_choices_until_the_column_is_named(cells):
+    quiz(cells)
+    result = CliRunner().invoke(app, ["init", "--model=org/model", "--gpus=0", "--dataset=rows.jsonl"])
+    assert (result.exit_code, "--answer-field is required here" in result.output) == (2, True)
+    init("--answer-field=answers")
+
+
+@pytest.mark.parametrize(
+    "cells",
+    [
+        lambda n, trees, at: {"answers": [f"the {trees[0]}", trees[0]][:: n % 2 or -1], "main": trees[0], "x": at % 2},
+        lambda _, trees, at: {"answers": trees[: at + 1], "num_answers": at + 1, "first": trees[0]},
+        lambda _, trees, __: {"answers": trees, "version": 1},
+    ],
+)
+def test_alternative_answers_stay_alternatives(cells):
+    quiz(cells)
+    assert "are choices" not in init()
+    data = load_job(Path("job.yaml")).spec.dataset
+    assert (data.answer_field, data.prompt_template) == ("answers", "{prompt}")
+
+
+def test_a_job_that_accepts_every_choice_gets_a_warning():
+    quiz(QUIZZES["position"])
+    assert "set answerField: correct_answer_id, and add {answers:0}" in init("--answer-field=answers")
+
+
+@pytest.mark.parametrize(
+    ("question", "is_needed"),
+    [
+        ("According to the passage, which tree is on plot {}?", True),
+        ("Which tree did she plant?", True),
+        ("Which tree grows on plot {}?", False),
+        ("Passage: plot {} is wet. Which tree suits the passage?", False),
+    ],
+)
+def test_an_unused_text_is_a_warning_if_the_questions_depend_on_it(question, is_needed):
+    quiz(lambda n, trees, at: {"blurb": STORY.format(n, trees[at]), "options": trees, "answer": at}, question)
+    assert ("does not see the column 'blurb'" in init()) == is_needed
+
+
+def test_a_named_question_keeps_its_context():
+    quiz(lambda n, trees, at: {"passage": STORY.format(n, trees[at]), "answer": trees[at]})
+    init("--prompt-field=question")
+    assert load_job(Path("job.yaml")).spec.dataset.prompt_template == "{passage}\n\n{prompt}"

@@ -69,8 +69,8 @@ def value_of(row: Row, column: str) -> Any:
     """A cell, or None. `reward_model.ground_truth` is the entry `ground_truth` of the object in `reward_model`.
 
     A conversation that ends with an assistant message has the entries `prompt` and `answer`: the messages before that
-    one, and its text. A text that contains a list has it as the entry `items`. Letter case only matters if it tells two
-    columns apart.
+    one, and its text. A text that contains a list has it as the entry `items`. A list of objects with texts has
+    these as the entry `text`. Letter case only matters if it tells two columns apart.
     """
     if column in row:
         return row[column]
@@ -78,6 +78,8 @@ def value_of(row: Row, column: str) -> Any:
         return as_listed(cell)
     name, _, entry = column.partition(".")
     inner = value_of(row, name) if entry else None
+    if entry == "text" and isinstance(inner, list) and all(isinstance(item, dict) and entry in item for item in inner):
+        return [item[entry] for item in inner]
     if entries := inner if isinstance(inner, dict) else _split_conversation(as_listed(inner)):
         return value_of(entries, entry)
     matches = [value for name, value in row.items() if folded(str(name)) == folded(column)]

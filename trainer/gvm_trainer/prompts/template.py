@@ -18,6 +18,8 @@ _FIELD = "spec.dataset.promptTemplate"
 _NAME = re.compile(r"(?<![\w^}]){( *[^\W\d]\w\w+ *)}")
 """Looks like a placeholder, and not like an argument in LaTeX."""
 _LABELLED = re.compile(r"(.+):([A01])")
+OPTIONAL = "?"
+"""After a column's name, it leaves out the template's line in the rows whose cell is empty."""
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -39,10 +41,12 @@ def find_placeholders(dataset: DatasetSpec, rows: Rows) -> tuple[Placeholder, ..
     for name in set(re.findall(r"{([^{}]*)}", template)) - {"prompt", ""}:
         labelled = None if name in rows.columns else _LABELLED.fullmatch(name)
         column, first_label = labelled.groups() if labelled else (name, None)
-        if column in rows.columns:
-            placeholders[name] = Placeholder(
-                name=name, column=column, meaning=partial(_format_cell, first_label=first_label)
-            )
+        meaning: Callable[[Any], str] = partial(_format_cell, first_label=first_label)
+        if column not in rows.columns and column.endswith(OPTIONAL):
+            column, meaning = column.removesuffix(OPTIONAL), _format_optional_cell
+        is_entry = column.partition(".")[0] in rows.columns and re.search(rf"(?<!\w){{{re.escape(name)}}}", template)
+        if column in rows.columns or (is_entry and rows.has(column)):
+            placeholders[name] = Placeholder(name=name, column=column, meaning=meaning)
     if not placeholders and "{prompt}" not in template:
         raise SpecError(
             _FIELD,
@@ -52,9 +56,7 @@ def find_placeholders(dataset: DatasetSpec, rows: Rows) -> tuple[Placeholder, ..
     possible = [name for name in rows.columns if name != dataset.answer_field]
     for name in sorted(set(re.findall(r"(?<!\w){(\w[\w.:]*)}", template)) - {"prompt", *placeholders}):  # not \boxed{x}
         if (column := name.partition(".")[0]) in rows.columns:
-            raise SpecError(
-                _FIELD, f"{{{name}}} is an entry of the objects in column {column!r}", "copy it to a column of its own"
-            )
+            raise SpecError(_FIELD, f"{{{name}}} is not an entry of the objects in column {column!r}", "correct it")
         if (column := name.partition(":")[0]) in rows.columns:
             raise SpecError(
                 _FIELD, f"{{{name}}} has unknown labels", f"write {{{column}:A}}, {{{column}:0}} or {{{column}:1}}"
@@ -64,7 +66,8 @@ def find_placeholders(dataset: DatasetSpec, rows: Rows) -> tuple[Placeholder, ..
     answer = dataset.answer_field
     revealing = {answer} if answer in rows.columns else {folded(answer), folded(answer.partition(".")[0])}
     for placeholder in placeholders.values():
-        if (placeholder.column if answer in rows.columns else folded(placeholder.column)) in revealing:
+        column = placeholder.column if answer in rows.columns else folded(placeholder.column)
+        if column in revealing or (column not in rows.columns and column.startswith(f"{answer}.")):
             raise SpecError(_FIELD, f"{template!r} reveals the answer", f"remove {{{placeholder.name}}}")
     return tuple(placeholders[name] for name in sorted(placeholders))
 
@@ -127,8 +130,15 @@ def with_system_prompt(messages: list[Message], system_prompt: str | None) -> li
 
 def substitute(template: str, values: Mapping[str, str]) -> str:
     """Replace each `{name}` of `values` in a single pass. Braces inside a value and all other braces are kept."""
+    if absent := [f"{{{name}}}" for name, value in values.items() if name.endswith(OPTIONAL) and not value]:
+        lines = template.split("\n")
+        template = "\n".join(line for line in lines if "{prompt}" in line or not any(name in line for name in absent))
     pattern = "|".join(re.escape(f"{{{name}}}") for name in values)
     return re.sub(pattern, lambda match: values[match[0][1:-1]], template)
+
+
+def _format_optional_cell(value: Any) -> str:
+    return "" if is_empty(value) else _format_cell(value, first_label=None)
 
 
 def _format_cell(value: Any, *, first_label: str | None) -> str:

@@ -307,7 +307,7 @@ def fault(tokenizer: PreTrainedTokenizerFast, spec: JobSpec) -> str:
             {"promptTemplate": "{promt}"},
             "spec.dataset.promptTemplate: '{promt}' contains no column of PATH; write {prompt}",
         ),
-        ({"promptTemplate": "{prompt} {id.x}"}, "{id.x} is an entry of the objects in column 'id'; copy it"),
+        ({"promptTemplate": "{prompt} {id.x}"}, "{id.x} is not an entry of the objects in column 'id'"),
         ({"promptTemplate": "{prompt} {answer}"}, "reveals the answer; remove {answer}"),
         (
             {"maxPromptTokens": 3},

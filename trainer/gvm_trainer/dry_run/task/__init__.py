@@ -9,6 +9,7 @@ from gvm_trainer.dry_run.task.form_requests import recurring_sentence, requested
 from gvm_trainer.dry_run.task.kind_warnings import alternatives_remarks
 from gvm_trainer.dry_run.task.questions import conflict_warnings, form_warnings, instruction_warnings, label_warnings
 from gvm_trainer.dry_run.task.sample import Task
+from gvm_trainer.dry_run.task.unused_columns import choice_warnings, passage_warnings
 
 __all__ = ["Task", "task_remarks", "task_warnings"]
 
@@ -19,6 +20,9 @@ def task_warnings(task: Task, parts: Sequence[RewardPart], *, has_environment: b
     compared = [part for part in parts if part.needs_answer]
     if not has_environment:  # which may give the model what its prompt lacks
         yield from conflict_warnings(task)
+        yield from passage_warnings(task)
+    if compared:
+        yield from choice_warnings(task)
     yield from label_warnings(task, compared, has_environment=has_environment)
     # The user's own pattern may be made for a form that is not recognised here.
     if any(part.pattern is None for part in compared) or (compared and any(row.form for row in task.rows)):

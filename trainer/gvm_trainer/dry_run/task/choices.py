@@ -1,9 +1,9 @@
-"""Finds the choices of multiple-choice rows, in columns and in prompts, and the way in which the answers name one."""
+"""The choices of multiple-choice rows, their labels in prompts, and the way in which the answers name one."""
 
 import re
 import string
-from collections import Counter, defaultdict
-from collections.abc import Collection, Iterator
+from collections import Counter
+from collections.abc import Iterator
 from dataclasses import dataclass
 from functools import cached_property
 from typing import Literal
@@ -18,14 +18,9 @@ _NAMINGS: tuple[Naming, ...] = ("text", "own", "A", "0", "1", "column")
 NEARLY_ALL = 0.9
 """Real files have a few rows with a faulty answer."""
 
-_USUAL_LISTS = ("choices", "options", "answer_choices", "candidates", "endings")
-_USUAL_STEMS = ("", "option", "choice", "op")
-_LIKE_CHOICES = re.compile(
-    r"choice|option|answer|ending|candidate|alternative|solution|hypothes|quiz|^(opts?|ans|sol|hyp|alt|a)$"
-)
-_IN_SERIES = re.compile(r"(.*?)[ _-]?\(?([a-j]|\d\d?)\)?")
 _LABEL = re.compile(r"(?:^|(?<=[\s,;(\[（]))([A-Za-z]|\d\d?)(?: ?[)\]）、．：]|[.:](?!\d)|(?<=\D)[.:]| - )")
 _ONE_LETTER = re.compile(r"(?:Option|Choice) ([A-J])|\(?([A-J])[).:] +\S.*")
+_OWN_LETTER = re.compile(r"^\(?[A-Ja-j] ?[).:] *")
 _SEVERAL_LETTERS = re.compile(r"[A-J](?:[,;]? ?[A-J])+")
 
 
@@ -102,6 +97,20 @@ class Choices:
         items = [text for _, text in own_labels(items)] or items
         return ["" if is_empty(item) else as_text(item).strip() for item in items] if isinstance(items, list) else []
 
+    def has_gaps(self, column: str) -> bool:
+        """Whether one of the `columns` is empty in a row that has an answer, because that row has fewer choices."""
+        rows = (row for row, _ in self.answered()) if self.answer else self.rows.rows
+        return any(is_empty(value_of(row, column)) for row in rows)
+
+    def position(self, answer: str, row: Row) -> int | None:
+        """Where the answer is among the row's choices under the first of the `namings`, counted from 0."""
+        naming, label = self.namings[0], next(iter(labels_in(answer)), "")
+        if naming not in self._namings_of(answer, row):
+            return None
+        if naming in ("text", "column"):
+            return _index(answer, self.texts(row) if naming == "text" else self.columns)
+        return int(label) - (naming != "0") if label.isdigit() else string.ascii_uppercase.find(label)
+
     @cached_property
     def _counts(self) -> tuple[Counter[Naming], int]:
         counts, num_answers = Counter[Naming](), 0
@@ -118,7 +127,7 @@ class Choices:
         written = "\n".join(text[:4] for text in texts) if isinstance(cell, list) else str(cell)
         answered, offered = labels_in(answer), fixed or offered_labels(written)
         fits: dict[Naming, bool] = {
-            "text": answer in texts or (not label and folded(answer) in map(folded, texts)),
+            "text": _index(answer, texts) is not None,
             "own": all(each in offered for each in answered or [answer.upper()]),
             "A": bool(answered) and all(each in string.ascii_uppercase[: len(positions)] for each in answered),
             "0": label.isdigit() and int(label) in positions,
@@ -128,37 +137,14 @@ class Choices:
         return [naming for naming in _NAMINGS if fits[naming]]
 
 
-def find_choices(rows: Rows, *, answer: str, taken: Collection[str]) -> list[Choices]:
-    """The candidates for the choices, best first.
-
-    Columns such as answer1 and answer2 may also give the solution away, so they only count if the answers are labels.
-    """
-    names = [name for name in rows.columns if name not in (answer, *taken)]
-    lists = [
-        Choices(rows=rows, answer=answer, columns=[name], suffixes=[], has_usual_name=folded(name) in _USUAL_LISTS)
-        for name in names
-        if _LIKE_CHOICES.search(folded(name))
-        and (folded(name) in _USUAL_LISTS or not isinstance(as_listed(value_of(rows.rows[0], name)), str))
-    ]
-    found = [each for each in (*lists, *_series(rows, names, answer)) if each.has_usual_name or each.needs_labels]
-    return sorted(found, key=lambda choices: (not choices.namings, not choices.has_usual_name))
-
-
-def _series(rows: Rows, names: list[str], answer: str) -> Iterator[Choices]:
-    """Columns such as A, B, C or option_1, option_2."""
-    by_stem: dict[tuple[str, bool], dict[str, str]] = defaultdict(dict)
-    for name in names:
-        match = _IN_SERIES.fullmatch(folded(name))
-        is_choice = match is not None and (match[1] in _USUAL_STEMS or _LIKE_CHOICES.search(match[1]))
-        if match and is_choice and not all(is_empty(value_of(row, name)) for row in rows.rows):
-            by_stem[match[1], match[2].isdigit()][match[2].upper()] = name
-    for (stem, is_numbered), columns in by_stem.items():
-        in_order = sorted(columns, key=lambda suffix: (len(suffix), suffix))
-        if suffixes := offered_labels(" ".join(f"{suffix})" for suffix in in_order)):
-            yield Choices(
-                rows=rows,
-                answer=answer,
-                columns=[columns[suffix] for suffix in suffixes],
-                suffixes=suffixes,
-                has_usual_name=stem in _USUAL_STEMS and bool(stem or not is_numbered),
-            )
+def _index(answer: str, texts: list[str]) -> int | None:
+    """Which text the answer is, with or without the letters that all of them begin with."""
+    spellings = [texts]
+    if all(map(_OWN_LETTER.match, texts)):
+        spellings.append([_OWN_LETTER.sub("", text) for text in texts])
+    for spelt in spellings:
+        if answer in spelt:
+            return spelt.index(answer)
+        if not as_label(answer) and folded(answer) in (in_any_case := list(map(folded, spelt))):
+            return in_any_case.index(folded(answer))
+    return None

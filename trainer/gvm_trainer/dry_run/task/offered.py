@@ -4,7 +4,8 @@ import re
 import string
 from collections.abc import Sequence
 
-from gvm_trainer.dry_run.task.choices import NEARLY_ALL, as_label, find_choices, labels_in, offered_labels
+from gvm_trainer.dry_run.task.choice_columns import find_choices
+from gvm_trainer.dry_run.task.choices import NEARLY_ALL, as_label, labels_in, offered_labels
 from gvm_trainer.dry_run.task.sample import Task, TaskRow
 
 _MOST_LETTERS = 10
@@ -38,7 +39,7 @@ def without_labels(task: Task, rows: Sequence[TaskRow]) -> list[TaskRow]:
     if len(labels) > 1 and string.ascii_uppercase[:_MOST_LETTERS].startswith("".join(labels)):
         return [] if all(_mentions(row, row.final) for row in bare) else bare
     data = task.problems.data
-    candidates = find_choices(task.problems.rows, answer=data.answer_field, taken=[data.prompt_field])
+    candidates = find_choices(task.problems.rows, question=data.prompt_field, answer=data.answer_field)
     return bare if any(choices.needs_labels for choices in candidates) else []
 
 
