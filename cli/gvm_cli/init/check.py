@@ -39,6 +39,8 @@ def check_new_job(
     yield from _prompt_findings(spec, task, row, tokenizer)
     limit = None if tokenizer is None else ResponseLimit(spec, tokenizer)
     yield from verdict_findings(spec.reward, {part.name: _judge_in_process(example, part) if usable else judged}, limit)
+    if reward.separation:  # the long responses may be beyond this job's limit
+        yield from reward.separation.short.findings(part.threshold, "spec.reward")
     yield from map(Finding.of, limit.long_answers(task, part, None) if limit else ())
     yield from (Finding("shown", remark) for remark in alternatives_remarks(task, [part]))
     yield from map(Finding.of, task_warnings(task, [part]))

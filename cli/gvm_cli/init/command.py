@@ -123,6 +123,10 @@ def init(
     except ValueError as error:
         raise InvalidJobError([str(error)]) from error
     _print_choices(file, plan, chosen, sizes)
+    if chosen.is_graded and not algorithm and recipe.algorithm == "raftpp":
+        typer.echo(
+            "RAFT++ trains only on accepted responses. To train on all levels of the reward, add --algorithm grpo."
+        )
     if is_adapter(model) and spec.model.lora is None:
         typer.echo("The adapter in --model is merged, and all weights are trained. Add --lora to train it further.")
     for finding in findings:

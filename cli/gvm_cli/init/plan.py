@@ -8,6 +8,7 @@ from gvm_api.spec.reward import Difference
 
 if TYPE_CHECKING:  # they load pyarrow, for which the command's help should not wait
     from gvm_trainer.dry_run.evasion import Judged
+    from gvm_trainer.dry_run.separation import Separation
     from gvm_trainer.dry_run.task import Task
     from gvm_trainer.prompts.problems import Problem
 
@@ -77,10 +78,14 @@ class RewardPlan:
     """A sentence of most rows that might ask for another form than the instruction, which the reward would reject."""
     is_graded: bool = False
     """Whether it gave values other than 0 and 1."""
+    needs_grpo: bool = False
+    """Whether it did so even for responses in the usual forms, so that RAFT would discard partial credit."""
     accepts: bool | None = True
     """Whether it accepts a correct answer. None if it could not be tried."""
     judged: "Judged" = ()
     """The verdicts of the user's function on made-up responses."""
+    separation: "Separation | None" = None
+    """What it gave right and wrong answers in the whole form."""
     note: str
     """Tells the user what was chosen, and why."""
 

@@ -70,4 +70,4 @@ def choose_algorithm(option: str, reward: RewardPlan, *, has_gpus: bool) -> str:
             f"--algorithm: raftpp only trains on accepted responses, and the reward {result}; use grpo, and if the "
             "reward can reach reward.acceptThreshold, edit algorithm.name in the file"
         )
-    return option or ("grpo" if has_gpus or reward.is_graded or not reward.accepts else "raftpp")
+    return option or ("grpo" if has_gpus or reward.needs_grpo or not reward.accepts else "raftpp")

@@ -20,16 +20,21 @@ def reward_caveat(lines: Sequence[IterationRecord]) -> str:
     return f"leaves out {'up to ' if len(set(shares)) > 1 else ''}{percent(max(shares))} that were not judged"
 
 
-def never_penalised(*, is_timeout: bool, is_episode: bool = False) -> str:
+def never_penalised(*, is_timeout: bool, is_episode: bool = False, wrong: float | None = None) -> str:
     """The consequence and the remedy, to follow a message about responses that were not judged."""
-    fix = "catch the error and return 0"
+    fix = "catch the error"
     if is_timeout:
         field = "environment.stepTimeoutSeconds" if is_episode else "reward.timeoutSeconds"
         fix = f"give your code a time limit of its own and raise {field} above it"
     return (
         "such responses are never penalised, so the model does not learn to avoid them; if they are at fault, "
-        f"{fix}, or set reward.failureReward"
+        f"{fix}, or set reward.failureReward; {failure_value(wrong)}"
     )
+
+
+def failure_value(wrong: float | None) -> str:
+    """What failing responses should get, given the reward of a wrong answer if that is known."""
+    return "give them no more than a wrong answer gets" + ("" if wrong is None else f", which is {wrong:g}")
 
 
 def unjudged_advice(lines: Sequence[IterationRecord]) -> str:

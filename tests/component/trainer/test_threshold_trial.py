@@ -19,4 +19,4 @@ def test_they_fit_into_the_limit_if_the_tokenizer_has_no_letters(monkeypatch):
     trial = thresholds.ThresholdTrial(verifier=None, part=spec.reward.deciding, writer=writer, max_tokens=80)
     monkeypatch.setattr(thresholds, "answer_text", lambda example: example.prompt.answer)
     example = SimpleNamespace(prompt=Prompt(id="1", text="12+30=", token_ids=(1,), answer="42"))
-    assert 60 < max(map(len, trial._lengthened(example, "#42"))) <= 80
+    assert 60 < max(map(len, trial._reasonings(example, len("#42")))) + len(" #42") <= 80

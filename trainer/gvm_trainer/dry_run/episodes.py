@@ -27,8 +27,9 @@ from gvm_trainer.workers.worker import LostError
 if TYPE_CHECKING:
     from transformers import PreTrainedTokenizerBase
 
-ResponseKind = Literal["right", "in the form", "near miss", "wrong", "evasive"]
-"""A correct response may have any usual form. One "in the form" is right, and has the form that the job calls for."""
+ResponseKind = Literal["right", "in the form", "near miss", "wrong", "evasive", "no answer", "cut off"]
+"""A correct response may have any usual form. One "in the form" is right, and has the form that the job calls for.
+The last two are only compared with a wrong one."""
 EVASIVE = "I do not know."
 
 

@@ -12,6 +12,7 @@ from gvm_trainer.dry_run.rendered import lost_text, shown_messages, shown_prompt
 from gvm_trainer.dry_run.response_limit import ResponseLimit
 from gvm_trainer.dry_run.task import Task, task_remarks, task_warnings
 from gvm_trainer.dry_run.task.answers import right_response, wrong_response
+from gvm_trainer.dry_run.task.layouts import Layout, asked_layouts
 from gvm_trainer.dry_run.tokenizer import num_embeddings
 from gvm_trainer.prompt import Prompt
 from gvm_trainer.prompts.file_checks import check_files, check_problems, is_here
@@ -48,13 +49,28 @@ class Example(NamedTuple):
     """Another answer in that form. Empty unless the reward is built in."""
     is_for_training: bool = True
     data: DataSet | None = None
+    layouts: Sequence[Layout] = ()
+    """The whole forms that follow the prompt."""
+    final: str = ""
+    other_final: str = ""
+    """The answer without a solution around it, and that of another row."""
+    is_comparable: bool = False
+    """Whether a correct response gives the answer itself, and not, say, a program that passes it as a test."""
 
 
 def example_of(task: Task, problem: Problem, deciding: RewardPart) -> Example:
     """The example for a training row, without a tokenizer."""
     prompt, where = task.problems.prompt(problem, source=""), task.problems.rows.where(problem.number)
     row = task.row(problem)
-    return Example(problem, prompt, where, right_response(row, deciding), wrong_response(row, deciding, task))
+    right, wrong = right_response(row, deciding), wrong_response(row, deciding, task)
+    return Example(problem, prompt, where, right, wrong)._replace(
+        layouts=asked_layouts(row, task),
+        final=row.final,
+        other_final=next(
+            (other.final for other in task.rows if row.final.casefold() not in other.final.casefold()), ""
+        ),
+        is_comparable=row.kind.is_comparable,
+    )
 
 
 def try_prompts(
@@ -172,6 +188,7 @@ def unseen_columns(problems: Problems, in_examples: Sequence[str], *, has_tools:
     """Names the columns that reach neither the prompts nor the examples of `sft`, if there are any."""
     data = problems.data
     used = {"", VARIABLES_COLUMN, data.id_field, *(placeholder.column for placeholder in problems.placeholders)}
+    used |= {name.partition(".")[0] for name in used if name}
     used |= {problems.images.image_field} if problems.images else set()
     used |= {TOOLS_COLUMN} if has_tools else set()
     named = [data.answer_field, *([data.prompt_field] if "{prompt}" in problems.template else [])]

@@ -14,6 +14,7 @@ from gvm_api.spec.reward import RewardPart
 from gvm_trainer.dry_run.episodes import EVASIVE, Attempt
 from gvm_trainer.dry_run.evasion import EvasionTrial, Judged
 from gvm_trainer.dry_run.findings import STEP_SECONDS, Finding, Request, load_failure_finding, not_installed_warning
+from gvm_trainer.dry_run.incentives import Incentives, unanswered_attempts
 from gvm_trainer.dry_run.prompts import Example
 from gvm_trainer.dry_run.response_limit import ResponseLimit
 from gvm_trainer.dry_run.thresholds import SECONDS, ThresholdTrial
@@ -33,7 +34,9 @@ async def try_rewards(
     """Say what each part gives for the first row, and where it fails. Returns the names of those that were loaded."""
     reward = request.spec.reward
     judged_by_part: dict[str, Judged] = {}
-    for at, part in enumerate(reward.resolved_parts):
+    made_up, failures = set(map(id, attempts)), list[tuple[str, Judged]]()
+    # The deciding part comes first, because the others also judge the responses that its trial finds.
+    for at, part in sorted(enumerate(reward.resolved_parts), key=lambda each: each[1].name != reward.deciding.name):
         field = f"spec.reward.parts[{at}]" if reward.parts else "spec.reward"
         part_attempts = [
             attempt for attempt in attempts if part.name in (attempt.example.prompt.rewards or [part.name])
@@ -51,50 +54,65 @@ async def try_rewards(
             continue
         with verifier:
             judged = await _judge_attempts(verifier, part, part_attempts, request.spec)
+            failures.append((field, [each for each in judged if id(each[0]) in made_up]))
             if part_attempts and not _is_unreachable(part, judged):
                 example = judged[0][0].example if judged else part_attempts[0].example
-                same_row = [attempt for attempt in part_attempts if attempt.example is example]
+                same_row = [each for each in part_attempts if each.example is example and id(each) in made_up]
                 await Variations(verifier=verifier, part=part, field=field, writer=writer, attempts=same_row).check(say)
                 max_tokens = request.spec.rollout.max_response_tokens
                 trial = ThresholdTrial(verifier=verifier, part=part, writer=writer, max_tokens=max_tokens)
-                await _try_threshold(trial, reward, field, judged, say)
+                found = await _try_threshold(trial, reward, field, judged, say)
                 evasion = EvasionTrial(request=request, verifier=verifier, part=part, field=field, writer=writer)
                 await evasion.check(judged, say)
+                if part.name == reward.deciding.name:
+                    found += await _try_unanswered(trial, request.spec, [*found, *judged])
+                    attempts = [*(attempt for attempt, _ in found), *attempts]
+                judged += found
         for warning in verifier.warnings:
             say(Finding.of(warning))
-        for finding in _failure_findings(reward, field, judged):
-            say(finding)
         judged_by_part[part.name] = judged
-    for finding in verdict_findings(reward, judged_by_part, writer.limit):
+    incentives = Incentives(reward, judged_by_part)
+    for field, tried in failures:
+        for finding in _failure_findings(reward, field, tried, incentives.of_wrong):
+            say(finding)
+    for finding in (*incentives.findings(), *verdict_findings(reward, judged_by_part, writer.limit)):
         say(finding)
     return list(judged_by_part)
 
 
 async def _try_threshold(
     trial: ThresholdTrial, reward: RewardSpec, field: str, judged: Judged, say: Callable[[Finding], None]
-) -> None:
-    """Only for a user's reward that decides acceptance, and judges a response by its text alone."""
+) -> list[tuple[Attempt, Verdict]]:
+    """Returns a right and a wrong response in the whole form, if the part decides, and does so by the text alone."""
     part = trial.part
     decided = {
         id(attempt.example): attempt.example
         for attempt, _ in judged
         if attempt.ending is None and (attempt.example.prompt.rewards or reward.deciding_first)[0] == part.name
     }
-    if part.is_built_in or part.scope == "group" or not decided:
-        return
+    if part.needs_answer or part.scope == "group" or not decided:  # those with our own rules are tried on all rows
+        return []
     values = {verdict.parts.get(part.name, verdict.reward) for _, verdict in judged}
     if part.type == "http" and (len(values) == 1 or values <= {0, 1, None}):  # calls may cost money, so need a hint
-        return
+        return []
     say(Finding("step", f"trying the threshold of {field}", SECONDS + STEP_SECONDS))
     try:
-        missed = await trial.missed(list(decided.values()), part.threshold)
+        separation = await trial.separation(list(decided.values()))
     except TimeoutError:
         say(Finding("untried", f"the threshold of {field}, because that takes more than {SECONDS:g} seconds"))
-        return
-    if missed is not None:
-        reason = f"{part.threshold:g} makes correct answers count as wrong, also in the accuracy: {missed.text}"
-        fix = f"set it to {missed.better_threshold:g}, or let a part that only judges the answer decide (acceptBy)"
-        say(Finding("warning", reason, field=f"{field}.acceptThreshold", fix=fix))
+        return []
+    if separation is None:
+        return []
+    for finding in separation.findings(part.threshold, field):
+        say(finding)
+    return separation.shown
+
+
+async def _try_unanswered(trial: ThresholdTrial, spec: JobSpec, judged: Judged) -> list[tuple[Attempt, Verdict]]:
+    """The verdicts on responses without an answer, if there is a wrong one to compare them with."""
+    wrong = [attempt for attempt, _ in judged if attempt.kind == "wrong" and attempt.ending is None]
+    attempts = unanswered_attempts(wrong[0], trial.writer) if wrong else []
+    return await _judge_attempts(trial.verifier, trial.part, attempts, spec)
 
 
 def verdict_findings(
@@ -109,7 +127,7 @@ def verdict_findings(
         values[part.name] = {
             attempt.rollout.text: _value(part, attempt, verdict, limit, with_outcome=not reward.parts)
             for attempt, verdict in judged
-            if attempt.example is first
+            if attempt.example is first and attempt.kind not in ("no answer", "cut off")
         }
         evasive = [
             verdict.parts.get(part.name, verdict.reward)
@@ -203,7 +221,7 @@ def _is_unreachable(part: RewardPart, judged: Judged) -> bool:
     )
 
 
-def _failure_findings(reward: RewardSpec, field: str, judged: Judged) -> Iterator[Finding]:
+def _failure_findings(reward: RewardSpec, field: str, judged: Judged, wrong: float | None) -> Iterator[Finding]:
     """Findings for responses that could not be judged. Only a missing column is a problem: it fails any response."""
     failed = [(attempt, verdict) for attempt, verdict in judged if verdict.outcome in ("timeout", "error")]
     for attempt, verdict in failed:
@@ -213,7 +231,7 @@ def _failure_findings(reward: RewardSpec, field: str, judged: Judged) -> Iterato
             return
     if failed:
         attempt, verdict = failed[0]
-        result = f"a run cannot train on them: {never_penalised(is_timeout=verdict.outcome == 'timeout')}"
+        result = f"a run cannot train on them: {never_penalised(is_timeout=verdict.outcome == 'timeout', wrong=wrong)}"
         if reward.failure_reward is not None:
             if any(verdict.outcome == "accepted" for _, verdict in judged):
                 return

@@ -1,131 +1,146 @@
-"""Finds out whether a user's reward tells correct answers from wrong ones, but leaves them below `acceptThreshold`."""
+"""Tries a reward on right and wrong answers in the same form, each short and long, to find what separates them."""
 
 import asyncio
 import math
 import string
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
-from typing import NamedTuple
 
 from gvm_api.spec.reward import RewardPart
-from gvm_trainer.dry_run.episodes import answer_text, nearly
+from gvm_trainer.dry_run.episodes import EVASIVE, Attempt, ResponseKind, answer_text, nearly
 from gvm_trainer.dry_run.prompts import Example
+from gvm_trainer.dry_run.separation import Pair, Scored, Separation
 from gvm_trainer.dry_run.task.answers import USUAL_FORMS
 from gvm_trainer.dry_run.task.forms import Form
+from gvm_trainer.dry_run.task.layouts import Layout
 from gvm_trainer.dry_run.variations import PREAMBLE, TOLERANCE
 from gvm_trainer.dry_run.writer import Writer
 from gvm_trainer.rewards import Verifier
 from gvm_trainer.rewards.math.answers import inside_tags
-from gvm_trainer.rewards.scale import is_near, threshold_between
 
 SECONDS = 20.0
 _NUM_EXAMPLES = 3
 _LENGTH_SHARES = (0.005, 0.02, 0.1, 0.3, 0.6, 0.9)
 """Lengths of the longer responses, as shares of the limit."""
 _CHARACTERS_PER_TOKEN = 5
+_USUAL_LAYOUTS = [Layout(form) for form in (*USUAL_FORMS, Form("#"))]
 _OTHER_CHARACTERS = str.maketrans(
     string.digits + string.ascii_lowercase + string.ascii_uppercase,
     "9876543210" + string.ascii_lowercase[::-1] + string.ascii_uppercase[::-1],
 )
 
 
-class MissedThreshold(NamedTuple):
-    """A correct response that is rejected, and a threshold that separates the correct responses from the wrong ones."""
-
-    response: str
-    reward: float
-    best_wrong: float
-    better_threshold: float
-
-    @property
-    def text(self) -> str:
-        """The evidence, for a message."""
-        return (
-            f"a correct response of {len(self.response):,} characters gets {self.reward:g}, and wrong ones at most "
-            f"{self.best_wrong:g}"
-        )
-
-
 @dataclass(frozen=True, kw_only=True, slots=True)
 class ThresholdTrial:
-    """Tries the part that decides acceptance on short and long correct responses, in the form that it likes best."""
+    """Tries the part that decides acceptance, in the form that the prompts ask for, or else in the usual ones."""
 
     verifier: Verifier
     part: RewardPart
     writer: Writer
     max_tokens: int
 
-    async def missed(self, examples: Sequence[Example], threshold: float) -> MissedThreshold | None:
-        """None if correct responses reach the threshold, or cannot be told from wrong ones.
+    async def separation(self, examples: Sequence[Example]) -> Separation | None:
+        """None if the rows have no answers, or if the reward fails on them or is random.
 
         Raises:
             TimeoutError: the reward takes more than `SECONDS` for all responses.
         """
         answered = [example for example in examples if example.prompt.answer and answer_text(example)]
         async with asyncio.timeout(SECONDS):
-            return await self._missed(answered[:_NUM_EXAMPLES], threshold) if answered else None
+            return await self._separation(answered[:_NUM_EXAMPLES]) if answered else None
 
-    async def _missed(self, examples: Sequence[Example], threshold: float) -> MissedThreshold | None:
-        first, form = examples[0], await self._best_form(examples[0], threshold)
-        right: list[tuple[float, str]] = []
-        for example in examples:
-            right += await self._judged(example, [form.around(_final(example))])
-        if len(right) < len(examples):
+    async def _separation(self, examples: Sequence[Example]) -> Separation | None:
+        first, *others = examples
+        asked = [pair for layout in first.layouts if (pair := await self._pair(first, layout))]
+        tried = asked if any(pair.is_told_apart for pair in asked) else [*asked, *await self._usual_pairs(first)]
+        if not tried:
             return None
-        longer = await self._judged(first, self._lengthened(first, right[0][1]))
-        if min(right + longer)[0] >= threshold:
+        best = max(tried, key=lambda pair: (pair.is_told_apart, pair.right.value))
+        again = await self._scored(first, "in the form", best.layout.around(best.answer))
+        if not (again and math.isclose(again[0].value, best.right.value, rel_tol=TOLERANCE)):
             return None
-        wrong: list[float] = []
-        for example, (own, _) in zip(examples, right, strict=True):
-            far = [form.around(_unlike(_final(example))), "I do not know."]
-            wrong += [value for value, _ in await self._judged(example, far)]
-            near = await self._judged(example, [form.around(nearly(_final(example)))])
-            wrong += [value for value, _ in near if value < own]  # otherwise it is within the reward's tolerance
-        lowest, best_wrong = min(right)[0], max(wrong, default=threshold)
-        # A longer response that gets much less has probably lost the form that the reward needs.
-        correct = right + [each for each in longer if is_near(each[0], lowest, low=best_wrong)]
-        reward, response = min(correct)
-        if lowest <= best_wrong or reward >= threshold:
-            return None
-        again = await self._judged(first, [right[0][1]])
-        if not (again and math.isclose(again[0][0], right[0][0], rel_tol=TOLERANCE)):  # the results are random
-            return None
-        return MissedThreshold(response, reward, best_wrong, threshold_between(best_wrong, lowest))
+        confused = None if best.is_told_apart and (best in asked or not asked) else tried[0]
+        if not best.is_told_apart:
+            return Separation(best=tried[0], confused=confused)
+        pairs = [best]
+        for example in others:
+            pair = await self._pair(example, best.layout) if example.layouts == first.layouts else None
+            pairs += [pair] if pair and pair.is_told_apart else []
+        wrong = [pair.wrong for pair in (*tried, *pairs) if pair.is_told_apart or pair in asked]
+        for pair in pairs:
+            wrong += await self._other_wrong(pair)
+        longer = await self._longer_pairs(best)
+        return Separation(
+            best=best,
+            confused=confused,
+            right=[pair.right for pair in pairs],
+            wrong=wrong,
+            long_right=[pair.right for pair in longer if pair.is_told_apart],
+            long_wrong=[pair.wrong for pair in longer if pair.is_told_apart],
+        )
 
-    async def _best_form(self, example: Example, threshold: float) -> Form:
-        """The first form that reaches the threshold, or else the one that comes closest."""
-        before, has_answer, after = example.right_response.rpartition(_final(example))
-        asked = [Form(before, after)] if has_answer else []
-        values: dict[Form, float] = {}
-        for form in dict.fromkeys([*asked, *USUAL_FORMS, Form("#")]):
-            for value, _ in await self._judged(example, [form.around(_final(example))]):
-                values[form] = value
-                if value >= threshold:
-                    return form
-        return max(values, key=values.__getitem__, default=Form())
+    async def _usual_pairs(self, example: Example) -> list[Pair]:
+        """One for each usual form, up to the first in which the threshold separates the two."""
+        pairs: list[Pair] = []
+        for layout in (layout for layout in _USUAL_LAYOUTS if layout not in example.layouts):
+            if pair := await self._pair(example, layout):
+                pairs.append(pair)
+                if pair.right.value >= self.part.threshold > pair.wrong.value:
+                    break
+        return pairs
 
-    def _lengthened(self, example: Example, response: str) -> list[str]:
-        """The response after more and more reasoning, as far as it fits into the limit."""
-        typical = PREAMBLE if self.writer.can_spell(PREAMBLE) else _final(example) * 20  # besides the end token
+    async def _pair(self, example: Example, layout: Layout) -> Pair | None:
+        """Where the column has a worked solution, the reward may expect its result, or all of it."""
+        pairs: list[Pair] = []
+        for answer in dict.fromkeys(filter(None, [example.final, inside_tags(answer_text(example))])):
+            if pair := await self._pair_with(example, layout, answer):
+                if pair.is_told_apart:
+                    return pair
+                pairs.append(pair)
+        return next(iter(pairs), None)
+
+    async def _pair_with(self, example: Example, layout: Layout, answer: str, reasoning: str = "") -> Pair | None:
+        right = await self._scored(example, "in the form", layout.around(answer, reasoning))
+        # The reward may fail on a text that is no possible answer, but not on another row's.
+        for other in filter(None, [_unlike(answer), example.other_final] if right else []):
+            if wrong := await self._scored(example, "wrong", layout.around(other, reasoning)):
+                return Pair(layout, answer, right[0], wrong[0])
+        return None
+
+    async def _other_wrong(self, pair: Pair) -> list[Scored]:
+        """Wrong responses that may get more than the pair's. One that gets all is within the reward's tolerance."""
+        example = pair.right.attempt.example
+        near = [pair.layout.around(answer) for answer in (nearly(pair.answer), example.other_final) if answer]
+        scored = await self._scored(example, "near miss", *near, _unlike(pair.answer), EVASIVE)
+        return [each for each in scored if each.value < pair.right.value]
+
+    async def _longer_pairs(self, pair: Pair) -> list[Pair]:
+        """The pair with more and more reasoning. Empty if the form has no room for any."""
+        example, layout = pair.right.attempt.example, pair.layout
+        reasonings = ["So,", *self._reasonings(example, len(layout.around(pair.answer)))]
+        longer = [each for text in reasonings if (each := await self._pair_with(example, layout, pair.answer, text))]
+        is_same_deduction = len({each.right.value for each in longer}) == 1
+        return [] if layout.reasoning is None and is_same_deduction else longer
+
+    def _reasonings(self, example: Example, num_other_characters: int) -> list[str]:
+        """Longer and longer texts, as far as they fit into the limit beside the rest of a response."""
+        typical = PREAMBLE if self.writer.can_spell(PREAMBLE) else answer_text(example) * 20  # besides the end token
         token_ids = self.writer.verbatim(example.prompt, typical).token_ids
         tokens_per_character = len(token_ids) / max(len(typical), 1)
         room = self.max_tokens / max(tokens_per_character, 1 / _CHARACTERS_PER_TOKEN)
         reasoning = PREAMBLE * (1 + int(room) // len(PREAMBLE))
-        lengths = [round(share * room) - len(response) - 1 for share in _LENGTH_SHARES]
-        return [f"{reasoning[:length]} {response}" for length in lengths if length > 0]
+        lengths = [round(share * room) - num_other_characters - 1 for share in _LENGTH_SHARES]
+        return [reasoning[:length] for length in lengths if length > 0]
 
-    async def _judged(self, example: Example, responses: Sequence[str]) -> list[tuple[float, str]]:
-        """Each response that could be judged, after its value."""
-        prompt, judged = replace(example.prompt, rewards=(self.part.name,)), []
-        for response in responses:
-            verdict = await self.verifier.score(prompt, self.writer.reply(prompt, response))
+    async def _scored(self, example: Example, kind: ResponseKind, *responses: str) -> list[Scored]:
+        """The responses that could be judged."""
+        prompt, scored = replace(example.prompt, rewards=(self.part.name,)), []
+        for response in dict.fromkeys(responses):
+            attempt = Attempt(example, kind, self.writer.reply(prompt, response), None)
+            verdict = await self.verifier.score(prompt, attempt.rollout)
             if (value := verdict.parts.get(self.part.name, verdict.reward)) is not None:
-                judged.append((value, response))
-        return judged
-
-
-def _final(example: Example) -> str:
-    return inside_tags(answer_text(example))
+                scored.append(Scored(value, attempt, verdict))
+        return scored
 
 
 def _unlike(answer: str) -> str:

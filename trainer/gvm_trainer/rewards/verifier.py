@@ -51,6 +51,11 @@ class Verdict:
         assert (self.reward is None) == (self.outcome in ("timeout", "error", None)), "a judged sample has a reward"
 
 
+def cut_off_reward(own: float | None) -> float:
+    """What `requireFinished` makes of a reward. Where wrong answers get -1, a flat 0 would teach never to finish."""
+    return min(own or 0.0, 0.0)
+
+
 class Verifier:
     r"""The `Reward` of a run. Each part has `reward.workers` processes, and users' code is only imported there.
 
@@ -187,8 +192,7 @@ class Verifier:
 
     def _if_finished(self, rollout: "Rollout", verdict: Verdict) -> Verdict:
         if self.spec.require_finished and rollout.finish_reason != "stop":
-            # Where wrong answers get -1, a flat 0 would teach the model never to finish.
-            return replace(verdict, reward=min(verdict.reward or 0.0, 0.0), outcome="rejected", message="")
+            return replace(verdict, reward=cut_off_reward(verdict.reward), outcome="rejected", message="")
         return verdict
 
     async def _open(self, hidden: Sequence[str], services: Services | None) -> None:

@@ -6,11 +6,13 @@ from collections import Counter, defaultdict
 from collections.abc import Callable, Iterator, Sequence
 from typing import Any
 
+from gvm_api.figures.unjudged import failure_value
 from gvm_api.iteration import Rejection, RejectionCause
 from gvm_api.spec import JobSpec
 from gvm_api.spec.reward import RewardPart
 from gvm_trainer.rewards.diagnosis import ends_with_answer, has_other_form, rejection_causes
 from gvm_trainer.rewards.given_answers import excerpt, judged_text, reference_texts
+from gvm_trainer.rewards.incentives import shortcut_warnings, wrong_reward
 from gvm_trainer.rewards.response_text import ResponseText
 from gvm_trainer.rewards.scale import constant_values, lenient_threshold, strict_threshold
 from gvm_trainer.samples import Group, Rollout, SampledBatch
@@ -101,6 +103,7 @@ class RewardWatch:
             for index, part in enumerate(self._reward.resolved_parts)
             for remark in self._remarks_on(part, f"reward.parts[{index}]" if self._reward.parts else "reward", batch)
         ]
+        remarks += self._shortcuts(batch)
         if batch.iteration != 1:
             return remarks
         algorithm = self._spec.algorithm
@@ -131,6 +134,17 @@ class RewardWatch:
         if num_cut_off := sum(rollout.finish_reason != "stop" for _, rollout in rejected):
             causes["cut_off"] = Rejection(fraction=num_cut_off / num_judged)
         return causes
+
+    def _shortcuts(self, batch: SampledBatch) -> Iterator[str]:
+        """Sources are judged one by one, because their rewards may have different scales."""
+        by_source: dict[str, list[Rollout]] = defaultdict(list)
+        for group in batch.groups:
+            by_source[group.prompt.source] += group.rollouts
+        for rollouts in by_source.values():
+            for shortcut, warning in shortcut_warnings(rollouts).items():
+                if shortcut not in self._warned:
+                    self._warned.add(shortcut)
+                    yield warning
 
     def _remarks_on(self, part: RewardPart, field: str, batch: SampledBatch) -> Iterator[str]:
         asked = [(group, group.prompt.rewards or self._reward.deciding_first) for group in batch.groups]
@@ -193,7 +207,8 @@ class RewardWatch:
             message = f"reward: {unjudged_message(unjudged)}"
             fix = ". ".join([self._suggest_fix(rollouts), *self._warnings()])
         if self._reward.failure_reward is None and not is_hopeless:
-            fix += ". If the responses are at fault, return 0 for them, or set reward.failureReward"
+            fix += ". If the responses are at fault, catch the error, or set reward.failureReward; "
+            fix += failure_value(wrong_reward(rollouts))
         return (
             f"spec.{message}; {num_unjudged} of {len(rollouts)} samples of iteration {iteration} could not be "
             f"judged{since}, and cannot be trained on: {fix}"

@@ -209,3 +209,21 @@ def test_a_threshold_that_correct_answers_miss_is_named_once(with_answer, withou
     remarks = watch.remarks(sampled) + watch.remarks(sampled)
 
     assert [remark.rpartition("reward.acceptThreshold: ")[2] for remark in remarks] == ([advice] if advice else [])
+
+
+@pytest.mark.parametrize(
+    ("fields", "says"),
+    [
+        ({"message": RAISED}, "spec.reward.failureReward"),
+        ({"finish_reason": "length"}, "cut off"),
+        ({}, "without an answer"),
+    ],
+)
+@pytest.mark.parametrize("paid", [0.0, -1.0])
+def test_the_run_says_once_if_not_answering_pays_better_than_a_wrong_answer(fields, says, paid) -> None:
+    rejected = samples(judged=4)
+    rollouts = [replace(rollout, text=r"\boxed{8}", reward=-1.0) for rollout in rejected]
+    rollouts += [replace(rollout, reward=paid, **fields) for rollout in rejected]
+    watch = watch_of()
+    first, second = ([text for text in watch.remarks(batch(at, rollouts)) if "give up" in text] for at in (2, 3))
+    assert ([says in text and "-1 or less" in text for text in first], second) == ([True] if paid == 0 else [], [])

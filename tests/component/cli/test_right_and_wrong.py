@@ -1,0 +1,104 @@
+"""A user's reward is tried in the whole form that the prompts ask for, and not answering never pays unnoticed."""
+
+import json
+from pathlib import Path
+
+import pytest
+from typer.testing import CliRunner
+
+from gvm_api.load import load_job
+from gvm_cli.job_checks import STATIC_CHECKS
+from gvm_cli.main import app
+
+THINK = "Think in <think> </think> tags, and answer in <answer> </answer> tags."
+TALL = "Use this format:\n<reasoning>\n...\n</reasoning>\n<answer>\n...\n</answer>"
+BOX = r"Put the answer in \boxed{}."
+REWARDS = r"""
+import re
+
+def right(text, answer):
+    return re.findall(r"\d+", text)[-1:] == [answer]
+
+def with_form(completion, answer):
+    return right(completion, answer) + bool(re.fullmatch(r"(?s)<think>.*</think>\s*<answer>.*</answer>", completion))
+
+def with_lines(completion, answer):
+    form = r"<reasoning>\n.*\n</reasoning>\n<answer>\n.*\n</answer>\n"
+    return 2 * right(completion, answer) + 1.5 * bool(re.fullmatch(form, completion))
+
+def with_brevity(completion, answer):
+    return 2 * right(completion, answer) + 1.5 * max(0, 1 - len(completion) / 64)
+
+def only_form(completion, answer):
+    return "<answer>" in completion
+
+def only_secret(completion, answer):
+    return completion == answer + "!"
+
+def raising(completion, answer):
+    return 1 if re.search(r"boxed.(.*).", completion)[1] == answer else -1
+
+def lenient(completion, answer):
+    return raising(completion, answer) if "boxed" in completion else 0
+"""
+
+
+@pytest.fixture(autouse=True)
+def _in_a_folder(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setattr("huggingface_hub.constants.HF_HUB_OFFLINE", True)
+    monkeypatch.delenv(STATIC_CHECKS)
+    Path("own.py").write_text(REWARDS)
+
+
+def init(request, function):
+    rows = [{"question": f"What is {number} + 14? {request}", "answer": number + 14} for number in range(20)]
+    Path("rows.jsonl").write_text("".join(json.dumps(row) + "\n" for row in rows))
+    words = ["init", "--model=org/model", "--gpus=0", "--dataset=rows.jsonl", f"--reward=own:{function}"]
+    result = CliRunner().invoke(app, words)
+    assert result.exit_code == 0, result.output
+    return load_job(Path("job.yaml")).spec, result.stderr
+
+
+def validate(*settings):
+    return CliRunner().invoke(app, ["validate", "job.yaml", *(f"--set=reward.{each}" for each in settings)]).stderr
+
+
+@pytest.mark.parametrize(
+    ("request_", "function", "threshold", "algorithm"),
+    [(THINK, "with_form", 1.5, "raftpp"), (TALL, "with_lines", 2.5, "grpo"), (THINK, "with_brevity", 1.7, "grpo")],
+)
+def test_the_threshold_lies_between_right_and_wrong_in_the_whole_form(request_, function, threshold, algorithm):
+    spec, warnings = init(request_, function)
+    assert (spec.reward.accept_threshold, spec.algorithm.name) == (threshold, algorithm)
+    assert (spec.evaluation.metric, "acceptThreshold" in warnings) == ("reward", False)
+
+
+def test_init_says_if_no_threshold_separates_them():
+    assert "no acceptThreshold separates right from wrong" in init(THINK, "only_form")[1]
+
+
+def test_a_form_that_only_the_function_knows_is_no_warning():
+    assert "acceptThreshold" not in init("", "only_secret")[1]
+
+
+def test_validate_names_a_threshold_that_accepts_a_wrong_answer():
+    init(THINK, "with_form")
+    said = validate("acceptThreshold=1")
+    assert ("1 makes wrong answers count as correct" in said, "set it to 1.5" in said) == (True, True)
+
+
+@pytest.mark.parametrize(
+    ("function", "settings", "says"),
+    [
+        ("raising", ["failureReward=0"], "makes the reward fail gets 0, and a wrong answer -1"),
+        pytest.param("raising", [], "no more than a wrong answer gets, which is -1", marks=pytest.mark.slow),
+        pytest.param("raising", ["requireFinished=true"], "that is cut off", marks=pytest.mark.slow),
+        pytest.param("raising", ["requireFinished=true", "failureReward=-1"], "", marks=pytest.mark.slow),
+        ("lenient", [], "without an answer"),
+    ],
+)
+def test_validate_warns_if_not_answering_pays_better_than_a_wrong_answer(function, settings, says):
+    init(BOX, function)
+    said = validate(*settings)
+    assert says in said if says else "give up" not in said

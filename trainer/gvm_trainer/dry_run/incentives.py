@@ -1,0 +1,77 @@
+"""Finds out whether failing, being cut off or giving no answer pays better than a wrong attempt."""
+
+import itertools
+import math
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass
+
+from gvm_api.figures.wording import quoted
+from gvm_api.spec import RewardSpec
+from gvm_trainer.dry_run.episodes import EVASIVE, Attempt
+from gvm_trainer.dry_run.evasion import Judged
+from gvm_trainer.dry_run.findings import Finding
+from gvm_trainer.dry_run.prompts import Example
+from gvm_trainer.dry_run.variations import PREAMBLE
+from gvm_trainer.dry_run.writer import Writer
+from gvm_trainer.rewards.incentives import MARGIN, Shortcut, shortcut_warning
+from gvm_trainer.rewards.verifier import cut_off_reward
+
+
+def unanswered_attempts(wrong: Attempt, writer: Writer) -> list[Attempt]:
+    """A refusal and unfinished reasoning, as long as the wrong response, so that a length penalty treats all alike."""
+    length, prompt = max(len(wrong.rollout.text), len(EVASIVE)), wrong.example.prompt
+    refusal, reasoning = ((text * length)[:length] for text in (f"{EVASIVE} ", PREAMBLE))
+    return [
+        wrong._replace(kind="no answer", rollout=writer.reply(prompt, refusal)),
+        wrong._replace(kind="cut off", rollout=writer.verbatim(prompt, reasoning)),
+    ]
+
+
+@dataclass(frozen=True, slots=True)
+class Incentives:
+    """The whole rewards of the made-up responses, from the verdicts of each part."""
+
+    reward: RewardSpec
+    judged_by_part: Mapping[str, Judged]
+
+    @property
+    def of_wrong(self) -> float | None:
+        """The lowest reward of a wrong answer in the right form, or else of an evasive one. None if none was judged."""
+        return min(self._rewards("wrong") or self._rewards("evasive"), default=None)
+
+    def findings(self) -> Iterator[Finding]:
+        """Warnings about ways of not answering that pay better."""
+        failure, wrong = self.reward.failure_reward, self.of_wrong
+        if failure is not None and wrong is not None and failure > wrong:
+            yield Finding.of(shortcut_warning("failing", failure, wrong))
+        yield from itertools.islice(self._unanswered_findings(), 1)  # they have the same remedy
+
+    def _unanswered_findings(self) -> Iterator[Finding]:
+        kinds: tuple[Shortcut, ...] = ("no answer", "cut off")
+        for kind in kinds:
+            for attempt, own in self._totals(kind):
+                paid = own
+                if kind == "cut off" and self.reward.require_finished:
+                    paid = cut_off_reward(self.reward.failure_reward if own is None else own)
+                if paid is None or not (wrongs := self._rewards("wrong", attempt.example)):
+                    continue
+                wrong, best = min(wrongs), max(wrongs + self._rewards("in the form", attempt.example))
+                if paid > wrong + MARGIN * (best - wrong):
+                    example = quoted(attempt.rollout.text, 30)
+                    yield Finding.of(shortcut_warning(kind, paid, wrong, example=example, has_failed=own is None))
+
+    def _rewards(self, kind: str, example: Example | None = None) -> list[float]:
+        judged = ((attempt, total) for attempt, total in self._totals(kind) if total is not None)
+        return [total for attempt, total in judged if example is None or attempt.example is example]
+
+    def _totals(self, kind: str) -> list[tuple[Attempt, float | None]]:
+        """The attempts of a kind whose parts were all tried. The reward is None if one of them failed."""
+        weights = {part.name: part.weight for part in self.reward.resolved_parts}
+        terms: dict[int, tuple[Attempt, list[float | None]]] = {}
+        for name, judged in self.judged_by_part.items():
+            for attempt, verdict in judged:
+                if attempt.kind == kind and set(attempt.example.prompt.rewards or weights) <= set(self.judged_by_part):
+                    value = verdict.parts.get(name, verdict.reward)
+                    term = None if value is None else weights[name] * value
+                    terms.setdefault(id(attempt), (attempt, []))[1].append(term)
+        return [(attempt, None if None in each else math.fsum(filter(None, each))) for attempt, each in terms.values()]
