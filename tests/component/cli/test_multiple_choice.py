@@ -209,6 +209,7 @@ def test_the_values_show_which_column_has_the_choices_and_which_the_answer(shape
     "cells",
     [
         lambda _, trees, __: {"answers": trees, "best": trees[0]},
+        lambda _, trees, at: {"answers": trees[:2], "hops": at % 2},
         lambda n, trees, at: {"answers": trees, "x": at, "y": n // 5},
         lambda _, trees, at: {"answers": trees, "marks": [int(place == at) for place in range(4)]},
     ],
@@ -226,6 +227,7 @@ def test_init_refuses_lists_that_may_be_choices_until_the_column_is_named(cells)
         lambda n, trees, at: {"answers": [f"the {trees[0]}", trees[0]][:: n % 2 or -1], "main": trees[0], "x": at % 2},
         lambda _, trees, at: {"answers": trees[: at + 1], "num_answers": at + 1, "first": trees[0]},
         lambda _, trees, __: {"answers": trees, "version": 1},
+        lambda n, trees, at: {"answers": trees[: 2 + n % 3], "level": at % 2},
     ],
 )
 def test_alternative_answers_stay_alternatives(cells):

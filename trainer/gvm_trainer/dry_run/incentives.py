@@ -2,7 +2,7 @@
 
 import itertools
 import math
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass
 
 from gvm_api.figures.wording import quoted
@@ -13,17 +13,23 @@ from gvm_trainer.dry_run.findings import Finding
 from gvm_trainer.dry_run.prompts import Example
 from gvm_trainer.dry_run.variations import PREAMBLE
 from gvm_trainer.dry_run.writer import Writer
+from gvm_trainer.prompt import Prompt
 from gvm_trainer.rewards.incentives import MARGIN, Shortcut, shortcut_warning
 from gvm_trainer.rewards.verifier import cut_off_reward
+from gvm_trainer.samples import Rollout
 
 
 def unanswered_attempts(wrong: Attempt, writer: Writer) -> list[Attempt]:
     """A refusal and unfinished reasoning, as long as the wrong response, so that a length penalty treats all alike."""
-    length, prompt = max(len(wrong.rollout.text), len(EVASIVE)), wrong.example.prompt
-    refusal, reasoning = ((text * length)[:length] for text in (f"{EVASIVE} ", PREAMBLE))
+    prompt = wrong.example.prompt
+
+    def filled(write: Callable[[Prompt, str], Rollout], text: str) -> Rollout:
+        length = max(len(wrong.rollout.text) - len(write(prompt, "?").text) + 1, 1)
+        return write(prompt, (text * length)[:length] if length >= len(EVASIVE) else "?" * length)
+
     return [
-        wrong._replace(kind="no answer", rollout=writer.reply(prompt, refusal)),
-        wrong._replace(kind="cut off", rollout=writer.verbatim(prompt, reasoning)),
+        wrong._replace(kind="no answer", rollout=filled(writer.reply, f"{EVASIVE} ")),
+        wrong._replace(kind="cut off", rollout=filled(writer.verbatim, PREAMBLE)),
     ]
 
 

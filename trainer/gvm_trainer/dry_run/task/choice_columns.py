@@ -20,8 +20,6 @@ _LIKE_CHOICES = re.compile(
 _LIKE_ANSWER = re.compile(r"answer|correct|gold|label|target|truth|solution|output")
 _IN_SERIES = re.compile(r"(.*?)[ _-]?\(?([a-j]|\d\d?)\)?")
 _NUM_SAMPLED = 300
-_MOST_LENGTHS = 3
-"""Rows differ little in their number of choices, and much in their number of synonyms or steps."""
 
 
 def sample_of(rows: Rows) -> Rows:
@@ -59,16 +57,14 @@ def is_evident(choices: Choices, question: str) -> bool:
     """Whether the values alone show that the answers choose among these texts."""
     if not (choices.namings and _are_different_things(choices)):
         return False
-    picks = [(choices.texts(row), choices.position(answer, row)) for row, answer in choices.answered()]
-    positions = Counter(position for _, position in picks if position is not None)
-    if not choices.needs_labels:  # a list of synonyms begins with the answer, and a list of steps ends with it
-        num_last = sum(position == len(texts) - 1 for texts, position in picks)
-        is_anywhere = max(num_last, *positions.values(), 0) < NEARLY_ALL * len(picks)
-        return is_anywhere and _have_similar_lengths(choices) and len({tuple(texts) for texts, _ in picks}) > 1
-    if choices.namings[0] in ("0", "1") and (len(choices.suffixes) == 2 or _are_in_question(choices, question)):
+    lists = [tuple(filter(None, choices.texts(row))) for row, _ in choices.answered()]
+    if not choices.needs_labels:
+        return _is_anywhere(choices) and _have_similar_lengths(choices, most=3) and len(set(lists)) > 1
+    usual_length = median_low(map(len, lists))
+    if choices.namings[0] in ("0", "1") and (usual_length == 2 or _are_in_question(choices, question)):
         return False  # such as two sentences and whether they agree, or the operands of a task with small results
-    usual_length = median_low(len(list(filter(None, texts))) for texts, _ in picks)
-    return len(positions) >= max(2, min(usual_length, len(picks) // 5))
+    positions = {choices.position(answer, row) for row, answer in choices.answered()} - {None}
+    return len(positions) >= max(2, min(usual_length, len(lists) // 5))
 
 
 def pointing_columns(rows: Rows, listed: str, *, question: str) -> tuple[list[Choices], list[str]]:
@@ -87,7 +83,7 @@ def pointing_columns(rows: Rows, listed: str, *, question: str) -> tuple[list[Ch
             continue
         elif is_evident(choices, question) or (choices.needs_labels and _has_likely_name(choices) and _is_named(name)):
             certain.append(choices)
-        elif len(set(map(str, cells))) > 1 and _are_different_things(choices) and _have_similar_lengths(choices):
+        elif len(set(map(str, cells))) > 1 and _may_be_choices(choices):
             possible.append(name)
     return _most_likely(certain), possible
 
@@ -149,9 +145,22 @@ def _are_different_things(choices: Choices) -> bool:
     return sum(len(texts) > 1 for texts in lists) >= NEARLY_ALL * len(lists) and 2 * num_alike < len(lists)
 
 
-def _have_similar_lengths(choices: Choices) -> bool:
+def _may_be_choices(choices: Choices) -> bool:
+    is_regular = _have_similar_lengths(choices, most=2) or (not choices.needs_labels and _is_anywhere(choices))
+    return is_regular and _are_different_things(choices)
+
+
+def _is_anywhere(choices: Choices) -> bool:
+    """Whether the answer's place varies. A list of synonyms begins with it, and a list of steps ends with it."""
+    places = [(choices.position(answer, row), len(choices.texts(row)) - 1) for row, answer in choices.answered()]
+    num_last, positions = sum(at == last for at, last in places), Counter(at for at, _ in places)
+    return max(num_last, *positions.values()) < NEARLY_ALL * len(places)
+
+
+def _have_similar_lengths(choices: Choices, *, most: int) -> bool:
+    """Rows differ little in their number of choices, and much in their number of synonyms or steps."""
     lengths = Counter(len(choices.texts(row)) for row in choices.rows.rows)
-    return sum(count for _, count in lengths.most_common(_MOST_LENGTHS)) >= NEARLY_ALL * lengths.total()
+    return sum(count for _, count in lengths.most_common(most)) >= NEARLY_ALL * lengths.total()
 
 
 def _are_in_question(choices: Choices, question: str) -> bool:

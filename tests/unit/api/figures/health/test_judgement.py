@@ -12,6 +12,7 @@ from gvm_api.iteration import IterationRecord
 GRPO, RAFT, OWN_REWARD = job_spec(), job_spec("raftpp"), job_spec(reward=PYTHON)
 FAILING, PASSING = {"accepted": 0.0, "tied": 1.0}, {"accepted": 1.0, "tied": 1.0}
 MARKS = {"accepted": 1.0, "tied": 0.0, "reward_mean": 6.0, "reward_std": 4.0}
+FITTED = GRPO.model_copy(update={"algorithm": GRPO.algorithm.model_copy(update={"baseline": "weighted"})})
 NEAR_MISSES = {"accepted": 0.02, "reward_mean": 0.5, "causes": {"within_text": 0.5}}
 CUT_OFF = FAILING | {"causes": {"cut_off": 1.0}}
 
@@ -23,6 +24,7 @@ def reasons(spec, lines):
 FAULTS = [
     (GRPO, FAILING, ["AllRejected"], "spec.sft"),
     (RAFT, FAILING, ["AllRejected"], "spec.sft"),
+    (FITTED, FAILING | {"zero_gradient_fraction": 0.0}, ["AllRejected"], "had no accepted response"),
     (GRPO, FAILING | {"zero_gradient_fraction": 0.0}, ["AllRejected"], "100 % of 48 prompts in iterations 1 to 3"),
     (RAFT, FAILING | {"reward_mean": 0.4, "reward_std": 0.2}, ["AllRejected"], "reward.acceptThreshold 1 counts"),
     (GRPO, PASSING, ["AllSolved"], "harder prompts"),
