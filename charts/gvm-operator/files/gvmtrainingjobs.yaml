@@ -303,7 +303,8 @@ spec:
                   promptTemplate:
                     type: string
                     description: Template of the user message, or of the last message if a row contains several. `{prompt}` is replaced by the question, `{column}` by the value of any other column. A list
-                      of texts gets one line each, which `{column:A}` labels with letters, and `{column:0}` and `{column:1}` with numbers.
+                      of texts gets one line each, which `{column:A}` labels with letters, and `{column:0}` and `{column:1}` with numbers. `{column.entry}` is an entry of an object. The line with `{column?}`
+                      is left out where the cell is empty.
                     maxLength: 65536
                     default: '{prompt}'
                   useChatTemplate:
