@@ -25,10 +25,10 @@ from torch.profiler import ProfilerActivity, profile
 from gvm_api.spec import JobSpec
 from gvm_cli.plan.learner import learner_memory
 from gvm_cli.plan.model_shape import model_shape
+from gvm_trainer.datatypes.samples import TrainingSample
 from gvm_trainer.engine.gang import Gang
 from gvm_trainer.engine.grad_norms.gradients import NormParameters
 from gvm_trainer.factory.engine import build_engine
-from gvm_trainer.samples import TrainingSample
 
 NUM_SEQUENCES, PROMPT_TOKENS = 2, 16
 

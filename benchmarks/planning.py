@@ -33,8 +33,8 @@ from gvm_cli.plan.estimate import Estimate, estimate
 from gvm_cli.plan.model_shape import model_shape
 from gvm_cli.plan.workload import default_assumptions
 from gvm_trainer.checkpoints import prices
+from gvm_trainer.datatypes.samples import TrainingSample
 from gvm_trainer.engine.update_stats import UpdateStats
-from gvm_trainer.samples import TrainingSample
 
 Interval = tuple[float, float]
 

@@ -31,12 +31,12 @@ from gvm_allocator.allocation.stopping_rules import make_rules
 from gvm_api import wire
 from gvm_api.load import load_job
 from gvm_api.spec import GVMTrainingJob
+from gvm_trainer.datatypes.samples import Group, Prompt
 from gvm_trainer.environments.single_turn import SingleTurn
 from gvm_trainer.prompts.loading import load_prompts
 from gvm_trainer.rewards import Verifier
 from gvm_trainer.rewards.response_text import ResponseText
 from gvm_trainer.rollouts.client import RolloutClient
-from gvm_trainer.samples import Group, Prompt
 from gvm_trainer.schedules.base import outcomes
 from gvm_trainer.schedules.requests import Requests
 from gvm_trainer.schedules.sampling import sample_by_rules

@@ -18,8 +18,8 @@ from tests.support.lab.run import one_rank
 from transformers import AutoConfig
 
 from gvm_api.spec import JobSpec
+from gvm_trainer.datatypes.samples import TrainingSample
 from gvm_trainer.factory.engine import build_engine
-from gvm_trainer.samples import TrainingSample
 
 
 def measure(options: argparse.Namespace, *, shares: bool) -> tuple[float, float, float]:

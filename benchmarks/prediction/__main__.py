@@ -14,7 +14,7 @@ from benchmarks.prediction.replay import Problems
 from benchmarks.prediction.table import feature_table
 
 from gvm_trainer.allocation.saved_arrays import FloatArray
-from gvm_trainer.prompt import Prompt
+from gvm_trainer.datatypes.prompt import Prompt
 
 _MONEY = re.compile(r"\$|\b(dollars?|cents?|costs?|pays?|buys?|bought|money)\b")
 

@@ -22,10 +22,10 @@ from benchmarks.scale.instant_servers import MEAN_TOKENS, MOST_TOKENS
 
 from gvm_api.spec import JobSpec
 from gvm_cli.simulate.allocator import InMemoryAllocator
+from gvm_trainer.datatypes.samples import Group, Prompt, Rollout
 from gvm_trainer.environments.base import Generate
 from gvm_trainer.rollouts import samples_api
 from gvm_trainer.rollouts.client import RolloutClient
-from gvm_trainer.samples import Group, Prompt, Rollout
 from gvm_trainer.schedules.base import outcomes
 from gvm_trainer.schedules.requests import Requests
 from gvm_trainer.schedules.sampling import sample_by_rules

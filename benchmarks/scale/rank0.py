@@ -34,11 +34,11 @@ from transformers import AutoConfig, AutoTokenizer
 from gvm_api import yaml_format
 from gvm_api.run_directory import RunDirectory
 from gvm_cli.run.ports import free_ports
+from gvm_trainer.datatypes.samples import TrainingSample
 from gvm_trainer.engine.gang import Gang
 from gvm_trainer.engine.scatter import scatter
 from gvm_trainer.engine.update_stats import UpdateStats
 from gvm_trainer.losses.batching import collate
-from gvm_trainer.samples import TrainingSample
 from gvm_trainer.schedules.base import Schedule
 
 NUM_RANKS, GPU_SECONDS_PER_TOKEN = 32, 1e-6

@@ -29,11 +29,12 @@ from gvm_api.iteration import EvaluationScore, IterationRecord, Work
 from gvm_api.load import load_job
 from gvm_api.spec import EvaluationDataset, JobSpec
 from gvm_host.model_source import locate
-from gvm_trainer import evaluation, leader
+from gvm_trainer import leader
+from gvm_trainer.datatypes.samples import Group
 from gvm_trainer.factory.engine import build_engine
 from gvm_trainer.loop import TrainingLoop
 from gvm_trainer.run_state import RunState
-from gvm_trainer.samples import Group
+from gvm_trainer.steps import evaluation
 
 
 def run_trial(study: Study, trial: Trial, folder: Path, start: Point | None = None) -> Record:

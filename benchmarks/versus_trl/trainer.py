@@ -33,6 +33,7 @@ from trl.trainer import grpo_trainer
 from gvm_api.load import load_job
 from gvm_api.spec import JobSpec, LoraSpec
 from gvm_api.stopping import StoppingRule
+from gvm_trainer.datatypes.samples import Group
 from gvm_trainer.engine.model import adapter
 from gvm_trainer.environments.choice import open_environment
 from gvm_trainer.prompts.loading import load_prompts
@@ -40,7 +41,6 @@ from gvm_trainer.prompts.prompt_set import PromptSet
 from gvm_trainer.rewards import Verifier
 from gvm_trainer.rewards.response_text import ResponseText
 from gvm_trainer.rollouts.client import RolloutClient
-from gvm_trainer.samples import Group
 from gvm_trainer.schedules.sampling import sample_by_rules
 from gvm_trainer.workers.imports import resolve
 

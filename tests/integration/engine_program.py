@@ -19,13 +19,13 @@ import torch
 import torch.distributed as dist
 
 from gvm_api.spec import JobSpec
+from gvm_trainer.datatypes.samples import TokenBaseline, TokenSequence, TrainingSample
 from gvm_trainer.engine.engine import Engine
 from gvm_trainer.engine.gang import Gang
 from gvm_trainer.engine.model.policy_model import TokenLogprobs
 from gvm_trainer.engine.update_gate import UpdateGate
 from gvm_trainer.factory.engine import build_engine
 from gvm_trainer.process.stopping import StoppedError
-from gvm_trainer.samples import TokenBaseline, TokenSequence, TrainingSample
 
 MINI_BATCHES = [slice(0, 7), slice(7, 14), slice(14, 21), slice(0, 1)]
 """The second's gradient is far above the bound of its norm; of the last, a second rank has no sample."""

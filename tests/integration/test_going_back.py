@@ -26,7 +26,7 @@ from gvm_cli.records.recorded_job import with_changes
 from gvm_operator.children.manifests import job_file
 from gvm_trainer.checkpoints import rewinding
 from gvm_trainer.checkpoints.mirror.bucket import Bucket
-from gvm_trainer.collapse_guard import task_fingerprint
+from gvm_trainer.steps.collapse_guard import task_fingerprint
 
 RUN = RunDirectory(Path("runs/sums"))
 LOWER = ("--set", "learner.learningRate=0.005")

@@ -14,12 +14,12 @@ from tests.support.sequences.commands import gvm
 
 from gvm_api.run_directory import RunDirectory
 from gvm_api.spec import JobSpec
+from gvm_trainer.datatypes.samples import Group, PlanFigures, Prompt, SampledBatch
 from gvm_trainer.estimator.choice import estimator_of
 from gvm_trainer.extensions.predictor import token_counts
 from gvm_trainer.extensions.tuning import tuner
 from gvm_trainer.extensions.tuning.reading import Reading
-from gvm_trainer.samples import Group, PlanFigures, Prompt, SampledBatch
-from gvm_trainer.update import Updater
+from gvm_trainer.steps.update import Updater
 
 RUN = RunDirectory(Path("runs/sums"))
 LIMIT, WIDTH = 12, 4

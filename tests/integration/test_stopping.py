@@ -19,13 +19,13 @@ from tests.support.sequences.commands import gvm
 from gvm_api.progress import Waiting
 from gvm_api.run_directory import RunDirectory
 from gvm_trainer.allocation import client
-from gvm_trainer.checkpointing import Checkpointer
-from gvm_trainer.evaluation import Evaluator
 from gvm_trainer.loop import TrainingLoop
 from gvm_trainer.process import stopping
 from gvm_trainer.rollouts.client import RolloutClient
 from gvm_trainer.schedules.base import Schedule
-from gvm_trainer.update import Updater
+from gvm_trainer.steps.checkpointing import Checkpointer
+from gvm_trainer.steps.evaluation import Evaluator
+from gvm_trainer.steps.update import Updater
 
 RUN = RunDirectory(Path("runs/sums"))
 LOST = Waiting(who="the learner", target="the server", cause="it is gone", since=0.0)

@@ -13,11 +13,11 @@ from gvm_api.spec import AllocationSpec, GVMTrainingJob, ModelSpec
 from gvm_api.wire import Snapshot
 from gvm_host.model_fingerprint import describe_model
 from gvm_operator.children.manifests import job_file
-from gvm_trainer.checkpointing import prepare
 from gvm_trainer.checkpoints import Checkpoints, LoopState, write_final
 from gvm_trainer.checkpoints.mirror.bucket import connect
 from gvm_trainer.checkpoints.mirror.uploading import Uploader
 from gvm_trainer.records.startup import Startup
+from gvm_trainer.steps.checkpointing import prepare
 
 
 def inputs_of(job: GVMTrainingJob) -> RunInputs:
@@ -80,7 +80,9 @@ class MirroredRun:
 
     def restore(self) -> str:
         """Start as a learner does, with the newest checkpoint of the volume and the mirror."""
-        with mock.patch("gvm_trainer.checkpointing.connect", return_value=self.bucket):  # its keys are only read once
+        with mock.patch(
+            "gvm_trainer.steps.checkpointing.connect", return_value=self.bucket
+        ):  # its keys are only read once
             warning = asyncio.run(prepare(self.job, self.path, self.checkpoints, self.startup, inputs_of(self.job)))
         if (latest := self.checkpoints.latest()) is not None:
             self.checkpoints.prune(self.checkpoints.load(latest).best_iteration)

@@ -4,8 +4,8 @@ from collections.abc import Sequence
 
 import numpy as np
 
+from gvm_trainer.datatypes.samples import TokenSequence
 from gvm_trainer.losses.batching import TokenBatch, collate_sequences
-from gvm_trainer.samples import TokenSequence
 
 
 def collate_tokens(pairs: Sequence[tuple[Sequence[int], Sequence[int]]]) -> TokenBatch:

@@ -14,13 +14,13 @@ import torch
 from torch import Tensor
 
 from gvm_api.spec import JobSpec, ModelSpec
+from gvm_trainer.datatypes.samples import TrainingSample
 from gvm_trainer.engine.fingerprint import Fingerprint, fingerprints_of
 from gvm_trainer.engine.gang import Gang
 from gvm_trainer.engine.model.policy_model import TokenLogprobs
 from gvm_trainer.engine.model.pretrained import load_pretrained
 from gvm_trainer.factory.engine import build_engine
 from gvm_trainer.losses.batching import collate_sequences
-from gvm_trainer.samples import TrainingSample
 from gvm_trainer.weight_sync.fingerprints import ExpectedWeights
 from tools.architectures.served_model import ServedModel
 from tools.architectures.tiny_model import write_tiny_model

@@ -12,17 +12,13 @@ from gvm_api.job_file.small_data import fitted
 from gvm_api.run_conventions import RunConventions
 from gvm_api.run_inputs import RunInputs
 from gvm_api.spec import GVMTrainingJob
-from gvm_trainer.checkpointing import Checkpointer
 from gvm_trainer.checkpoints.conventions import date_warnings
 from gvm_trainer.checkpoints.mirror.uploading import Uploader
 from gvm_trainer.checkpoints.model_record import ModelRecord
 from gvm_trainer.checkpoints.parts import Part
-from gvm_trainer.collapse_guard import CollapseGuard, task_fingerprint
 from gvm_trainer.engine.collective import Collective
 from gvm_trainer.environments.base import Environment
 from gvm_trainer.estimator.weighting import Estimator
-from gvm_trainer.evaluation import Evaluator
-from gvm_trainer.extension import Extension
 from gvm_trainer.factory.training import build_estimator, build_schedule, open_extensions
 from gvm_trainer.leader_setup import LeaderSetup
 from gvm_trainer.loop import TrainingLoop
@@ -40,8 +36,12 @@ from gvm_trainer.rewards.watch import RewardWatch
 from gvm_trainer.schedules.base import Schedule
 from gvm_trainer.sft.examples import Examples
 from gvm_trainer.sft.phase import SftPhase
+from gvm_trainer.steps.checkpointing import Checkpointer
+from gvm_trainer.steps.collapse_guard import CollapseGuard, task_fingerprint
+from gvm_trainer.steps.evaluation import Evaluator
+from gvm_trainer.steps.extension import Extension
+from gvm_trainer.steps.update import Updater
 from gvm_trainer.trials.choice import train_or_try
-from gvm_trainer.update import Updater
 from gvm_trainer.weight_sync.colocation import Turns, with_gpu_turns
 from gvm_trainer.weight_sync.parity import ParityCheck
 from gvm_trainer.weight_sync.policy_sync import PolicySync

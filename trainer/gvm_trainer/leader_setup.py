@@ -31,7 +31,6 @@ from gvm_api.trial import TRIAL
 from gvm_host import hub
 from gvm_host.model_source import locate
 from gvm_trainer.allocation.stored_rates import StoredRates
-from gvm_trainer.checkpointing import go_back, prepare, uploader_of
 from gvm_trainer.checkpoints import Checkpoints
 from gvm_trainer.checkpoints.mirror.uploading import Uploader
 from gvm_trainer.checkpoints.prices import run_prices
@@ -56,6 +55,7 @@ from gvm_trainer.sft.examples import Examples, choose_examples, example_tokenize
 from gvm_trainer.sft.resuming import resumed_examples
 from gvm_trainer.sft.rows import WorkedRows
 from gvm_trainer.sft.tokens import ExampleTokenizer
+from gvm_trainer.steps.checkpointing import go_back, prepare, uploader_of
 from gvm_trainer.workers.services import Services
 from gvm_trainer.workers.setup import when_available
 

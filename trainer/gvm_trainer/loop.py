@@ -23,14 +23,12 @@ from functools import partial
 
 from gvm_api.iteration import EvaluationScore, IterationRecord, Synced
 from gvm_api.spec import JobSpec
-from gvm_trainer.checkpointing import Checkpointer
-from gvm_trainer.collapse_guard import CollapseGuard
-from gvm_trainer.evaluation import Evaluator
+from gvm_trainer.datatypes.prompt import Prompt
+from gvm_trainer.datatypes.samples import Group, SampledBatch
 from gvm_trainer.process import stopping
 from gvm_trainer.process.stopping import StoppedError, interruptible
 from gvm_trainer.process.tasks import beside
 from gvm_trainer.process.termination import InvalidInputError
-from gvm_trainer.prompt import Prompt
 from gvm_trainer.prompts.mixture import prompt_order
 from gvm_trainer.prompts.prompt_set import PromptSet, remarks
 from gvm_trainer.prompts.upcoming import UpcomingPrompts
@@ -38,10 +36,12 @@ from gvm_trainer.records.iteration_metrics import Trained
 from gvm_trainer.records.reporter import Reporter
 from gvm_trainer.rewards.watch import RewardWatch
 from gvm_trainer.run_state import RunState
-from gvm_trainer.samples import Group, SampledBatch
 from gvm_trainer.schedules.base import Schedule
 from gvm_trainer.sft.phase import VERSION_BEFORE_SFT, SftPhase
-from gvm_trainer.update import Updater
+from gvm_trainer.steps.checkpointing import Checkpointer
+from gvm_trainer.steps.collapse_guard import CollapseGuard
+from gvm_trainer.steps.evaluation import Evaluator
+from gvm_trainer.steps.update import Updater
 from gvm_trainer.weight_sync.policy_sync import PolicySync
 
 

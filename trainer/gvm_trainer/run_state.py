@@ -7,9 +7,9 @@ from gvm_api.figures.best import best_of
 from gvm_api.figures.evaluations import scores_of
 from gvm_api.iteration import EvaluationScore, IterationRecord, SftRecord
 from gvm_api.spec import EvaluationSpec
+from gvm_trainer.datatypes.samples import SampledBatch
 from gvm_trainer.prompts.mixture import MixtureOrder
 from gvm_trainer.prompts.order import PromptOrder
-from gvm_trainer.samples import SampledBatch
 
 
 @dataclass(kw_only=True, slots=True)

@@ -19,8 +19,8 @@ from gvm_api.iteration import RandomGroups
 from gvm_api.spec import AllocationSpec
 from gvm_trainer.allocation.reward_spread import JudgedGroup, RewardSpread
 from gvm_trainer.allocation.uniform_estimates import UniformEstimates
+from gvm_trainer.datatypes.prompt import Prompt
 from gvm_trainer.extensions.predictor.groups import GroupPredictor
-from gvm_trainer.prompt import Prompt
 from gvm_trainer.prompts.order import PromptOrder
 from gvm_trl.choices import Choice, OpenChoices, Result
 

@@ -21,6 +21,7 @@ from gvm_cli.plan.layer_details import LayerDetails
 from gvm_cli.plan.model_shape import _FAMILIES, _GATED_DELTA, _WITH_IMAGES, model_shape
 from gvm_cli.plan.operations import forward_operations, masked_operations, reference_bytes
 from gvm_cli.plan.servers import server_memory
+from gvm_trainer.datatypes.samples import TokenSequence
 from gvm_trainer.engine.model.adapter import add_adapter
 from gvm_trainer.engine.model.language_part import is_other_part
 from gvm_trainer.engine.model.packed_attention import use_packed_attention
@@ -30,7 +31,6 @@ from gvm_trainer.engine.model.vision import Vision
 from gvm_trainer.losses.batching import collate_sequences
 from gvm_trainer.prompts.loading import load_prompts
 from gvm_trainer.prompts.tokenizer import load_tokenizer
-from gvm_trainer.samples import TokenSequence
 
 MOST = 1.3
 

@@ -17,13 +17,13 @@ from gvm_api.load import validate_job
 from gvm_api.outages import OutageError
 from gvm_api.spec.mirror import MirrorSpec
 from gvm_trainer.allocation.client import AllocatorClient
-from gvm_trainer.checkpointing import prepare
 from gvm_trainer.checkpoints.inputs import UNRECORDED
 from gvm_trainer.checkpoints.mirror import bucket, restoring
 from gvm_trainer.checkpoints.mirror.bucket import MirrorError, connect
 from gvm_trainer.checkpoints.mirror.uploading import TakenError
 from gvm_trainer.disk.checksums import write_sums
 from gvm_trainer.process.termination import InvalidInputError
+from gvm_trainer.steps.checkpointing import prepare
 
 SEED, RATE = "spec/algorithm/seed", "spec/learner/learningRate"
 DEADLINE = {"spec/runPolicy/outageDeadlineSeconds": 20}

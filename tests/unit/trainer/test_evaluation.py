@@ -19,13 +19,13 @@ from gvm_api.figures.intervals import score_estimate
 from gvm_api.iteration import CommonAnswer, EvaluationScore
 from gvm_api.run_directory import RunDirectory
 from gvm_api.spec import EvaluationDataset, JobSpec
-from gvm_trainer.evaluation import Evaluator, merge_repeats, score
+from gvm_trainer.datatypes.samples import Group, Outcome, Prompt
 from gvm_trainer.prompts.prompt_set import PromptSet
 from gvm_trainer.records.run_directory import Records
 from gvm_trainer.rewards import Verdict
 from gvm_trainer.rollouts.client import RolloutClient
 from gvm_trainer.rollouts.messages import Completion, SampleRequest, SamplingParams
-from gvm_trainer.samples import Group, Outcome, Prompt
+from gvm_trainer.steps.evaluation import Evaluator, merge_repeats, score
 
 PROMPTS = tuple(named(str(i), answer=str(i)) for i in range(4))
 GREEDY = EvaluationDataset(name="greedy", path="unused", max_response_tokens=50)

@@ -18,7 +18,7 @@ from drawn_samples import rollout_of
 from gvm_api.iteration import EvaluationScore, Synced
 from gvm_api.spec import JobSpec, ModelSpec
 from gvm_host.model_fingerprint import describe_model
-from gvm_trainer.checkpointing import Checkpointer
+from gvm_trainer.datatypes.samples import Group, PlanFigures, Prompt, Rollout, SampledBatch, Variances
 from gvm_trainer.loop import TrainingLoop
 from gvm_trainer.process.termination import InvalidInputError
 from gvm_trainer.prompts.order import PromptOrder
@@ -28,7 +28,7 @@ from gvm_trainer.records.stopwatch import Stopwatch
 from gvm_trainer.rewards.watch import RewardWatch
 from gvm_trainer.rollouts.client import RolloutError
 from gvm_trainer.run_state import RunState
-from gvm_trainer.samples import Group, PlanFigures, Prompt, Rollout, SampledBatch, Variances
+from gvm_trainer.steps.checkpointing import Checkpointer
 from gvm_trainer.weight_sync.probes import probe_contexts
 
 PROMPT = Prompt(id="a", text="12+9=", token_ids=(1, 5), answer="21")

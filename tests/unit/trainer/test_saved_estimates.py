@@ -7,7 +7,7 @@ from drawn_samples import named
 
 from gvm_api.base import Contract
 from gvm_trainer.checkpoints.saved_batch import SavedBatch
-from gvm_trainer.samples import Group, PlanFigures, SampledBatch
+from gvm_trainer.datatypes.samples import Group, PlanFigures, SampledBatch
 
 
 class State(Contract):

@@ -14,14 +14,22 @@ from drawn_samples import rollout_of
 
 from gvm_api.cost import GPU_LIKE
 from gvm_api.spec import JobSpec
+from gvm_trainer.datatypes.samples import (
+    Group,
+    PlanFigures,
+    Prompt,
+    SampledBatch,
+    SequenceScore,
+    TokenSequence,
+    TrainingSample,
+)
 from gvm_trainer.engine.update_stats import UpdateStats
 from gvm_trainer.extensions.baselines.extension import BaselineFitting
 from gvm_trainer.extensions.replay.extension import Replay
 from gvm_trainer.extensions.teacher.extension import Distillation
 from gvm_trainer.factory.training import build_estimator
 from gvm_trainer.losses.stats import LossStats
-from gvm_trainer.samples import Group, PlanFigures, Prompt, SampledBatch, SequenceScore, TokenSequence, TrainingSample
-from gvm_trainer.update import Updater
+from gvm_trainer.steps.update import Updater
 
 
 def group(name: str, verdicts: str, *, filters: bool) -> Group:

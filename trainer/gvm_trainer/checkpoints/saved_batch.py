@@ -12,9 +12,9 @@ from pydantic import PlainSerializer, PlainValidator, TypeAdapter
 from pydantic.alias_generators import to_snake
 
 from gvm_api.stopping import StoppingRule
-from gvm_trainer.frame import NO_FRAME, Frame
-from gvm_trainer.prompt import Prompt
-from gvm_trainer.samples import EpisodeRecord, Group, PlanFigures, Rollout, SampledBatch
+from gvm_trainer.datatypes.frame import NO_FRAME, Frame
+from gvm_trainer.datatypes.prompt import Prompt
+from gvm_trainer.datatypes.samples import EpisodeRecord, Group, PlanFigures, Rollout, SampledBatch
 
 _ARRAYS = {"token_ids": "<i4", "logprobs": "<f4", "loss_mask": "?"}
 _PROMPT_FIELDS = ("id", "text", "answer", "source")

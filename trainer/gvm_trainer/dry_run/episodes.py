@@ -9,18 +9,18 @@ from typing import TYPE_CHECKING, Literal, NamedTuple
 
 import numpy as np
 
+from gvm_trainer.datatypes.prompt import Prompt
+from gvm_trainer.datatypes.samples import Rollout
 from gvm_trainer.dry_run.findings import STEP_SECONDS, Finding, Request, load_failure_finding, not_installed_warning
 from gvm_trainer.dry_run.prompts import Example
 from gvm_trainer.dry_run.rendered import shown_prompt
 from gvm_trainer.dry_run.writer import Writer
 from gvm_trainer.environments.startup import start_workers
 from gvm_trainer.images.placement import ModelInput
-from gvm_trainer.prompt import Prompt
 from gvm_trainer.rewards import Verdict
 from gvm_trainer.rewards.context import Ending
 from gvm_trainer.rewards.math.answers import inside_tags
 from gvm_trainer.rollouts.messages import Completion, SampleRequest
-from gvm_trainer.samples import Rollout
 from gvm_trainer.workers.text import CallError, Cause
 from gvm_trainer.workers.worker import LostError
 

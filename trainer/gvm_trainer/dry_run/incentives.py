@@ -7,16 +7,16 @@ from dataclasses import dataclass
 
 from gvm_api.figures.wording import quoted
 from gvm_api.spec import RewardSpec
+from gvm_trainer.datatypes.prompt import Prompt
+from gvm_trainer.datatypes.samples import Rollout
 from gvm_trainer.dry_run.episodes import EVASIVE, Attempt
 from gvm_trainer.dry_run.evasion import Judged
 from gvm_trainer.dry_run.findings import Finding
 from gvm_trainer.dry_run.prompts import Example
 from gvm_trainer.dry_run.variations import PREAMBLE
 from gvm_trainer.dry_run.writer import Writer
-from gvm_trainer.prompt import Prompt
 from gvm_trainer.rewards.incentives import MARGIN, Shortcut, shortcut_warning
 from gvm_trainer.rewards.verifier import cut_off_reward
-from gvm_trainer.samples import Rollout
 
 
 def unanswered_attempts(wrong: Attempt, writer: Writer) -> list[Attempt]:

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, NamedTuple
 from gvm_api.run_directory import RunDirectory
 from gvm_api.spec import JobSpec
 from gvm_api.spec.reward import RewardPart
+from gvm_trainer.datatypes.prompt import Prompt
 from gvm_trainer.dry_run.findings import Finding, Request
 from gvm_trainer.dry_run.rendered import lost_text, shown_messages, shown_prompt
 from gvm_trainer.dry_run.response_limit import ResponseLimit
@@ -14,7 +15,6 @@ from gvm_trainer.dry_run.task import Task, task_remarks, task_warnings
 from gvm_trainer.dry_run.task.answers import right_response, wrong_response
 from gvm_trainer.dry_run.task.layouts import Layout, asked_layouts
 from gvm_trainer.dry_run.tokenizer import num_embeddings
-from gvm_trainer.prompt import Prompt
 from gvm_trainer.prompts.file_checks import check_files, check_problems, is_here
 from gvm_trainer.prompts.job_problems import JobProblems, read_problems
 from gvm_trainer.prompts.problems import TOOLS_COLUMN, VARIABLES_COLUMN, Problem, Problems

@@ -6,12 +6,12 @@ from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING
 
 from gvm_api.errors import SpecWarning
+from gvm_trainer.datatypes.prompt import Prompt
+from gvm_trainer.datatypes.samples import TokenIds
 from gvm_trainer.dry_run.findings import Finding
 from gvm_trainer.images.placement import ModelInput, placed_in
-from gvm_trainer.prompt import Prompt
 from gvm_trainer.prompts.cells import IMAGE_MARK, Message
 from gvm_trainer.prompts.problems import Problem, Problems
-from gvm_trainer.samples import TokenIds
 
 if TYPE_CHECKING:
     from transformers import PreTrainedTokenizerBase

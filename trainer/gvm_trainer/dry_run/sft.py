@@ -8,18 +8,18 @@ from typing import TYPE_CHECKING
 
 from gvm_api.figures.wording import counted
 from gvm_api.spec import JobSpec
+from gvm_trainer.datatypes.prompt import Prompt
+from gvm_trainer.datatypes.samples import Rollout
 from gvm_trainer.dry_run.findings import STEP_SECONDS, Finding, Request
 from gvm_trainer.dry_run.prompts import READING_SECONDS, unseen_columns
 from gvm_trainer.dry_run.rendered import lost_text, shown_example
 from gvm_trainer.dry_run.rewards import with_only_part
 from gvm_trainer.dry_run.tokenizer import num_embeddings, weights_folder
 from gvm_trainer.dry_run.writer import Writer
-from gvm_trainer.prompt import Prompt
 from gvm_trainer.prompts.file_checks import is_here
 from gvm_trainer.prompts.job_problems import read_problems
 from gvm_trainer.rewards import Verifier
 from gvm_trainer.rewards.stop_texts import through_stop
-from gvm_trainer.samples import Rollout
 from gvm_trainer.sft.columns import WorkedRow
 from gvm_trainer.sft.rows import NUMBER, OnProgress, WorkedRows, rows_warning, worked_rows
 

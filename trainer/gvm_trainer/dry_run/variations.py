@@ -6,12 +6,12 @@ from collections.abc import AsyncIterator, Callable, Sequence
 from dataclasses import dataclass, replace
 
 from gvm_api.spec.reward import RewardPart
+from gvm_trainer.datatypes.samples import Rollout
 from gvm_trainer.dry_run.episodes import Attempt, replies
 from gvm_trainer.dry_run.findings import STEP_SECONDS, Finding
 from gvm_trainer.dry_run.writer import Writer
 from gvm_trainer.rewards import Verifier
 from gvm_trainer.rewards.context import Ending
-from gvm_trainer.samples import Rollout
 
 _SECONDS = 20.0
 _REPEATS = 4

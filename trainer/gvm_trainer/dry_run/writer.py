@@ -7,12 +7,12 @@ from typing import TYPE_CHECKING
 import numpy as np
 
 from gvm_api.spec import JobSpec
+from gvm_trainer.datatypes.frame import Frame
+from gvm_trainer.datatypes.prompt import Prompt
+from gvm_trainer.datatypes.samples import Rollout
 from gvm_trainer.dry_run.response_limit import ResponseLimit
-from gvm_trainer.frame import Frame
-from gvm_trainer.prompt import Prompt
 from gvm_trainer.rewards import thinking
 from gvm_trainer.rewards.stop_texts import from_stop, through_stop
-from gvm_trainer.samples import Rollout
 
 if TYPE_CHECKING:
     from transformers import PreTrainedTokenizerBase

@@ -21,6 +21,7 @@ from torch import Tensor, nn
 
 from gvm_api import resolved
 from gvm_api.spec import AlgorithmSpec, JobSpec, ModelSpec
+from gvm_trainer.datatypes.samples import SequenceScore, TokenSequence, TrainingSample
 from gvm_trainer.disk.checksums import Sums
 from gvm_trainer.engine.deepspeed_config import deepspeed_config
 from gvm_trainer.engine.deepspeed_patches import choosing_optimizer, patch_deepspeed
@@ -55,7 +56,6 @@ from gvm_trainer.losses.stats import LossStats
 from gvm_trainer.losses.terms import TokenScores
 from gvm_trainer.process.hardware import RankFacts, survey
 from gvm_trainer.process.stopping import StoppedError
-from gvm_trainer.samples import SequenceScore, TokenSequence, TrainingSample
 
 
 class Engine:

@@ -6,9 +6,9 @@ import numpy as np
 import torch
 from torch import Tensor
 
+from gvm_trainer.datatypes.samples import Logprobs, Mask, TokenSequence
 from gvm_trainer.engine.gang import Gang
 from gvm_trainer.engine.scatter import Batch, Shard
-from gvm_trainer.samples import Logprobs, Mask, TokenSequence
 
 
 def gather_rows(gang: Gang, shard: Shard[Batch], rows: Sequence[Tensor]) -> np.ndarray | None:

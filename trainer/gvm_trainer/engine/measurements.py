@@ -10,6 +10,7 @@ import torch
 import torch.distributed as dist
 from torch import Tensor
 
+from gvm_trainer.datatypes.samples import SequenceScore, TokenSequence
 from gvm_trainer.engine.gang import Gang, Tensors
 from gvm_trainer.engine.gathering import by_sequence, gather_rows
 from gvm_trainer.engine.grad_norms.gradients import NormParameters, score_batch
@@ -22,7 +23,6 @@ from gvm_trainer.engine.scoring_batch import ScoringBatch
 from gvm_trainer.engine.sharding import whole_shape
 from gvm_trainer.engine.sketches import HeadSketch, SketchSum
 from gvm_trainer.losses.batching import TokenBatch
-from gvm_trainer.samples import SequenceScore, TokenSequence
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)

@@ -7,9 +7,9 @@ from typing import NamedTuple
 
 import numpy as np
 
+from gvm_trainer.datatypes.samples import TokenSequence
 from gvm_trainer.engine.packing import Packing, balanced, sequence_work
 from gvm_trainer.losses.prefixes import common_length, comparable_parts, shared_lengths
-from gvm_trainer.samples import TokenSequence
 
 _LEAST_SAVING = 0.1
 """The share of the time that sharing must save, because its attention is a little slower."""

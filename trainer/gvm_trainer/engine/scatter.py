@@ -9,12 +9,12 @@ from dataclasses import dataclass, replace
 from functools import partial
 from typing import Generic, TypeVar
 
+from gvm_trainer.datatypes.samples import TokenSequence
 from gvm_trainer.engine.gang import Gang
 from gvm_trainer.engine.packing import micro_batches
 from gvm_trainer.engine.prefix_packing import pack_groups
 from gvm_trainer.losses.batching import TokenBatch
 from gvm_trainer.losses.prefixes import PrefixTree, computed_lengths
-from gvm_trainer.samples import TokenSequence
 
 Batch = TypeVar("Batch", bound=TokenBatch)
 Row = TypeVar("Row")

@@ -5,8 +5,8 @@ from dataclasses import replace
 
 import numpy as np
 
+from gvm_trainer.datatypes.samples import Group, Rollout, TokenSequence
 from gvm_trainer.engine.collective import Collective
-from gvm_trainer.samples import Group, Rollout, TokenSequence
 
 
 async def score_rollouts(

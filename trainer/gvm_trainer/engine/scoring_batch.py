@@ -7,8 +7,8 @@ import numpy as np
 import torch
 from torch import Tensor
 
+from gvm_trainer.datatypes.samples import TokenSequence
 from gvm_trainer.losses.batching import TokenBatch, token_tensors
-from gvm_trainer.samples import TokenSequence
 
 
 @dataclass(frozen=True, kw_only=True)

@@ -2,10 +2,10 @@
 
 from typing import Protocol
 
+from gvm_trainer.datatypes.prompt import Prompt
+from gvm_trainer.datatypes.samples import Rollout
 from gvm_trainer.images.placement import ModelInput
-from gvm_trainer.prompt import Prompt
 from gvm_trainer.rollouts.messages import Completion
-from gvm_trainer.samples import Rollout
 
 
 class Generate(Protocol):

@@ -1,10 +1,10 @@
 """The two changes to what users' code tells the policy: keys are masked, and long results are cut."""
 
 from gvm_api.spec import JobSpec
+from gvm_trainer.datatypes.prompt import Prompt
 from gvm_trainer.environments.chat_format import ChatFormat, Message
 from gvm_trainer.environments.events import Events
 from gvm_trainer.environments.hosted import max_result_characters
-from gvm_trainer.prompt import Prompt
 from gvm_trainer.workers.credentials import redacted, secrets
 
 

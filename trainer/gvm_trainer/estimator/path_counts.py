@@ -19,7 +19,7 @@ from functools import lru_cache
 from typing import Self
 
 from gvm_api.stopping import StoppingRule
-from gvm_trainer.samples import Rollout
+from gvm_trainer.datatypes.samples import Rollout
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)

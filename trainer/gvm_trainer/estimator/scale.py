@@ -7,8 +7,8 @@ mean what they mean there, however many prompts are skipped and however short th
 
 from collections.abc import Sequence
 
+from gvm_trainer.datatypes.samples import Group, TrainingSample
 from gvm_trainer.estimator.weighting import Estimator
-from gvm_trainer.samples import Group, TrainingSample
 
 
 def trl_scale(

@@ -18,9 +18,9 @@ from typing import Literal, Protocol
 
 from gvm_api.rounds import accepted_weight
 from gvm_api.spec.training import Weighting as Weighting
+from gvm_trainer.datatypes.samples import Group, Rollout, TrainingSample
 from gvm_trainer.estimator.advantages.alone import RawReward
 from gvm_trainer.estimator.advantages.base import Advantage
-from gvm_trainer.samples import Group, Rollout, TrainingSample
 
 Strata = list[tuple[float, tuple[Rollout, ...]]]
 """The parts of a group whose rollouts are compared with each other, each with its share of the prompt's weight."""

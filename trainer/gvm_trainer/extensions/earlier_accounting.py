@@ -3,10 +3,10 @@
 from dataclasses import dataclass, replace
 
 from gvm_api.spec import JobSpec
-from gvm_trainer.extension import Extension
+from gvm_trainer.datatypes.samples import SampledBatch
 from gvm_trainer.records.iteration_metrics import Trained
 from gvm_trainer.records.work import Updates, training_work
-from gvm_trainer.samples import SampledBatch
+from gvm_trainer.steps.extension import Extension
 
 
 @dataclass(frozen=True)

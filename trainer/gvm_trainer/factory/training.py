@@ -22,7 +22,6 @@ from gvm_trainer.engine.engine import Engine
 from gvm_trainer.environments.base import Environment
 from gvm_trainer.estimator.choice import estimator_of
 from gvm_trainer.estimator.weighting import Estimator
-from gvm_trainer.extension import Extension
 from gvm_trainer.extensions.baselines.base import Baseline
 from gvm_trainer.extensions.baselines.extension import BaselineFitting
 from gvm_trainer.extensions.baselines.token import Token
@@ -46,6 +45,7 @@ from gvm_trainer.schedules.parts import Prediction
 from gvm_trainer.schedules.requests import chooses_by_spread
 from gvm_trainer.schedules.sequential import Sequential
 from gvm_trainer.schedules.two_stage.schedule import TwoStage
+from gvm_trainer.steps.extension import Extension
 from gvm_trainer.workers.services import Services
 
 _BASELINES: dict[str, type[Baseline[Any]]] = {"weighted": Weighted, "token": Token}

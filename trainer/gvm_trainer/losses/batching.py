@@ -13,9 +13,9 @@ import torch
 from numpy.typing import NDArray
 from torch import Tensor
 
+from gvm_trainer.datatypes.samples import NUM_TOKEN_FEATURES, TokenSequence, TrainingSample
 from gvm_trainer.images.placement import PlacedImage, placed_in
 from gvm_trainer.losses.prefixes import PrefixTree, select_rows
-from gvm_trainer.samples import NUM_TOKEN_FEATURES, TokenSequence, TrainingSample
 
 _NO_SEQUENCE = TokenSequence(prompt_token_ids=(0,), response_token_ids=np.empty(0, np.int32))
 """Stands in for a batch without sequences, because models need at least one token."""

@@ -9,8 +9,8 @@ from typing import Any, NamedTuple
 
 from gvm_api.errors import SpecError, SpecWarning
 from gvm_api.spec import DataSpec
+from gvm_trainer.datatypes.prompt import Prompt
 from gvm_trainer.images.image import Image
-from gvm_trainer.prompt import Prompt
 from gvm_trainer.prompts.cells import (
     IMAGE_MARK,
     Message,

@@ -9,7 +9,7 @@ from dataclasses import dataclass, field, replace
 from gvm_api.errors import SpecError
 from gvm_api.run_inputs import EvaluationInput
 from gvm_api.spec import JobSpec
-from gvm_trainer.prompt import Prompt
+from gvm_trainer.datatypes.prompt import Prompt
 from gvm_trainer.prompts.lazy_prompts import LazyPrompts, source_parts
 from gvm_trainer.prompts.problems import Problem
 

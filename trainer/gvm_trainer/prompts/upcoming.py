@@ -4,7 +4,7 @@ import asyncio
 import copy
 from collections.abc import Callable, Sequence
 
-from gvm_trainer.prompt import Prompt
+from gvm_trainer.datatypes.prompt import Prompt
 from gvm_trainer.prompts.lazy_prompts import prompts_at
 from gvm_trainer.prompts.mixture import MixtureOrder
 from gvm_trainer.prompts.order import PromptOrder

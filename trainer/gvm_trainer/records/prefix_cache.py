@@ -8,8 +8,8 @@ from collections.abc import Sequence
 
 import numpy as np
 
+from gvm_trainer.datatypes.samples import Group, TokenIds, TokenSequence
 from gvm_trainer.losses.prefixes import comparable_parts
-from gvm_trainer.samples import Group, TokenIds, TokenSequence
 
 _ONE_TOKEN = np.zeros(1, np.int32)
 """Stands for the response of a single turn, which no later request continues."""

@@ -39,6 +39,7 @@ from gvm_api.run_directory import resumption_after
 from gvm_api.run_history import Switch
 from gvm_api.status import LearnerCondition, MeanReward, Resumed
 from gvm_trainer.allocation.client import AllocatorClient, AllocatorError
+from gvm_trainer.datatypes.samples import Group, PlanFigures, SampledBatch
 from gvm_trainer.process.pod_files import leave_result
 from gvm_trainer.process.tasks import in_background
 from gvm_trainer.process.termination import leave_stop_message
@@ -51,7 +52,6 @@ from gvm_trainer.records.work import sampling_work
 from gvm_trainer.rewards.watch import episode_fault
 from gvm_trainer.rollouts.client import RolloutClient
 from gvm_trainer.run_state import RunState
-from gvm_trainer.samples import Group, PlanFigures, SampledBatch
 
 logger = logging.getLogger(__name__)
 

@@ -21,9 +21,9 @@ from gvm_api.load import InvalidJobError, load_job
 from gvm_api.run_directory import RunDirectory
 from gvm_api.run_history import HISTORY, History
 from gvm_api.spec import GVMTrainingJob
+from gvm_trainer.datatypes.samples import Group, PlanFigures
 from gvm_trainer.disk.storage import replace_text, writing
 from gvm_trainer.records.sample_rows import evaluation_preview, preview_rows, write_parquet
-from gvm_trainer.samples import Group, PlanFigures
 
 logger = logging.getLogger(__name__)
 

@@ -13,8 +13,8 @@ import pyarrow.parquet as pq
 
 from gvm_api.figures.transcript import transcript
 from gvm_api.run_directory import replacing
+from gvm_trainer.datatypes.samples import Group
 from gvm_trainer.images.image import Image
-from gvm_trainer.samples import Group
 
 Row = dict[str, Any]
 

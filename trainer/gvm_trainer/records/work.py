@@ -6,9 +6,9 @@ from itertools import compress
 
 from gvm_api.cost import Sharing
 from gvm_api.iteration import Work
+from gvm_trainer.datatypes.samples import Group, Rollout, TrainingSample
 from gvm_trainer.engine.update_stats import UpdateStats
 from gvm_trainer.records.prefix_cache import tokens_prefilled
-from gvm_trainer.samples import Group, Rollout, TrainingSample
 
 Updates = Sequence[tuple[Sequence[TrainingSample], UpdateStats]]
 """The optimiser steps of an iteration, each with its samples."""

@@ -4,10 +4,10 @@ from collections.abc import Sequence
 from dataclasses import replace
 from typing import Protocol
 
-from gvm_trainer.prompt import Prompt
+from gvm_trainer.datatypes.prompt import Prompt
+from gvm_trainer.datatypes.samples import Rollout
 from gvm_trainer.rewards.context import Ending as Ending
 from gvm_trainer.rewards.verifier import Verdict
-from gvm_trainer.samples import Rollout
 
 
 class Reward(Protocol):

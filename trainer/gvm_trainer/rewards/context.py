@@ -4,7 +4,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple
 
-from gvm_trainer.frame import NO_FRAME, Frame
+from gvm_trainer.datatypes.frame import NO_FRAME, Frame
 from gvm_trainer.rewards.snapshot import ObjectSnapshot
 
 

@@ -17,7 +17,7 @@ from gvm_trainer.rewards.math.answers import expected_answer, readings
 from gvm_trainer.rewards.pattern import AnswerPattern
 
 if TYPE_CHECKING:  # numpy and the wire formats would slow the start of every reward worker
-    from gvm_trainer.samples import Group, Rollout
+    from gvm_trainer.datatypes.samples import Group, Rollout
 
 _DECORATION = " .,:;!*_`\"'“”‘’。"
 _NUMBER = re.compile(r"-?\d{1,3}(?:,\d{3})+(?:\.\d+)?|-?\d+\.\d+")

@@ -7,7 +7,7 @@ from statistics import median_low
 from typing import Literal
 
 from gvm_api.errors import SpecWarning
-from gvm_trainer.samples import Rollout
+from gvm_trainer.datatypes.samples import Rollout
 
 Shortcut = Literal["failing", "cut off", "no answer"]
 MARGIN = 0.05

@@ -14,7 +14,7 @@ from gvm_api.figures.unjudged import never_penalised
 from gvm_api.figures.wording import counted
 from gvm_api.limits import parse_json
 from gvm_api.spec import DatasetSpec, RewardSpec
-from gvm_trainer.frame import Frame
+from gvm_trainer.datatypes.frame import Frame
 from gvm_trainer.prompts.cells import WrittenFloat, WrittenInt, as_answer, plain, value_of
 from gvm_trainer.rewards import thinking
 from gvm_trainer.rewards.context import Context, Response

@@ -9,7 +9,7 @@ from urllib.parse import urlsplit
 
 from gvm_api.errors import SpecWarning
 from gvm_api.spec import RewardSpec
-from gvm_trainer.frame import Frame
+from gvm_trainer.datatypes.frame import Frame
 from gvm_trainer.rewards.context import Context, Response
 from gvm_trainer.rewards.python import numeric_answer
 from gvm_trainer.rewards.score import MOST_METRICS, Score, as_score

@@ -8,12 +8,12 @@ import numpy as np
 from tokenizers.decoders import DecodeStream
 
 from gvm_api.spec import RewardSpec
-from gvm_trainer.frame import NO_FRAME, Frame
-from gvm_trainer.prompt import Prompt
+from gvm_trainer.datatypes.frame import NO_FRAME, Frame
+from gvm_trainer.datatypes.prompt import Prompt
+from gvm_trainer.datatypes.samples import TokenIds
 from gvm_trainer.rewards import thinking
 from gvm_trainer.rewards.stop_texts import from_stop
 from gvm_trainer.rewards.token_bytes import TokenBytes
-from gvm_trainer.samples import TokenIds
 
 if TYPE_CHECKING:
     from transformers import PreTrainedTokenizerBase

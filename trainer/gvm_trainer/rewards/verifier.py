@@ -11,7 +11,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, Literal, Self, TypeVar
 
 from gvm_api.spec import JobSpec, RewardSpec
-from gvm_trainer.prompt import Prompt
+from gvm_trainer.datatypes.prompt import Prompt
 from gvm_trainer.rewards.context import NO_CONTEXT, Context, Ending, Response
 from gvm_trainer.rewards.part import Part
 from gvm_trainer.rewards.score import Score
@@ -20,7 +20,7 @@ from gvm_trainer.workers.services import Services
 from gvm_trainer.workers.text import CallError, Cause
 
 if TYPE_CHECKING:  # it loads NumPy, which workers do not need
-    from gvm_trainer.samples import Rollout
+    from gvm_trainer.datatypes.samples import Rollout
 
 T = TypeVar("T")
 Outcome = Literal["accepted", "rejected", "timeout", "error"]

@@ -10,12 +10,12 @@ from gvm_api.figures.unjudged import failure_value
 from gvm_api.iteration import Rejection, RejectionCause
 from gvm_api.spec import JobSpec
 from gvm_api.spec.reward import RewardPart
+from gvm_trainer.datatypes.samples import Group, Rollout, SampledBatch
 from gvm_trainer.rewards.diagnosis import ends_with_answer, has_other_form, rejection_causes
 from gvm_trainer.rewards.given_answers import excerpt, judged_text, reference_texts
 from gvm_trainer.rewards.incentives import shortcut_warnings, wrong_reward
 from gvm_trainer.rewards.response_text import ResponseText
 from gvm_trainer.rewards.scale import constant_values, lenient_threshold, strict_threshold
-from gvm_trainer.samples import Group, Rollout, SampledBatch
 
 _TOO_MANY = 0.5
 _IN_A_ROW = 3

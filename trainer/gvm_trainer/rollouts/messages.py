@@ -5,9 +5,9 @@ from dataclasses import dataclass
 
 import httpx
 
+from gvm_trainer.datatypes.samples import FinishReason, Logprobs, TokenIds
 from gvm_trainer.images.placement import ModelInput
 from gvm_trainer.rollouts.servers import RolloutError
-from gvm_trainer.samples import FinishReason, Logprobs, TokenIds
 
 INITIAL_VERSION = "default"
 """vLLM's name for its initial weights."""

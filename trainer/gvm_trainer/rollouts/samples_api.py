@@ -15,6 +15,7 @@ import httpx
 import numpy as np
 from pydantic_core import from_json
 
+from gvm_trainer.datatypes.samples import Logprobs
 from gvm_trainer.images.image import Image
 from gvm_trainer.images.placement import ModelInput, placed_in
 from gvm_trainer.rollouts.messages import (
@@ -27,7 +28,6 @@ from gvm_trainer.rollouts.messages import (
     raise_for_status,
     read_version,
 )
-from gvm_trainer.samples import Logprobs
 
 PATH = "/gvm/v1/samples"
 INFO_PATH = "/gvm/v1/info"

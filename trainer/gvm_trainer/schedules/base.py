@@ -19,13 +19,13 @@ from gvm_api.spec import JobSpec
 from gvm_api.stopping import StoppingRule
 from gvm_trainer.allocation.client import AllocatorClient
 from gvm_trainer.allocation.known_rates import KnownRates
+from gvm_trainer.datatypes.prompt import Prompt
+from gvm_trainer.datatypes.samples import Group, PlanFigures, Rollout, SampledBatch, Stage
 from gvm_trainer.engine.collective import Collective
 from gvm_trainer.environments.base import Environment
 from gvm_trainer.estimator.weighting import Strata, single_stratum
-from gvm_trainer.prompt import Prompt
 from gvm_trainer.records.reporter import Reporter
 from gvm_trainer.rollouts.client import RolloutClient
-from gvm_trainer.samples import Group, PlanFigures, Rollout, SampledBatch, Stage
 from gvm_trainer.schedules.requests import Requests
 from gvm_trainer.schedules.sampling import sample_by_rules, sample_seed
 

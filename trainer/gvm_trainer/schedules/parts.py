@@ -7,8 +7,8 @@ from typing import Protocol
 from gvm_api import wire
 from gvm_api.iteration import Decision
 from gvm_trainer.checkpoints.parts import Part
-from gvm_trainer.prompt import Prompt
-from gvm_trainer.samples import Group, SampledBatch
+from gvm_trainer.datatypes.prompt import Prompt
+from gvm_trainer.datatypes.samples import Group, SampledBatch
 from gvm_trainer.schedules.base import SamplingPlan
 
 

@@ -16,13 +16,13 @@ from dataclasses import dataclass, replace
 from itertools import repeat
 
 from gvm_api.stopping import StoppingRule
+from gvm_trainer.datatypes.samples import Group, Prompt, Rollout, Stage
 from gvm_trainer.environments.base import Environment
 from gvm_trainer.environments.groups import Groups
 from gvm_trainer.images.placement import ModelInput
 from gvm_trainer.process.tasks import gather_or_cancel
 from gvm_trainer.rollouts.client import RolloutClient, SampleStream
 from gvm_trainer.rollouts.messages import Completion, SampleRequest, SamplingParams
-from gvm_trainer.samples import Group, Prompt, Rollout, Stage
 
 
 async def sample_by_rules(

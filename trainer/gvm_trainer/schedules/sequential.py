@@ -11,8 +11,8 @@ from gvm_api.iteration import EvaluationScore
 from gvm_api.run_conventions import CURRENT, RunConventions
 from gvm_trainer.allocation.focus import Focus
 from gvm_trainer.allocation.reward_spread import JudgedGroup, RewardSpread
-from gvm_trainer.prompt import Prompt
-from gvm_trainer.samples import Group, PlanFigures, SampledBatch, Variances
+from gvm_trainer.datatypes.prompt import Prompt
+from gvm_trainer.datatypes.samples import Group, PlanFigures, SampledBatch, Variances
 from gvm_trainer.schedules.base import SamplingPlan, Schedule
 from gvm_trainer.schedules.parts import Prediction, SamplingSettings, Tuning
 from gvm_trainer.schedules.requests import Requests, chooses_by_spread

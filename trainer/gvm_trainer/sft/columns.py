@@ -8,7 +8,7 @@ from typing import Any, NamedTuple
 
 from gvm_api.errors import SpecError
 from gvm_api.spec import JobSpec
-from gvm_trainer.prompt import Prompt
+from gvm_trainer.datatypes.prompt import Prompt
 from gvm_trainer.prompts.cells import Message, Row, as_listed, as_text, folded, is_empty, value_of
 from gvm_trainer.prompts.image_columns import IMAGE_COLUMN
 from gvm_trainer.prompts.prefill import without_prefill

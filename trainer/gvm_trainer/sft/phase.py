@@ -10,17 +10,17 @@ from collections.abc import AsyncIterator, Iterator
 from dataclasses import dataclass
 
 from gvm_api.iteration import SftRecord
-from gvm_trainer.checkpointing import Checkpointer
+from gvm_trainer.datatypes.samples import TokenSequence
 from gvm_trainer.engine.collective import Collective
-from gvm_trainer.evaluation import Evaluator
 from gvm_trainer.process import stopping
 from gvm_trainer.process.tasks import beside
 from gvm_trainer.process.termination import InvalidInputError, as_invalid_input
 from gvm_trainer.records.reporter import Reporter
 from gvm_trainer.rollouts.messages import UNSYNCED
 from gvm_trainer.run_state import RunState
-from gvm_trainer.samples import TokenSequence
 from gvm_trainer.sft.examples import Examples
+from gvm_trainer.steps.checkpointing import Checkpointer
+from gvm_trainer.steps.evaluation import Evaluator
 
 VERSION_BEFORE_SFT = UNSYNCED - 1
 """The policy version until the last step. A server that misses the sync after it must not pass for version 0."""

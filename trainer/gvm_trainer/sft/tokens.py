@@ -9,8 +9,8 @@ from transformers import PreTrainedTokenizerBase
 
 from gvm_api.run_conventions import RunConventions
 from gvm_api.spec import JobSpec
+from gvm_trainer.datatypes.samples import TokenIds, TokenSequence
 from gvm_trainer.prompts.rendering import PromptRenderer
-from gvm_trainer.samples import TokenIds, TokenSequence
 from gvm_trainer.sft.columns import WorkedRow
 from gvm_trainer.sft.rendering import ConversationRenderer, Exchange, RenderedRow
 from gvm_trainer.sft.unlearned import token_mask

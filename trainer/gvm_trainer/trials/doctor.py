@@ -18,6 +18,7 @@ from gvm_api.run_directory import replace_file
 from gvm_api.spec import JobSpec
 from gvm_api.trial import Check
 from gvm_host.last_error import last_error
+from gvm_trainer.datatypes.samples import SampledBatch, TrainingSample
 from gvm_trainer.disk.storage import FEWER_CHECKPOINTS, writing
 from gvm_trainer.engine.engine import Engine
 from gvm_trainer.engine.sharding import whole_shape
@@ -25,7 +26,6 @@ from gvm_trainer.images.placement import TokensWithImages, placed_in
 from gvm_trainer.loop import TrainingLoop
 from gvm_trainer.prompts.prompt_set import remarks
 from gvm_trainer.run_state import RunState
-from gvm_trainer.samples import SampledBatch, TrainingSample
 from gvm_trainer.sft.phase import SftPhase
 from gvm_trainer.trials import machines
 from gvm_trainer.trials.steps import begin, reward_remarks, sample_evenly, say

@@ -14,12 +14,12 @@ from gvm_api.rounds import selected_width
 from gvm_api.spec import JobSpec
 from gvm_api.spec.policies import estimator_kind
 from gvm_api.trial import PROBE_PROMPTS, PROBE_SAMPLES, Probe, Quantiles, Responses
+from gvm_trainer.datatypes.samples import Group, TrainingSample
 from gvm_trainer.engine.collective import Collective
 from gvm_trainer.loop import TrainingLoop
 from gvm_trainer.losses.prefixes import expected_shared
 from gvm_trainer.process.termination import InvalidInputError
 from gvm_trainer.prompts.mixture import largest_draw
-from gvm_trainer.samples import Group, TrainingSample
 from gvm_trainer.trials.baseline_saving import baseline_saving
 from gvm_trainer.trials.forecast import forecast
 from gvm_trainer.trials.pool import Pool

@@ -9,11 +9,11 @@ from gvm_api.figures.health.rejections import leading_cause
 from gvm_api.iteration import IterationRecord
 from gvm_api.stopping import StoppingRule
 from gvm_api.trial import as_line
+from gvm_trainer.datatypes.samples import Group, PlanFigures, SampledBatch
 from gvm_trainer.loop import TrainingLoop
 from gvm_trainer.prompts.mixture import largest_draw
 from gvm_trainer.records.iteration_metrics import sample_metrics
 from gvm_trainer.run_state import RunState
-from gvm_trainer.samples import Group, PlanFigures, SampledBatch
 from gvm_trainer.schedules.base import SamplingPlan
 
 

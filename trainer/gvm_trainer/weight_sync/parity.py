@@ -15,12 +15,12 @@ import numpy as np
 
 from gvm_api import resolved
 from gvm_api.spec import JobSpec
+from gvm_trainer.datatypes.samples import Group, Logprobs
 from gvm_trainer.engine.collective import Collective
 from gvm_trainer.images.placement import placed_in
 from gvm_trainer.prompts.prompt_set import PromptSet
 from gvm_trainer.records.prometheus import LearnerMetrics
 from gvm_trainer.rollouts.client import RolloutClient
-from gvm_trainer.samples import Group, Logprobs
 from gvm_trainer.weight_sync.contract import WeightSyncError
 from gvm_trainer.weight_sync.probes import PROBE_TOKENS, Sampled, draw_probes, probe_contexts, probe_every_server
 

@@ -5,11 +5,11 @@ from dataclasses import dataclass, field
 
 from gvm_api.iteration import Synced
 from gvm_api.spec import JobSpec
+from gvm_trainer.datatypes.samples import Group
 from gvm_trainer.engine.collective import Collective
 from gvm_trainer.images.placement import placed_in
 from gvm_trainer.records.prometheus import LearnerMetrics
 from gvm_trainer.rollouts.client import RolloutClient
-from gvm_trainer.samples import Group
 from gvm_trainer.weight_sync.arrival import Arrival
 from gvm_trainer.weight_sync.contract import SyncResult, Weights, WeightSync
 from gvm_trainer.weight_sync.fingerprints import Fingerprinted, Fingerprints

@@ -5,12 +5,12 @@ from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from itertools import islice
 
+from gvm_trainer.datatypes.samples import Group, Logprobs, TokenSequence, TrainingKey
 from gvm_trainer.images.placement import ModelInput, placed_in
 from gvm_trainer.prompts.prompt_set import PromptSet
 from gvm_trainer.rollouts.client import RolloutClient
 from gvm_trainer.rollouts.messages import SampleRequest
 from gvm_trainer.rollouts.servers import ServerGoneError
-from gvm_trainer.samples import Group, Logprobs, TokenSequence, TrainingKey
 
 PROBE_TOKENS = 8
 """Most tokens in a probe. All but the first come from the kernels and CUDA graphs for decoding."""

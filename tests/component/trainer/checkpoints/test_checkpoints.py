@@ -20,9 +20,9 @@ from gvm_api.spec import AllocationSpec
 from gvm_api.stopping import StoppingRule
 from gvm_api.wire import Snapshot
 from gvm_trainer.checkpoints import FORMAT, Checkpoints, LoopState, write_final
+from gvm_trainer.datatypes.samples import Group, PlanFigures, Prompt, SampledBatch
 from gvm_trainer.disk.storage import replace_text
 from gvm_trainer.process.termination import InvalidInputError, StorageError
-from gvm_trainer.samples import Group, PlanFigures, Prompt, SampledBatch
 
 
 class CrashError(Exception):

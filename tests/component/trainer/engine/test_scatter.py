@@ -11,11 +11,11 @@ import pytest
 import torch
 from drawn_samples import named, rollout_of
 
+from gvm_trainer.datatypes.samples import TokenSequence, TrainingSample
 from gvm_trainer.engine.gang import Gang, _pickle
 from gvm_trainer.engine.scatter import Shard, scatter
 from gvm_trainer.engine.scoring_batch import ScoringBatch, collate_scoring
 from gvm_trainer.losses.batching import collate
-from gvm_trainer.samples import TokenSequence, TrainingSample
 
 SEQUENCES = [TokenSequence(prompt_token_ids=(i,), response_token_ids=np.full(i, i, np.int32)) for i in range(1, 6)]
 COEFFICIENTS = np.arange(10.0).reshape(5, 2)

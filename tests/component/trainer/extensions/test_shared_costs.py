@@ -15,8 +15,8 @@ from gvm_api import wire
 from gvm_api.cost import Sharing
 from gvm_api.spec import JobSpec
 from gvm_trainer.allocation.prompt_work import sample_costs
+from gvm_trainer.datatypes.samples import Group, PlanFigures, Prompt, SampledBatch, TrainingSample
 from gvm_trainer.estimator.weighting import training_samples
-from gvm_trainer.extension import MiniBatch
 from gvm_trainer.extensions.baselines.response_costs import response_costs
 from gvm_trainer.extensions.replay.extension import Replay
 from gvm_trainer.extensions.tuning.cost_model import CostModel
@@ -24,7 +24,7 @@ from gvm_trainer.extensions.tuning.tuner import Tuner
 from gvm_trainer.factory.training import build_estimator
 from gvm_trainer.losses.prefixes import PrefixTree, common_length, expected_shared
 from gvm_trainer.records.work import sampling_work
-from gvm_trainer.samples import Group, PlanFigures, Prompt, SampledBatch, TrainingSample
+from gvm_trainer.steps.extension import MiniBatch
 
 JOB = {
     "model": {"path": "m"},

@@ -18,11 +18,11 @@ from gvm_api.cost import Prices
 from gvm_api.iteration import EvaluationScore
 from gvm_api.spec import JobSpec
 from gvm_cli.simulate.allocator import InMemoryAllocator
+from gvm_trainer.datatypes.samples import Group, Prompt, SampledBatch
 from gvm_trainer.extensions.predictor.correction import Correction, Evidence
 from gvm_trainer.extensions.tuning.cost_model import CostModel, Selection
 from gvm_trainer.extensions.tuning.reading import EXPLORATION, LEAST_EXPLORATION, best_stride, choose_reading
 from gvm_trainer.factory.training import build_estimator, build_schedule
-from gvm_trainer.samples import Group, Prompt, SampledBatch
 
 CHEAP, DEAR = Prices(prefilled=0.05, trained=0.4), Prices(prefilled=2.0, trained=0.4)
 NUM_CONSIDERED, RESPONSE_TOKENS = 512, 40

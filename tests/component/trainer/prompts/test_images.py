@@ -28,6 +28,7 @@ from gvm_cli.plan.model_shape import model_shape
 from gvm_cli.records.sample_query import COLUMNS, OPTIONAL_COLUMNS, Query
 from gvm_cli.records.samples import find
 from gvm_cli.samples.view import sample_text
+from gvm_trainer.datatypes.samples import Group, Rollout
 from gvm_trainer.engine.model.language_part import is_other_part
 from gvm_trainer.extensions.replay.buffer import ReplayBuffer
 from gvm_trainer.images.image import Image
@@ -37,7 +38,6 @@ from gvm_trainer.prompts.tokenizer import load_tokenizer
 from gvm_trainer.records.sample_rows import preview_rows, write_parquet
 from gvm_trainer.rollouts.messages import SampleRequest, SamplingParams
 from gvm_trainer.rollouts.samples_api import call_body
-from gvm_trainer.samples import Group, Rollout
 from gvm_trainer.weight_sync.probes import probe_contexts
 from gvm_vllm.samples_wire import BadCallError, read_call
 

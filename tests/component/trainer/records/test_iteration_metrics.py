@@ -7,9 +7,9 @@ import pytest
 from drawn_samples import rollout_of
 
 from gvm_api.stopping import StoppingRule
+from gvm_trainer.datatypes.samples import Group, Outcome, PlanFigures, Prompt, Rollout, Stage, Variances
 from gvm_trainer.engine.update_stats import UpdateStats
 from gvm_trainer.records.iteration_metrics import plan_metrics, sample_metrics, update_metrics
-from gvm_trainer.samples import Group, Outcome, PlanFigures, Prompt, Rollout, Stage, Variances
 
 BLOCK = [Prompt(id=i, text="1+1=", token_ids=(5, 6, 7), answer="2") for i in "ab"]
 

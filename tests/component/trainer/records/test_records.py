@@ -16,8 +16,8 @@ from gvm_api.spec import AllocationSpec
 from gvm_api.stopping import StoppingRule
 from gvm_api.wire import Snapshot
 from gvm_trainer.checkpoints import LoopState
+from gvm_trainer.datatypes.samples import Group, Outcome, PlanFigures, Prompt, Rollout, Stage, Variances
 from gvm_trainer.records.run_directory import Records
-from gvm_trainer.samples import Group, Outcome, PlanFigures, Prompt, Rollout, Stage, Variances
 
 
 def sample(prompt_id: str, stage: Stage, index: int, reward: float | None, outcome: Outcome) -> Rollout:

@@ -22,6 +22,7 @@ from gvm_api.iteration import Decision, IterationRecord, Replayed, RetryCounts, 
 from gvm_api.progress import Progress, Waiting
 from gvm_api.spec import GVMTrainingJob
 from gvm_trainer.allocation.client import AllocatorClient, AllocatorError
+from gvm_trainer.datatypes.samples import EpisodeRecord, Group, PlanFigures, Prompt, SampledBatch
 from gvm_trainer.records import reporter
 from gvm_trainer.records.iteration_metrics import Trained
 from gvm_trainer.records.prometheus import LearnerMetrics
@@ -32,7 +33,6 @@ from gvm_trainer.records.trackers import Trackers
 from gvm_trainer.rollouts.client import RolloutClient
 from gvm_trainer.rollouts.usage import Usage
 from gvm_trainer.run_state import RunState
-from gvm_trainer.samples import EpisodeRecord, Group, PlanFigures, Prompt, SampledBatch
 
 JOB = GVMTrainingJob.model_validate(new_job("math"))
 LINE: dict[str, Any] = {

@@ -11,9 +11,9 @@ from typer.testing import CliRunner
 
 from gvm_allocator.live.run_record import RunRecord
 from gvm_cli.main import app
+from gvm_trainer.datatypes.samples import EpisodeRecord, Group, Outcome, Prompt, Rollout
 from gvm_trainer.records.run_directory import Records
 from gvm_trainer.records.sample_rows import preview_rows, sample_rows
-from gvm_trainer.samples import EpisodeRecord, Group, Outcome, Prompt, Rollout
 
 
 def sample(prompt_id: str, index: int, outcome: Outcome, text: str = "4") -> Rollout:

@@ -9,12 +9,12 @@ from drawn_samples import rollout_of
 
 from gvm_api.cost import Sharing
 from gvm_api.iteration import Work
+from gvm_trainer.datatypes.samples import EpisodeRecord, Group, Prompt, SequenceScore, TokenBaseline
 from gvm_trainer.engine.update_stats import UpdateStats
 from gvm_trainer.estimator.algorithms import ALGORITHMS
 from gvm_trainer.estimator.weighting import Estimator, training_samples
 from gvm_trainer.records.iteration_metrics import sample_metrics, update_metrics
 from gvm_trainer.records.work import num_with_gradient, sampling_work, training_work
-from gvm_trainer.samples import EpisodeRecord, Group, Prompt, SequenceScore, TokenBaseline
 
 MEANS = dict.fromkeys(
     ("clipped", "reference_kl", "approx_kl", "entropy", "importance_weight", "importance_truncated"), 0.0

@@ -14,7 +14,7 @@ from tokenizers import Tokenizer, decoders, models, pre_tokenizers, trainers
 from transformers import AutoTokenizer, PreTrainedTokenizerBase, PreTrainedTokenizerFast
 
 from gvm_api.spec import RewardSpec
-from gvm_trainer.prompt import Prompt
+from gvm_trainer.datatypes.prompt import Prompt
 from gvm_trainer.rewards.math import MathReward
 from gvm_trainer.rewards.response_text import ResponseText
 

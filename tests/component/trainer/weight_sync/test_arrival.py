@@ -14,8 +14,8 @@ from listed_weights import ListedWeights
 from rollout_servers import A, open_client, requests_for, sample
 
 from gvm_api.spec import GVMTrainingJob
+from gvm_trainer.datatypes.prompt import Prompt
 from gvm_trainer.engine.fingerprint import fingerprint
-from gvm_trainer.prompt import Prompt
 from gvm_trainer.prompts.prompt_set import PromptSet
 from gvm_trainer.records.prometheus import LearnerMetrics
 from gvm_trainer.rollouts.servers import RolloutError

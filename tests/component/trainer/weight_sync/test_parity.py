@@ -13,10 +13,10 @@ from rollout_servers import A, B, Servers, open_client
 from transformers import AutoModelForCausalLM, AutoTokenizer
 
 from gvm_api.spec import GVMTrainingJob, JobSpec
-from gvm_trainer.prompt import Prompt
+from gvm_trainer.datatypes.prompt import Prompt
+from gvm_trainer.datatypes.samples import SequenceScore
 from gvm_trainer.prompts.prompt_set import PromptSet
 from gvm_trainer.records.prometheus import LearnerMetrics
-from gvm_trainer.samples import SequenceScore
 from gvm_trainer.weight_sync import WeightSyncError
 from gvm_trainer.weight_sync.parity import ParityCheck
 from gvm_trainer.weight_sync.probes import Sampled

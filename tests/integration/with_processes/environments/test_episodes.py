@@ -17,6 +17,7 @@ from transformers.utils import get_json_schema
 from users_tools import Counter, shout
 
 from gvm_api import env
+from gvm_trainer.datatypes.samples import Prompt, Rollout
 from gvm_trainer.environments.agent_run import AgentRun
 from gvm_trainer.environments.choice import open_environment
 from gvm_trainer.environments.startup import start_workers
@@ -25,7 +26,6 @@ from gvm_trainer.rewards.response_text import ResponseText
 from gvm_trainer.rewards.snapshot import Restored
 from gvm_trainer.rewards.verifier import Verdict
 from gvm_trainer.rollouts.servers import RolloutError
-from gvm_trainer.samples import Prompt, Rollout
 
 COUNTING = [call("add", step=3) + "\n" + call("add", step=1), "This is half.\n" + call("add", step=3), "It is 7."]
 TOOLS = [get_json_schema(tool) for tool in (shout, Counter().add, Counter().python)]

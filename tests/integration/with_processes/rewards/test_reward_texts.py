@@ -8,13 +8,13 @@ from judging import part_of
 from scripted_episodes import tokenizer_with
 
 from gvm_api.spec import JobSpec, RewardSpec
+from gvm_trainer.datatypes.frame import NO_FRAME
+from gvm_trainer.datatypes.prompt import Prompt
 from gvm_trainer.dry_run.episodes import made_up_attempts
 from gvm_trainer.dry_run.findings import Request
 from gvm_trainer.dry_run.prompts import try_prompts
 from gvm_trainer.dry_run.rewards import try_rewards
 from gvm_trainer.dry_run.writer import Writer
-from gvm_trainer.frame import NO_FRAME
-from gvm_trainer.prompt import Prompt
 from gvm_trainer.rewards import Verifier, score_lines
 from gvm_trainer.rewards.context import Context
 from gvm_trainer.rewards.python import PythonReward

@@ -8,9 +8,9 @@ from drawn_samples import rollout_of
 from gvm_api.job_file.recommended import max_grad_norm
 from gvm_api.load import load_job
 from gvm_api.spec import JobSpec
+from gvm_trainer.datatypes.samples import Group, Prompt
 from gvm_trainer.estimator.choice import estimator_of
 from gvm_trainer.estimator.weighting import training_samples
-from gvm_trainer.samples import Group, Prompt
 
 EXAMPLES = sorted((Path(__file__).parents[4] / "examples").glob("*.yaml"))
 

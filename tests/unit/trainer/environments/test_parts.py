@@ -13,13 +13,13 @@ from transformers import AutoModelForCausalLM, Qwen2Config
 
 from gvm_api.spec import LoraSpec
 from gvm_trainer.checkpoints.saved_batch import SavedBatch
+from gvm_trainer.datatypes.prompt import Prompt
+from gvm_trainer.datatypes.samples import EpisodeRecord, Group, PlanFigures, SampledBatch, TrainingSample
 from gvm_trainer.engine.grad_norms.gradients import score_batch
 from gvm_trainer.engine.model.adapter import adapter_parameters, add_adapter
 from gvm_trainer.engine.model.policy_model import TokenLogprobs
 from gvm_trainer.extensions.replay.buffer import ReplayBuffer
 from gvm_trainer.losses.batching import collate
-from gvm_trainer.prompt import Prompt
-from gvm_trainer.samples import EpisodeRecord, Group, PlanFigures, SampledBatch, TrainingSample
 
 PROMPT = Prompt(id="a", text="", token_ids=(3, 9), answer="7")
 RECORD = EpisodeRecord(messages=[{"role": "assistant", "content": "7"}], num_turns=3, num_tool_calls=1)

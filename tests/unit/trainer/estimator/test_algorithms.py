@@ -18,9 +18,9 @@ from pydantic import ValidationError
 
 from gvm_api.spec import AlgorithmName, AlgorithmSpec
 from gvm_api.stopping import StoppingRule
+from gvm_trainer.datatypes.samples import Group, Prompt, Rollout
 from gvm_trainer.estimator.algorithms import ALGORITHMS, Algorithm
 from gvm_trainer.estimator.weighting import Estimator, training_samples
-from gvm_trainer.samples import Group, Prompt, Rollout
 
 RULES = {
     "fixed": StoppingRule(looks=(4,)),

@@ -22,12 +22,12 @@ from drawn_samples import rollout_of
 from torch import Tensor
 
 from gvm_api.spec import AlgorithmName
+from gvm_trainer.datatypes.samples import Group, Prompt, Rollout, Stage, TrainingSample
 from gvm_trainer.estimator.algorithms import ALGORITHMS
 from gvm_trainer.estimator.weighting import Estimator, training_samples
 from gvm_trainer.losses.batching import TrainingBatch, collate
 from gvm_trainer.losses.policy_loss import PolicyLoss
 from gvm_trainer.losses.terms import TokenScores
-from gvm_trainer.samples import Group, Prompt, Rollout, Stage, TrainingSample
 from gvm_trainer.schedules.two_stage.pilot import Pilot, PilotReuse
 
 RESPONSES: list[tuple[int, ...]] = [(0,), (1, 0), (1, 1), (1, 2), (2, 0), (2, 1), (2, 2)]

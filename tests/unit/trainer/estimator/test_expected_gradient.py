@@ -20,6 +20,7 @@ from torch import Tensor
 from transformers import Qwen2Config, Qwen2ForCausalLM
 
 from gvm_api.spec import JobSpec
+from gvm_trainer.datatypes.samples import Group, Prompt, Rollout, TrainingSample
 from gvm_trainer.engine.grad_norms.gradients import score_batch
 from gvm_trainer.engine.model.policy_model import TokenLogprobs
 from gvm_trainer.engine.sketches import HeadSketch, SketchSum
@@ -33,7 +34,6 @@ from gvm_trainer.factory.engine import build_loss
 from gvm_trainer.factory.training import build_estimator
 from gvm_trainer.losses.batching import collate
 from gvm_trainer.losses.control_variate import control_variate, examples
-from gvm_trainer.samples import Group, Prompt, Rollout, TrainingSample
 
 END, LIKELY = 0, 2
 PROMPT = Prompt(id="x", text="", token_ids=(1, 2), answer="")

@@ -11,12 +11,12 @@ from drawn_samples import named, rollout_of
 
 from gvm_api.spec import JobSpec
 from gvm_api.stopping import StoppingRule
+from gvm_trainer.datatypes.samples import Group
 from gvm_trainer.estimator.advantages.alone import RawReward
 from gvm_trainer.estimator.advantages.base import Advantage
 from gvm_trainer.estimator.algorithms import ALGORITHMS
 from gvm_trainer.estimator.choice import estimator_of
 from gvm_trainer.extensions.replay.extension import to_replay
-from gvm_trainer.samples import Group
 
 PI = np.array([0.12, 0.08, 0.5, 0.3])
 REWARDS = np.array([1.2, -0.3, 0.2, -1.0])

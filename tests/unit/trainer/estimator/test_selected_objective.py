@@ -9,9 +9,9 @@ from scipy.special import softmax
 
 from gvm_allocator.allocation.select.policy import systematic_sample
 from gvm_api.spec import JobSpec
+from gvm_trainer.datatypes.samples import Group, Prompt
 from gvm_trainer.estimator.choice import estimator_of
 from gvm_trainer.estimator.weighting import training_samples
-from gvm_trainer.samples import Group, Prompt
 
 POLICIES = softmax(np.random.default_rng(0).normal(size=(3, 4)), axis=1)
 IS_ACCEPTED = np.array([True, True, False, False])

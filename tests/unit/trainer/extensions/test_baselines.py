@@ -10,6 +10,7 @@ from drawn_samples import named, plain, rollout_of
 
 from gvm_api.cost import Prices
 from gvm_trainer.allocation.saved_arrays import save_arrays
+from gvm_trainer.datatypes.samples import NUM_TOKEN_FEATURES, Group, TrainingSample
 from gvm_trainer.estimator.advantages.alone import RawReward
 from gvm_trainer.estimator.weighting import Estimator, averaged_groups, training_samples
 from gvm_trainer.extensions.baselines.base import MOST_RESPONSES, Baseline, Responses
@@ -17,7 +18,6 @@ from gvm_trainer.extensions.baselines.token import Token, fit_token, squared_err
 from gvm_trainer.extensions.baselines.weighted import Weighted
 from gvm_trainer.losses.control_variate import NUM_EXAMPLES, examples
 from gvm_trainer.losses.terms import TokenScores
-from gvm_trainer.samples import NUM_TOKEN_FEATURES, Group, TrainingSample
 
 FORMS = [Weighted, Token]
 FIRST = 0.25 / (0.25 + 8 * 0.75)

@@ -9,8 +9,8 @@ from drawn_samples import rollout_of, training_sample
 from gvm_api import wire
 from gvm_api.spec import JobSpec
 from gvm_trainer.allocation.client import AllocatorClient
+from gvm_trainer.datatypes.samples import Group, Prompt, Variances
 from gvm_trainer.extensions.sketches.reports import GradientReporter, Sketches, sketches_by_key
-from gvm_trainer.samples import Group, Prompt, Variances
 
 
 class Allocator:

@@ -4,8 +4,8 @@ import numpy as np
 import pytest
 from drawn_samples import training_sample
 
+from gvm_trainer.datatypes.samples import TrainingSample
 from gvm_trainer.extensions.sketches.signal import Agreement, agreement
-from gvm_trainer.samples import TrainingSample
 
 LENGTH = 64
 

@@ -17,6 +17,7 @@ from transformers import AutoTokenizer
 
 from gvm_api.outages import policy
 from gvm_api.spec import JobSpec
+from gvm_trainer.datatypes.samples import TrainingSample
 from gvm_trainer.dry_run.findings import Request
 from gvm_trainer.dry_run.weights import try_weights
 from gvm_trainer.engine.model.pretrained import load_pretrained
@@ -26,7 +27,6 @@ from gvm_trainer.extensions.teacher.objective import divergence
 from gvm_trainer.extensions.teacher.server import TeacherServer
 from gvm_trainer.process.termination import InvalidInputError
 from gvm_trainer.prompts.job_problems import read_problems
-from gvm_trainer.samples import TrainingSample
 from gvm_trainer.workers.services import Services
 
 EXAMPLES = Path(__file__).parents[4] / "examples"

@@ -3,9 +3,9 @@
 import numpy as np
 import pytest
 
+from gvm_trainer.datatypes.prompt import Prompt
 from gvm_trainer.extensions.predictor.groups import GroupPredictor
 from gvm_trainer.extensions.predictor.token_counts import TokenCounts
-from gvm_trainer.prompt import Prompt
 
 TEMPLATE, TOPIC = (90_000, 90_001, 90_001), 70_000
 

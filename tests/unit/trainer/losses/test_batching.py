@@ -10,9 +10,9 @@ from hypothesis import given
 from hypothesis import strategies as st
 from token_batches import collate_tokens
 
+from gvm_trainer.datatypes.samples import TrainingSample
 from gvm_trainer.engine.packing import micro_batches
 from gvm_trainer.losses.batching import collate
-from gvm_trainer.samples import TrainingSample
 
 WIDTH = 4
 """So narrow that attention counts: a sequence of 48 tokens costs twice its length."""

@@ -10,6 +10,7 @@ from torch import Tensor
 from transformers import Qwen2Config, Qwen2ForCausalLM
 
 from gvm_api.spec import AlgorithmName
+from gvm_trainer.datatypes.samples import TrainingSample
 from gvm_trainer.engine.model.policy_model import TokenLogprobs
 from gvm_trainer.engine.packing import micro_batches
 from gvm_trainer.estimator.algorithms import ALGORITHMS
@@ -17,7 +18,6 @@ from gvm_trainer.losses.batching import TrainingBatch, collate
 from gvm_trainer.losses.policy_loss import PolicyLoss
 from gvm_trainer.losses.stats import LossStats
 from gvm_trainer.losses.terms import Clip, TokenScores
-from gvm_trainer.samples import TrainingSample
 
 
 def one_token(advantage: float, weight: float = 1.0, rollout: float = -1.0) -> TrainingBatch:

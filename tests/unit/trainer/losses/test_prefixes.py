@@ -4,13 +4,13 @@ import numpy as np
 from hypothesis import given
 from hypothesis import strategies as st
 
+from gvm_trainer.datatypes.samples import TokenSequence
 from gvm_trainer.engine.packing import micro_batches
 from gvm_trainer.engine.prefix_packing import pack_groups
 from gvm_trainer.images.image import Image
 from gvm_trainer.images.placement import PlacedImage, TokensWithImages
 from gvm_trainer.losses.batching import collate_sequences
 from gvm_trainer.losses.prefixes import PrefixTree
-from gvm_trainer.samples import TokenSequence
 
 
 def sequence(prompt, response):

@@ -7,7 +7,7 @@ import pytest
 from tests.support.real_shapes import byte_tokenizer
 
 from gvm_api.spec import JobSpec, RewardSpec
-from gvm_trainer.prompt import Prompt
+from gvm_trainer.datatypes.prompt import Prompt
 from gvm_trainer.prompts.loading import load_prompts
 from gvm_trainer.rewards.response_text import ResponseText
 

@@ -7,8 +7,8 @@ import pytest
 from drawn_samples import named, rollout_of
 
 from gvm_api.spec import RewardSpec
+from gvm_trainer.datatypes.samples import EpisodeRecord, Group
 from gvm_trainer.rewards.given_answers import common_answers, plain_form
-from gvm_trainer.samples import EpisodeRecord, Group
 
 PYTHON = RewardSpec(type="python", function="rewards:score")
 

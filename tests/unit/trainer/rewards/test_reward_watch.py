@@ -8,8 +8,8 @@ from drawn_samples import named, rollout_of
 
 from gvm_api.spec import JobSpec, RewardSpec
 from gvm_api.stopping import StoppingRule
+from gvm_trainer.datatypes.samples import EpisodeRecord, Group, Outcome, PlanFigures, Rollout, SampledBatch
 from gvm_trainer.rewards.watch import RewardWatch, has_partial_credit, negative_fault, unjudged_message
-from gvm_trainer.samples import EpisodeRecord, Group, Outcome, PlanFigures, Rollout, SampledBatch
 
 PYTHON = RewardSpec(type="python", function="my_rewards:score")
 RAISED = "my_rewards:score raised ValueError: no digits in 'seven'"

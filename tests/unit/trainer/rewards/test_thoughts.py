@@ -9,7 +9,7 @@ from typer.testing import CliRunner
 
 from gvm_api.spec import RewardSpec
 from gvm_cli.main import app
-from gvm_trainer.prompt import Prompt
+from gvm_trainer.datatypes.prompt import Prompt
 from gvm_trainer.rewards.diagnosis import reasoning_remark
 from gvm_trainer.rewards.response_text import ResponseText
 from gvm_trainer.rewards.thinking import CHANNEL_MARKS

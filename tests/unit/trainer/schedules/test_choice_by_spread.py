@@ -14,12 +14,12 @@ from gvm_api.cost import GPU_LIKE
 from gvm_api.run_conventions import CURRENT
 from gvm_api.spec import JobSpec
 from gvm_cli.simulate.allocator import InMemoryAllocator
+from gvm_trainer.datatypes.prompt import Prompt
+from gvm_trainer.datatypes.samples import Rollout, SampledBatch
 from gvm_trainer.estimator.weighting import training_samples
 from gvm_trainer.extensions.random_groups import RandomGroupsEstimate
 from gvm_trainer.factory.training import build_estimator, build_schedule
-from gvm_trainer.prompt import Prompt
 from gvm_trainer.records.iteration_metrics import Trained
-from gvm_trainer.samples import Rollout, SampledBatch
 
 EARLIER = CURRENT.model_copy(update={"chooses_by_spread": False})
 RATES = (1.0, 0.75, 0.5, 0.25, 0.0)

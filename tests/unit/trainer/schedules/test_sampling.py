@@ -12,10 +12,10 @@ import pytest
 from drawn_samples import Names, completion_of, named, plain, single_turn
 
 from gvm_api.stopping import StoppingRule
+from gvm_trainer.datatypes.samples import Group, Rollout, Stage
 from gvm_trainer.rewards import Verdict
 from gvm_trainer.rollouts.client import RolloutClient, RolloutError
 from gvm_trainer.rollouts.messages import Completion, SampleRequest, SamplingParams
-from gvm_trainer.samples import Group, Rollout, Stage
 from gvm_trainer.schedules.sampling import sample_by_rules, sample_seed
 
 GROUPS = [Group(prompt=named(name, answer=f"answer {name}")) for name in "abc"]

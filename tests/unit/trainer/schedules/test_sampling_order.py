@@ -13,11 +13,11 @@ from typing import cast
 from drawn_samples import completion_of, named, single_turn
 
 from gvm_api.stopping import StoppingRule
+from gvm_trainer.datatypes.samples import Group
 from gvm_trainer.rewards import Verdict
 from gvm_trainer.rollouts.client import RolloutClient
 from gvm_trainer.rollouts.messages import Completion, SamplingParams
 from gvm_trainer.rollouts.stream import Call, CallDemand, CallEnd, Row, SampleStream
-from gvm_trainer.samples import Group
 from gvm_trainer.schedules.sampling import sample_by_rules
 
 LENGTH = 5

@@ -19,6 +19,7 @@ from gvm_api.iteration import EvaluationScore
 from gvm_api.spec import JobSpec
 from gvm_trainer.allocation.client import AllocatorClient
 from gvm_trainer.allocation.known_rates import KnownRates
+from gvm_trainer.datatypes.samples import Group, PlanFigures, SampledBatch, SequenceScore, TokenSequence
 from gvm_trainer.engine.collective import Collective
 from gvm_trainer.extensions.predictor.regression import Predictor
 from gvm_trainer.factory.training import build_estimator, build_schedule
@@ -27,7 +28,6 @@ from gvm_trainer.rewards import Verdict
 from gvm_trainer.rollout_logs import key_of
 from gvm_trainer.rollouts.client import RolloutClient
 from gvm_trainer.rollouts.messages import Completion, SampleRequest, SamplingParams
-from gvm_trainer.samples import Group, PlanFigures, SampledBatch, SequenceScore, TokenSequence
 from gvm_trainer.schedules.base import Schedule
 
 PROMPTS = [named(name) for name in ("a", "b", "c")]

@@ -8,10 +8,10 @@ from drawn_samples import rollout_of
 from hypothesis import given
 from hypothesis import strategies as st
 
+from gvm_trainer.datatypes.samples import Group, Prompt, Rollout, Stage
 from gvm_trainer.estimator.algorithms import ALGORITHMS
 from gvm_trainer.estimator.weighting import Estimator, training_samples
 from gvm_trainer.records.iteration_metrics import gini
-from gvm_trainer.samples import Group, Prompt, Rollout, Stage
 from gvm_trainer.schedules.two_stage.pilot import Pilot, PilotReuse, fixed_pilot_weight
 from gvm_trainer.schedules.two_stage.variance import effective_size, predicted, presence_coefficients, sign_coefficients
 

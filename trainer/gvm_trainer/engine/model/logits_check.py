@@ -9,10 +9,10 @@ import torch
 from torch import Tensor
 
 from gvm_api.errors import SpecError, SpecWarning
+from gvm_trainer.datatypes.samples import TokenSequence
 from gvm_trainer.engine.model.logit_transform import LogitTransform
 from gvm_trainer.engine.model.policy_model import TokenLogprobs
 from gvm_trainer.losses.batching import collate_sequences
-from gvm_trainer.samples import TokenSequence
 
 _NUM_TOKENS = 16
 _SHARE_OF_SPREAD = 0.03

@@ -9,12 +9,12 @@ import numpy as np
 import torch
 from torch import Tensor
 
+from gvm_trainer.datatypes.samples import TokenSequence
 from gvm_trainer.engine.model.branches import Branches
 from gvm_trainer.engine.model.packed_attention import flash_attention, has_flash_attention
 from gvm_trainer.engine.model.policy_model import TokenLogprobs
 from gvm_trainer.losses.batching import TokenBatch, collate_sequences
 from gvm_trainer.losses.prefixes import PrefixTree
-from gvm_trainer.samples import TokenSequence
 
 TOLERANCE = {torch.float32: 1e-3, torch.bfloat16: 0.1}
 """Mean difference of hidden states, relative to their mean size. Wrong attention changes them by about their size."""

@@ -8,9 +8,9 @@ the same samples: the accepted ones divide the share of paths that begin accepte
 from collections.abc import Sequence
 
 from gvm_api.stopping import StoppingRule
+from gvm_trainer.datatypes.samples import Rollout
 from gvm_trainer.estimator.advantages.base import Advantage, GradedRollout
 from gvm_trainer.estimator.path_counts import StoppedPath
-from gvm_trainer.samples import Rollout
 
 
 class RawReward(Advantage):

@@ -13,8 +13,8 @@ from collections.abc import Sequence
 from typing import ClassVar, NamedTuple
 
 from gvm_api.stopping import StoppingRule
+from gvm_trainer.datatypes.samples import Rollout
 from gvm_trainer.estimator.path_counts import StoppedPath
-from gvm_trainer.samples import Rollout
 
 
 class GradedRollout(NamedTuple):

@@ -5,9 +5,9 @@ from collections.abc import Sequence
 import numpy as np
 
 from gvm_api.stopping import StoppingRule
+from gvm_trainer.datatypes.samples import Rollout
 from gvm_trainer.estimator.advantages.base import Advantage, GradedRollout
 from gvm_trainer.losses.user_function import UserFunction
-from gvm_trainer.samples import Rollout
 
 _OFFERED = ("rewards", "accepted", "lengths")
 

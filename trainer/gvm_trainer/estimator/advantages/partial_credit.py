@@ -19,9 +19,9 @@ import statistics
 from collections.abc import Sequence
 
 from gvm_api.stopping import StoppingRule
+from gvm_trainer.datatypes.samples import Rollout
 from gvm_trainer.estimator.advantages.base import Advantage, GradedRollout
 from gvm_trainer.estimator.path_counts import StoppedPath
-from gvm_trainer.samples import Rollout
 
 
 class PartialCredit(Advantage):

@@ -11,8 +11,8 @@ likelihood.
 from collections.abc import Sequence
 
 from gvm_api.stopping import StoppingRule
+from gvm_trainer.datatypes.samples import Rollout
 from gvm_trainer.estimator.advantages.base import Advantage, GradedRollout
-from gvm_trainer.samples import Rollout
 
 
 class Raft(Advantage):

@@ -8,16 +8,16 @@ from typing import Any
 import numpy as np
 
 from gvm_api.figures.wording import percent
+from gvm_trainer.datatypes.samples import SampledBatch
 from gvm_trainer.engine.gang import Tensors
 from gvm_trainer.engine.hooks import ForwardHook
-from gvm_trainer.extension import Extension, MiniBatch
 from gvm_trainer.extensions.baselines.base import Baseline
 from gvm_trainer.losses.batching import TrainingBatch
 from gvm_trainer.losses.control_variate import NUM_LIKELY, examples
 from gvm_trainer.losses.terms import TokenScores
 from gvm_trainer.records.iteration_metrics import Trained
 from gvm_trainer.records.work import Updates
-from gvm_trainer.samples import SampledBatch
+from gvm_trainer.steps.extension import Extension, MiniBatch
 
 _MOSTLY_GRADED = 0.3
 """A `Levels.graded_share` that partial credit rarely reaches. A threshold through a normal distribution leaves 0.36."""

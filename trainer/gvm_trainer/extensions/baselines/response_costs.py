@@ -6,9 +6,9 @@ import numpy as np
 
 from gvm_api.cost import Prices
 from gvm_trainer.allocation.prompt_work import PromptWork
+from gvm_trainer.datatypes.samples import Group, TrainingKey
 from gvm_trainer.extensions.baselines.thinning import Floats
 from gvm_trainer.losses.prefixes import expected_shared
-from gvm_trainer.samples import Group, TrainingKey
 
 
 def response_costs(groups: Sequence[Group], keys: Container[TrainingKey], prices: Prices) -> tuple[Floats, float]:

@@ -13,10 +13,10 @@ from typing import NamedTuple
 
 import numpy as np
 
+from gvm_trainer.datatypes.samples import NUM_TOKEN_FEATURES, TokenBaseline, TrainingSample
 from gvm_trainer.extensions.baselines.base import FIRST_NORM_RATIO, Baseline, DivergedError, Responses, log_odds
 from gvm_trainer.extensions.baselines.thinning import Floats
 from gvm_trainer.extensions.logistic import most_likely, sigmoid
-from gvm_trainer.samples import NUM_TOKEN_FEATURES, TokenBaseline, TrainingSample
 
 _RIDGE, _RIDGE_OF_CONSTANT = 1.0, 1e-3
 

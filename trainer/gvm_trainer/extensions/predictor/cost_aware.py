@@ -10,12 +10,12 @@ from pathlib import Path
 import numpy as np
 
 from gvm_trainer.allocation.saved_arrays import FloatArray
+from gvm_trainer.datatypes.samples import Group, Prompt
 from gvm_trainer.extensions.predictor.correction import Correction, Evidence
 from gvm_trainer.extensions.predictor.feature_store import FeatureStore
 from gvm_trainer.extensions.predictor.outlines import outlines
 from gvm_trainer.extensions.predictor.regression import Predictor
 from gvm_trainer.extensions.predictor.token_counts import TokenCounts
-from gvm_trainer.samples import Group, Prompt
 from gvm_trainer.schedules.anticipation import Anticipated
 
 Read = Callable[[Sequence[Prompt]], Awaitable[np.ndarray]]

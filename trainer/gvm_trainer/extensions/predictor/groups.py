@@ -10,11 +10,11 @@ from pathlib import Path
 import numpy as np
 
 from gvm_trainer.allocation.saved_arrays import FloatArray
+from gvm_trainer.datatypes.prompt import Prompt
 from gvm_trainer.extensions.predictor.correction import Correction, log_odds
 from gvm_trainer.extensions.predictor.cost_aware import CostAwarePredictor, Forecast
 from gvm_trainer.extensions.predictor.outlines import length_bands
 from gvm_trainer.extensions.predictor.regression import Predictor
-from gvm_trainer.prompt import Prompt
 
 _CORRELATION = 0.5
 """Assumed correlation between the results of one prompt. A group says less about other prompts than single samples."""

@@ -7,14 +7,14 @@ from pathlib import Path
 import numpy as np
 
 from gvm_api.iteration import Decision
+from gvm_trainer.datatypes.prompt import Prompt
+from gvm_trainer.datatypes.samples import SampledBatch
 from gvm_trainer.engine.collective import Collective
 from gvm_trainer.extensions.predictor.cost_aware import CostAwarePredictor, Forecast, first_rounds
 from gvm_trainer.extensions.predictor.regression import Predictor
 from gvm_trainer.extensions.tuning.reading import Reading
 from gvm_trainer.extensions.tuning.tuner import Tuner
-from gvm_trainer.prompt import Prompt
 from gvm_trainer.records.reporter import Reporter
-from gvm_trainer.samples import SampledBatch
 from gvm_trainer.schedules.base import SamplingPlan
 from gvm_trainer.schedules.parts import SamplingSettings
 

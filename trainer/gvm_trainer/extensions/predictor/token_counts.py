@@ -7,7 +7,7 @@ import numpy as np
 import numpy.typing as npt
 
 from gvm_trainer.allocation.saved_arrays import FloatArray, load_arrays, save_arrays
-from gvm_trainer.prompt import Prompt
+from gvm_trainer.datatypes.prompt import Prompt
 
 Tokens = npt.NDArray[np.int64]
 

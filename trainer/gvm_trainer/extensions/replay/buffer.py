@@ -13,8 +13,8 @@ import numpy as np
 from safetensors import SafetensorError, safe_open
 from safetensors.numpy import save_file
 
+from gvm_trainer.datatypes.samples import Group, Prompt, Rollout, TrainingSample
 from gvm_trainer.estimator.weighting import Weighting
-from gvm_trainer.samples import Group, Prompt, Rollout, TrainingSample
 
 logger = logging.getLogger(__name__)
 

@@ -8,12 +8,12 @@ import numpy as np
 from gvm_api import wire
 from gvm_api.spec import JobSpec
 from gvm_trainer.allocation.client import AllocatorClient
-from gvm_trainer.extension import Extension
+from gvm_trainer.datatypes.samples import Group, SampledBatch, TrainingKey, TrainingSample, Variances
 from gvm_trainer.extensions.sketches.moments import moments
 from gvm_trainer.extensions.sketches.signal import Agreement, agreement
 from gvm_trainer.records.iteration_metrics import Trained
 from gvm_trainer.records.work import Updates
-from gvm_trainer.samples import Group, SampledBatch, TrainingKey, TrainingSample, Variances
+from gvm_trainer.steps.extension import Extension
 
 Sketches = dict[TrainingKey, np.ndarray]
 """Sketches [K] of the training samples' gradients by key."""

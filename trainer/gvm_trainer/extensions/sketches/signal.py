@@ -11,7 +11,7 @@ from dataclasses import dataclass
 
 import numpy as np
 
-from gvm_trainer.samples import TrainingKey, TrainingSample
+from gvm_trainer.datatypes.samples import TrainingKey, TrainingSample
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)

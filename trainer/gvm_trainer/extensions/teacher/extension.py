@@ -12,12 +12,12 @@ from gvm_api.model_size import ModelSize, language_config
 from gvm_api.spec import JobSpec
 from gvm_api.spec.teacher import TEACHER, TeacherSpec
 from gvm_trainer.checkpoints.model_record import OF_TEACHER, ModelRecord
+from gvm_trainer.datatypes.samples import SampledBatch, TrainingSample
 from gvm_trainer.engine.engine import Engine
-from gvm_trainer.extension import Extension
 from gvm_trainer.extensions.teacher.server import TeacherServer
 from gvm_trainer.records.iteration_metrics import Trained
 from gvm_trainer.records.work import Updates, num_with_gradient, tokens_without_gradient
-from gvm_trainer.samples import SampledBatch, TrainingSample
+from gvm_trainer.steps.extension import Extension
 
 
 class Distillation(Extension):

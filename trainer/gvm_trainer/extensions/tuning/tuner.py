@@ -15,6 +15,7 @@ from gvm_api.spec import JobSpec
 from gvm_api.spec.policies import estimator_kind
 from gvm_trainer.allocation.prompt_work import sample_costs
 from gvm_trainer.allocation.saved_arrays import FloatArray, add_arrays, load_arrays, save_arrays
+from gvm_trainer.datatypes.samples import Group, Prompt
 from gvm_trainer.extensions.baselines.base import Baseline
 from gvm_trainer.extensions.predictor.correction import Evidence
 from gvm_trainer.extensions.tuning.cost_model import CostModel, Selection
@@ -22,7 +23,6 @@ from gvm_trainer.extensions.tuning.duplicates import duplicate_probability
 from gvm_trainer.extensions.tuning.reading import Reading, choose_reading, trial_reads
 from gvm_trainer.extensions.tuning.width import baseline_width, choose_width
 from gvm_trainer.losses.prefixes import expected_shared
-from gvm_trainer.samples import Group, Prompt
 from gvm_trainer.schedules.anticipation import Anticipated
 from gvm_trainer.schedules.parts import SamplingSettings
 

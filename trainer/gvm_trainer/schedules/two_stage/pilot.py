@@ -4,8 +4,8 @@ from dataclasses import dataclass
 from typing import Literal, Self
 
 from gvm_api.spec import JobSpec
+from gvm_trainer.datatypes.samples import Group
 from gvm_trainer.estimator.weighting import Strata
-from gvm_trainer.samples import Group
 
 PilotReuse = Literal["pooled", "fixed", "discard"]
 

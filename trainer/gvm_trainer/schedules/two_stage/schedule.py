@@ -9,10 +9,10 @@ import numpy as np
 from gvm_api import wire
 from gvm_api.iteration import EvaluationScore
 from gvm_api.stopping import StoppingRule
+from gvm_trainer.datatypes.prompt import Prompt
+from gvm_trainer.datatypes.samples import Group, PlanFigures, SampledBatch
 from gvm_trainer.engine.scoring import score_rollouts
 from gvm_trainer.estimator.weighting import Strata
-from gvm_trainer.prompt import Prompt
-from gvm_trainer.samples import Group, PlanFigures, SampledBatch
 from gvm_trainer.schedules.base import SamplingPlan, Schedule
 from gvm_trainer.schedules.budgets import pilot_sizes
 from gvm_trainer.schedules.requests import Requests

@@ -27,13 +27,13 @@ from transformers import (
     Qwen2ForCausalLM,
 )
 
+from gvm_trainer.datatypes.samples import TokenSequence
 from gvm_trainer.engine.grad_norms.gradients import NormParameters, _run_decoder, default_chunk_elements, score_batch
 from gvm_trainer.engine.grad_norms.head_gradients import Head, HeadInputs, score_head
 from gvm_trainer.engine.grad_norms.signed_gradients import SignedGradientSum
 from gvm_trainer.engine.model.logit_transform import LogitTransform
 from gvm_trainer.engine.model.policy_model import TokenLogprobs
 from gvm_trainer.losses.batching import TokenBatch, token_tensors
-from gvm_trainer.samples import TokenSequence
 
 LENGTHS = [(1, 1), (3, 40), (5, 2), (2, 17), (4, 9)]
 """Responses of 11 tokens or fewer and longer ones take different ways over the head (V = 37, d = 16)."""

@@ -13,6 +13,7 @@ from model_sizes import SIZES
 from transformers import AutoConfig, AutoModelForCausalLM
 
 from gvm_api.spec import LoraSpec
+from gvm_trainer.datatypes.samples import TokenSequence
 from gvm_trainer.engine.model import packed_attention, prefix_check
 from gvm_trainer.engine.model.adapter import add_adapter
 from gvm_trainer.engine.model.packing_check import carries_state
@@ -22,7 +23,6 @@ from gvm_trainer.engine.model.pretrained import switch_off_dropout
 from gvm_trainer.extensions.teacher.loaded import Teacher
 from gvm_trainer.losses.batching import collate_sequences
 from gvm_trainer.losses.prefixes import PrefixTree, select_rows
-from gvm_trainer.samples import TokenSequence
 
 CPU = torch.device("cpu")
 WINDOW = {"sliding_window": 7, "layer_types": ["sliding_attention", "full_attention"], "head_dim": 8}

@@ -10,8 +10,8 @@ from gvm_allocator.allocation.select.predictions import Predictions, PredictionT
 from gvm_api.spec import AllocationSpec
 from gvm_api.wire import ObserveRequest, PromptOutcome, RulesRequest
 from gvm_cli.simulate.allocator import InMemoryAllocator
+from gvm_trainer.datatypes.prompt import Prompt
 from gvm_trainer.extensions.predictor.groups import GroupPredictor, disagreement
-from gvm_trainer.prompt import Prompt
 
 CONSIDERED, WIDTH = 256, 4
 

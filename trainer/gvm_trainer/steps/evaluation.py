@@ -12,6 +12,7 @@ from gvm_api.figures.evaluations import SetResults
 from gvm_api.iteration import EvaluationScore, IterationRecord
 from gvm_api.spec import EvaluationDataset, JobSpec
 from gvm_api.stopping import StoppingRule
+from gvm_trainer.datatypes.samples import Group, Rollout
 from gvm_trainer.environments.base import Environment
 from gvm_trainer.prompts.prompt_set import PromptSet
 from gvm_trainer.records.reporter import Reporter
@@ -21,7 +22,6 @@ from gvm_trainer.rewards.watch import penalty_figures, unjudged_message
 from gvm_trainer.rollouts.client import RolloutClient
 from gvm_trainer.rollouts.messages import SamplingParams
 from gvm_trainer.run_state import RunState
-from gvm_trainer.samples import Group, Rollout
 from gvm_trainer.schedules.sampling import sample_by_rules
 
 

@@ -6,6 +6,7 @@ from dataclasses import replace
 import numpy as np
 
 from gvm_api.spec import JobSpec
+from gvm_trainer.datatypes.samples import Group, Logprobs, SampledBatch, TrainingKey, TrainingSample
 from gvm_trainer.engine.collective import Collective
 from gvm_trainer.engine.scoring import score_rollouts
 from gvm_trainer.engine.update_gate import UpdateGate
@@ -13,14 +14,13 @@ from gvm_trainer.engine.update_stats import UpdateStats
 from gvm_trainer.engine.update_watch import UpdateWatch, skipped_message
 from gvm_trainer.estimator.scale import trl_scale
 from gvm_trainer.estimator.weighting import Estimator, averaged_groups, training_samples
-from gvm_trainer.extension import Extension, MiniBatch
 from gvm_trainer.process import stopping
 from gvm_trainer.process.stopping import interruptible
 from gvm_trainer.process.termination import InvalidInputError
 from gvm_trainer.records.iteration_metrics import Trained, update_metrics
 from gvm_trainer.records.reporter import Reporter
 from gvm_trainer.records.work import Updates, num_with_gradient, training_work
-from gvm_trainer.samples import Group, Logprobs, SampledBatch, TrainingKey, TrainingSample
+from gvm_trainer.steps.extension import Extension, MiniBatch
 from gvm_trainer.weight_sync.parity import ParityCheck
 from gvm_trainer.weight_sync.probes import Sampled, sampled_in
 

@@ -10,9 +10,9 @@ from gvm_api.iteration import IterationRecord
 from gvm_api.job_file.changes import settings
 from gvm_api.spec import JobSpec
 from gvm_api.spec.affects import Affects
-from gvm_trainer.checkpointing import Checkpointer
 from gvm_trainer.records.reporter import Reporter
 from gvm_trainer.run_state import RunState
+from gvm_trainer.steps.checkpointing import Checkpointer
 
 _DECIDE_THE_REWARD = ("dataset.", "reward.", "environment.", "rollout.", "allocation.policy")
 

@@ -20,9 +20,9 @@ from numpy.typing import NDArray
 from gvm_api.iteration import Decision
 from gvm_api.stopping import StoppingRule
 from gvm_api.wire import PriorSource
-from gvm_trainer.frame import NO_FRAME, Frame
+from gvm_trainer.datatypes.frame import NO_FRAME, Frame
+from gvm_trainer.datatypes.prompt import Prompt as Prompt
 from gvm_trainer.images.placement import ModelInput
-from gvm_trainer.prompt import Prompt as Prompt
 
 TokenIds = NDArray[np.int32]
 Logprobs = NDArray[np.float32]
