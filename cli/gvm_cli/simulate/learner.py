@@ -18,12 +18,12 @@ from gvm_api.spec.policies import estimator_kind
 from gvm_api.stopping import StoppingRule
 from gvm_cli.simulate.worlds import PromptBatch
 from gvm_trainer.allocation.prompt_work import PromptWork, sample_costs
+from gvm_trainer.baselines.other_responses import FIRST_CORRELATION, measure_correlation, weight_of_each
+from gvm_trainer.baselines.thinning import kept_chances, noise_price
 from gvm_trainer.estimator.advantages.grpo import Grpo
 from gvm_trainer.estimator.advantages.maxrl import MaxRl
 from gvm_trainer.estimator.advantages.rloo import Rloo
 from gvm_trainer.estimator.path_counts import StoppedPath
-from gvm_trainer.extensions.baselines.other_responses import FIRST_CORRELATION, measure_correlation, weight_of_each
-from gvm_trainer.extensions.baselines.thinning import kept_chances, noise_price
 from gvm_trainer.extensions.tuning.cost_model import CostModel
 from gvm_trainer.extensions.tuning.width import baseline_width, choose_width
 

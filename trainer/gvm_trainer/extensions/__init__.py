@@ -1,1 +1,1 @@
-"""The optional methods, one folder each. Only `factory` imports them, and `extension` is their interface."""
+"""The methods that a job's settings add to the loop. Only `factory` imports them."""

@@ -6,11 +6,11 @@ from transformers import PreTrainedTokenizerBase
 
 from gvm_api.run_conventions import RunConventions
 from gvm_api.spec import AlgorithmSpec, JobSpec
+from gvm_trainer.baselines.extension import LikelyTokens
 from gvm_trainer.engine.engine import Engine
 from gvm_trainer.engine.gang import Gang
 from gvm_trainer.engine.hooks import ForwardHook
 from gvm_trainer.estimator.choice import loss_of
-from gvm_trainer.extensions.baselines.extension import LikelyTokens
 from gvm_trainer.extensions.sketches.hook import Sketching
 from gvm_trainer.extensions.teacher.loaded import TeacherHook, check_loaded_teacher
 from gvm_trainer.extensions.teacher.objective import distillation_loss

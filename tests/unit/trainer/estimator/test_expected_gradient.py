@@ -20,15 +20,15 @@ from torch import Tensor
 from transformers import Qwen2Config, Qwen2ForCausalLM
 
 from gvm_api.spec import JobSpec
+from gvm_trainer.baselines.base import Responses
+from gvm_trainer.baselines.reward_levels import Levels
+from gvm_trainer.baselines.token import TokenFit, fit_token
+from gvm_trainer.baselines.weighted import Moments, WeightedFit, fit_weighted
 from gvm_trainer.datatypes.samples import Group, Prompt, Rollout, TrainingSample
 from gvm_trainer.engine.grad_norms.gradients import score_batch
 from gvm_trainer.engine.model.policy_model import TokenLogprobs
 from gvm_trainer.engine.sketches import HeadSketch, SketchSum
 from gvm_trainer.estimator.weighting import training_samples
-from gvm_trainer.extensions.baselines.base import Responses
-from gvm_trainer.extensions.baselines.reward_levels import Levels
-from gvm_trainer.extensions.baselines.token import TokenFit, fit_token
-from gvm_trainer.extensions.baselines.weighted import Moments, WeightedFit, fit_weighted
 from gvm_trainer.extensions.teacher.loaded import Teacher
 from gvm_trainer.factory.engine import build_loss
 from gvm_trainer.factory.training import build_estimator

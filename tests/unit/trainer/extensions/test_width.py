@@ -7,8 +7,8 @@ from token_prices import DEAR_TRAINING
 
 from gvm_api.cost import GPU_LIKE
 from gvm_api.spec import JobSpec
+from gvm_trainer.baselines.weighted import Weighted
 from gvm_trainer.datatypes.samples import Group
-from gvm_trainer.extensions.baselines.weighted import Weighted
 from gvm_trainer.extensions.tuning.cost_model import STRENGTH, CostModel
 from gvm_trainer.extensions.tuning.tuner import Tuner
 from gvm_trainer.extensions.tuning.width import choose_width, information

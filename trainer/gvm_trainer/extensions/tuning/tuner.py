@@ -15,8 +15,8 @@ from gvm_api.spec import JobSpec
 from gvm_api.spec.policies import estimator_kind
 from gvm_trainer.allocation.prompt_work import sample_costs
 from gvm_trainer.allocation.saved_arrays import FloatArray, add_arrays, load_arrays, save_arrays
+from gvm_trainer.baselines.base import Baseline
 from gvm_trainer.datatypes.samples import Group, Prompt
-from gvm_trainer.extensions.baselines.base import Baseline
 from gvm_trainer.extensions.predictor.correction import Evidence
 from gvm_trainer.extensions.tuning.cost_model import CostModel, Selection
 from gvm_trainer.extensions.tuning.duplicates import duplicate_probability

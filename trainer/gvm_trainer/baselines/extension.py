@@ -8,10 +8,10 @@ from typing import Any
 import numpy as np
 
 from gvm_api.figures.wording import percent
+from gvm_trainer.baselines.base import Baseline
 from gvm_trainer.datatypes.samples import SampledBatch
 from gvm_trainer.engine.gang import Tensors
 from gvm_trainer.engine.hooks import ForwardHook
-from gvm_trainer.extensions.baselines.base import Baseline
 from gvm_trainer.losses.batching import TrainingBatch
 from gvm_trainer.losses.control_variate import NUM_LIKELY, examples
 from gvm_trainer.losses.terms import TokenScores

@@ -14,7 +14,7 @@ from typing import NamedTuple
 
 import numpy as np
 
-from gvm_trainer.extensions.baselines.base import FIRST_NORM_RATIO, Baseline, Responses
+from gvm_trainer.baselines.base import FIRST_NORM_RATIO, Baseline, Responses
 
 
 class Moments(NamedTuple):

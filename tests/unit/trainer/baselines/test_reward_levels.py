@@ -13,10 +13,10 @@ from gvm_api.iteration import Updated, Work
 from gvm_api.run_conventions import CURRENT, RunConventions
 from gvm_api.spec import JobSpec
 from gvm_api.stopping import StoppingRule
+from gvm_trainer.baselines.extension import BaselineFitting
+from gvm_trainer.baselines.reward_levels import RewardLevels
 from gvm_trainer.datatypes.samples import Group, PlanFigures, SampledBatch
 from gvm_trainer.estimator.weighting import training_samples
-from gvm_trainer.extensions.baselines.extension import BaselineFitting
-from gvm_trainer.extensions.baselines.reward_levels import RewardLevels
 from gvm_trainer.factory.training import build_estimator
 from gvm_trainer.records.iteration_metrics import Trained
 

@@ -17,13 +17,13 @@ from numpy.typing import NDArray
 
 from gvm_trainer.allocation.reward_spread import is_ordinary
 from gvm_trainer.allocation.saved_arrays import FloatArray, load_arrays, save_arrays
-from gvm_trainer.datatypes.samples import Group
-from gvm_trainer.extensions.baselines.other_responses import (
+from gvm_trainer.baselines.other_responses import (
     FIRST_CORRELATION,
     covariance_within,
     measure_correlation,
     weight_of_each,
 )
+from gvm_trainer.datatypes.samples import Group
 
 _NUM_ITERATIONS, _FEWEST, _MOST = 4, 256, 4096
 """A source's levels come from the responses of this many iterations, within these bounds on their number."""

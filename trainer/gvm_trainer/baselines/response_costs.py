@@ -6,8 +6,8 @@ import numpy as np
 
 from gvm_api.cost import Prices
 from gvm_trainer.allocation.prompt_work import PromptWork
+from gvm_trainer.baselines.thinning import Floats
 from gvm_trainer.datatypes.samples import Group, TrainingKey
-from gvm_trainer.extensions.baselines.thinning import Floats
 from gvm_trainer.losses.prefixes import expected_shared
 
 

@@ -10,12 +10,12 @@ from drawn_samples import named, plain, rollout_of
 
 from gvm_api.cost import Prices
 from gvm_trainer.allocation.saved_arrays import save_arrays
+from gvm_trainer.baselines.base import MOST_RESPONSES, Baseline, Responses
+from gvm_trainer.baselines.token import Token, fit_token, squared_errors
+from gvm_trainer.baselines.weighted import Weighted
 from gvm_trainer.datatypes.samples import NUM_TOKEN_FEATURES, Group, TrainingSample
 from gvm_trainer.estimator.advantages.alone import RawReward
 from gvm_trainer.estimator.weighting import Estimator, averaged_groups, training_samples
-from gvm_trainer.extensions.baselines.base import MOST_RESPONSES, Baseline, Responses
-from gvm_trainer.extensions.baselines.token import Token, fit_token, squared_errors
-from gvm_trainer.extensions.baselines.weighted import Weighted
 from gvm_trainer.losses.control_variate import NUM_EXAMPLES, examples
 from gvm_trainer.losses.terms import TokenScores
 

@@ -11,9 +11,9 @@ from token_prices import DEAR_TRAINING
 
 from gvm_api.cost import Prices
 from gvm_api.spec import JobSpec
+from gvm_trainer.baselines.thinning import LEAST_KEPT, expected_norm, kept_chances, noise_price
 from gvm_trainer.datatypes.samples import NUM_TOKEN_FEATURES, Group
 from gvm_trainer.estimator.weighting import Estimator, training_samples
-from gvm_trainer.extensions.baselines.thinning import LEAST_KEPT, expected_norm, kept_chances, noise_price
 from gvm_trainer.factory.training import build_estimator
 from gvm_trainer.losses.control_variate import NUM_EXAMPLES
 
