@@ -30,7 +30,7 @@ from typer.testing import CliRunner
 from gvm_api.rounds import GROUP
 from gvm_api.run_directory import RunDirectory
 from gvm_cli.main import app
-from gvm_cli.records.run_directory import read_status
+from gvm_cli.records.local_runs import read_status
 
 MODEL = "HuggingFaceTB/SmolLM2-135M-Instruct"
 DATASET = Path(__file__).parents[1] / "examples/word-problems/train.jsonl"

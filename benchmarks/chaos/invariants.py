@@ -13,7 +13,7 @@ from benchmarks.chaos.victims import left_of
 from safetensors.numpy import load_file
 
 from gvm_api.iteration import IterationRecord
-from gvm_cli.records import run_directory
+from gvm_cli.records import local_runs
 
 _HALF_DONE = (".writing-*", ".deleting-*", ".*.writing", "*.tmp", ".probe-*", "*.partial", ".restoring-*")
 
@@ -40,10 +40,10 @@ def faults(
 
 def _of_records(run_dir: Path, undisturbed: Path) -> Iterator[str]:
     """Each iteration is recorded once, and lines, plans, samples and the ledger have the same counts and verdicts."""
-    phase = run_directory.read_status(run_dir).phase
+    phase = local_runs.read_status(run_dir).phase
     if phase != "Succeeded":
         yield f"status.json says {phase}"
-    lines, expected = run_directory.read_metrics(run_dir), run_directory.read_metrics(undisturbed)
+    lines, expected = local_runs.read_metrics(run_dir), local_runs.read_metrics(undisturbed)
     if (iterations := [line.iteration for line in lines]) != list(range(len(expected))):
         yield f"metrics.jsonl has iterations {iterations}"
         return

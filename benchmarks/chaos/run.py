@@ -21,7 +21,7 @@ from benchmarks.chaos.services import Services
 from benchmarks.chaos.victims import family, strike
 
 from gvm_api.run_directory import RunDirectory
-from gvm_cli.records import run_directory
+from gvm_cli.records import local_runs
 from gvm_cli.run import shared_memory
 
 T = TypeVar("T")
@@ -74,7 +74,7 @@ class DisturbedRun:
         try:
             for point in points:
                 if any(blow.is_lasting_freeze for blow in point.blows):  # silence only counts once it is Running
-                    self._wait(lambda: run_directory.read_status(self.run_dir).phase == "Running" or None)
+                    self._wait(lambda: local_runs.read_status(self.run_dir).phase == "Running" or None)
                 place = self._await_stage(point.stage)
                 if place is None:
                     break
@@ -160,7 +160,7 @@ class DisturbedRun:
 
     def _has_succeeded(self) -> bool:
         """Whether the trained model exists. Only the report is written after it."""
-        return run_directory.read_status(self.run_dir).phase == "Succeeded"
+        return local_runs.read_status(self.run_dir).phase == "Succeeded"
 
     def _num_done(self) -> int:
         """The newest recorded iteration, −1 before any."""

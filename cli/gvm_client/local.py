@@ -21,7 +21,7 @@ from gvm_api.run_models import RunModels
 from gvm_api.spec import GVMTrainingJob
 from gvm_api.status import TERMINAL, JobStatus
 from gvm_cli.main import ERRORS_FILE
-from gvm_cli.records import run_directory
+from gvm_cli.records import local_runs
 from gvm_cli.run.processes import is_running, runner_of
 from gvm_client.job import Job, JobError
 
@@ -43,7 +43,7 @@ class LocalJob(Job):
     def start(cls, job: GVMTrainingJob, *, run_dir: Path | None, new: bool) -> Self:
         """Start `gvm run`, and return as soon as it has checked the job and started its processes."""
         base = run_dir or Path("runs") / job.metadata.name
-        chosen = run_directory.choose(base, job=job, fresh=new, is_named=run_dir is not None).path
+        chosen = local_runs.choose(base, job=job, fresh=new, is_named=run_dir is not None).path
         options = [*(["--run-dir", str(run_dir)] if run_dir else []), *(["--new"] if new else [])]
         with (
             tempfile.NamedTemporaryFile("w", suffix=".json", encoding="utf-8") as file,
@@ -91,7 +91,7 @@ class LocalJob(Job):
         return self._runner
 
     def _poll(self) -> tuple[JobStatus, bool]:
-        has_ended, status = self._live_runner() is None, run_directory.read_status(self.run_dir)
+        has_ended, status = self._live_runner() is None, local_runs.read_status(self.run_dir)
         models = RunModels.read(RunDirectory(self.run_dir)) if has_ended and status.phase == "Pending" else None
         if models is not None and models.has_finished:
             status = JobStatus(phase="Succeeded")  # a copy of a cluster's run has no status

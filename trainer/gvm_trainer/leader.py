@@ -30,7 +30,7 @@ from gvm_trainer.prompts.tokenizer import end_of_turn
 from gvm_trainer.prompts.upcoming import UpcomingPrompts
 from gvm_trainer.records.prometheus import LearnerMetrics
 from gvm_trainer.records.reporter import Reporter
-from gvm_trainer.records.run_directory import Records
+from gvm_trainer.records.run_writer import Records
 from gvm_trainer.rewards.response_text import ResponseText
 from gvm_trainer.rewards.watch import RewardWatch
 from gvm_trainer.schedules.base import Schedule

@@ -45,7 +45,7 @@ from gvm_trainer.records.inputs import complete_inputs, describe_inputs, with_re
 from gvm_trainer.records.prometheus import LearnerMetrics
 from gvm_trainer.records.reporter import Reporter
 from gvm_trainer.records.resumed_prompts import resumed_prompts
-from gvm_trainer.records.run_directory import Records
+from gvm_trainer.records.run_writer import Records
 from gvm_trainer.records.startup import Startup
 from gvm_trainer.records.trackers import open_trackers
 from gvm_trainer.rewards import Verifier

@@ -42,7 +42,7 @@ from gvm_trainer.prompts.tokenizer import load_tokenizer
 from gvm_trainer.prompts.vocabulary import check_tokens
 from gvm_trainer.records import prometheus
 from gvm_trainer.records.prometheus import LearnerMetrics
-from gvm_trainer.records.run_directory import job_to_run
+from gvm_trainer.records.run_writer import job_to_run
 from gvm_trainer.records.server_metrics import add_server_metrics
 from gvm_trainer.records.startup import load_with_progress, reported_startup
 from gvm_trainer.weight_sync.colocation import put_to_sleep

@@ -21,9 +21,9 @@ from gvm_cli.eval.models import Model, default_in_cluster, default_model, model_
 from gvm_cli.job_argument import Overrides, read_here
 from gvm_cli.job_checks import check_job, warn
 from gvm_cli.packages import exit_unless_installed
+from gvm_cli.records.local_runs import find_run
 from gvm_cli.records.recorded_job import in_working_directory, with_changes
 from gvm_cli.records.run import open_run
-from gvm_cli.records.run_directory import find_run
 from gvm_cli.run.gpus import visible_gpus
 from gvm_cli.terminal import exit_on_problems, new_console, printable
 from gvm_cli.trials.running import (

@@ -28,8 +28,8 @@ from gvm_api.spec import GVMTrainingJob
 from gvm_api.status import JobStatus
 from gvm_cli.records import pod_program, reader_pod, sender
 from gvm_cli.records.kubectl import ANSWER_SECONDS, ClusterFilesError, Kubectl, PlacementError, is_running
+from gvm_cli.records.local_runs import write_status
 from gvm_cli.records.pod_program import OnRead
-from gvm_cli.records.run_directory import write_status
 from gvm_cli.terminal import printable
 from gvm_operator.children.labels import JOB_LABEL, ROLE_LABEL
 from gvm_operator.children.site import RUN_DIR, Images

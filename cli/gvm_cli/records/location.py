@@ -13,8 +13,8 @@ import typer
 from gvm_api import names, run_history
 from gvm_api.run_directory import RunDirectory
 from gvm_api.run_inputs import RunInputs
+from gvm_cli.records.local_runs import write_status
 from gvm_cli.records.run import Run, read_run
-from gvm_cli.records.run_directory import write_status
 
 if TYPE_CHECKING:
     from gvm_cli.records.job_files import JobFiles

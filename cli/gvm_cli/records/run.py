@@ -18,7 +18,7 @@ from gvm_api.run_history import History, Switch, without_skipped_sft
 from gvm_api.run_inputs import RunInputs
 from gvm_api.spec import GVMTrainingJob
 from gvm_api.status import JobStatus
-from gvm_cli.records import run_directory
+from gvm_cli.records import local_runs
 
 Read = Callable[[IterationRecord], float | None]
 """Reads one value of a record. None if it was not measured."""
@@ -128,7 +128,7 @@ def read_run(run_dir: Path) -> Run:
     return Run(
         directory=run_dir,
         job=job.model_copy(update={"spec": fitted(job.spec, lines[-1].num_prompts or 0)}),
-        status=run_directory.read_status(run_dir) if directory.status.exists() else None,
+        status=local_runs.read_status(run_dir) if directory.status.exists() else None,
         lines=lines,
         plans=tuple(plan for plan in plans if plan is not None and plan.prompt_ids),  # an empty one shows nothing
         num_unreadable=metrics.num_unreadable + plans.count(None),

@@ -20,7 +20,7 @@ from gvm_api.spec.mirror import MirrorSpec
 from gvm_cli.job_argument import JobFile, Overrides, read_here
 from gvm_cli.job_checks import Static, check_job, warn
 from gvm_cli.packages import exit_unless_installed
-from gvm_cli.records import run_directory
+from gvm_cli.records import local_runs
 from gvm_cli.report.command import write_report
 from gvm_cli.run.display import Display
 from gvm_cli.run.going_back import check_request, plain_resume, recording_request
@@ -76,9 +76,9 @@ def run(
     job, warnings = read_here(file, overrides, may_have_run=True)
     base = run_dir or Path("runs") / job.metadata.name
     if resume:
-        chosen = run_directory.choose_to_resume(base, job=job, is_named=run_dir is not None)
+        chosen = local_runs.choose_to_resume(base, job=job, is_named=run_dir is not None)
     else:
-        chosen = run_directory.choose(base, job=job, fresh=new, is_named=run_dir is not None)
+        chosen = local_runs.choose(base, job=job, fresh=new, is_named=run_dir is not None)
     if new and job.spec.storage.mirror is not None:
         warnings.append(
             "spec.storage.mirror.url: if it holds a run, that one continues in spite of --new; use a new url"
@@ -97,7 +97,7 @@ def run(
 
 def run_job(
     job: GVMTrainingJob,
-    chosen: run_directory.Choice,
+    chosen: local_runs.Choice,
     warnings: list[str],
     *,
     is_asked_to_resume: bool,
@@ -131,7 +131,7 @@ def run_job(
     exit_unless_installed(job.spec, has_gpus=bool(visible_gpus()))
     if not chosen.resumes:
         _check_mirror(job, beside=chosen.path)
-    with run_directory.lock(chosen.path):
+    with local_runs.lock(chosen.path):
         if chosen.resumes:
             with exit_on_problems():
                 check_request(job, files)
@@ -186,7 +186,7 @@ def _check_length(job: GVMTrainingJob, run: RunDirectory) -> list[str]:
         if error := length_obstacle(job.spec, iteration=rewind.iteration, name="that checkpoint"):
             raise InvalidJobError([error])
         return schedule_warnings(job.spec, run.read_job().spec, iteration=rewind.iteration)
-    if run_directory.read_status(run.path).phase == "Succeeded":
+    if local_runs.read_status(run.path).phase == "Succeeded":
         check_goes_on(job.spec, run)
     checkpoints = run.find_checkpoints()
     return schedule_warnings(job.spec, run.read_job().spec, iteration=max(checkpoints)) if checkpoints else []
@@ -202,7 +202,7 @@ def _first_release_warning(job: GVMTrainingJob, run_dir: Path) -> str:
 
 def _execute(
     job: GVMTrainingJob,
-    chosen: run_directory.Choice,
+    chosen: local_runs.Choice,
     *,
     again: str,
     quiet: bool,

@@ -10,7 +10,7 @@ from gvm_api.load import InvalidJobError
 from gvm_api.run_directory import RunDirectory
 from gvm_api.spec import GVMTrainingJob
 from gvm_cli import local_gpus
-from gvm_cli.records import run_directory
+from gvm_cli.records import local_runs
 from gvm_cli.run import gpus, ports, processes
 from gvm_operator.children import manifests
 from gvm_operator.children.site import Site
@@ -40,7 +40,7 @@ class Layout:
             rendezvous_host="127.0.0.1",
             rendezvous_port=self.ports["rendezvous"],
             run_dir=str(run_dir.absolute()),
-            job_file=str(run_directory.job_file(run_dir).absolute()),
+            job_file=str(local_runs.job_file(run_dir).absolute()),
             termination_log=str(RunDirectory(run_dir).termination_log.absolute()),
         )
         containers = manifests.main_containers(manifests.children(job, self.site, token=token))

@@ -27,7 +27,7 @@ from gvm_api.run_directory import RunDirectory
 from gvm_api.spec import GVMTrainingJob
 from gvm_api.status import JobStatus, RoleStatus
 from gvm_api.tokens import read_token
-from gvm_cli.records import run_directory
+from gvm_cli.records import local_runs
 from gvm_cli.run import ports, processes, temporary
 from gvm_cli.run.layout import Layout
 from gvm_cli.run.learner_reports import LearnerReports
@@ -122,12 +122,12 @@ class LocalRun:
             RunFailedError: the learner failed more often than backoffLimit allows, or a deadline passed.
             InvalidJobError: the learner cannot use the job's model, data or reward.
         """
-        run_directory.write_job(self.run_dir, self.job)
+        local_runs.write_job(self.run_dir, self.job)
         warning = self._clear_up()
         # Of the learner's nodes, only the first one serves metrics.
         serving = {name: self._layout.ports[name] for name in (*self._restarts, f"{names.LEARNER}-0")}
-        run_directory.write_targets(self.run_dir, self.job, serving)
-        before, recorded_job = run_directory.read_status(self.run_dir), self._files.job.read_bytes()
+        local_runs.write_targets(self.run_dir, self.job, serving)
+        before, recorded_job = local_runs.read_status(self.run_dir), self._files.job.read_bytes()
         self._restarts_before, self._status = before.restarts, before  # its figures are kept until there are new ones
         self._update_status(
             phase="Starting",
@@ -371,7 +371,7 @@ class LocalRun:
             return
         self._status = status
         try:
-            run_directory.write_status(self.run_dir, status)
+            local_runs.write_status(self.run_dir, status)
             self._is_written = True
         except OSError:  # a full disk only ends the run if the learner needs it
             self._is_written = False

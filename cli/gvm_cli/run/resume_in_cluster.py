@@ -24,7 +24,7 @@ from gvm_api.spec import KIND, GVMTrainingJob
 from gvm_api.status import TERMINAL, JobStatus
 from gvm_cli.cluster_job import create_job, no_such_job
 from gvm_cli.job_checks import warn
-from gvm_cli.records.run_directory import changes
+from gvm_cli.records.local_runs import changes
 from gvm_cli.run import going_back_in_cluster
 from gvm_cli.run.going_back import deleting_later
 from gvm_cli.run.resuming import is_path_of_input, schedule_warnings

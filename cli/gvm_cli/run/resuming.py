@@ -11,7 +11,7 @@ from gvm_api.run_inputs import ModelInput, RunInputs
 from gvm_api.spec import GVMTrainingJob, JobSpec, ModelSpec
 from gvm_api.spec.affects import Affects
 from gvm_api.spec.job import MODEL_PATHS
-from gvm_cli.records.run_directory import changes, check_same_job, job_to_resume
+from gvm_cli.records.local_runs import changes, check_same_job, job_to_resume
 from gvm_host.model_fingerprint import describe_model
 from gvm_host.model_folder import base_of
 from gvm_trainer.engine.learning_rate import learning_rate

@@ -32,7 +32,7 @@ from gvm_api.load import load_job, parse_job
 from gvm_api.run_directory import RunDirectory
 from gvm_api.spec import GVMTrainingJob
 from gvm_cli.main import app
-from gvm_cli.records import run_directory
+from gvm_cli.records import local_runs
 
 RELEASES = pytest.mark.parametrize("archive", ARCHIVES, ids=release_of)
 FIXED = {"Deployment": ("spec", "selector"), "ClusterRoleBinding": ("roleRef",), "RoleBinding": ("roleRef",)}
@@ -103,9 +103,9 @@ def test_every_released_flag_and_json_key_still_exists() -> None:
 def test_gvm_run_would_resume_an_earlier_run(archive: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.chdir(unpack(archive, tmp_path))
     job = load_job(Path("job.yaml"))
-    choice = run_directory.choose(Path("run"), job=job, fresh=False)
+    choice = local_runs.choose(Path("run"), job=job, fresh=False)
     assert (choice.path, choice.resumes) == (Path("run"), True)
-    assert run_directory.check_same_job(job, Path("run")).spec == RunDirectory(Path("run")).read_job().spec
+    assert local_runs.check_same_job(job, Path("run")).spec == RunDirectory(Path("run")).read_job().spec
 
 
 @RELEASES

@@ -26,7 +26,7 @@ from tests.support.lab.stand_ins import run, write_job
 
 from gvm_api.iteration import IterationRecord, read_record
 from gvm_trainer.checkpoints import Checkpoints
-from gvm_trainer.records.run_directory import Records
+from gvm_trainer.records.run_writer import Records
 
 SLOW = 0.05
 

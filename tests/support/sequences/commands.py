@@ -31,14 +31,14 @@ from gvm_api.run_directory import RunDirectory
 from gvm_api.status import JobStatus
 from gvm_cli.job_checks import STATIC_CHECKS
 from gvm_cli.main import app
-from gvm_cli.records import run_directory
+from gvm_cli.records import local_runs
 from gvm_cli.run.local import LocalRun, RunFailedError
 from gvm_host.model_source import locate
 from gvm_trainer.checkpoints import store
 from gvm_trainer.factory.engine import build_engine
 from gvm_trainer.process.stopping import StoppedError
 from gvm_trainer.process.termination import InvalidInputError
-from gvm_trainer.records.run_directory import Records
+from gvm_trainer.records.run_writer import Records
 
 Weights = dict[str, Tensor]
 
@@ -118,17 +118,17 @@ def _run_learner(job_file: Path, run_dir: Path, seen: Path, log: Path, kill_at: 
 
 
 def _execute(local: LocalRun, seen: Path, kill_at: int | None) -> JobStatus:
-    run_directory.write_job(local.run_dir, local.job)
-    before = run_directory.read_status(local.run_dir)
-    run_directory.write_status(local.run_dir, JobStatus(phase="Running"))
+    local_runs.write_job(local.run_dir, local.job)
+    before = local_runs.read_status(local.run_dir)
+    local_runs.write_status(local.run_dir, JobStatus(phase="Running"))
     log = RunDirectory(local.run_dir).log("learner-0")
     log.parent.mkdir(exist_ok=True)
-    exit_code = _run_learner(run_directory.job_file(local.run_dir), local.run_dir, seen, log, kill_at)
+    exit_code = _run_learner(local_runs.job_file(local.run_dir), local.run_dir, seen, log, kill_at)
     if exit_code == _KILLED:
         raise KeyboardInterrupt
     refusal = seen / "refusal"
     status = JobStatus(phase="Succeeded" if exit_code == 0 and not refusal.exists() else "Failed")
-    run_directory.write_status(local.run_dir, before if refusal.exists() and before.phase == "Succeeded" else status)
+    local_runs.write_status(local.run_dir, before if refusal.exists() and before.phase == "Succeeded" else status)
     if refusal.exists():
         raise InvalidJobError([refusal.read_text()])
     if status.phase == "Failed":

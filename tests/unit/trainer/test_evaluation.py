@@ -21,7 +21,7 @@ from gvm_api.run_directory import RunDirectory
 from gvm_api.spec import EvaluationDataset, JobSpec
 from gvm_trainer.datatypes.samples import Group, Outcome, Prompt
 from gvm_trainer.prompts.prompt_set import PromptSet
-from gvm_trainer.records.run_directory import Records
+from gvm_trainer.records.run_writer import Records
 from gvm_trainer.rewards import Verdict
 from gvm_trainer.rollouts.client import RolloutClient
 from gvm_trainer.rollouts.messages import Completion, SampleRequest, SamplingParams

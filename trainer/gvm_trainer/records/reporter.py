@@ -45,7 +45,7 @@ from gvm_trainer.process.tasks import in_background
 from gvm_trainer.process.termination import leave_stop_message
 from gvm_trainer.records.iteration_metrics import Trained, plan_metrics, sample_metrics
 from gvm_trainer.records.prometheus import RESTING, LearnerMetrics
-from gvm_trainer.records.run_directory import Records
+from gvm_trainer.records.run_writer import Records
 from gvm_trainer.records.stopwatch import Stopwatch
 from gvm_trainer.records.trackers import Trackers
 from gvm_trainer.records.work import sampling_work

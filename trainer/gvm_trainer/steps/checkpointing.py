@@ -45,7 +45,7 @@ from gvm_trainer.prompts.prompt_set import PromptSet, other_prompts
 from gvm_trainer.prompts.tokenizer import end_of_turn
 from gvm_trainer.records.inputs import training_fingerprints, write_inputs, write_rows
 from gvm_trainer.records.reporter import Reporter
-from gvm_trainer.records.run_directory import Records, job_to_run
+from gvm_trainer.records.run_writer import Records, job_to_run
 from gvm_trainer.records.startup import Startup
 from gvm_trainer.run_state import RunState
 

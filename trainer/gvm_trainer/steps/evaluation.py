@@ -16,7 +16,7 @@ from gvm_trainer.datatypes.samples import Group, Rollout
 from gvm_trainer.environments.base import Environment
 from gvm_trainer.prompts.prompt_set import PromptSet
 from gvm_trainer.records.reporter import Reporter
-from gvm_trainer.records.run_directory import Records
+from gvm_trainer.records.run_writer import Records
 from gvm_trainer.rewards.given_answers import common_answers
 from gvm_trainer.rewards.watch import penalty_figures, unjudged_message
 from gvm_trainer.rollouts.client import RolloutClient

@@ -11,10 +11,10 @@ from typer.testing import CliRunner
 from gvm_api.load import InvalidJobError, load_job
 from gvm_api.run_directory import RunDirectory
 from gvm_cli.main import app
-from gvm_cli.records import run_directory
+from gvm_cli.records import local_runs
 from gvm_operator.children import manifests
 from gvm_trainer.checkpoints import Checkpoints
-from gvm_trainer.records.run_directory import Records, job_to_run
+from gvm_trainer.records.run_writer import Records, job_to_run
 
 RUN, JOB = Path("run"), Path("job.yaml")
 USED = ("gvm_paper", "two_stage", 8, 0.8, "visit", "fixed", "learner", 0, False)
@@ -51,10 +51,10 @@ def test_the_job_file_of_0_1_0_resumes_its_run_with_that_release_s_meaning_every
     for length in (7, 9):
         edit(JOB, algorithm={"maxIterations": length})
         before = (RUN / "job.yaml").read_bytes()
-        run_directory.write_job(RUN, run_directory.check_same_job(load_job(JOB), RUN))
+        local_runs.write_job(RUN, local_runs.check_same_job(load_job(JOB), RUN))
         assert (RUN / "job.yaml").read_bytes() == before, "until the learner has loaded the checkpoint"
-        assert method(job_to_run(run_directory.job_file(RUN), RUN)) == USED
-        Records(RUN, saves_samples=True).keep_job(run_directory.job_file(RUN))
+        assert method(job_to_run(local_runs.job_file(RUN), RUN)) == USED
+        Records(RUN, saves_samples=True).keep_job(local_runs.job_file(RUN))
         recorded = RunDirectory(RUN).read_job()
         assert (method(recorded), recorded.spec.algorithm.max_iterations) == (USED, length)
         (RUN / "checkpoints/iteration-000004/ranks.pt").unlink(missing_ok=True)  # as with newer checkpoints
@@ -75,7 +75,7 @@ def test_a_run_whose_job_file_release_0_2_0_rewrote_is_read_as_it_ran():
     edit(JOB, algorithm={"oldLogprobs": "learner"}, allocation={"discount": 0.8, "samplesPerPrompt": 8})
     (RUN / "job.yaml").write_text(manifests.job_file(load_job(JOB)))
     assert method(RunDirectory(RUN).read_job()) == USED
-    assert method(run_directory.check_same_job(load_job(JOB), RUN)) == USED
+    assert method(local_runs.check_same_job(load_job(JOB), RUN)) == USED
 
 
 @pytest.mark.usefixtures("first")
@@ -94,7 +94,7 @@ def test_a_run_whose_job_file_release_0_2_0_rewrote_is_read_as_it_ran():
 def test_runs_with_other_settings_of_0_1_0_resume_as_they_were(written):
     for file in (JOB, RUN / "job.yaml"):
         edit(file, **written)
-    resumed = run_directory.check_same_job(load_job(JOB), RUN)
+    resumed = local_runs.check_same_job(load_job(JOB), RUN)
     assert resumed.spec.allocation == RunDirectory(RUN).read_job().spec.allocation
     assert (method(resumed)[1:], resumed.spec.allocation.min_samples) == (USED[1:], 1)
 
@@ -113,7 +113,7 @@ def test_runs_with_other_settings_of_0_1_0_resume_as_they_were(written):
 def test_a_changed_method_is_still_refused(section, field, value):
     edit(JOB, **{section: {field: value}})
     with pytest.raises(InvalidJobError, match=rf"spec\.{section}\.{field}: {value!r} differs from"):
-        run_directory.check_same_job(load_job(JOB), RUN)
+        local_runs.check_same_job(load_job(JOB), RUN)
 
 
 @pytest.mark.parametrize("archive", ARCHIVES, ids=release_of)

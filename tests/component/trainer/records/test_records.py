@@ -17,7 +17,7 @@ from gvm_api.stopping import StoppingRule
 from gvm_api.wire import Snapshot
 from gvm_trainer.checkpoints import LoopState
 from gvm_trainer.datatypes.samples import Group, Outcome, PlanFigures, Prompt, Rollout, Stage, Variances
-from gvm_trainer.records.run_directory import Records
+from gvm_trainer.records.run_writer import Records
 
 
 def sample(prompt_id: str, stage: Stage, index: int, reward: float | None, outcome: Outcome) -> Rollout:

@@ -27,7 +27,7 @@ from gvm_trainer.records import reporter
 from gvm_trainer.records.iteration_metrics import Trained
 from gvm_trainer.records.prometheus import LearnerMetrics
 from gvm_trainer.records.reporter import Reporter
-from gvm_trainer.records.run_directory import Records
+from gvm_trainer.records.run_writer import Records
 from gvm_trainer.records.stopwatch import STAGES
 from gvm_trainer.records.trackers import Trackers
 from gvm_trainer.rollouts.client import RolloutClient

@@ -16,7 +16,7 @@ import yaml
 from local_runs import FOREVER, SERVE, is_gone, job_of, log, manifest, run_of, wait_for
 
 from gvm_api.load import validate_job
-from gvm_cli.records import run_directory
+from gvm_cli.records import local_runs
 from gvm_cli.run import processes
 from gvm_cli.run.local import RunFailedError
 
@@ -31,7 +31,7 @@ def test_an_interrupted_run_is_suspended_and_all_processes_are_gone(tmp_path: Pa
     run = run_of(job_of(learner="import time; time.sleep(3600)"), tmp_path, interrupt)
     with pytest.raises(KeyboardInterrupt):
         run.execute()
-    status = run_directory.read_status(tmp_path)
+    status = local_runs.read_status(tmp_path)
     assert status.phase == "Suspended"
     assert status.message == "interrupted; run the same command to start from the beginning"
     assert (status.role("rollout").summary, status.role("learner").summary) == ("0/0", "0/0"), "its processes are freed"
@@ -98,7 +98,7 @@ def test_a_signal_suspends_the_run_and_leaves_no_process(
     folder = temporary_folder(pids[0])
     runner.send_signal(number)
     assert runner.wait(timeout=60) == code
-    assert run_directory.read_status(run_dir).phase == "Suspended"
+    assert local_runs.read_status(run_dir).phase == "Suspended"
     assert all(is_gone(pid) for pid in pids)
     assert not folder.exists()
     if number is signal.SIGINT:
@@ -162,7 +162,7 @@ def test_after_kill_9_children_end_and_the_next_run_ends_what_is_left(
     runner.wait()
     wait_for(lambda: is_gone(learner))
     assert not is_gone(engine), "it ignores SIGTERM, and its parent's end is not its own"
-    assert run_directory.read_status(run_dir).phase in ("Starting", "Running")
+    assert local_runs.read_status(run_dir).phase in ("Starting", "Running")
     done = validate_job(manifest(learner="print('resumed')", rollout=SERVE))
     status = run_of(done, run_dir).execute()
     assert status.phase == "Succeeded"

@@ -8,7 +8,7 @@ import pytest
 from local_runs import ATTEMPT, job_of, run_of
 
 from gvm_api.status import JobStatus
-from gvm_cli.records import run_directory
+from gvm_cli.records import local_runs
 from gvm_cli.run.local import LocalRun, RunFailedError
 
 
@@ -73,4 +73,4 @@ def test_a_port_that_was_taken_before_the_start_fails_the_run_and_nothing_is_sta
     ):
         run.execute()
     assert not (tmp_path / "logs").exists()
-    assert run_directory.read_status(tmp_path).phase == "Failed"
+    assert local_runs.read_status(tmp_path).phase == "Failed"

@@ -17,7 +17,7 @@ from gvm_api.load import InvalidJobError, validate_job
 from gvm_api.progress import Progress, Waiting
 from gvm_api.status import JobProgress, JobStatus, MeanReward
 from gvm_api.tokens import read_token
-from gvm_cli.records import run_directory
+from gvm_cli.records import local_runs
 from gvm_cli.run.local import LocalRun, RunFailedError
 
 
@@ -30,7 +30,7 @@ def test_a_run_starts_what_is_rendered_and_ends_with_its_learner(tmp_path: Path)
     run = run_of(job_of(learner=code, replicas={"rollout": 2}), tmp_path)
     status = run.execute()
     assert (status.phase, status.restarts, status.message) == ("Succeeded", 0, "")
-    assert run_directory.read_status(tmp_path) == status
+    assert local_runs.read_status(tmp_path) == status
     assert status.completion_time is not None
     assert (status.role("rollout").desired, status.role("rollout").ready, status.role("learner").desired) == (0, 0, 0)
     environment = ast.literal_eval(log(tmp_path, "learner-0"))
@@ -68,7 +68,7 @@ def test_a_learner_that_fails_too_often_fails_the_run_with_code_log_and_last_lin
     first, *rest = str(raised.value).splitlines()
     assert first == f"learner-0 ended with exit code 1: out of memory; see {tmp_path}/logs/learner-0.log (restarts: 1)"
     assert rest == ["attempt 1", "out of memory", "attempt 2", "out of memory"]
-    status = run_directory.read_status(tmp_path)
+    status = local_runs.read_status(tmp_path)
     assert (status.phase, status.restarts, status.message) == ("Failed", 1, first)
     assert status.role("learner").failed == 1
 
@@ -132,7 +132,7 @@ def test_a_server_that_dies_for_ever_fails_the_run(tmp_path: Path) -> None:
     assert first == f"{end} (after 5 restarts)"
     assert rest == ["no memory"] * 6
     assert list(dict.fromkeys(filter(None, seen))) == [f"{end}; restarting in {pause} s" for pause in (1, 2, 4, 8, 16)]
-    assert run_directory.read_status(tmp_path).phase == "Failed"
+    assert local_runs.read_status(tmp_path).phase == "Failed"
 
 
 @pytest.mark.parametrize(
@@ -148,7 +148,7 @@ def test_a_server_that_dies_for_ever_fails_the_run(tmp_path: Path) -> None:
 def test_a_deadline_that_passes_fails_the_run(tmp_path: Path, policy: dict[str, int], message: str) -> None:
     with pytest.raises(RunFailedError, match=re.escape(message)):
         run_of(job_of(learner="import time; time.sleep(3600)", policy=policy), tmp_path).execute()
-    assert run_directory.read_status(tmp_path).phase == "Failed"
+    assert local_runs.read_status(tmp_path).phase == "Failed"
 
 
 def test_the_startup_deadline_no_longer_counts_once_the_learner_runs_and_its_progress_is_shown(tmp_path: Path) -> None:
@@ -177,7 +177,7 @@ def test_the_startup_deadline_no_longer_counts_once_the_learner_runs_and_its_pro
     assert seen[-1][1] == Progress(
         phase="Running", stage="train", iteration=3, max_iterations=7, step=12, accuracy=0.75, waiting=waiting
     )
-    assert run_directory.read_status(tmp_path) == status
+    assert local_runs.read_status(tmp_path) == status
 
 
 def test_stale_progress_from_an_earlier_run_does_not_mark_this_one_running(tmp_path: Path) -> None:
@@ -186,7 +186,7 @@ def test_stale_progress_from_an_earlier_run_does_not_mark_this_one_running(tmp_p
     seen: list[tuple[JobStatus, Progress | None]] = []
     job = job_of(learner=learner, allocator=remembers)
     reached = JobProgress(iteration=2, accuracy=0.5)
-    run_directory.write_status(tmp_path, JobStatus(phase="Failed", progress=reached, completion_time="t"))
+    local_runs.write_status(tmp_path, JobStatus(phase="Failed", progress=reached, completion_time="t"))
     run_of(job, tmp_path, lambda *both: seen.append(both)).execute()
     shown = {(s.phase, s.progress.iteration, s.progress.accuracy, s.completion_time) for s, _ in seen}
     assert shown == {("Starting", 2, 0.5, None)}
@@ -217,7 +217,7 @@ def test_a_command_that_cannot_be_started_fails_the_run(tmp_path: Path) -> None:
     wish["spec"]["rollout"]["podTemplate"]["spec"]["containers"][0]["command"] = ["/opt/wrapper.sh"]
     with pytest.raises(RunFailedError, match=r"^rollout-0: '/opt/wrapper.sh' cannot be started \(.*No such file"):
         run_of(validate_job(wish), tmp_path).execute()
-    assert run_directory.read_status(tmp_path).phase == "Failed"
+    assert local_runs.read_status(tmp_path).phase == "Failed"
 
 
 def test_arguments_and_variables_of_the_pod_template_count_here_too(tmp_path: Path) -> None:
@@ -254,10 +254,10 @@ def test_a_finished_run_only_fails_if_the_learner_has_continued_it(tmp_path: Pat
         "pathlib.Path(os.environ['GVM_TERMINATION_LOG']).write_text('InvalidInput: other prompts')\n"
         "sys.exit(1)"
     )
-    run_directory.write_status(tmp_path, JobStatus(phase="Succeeded"))
+    local_runs.write_status(tmp_path, JobStatus(phase="Succeeded"))
     with pytest.raises(InvalidJobError, match="other prompts"):
         run_of(job_of(learner=code), tmp_path).execute()
-    assert run_directory.read_status(tmp_path).phase == phase
+    assert local_runs.read_status(tmp_path).phase == phase
 
 
 def test_a_learner_that_cannot_use_its_input_is_not_started_again(tmp_path: Path) -> None:
@@ -268,7 +268,7 @@ def test_a_learner_that_cannot_use_its_input_is_not_started_again(tmp_path: Path
     with pytest.raises(InvalidJobError, match=r"^spec\.dataset\.path: no such file$"):
         run_of(job_of(learner=code, policy={"backoffLimit": 5}), tmp_path / "run").execute()
     assert (tmp_path / "run" / "attempts").read_text() == "1"
-    status = run_directory.read_status(tmp_path / "run")
+    status = local_runs.read_status(tmp_path / "run")
     assert (status.phase, status.restarts, status.message) == ("Failed", 0, "spec.dataset.path: no such file")
 
 
@@ -302,7 +302,7 @@ def test_a_run_that_is_resumed_keeps_its_beginning_and_its_restarts_but_not_thei
     code = ATTEMPT + "sys.exit(0 if attempt == 4 else 7)"
     job = job_of(learner=code, policy={"backoffLimit": 2})
     before = JobStatus(phase="Suspended", restarts=2, start_time="2026-01-01T00:00:00Z")
-    run_directory.write_status(tmp_path, before)
+    local_runs.write_status(tmp_path, before)
     (tmp_path / "attempts").write_text("1")
     status = run_of(job, tmp_path).execute()
     assert (status.phase, status.restarts, status.start_time) == ("Succeeded", 4, "2026-01-01T00:00:00Z")
@@ -344,7 +344,7 @@ def test_failure_message_includes_the_learner_error(tmp_path: Path) -> None:
     assert any(message.startswith(first) for message in seen)
     message = f"learner-0 ended with exit code 1: RuntimeError: no luck the 2. time; see {path} (restarts: 1)"
     assert str(raised.value).splitlines()[0] == message
-    assert run_directory.read_status(tmp_path).message == message
+    assert local_runs.read_status(tmp_path).message == message
 
 
 def test_full_disk_fails_the_run_at_once_with_the_learner_message(tmp_path: Path) -> None:
@@ -352,7 +352,7 @@ def test_full_disk_fails_the_run_at_once_with_the_learner_message(tmp_path: Path
     code = ATTEMPT + FIND_LOG + f"log.write_text('StorageUnusable: {words}')\nsys.exit(1)"
     with pytest.raises(RunFailedError, match=f"^{words}$"):
         run_of(job_of(learner=code, policy={"backoffLimit": 5}), tmp_path).execute()
-    status = run_directory.read_status(tmp_path)
+    status = local_runs.read_status(tmp_path)
     assert (status.phase, status.restarts, status.message) == ("Failed", 0, words)
 
 
@@ -371,7 +371,7 @@ def test_failed_status_write_is_retried(tmp_path: Path) -> None:
     )
     with pytest.raises(RunFailedError, match=r"^learner-0 ended with exit code 1"):
         run_of(job_of(learner=code, policy={"backoffLimit": 0}, allocator=ALLOCATOR), tmp_path).execute()
-    assert run_directory.read_status(tmp_path).phase == "Failed"
+    assert local_runs.read_status(tmp_path).phase == "Failed"
 
 
 def test_learner_warning_is_passed_on_once(tmp_path: Path) -> None:
@@ -385,7 +385,7 @@ def test_learner_warning_is_passed_on_once(tmp_path: Path) -> None:
     ).execute()
     told = [message for number, message in enumerate(seen) if message != seen[number - 1]]
     assert [message[:12] for message in told if message] == ["6 is damaged", "learner-0 en"]
-    assert run_directory.read_status(tmp_path) == status
+    assert local_runs.read_status(tmp_path) == status
 
 
 def test_silent_learner_is_flagged_until_it_reports_again(tmp_path: Path) -> None:
@@ -393,7 +393,7 @@ def test_silent_learner_is_flagged_until_it_reports_again(tmp_path: Path) -> Non
     said = []
     for since in (None, 1e9, 1e9, None):
         local._set_progress(Progress(phase="Running", iteration=3, silent_since=since))
-        said.append(run_directory.read_status(tmp_path).message)
+        said.append(local_runs.read_status(tmp_path).message)
     assert (said[0], said[3]) == ("", "")
     assert said[1] == said[2]
     assert said[1].startswith("the learner has not reported since 01:46:40 UTC; see ")
@@ -426,4 +426,4 @@ def test_progress_renews_the_startup_deadline_and_the_same_report_does_not(tmp_p
 def test_the_mean_reward_reaches_the_status_with_its_type(tmp_path: Path) -> None:
     local, reward = run_of(job_of(), tmp_path), MeanReward(mean=0.9, low=0.8, high=0.95)
     local._set_progress(Progress(phase="Running", eval_reward=reward))
-    assert local._status.progress.eval_reward == run_directory.read_status(tmp_path).progress.eval_reward == reward
+    assert local._status.progress.eval_reward == local_runs.read_status(tmp_path).progress.eval_reward == reward

@@ -13,7 +13,7 @@ from gvm_api.load import validate_job, with_overrides
 from gvm_api.spec import LearnerSpec
 from gvm_api.spec.affects import Affects
 from gvm_cli.compare.settings import experiment
-from gvm_cli.records.run_directory import changes
+from gvm_cli.records.local_runs import changes
 from gvm_cli.run import baseline
 from gvm_operator.children.manifests import job_file
 from gvm_operator.children.site import JOB_FILE_NAME

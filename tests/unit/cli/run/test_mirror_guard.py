@@ -8,7 +8,7 @@ from typer.testing import CliRunner
 
 from gvm_api.load import validate_job
 from gvm_cli.main import app
-from gvm_cli.records import run_directory
+from gvm_cli.records import local_runs
 from gvm_cli.run import command
 
 
@@ -20,7 +20,7 @@ def test_a_new_run_needs_a_mirror_of_its_own(tmp_path, monkeypatch, url, is_refu
     job, earlier = manifest(), tmp_path / "runs/a"
     job["spec"] |= {"model": {"path": "org/model"}, "storage": {"mirror": {"url": "s3://b/one"}}}
     (earlier / "checkpoints/iteration-000005").mkdir(parents=True)
-    run_directory.write_job(earlier, validate_job(job))
+    local_runs.write_job(earlier, validate_job(job))
     (tmp_path / "runs/notes.txt").write_text("not a run")
     job["spec"]["storage"]["mirror"]["url"] = url
     (tmp_path / "job.yaml").write_text(json.dumps(job))

@@ -10,7 +10,7 @@ from typer.testing import CliRunner
 from gvm_api.spec import JobSpec
 from gvm_api.status import JobStatus
 from gvm_cli.main import app
-from gvm_cli.records import run_directory
+from gvm_cli.records import local_runs
 from gvm_cli.run import command
 from gvm_cli.run.resuming import schedule_warnings
 from gvm_trainer.checkpoints import Checkpoints
@@ -22,7 +22,7 @@ SPEC = {"model": {"path": "m"}, "dataset": {"path": "d"}, "evaluation": {"datase
 def started(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> list[tuple[str, bool, int]]:
     """What `gvm run` starts next to `run`, which has succeeded after 4 iterations."""
     monkeypatch.chdir(unpack(NEWEST.with_name("0.4.0.tar.gz"), tmp_path))
-    run_directory.write_status(Path("run"), JobStatus(phase="Succeeded"))
+    local_runs.write_status(Path("run"), JobStatus(phase="Succeeded"))
     started_runs = []
 
     def note(job, chosen, **_) -> None:

@@ -16,7 +16,7 @@ from safetensors import SafetensorError
 from gvm_api.iteration import IterationRecord
 from gvm_trainer.disk.storage import writing
 from gvm_trainer.process.termination import StorageError
-from gvm_trainer.records.run_directory import Records
+from gvm_trainer.records.run_writer import Records
 
 
 @contextmanager

@@ -17,7 +17,7 @@ from cluster_in_memory import new_job
 from gvm_api.load import InvalidJobError, load_job, validate_job
 from gvm_api.spec import GVMTrainingJob
 from gvm_api.status import JobProgress, JobStatus, Phase, RoleStatus
-from gvm_cli.records import run_directory
+from gvm_cli.records import local_runs
 
 
 def job_with(name: str = "a", **spec: Any) -> GVMTrainingJob:
@@ -26,13 +26,13 @@ def job_with(name: str = "a", **spec: Any) -> GVMTrainingJob:
 
 def make_run(directory: Path, phase: Phase | None, name: str = "a") -> None:
     directory.mkdir(parents=True)
-    run_directory.write_job(directory, job_with(name))
+    local_runs.write_job(directory, job_with(name))
     if phase is not None:
-        run_directory.write_status(directory, JobStatus(phase=phase))
+        local_runs.write_status(directory, JobStatus(phase=phase))
 
 
 def chosen(base: Path, *, job: str, fresh: bool) -> tuple[Path, bool]:
-    choice = run_directory.choose(base, job=job_with(job), fresh=fresh)
+    choice = local_runs.choose(base, job=job_with(job), fresh=fresh)
     return choice.path, choice.resumes
 
 
@@ -60,7 +60,7 @@ def test_a_new_run_starts_beside_one_that_succeeded(tmp_path: Path) -> None:
 
 
 def why(base: Path, *, fresh: bool = False) -> str:
-    return run_directory.choose(base, job=job_with(), fresh=fresh).why
+    return local_runs.choose(base, job=job_with(), fresh=fresh).why
 
 
 def test_reason_for_resuming_or_starting_a_new_run_is_reported(tmp_path: Path) -> None:
@@ -69,9 +69,9 @@ def test_reason_for_resuming_or_starting_a_new_run_is_reported(tmp_path: Path) -
     make_run(base, "Running")
     assert why(base) == ", which was interrupted"
     assert why(base, fresh=True) == f", next to {base} (--new)"
-    run_directory.write_status(base, JobStatus(phase="Failed"))
+    local_runs.write_status(base, JobStatus(phase="Failed"))
     assert why(base) == ", which failed"
-    run_directory.write_status(base, JobStatus(phase="Succeeded"))
+    local_runs.write_status(base, JobStatus(phase="Succeeded"))
     advice = f"to train it further with its own settings: gvm resume {base} --set algorithm.maxIterations=N"
     assert why(base) == f", next to {base}, which succeeded ({advice})"
 
@@ -83,10 +83,10 @@ def test_an_older_run_that_was_interrupted_is_named_and_resumed_by_its_directory
     assert why(base).endswith(f"{tmp_path / 'a-2'} --set algorithm.maxIterations=N)"), "nothing to resume"
     (base / "checkpoints" / "iteration-000001").mkdir(parents=True)
     assert why(base).endswith(f"(to resume {base}, which did not succeed, use --run-dir {base})")
-    assert run_directory.choose(base, job=job_with(), fresh=False, is_named=True).resumes
-    assert not run_directory.choose(base, job=job_with(), fresh=True, is_named=True).resumes
+    assert local_runs.choose(base, job=job_with(), fresh=False, is_named=True).resumes
+    assert not local_runs.choose(base, job=job_with(), fresh=True, is_named=True).resumes
     changed = job_with(dataset={"path": "other.jsonl"})
-    assert run_directory.choose(base, job=changed, fresh=False, is_named=True).path == tmp_path / "a-3"
+    assert local_runs.choose(base, job=changed, fresh=False, is_named=True).path == tmp_path / "a-3"
 
 
 @pytest.mark.parametrize("phase", ["Failed", "Suspended"])
@@ -94,27 +94,27 @@ def test_a_job_file_that_was_mended_before_the_first_iteration_is_a_new_run(tmp_
     base, mended = tmp_path / "a", job_with(dataset={"path": "right.jsonl"})
     make_run(base, phase)
     (base / "metrics.jsonl").write_text('{"iteration": 0}\n')
-    choice = run_directory.choose(base, job=mended, fresh=False)
+    choice = local_runs.choose(base, job=mended, fresh=False)
     assert (choice.path, choice.resumes) == (tmp_path / "a-2", False)
     assert (
         choice.why == f", next to {base}, which had no iteration yet, because the job file changed (spec.dataset.path)"
     )
     longer = job_with(algorithm={"maxIterations": 500})
-    assert run_directory.choose(base, job=longer, fresh=False).path == base, "what may change starts no new run"
-    with run_directory.lock(base), pytest.raises(InvalidJobError, match="is in use by another run"):
-        run_directory.choose(base, job=mended, fresh=False)
+    assert local_runs.choose(base, job=longer, fresh=False).path == base, "what may change starts no new run"
+    with local_runs.lock(base), pytest.raises(InvalidJobError, match="is in use by another run"):
+        local_runs.choose(base, job=mended, fresh=False)
 
 
 def test_a_job_file_that_was_changed_later_is_refused_and_starts_no_new_run(tmp_path: Path) -> None:
     base, changed = tmp_path / "a", job_with(dataset={"path": "right.jsonl"})
     make_run(base, "Failed")
     (base / "metrics.jsonl").write_text('{"iteration": 0}\n{"iteration": 1}\n')
-    assert run_directory.choose(base, job=changed, fresh=False).resumes
+    assert local_runs.choose(base, job=changed, fresh=False).resumes
     (base / "metrics.jsonl").unlink()
     (base / "checkpoints" / "iteration-000001").mkdir(parents=True)
-    assert run_directory.choose(base, job=changed, fresh=False).resumes
+    assert local_runs.choose(base, job=changed, fresh=False).resumes
     with pytest.raises(InvalidJobError, match=r"^spec\.dataset\.path: 'right\.jsonl' differs from 'd\.jsonl'"):
-        run_directory.check_same_job(changed, base)
+        local_runs.check_same_job(changed, base)
 
 
 def test_the_newest_run_counts_though_older_ones_were_removed(tmp_path: Path) -> None:
@@ -122,7 +122,7 @@ def test_the_newest_run_counts_though_older_ones_were_removed(tmp_path: Path) ->
     make_run(tmp_path / "a-9", "Running")
     make_run(tmp_path / "a-10", "Succeeded")
     assert chosen(tmp_path / "a", job="a", fresh=False) == (tmp_path / "a-11", False)
-    run_directory.write_status(tmp_path / "a-10", JobStatus(phase="Suspended"))
+    local_runs.write_status(tmp_path / "a-10", JobStatus(phase="Suspended"))
     assert chosen(tmp_path / "a", job="a", fresh=False) == (tmp_path / "a-10", True)
 
 
@@ -131,7 +131,7 @@ def test_another_job_s_directory_is_never_resumed(tmp_path: Path) -> None:
     make_run(tmp_path / "a-2", "Running", name="a-2")
     assert chosen(tmp_path / "a", job="a", fresh=False) == (tmp_path / "a", True)
     assert chosen(tmp_path / "a-2", job="a-2", fresh=False) == (tmp_path / "a-2", True)
-    run_directory.write_status(tmp_path / "a", JobStatus(phase="Succeeded"))
+    local_runs.write_status(tmp_path / "a", JobStatus(phase="Succeeded"))
     assert chosen(tmp_path / "a", job="a", fresh=False) == (tmp_path / "a-3", False)
 
 
@@ -174,7 +174,7 @@ def test_a_job_file_of_another_version_is_named_with_what_to_do(tmp_path: Path) 
     file = tmp_path / "a" / "job.yaml"
     file.write_text(file.read_text().rstrip() + "\n  formerly: 3\n")
     with pytest.raises(InvalidJobError) as raised:
-        run_directory.check_same_job(job_with(), tmp_path / "a")
+        local_runs.check_same_job(job_with(), tmp_path / "a")
     (problem,) = raised.value.problems
     assert problem.startswith(f"{file}: spec.formerly: unknown field")
     assert problem.endswith("; it cannot be resumed; start anew with gvm run FILE --new")
@@ -190,7 +190,7 @@ def test_a_broken_status_is_named(tmp_path: Path) -> None:
 
 def _try_to_lock(path: str, answers: Any) -> None:
     try:
-        run_directory.lock(Path(path))
+        local_runs.lock(Path(path))
         answers.put("locked")
     except InvalidJobError as error:
         answers.put(str(error))
@@ -206,7 +206,7 @@ def test_only_one_process_holds_a_run_directory(tmp_path: Path) -> None:
         process.join()
         return str(answers.get(timeout=1))
 
-    with run_directory.lock(tmp_path / "deep" / "a"):
+    with local_runs.lock(tmp_path / "deep" / "a"):
         assert (
             other()
             == f"--run-dir: {tmp_path}/deep/a is in use by another run; wait for it, or choose another directory"
@@ -218,7 +218,7 @@ def test_a_run_directory_that_cannot_be_made_is_an_input_fault(tmp_path: Path) -
     (tmp_path / "file").write_text("")
     for path in (tmp_path / "file", tmp_path / "file" / "a"):
         with pytest.raises(InvalidJobError, match=f"--run-dir: {path} cannot be written .*; choose another"):
-            run_directory.lock(path)
+            local_runs.lock(path)
 
 
 def test_a_read_only_run_directory_is_an_input_fault_though_its_lock_can_be_opened() -> None:
@@ -230,7 +230,7 @@ def test_a_read_only_run_directory_is_an_input_fault_though_its_lock_can_be_open
         os.seteuid(65534 if user == 0 else user)  # root may write everywhere
         try:
             with pytest.raises(InvalidJobError, match=f"--run-dir: {path} cannot be written .*; choose another"):
-                run_directory.lock(path)
+                local_runs.lock(path)
         finally:
             os.seteuid(user)
             path.chmod(0o755)
@@ -239,7 +239,7 @@ def test_a_read_only_run_directory_is_an_input_fault_though_its_lock_can_be_open
 def test_a_job_file_that_cannot_be_written_is_named(tmp_path: Path) -> None:
     (tmp_path / ".job.yaml.writing").mkdir()
     with pytest.raises(InvalidJobError, match=r"--run-dir: \S+/job\.yaml cannot be written \(Is a directory\)"):
-        run_directory.write_job(tmp_path, job_with())
+        local_runs.write_job(tmp_path, job_with())
 
 
 @pytest.mark.parametrize(
@@ -263,7 +263,7 @@ def test_a_job_file_that_cannot_be_written_is_named(tmp_path: Path) -> None:
 )
 def test_a_resumed_job_may_change_what_does_not_affect_the_result(tmp_path: Path, changed: dict[str, Any]) -> None:
     make_run(tmp_path / "a", "Failed")
-    run_directory.check_same_job(job_with(**changed), tmp_path / "a")
+    local_runs.check_same_job(job_with(**changed), tmp_path / "a")
 
 
 def test_a_resumed_job_may_change_the_limits_of_its_parts_and_tools_but_not_a_weight(tmp_path: Path) -> None:
@@ -274,15 +274,15 @@ def test_a_resumed_job_may_change_the_limits_of_its_parts_and_tools_but_not_a_we
         return {"reward": {"parts": [part | limits | seconds]}, "environment": {"tools": ["task:add"]} | limits | steps}
 
     (tmp_path / "job.yaml").write_text(json.dumps(new_job("a", **spec())))
-    run_directory.check_same_job(job_with(**spec(concurrency=3)), tmp_path)
+    local_runs.check_same_job(job_with(**spec(concurrency=3)), tmp_path)
     with pytest.raises(InvalidJobError, match=r"^spec\.reward\.parts\.right\.weight: 2\.0 differs"):
-        run_directory.check_same_job(job_with(**spec(weight=2.0)), tmp_path)
+        local_runs.check_same_job(job_with(**spec(weight=2.0)), tmp_path)
 
 
 def test_a_run_resumes_without_the_scheduler_that_is_no_longer_accepted(tmp_path: Path) -> None:
     recorded = new_job("a", learner={"deepspeed": {"scheduler": {"type": "WarmupLR"}}})
     (tmp_path / "job.yaml").write_text(json.dumps(recorded))
-    run_directory.check_same_job(job_with(), tmp_path)
+    local_runs.check_same_job(job_with(), tmp_path)
 
 
 def test_a_resumed_job_may_change_nothing_else_and_each_change_is_named(tmp_path: Path) -> None:
@@ -291,7 +291,7 @@ def test_a_resumed_job_may_change_nothing_else_and_each_change_is_named(tmp_path
         algorithm={"name": "grpo"}, learner={"deepspeed": {"fp16": {"enabled": True}}}, rollout={"maxResponseTokens": 9}
     )
     with pytest.raises(InvalidJobError) as raised:
-        run_directory.check_same_job(other, tmp_path / "a")
+        local_runs.check_same_job(other, tmp_path / "a")
     ways = f"change it back, continue with gvm resume {tmp_path / 'a'}, or start anew with gvm run FILE --new"
     fix = f"in {tmp_path / 'a'}, which would be resumed; {ways}"
     assert raised.value.problems == [
@@ -303,7 +303,7 @@ def test_a_resumed_job_may_change_nothing_else_and_each_change_is_named(tmp_path
 
 def test_the_job_file_is_read_back_as_it_was(tmp_path: Path) -> None:
     job = job_with(learner={"learningRate": 1e-7}, model={"path": "m", "revision": "1234e5"})
-    run_directory.write_job(tmp_path, job)
+    local_runs.write_job(tmp_path, job)
     assert load_job(tmp_path / "job.yaml") == job.model_copy(
         update={"metadata": job.metadata.model_copy(update={"namespace": "default"})}
     )
@@ -311,15 +311,15 @@ def test_the_job_file_is_read_back_as_it_was(tmp_path: Path) -> None:
 
 
 def test_the_status_is_read_back_as_it_was(tmp_path: Path) -> None:
-    assert run_directory.read_status(tmp_path) == JobStatus()
+    assert local_runs.read_status(tmp_path) == JobStatus()
     status = JobStatus(
         phase="Running",
         roles=(RoleStatus.of("rollout", desired=2, ready=1, failed=0),),
         progress=JobProgress(iteration=3, accuracy=0.5),
         start_time="2026-01-01T00:00:00Z",
     )
-    run_directory.write_status(tmp_path, status)
-    assert run_directory.read_status(tmp_path) == status
+    local_runs.write_status(tmp_path, status)
+    assert local_runs.read_status(tmp_path) == status
     assert [p.name for p in tmp_path.iterdir()] == ["status.json"]
     content = json.loads((tmp_path / "status.json").read_text())
     assert content["startTime"] == "2026-01-01T00:00:00Z"
@@ -333,15 +333,15 @@ def test_a_status_of_another_release_is_read_without_the_fields_that_only_it_kno
         "roles": [{"name": "learner", "desired": 1, "evicted": 1}],
     }
     (tmp_path / "status.json").write_text(json.dumps(fields))
-    status = run_directory.read_status(tmp_path)
+    status = local_runs.read_status(tmp_path)
     assert (status.phase, status.role("learner").desired) == ("Succeeded", 1)
     (tmp_path / "status.json").write_text(json.dumps({"phase": "Dreaming"}))
     with pytest.raises(InvalidJobError, match="is not a valid status file"):
-        run_directory.read_status(tmp_path)
+        local_runs.read_status(tmp_path)
 
 
 def test_a_line_of_metrics_that_is_still_being_written_is_left_out(tmp_path: Path) -> None:
-    assert run_directory.read_metrics(tmp_path) == []
+    assert local_runs.read_metrics(tmp_path) == []
     path = tmp_path / "metrics.jsonl"
     for text, iterations in (
         ("", []),
@@ -351,9 +351,9 @@ def test_a_line_of_metrics_that_is_still_being_written_is_left_out(tmp_path: Pat
         ('{"iteration": 0}\n{"iteration": 1}\n', [0, 1]),
     ):
         path.write_text(text)
-        assert [line.iteration for line in run_directory.read_metrics(tmp_path)] == iterations
+        assert [line.iteration for line in local_runs.read_metrics(tmp_path)] == iterations
 
 
 def test_corrupt_metrics_line_is_skipped(tmp_path: Path) -> None:
     (tmp_path / "metrics.jsonl").write_bytes(b'{"iteration": 0}\n{"itera{"iteration": 1}\n\xff\xfe\n{"iteration": 2}\n')
-    assert [line.iteration for line in run_directory.read_metrics(tmp_path)] == [0, 2]
+    assert [line.iteration for line in local_runs.read_metrics(tmp_path)] == [0, 2]
