@@ -26,7 +26,7 @@ from tests.support.job_files import Settings, read_job, set_fields
 from gvm_api import yaml_format
 from gvm_api.iteration import IterationRecord
 from gvm_api.run_directory import RunDirectory
-from gvm_cli.local_gpus import query
+from gvm_cli.checks.local_gpus import query
 from gvm_cli.run.gpus import visible_gpus
 
 MODELS: dict[Device, str] = {"cuda": "Qwen/Qwen2.5-Math-1.5B", "cpu": rehearsal.MODEL}

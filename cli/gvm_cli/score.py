@@ -13,9 +13,9 @@ from pydantic import ValidationError
 from gvm_api.limits import read_lines
 from gvm_api.load import load_with_warnings, spec_error
 from gvm_api.spec import RewardSpec
+from gvm_cli.checks.job_inputs import learner_variables
+from gvm_cli.checks.packages import missing_package
 from gvm_cli.job_argument import Overrides
-from gvm_cli.job_inputs import learner_variables
-from gvm_cli.packages import missing_package
 
 
 def score(

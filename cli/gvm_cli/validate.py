@@ -5,9 +5,9 @@ from typing import Annotated
 
 import typer
 
-from gvm_cli.job_advice import efficiency_advice
+from gvm_cli.checks.job_advice import efficiency_advice
+from gvm_cli.checks.job_checks import STATIC_CHECKS, Static, check_job, is_static, warn
 from gvm_cli.job_argument import JobFile, Overrides, read_here
-from gvm_cli.job_checks import STATIC_CHECKS, Static, check_job, is_static, warn
 from gvm_cli.plan.volume import volume_warnings
 
 

@@ -17,7 +17,7 @@ from tests.support.sequences.machine import Machine
 from typer.testing import CliRunner
 
 from gvm_api.run_directory import RunDirectory
-from gvm_cli.job_checks import STATIC_CHECKS
+from gvm_cli.checks.job_checks import STATIC_CHECKS
 from gvm_cli.main import app
 from gvm_trainer.disk.checksums import SUMS, write_sums
 

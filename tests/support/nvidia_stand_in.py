@@ -26,4 +26,4 @@ def nvidia_smi(folder: Path, monkeypatch: pytest.MonkeyPatch, *gpus: str, slices
     (folder / "nvidia-smi").chmod(0o755)
     monkeypatch.setenv("PATH", str(folder))
     monkeypatch.delenv("CUDA_VISIBLE_DEVICES", raising=False)
-    monkeypatch.setattr("gvm_cli.local_gpus._DEVICE_FILES", folder)
+    monkeypatch.setattr("gvm_cli.checks.local_gpus._DEVICE_FILES", folder)

@@ -9,7 +9,7 @@ from gvm_api.run_directory import RunDirectory
 from gvm_api.run_inputs import ModelOrigin, RunInputs
 from gvm_api.run_models import RunModels, run_of_model
 from gvm_api.spec import ModelSpec
-from gvm_cli.job_checks import warn
+from gvm_cli.checks.job_checks import warn
 from gvm_host.model_fingerprint import describe_model
 from gvm_host.model_folder import is_adapter, is_hub_id, read_adapter_config
 from gvm_operator.children.site import RUN_DIR

@@ -14,13 +14,13 @@ from gvm_api.run_inputs import RunInputs, SourceJob
 from gvm_api.run_models import ChosenModel, NoSuchModelError, RunModels
 from gvm_api.spec import GVMTrainingJob, JobSpec
 from gvm_api.spec.job import POLICY_PATH
+from gvm_cli.checks.job_checks import warn
+from gvm_cli.checks.packages import missing_package
 from gvm_cli.export import card, hub, writing
 from gvm_cli.export.base import Base, check_base, find_base
 from gvm_cli.export.serving import adapt_for_serving
 from gvm_cli.export.snippet import frame_notes, snippet
 from gvm_cli.export.writing import Format
-from gvm_cli.job_checks import warn
-from gvm_cli.packages import missing_package
 from gvm_cli.records.location import NAMESPACE_HELP, Location, RunArgument, open_location
 from gvm_cli.records.run import open_run
 from gvm_cli.terminal import exit_on_problems, printable

@@ -16,8 +16,8 @@ from gvm_api.model_size import ModelSize
 from gvm_api.run_inputs import RunInputs
 from gvm_api.run_models import RunModels
 from gvm_api.spec import GVMTrainingJob, JobSpec
-from gvm_cli.job_checks import warn
-from gvm_cli.model_configuration import configuration_here
+from gvm_cli.checks.job_checks import warn
+from gvm_cli.checks.model_configuration import configuration_here
 from gvm_cli.records import reader_pod
 from gvm_cli.records.job_files import JobFiles
 from gvm_cli.records.kubectl import ClusterFilesError, Kubectl, Manifest

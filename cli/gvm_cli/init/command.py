@@ -11,13 +11,13 @@ import typer
 
 from gvm_api.errors import SpecWarning
 from gvm_api.load import InvalidJobError, parse_job
+from gvm_cli.checks.job_checks import warn
 from gvm_cli.files import replace_file
 from gvm_cli.init.machine import choose_machine
 from gvm_cli.init.model import read_model
 from gvm_cli.init.plan import DEFAULT_DATASET, DataPlan, RewardPlan
 from gvm_cli.init.recipe import Recipe
 from gvm_cli.init.sizing import sized_job
-from gvm_cli.job_checks import warn
 from gvm_cli.plan.gpus import DEFAULT_GPU, GPUS
 from gvm_cli.terminal import printable
 from gvm_host.model_folder import is_adapter, is_hub_id

@@ -7,7 +7,7 @@ from dataclasses import replace
 
 from gvm_api.figures.wording import counted
 from gvm_api.spec import DatasetSpec, EvaluationDataset
-from gvm_cli.hub_data import UnknownConfigError, preview
+from gvm_cli.checks.hub_data import UnknownConfigError, preview
 from gvm_cli.init.columns import choose_columns
 from gvm_cli.init.known_rates import rates_column
 from gvm_cli.init.plan import ANSWERS, DEFAULT_DATASET, QUESTIONS, DataPlan

@@ -3,7 +3,7 @@
 import re
 from dataclasses import dataclass, replace
 
-from gvm_cli.local_gpus import LocalGpu, detect_gpus
+from gvm_cli.checks.local_gpus import LocalGpu, detect_gpus
 from gvm_cli.plan.command import memory_here
 from gvm_cli.plan.gpus import DEFAULT_GPU, GPUS, GPUS_PER_NODE, gpu_named
 from gvm_cli.plan.learner import PROCESS_MEMORY

@@ -8,8 +8,8 @@ from typing import Any
 
 from gvm_api.errors import SpecError, SpecWarning
 from gvm_api.spec import DatasetSpec, JobSpec, ModelSpec
-from gvm_cli.model_configuration import DamagedFileError, read_chat_template, read_configuration, without_adapter
-from gvm_cli.model_support import check_job_model
+from gvm_cli.checks.model_configuration import DamagedFileError, read_chat_template, read_configuration, without_adapter
+from gvm_cli.checks.model_support import check_job_model
 from gvm_cli.plan.model_shape import ModelShape, model_shape
 from gvm_host.model_folder import check_model_files
 from gvm_host.model_verdict import Verdict, verdict_on

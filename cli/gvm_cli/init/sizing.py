@@ -8,6 +8,7 @@ from gvm_api.figures.wording import counted
 from gvm_api.job_file.recommended import baseline_advice
 from gvm_api.load import parse_job
 from gvm_api.spec import GVMTrainingJob, JobSpec
+from gvm_cli.checks.job_advice import repeats_advice
 from gvm_cli.init.cpu_sizing import sized_for_cpus
 from gvm_cli.init.grace_period import grace_period
 from gvm_cli.init.job_text import job_text
@@ -18,7 +19,6 @@ from gvm_cli.init.plan import Fields
 from gvm_cli.init.promise.rule import Placement, promised_placement
 from gvm_cli.init.recipe import Recipe, recipe_fields
 from gvm_cli.init.resources import DISK, sized_resources
-from gvm_cli.job_advice import repeats_advice
 from gvm_cli.plan.estimate import estimate
 from gvm_cli.plan.gpus import GPUS
 from gvm_cli.plan.learner import PROCESS_MEMORY

@@ -16,10 +16,10 @@ from gvm_api.job_file.small_data import fits_itself, fitted, fitting_warnings
 from gvm_api.load import load_with_warnings
 from gvm_api.spec import GVMTrainingJob, JobSpec, ModelSpec
 from gvm_api.spec.teacher import TEACHER, blaming_the_teacher
-from gvm_cli.data_size import training_sizes
+from gvm_cli.checks.data_size import training_sizes
+from gvm_cli.checks.job_checks import warn
+from gvm_cli.checks.model_configuration import read_configuration
 from gvm_cli.job_argument import Overrides
-from gvm_cli.job_checks import warn
-from gvm_cli.model_configuration import read_configuration
 from gvm_cli.plan import tables
 from gvm_cli.plan.cpus import Room, cpu_faults, estimate_on_cpus
 from gvm_cli.plan.estimate import check_gpus, estimate

@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from typing import Any
 
 from gvm_api.model_size import ModelSize, language_config
-from gvm_cli.model_configuration import meta_model
+from gvm_cli.checks.model_configuration import meta_model
 from gvm_cli.plan.layer_details import OTHER_FAMILY_FACTOR, LayerDetails
 
 _OTHER_MODEL = "plan with a model of a similar size (gvm plan --model)"

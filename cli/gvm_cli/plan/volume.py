@@ -8,7 +8,7 @@ from gvm_api import resolved
 from gvm_api.errors import SpecWarning
 from gvm_api.model_size import ModelSize
 from gvm_api.spec import JobSpec
-from gvm_cli.model_configuration import configuration_here
+from gvm_cli.checks.model_configuration import configuration_here
 from gvm_cli.plan.gpus import GB
 from gvm_cli.plan.learner import checkpoint_bytes
 from gvm_cli.plan.model_shape import model_shape

@@ -17,9 +17,9 @@ from gvm_api.figures.wording import percent
 from gvm_api.load import InvalidJobError
 from gvm_api.spec.teacher import TEACHER
 from gvm_api.trial import PROBE_PROMPTS, Forecast, Interval, Probe, Quantiles
+from gvm_cli.checks.job_checks import check_job, warn
+from gvm_cli.checks.packages import exit_unless_installed
 from gvm_cli.job_argument import JobFile, Overrides, read_here
-from gvm_cli.job_checks import check_job, warn
-from gvm_cli.packages import exit_unless_installed
 from gvm_cli.probe.advice import Advice, advise, format_saving
 from gvm_cli.probe.verdict import Verdict, verdict_on
 from gvm_cli.run.gpus import visible_gpus

@@ -1,4 +1,4 @@
-"""Run directories: which one a run uses, whether it resumes, and the files at the top."""
+"""The run directories of `gvm run`: which one a run uses, whether it resumes, and the files at the top."""
 
 import fcntl
 import json

@@ -12,7 +12,7 @@ from gvm_api.load import InvalidJobError, validate_job, with_overrides
 from gvm_api.run_directory import RunDirectory
 from gvm_api.run_inputs import RunInputs
 from gvm_api.spec import GVMTrainingJob, JobSpec
-from gvm_cli.job_checks import warn
+from gvm_cli.checks.job_checks import warn
 from gvm_cli.terminal import printable
 
 

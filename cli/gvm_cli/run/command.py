@@ -17,9 +17,9 @@ from gvm_api.run_directory import RunDirectory
 from gvm_api.run_inputs import conventions_of_run
 from gvm_api.spec import GVMTrainingJob
 from gvm_api.spec.mirror import MirrorSpec
+from gvm_cli.checks.job_checks import Static, check_job, warn
+from gvm_cli.checks.packages import exit_unless_installed
 from gvm_cli.job_argument import JobFile, Overrides, read_here
-from gvm_cli.job_checks import Static, check_job, warn
-from gvm_cli.packages import exit_unless_installed
 from gvm_cli.records import local_runs
 from gvm_cli.report.command import write_report
 from gvm_cli.run.display import Display

@@ -22,8 +22,8 @@ from gvm_api.load import InvalidJobError, validate_job, with_overrides
 from gvm_api.rewind import LEARNING_RATE, Rewind
 from gvm_api.spec import KIND, GVMTrainingJob
 from gvm_api.status import TERMINAL, JobStatus
+from gvm_cli.checks.job_checks import warn
 from gvm_cli.cluster_job import create_job, no_such_job
-from gvm_cli.job_checks import warn
 from gvm_cli.records.local_runs import changes
 from gvm_cli.run import going_back_in_cluster
 from gvm_cli.run.going_back import deleting_later

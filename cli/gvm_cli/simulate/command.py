@@ -8,9 +8,9 @@ import typer
 from gvm_api.load import load_with_warnings
 from gvm_api.run_directory import RunDirectory
 from gvm_api.spec import AlgorithmName, GVMTrainingJob
+from gvm_cli.checks.job_checks import warn
 from gvm_cli.files import check_page_name
 from gvm_cli.job_argument import Overrides
-from gvm_cli.job_checks import warn
 from gvm_cli.simulate.modes import simulate_on_log, simulate_on_run, simulate_synthetic
 from gvm_cli.terminal import exit_on_problems
 

@@ -8,8 +8,8 @@ from typing import TYPE_CHECKING, Any
 import typer
 
 from gvm_api.spec import GVMTrainingJob
+from gvm_cli.checks.job_checks import warn
 from gvm_cli.files import replace_file
-from gvm_cli.job_checks import warn
 from gvm_cli.terminal import new_console, print_table, printable
 
 if TYPE_CHECKING:

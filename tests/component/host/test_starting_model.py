@@ -15,7 +15,7 @@ from transformers import AutoModelForCausalLM
 from gvm_api.load import InvalidJobError
 from gvm_api.run_conventions import CURRENT, RunConventions
 from gvm_api.spec import GVMTrainingJob, JobSpec, LoraSpec, ModelSpec
-from gvm_cli.job_checks import check_job
+from gvm_cli.checks.job_checks import check_job
 from gvm_host import adapter_fields
 from gvm_host.model_source import locate
 from gvm_trainer.dry_run.findings import Request

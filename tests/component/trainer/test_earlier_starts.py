@@ -16,7 +16,7 @@ from gvm_api.run_directory import RunDirectory
 from gvm_api.run_inputs import ModelOrigin
 from gvm_api.spec import GVMTrainingJob
 from gvm_api.trial import TRIAL
-from gvm_cli.job_checks import check_job
+from gvm_cli.checks.job_checks import check_job
 from gvm_trainer.checkpoints.conventions import find_conventions
 
 UP_TO_0_8_0 = [

@@ -16,7 +16,7 @@ from tokenizers import Tokenizer, decoders, models, pre_tokenizers
 from typer.testing import CliRunner
 
 from gvm_api.load import load_job
-from gvm_cli import dry_run
+from gvm_cli.checks import dry_run
 from gvm_cli.eval import command as eval_command
 from gvm_cli.main import app
 from gvm_trainer.dry_run.findings import Finding, Request

@@ -29,7 +29,7 @@ from gvm_api import env
 from gvm_api.load import InvalidJobError, load_job
 from gvm_api.run_directory import RunDirectory
 from gvm_api.status import JobStatus
-from gvm_cli.job_checks import STATIC_CHECKS
+from gvm_cli.checks.job_checks import STATIC_CHECKS
 from gvm_cli.main import app
 from gvm_cli.records import local_runs
 from gvm_cli.run.local import LocalRun, RunFailedError

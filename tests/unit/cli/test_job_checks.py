@@ -9,7 +9,7 @@ from job_cases import ROOT, job_with
 from typer.testing import CliRunner
 
 from gvm_api.load import InvalidJobError, validate_job
-from gvm_cli.job_checks import check_job
+from gvm_cli.checks.job_checks import check_job
 from gvm_cli.main import app
 
 FITTING = {

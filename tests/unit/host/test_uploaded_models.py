@@ -9,8 +9,8 @@ from cluster_in_memory import new_job
 from gvm_api import env
 from gvm_api.load import validate_job
 from gvm_api.spec import DatasetSpec, ModelSpec
+from gvm_cli.checks.job_checks import check_job
 from gvm_cli.eval.job import with_model
-from gvm_cli.job_checks import check_job
 from gvm_host import hub
 from gvm_host.model_folder import ambiguous_model, is_hub_id
 from gvm_host.model_source import locate

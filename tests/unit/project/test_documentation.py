@@ -17,7 +17,7 @@ from gvm_api.job_file.training_warnings import allocation_advice, training_warni
 from gvm_api.job_file.unused_fields import unused_fields
 from gvm_api.load import load_with_warnings, validate_job
 from gvm_api.model_size import ModelSize
-from gvm_cli.job_advice import efficiency_advice
+from gvm_cli.checks.job_advice import efficiency_advice
 from gvm_cli.main import COMMANDS, load
 
 ROOT = Path(__file__).parents[3]

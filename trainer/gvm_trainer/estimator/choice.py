@@ -17,7 +17,7 @@ _LOSSES = {"gspo": GSPO, "cispo": CISPO}
 
 
 def estimator_of(spec: JobSpec) -> Estimator:
-    """The gradient estimator of a job, to which `factory.training.build_estimator` adds the optional methods.
+    """The gradient estimator of a job, to which `factory.training.build_estimator` adds baseline and extensions.
 
     Raises:
         ValueError: the user's own advantage cannot be used.

@@ -1,4 +1,4 @@
-"""The engine of a job, with the loss and the hooks that its optional methods need."""
+"""The engine of a job, with the loss and the hooks that its baseline and extensions need."""
 
 from collections.abc import Iterator
 

@@ -1,4 +1,4 @@
-"""The interface through which optional methods take part in an iteration's updates.
+"""The interface through which fitted baselines and extensions take part in an iteration's updates.
 
 The implementations are in `extensions`, and `factory` chooses them. A method that also changes how prompts are sampled
 brings a `Schedule`, and one that needs the forward pass brings a `ForwardHook`.
@@ -28,7 +28,7 @@ class MiniBatch:
 
 
 class Extension:
-    """An optional method on rank 0. Its hooks are called in the order below, and by default they change nothing."""
+    """A method on rank 0. Its hooks are called in the order below, and by default they change nothing."""
 
     async def start(self) -> None:
         """Check what the method needs, once the servers and the allocator are ready."""

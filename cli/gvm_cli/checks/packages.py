@@ -10,15 +10,15 @@ import typer
 from gvm_api import resolved
 from gvm_api.errors import SpecError, SpecWarning
 from gvm_api.spec import JobSpec, PodSpec
-from gvm_cli.compilers import flashinfer_problem, triton_problem
-from gvm_cli.local_gpus import DRIVER, VARIABLE, detect_gpus
+from gvm_cli.checks.compilers import flashinfer_problem, triton_problem
+from gvm_cli.checks.local_gpus import DRIVER, VARIABLE, detect_gpus
 
 _FOR_A_RUN = ("vllm", "torch", "deepspeed", "transformers", "mpmath")
 
 
 def bundled_folder(name: str) -> Path:
     """The repository's folder `examples` or `requirements`: the wheel's copy, or the folder itself in a clone."""
-    package = Path(__file__).parent
+    package = Path(__file__).parents[1]
     return package / "bundled" / name if (package / "bundled").is_dir() else package.parents[1] / name
 
 

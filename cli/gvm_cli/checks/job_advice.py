@@ -9,8 +9,8 @@ from gvm_api.model_size import ModelSize
 from gvm_api.rounds import usual_width
 from gvm_api.spec import JobSpec
 from gvm_api.spec.training import MAX_PROMPTS
-from gvm_cli.data_size import training_sizes
-from gvm_cli.model_configuration import configuration_here
+from gvm_cli.checks.data_size import training_sizes
+from gvm_cli.checks.model_configuration import configuration_here
 
 _TINY_MODEL = 1_000_000
 """Parameters up to which the predictor of policy gvm may read every prompt, as it does without `cost: total`."""

@@ -12,8 +12,8 @@ from typing import Any, Literal
 
 from gvm_api.errors import SpecError, SpecWarning
 from gvm_api.spec import JobSpec, ModelSpec
-from gvm_cli.local_gpus import detect_gpus
-from gvm_cli.model_configuration import meta_model, without_adapter
+from gvm_cli.checks.local_gpus import detect_gpus
+from gvm_cli.checks.model_configuration import meta_model, without_adapter
 from gvm_host.linear_attention import COST, KERNELS, has_linear_attention, missing_kernels_warning
 from gvm_host.model_folder import base_of, check_positions
 from gvm_host.model_verdict import OTHER_CODE, architecture_of, verdict_on, verdicts

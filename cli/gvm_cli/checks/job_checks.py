@@ -17,16 +17,16 @@ from gvm_api.model_size import ModelSize
 from gvm_api.run_conventions import CURRENT, RunConventions
 from gvm_api.spec import GVMTrainingJob, JobSpec
 from gvm_api.spec.teacher import TEACHER, blaming_the_teacher
-from gvm_cli.dry_run import dry_run
-from gvm_cli.model_configuration import cache_configuration, configuration_here, without_adapter
-from gvm_cli.model_support import (
+from gvm_cli.checks.dry_run import dry_run
+from gvm_cli.checks.model_configuration import cache_configuration, configuration_here, without_adapter
+from gvm_cli.checks.model_support import (
     check_job_model,
     check_learner_knows,
     kernel_warnings,
     unless_other_image,
     untried_kernels,
 )
-from gvm_cli.queue_checks import queue_warnings
+from gvm_cli.checks.queue_checks import queue_warnings
 from gvm_cli.terminal import printable, progress
 from gvm_host.model_folder import (
     ambiguous_model,

@@ -11,7 +11,7 @@ from importlib.util import find_spec
 from pathlib import Path
 
 from gvm_api.errors import SpecError
-from gvm_cli.local_gpus import LocalGpu
+from gvm_cli.checks.local_gpus import LocalGpu
 
 _INSTALL = {
     "debian": "sudo apt-get install build-essential python{python}-dev",

@@ -18,7 +18,7 @@ def _num_held_out(spec: JobSpec, training: DataSpec) -> int:
 
 def _num_rows(data: DataSpec, *, asks_hub: bool) -> int | None:
     # Imported here, so that the help of commands does not have to wait for pyarrow.
-    from gvm_cli.hub_data import preview
+    from gvm_cli.checks.hub_data import preview
     from gvm_trainer.prompts.file_checks import is_here
     from gvm_trainer.prompts.rows import is_missing, open_rows
 

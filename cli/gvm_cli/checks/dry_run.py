@@ -15,7 +15,7 @@ from typing import IO
 
 from gvm_api import env
 from gvm_api.spec import GVMTrainingJob
-from gvm_cli.job_inputs import learner_variables
+from gvm_cli.checks.job_inputs import learner_variables
 from gvm_host.parent_end import end_with_this_process
 from gvm_host.temporary import IMAGES_PREFIX, delete_abandoned
 from gvm_host.user_code import code_folder
