@@ -16,7 +16,7 @@ import numpy as np
 from gvm_trainer.baselines.base import FIRST_NORM_RATIO, Baseline, DivergedError, Responses, log_odds
 from gvm_trainer.baselines.thinning import Floats
 from gvm_trainer.datatypes.samples import NUM_TOKEN_FEATURES, TokenBaseline, TrainingSample
-from gvm_trainer.extensions.logistic import most_likely, sigmoid
+from gvm_trainer.estimator.logistic import most_likely, sigmoid
 
 _RIDGE, _RIDGE_OF_CONSTANT = 1.0, 1e-3
 

@@ -15,7 +15,7 @@ import numpy as np
 import numpy.typing as npt
 
 from gvm_trainer.allocation.saved_arrays import FloatArray, load_arrays, save_arrays
-from gvm_trainer.extensions.logistic import most_likely, sigmoid
+from gvm_trainer.estimator.logistic import most_likely, sigmoid
 
 logger = logging.getLogger(__name__)
 
