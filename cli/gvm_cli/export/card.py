@@ -9,6 +9,8 @@ from pathlib import Path
 
 from gvm_api import resolved, yaml_format
 from gvm_api.figures.evaluations import change, code_change, scores_of, scoring_change, superseded, values_of
+from gvm_api.figures.health.collapse import REWARD_FALLING
+from gvm_api.figures.health.good_models import GoodModels
 from gvm_api.figures.health.judgement import findings
 from gvm_api.figures.intervals import score_text
 from gvm_api.figures.score_limits import limits_in_run
@@ -104,11 +106,12 @@ def model_card(
 
 
 def health_warnings(spec: JobSpec, lines: Sequence[IterationRecord], chosen: ChosenModel) -> list[str]:
-    """The findings that the run had when it wrote the chosen model."""
+    """The findings that the run had when it wrote the chosen model, except a doubt that a collapse has settled."""
     until = _records_until(lines, chosen)
     verdict = unchanged_message(until).partition(":")[0]
     unchanged = [f"{verdict[0].upper()}{verdict[1:]}."] if verdict else []
-    return [*unchanged, *(finding.public_text for finding in findings(spec, until))]
+    settled = REWARD_FALLING if GoodModels(spec, lines).collapse else None
+    return [*unchanged, *(finding.public_text for finding in findings(spec, until) if finding.reason != settled)]
 
 
 def _records_until(lines: Sequence[IterationRecord], chosen: ChosenModel) -> list[IterationRecord]:
@@ -222,7 +225,8 @@ def evaluation(
             if 0 in values and initial is not None and initial.value(metric) is not None:
                 parts.append(f"{initial.value(metric):.3f} before SFT")
             parts += [f"{values[0]:.3f} {start_label(records)}"] if 0 in values else []
-            is_best = chosen.role == "best" and index == 0  # a choice by one metric favours the other one too
+            # A choice by one metric favours the other one too.
+            is_best = chosen.role in ("best", "best good") and index == 0
             if difference := change(run, records, data.name, chosen.iteration, metric=metric, is_best=is_best):
                 parts += [f"change {difference.text}", difference.caveat * (metric == spec.evaluation.metric)]
             elif is_best and len(values.keys() - {0}) > 1:

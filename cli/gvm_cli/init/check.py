@@ -41,6 +41,10 @@ def check_new_job(
     yield from verdict_findings(spec.reward, {part.name: _judge_in_process(example, part) if usable else judged}, limit)
     if reward.separation:  # the long responses may be beyond this job's limit
         yield from reward.separation.short.findings(part.threshold, "spec.reward")
+        if reward.separation.needs_unasked_form:
+            accepted = quoted(reward.separation.best.right.attempt.rollout.text, 100)
+            doubt = f"it wants a form such as {accepted}, but the prompts seem to ask for none"
+            yield Finding.of(SpecWarning("spec.reward", doubt, "ask for that form in dataset.systemPrompt"))
     yield from map(Finding.of, limit.long_answers(task, part, None) if limit else ())
     yield from (Finding("shown", remark) for remark in alternatives_remarks(task, [part]))
     yield from map(Finding.of, task_warnings(task, [part]))

@@ -163,8 +163,11 @@ class TemplateBuilder:
         return " ".join(str(turn.get("content")) for turn in messages if isinstance(turn, dict)) or str(question)
 
     def _usable_columns(self, names: Sequence[str]) -> list[str]:
-        others = [
-            name for name in _columns_named(self.rows, names) if name not in (self.question, self.answer, *self.images)
+        taken = (self.question, self.answer, *self.images)
+        others = [  # neither these, nor an object that contains one of them
+            name
+            for name in _columns_named(self.rows, names)
+            if not any(f"{each}.".startswith(f"{name}.") for each in taken)
         ]
         return [name for name in others if self._is_filled(name) and not self._is_in_question(name)]
 

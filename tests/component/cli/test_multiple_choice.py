@@ -203,6 +203,7 @@ def test_the_values_show_which_column_has_the_choices_and_which_the_answer(shape
     correct = quiz(QUIZZES[shape])
     assert "answerField" not in init()
     assert accepted_trees() == correct
+    assert "{question}" not in load_job(Path("job.yaml")).spec.dataset.prompt_template
 
 
 @pytest.mark.parametrize(

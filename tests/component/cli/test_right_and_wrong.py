@@ -82,6 +82,13 @@ def test_a_form_that_only_the_function_knows_is_no_warning():
     assert "acceptThreshold" not in init("", "only_secret")[1]
 
 
+@pytest.mark.parametrize(
+    ("request_", "function", "warns"), [("", "lenient", True), (BOX, "lenient", False), ("", "with_form", False)]
+)
+def test_init_names_a_form_that_the_function_needs_and_no_prompt_asks_for(request_, function, warns):
+    assert ("seem to ask for none" in " ".join(init(request_, function)[1].split())) == warns
+
+
 def test_validate_names_a_threshold_that_accepts_a_wrong_answer():
     init(THINK, "with_form")
     said = validate("acceptThreshold=1")

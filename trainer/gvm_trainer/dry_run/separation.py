@@ -7,6 +7,7 @@ from typing import NamedTuple
 from gvm_api.figures.wording import quoted
 from gvm_trainer.dry_run.episodes import Attempt
 from gvm_trainer.dry_run.findings import Finding
+from gvm_trainer.dry_run.task.forms import BARE
 from gvm_trainer.dry_run.task.layouts import Layout
 from gvm_trainer.rewards import Verdict
 from gvm_trainer.rewards.scale import threshold_between
@@ -58,6 +59,12 @@ class Separation:
     def short(self) -> "Separation":
         """Without the long responses."""
         return replace(self, long_right=(), long_wrong=())
+
+    @property
+    def needs_unasked_form(self) -> bool:
+        """Whether the prompts ask for no form, and the reward prefers one to the bare answer."""
+        is_asked = bool(self.best.right.attempt.example.layouts)
+        return self.best.is_told_apart and not is_asked and self.best.layout.answer != BARE
 
     @property
     def shown(self) -> list[tuple[Attempt, Verdict]]:

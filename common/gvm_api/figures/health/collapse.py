@@ -7,7 +7,7 @@ from gvm_api.figures.health.good_models import GoodModels
 from gvm_api.iteration import IterationRecord, RewardPart
 from gvm_api.spec import JobSpec
 
-COLLAPSED = "Collapsed"
+COLLAPSED, REWARD_FALLING = "Collapsed", "RewardFalling"
 
 _EARLY = 5
 """A rate with which the model does not outlast this many iterations is far too high."""
@@ -46,7 +46,7 @@ def falling_reward(spec: JobSpec, models: GoodModels) -> Finding | None:
     verdict = "no evaluation has followed yet" if models.awaits_evaluation else "the held-out set shows no worse model"
     order = "" if spec.dataset.shuffle else " (dataset.shuffle is false)"
     return Finding(
-        reason="RewardFalling",
+        reason=REWARD_FALLING,
         summary=f"the training {curve.name.removeprefix('mean ')} has fallen",
         evidence=f"{curve.evidence}, but {verdict}",
         advice=f"Possible causes besides a worse model are the order of the data{order}, and a reward that changes "
@@ -71,7 +71,7 @@ def _causes(spec: JobSpec, before: IterationRecord, after: IterationRecord, rise
         causes.append("responses have grown beyond rollout.maxResponseTokens")
     parts = spec.reward.resolved_parts
     if risen_part:
-        causes.append(f"the part {risen_part} pays for wrong responses, and needs less weight in a new run")
+        causes.insert(0, f"the part {risen_part} pays for wrong responses, and needs less weight in a new run")
     elif len(parts) > 1 or parts[0].type not in ("math", "exact"):
         causes.append("a part of the reward, such as a length penalty, pays for wrong responses")
     if spec.algorithm.max_staleness > 1:

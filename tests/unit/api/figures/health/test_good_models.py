@@ -9,6 +9,9 @@ from gvm_api.figures.health.good_models import GoodModels
 from gvm_api.figures.health.judgement import findings
 from gvm_api.figures.health.relevant import relevant_records
 from gvm_api.iteration import EvaluationScore, RewardPart
+from gvm_api.run_directory import RunDirectory
+from gvm_api.run_models import ChosenModel
+from gvm_cli.export import card
 
 HELD_OUT = {"datasets": [{"name": "heldout", "path": "e"}]}
 PARTS = {"acceptBy": "correct", "parts": [{"name": "correct", "type": "exact"}, {"name": "brevity", **PYTHON}]}
@@ -60,6 +63,14 @@ def test_a_score_that_holds_makes_the_fall_a_warning_and_is_not_asked_for_again(
     assert "the order of the data" in finding.advice
     assert "a reward that changes" in finding.advice
     assert models.default([10, 15, 25])[:2] == (15, "best")
+
+
+def test_the_card_of_the_best_good_model_neither_denies_the_collapse_nor_flatters(tmp_path):
+    spec, lines = guarded(), records(FALL + [0.1] * 4, {0: 0.6, 10: 0.75, 15: 0.78, 20: 0.05})
+    chosen = ChosenModel(iteration=15, role="best good", model=tmp_path, checkpoint=None)
+    assert "no worse model" in card.health_warnings(spec, lines[:16], chosen)[0]
+    assert card.health_warnings(spec, lines, chosen) == []
+    assert "probably too high" in next(card.evaluation(RunDirectory(tmp_path), spec, lines, chosen))
 
 
 def test_the_noise_of_many_evaluations_seldom_confirms_a_fall():
