@@ -56,7 +56,7 @@ def main() -> None:
         print(f"Model {model}, data {Path(options.dataset).name}.\n", flush=True)
         prompts = ["--prompts", "32"] if options.device == "cpu" else []
         probe = json.loads(_gvm("probe", runnable["weighted"], "--json", "--run-dir", Path(folder, "probe"), *prompts))
-        counts = probe["prompts_by_accepted"]
+        counts = probe["promptsByAccepted"]
         print(f"Probe: {probe['verdict']['reason']}. Prompts with 0 to 4 accepted responses: {counts}.", flush=True)
         for baseline, file in runnable.items():
             run, peaks = RunDirectory(Path(folder, baseline)), dict[str, float]()
