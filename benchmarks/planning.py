@@ -4,7 +4,8 @@
 
 Loop, data, tokenizer, predictor, allocator and records are real. Learner and servers are stand-ins that take the time
 that `gvm plan` gives their stages, so the model's folder needs no weights. The wait is the time in which neither works,
-from the second iteration's update to the last one's. Hidden states are free, and responses have two tokens.
+from the second iteration's update to the last one's. Hidden states are free, and responses have two tokens. They are
+judged beside sampling in a real run, so the servers count as busy until that is done.
 """
 
 import argparse
@@ -35,6 +36,7 @@ from gvm_cli.plan.workload import default_assumptions
 from gvm_trainer.checkpoints import prices
 from gvm_trainer.datatypes.samples import TrainingSample
 from gvm_trainer.engine.update_stats import UpdateStats
+from gvm_trainer.schedules.sequential import Sequential
 
 Interval = tuple[float, float]
 
@@ -52,25 +54,42 @@ class _Learner(stand_ins.Learner):
 def measure(file: Path, planned: Estimate, num_iterations: int) -> dict[str, Any]:
     """The seconds of waiting in each iteration, and what the run itself recorded for its allocation."""
     spec, seconds = load_job(file).spec, {stage.name: stage.seconds for stage in planned.stages}
-    busy, updates = list[Interval](), list[float]()
+    busy, updates, drawn = list[Interval](), list[float](), list[float]()
 
     def work(duration: float) -> None:
         began = time.perf_counter()
         time.sleep(duration)
         busy.append((began, time.perf_counter()))
 
+    def load() -> None:
+        if not busy:
+            gc.freeze()  # as the learner does before its first sync
+        work(seconds["weight sync"])
+
     def update() -> None:
         updates.append(time.perf_counter())
         work(seconds["training"] / spec.algorithm.updates_per_iteration)
 
+    sample = Sequential.sample
+
+    async def sample_and_judge(schedule: Sequential, plan: Any) -> Any:
+        batch = await sample(schedule, plan)
+        busy.append((drawn[-1], time.perf_counter()))  # the stand-in's responses all arrive at the end
+        return batch
+
+    def draw(num: int) -> None:
+        work(seconds["sampling"] * num / planned.work.num_samples)
+        drawn.append(time.perf_counter())
+
     stages: dict[str, Callable[..., None]] = {
         "update": update,
-        "draw": lambda num: work(seconds["sampling"] * num / planned.work.num_samples),
-        "load": lambda: work(seconds["weight sync"]),
+        "draw": draw,
+        "load": load,
     }
     with (
         tempfile.TemporaryDirectory() as folder,
         mock.patch.object(stand_ins, "Learner", _Learner),
+        mock.patch.object(Sequential, "sample", sample_and_judge),
         mock.patch.object(stand_ins, "UPDATES", spec.algorithm.updates_per_iteration),
         mock.patch.object(prices, "prices_of", lambda _, config: prices_of(spec, config)),
     ):
@@ -120,7 +139,6 @@ def main() -> None:
     parser.add_argument("--iterations", type=int, default=5, help="at least 4")
     parser.add_argument("--json", action="store_true")
     options = parser.parse_args()
-    gc.freeze()  # as the learner does after its imports
     planned = _planned(options.job, options.gpu, options.response_tokens)
     tell({"benchmark": "planning"} | measure(options.job, planned, options.iterations), as_json=options.json)
 

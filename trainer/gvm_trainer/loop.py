@@ -17,7 +17,7 @@ finish. So the weights are those of a whole iteration, and are saved.
 import asyncio
 import time
 from collections.abc import Sequence
-from contextlib import closing, suppress
+from contextlib import ExitStack, closing, suppress
 from dataclasses import dataclass
 from functools import partial
 
@@ -25,7 +25,7 @@ from gvm_api.iteration import EvaluationScore, IterationRecord, Synced
 from gvm_api.spec import JobSpec
 from gvm_trainer.datatypes.prompt import Prompt
 from gvm_trainer.datatypes.samples import Group, SampledBatch
-from gvm_trainer.process import stopping
+from gvm_trainer.process import full_collections, stopping
 from gvm_trainer.process.stopping import StoppedError, interruptible
 from gvm_trainer.process.tasks import beside
 from gvm_trainer.process.termination import InvalidInputError
@@ -73,7 +73,8 @@ class TrainingLoop:
         state = await self.checkpointer.restore()
         await self._start(state)
         with stopping.deferred(self.checkpointer.announce_stop):
-            with suppress(StoppedError), closing(self.upcoming):
+            with suppress(StoppedError), closing(self.upcoming), ExitStack() as at_end:
+                at_end.callback(full_collections.allow)
                 while self._continues(state):
                     await self._iterate(state)
                     self.checkpointer.check()
@@ -107,8 +108,9 @@ class TrainingLoop:
             iteration=state.iteration + 1,
             policy_version=state.served_version,
             first_score=state.first_score,
-            after_plan=partial(self._prepare_prompts, state, iteration=state.iteration + 2),
+            after_plan=partial(self._work_beside_sampling, state, iteration=state.iteration + 2),
         )
+        full_collections.defer()
         return await self._check_reward(batch)
 
     async def _train(self, state: RunState, batch: SampledBatch) -> Trained:
@@ -167,8 +169,9 @@ class TrainingLoop:
         with self.reporter.timed("plan"):
             return await self.upcoming.draw(state.order)
 
-    def _prepare_prompts(self, state: RunState, *, iteration: int) -> None:
-        """Not with images, whose processor cannot be shared with another thread."""
+    def _work_beside_sampling(self, state: RunState, *, iteration: int) -> None:
+        """Prepare this iteration's prompts, but not with images, whose processor another thread cannot share."""
+        full_collections.allow()
         if iteration <= self.spec.algorithm.max_iterations and not self.spec.has_images:
             self.upcoming.begin(state.order)
 
@@ -231,7 +234,7 @@ class TrainingLoop:
             prompts, iteration=batch.iteration + 1, policy_version=state.served_version, first_score=state.first_score
         )
         plan = await interruptible(planning, when=lambda: self._is_resumable(state) or self._stop_abandons_samples())
-        self._prepare_prompts(state, iteration=batch.iteration + 2)
+        self._work_beside_sampling(state, iteration=batch.iteration + 2)
         started = time.perf_counter()
         async with beside(self.schedule.sample(plan)) as sampling:
             trained = await self._train(state, batch)
@@ -247,6 +250,7 @@ class TrainingLoop:
                     raise
                 state.order = prompt_order(self.spec, self.training.sizes, order_before, self.training.removed)
                 return trained, None
+        full_collections.defer()
         self.reporter.stopwatch.hide("main", min(training_seconds, next_batch.sampling_seconds))
         return trained, await self._check_reward(await self.schedule.finish(next_batch))
 

@@ -11,6 +11,7 @@ around pools whose policy is a number, which only equal runs have in common.
 """
 
 import asyncio
+import gc
 import json
 import threading
 import time
@@ -166,3 +167,17 @@ def test_with_a_larger_staleness_servers_get_weights_less_often_also_in_a_resume
         run(file, killed, update=killing(at=11), draw=at_once)
     assert run(file, killed, update=at_once, draw=at_once) == policy
     assert [without_times(line) for line in lines(killed)] == [without_times(line) for line in lines(whole)]
+
+
+@pytest.mark.parametrize("staleness", [0, 1])
+def test_full_garbage_collections_happen_while_the_servers_sample(tmp_path: Path, staleness: int) -> None:
+    usual, in_sampling, in_syncs = gc.get_threshold(), set(), []
+    run(
+        write_job(tmp_path, policy="uniform", maxIterations=3, maxStaleness=staleness),
+        tmp_path / "run",
+        update=lambda: None,
+        draw=lambda _: in_sampling.add(gc.get_threshold()),
+        load=lambda: in_syncs.append(gc.get_threshold()),
+    )
+    assert (in_sampling, gc.get_threshold()) == ({usual}, usual)
+    assert in_syncs[-1][2] > 10**6
