@@ -24,7 +24,7 @@ EFFICIENT_TRAFFIC = 0.25
 """Largest share of the training time for traffic between nodes that is called efficient."""
 _CPU_ADAM_RATE = 1e9
 """Parameters per second that a process updates with an offloaded optimiser. An estimate."""
-_SECONDS_PER_PROMPT, _SECONDS_PER_PREDICTED_PROMPT, _SECONDS_PER_SAMPLE = 1e-5, 2e-5, 5e-5
+_SECONDS_PER_PROMPT, _SECONDS_PER_PREDICTED_PROMPT, _SECONDS_PER_SAMPLE = 1e-5, 3e-5, 6e-5
 """For `allocation`, as benchmarks/planning.py measures them on an AMD EPYC."""
 
 

@@ -16,7 +16,7 @@ ACCEPT_RATE = 0.5
 _RANDOM_PROMPTS, _CHOSEN_PROMPTS = 1.0, 2.0
 """Concentration a + b of the Beta distribution of the sampled prompts' acceptance rates. Policies that estimate rates
 avoid those near 0 and 1. A recorded run of Qwen2.5-Math-1.5B on random prompts has 0.7."""
-_THINNED_SHARE = 0.6
+_THINNED_SHARE = 0.8
 """What a fitted baseline trains on under `cost: total`. benchmarks/real_rates.py measures it at GPU prices."""
 
 

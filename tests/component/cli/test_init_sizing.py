@@ -193,8 +193,8 @@ def test_a_fitted_baseline_is_planned_with_its_thinning_and_groups_of_four(tmp_p
     assumed = default_assumptions(spec := parse_job(text, source="job").spec)
     work = workload(spec, model_shape(CONFIGS["Qwen2.5-1.5B"]), assumed, value_bytes=2)
     assert work.num_samples == 4096
-    assert work.tokens_trained == round(0.6 * 4096 * (assumed.prompt_tokens + assumed.response_tokens))
-    assert 0 < work.tokens_shared <= 0.6 * 4096 * assumed.prompt_tokens * 3 / 4
+    assert work.tokens_trained == round(0.8 * 4096 * (assumed.prompt_tokens + assumed.response_tokens))
+    assert 0 < work.tokens_shared <= 0.8 * 4096 * assumed.prompt_tokens * 3 / 4
 
 
 @pytest.mark.parametrize(
