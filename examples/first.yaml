@@ -18,6 +18,7 @@ spec:
     name: grpo
     baseline: weighted                 # for short responses: noisy failures count less
     maxIterations: 20
+    seed: 1
   allocation:
     policy: gvm_auto                   # spends 128 samples on the best of 1,024 prompts
   rollout:

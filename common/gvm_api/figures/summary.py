@@ -27,7 +27,7 @@ UNCHANGED = f"no update was made; {UNMOVED}"
 UNCHANGED_SINCE_SFT = f"{UNCHANGED} since SFT"
 LEGEND = (
     "accuracy is measured on held-out prompts; reward and len (tokens) are means\n"
-    "over the training samples, and entropy only over those that were trained on;\n"
+    "over the training samples; with groups, entropy only covers those trained on;\n"
     "under gvm_auto and gvm_select, reward is an estimate over all prompts;\n"
     "gradient: share of sampled prompts that gave one"
 )
