@@ -28,5 +28,4 @@ spec:
     learningRate: 2.0e-4
   evaluation:
     datasets:
-      - name: heldout
-        path: examples/first/eval.jsonl
+      - path: examples/first/eval.jsonl

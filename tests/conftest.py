@@ -3,24 +3,21 @@
 import contextlib
 import functools
 import gc
-import json
 import os
 import ssl
-import subprocess
 import threading
-import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
 from socketserver import BaseServer
 from typing import Any
 
-import httpx
 import pytest
 import warm_python
 from cpu_time import CpuTime
 from hypothesis import HealthCheck, settings
 from needed import HAS_PROMETHEUS, NO_PROMETHEUS
 from no_drawing import skip_rendering
+from prometheus_server import PrometheusServer, running_prometheus
 from required_servers import pytest_runtest_makereport
 from session_end import pytest_configure, pytest_sessionfinish, pytest_terminal_summary
 from xdist.scheduler import LoadScopeScheduling
@@ -169,62 +166,9 @@ def serve() -> Iterator[Callable[[Any], Any]]:
         thread.join()
 
 
-class PrometheusServer:
-    """A Prometheus of a test's own, with its data in a folder."""
-
-    def __init__(self, folder: Path, scrape_configs: list[dict[str, Any]], port: int, *flags: str) -> None:
-        self.url, self.folder = f"http://127.0.0.1:{port}", folder
-        config = folder / "prometheus.json"  # which is YAML, too
-        every_second = {"scrape_interval": "1s", "scrape_timeout": "1s"}
-        config.write_text(json.dumps({"global": every_second, "scrape_configs": scrape_configs}))
-        self._command = [
-            "prometheus",
-            f"--config.file={config}",
-            f"--storage.tsdb.path={folder / 'data'}",
-            f"--web.listen-address=127.0.0.1:{port}",
-            *flags,
-        ]
-        self._process: subprocess.Popen[bytes] | None = None
-
-    def start(self) -> None:
-        with (self.folder / "prometheus.log").open("wb") as log:
-            self._process = subprocess.Popen(self._command, stdout=log, stderr=log)
-        deadline = time.monotonic() + 30
-        while not self._is_ready():
-            assert self._process.poll() is None, (self.folder / "prometheus.log").read_text()
-            assert time.monotonic() < deadline, "Prometheus is not ready in time"
-            time.sleep(0.1)
-
-    def stop(self) -> None:
-        if self._process is not None:
-            self._process.terminate()
-            self._process.wait(timeout=30)
-
-    def ask(self, path: str, **parameters: Any) -> Any:
-        """`data` of an answer of the API, such as of `query_range`."""
-        answer = httpx.get(f"{self.url}/api/v1/{path}", params=parameters, timeout=30)
-        assert answer.status_code == 200, f"{parameters}: {answer.text}"
-        return answer.json()["data"]
-
-    def _is_ready(self) -> bool:
-        with contextlib.suppress(httpx.HTTPError):
-            return httpx.get(f"{self.url}/-/ready", timeout=2).status_code == 200
-        return False
-
-
 @pytest.fixture(scope="session")
 def run_prometheus() -> Callable[..., contextlib.AbstractContextManager[PrometheusServer]]:
     """Runs a Prometheus that scrapes every second: `with run_prometheus(folder, scrape_configs) as server`."""
     if not HAS_PROMETHEUS:
         pytest.skip(NO_PROMETHEUS)
-
-    @contextlib.contextmanager
-    def run(folder: Path, scrape_configs: list[dict[str, Any]], *flags: str) -> Iterator[PrometheusServer]:
-        server = PrometheusServer(folder, scrape_configs, free_ports(1)[0], *flags)
-        try:
-            server.start()
-            yield server
-        finally:
-            server.stop()
-
-    return run
+    return running_prometheus

@@ -1,5 +1,6 @@
 """The learner's metrics. Those that show a single number of an iteration come from `iteration_gauges`."""
 
+from gvm_api.figures.learning_curve import MAX_POINTS
 from gvm_metrics.family import of_job
 from gvm_metrics.iteration_gauges import ITERATION_GAUGES
 
@@ -17,6 +18,44 @@ LEARNER = (
         "gauge",
         "seconds",
         "Unix time at which the last iteration ended, or training began.",
+    ),
+    of_job(
+        "gvm_finding",
+        "gauge",
+        "1",
+        "1 for each finding about the run's health, or for reason NoFindings. 0 for those that no longer hold.",
+        "reason",
+    ),
+    # The learning curve, with a series for each evaluation.
+    of_job(
+        "gvm_curve_accuracy",
+        "gauge",
+        "1",
+        "Accuracy on the first held-out set after that iteration. A restarted learner has the earlier evaluations "
+        f"too. Of more than {MAX_POINTS}, it has evenly spaced ones, the best and the last.",
+        "iteration",
+    ),
+    of_job("gvm_curve_samples", "gauge", "samples", "Training samples up to that evaluation.", "iteration"),
+    of_job(
+        "gvm_curve_cost_tokens",
+        "gauge",
+        "tokens",
+        "Cost up to that evaluation at GPU-like prices, as in gvm compare --cost price.",
+        "iteration",
+    ),
+    of_job(
+        "gvm_curve_gpu_seconds",
+        "gauge",
+        "GPU-seconds",
+        "The job's GPUs × the time up to that evaluation, as in gvm compare --cost seconds. Absent on CPUs.",
+        "iteration",
+    ),
+    of_job(
+        "gvm_curve_timestamp_seconds",
+        "gauge",
+        "seconds",
+        "Unix time at which the curve last changed. Points with an older time than others are no longer part of it.",
+        "iteration",
     ),
     # Convergence, for the last iteration.
     of_job("gvm_accuracy", "gauge", "1", "Latest accuracy on a held-out set.", "set"),

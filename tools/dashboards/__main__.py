@@ -4,9 +4,14 @@ import sys
 from pathlib import Path
 
 from gvm_api.run_directory import replace_file
-from tools.dashboards import fleet, operator, training
+from tools.dashboards import convergence, fleet, operator, training
 
-BOARDS = {"training": training.board, "fleet": fleet.board, "operator": operator.board}
+BOARDS = {
+    "convergence": convergence.board,
+    "training": training.board,
+    "fleet": fleet.board,
+    "operator": operator.board,
+}
 
 
 def files() -> dict[str, str]:

@@ -11,11 +11,12 @@ from grafana_foundation_sdk.models import dashboard as models
 
 from tools.dashboards.panels import SOURCE
 from tools.dashboards.promql import JOB_NAME
+from tools.dashboards.substitution import panels
 
-TRAINING, FLEET, OPERATOR = "gvm-training", "gvm-fleet", "gvm-operator"
+CONVERGENCE, TRAINING, FLEET, OPERATOR = "gvm-convergence", "gvm-training", "gvm-fleet", "gvm-operator"
 """UIDs of the dashboards. Links and bookmarks depend on them."""
 
-_TITLES = {TRAINING: "GVM training", FLEET: "GVM fleet", OPERATOR: "GVM operator"}
+_TITLES = {CONVERGENCE: "GVM convergence", TRAINING: "GVM training", FLEET: "GVM fleet", OPERATOR: "GVM operator"}
 
 
 class Row(NamedTuple):
@@ -23,6 +24,8 @@ class Row(NamedTuple):
 
     title: str
     panels: Sequence[Builder[models.Panel]]
+    is_collapsed: bool = False
+    """For a row that only some jobs fill."""
 
 
 class Annotation(NamedTuple):
@@ -93,12 +96,30 @@ def _document(board: Board) -> dict[str, Any]:
         del variable["id"]
         if variable["type"] != "interval":
             del variable["auto"], variable["auto_min"], variable["auto_count"]
-    for panel in document["panels"]:
+    for panel in panels(document):
+        if panel["type"] == "bargauge":  # names beside the bars would be cut off
+            panel["options"]["namePlacement"] = "top"
         if panel["type"] == "heatmap":
             panel["options"]["tooltip"] = {"mode": "single"}
         if panel["type"] == "table":
             del panel["options"]["footer"]
+    document["panels"] = _with_collapsed_rows(document["panels"])
     return document
+
+
+def _with_collapsed_rows(laid_out: Sequence[dict[str, Any]]) -> list[dict[str, Any]]:
+    """Move the panels of each collapsed row into it, and those below upwards."""
+    shown: list[dict[str, Any]] = []
+    row: dict[str, Any] = {}
+    rise = 0
+    for panel in laid_out:
+        if panel["type"] == "row":
+            if row.get("collapsed"):
+                rise = panel["gridPos"]["y"] - row["gridPos"]["y"] - 1
+            row = panel
+        panel["gridPos"]["y"] -= rise
+        (row["panels"] if row["collapsed"] and panel is not row else shown).append(panel)
+    return shown
 
 
 def _built(board: Board) -> models.Dashboard:
@@ -110,7 +131,7 @@ def _built(board: Board) -> models.Dashboard:
         if uid != board.uid:
             builder.link(_link(uid))
     for row in board.rows:
-        builder.with_row(builders.Row(row.title))
+        builder.with_row(builders.Row(row.title).collapsed(row.is_collapsed))
         for panel in row.panels:
             builder.with_panel(panel)
     built = builder.build()

@@ -16,6 +16,7 @@ from grafana_foundation_sdk.builders import (
     statetimeline,
     table,
     timeseries,
+    trend,
 )
 from grafana_foundation_sdk.builders import dashboard as builders
 from grafana_foundation_sdk.models import common as kinds
@@ -47,11 +48,12 @@ Steps = Sequence[tuple[float | None, str]]
 
 Number = stat.Panel
 Lines = timeseries.Panel
+Curves = trend.Panel
 Buckets = heatmap.Panel
 States = statetimeline.Panel
 Bars = bargauge.Panel
 Table = table.Panel
-Panel = TypeVar("Panel", Number, Lines, Buckets, States, Bars, Table)
+Panel = TypeVar("Panel", Number, Lines, Curves, Buckets, States, Bars, Table)
 
 
 class Query(NamedTuple):
@@ -83,9 +85,9 @@ def number(frame: Frame, *queries: Query, steps: Steps = ((None, "blue"),)) -> N
     return panel.thresholds(_thresholds(steps))
 
 
-def word(frame: Frame, *queries: Query, colors: Mapping[str, str]) -> Number:
-    """The name of the current series, as a word."""
-    panel = number(frame, *queries, steps=((None, "text"),))
+def word(frame: Frame, *queries: Query, colors: Mapping[str, str], otherwise: str = "text") -> Number:
+    """The names of the current series, as words."""
+    panel = number(frame, *queries, steps=((None, otherwise),))
     panel.text_mode(kinds.BigValueTextMode.NAME)
     for name, color in colors.items():
         panel.override_by_name(name, [fixed(color)])
@@ -106,6 +108,29 @@ def lines(
     if high is not None:
         panel.axis_soft_max(high)
     return panel
+
+
+def curves(frame: Frame, *queries: Query, x: str, each: str, axis: str) -> Curves:
+    """The first query's values against the field `x`, as a line for each value of the label `each`.
+
+    Fields are named as in `rows`. `axis` is the title of the x-axis.
+    """
+    panel = _framed(Curves(), frame, queries, is_instant=True, format_=PromQueryFormat.TABLE)
+    y = "Value #A" if len(queries) > 1 else "Value"
+    steps: dict[str, object] = {
+        "merge": {},
+        "convertFieldType": {"conversions": [{"targetField": x, "destinationType": "number"}]},
+        "sortBy": {"sort": [{"field": x}]},
+        "groupingToMatrix": {"rowField": x, "columnField": each, "valueField": y, "emptyValue": "null"},
+    }
+    for name, options in steps.items():
+        panel.with_transformation(models.DataTransformerConfig(id_val=name, options=options))
+    of_axis = {"displayName": axis, "custom.axisLabel": axis, "unit": COUNT}
+    panel.override_by_name(f"{x}\\{each}", [models.DynamicConfigValue(key, value) for key, value in of_axis.items()])
+    # A job keeps its colour in all panels, and has no value where only others have a point.
+    panel.color_scheme(builders.FieldColor().mode(models.FieldColorModeId.PALETTE_CLASSIC))
+    panel.line_width(2).span_nulls(True).show_points(kinds.VisibilityMode.ALWAYS).point_size(5)
+    return panel.legend(_legend(calcs=())).tooltip(_tooltip())
 
 
 def stacked(frame: Frame, *queries: Query, is_share: bool = False) -> Lines:

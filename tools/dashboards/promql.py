@@ -74,11 +74,19 @@ class Scope:
         recent = self._last_minute(metric, by)
         return f"({self.newest(metric, *by)} or on () {recent} or on () last_over_time({recent}[{_RANGE}:1m]))"
 
+    def last_in_range(self, metric: str) -> str:
+        """The last value of each series of a gauge in the time range, with the labels of its scrape."""
+        return f"last_over_time({self.of(metric)}[{_RANGE}])"
+
     def last_active(self, metric: str, label: str, *where: str) -> str:
-        """Among series that take turns at being 1, the current one, or else the last one in the time range."""
+        """The series that are 1, or else those that last were in the time range."""
         current, recent = self.newest(metric, label, where=where), self._last_minute(metric, (label,), where)
-        last = f"topk(1, max_over_time((time() * ({recent} == 1))[{_RANGE}:1m]))"
-        return f"({current} == 1) or on () topk(1, {recent} == 1) or on () {last}"
+        moments = f"max_over_time((time() * ({recent} == 1))[{_RANGE}:1m])"
+        return f"({current} == 1) or on () ({recent} == 1) or on () ({moments} == scalar(max({moments})))"
+
+    def last_turn(self, metric: str, label: str, *where: str) -> str:
+        """The same among series that take turns at being 1, of which two processes may have different ones."""
+        return f"topk(1, {self.last_active(metric, label, *where)})"
 
     def _last_minute(self, metric: str, by: tuple[str, ...], where: tuple[str, ...] = ()) -> str:
         return f"max{_by(by)}(last_over_time({self.of(metric, *where)}[1m]))"

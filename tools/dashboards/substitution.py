@@ -61,9 +61,10 @@ class View:
         return values[name]
 
 
-def panels(board: Mapping[str, Any]) -> list[dict[str, Any]]:
+def panels(board: Mapping[str, Any], *, with_collapsed: bool = True) -> list[dict[str, Any]]:
     """The panels in a dashboard's JSON, without rows."""
-    return [panel for panel in board["panels"] if panel["type"] != "row"]
+    inside = (panel for row in board["panels"] if with_collapsed for panel in row.get("panels", ()))
+    return [*(panel for panel in board["panels"] if panel["type"] != "row"), *inside]
 
 
 def targets(board: Mapping[str, Any]) -> Iterator[Target]:

@@ -96,6 +96,7 @@ async def lead(
             for extension in extensions:
                 await extension.start()
             await train_or_try(loop)
+            await measures.wait_until_scraped()
         await loop.reporter.succeeded()
 
 

@@ -98,6 +98,13 @@ def _first_job() -> Study:
     return replace(study, designs={**study.designs, RECIPE: recipe}, first_rate=2e-4)
 
 
+def _reasoning() -> Study:
+    """Its runs are too slow for a second rival."""
+    study = _against_groups(examples.REASONING, 4, num_samples=32, is_slow=True)
+    designs = {name: study.designs[name] for name in (*study.references, RECIPE)}
+    return replace(study, designs=designs, tuning_seeds=_THREE_SEEDS, first_rate=1e-4)
+
+
 def _chosen_against_random(name: str, chosen: Settings, at_random: Settings) -> Study:
     return replace(
         sums.UNFILTERED,
@@ -118,6 +125,6 @@ STUDIES = [
     _chosen_against_random("weighted", _recipe(), _random_pairs()),
     _chosen_against_random("raftpp", _RAFT | sampling("gvm_auto", 1 / 8, 128), _RAFT | sampling("uniform", 1, 128)),
     _first_job(),
-    replace(_against_groups(examples.REASONING, 4, num_samples=32, is_slow=True), first_rate=1e-4),
+    _reasoning(),
     _at_equal_cost(_against_groups(word_problems.TASK, 4, num_samples=32, is_slow=True), word_problems.TASK),
 ]

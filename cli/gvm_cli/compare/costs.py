@@ -7,11 +7,11 @@ from itertools import accumulate, pairwise
 from typing import Literal
 
 from gvm_api.cost import GPU_LIKE
-from gvm_api.figures.spending import EARLIER_ACCOUNTING, cost_of
+from gvm_api.figures.learning_curve import comparable_cost, training_seconds
+from gvm_api.figures.spending import EARLIER_ACCOUNTING
 from gvm_api.iteration import IterationRecord
 from gvm_cli.compare.groups import Group
 from gvm_cli.records.figures import total_tokens
-from gvm_cli.records.run import or_nan
 
 CostName = Literal["tokens", "price", "seconds"]
 Spent = Callable[[Sequence[IterationRecord]], Sequence[float]]
@@ -43,25 +43,14 @@ def accounting_conflict(groups: Sequence[Group]) -> str:
     return f"{EARLIER_ACCOUNTING}, and such a release started {', '.join(earlier)}" if is_mixed else ""
 
 
-def _price(line: IterationRecord) -> float:
-    if line.iteration == 0:
-        return 0.0
-    return math.nan if line.work_total is None else cost_of(line.work_total, GPU_LIKE).total
-
-
 def _seconds(lines: Sequence[IterationRecord]) -> list[float]:
     """Cumulative seconds of training. After a lost record, the sum is unknown."""
     numbers = pairwise([0, *(line.iteration for line in lines)])
     durations = [
-        _training_seconds(line) if now <= before + 1 else math.nan
+        training_seconds(line) if now <= before + 1 else math.nan
         for line, (before, now) in zip(lines, numbers, strict=True)
     ]
     return list(accumulate(durations))
-
-
-def _training_seconds(line: IterationRecord) -> float:
-    excluded = sum(line.stage_seconds(stage) or 0.0 for stage in ("evaluate", "checkpoint"))
-    return or_nan(line.stage_seconds("total")) - excluded if line.iteration else 0.0
 
 
 COSTS: Mapping[CostName, CostKind] = {
@@ -72,7 +61,7 @@ COSTS: Mapping[CostName, CostKind] = {
         meaning="Response tokens of all stages, including any pilot.",
     ),
     "price": CostKind(
-        spent=from_totals(_price),
+        spent=from_totals(comparable_cost),
         name="tokens at GPU-like prices",
         unit="priced tokens",
         meaning=f"A generated token counts 1, a prefilled one {GPU_LIKE.prefilled:g} and a trained one "

@@ -6,6 +6,7 @@ from collections.abc import Sequence
 from gvm_api.figures.derived import accept_rate_repeats_reward
 from gvm_api.figures.evaluations import code_change, since_code_change
 from gvm_api.figures.stages import STAGES, other_seconds, stage_name
+from gvm_api.figures.traits import policy_traits
 from gvm_api.figures.variance import variance_basis, variance_ratio
 from gvm_api.figures.wording import counted, finite, percent
 from gvm_api.iteration import EvaluationScore, IterationRecord, VarianceKind
@@ -63,14 +64,14 @@ def cost_table(run: Run) -> Table:
     lines, last = run.trained, run.lines[-1]
     if not lines:
         return []
+    varies_sizes = "varies_sizes" in policy_traits(run.job.spec.allocation)
     return [
         ("iterations", f"{len(lines):,}", f"of {run.job.spec.algorithm.max_iterations:,}"),
         ("optimiser steps", "not recorded" if last.step is None else f"{last.step:,}", ""),
         ("wall time", duration(or_nan(last.elapsed_seconds)), "including repeated iterations"),
         *(row for role in _IDLE for row in _machines(run, role)),
         *_accept_rate(run),
-        _variance(lines, "predicted"),
-        _variance(lines, "realised"),
+        *(_variance(lines, kind) for kind in ("predicted", "realised") if varies_sizes),
         _signal(lines),
     ]
 

@@ -42,21 +42,6 @@ _TERMS = (
     ),
     ("acceptance rate", "Probability that the reward accepts a response to a prompt as correct."),
     (
-        "uniform sampling",
-        "Equally many samples for every prompt at the same cost. The allocation is compared with this.",
-    ),
-    (
-        "variance ratio",
-        "Variance of the gradient divided by that of uniform sampling, each summed over the last 10 iterations. Above "
-        "1 is a loss. Under schedule sequential it is the mean squared error, including the prompts that are "
-        "skipped. It is not a saving of tokens or time.",
-    ),
-    (
-        "predicted, realised",
-        "What the allocator expects, and what is measured from the samples. Under two_stage the measurement is biased "
-        "low.",
-    ),
-    (
         "KL to old policy",
         "How far the model had moved from the policy that drew the samples when it trained on them, in nats per token. "
         "With one update per iteration on fresh samples it is only rounding noise, and is not shown.",
@@ -74,6 +59,24 @@ _TERMS = (
     ),
 )
 """Pairs of a term and its explanation."""
+
+_VARIANCE_TERMS = (
+    (
+        "uniform sampling",
+        "Equally many samples for every prompt at the same cost. The allocation is compared with this.",
+    ),
+    (
+        "variance ratio",
+        "Variance of the gradient divided by that of uniform sampling, each summed over the last 10 iterations. Lower "
+        "is better. Under schedule sequential it is the mean squared error, including the prompts that are "
+        "skipped. It is not a saving of tokens or time.",
+    ),
+    (
+        "predicted, realised",
+        "What the allocator expects, and what is measured from the samples. Under two_stage the measurement is biased "
+        "low.",
+    ),
+)
 
 _TERMS_BY_TRAIT: dict[Trait, tuple[str, str]] = {
     "skips_prompts": (
@@ -97,5 +100,7 @@ _TERMS_BY_TRAIT: dict[Trait, tuple[str, str]] = {
 
 def glossary(allocation: AllocationSpec) -> list[tuple[str, str]]:
     """The terms that the report of a job with this allocation uses, with their explanations, in alphabetical order."""
-    terms = [*_TERMS, *(_TERMS_BY_TRAIT[trait] for trait in policy_traits(allocation))]
+    traits = policy_traits(allocation)
+    terms = [*_TERMS, *(_TERMS_BY_TRAIT[trait] for trait in traits)]
+    terms += _VARIANCE_TERMS if "varies_sizes" in traits else ()
     return sorted(terms, key=lambda pair: pair[0].lower())

@@ -10,6 +10,7 @@ from gvm_api.figures.evaluations import scores_of, since_code_change
 from gvm_api.figures.intervals import score_estimate
 from gvm_api.figures.sft import sft_summary
 from gvm_api.figures.summary import source_shares, unchanged_message
+from gvm_api.figures.traits import policy_traits
 from gvm_api.figures.unjudged import reward_caveat
 from gvm_api.figures.variance import PILOT_CAVEAT, VARIANCE_CAVEAT, variance_basis, variance_ratio, variance_verdict
 from gvm_api.figures.wording import counted, percent
@@ -122,9 +123,10 @@ def _format_number(value: float) -> str:
 
 def allocation_tiles(run: Run) -> list[tuple[str, str, str]]:
     """Tiles (name, value, remark) for what was sampled, and with what effect."""
-    return (
-        [*_spending_tiles(run.lines[-1], run.trained), *spending.tiles(run), _variance_tile(run)] if run.trained else []
-    )
+    if not run.trained:
+        return []
+    variance = [_variance_tile(run)] if "varies_sizes" in policy_traits(run.job.spec.allocation) else []
+    return [*_spending_tiles(run.lines[-1], run.trained), *spending.tiles(run), *variance]
 
 
 def _spending_tiles(last: IterationRecord, lines: Sequence[IterationRecord]) -> list[tuple[str, str, str]]:
@@ -158,9 +160,7 @@ def _variance_tile(run: Run) -> tuple[str, str, str]:
     remarks = [] if realised is None else [f"{variance_verdict(realised)}, {variance_basis(lines)}"]
     if predicted is not None:
         remarks.append(f"predicted {predicted:.2f}")
-    if realised is not None and allocation.facts.is_uniform:
-        remarks.append("this run samples uniformly")
-    elif remarks and skips_prompts(lines):
+    if remarks and skips_prompts(lines):
         remarks.append(VARIANCE_CAVEAT)
     if realised is not None and (has_pilot(lines) or allocation.schedule == "two_stage"):
         remarks.append(PILOT_CAVEAT)

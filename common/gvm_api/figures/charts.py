@@ -294,8 +294,9 @@ CHARTS = (
         in_report="gradient_variance",
         title="Variance ratio",
         caption="Noise in the gradient, relative to giving every prompt equally many samples, over "
-        f"{RECENT_ITERATIONS} iterations; logarithmic. Above 1 is a loss.",
+        f"{RECENT_ITERATIONS} iterations; logarithmic. Lower is better.",
         unit="variance ratio",
+        needs="varies_sizes",
         scale="ratio",
         reference="uniform sampling",
         series=(

@@ -6,7 +6,8 @@ from gvm_api.spec import BUILT_IN, AllocationSpec
 
 Trait = Literal["skips_prompts", "has_price", "varies_sizes", "has_pilot"]
 """skips_prompts: a considered prompt may get no sample. has_price: a sample is drawn only if it is worth a price.
-varies_sizes: sampled prompts may get different numbers of samples. has_pilot: it plans in two stages."""
+varies_sizes: sampled prompts may get different numbers of samples, by which a policy lowers the gradient's variance.
+has_pilot: it plans in two stages."""
 
 
 def policy_traits(allocation: AllocationSpec) -> tuple[Trait, ...]:

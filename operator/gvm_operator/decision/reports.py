@@ -5,6 +5,7 @@ from typing import Any
 
 from gvm_api.figures.early_stop import good_model_text
 from gvm_api.figures.health.collapse import COLLAPSED
+from gvm_api.figures.health.finding import NO_FINDINGS
 from gvm_api.figures.summary import UNCHANGED
 from gvm_api.figures.wording import counted, percent
 from gvm_api.load import one_line
@@ -124,7 +125,7 @@ def learning_verdicts(status: JobStatus, report: Progress) -> list[Verdict]:
         return [Verdict(type=kind, status=False, reason=report.findings[0].reason, message=message)]
     if report.phase == "Starting" or conditions.find(status.conditions, kind) is None:  # it has no records yet
         return []
-    return [Verdict(type=kind, status=True, reason="NoFindings", message="the earlier findings no longer hold")]
+    return [Verdict(type=kind, status=True, reason=NO_FINDINGS, message="the earlier findings no longer hold")]
 
 
 def part(kind: str, trouble: str) -> Verdict:

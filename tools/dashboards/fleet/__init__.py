@@ -17,7 +17,7 @@ def board() -> Board:
         rows=(
             Row("At a glance", (*jobs.counts(), *capacity.gpu_counts())),
             Row("Jobs", (jobs.every_job(), jobs.phases())),
-            Row("Waiting and failing", (jobs.waiting(), jobs.restarts(), jobs.by_phase(8))),
+            Row("Waiting and failing", (jobs.waiting(), jobs.troubled(), jobs.restarts(), jobs.by_phase(5))),
             Row("Progress", jobs.progress()),
             Row("GPUs and pods", capacity.gpus()),
             Row("Operator", capacity.operator()),

@@ -34,9 +34,7 @@ def gpu_counts() -> tuple[panels.Number, ...]:
 def gpus() -> tuple[panels.Lines | panels.Bars, ...]:
     """Which jobs hold the GPUs, and which pods are not ready."""
     says = "GPUs requested by the jobs' pods, whether they have a node or not."
-    ready, desired = (
-        f"sum by (role) ({JOBS.newest(f'gvm_job_pods_{which}', *EACH_JOB, 'role')})" for which in ("ready", "desired")
-    )
+    ready, desired = (JOBS.newest(f"gvm_job_pods_{which}", *EACH_JOB, "role") for which in ("ready", "desired"))
     return (
         stacked(
             Frame("GPUs by namespace", says, panels.GPUS, width=6, none=NO_OPERATOR),
@@ -64,7 +62,7 @@ def gpus() -> tuple[panels.Lines | panels.Bars, ...]:
                 width=6,
                 none=NO_OPERATOR,
             ),
-            Query(f"{desired} - {ready}", "{{role}}"),
+            Query(f"sum by (role) (clamp_min({desired} - {ready}, 0))", "{{role}}"),
             low=0,
         ),
     )

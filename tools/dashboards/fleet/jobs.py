@@ -137,6 +137,7 @@ def waiting() -> panels.Table:
         "Jobs without a running learner, and for how long. Pending jobs have no node, Starting jobs are loading. "
         "GVMJobWaiting fires for long ones, and `gvm status` says what they wait for.",
         "none",
+        width=7,
         none="no waiting jobs",
     )
     columns = {"namespace": "namespace", "job": "job", "phase": "phase", "Value": "waits for"}
@@ -149,16 +150,32 @@ def restarts() -> panels.Lines:
     return lines(
         Frame(
             "Restarts",
-            "Restarts of each job's learner so far. A job fails above runPolicy.backoffLimit. Further lines are 1 "
-            "while a learner is silent or a model has collapsed. Normal: flat.",
+            "Restarts of each job's learner so far. A job fails above runPolicy.backoffLimit. Normal: flat.",
             panels.COUNT,
+            width=6,
             none=NO_OPERATOR,
         ),
         Query(JOBS.peak("gvm_job_restarts", *EACH_JOB), JOB_NAME),
-        Query(JOBS.peak("gvm_job_learner_silent", *EACH_JOB), f"{JOB_NAME}, silent"),
-        Query(JOBS.peak("gvm_job_collapsed", *EACH_JOB), f"{JOB_NAME}, collapsed"),
         low=0,
     )
+
+
+def troubled() -> panels.Table:
+    """A table of the jobs whose model has collapsed, or whose learner is silent."""
+    frame = Frame(
+        "Jobs in trouble",
+        "Jobs whose model has collapsed, or whose learner has not reported for two minutes. `gvm status` says what to "
+        "do. Normal: none.",
+        "none",
+        width=6,
+        none="none has collapsed or is silent",
+    )
+    troubles = (
+        f'label_replace({JOBS.newest(metric, *EACH_JOB)} == 1, "trouble", "{trouble}", "", "")'
+        for metric, trouble in (("gvm_job_collapsed", "collapsed"), ("gvm_job_learner_silent", "silent"))
+    )
+    columns = {name: name for name in (*EACH_JOB, "trouble")}
+    return column(rows(frame, Query(" or ".join(troubles)), columns=columns, drop=("Value",)), "job", link=OPEN)
 
 
 def progress() -> tuple[panels.Lines, ...]:

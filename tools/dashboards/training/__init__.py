@@ -12,7 +12,7 @@ def board() -> Board:
     """The whole dashboard."""
     return Board(
         uid=TRAINING,
-        says="One training job: learning, sample budgets, variance of the gradient, cost, health.",
+        says="One training job: learning, findings, choice of prompts, cost, health.",
         variables=(
             datasource(),
             label_values("namespace", "Namespace", f"label_values({_KNOWN}, namespace)"),
@@ -21,9 +21,11 @@ def board() -> Board:
         ),
         rows=(
             learning.glance(),
-            learning.convergence(),
+            *learning.rows(),
+            learning.off_policy_row(),
             task.row(),
-            *allocation.rows(),
+            allocation.row(),
+            allocation.unequal_sizes_row(),
             spending.row(),
             *cost.rows(),
             *servers.rows(),

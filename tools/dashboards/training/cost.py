@@ -32,14 +32,16 @@ def _drawn() -> tuple[panels.Lines, ...]:
             Query(JOB.newest("gvm_samples_per_second"), "while sampling"),
             low=0,
         ),
-        stacked(
+        lines(
             Frame(
                 "Tokens generated",
-                "Response tokens per second, by stage, averaged over whole iterations. They are most of a sample's "
-                f"cost. {says}",
+                "Response tokens per second by stage, averaged over whole iterations, and while the servers sample. "
+                "Normal: steady. If the last falls while responses keep their length, look at the servers.",
                 panels.TOKENS_PER_SECOND,
             ),
             Query(_per_second("gvm_generated_tokens_total"), "{{stage}}"),
+            Query(JOB.newest("gvm_tokens_per_second"), "while sampling"),
+            low=0,
         ),
         stacked(
             Frame(
@@ -60,24 +62,12 @@ def _spent() -> tuple[panels.Lines | panels.Bars, ...]:
         "iterations."
     )
     return (
-        lines(
-            Frame(
-                "Sampling speed",
-                "Response tokens divided by the time it took to generate them, last iteration. Normal: steady. If it "
-                "falls while responses keep their length, look at the servers.",
-                panels.TOKENS_PER_SECOND,
-                width=6,
-                height=8,
-            ),
-            Query(JOB.newest("gvm_tokens_per_second"), "tokens"),
-            low=0,
-        ),
         bars(
-            Frame("GPU-hours by role", says, panels.GPU_HOURS, width=5, height=8),
+            Frame("GPU-hours by role", says, panels.GPU_HOURS, height=8),
             Query(_gpu_hours("role"), "{{role}}"),
         ),
         bars(
-            Frame("GPU-hours by stage", says, panels.GPU_HOURS, width=7, height=8),
+            Frame("GPU-hours by stage", says, panels.GPU_HOURS, height=8),
             Query(_gpu_hours("stage"), "{{stage}}"),
         ),
         lines(
@@ -87,7 +77,6 @@ def _spent() -> tuple[panels.Lines | panels.Bars, ...]:
                 "the servers are idle, use fewer of them or fewer updates per iteration. If the learner is idle, add "
                 "servers. Unused time also counts weight syncs, and servers that only decode a few stragglers.",
                 panels.SHARE,
-                width=6,
                 height=8,
             ),
             Query(JOB.newest("gvm_idle_fraction", "role"), "{{role}}"),

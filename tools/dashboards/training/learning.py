@@ -2,6 +2,7 @@
 
 from functools import partial
 
+from gvm_api.figures.health.finding import NO_FINDINGS
 from tools.dashboards import panels
 from tools.dashboards.boards import Row
 from tools.dashboards.panels import PHASE_COLORS, Frame, Query, lines, number, word
@@ -22,12 +23,17 @@ _QUANTILES = ((0.5, "p50"), (0.9, "p90"), (0.99, "p99"))
 
 def glance() -> Row:
     """The first row."""
-    return Row("At a glance", (_phase(), _stage(), *_standing()))
+    return Row("At a glance", (_phase(), _stage(), *_standing(), _findings(), *_vital_signs()))
 
 
-def convergence() -> Row:
-    """The row on accuracy and the updates."""
-    return Row("Learning", (*_outcomes(), *_updates()))
+def rows() -> tuple[Row, Row]:
+    """The rows on what the model learns, and on its updates."""
+    return Row("Learning", (*_outcomes(), *_responses())), Row("Updates", _updates())
+
+
+def off_policy_row() -> Row:
+    """The row on samples from other weights than those that are trained."""
+    return Row("Several updates, stale samples, replay and KL penalties", _off_policy(), is_collapsed=True)
 
 
 def _phase() -> panels.Number:
@@ -49,18 +55,28 @@ def _stage() -> panels.Number:
         "schedule two_stage pilot and grad_norms. While no learner runs, it is the last stage that was scraped."
     )
     frame = Frame("Stage", says, "none", width=4, height=4, none="none seen")
-    stage = JOB.last_active("gvm_stage", "stage")
+    stage = JOB.last_turn("gvm_stage", "stage")
     return word(frame, Query(or_word(stage, "stage", frame.none), "{{stage}}"), colors={})
 
 
-def _from_status(name: str, *by: str) -> str:
-    """A figure of the job's status, because the learner exits before its last iteration is scraped.
+def _findings() -> panels.Number:
+    says = (
+        "What the run's records show to be wrong with its training. gvm status gives the evidence and the remedy, and "
+        f"docs/troubleshooting.md explains each. Normal: {NO_FINDINGS}."
+    )
+    frame = Frame("Findings", says, "none", width=8, height=3, none="not reported")
+    query = Query(or_word(JOB.last_active("gvm_finding", "reason"), "reason", frame.none), "{{reason}}")
+    return word(frame, query, colors={NO_FINDINGS: "green", frame.none: "text"}, otherwise="red")
 
-    A run without an operator shows the learner's figure while that is current, and a deleted job its last status.
+
+def _from_status(name: str, *by: str) -> str:
+    """A figure of the job's status, which outlasts the learner.
+
+    A run without an operator shows the learner's last figure, and a deleted job its last status.
     """
     status, learner = JOB.newest(f"gvm_job_{name}"), JOB.newest(f"gvm_{name}", *by)
-    last_status = JOB.last_known(f"gvm_job_{name}")
-    return f"{status} or on () (({learner} or on () {last_status}) unless on () {JOB.of('gvm_job_phase')})"
+    last = f"{JOB.last_known(f'gvm_job_{name}')} or on () {JOB.last_known(f'gvm_{name}', *by)}"
+    return f"{status} or on () (({learner} or on () {last}) unless on () {JOB.of('gvm_job_phase')})"
 
 
 def _mean_iteration_seconds() -> str:
@@ -110,36 +126,40 @@ def _standing() -> tuple[panels.Number, ...]:
             small("Held-out reward", f"Held-out mean reward {held_out}", "none"),
             Query(_from_status("eval_reward", "set"), "{{set}}"),
         ),
-        *(
-            number(small(title, says, unit, width=6, height=3), Query(query), steps=((None, "text"),))
-            for title, says, unit, query in (
-                (
-                    "Prompts with a gradient",
-                    "Share of the sampled prompts. Normal: well above 0.",
-                    panels.SHARE,
-                    f"1 - {JOB.last_known('gvm_zero_gradient_fraction')}",
-                ),
-                (
-                    "Training reward",
-                    "In the last scraped iteration: the estimate for all prompts under gvm_auto and gvm_select, "
-                    "and otherwise the mean of the samples. Normal: it rises.",
-                    "none",
-                    f"{JOB.last_known('gvm_reward_mean_uniform')} or on () {JOB.last_known('gvm_reward_mean')}",
-                ),
-                (
-                    "Length",
-                    "Mean tokens of the latest training samples. Normal: no sudden growth.",
-                    panels.TOKENS,
-                    JOB.last_ratio("gvm_response_tokens_sum", per="gvm_response_tokens_count"),
-                ),
-                (
-                    "Entropy now",
-                    "Nats per token. Normal: it falls slowly, and stays above 0.",
-                    panels.NATS,
-                    JOB.last_known("gvm_entropy_nats"),
-                ),
-            )
-        ),
+    )
+
+
+def _vital_signs() -> tuple[panels.Number, ...]:
+    small = partial(Frame, width=4, height=3, none="not reported")
+    return tuple(
+        number(small(title, says, unit), Query(query), steps=((None, "text"),))
+        for title, says, unit, query in (
+            (
+                "Prompts with a gradient",
+                "Share of the sampled prompts. Normal: well above 0.",
+                panels.SHARE,
+                f"1 - {JOB.last_known('gvm_zero_gradient_fraction')}",
+            ),
+            (
+                "Training reward",
+                "In the last scraped iteration: the estimate for all prompts under gvm_auto and gvm_select, "
+                "and otherwise the mean of the samples. Normal: it rises.",
+                "none",
+                f"{JOB.last_known('gvm_reward_mean_uniform')} or on () {JOB.last_known('gvm_reward_mean')}",
+            ),
+            (
+                "Length",
+                "Mean tokens of the latest training samples. Normal: no sudden growth.",
+                panels.TOKENS,
+                JOB.last_ratio("gvm_response_tokens_sum", per="gvm_response_tokens_count"),
+            ),
+            (
+                "Entropy now",
+                "Nats per token. Normal: it falls slowly, and stays above 0.",
+                panels.NATS,
+                JOB.last_known("gvm_entropy_nats"),
+            ),
+        )
     )
 
 
@@ -149,7 +169,7 @@ def _outcomes() -> tuple[panels.Lines, ...]:
             Frame(
                 "Accuracy by set",
                 "Held-out accuracy at each evaluation. Normal: it rises and then stays. If it falls while the "
-                "acceptance rate still rises, the model is memorising the training prompts.",
+                "training reward still rises, the model is memorising the training prompts.",
                 panels.SHARE,
                 none="no evaluation yet",
             ),
@@ -175,47 +195,119 @@ def _outcomes() -> tuple[panels.Lines, ...]:
             Frame(
                 "Mean reward",
                 "Of judged training samples. Under gvm_auto and gvm_select, watch the estimate for all prompts. "
-                "Normal: it rises. The mean of the samples need not, because it depends on which prompts get them.",
+                "Normal: it rises. The samples' mean and their accepted share need not, because they depend on which "
+                "prompts are sampled. The share is only shown where it differs from the mean.",
                 "none",
             ),
             Query(JOB.newest("gvm_reward_mean_uniform"), "all prompts (estimate)"),
             Query(JOB.newest("gvm_reward_mean"), "sampled prompts"),
+            Query(f"{JOB.newest('gvm_accept_rate')} != {JOB.newest('gvm_reward_mean')}", "accepted share"),
         ),
     )
 
 
-def _updates() -> tuple[panels.Lines, ...]:
-    quarter = partial(Frame, width=6)
+def _responses() -> tuple[panels.Lines, ...]:
     lengths = [Query(JOB.iteration_quantile(q, "gvm_response_tokens"), name) for q, name in _QUANTILES]
     return (
         lines(
-            quarter(
+            Frame(
                 "Response length",
                 "Tokens per training sample; quantiles are approximate. Normal: no drift towards maxResponseTokens.",
                 panels.TOKENS,
+                width=6,
             ),
             *lengths,
             Query(JOB.iteration_mean("gvm_response_tokens"), "mean"),
             low=0,
         ),
         lines(
-            quarter(
+            Frame(
                 "Entropy",
                 "Nats per token. Normal: it falls slowly. Near 0 all samples are alike, and learning ends.",
                 panels.NATS,
+                width=6,
             ),
             Query(_ENTROPY, "entropy"),
             Query(f"{JOB.newest('gvm_sft_loss_nats')} unless {_ENTROPY}", "SFT loss (cross-entropy)"),
             low=0,
         ),
         lines(
-            quarter(
+            Frame(
+                "Prompts with a gradient over time",
+                "Share of the sampled prompts that the model learned from: it includes the useful groups, whose "
+                "rewards differ by more than a small term. Normal: well above 0, until most prompts are solved.",
+                panels.SHARE,
+                width=6,
+            ),
+            Query(f"1 - {JOB.newest('gvm_zero_gradient_fraction')}", "with a gradient"),
+            Query(  # only for groups: a single sample of a solved prompt has a gradient too, but teaches little
+                f"(1 - {JOB.newest('gvm_zero_gradient_fraction_uniform')}) and {JOB.newest('gvm_useful_fraction')}",
+                "with a gradient, if random (estimate)",
+            ),
+            Query(JOB.newest("gvm_useful_fraction"), "useful groups"),
+            Query(JOB.newest("gvm_useful_fraction_uniform"), "useful, if random (estimate)"),
+            low=0,
+            high=1,
+        ),
+        lines(
+            Frame(
+                "Truncated responses",
+                "Share of samples cut off at maxResponseTokens. They are judged as they are and mostly rejected. "
+                "Normal: a few per cent.",
+                panels.SHARE,
+                width=6,
+            ),
+            Query(JOB.newest("gvm_truncated_fraction"), "truncated"),
+            low=0,
+        ),
+    )
+
+
+def _updates() -> tuple[panels.Lines, ...]:
+    return (
+        lines(
+            Frame(
+                "Loss",
+                "Mean loss of the last iteration's updates. Its level says little; look for jumps. A gap means NaN or "
+                "infinity, which fires an alert.",
+                "none",
+            ),
+            Query(JOB.newest("gvm_loss"), "loss"),
+        ),
+        lines(
+            Frame(
+                "Gradient norm",
+                "L2 norm before clipping, averaged over the updates; learner.maxGradNorm is the limit after clipping. "
+                "Normal: no trend. Updates are skipped if their loss or gradient is NaN or infinite. Normal: none.",
+                "none",
+            ),
+            Query(JOB.newest("gvm_grad_norm"), "norm"),
+            Query(JOB.peak("gvm_updates_skipped"), "updates skipped"),
+            low=0,
+        ),
+        lines(
+            Frame(
+                "Learning rate",
+                "Learning rate of the last update: rising during the warm-up, then constant.",
+                "sci",
+            ),
+            Query(JOB.newest("gvm_learning_rate"), "learning rate"),
+            low=0,
+        ),
+    )
+
+
+def _off_policy() -> tuple[panels.Lines, ...]:
+    return (
+        lines(
+            Frame(
                 "KL divergence",
                 "Nats per token: how far the policy was from the one that sampled when it trained, and how far it is "
                 "from the reference (measured if klCoefficient is above 0). Normal: the first is below 0.1. It is "
                 "absent with one update per iteration on fresh samples, where it is only rounding noise.",
                 panels.NATS,
                 none="not measured",
+                width=6,
             ),
             Query(_KL, "to old policy"),
             # Learners before 0.3.0 expose 0 if they do not measure it.
@@ -223,46 +315,14 @@ def _updates() -> tuple[panels.Lines, ...]:
             Query(JOB.newest("gvm_teacher_kl_nats"), "to teacher"),
         ),
         lines(
-            quarter(
-                "Acceptance rate",
-                "Share of the last iteration's samples that the reward accepted as correct. Normal: it rises. Near 0 "
-                "or 1 there is little to learn.",
-                panels.SHARE,
-            ),
-            Query(JOB.newest("gvm_accept_rate"), "accepted"),
-            low=0,
-            high=1,
-        ),
-        lines(
-            quarter(
-                "Loss",
-                "Mean loss of the last iteration's updates. Its level says little; look for jumps. A gap means NaN or "
-                "infinity, which fires an alert.",
-                "none",
-                width=4,
-            ),
-            Query(JOB.newest("gvm_loss"), "loss"),
-        ),
-        lines(
-            quarter(
-                "Gradient norm",
-                "L2 norm before clipping, averaged over the updates; learner.maxGradNorm is the limit after clipping. "
-                "Normal: no trend. Updates are skipped if their loss or gradient is NaN or infinite. Normal: none.",
-                "none",
-                width=5,
-            ),
-            Query(JOB.newest("gvm_grad_norm"), "norm"),
-            Query(JOB.peak("gvm_updates_skipped"), "updates skipped"),
-            low=0,
-        ),
-        lines(
-            quarter(
+            Frame(
                 "Clipped tokens",
                 "Share of tokens whose importance ratio was clipped. Normal: below 10 %. If it is higher, lower the "
                 "number of updates or the learning rate. The other lines compare learner and servers: tokens above "
                 "importanceCap, and the distance of the mean weight from 1. Normal: both near 0. Masked responses were "
                 "further off policy than maskMismatchAbove.",
                 panels.SHARE,
+                width=6,
             ),
             Query(JOB.newest("gvm_clip_fraction"), "clipped"),
             Query(JOB.newest("gvm_importance_truncated_fraction"), "above importanceCap"),
@@ -271,24 +331,29 @@ def _updates() -> tuple[panels.Lines, ...]:
             low=0,
         ),
         lines(
-            quarter(
-                "Truncated responses",
-                "Share of samples cut off at maxResponseTokens. They are judged as they are and mostly rejected. "
-                "Normal: a few per cent.",
-                panels.SHARE,
-                width=5,
+            Frame(
+                "Replayed responses",
+                "Stored accepted responses that the last iteration trained on, and how many are stored. They keep the "
+                "model from forgetting solved prompts. Normal: above 0 for gvm with raft or raftpp. If there are few, "
+                "prompts were rarely solved within replay.maxAge.",
+                "none",
+                none="no replay",
+                width=6,
             ),
-            Query(JOB.newest("gvm_truncated_fraction"), "truncated"),
+            Query(JOB.newest("gvm_replayed_responses"), "trained on"),
+            Query(JOB.newest("gvm_replay_stored_responses"), "stored"),
             low=0,
         ),
         lines(
-            quarter(
-                "Learning rate",
-                "Learning rate of the last update: rising during the warm-up, then constant.",
-                "sci",
-                width=4,
+            Frame(
+                "Age of responses",
+                "In iterations, when they are trained on. Replayed: mean age; normal is far below replay.maxAge. "
+                "New: at most algorithm.maxStaleness.",
+                "none",
+                width=6,
             ),
-            Query(JOB.newest("gvm_learning_rate"), "learning rate"),
+            Query(JOB.newest("gvm_replay_age_iterations"), "replayed"),
+            Query(JOB.newest("gvm_sample_staleness_iterations"), "fresh"),
             low=0,
         ),
     )

@@ -14,7 +14,7 @@ _PARTS = "Training is on new responses, and replay on stored ones. Evaluations a
 def row() -> Row:
     """The row."""
     so_far = JOB.last_known("gvm_cost_tokens", "part")
-    baseline = JOB.last_active("gvm_lever_choice", "choice", 'lever="baseline"')
+    baseline = JOB.last_turn("gvm_lever_choice", "choice", 'lever="baseline"')
     frame = partial(Frame, width=5, none="unknown")
     shown = (
         bars(

@@ -12,7 +12,7 @@ TITLE = "Rewards, sources, tools and mirror"
 
 def row() -> Row:
     """The row."""
-    return Row(TITLE, (*_sources(), *_rewards(), _mirror(), *_episodes()))
+    return Row(TITLE, (*_sources(), *_rewards(), _mirror(), *_episodes()), is_collapsed=True)
 
 
 def _sources() -> tuple[panels.Lines, ...]:

@@ -3,14 +3,18 @@
 Values come from the same record as metrics.jsonl, so dashboards and reports agree.
 """
 
+import math
 import time
 from collections.abc import Callable, Mapping, Sequence
+from time import monotonic
 from typing import get_args
 
 import numpy as np
 from prometheus_client import start_http_server
 
 from gvm_api import names
+from gvm_api.figures.health.finding import NO_FINDINGS, Finding
+from gvm_api.figures.learning_curve import CurvePoint, LearningCurve
 from gvm_api.figures.spending import PARTS, spending
 from gvm_api.figures.stages import STAGES as LOOP_STAGES
 from gvm_api.figures.stages import other_seconds
@@ -23,6 +27,7 @@ from gvm_metrics.family import DIFFICULTIES, DIFFICULTY_BOUNDS, STAGES
 from gvm_metrics.iteration_gauges import ITERATION_GAUGES, share
 from gvm_metrics.learner import LEARNER
 from gvm_metrics.registry import Registry
+from gvm_trainer.records.scrapes import Scrapes
 
 Stop = Callable[[], None]
 
@@ -45,10 +50,16 @@ class LearnerMetrics:
         self._pods = {names.ROLLOUT: spec.rollout.replicas, names.LEARNER: spec.learner.replicas}
         self._counted: dict[tuple[str, ...], float] = {}
         self._stages: set[str] = set()
+        self._reasons: set[str] = set()
         self._labelled: set[tuple[str, ...]] = set()
+        self._curve = LearningCurve()
+        self._curve_series: set[tuple[str, ...]] = set()
+        self._scrapes, self._shown_at = Scrapes(), 0.0
+        self.registry.prometheus.register(self._scrapes)
         self._set("gvm_max_iterations", spec.algorithm.max_iterations)
         self._start_counters()
         self.stage(RESTING)
+        self.set_findings(())
 
     def _start_counters(self) -> None:
         """Create all series at the start, because a rate over a counter that first appears at 5 would miss the 5."""
@@ -82,6 +93,18 @@ class LearnerMetrics:
         for stage in self._stages:
             self._set("gvm_stage", float(stage == name), stage)
 
+    def set_findings(self, findings: Sequence[Finding]) -> None:
+        """Set what the run's records show to be wrong."""
+        current = {finding.reason for finding in findings} or {NO_FINDINGS}
+        self._reasons |= current
+        for reason in self._reasons:
+            self._set("gvm_finding", float(reason in current), reason)
+
+    def recall(self, earlier: Sequence[IterationRecord]) -> None:
+        """Begin the learning curve with the records before the first one that is shown."""
+        for line in earlier:
+            self._curve.add(line, self._num_gpus(line))
+
     def show(self, line: IterationRecord) -> None:
         """Set the gauges from an iteration's record.
 
@@ -106,6 +129,23 @@ class LearnerMetrics:
         for name, *labels in self._labelled | values.keys():
             self._show(name, values.get((name, *labels)), *labels)
         self._labelled = set(values)
+        self._curve.add(line, self._num_gpus(line))
+        if line.scores or not self._curve_series:
+            self._show_curve()
+        self._shown_at = monotonic()
+
+    def _show_curve(self) -> None:
+        values = _curve_gauges(self._curve.points(), has_gpus=any(self._gpus.values()))
+        # Iteration 0 always has a time, so that a run that went back to its start drops all earlier points.
+        iterations = {"0", *(iteration for _, iteration in values)}
+        values |= dict.fromkeys((("gvm_curve_timestamp_seconds", each) for each in iterations), time.time())
+        for name, *labels in self._curve_series | values.keys():
+            self._show(name, values.get((name, *labels)), *labels)
+        self._curve_series = set(values)
+
+    async def wait_until_scraped(self) -> None:
+        """Wait for a scrape of the last record, if one is to be expected."""
+        await self._scrapes.wait_for_one_after(self._shown_at)
 
     def show_sft(self, sft: SftProgress) -> None:
         """Set the gauges of supervised fine-tuning."""
@@ -129,9 +169,7 @@ class LearnerMetrics:
         self._count_stage("pilot", line.num_samples_pilot, line.tokens_prompt_pilot, line.tokens_generated_pilot)
         self._count_stage("main", line.num_samples_main, line.tokens_prompt_main, line.tokens_generated_main)
         self.count_evaluations(line)
-        pods = dict(self._pods)
-        if line.num_servers is not None:
-            pods[names.ROLLOUT] = line.num_servers  # the number of servers can change
+        pods = self._pods_in(line)
         for stage in LOOP_STAGES:
             self._count_seconds(stage, line.stage_seconds(stage) or 0.0, pods)
         self._count_seconds("other", other_seconds(line), pods)
@@ -143,6 +181,13 @@ class LearnerMetrics:
         for score in line.scores.values():
             self._count_stage("evaluate", score.num_samples, score.tokens_prompt, score.tokens_generated)
             self._count_failures(score.num_timeouts, score.num_errors)
+
+    def _pods_in(self, line: IterationRecord) -> dict[str, int]:
+        """The number of servers can change."""
+        return self._pods | ({} if line.num_servers is None else {names.ROLLOUT: line.num_servers})
+
+    def _num_gpus(self, line: IterationRecord) -> int:
+        return sum(num_pods * self._gpus[role] for role, num_pods in self._pods_in(line).items())
 
     def _count_seconds(self, stage: str, seconds: float, pods: Mapping[str, int]) -> None:
         self._add("gvm_stage_seconds_total", seconds, stage)
@@ -204,6 +249,21 @@ class LearnerMetrics:
 
     def _add(self, name: str, amount: float, *labels: str) -> None:
         self.registry.add(name, amount, *self._job, *labels)
+
+
+def _curve_gauges(points: Sequence[CurvePoint], *, has_gpus: bool) -> dict[tuple[str, ...], float]:
+    """The recorded values of a learning curve, by name and iteration."""
+    return {
+        (name, str(point.iteration)): value
+        for point in points
+        for name, value in (
+            ("gvm_curve_accuracy", point.accuracy),
+            ("gvm_curve_samples", point.samples),
+            ("gvm_curve_cost_tokens", point.cost),
+            ("gvm_curve_gpu_seconds", point.gpu_seconds if has_gpus else math.nan),
+        )
+        if not math.isnan(value)
+    }
 
 
 def _labelled_gauges(line: IterationRecord) -> dict[tuple[str, ...], float | None]:

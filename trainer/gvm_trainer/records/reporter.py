@@ -299,7 +299,10 @@ class Reporter:
         self._recent.append(line)
         earlier = self.relevant or self._records.newest(sys.maxsize)  # a resumed run needs older ones than it shows
         self._show_sft(earlier[0] if earlier else line)
-        self.relevant = relevant_records([*(past for past in earlier if past.iteration < line.iteration), line])
+        earlier = [past for past in earlier if past.iteration < line.iteration]
+        if not self.relevant:
+            self._metrics.recall(earlier)
+        self.relevant = relevant_records([*earlier, line])
         self._work_total = line.work_total if line.iteration else Work()
         self._progress = self._progress.model_copy(
             update={
@@ -310,6 +313,7 @@ class Reporter:
                 "findings": tuple(self._judge(self.relevant)),
             }
         )
+        self._metrics.set_findings(self._progress.findings)
         self._metrics.show(line)
         self._metrics.set_variance_saved({kind: variance_saved(self._recent, kind) for kind in VARIANCES})
 

@@ -3,8 +3,12 @@
 function showNumbers(state) {
   const lines = trained(state);
   showCards("numbers", numbers(state));
-  showCards("allocation-numbers", lines.length ? [ratioNumber(lines, state.varianceText, state.facts.traits), noGradientNumber(lines)] : []);
+  showCards("allocation-numbers", lines.length ? allocationNumbers(lines, state) : []);
   showCards("speed-numbers", lines.length ? speedNumbers(lines) : []);
+}
+
+function allocationNumbers(lines, { varianceText, facts: { traits } }) {
+  return [...(traits.includes("varies_sizes") ? [ratioNumber(lines, varianceText, traits)] : []), noGradientNumber(lines)];
 }
 
 function showCards(id, shown) {

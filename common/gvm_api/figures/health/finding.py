@@ -8,6 +8,8 @@ from gvm_api.base import Contract
 
 RESUME = "gvm resume RUN"
 """Begins a command in a finding's advice."""
+NO_FINDINGS = "NoFindings"
+"""Takes the place of a finding's reason in a healthy run."""
 
 
 class Finding(Contract):
