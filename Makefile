@@ -125,7 +125,8 @@ fix: $(READY) ## format the code, and fix what ruff can
 	$(BIN)/ruff check --fix .
 	$(BIN)/ruff format .
 
-generate: $(READY) ## write generated files: crds/, the chart's copy and dashboards, and the reference pages in docs/
+generate: $(READY) ## write generated files: crds/, the chart's copy and dashboards, the reference pages in docs/, and copies of the version
+	$(BIN)/python -m tools.version
 	$(BIN)/python -m tools.crd > crds/gvmtrainingjobs.yaml.new
 	mv crds/gvmtrainingjobs.yaml.new crds/gvmtrainingjobs.yaml
 	$(BIN)/python -m tools.job_reference > docs/job-reference.md.new

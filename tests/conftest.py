@@ -7,6 +7,7 @@ import os
 import ssl
 import threading
 from collections.abc import Callable, Iterator
+from importlib.metadata import version
 from pathlib import Path
 from socketserver import BaseServer
 from typing import Any
@@ -26,7 +27,7 @@ from gvm_cli.run.ports import free_ports
 
 __all__ = ["pytest_configure", "pytest_runtest_makereport", "pytest_sessionfinish", "pytest_terminal_summary"]
 
-pytest.register_assert_rewrite("real_runs")
+pytest.register_assert_rewrite("advised_displays", "real_runs")
 
 # Several tests run at a time, and processes of theirs. With more threads than cores, OpenMP's would mostly spin while
 # they wait for each other.
@@ -110,11 +111,11 @@ def pytest_xdist_auto_num_workers() -> int:
 
 @pytest.fixture
 def golden(request: pytest.FixtureRequest) -> Callable[[str, str], None]:
-    """Compares a text with tests/golden/NAME, or rewrites the file with --update-golden."""
+    """Compares a text with tests/golden/NAME, apart from our version, or rewrites the file with --update-golden."""
     folder = Path(__file__).parent / "golden"
 
     def check(name: str, text: str) -> None:
-        path = folder / name
+        path, text = folder / name, text.replace(version("gvm-operator"), "VERSION")
         if request.config.getoption("--update-golden"):
             path.write_text(text, encoding="utf-8")
         assert path.exists(), f"{path} is missing; run pytest --update-golden"

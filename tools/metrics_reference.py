@@ -38,7 +38,7 @@ and [alerts](alerts.md) use these names.
 
 All processes serve Prometheus' text format at `/metrics`, without authentication. Names begin with `gvm_`, times are in
 seconds, and shares range from 0 to 1. `namespace` and `job` identify the training job. A job has fewer than 500 series,
-whatever its size, not counting vLLM's own.
+whatever its size, not counting vLLM's own and the learning curve, which has up to five for each of its points.
 
 - Gauges that describe an iteration, such as loss or accuracy, keep their value until the next one. A value that
   was not measured has no series, and NaN is one that is not finite.
@@ -70,7 +70,9 @@ scrape_configs:
 
     prometheus --config.file prometheus.yml
 
-Then add http://127.0.0.1:9090 to Grafana and import `charts/gvm-operator/dashboards/training.json`.
+Then add http://127.0.0.1:9090 to Grafana and import `training.json` and `convergence.json` from
+`charts/gvm-operator/dashboards/`. To watch several runs, list the `targets.json` of each, and name the jobs
+differently.
 
 For a cluster, see [Installation](install.md#monitoring)."""
 

@@ -1,4 +1,4 @@
-# A tag such as v0.12.0 publishes wheel, images and chart, all of one version. The chart names the images by their digests.
+# A tag such as v1.2.3 publishes wheel, images and chart, all of one version. The chart names the images by their digests.
 # Needs the repository variable REGISTRY (such as registry.example.com/team), the secrets REGISTRY_USER and REGISTRY_TOKEN,
 # and an environment "pypi" that the package index trusts. Without a tag (run by hand) it publishes nothing.
 name: Release

@@ -153,7 +153,9 @@ def test_no_panel_of_the_fleet_s_and_the_operator_s_dashboards_is_empty(scene: S
     fleet = [each for each in targets(board("fleet")) if re.search(r"\bgvm_(job|operator)_", each.expr)]
     operator = list(targets(board("operator")))
     assert (len(fleet) > 20, len(operator) > 10) == (True, True)
-    assert scene.without_numbers(each for each in fleet if each.panel != "GPU-hours by job") == []
+    assert (
+        scene.without_numbers(each for each in fleet if each.panel not in ("GPU-hours by job", "Jobs in trouble")) == []
+    )
     assert scene.without_numbers(operator) == []
 
     panels = {each.panel: each.expr for each in fleet}
@@ -172,6 +174,7 @@ LAST_SCRAPE = {
     ("gvm_accuracy", "heldout"): 0.563,
     ("gvm_eval_reward", "heldout"): -4,
     ("gvm_stage", "train"): 1,
+    ("gvm_finding", "SameAnswer"): 1,
     ("gvm_lever_choice", "baseline", "fitted"): 1,
     ("gvm_cost_tokens", "generation"): 100,
 }
@@ -184,7 +187,7 @@ def headline(prometheus, name, dashboard="training", namespace=".*"):
     watched = Watched(prometheus=prometheus, start=now - 600, end=now, variables={"namespace": namespace, "job": name})
     for target in targets(board(dashboard)):
         for series in watched.series(target.expr, is_instant=True) if target.is_instant else ():
-            is_word = target.panel in ("Phase", "Stage", "Baseline")
+            is_word = target.panel in ("Phase", "Stage", "Findings", "Baseline")
             value = series["metric"][target.legend.strip("{}")] if is_word else float(series["values"][0][1])
             shown.setdefault(target.panel, []).append(value)
     return shown
@@ -212,6 +215,7 @@ def test_the_headline_values_are_those_of_the_status(
             "Accuracy": [progress["accuracy"]],
             "Held-out reward": [progress["evalReward"]["mean"]],
             "Stage": ["train"],
+            "Findings": ["SameAnswer"],
             "Baseline": ["fitted"],
             "Cost so far": [1],
         } | ({} if time_left is None else {"Time left": [time_left]})

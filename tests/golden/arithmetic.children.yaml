@@ -244,7 +244,7 @@ metadata:
     gvm.rlhflow.dev/job: arithmetic
   annotations:
     gvm.rlhflow.dev/reader: '{"allocator": {"resources": {"requests": {"cpu": "100m",
-      "memory": "256Mi"}, "limits": {"memory": "1Gi"}}, "image": "gvm-allocator:0.12.0"}}'
+      "memory": "256Mi"}, "limits": {"memory": "1Gi"}}, "image": "gvm-allocator:VERSION"}}'
 spec:
   accessModes:
   - ReadWriteOnce
@@ -502,7 +502,7 @@ spec:
     spec:
       containers:
       - name: allocator
-        image: gvm-allocator:0.12.0
+        image: gvm-allocator:VERSION
         command:
         - python
         - -m
@@ -628,7 +628,7 @@ spec:
     spec:
       containers:
       - name: vllm
-        image: gvm-rollout:0.12.0
+        image: gvm-rollout:VERSION
         command:
         - python
         - -c
@@ -789,7 +789,7 @@ spec:
     spec:
       containers:
       - name: learner
-        image: gvm-trainer:0.12.0
+        image: gvm-trainer:VERSION
         command:
         - python
         - -c

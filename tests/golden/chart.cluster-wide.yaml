@@ -1,6 +1,6 @@
 ---
 # NOTES.txt
-The GVM operator 0.12.0 is installed and runs the GVMTrainingJobs of all namespaces.
+The GVM operator VERSION is installed and runs the GVMTrainingJobs of all namespaces.
 
 1. Wait until it is ready:
 
@@ -21,7 +21,7 @@ Warning: gvm-system is the operator's own namespace. To protect its service acco
 jobs there are rejected if they name a service account, the operator's or Helm's Secrets, or access to the node.
 Better, give jobs a namespace of their own: --set 'watchNamespaces={NAMESPACE}'.
 
-images.registry is empty, so the nodes must be able to pull gvm-operator:0.12.0 and the other images by these names.
+images.registry is empty, so the nodes must be able to pull gvm-operator:VERSION and the other images by these names.
 
 Prometheus cannot scrape the jobs' pods. Set settings.monitoringNamespace to its namespace.
 ---
@@ -35,8 +35,8 @@ metadata:
     app.kubernetes.io/instance: gvm-operator
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: gvm-operator
-    app.kubernetes.io/version: 0.12.0
-    helm.sh/chart: gvm-operator-0.12.0
+    app.kubernetes.io/version: VERSION
+    helm.sh/chart: gvm-operator-VERSION
     rbac.authorization.k8s.io/aggregate-to-view: "true"
     rbac.authorization.k8s.io/aggregate-to-edit: "true"
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
@@ -54,8 +54,8 @@ metadata:
     app.kubernetes.io/instance: gvm-operator
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: gvm-operator
-    app.kubernetes.io/version: 0.12.0
-    helm.sh/chart: gvm-operator-0.12.0
+    app.kubernetes.io/version: VERSION
+    helm.sh/chart: gvm-operator-VERSION
     rbac.authorization.k8s.io/aggregate-to-edit: "true"
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
 rules:
@@ -76,8 +76,8 @@ metadata:
     app.kubernetes.io/instance: gvm-operator
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: gvm-operator
-    app.kubernetes.io/version: 0.12.0
-    helm.sh/chart: gvm-operator-0.12.0
+    app.kubernetes.io/version: VERSION
+    helm.sh/chart: gvm-operator-VERSION
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
 rules:
 - apiGroups: [gvm.rlhflow.dev]
@@ -101,8 +101,8 @@ metadata:
     app.kubernetes.io/instance: gvm-operator
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: gvm-operator
-    app.kubernetes.io/version: 0.12.0
-    helm.sh/chart: gvm-operator-0.12.0
+    app.kubernetes.io/version: VERSION
+    helm.sh/chart: gvm-operator-VERSION
 spec:
   # Two operators at a time would work on the same jobs.
   replicas: 1
@@ -120,8 +120,8 @@ spec:
         app.kubernetes.io/instance: gvm-operator
         app.kubernetes.io/managed-by: Helm
         app.kubernetes.io/name: gvm-operator
-        app.kubernetes.io/version: 0.12.0
-        helm.sh/chart: gvm-operator-0.12.0
+        app.kubernetes.io/version: VERSION
+        helm.sh/chart: gvm-operator-VERSION
       annotations:
         checksum/token-key: e5a546c3ce0e740cff61b77c5554fd31da35db2b5e4c9c8e665e94769ce5125c
         kubectl.kubernetes.io/default-container: operator
@@ -139,7 +139,7 @@ spec:
           type: RuntimeDefault
       containers:
       - name: operator
-        image: gvm-operator:0.12.0
+        image: gvm-operator:VERSION
         env:
         - name: GVM_OPERATOR_NAMESPACE
           valueFrom:
@@ -148,15 +148,15 @@ spec:
         - name: GVM_OPERATOR_WATCH_NAMESPACES
           value: ""
         - name: GVM_OPERATOR_ROLLOUT_IMAGE
-          value: gvm-rollout:0.12.0
+          value: gvm-rollout:VERSION
         - name: GVM_OPERATOR_ALLOCATOR_IMAGE
-          value: gvm-allocator:0.12.0
+          value: gvm-allocator:VERSION
         - name: GVM_OPERATOR_LEARNER_IMAGE
-          value: gvm-trainer:0.12.0
+          value: gvm-trainer:VERSION
         - name: GVM_OPERATOR_ROLLOUT_CUDA_IMAGE
-          value: gvm-cuda:0.12.0
+          value: gvm-cuda:VERSION
         - name: GVM_OPERATOR_LEARNER_CUDA_IMAGE
-          value: gvm-cuda:0.12.0
+          value: gvm-cuda:VERSION
         - name: GVM_OPERATOR_IMAGE_PULL_SECRETS
           value: ""
         - name: GVM_OPERATOR_IMAGE_PULL_POLICY
@@ -274,8 +274,8 @@ metadata:
     app.kubernetes.io/instance: gvm-operator
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: gvm-operator
-    app.kubernetes.io/version: 0.12.0
-    helm.sh/chart: gvm-operator-0.12.0
+    app.kubernetes.io/version: VERSION
+    helm.sh/chart: gvm-operator-VERSION
 spec:
   selector:
     matchLabels:
@@ -299,8 +299,8 @@ metadata:
     app.kubernetes.io/instance: gvm-operator
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: gvm-operator
-    app.kubernetes.io/version: 0.12.0
-    helm.sh/chart: gvm-operator-0.12.0
+    app.kubernetes.io/version: VERSION
+    helm.sh/chart: gvm-operator-VERSION
 spec:
   namespaceSelector:
     any: true
@@ -339,8 +339,8 @@ metadata:
     app.kubernetes.io/instance: gvm-operator
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: gvm-operator
-    app.kubernetes.io/version: 0.12.0
-    helm.sh/chart: gvm-operator-0.12.0
+    app.kubernetes.io/version: VERSION
+    helm.sh/chart: gvm-operator-VERSION
 rules:
 - apiGroups: [gvm.rlhflow.dev]
   resources: [gvmtrainingjobs]
@@ -388,8 +388,8 @@ metadata:
     app.kubernetes.io/instance: gvm-operator
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: gvm-operator
-    app.kubernetes.io/version: 0.12.0
-    helm.sh/chart: gvm-operator-0.12.0
+    app.kubernetes.io/version: VERSION
+    helm.sh/chart: gvm-operator-VERSION
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: ClusterRole
@@ -409,8 +409,8 @@ metadata:
     app.kubernetes.io/instance: gvm-operator
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: gvm-operator
-    app.kubernetes.io/version: 0.12.0
-    helm.sh/chart: gvm-operator-0.12.0
+    app.kubernetes.io/version: VERSION
+    helm.sh/chart: gvm-operator-VERSION
 rules:
 - apiGroups: [""]
   resources: [nodes]
@@ -426,8 +426,8 @@ metadata:
     app.kubernetes.io/instance: gvm-operator
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: gvm-operator-nodes
-    app.kubernetes.io/version: 0.12.0
-    helm.sh/chart: gvm-operator-0.12.0
+    app.kubernetes.io/version: VERSION
+    helm.sh/chart: gvm-operator-VERSION
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: ClusterRole
@@ -448,8 +448,8 @@ metadata:
     app.kubernetes.io/instance: gvm-operator
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: gvm-operator
-    app.kubernetes.io/version: 0.12.0
-    helm.sh/chart: gvm-operator-0.12.0
+    app.kubernetes.io/version: VERSION
+    helm.sh/chart: gvm-operator-VERSION
   annotations:
     # Another key would give running jobs' pods tokens that no longer fit.
     helm.sh/resource-policy: keep
@@ -470,8 +470,8 @@ metadata:
     app.kubernetes.io/instance: gvm-operator
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: gvm-operator
-    app.kubernetes.io/version: 0.12.0
-    helm.sh/chart: gvm-operator-0.12.0
+    app.kubernetes.io/version: VERSION
+    helm.sh/chart: gvm-operator-VERSION
 spec:
   selector:
     app.kubernetes.io/name: gvm-operator
@@ -494,5 +494,5 @@ metadata:
     app.kubernetes.io/instance: gvm-operator
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: gvm-operator
-    app.kubernetes.io/version: 0.12.0
-    helm.sh/chart: gvm-operator-0.12.0
+    app.kubernetes.io/version: VERSION
+    helm.sh/chart: gvm-operator-VERSION

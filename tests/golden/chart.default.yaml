@@ -1,6 +1,6 @@
 ---
 # NOTES.txt
-The GVM operator 0.12.0 is installed and runs the GVMTrainingJobs of research.
+The GVM operator VERSION is installed and runs the GVMTrainingJobs of research.
 
 1. Wait until it is ready:
 
@@ -17,7 +17,7 @@ The GVM operator 0.12.0 is installed and runs the GVMTrainingJobs of research.
      kubectl describe gvmjob -n NAMESPACE NAME
      kubectl logs -n gvm-system deployment/gvm-operator
 
-images.registry is empty, so the nodes must be able to pull gvm-operator:0.12.0 and the other images by these names.
+images.registry is empty, so the nodes must be able to pull gvm-operator:VERSION and the other images by these names.
 ---
 # clusterroles.yaml
 apiVersion: rbac.authorization.k8s.io/v1
@@ -29,8 +29,8 @@ metadata:
     app.kubernetes.io/instance: gvm-operator
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: gvm-operator
-    app.kubernetes.io/version: 0.12.0
-    helm.sh/chart: gvm-operator-0.12.0
+    app.kubernetes.io/version: VERSION
+    helm.sh/chart: gvm-operator-VERSION
     rbac.authorization.k8s.io/aggregate-to-view: "true"
     rbac.authorization.k8s.io/aggregate-to-edit: "true"
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
@@ -48,8 +48,8 @@ metadata:
     app.kubernetes.io/instance: gvm-operator
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: gvm-operator
-    app.kubernetes.io/version: 0.12.0
-    helm.sh/chart: gvm-operator-0.12.0
+    app.kubernetes.io/version: VERSION
+    helm.sh/chart: gvm-operator-VERSION
     rbac.authorization.k8s.io/aggregate-to-edit: "true"
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
 rules:
@@ -70,8 +70,8 @@ metadata:
     app.kubernetes.io/instance: gvm-operator
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: gvm-operator
-    app.kubernetes.io/version: 0.12.0
-    helm.sh/chart: gvm-operator-0.12.0
+    app.kubernetes.io/version: VERSION
+    helm.sh/chart: gvm-operator-VERSION
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
 rules:
 - apiGroups: [gvm.rlhflow.dev]
@@ -95,8 +95,8 @@ metadata:
     app.kubernetes.io/instance: gvm-operator
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: gvm-operator
-    app.kubernetes.io/version: 0.12.0
-    helm.sh/chart: gvm-operator-0.12.0
+    app.kubernetes.io/version: VERSION
+    helm.sh/chart: gvm-operator-VERSION
 spec:
   # Two operators at a time would work on the same jobs.
   replicas: 1
@@ -114,8 +114,8 @@ spec:
         app.kubernetes.io/instance: gvm-operator
         app.kubernetes.io/managed-by: Helm
         app.kubernetes.io/name: gvm-operator
-        app.kubernetes.io/version: 0.12.0
-        helm.sh/chart: gvm-operator-0.12.0
+        app.kubernetes.io/version: VERSION
+        helm.sh/chart: gvm-operator-VERSION
       annotations:
         checksum/token-key: e5a546c3ce0e740cff61b77c5554fd31da35db2b5e4c9c8e665e94769ce5125c
         kubectl.kubernetes.io/default-container: operator
@@ -133,7 +133,7 @@ spec:
           type: RuntimeDefault
       containers:
       - name: operator
-        image: gvm-operator:0.12.0
+        image: gvm-operator:VERSION
         env:
         - name: GVM_OPERATOR_NAMESPACE
           valueFrom:
@@ -142,15 +142,15 @@ spec:
         - name: GVM_OPERATOR_WATCH_NAMESPACES
           value: "research"
         - name: GVM_OPERATOR_ROLLOUT_IMAGE
-          value: gvm-rollout:0.12.0
+          value: gvm-rollout:VERSION
         - name: GVM_OPERATOR_ALLOCATOR_IMAGE
-          value: gvm-allocator:0.12.0
+          value: gvm-allocator:VERSION
         - name: GVM_OPERATOR_LEARNER_IMAGE
-          value: gvm-trainer:0.12.0
+          value: gvm-trainer:VERSION
         - name: GVM_OPERATOR_ROLLOUT_CUDA_IMAGE
-          value: gvm-cuda:0.12.0
+          value: gvm-cuda:VERSION
         - name: GVM_OPERATOR_LEARNER_CUDA_IMAGE
-          value: gvm-cuda:0.12.0
+          value: gvm-cuda:VERSION
         - name: GVM_OPERATOR_IMAGE_PULL_SECRETS
           value: ""
         - name: GVM_OPERATOR_IMAGE_PULL_POLICY
@@ -265,8 +265,8 @@ metadata:
     app.kubernetes.io/instance: gvm-operator
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: gvm-operator
-    app.kubernetes.io/version: 0.12.0
-    helm.sh/chart: gvm-operator-0.12.0
+    app.kubernetes.io/version: VERSION
+    helm.sh/chart: gvm-operator-VERSION
 rules:
 - apiGroups: [gvm.rlhflow.dev]
   resources: [gvmtrainingjobs]
@@ -315,8 +315,8 @@ metadata:
     app.kubernetes.io/instance: gvm-operator
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: gvm-operator
-    app.kubernetes.io/version: 0.12.0
-    helm.sh/chart: gvm-operator-0.12.0
+    app.kubernetes.io/version: VERSION
+    helm.sh/chart: gvm-operator-VERSION
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
@@ -336,8 +336,8 @@ metadata:
     app.kubernetes.io/instance: gvm-operator
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: gvm-operator
-    app.kubernetes.io/version: 0.12.0
-    helm.sh/chart: gvm-operator-0.12.0
+    app.kubernetes.io/version: VERSION
+    helm.sh/chart: gvm-operator-VERSION
 rules:
 - apiGroups: [""]
   resources: [nodes]
@@ -353,8 +353,8 @@ metadata:
     app.kubernetes.io/instance: gvm-operator
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: gvm-operator-nodes
-    app.kubernetes.io/version: 0.12.0
-    helm.sh/chart: gvm-operator-0.12.0
+    app.kubernetes.io/version: VERSION
+    helm.sh/chart: gvm-operator-VERSION
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: ClusterRole
@@ -375,8 +375,8 @@ metadata:
     app.kubernetes.io/instance: gvm-operator
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: gvm-operator
-    app.kubernetes.io/version: 0.12.0
-    helm.sh/chart: gvm-operator-0.12.0
+    app.kubernetes.io/version: VERSION
+    helm.sh/chart: gvm-operator-VERSION
   annotations:
     # Another key would give running jobs' pods tokens that no longer fit.
     helm.sh/resource-policy: keep
@@ -397,8 +397,8 @@ metadata:
     app.kubernetes.io/instance: gvm-operator
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: gvm-operator
-    app.kubernetes.io/version: 0.12.0
-    helm.sh/chart: gvm-operator-0.12.0
+    app.kubernetes.io/version: VERSION
+    helm.sh/chart: gvm-operator-VERSION
 spec:
   selector:
     app.kubernetes.io/name: gvm-operator
@@ -421,5 +421,5 @@ metadata:
     app.kubernetes.io/instance: gvm-operator
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: gvm-operator
-    app.kubernetes.io/version: 0.12.0
-    helm.sh/chart: gvm-operator-0.12.0
+    app.kubernetes.io/version: VERSION
+    helm.sh/chart: gvm-operator-VERSION

@@ -1,6 +1,6 @@
 ---
 # NOTES.txt
-The GVM operator 0.12.0 is installed and runs the GVMTrainingJobs of red, blue.
+The GVM operator VERSION is installed and runs the GVMTrainingJobs of red, blue.
 
 1. Wait until it is ready:
 
@@ -28,8 +28,8 @@ metadata:
     app.kubernetes.io/instance: gvm-operator
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: gvm-operator
-    app.kubernetes.io/version: 0.12.0
-    helm.sh/chart: gvm-operator-0.12.0
+    app.kubernetes.io/version: VERSION
+    helm.sh/chart: gvm-operator-VERSION
     team: research
 spec:
   # Two operators at a time would work on the same jobs.
@@ -48,9 +48,9 @@ spec:
         app.kubernetes.io/instance: gvm-operator
         app.kubernetes.io/managed-by: Helm
         app.kubernetes.io/name: gvm-operator
-        app.kubernetes.io/version: 0.12.0
+        app.kubernetes.io/version: VERSION
         example/pod: two
-        helm.sh/chart: gvm-operator-0.12.0
+        helm.sh/chart: gvm-operator-VERSION
         team: research
       annotations:
         checksum/token-key: e5a546c3ce0e740cff61b77c5554fd31da35db2b5e4c9c8e665e94769ce5125c
@@ -86,13 +86,13 @@ spec:
         - name: GVM_OPERATOR_ROLLOUT_IMAGE
           value: registry.example/team/vllm-gvm:1.2
         - name: GVM_OPERATOR_ALLOCATOR_IMAGE
-          value: registry.example/team/gvm-allocator:0.12.0
+          value: registry.example/team/gvm-allocator:VERSION
         - name: GVM_OPERATOR_LEARNER_IMAGE
-          value: registry.example/team/gvm-trainer:0.12.0
+          value: registry.example/team/gvm-trainer:VERSION
         - name: GVM_OPERATOR_ROLLOUT_CUDA_IMAGE
           value: registry.example/team/vllm-gvm:1.2
         - name: GVM_OPERATOR_LEARNER_CUDA_IMAGE
-          value: registry.example/team/gvm-cuda:0.12.0
+          value: registry.example/team/gvm-cuda:VERSION
         - name: GVM_OPERATOR_IMAGE_PULL_SECRETS
           value: "registry,mirror"
         - name: GVM_OPERATOR_IMAGE_PULL_POLICY
@@ -220,8 +220,8 @@ metadata:
     app.kubernetes.io/instance: gvm-operator
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: gvm-operator
-    app.kubernetes.io/version: 0.12.0
-    helm.sh/chart: gvm-operator-0.12.0
+    app.kubernetes.io/version: VERSION
+    helm.sh/chart: gvm-operator-VERSION
     team: research
 spec:
   podSelector:
@@ -274,8 +274,8 @@ metadata:
     app.kubernetes.io/instance: gvm-operator
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: gvm-operator
-    app.kubernetes.io/version: 0.12.0
-    helm.sh/chart: gvm-operator-0.12.0
+    app.kubernetes.io/version: VERSION
+    helm.sh/chart: gvm-operator-VERSION
     release: prom
     team: research
 spec:
@@ -302,8 +302,8 @@ metadata:
     app.kubernetes.io/instance: gvm-operator
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: gvm-operator
-    app.kubernetes.io/version: 0.12.0
-    helm.sh/chart: gvm-operator-0.12.0
+    app.kubernetes.io/version: VERSION
+    helm.sh/chart: gvm-operator-VERSION
     release: prom
     team: research
 spec:
@@ -348,8 +348,8 @@ metadata:
     app.kubernetes.io/instance: gvm-operator
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: gvm-operator
-    app.kubernetes.io/version: 0.12.0
-    helm.sh/chart: gvm-operator-0.12.0
+    app.kubernetes.io/version: VERSION
+    helm.sh/chart: gvm-operator-VERSION
     release: prom
     team: research
 spec:
@@ -639,8 +639,8 @@ metadata:
     app.kubernetes.io/instance: gvm-operator
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: gvm-operator
-    app.kubernetes.io/version: 0.12.0
-    helm.sh/chart: gvm-operator-0.12.0
+    app.kubernetes.io/version: VERSION
+    helm.sh/chart: gvm-operator-VERSION
     team: research
 rules:
 - apiGroups: [gvm.rlhflow.dev]
@@ -696,8 +696,8 @@ metadata:
     app.kubernetes.io/instance: gvm-operator
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: gvm-operator
-    app.kubernetes.io/version: 0.12.0
-    helm.sh/chart: gvm-operator-0.12.0
+    app.kubernetes.io/version: VERSION
+    helm.sh/chart: gvm-operator-VERSION
     team: research
 roleRef:
   apiGroup: rbac.authorization.k8s.io
@@ -718,8 +718,8 @@ metadata:
     app.kubernetes.io/instance: gvm-operator
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: gvm-operator
-    app.kubernetes.io/version: 0.12.0
-    helm.sh/chart: gvm-operator-0.12.0
+    app.kubernetes.io/version: VERSION
+    helm.sh/chart: gvm-operator-VERSION
     team: research
 rules:
 - apiGroups: [gvm.rlhflow.dev]
@@ -775,8 +775,8 @@ metadata:
     app.kubernetes.io/instance: gvm-operator
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: gvm-operator
-    app.kubernetes.io/version: 0.12.0
-    helm.sh/chart: gvm-operator-0.12.0
+    app.kubernetes.io/version: VERSION
+    helm.sh/chart: gvm-operator-VERSION
     team: research
 roleRef:
   apiGroup: rbac.authorization.k8s.io
@@ -797,8 +797,8 @@ metadata:
     app.kubernetes.io/instance: gvm-operator
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: gvm-operator
-    app.kubernetes.io/version: 0.12.0
-    helm.sh/chart: gvm-operator-0.12.0
+    app.kubernetes.io/version: VERSION
+    helm.sh/chart: gvm-operator-VERSION
     team: research
 rules:
 - apiGroups: [kueue.x-k8s.io]
@@ -817,8 +817,8 @@ metadata:
     app.kubernetes.io/instance: gvm-operator
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: gvm-operator
-    app.kubernetes.io/version: 0.12.0
-    helm.sh/chart: gvm-operator-0.12.0
+    app.kubernetes.io/version: VERSION
+    helm.sh/chart: gvm-operator-VERSION
     team: research
 roleRef:
   apiGroup: rbac.authorization.k8s.io
@@ -839,8 +839,8 @@ metadata:
     app.kubernetes.io/instance: gvm-operator
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: gvm-operator
-    app.kubernetes.io/version: 0.12.0
-    helm.sh/chart: gvm-operator-0.12.0
+    app.kubernetes.io/version: VERSION
+    helm.sh/chart: gvm-operator-VERSION
     team: research
 rules:
 - apiGroups: [gvm.rlhflow.dev]
@@ -856,8 +856,8 @@ metadata:
     app.kubernetes.io/instance: gvm-operator
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: gvm-operator
-    app.kubernetes.io/version: 0.12.0
-    helm.sh/chart: gvm-operator-0.12.0
+    app.kubernetes.io/version: VERSION
+    helm.sh/chart: gvm-operator-VERSION
     team: research
 roleRef:
   apiGroup: rbac.authorization.k8s.io
@@ -879,8 +879,8 @@ metadata:
     app.kubernetes.io/instance: gvm-operator
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: gvm-operator
-    app.kubernetes.io/version: 0.12.0
-    helm.sh/chart: gvm-operator-0.12.0
+    app.kubernetes.io/version: VERSION
+    helm.sh/chart: gvm-operator-VERSION
     team: research
   annotations:
     # Another key would give running jobs' pods tokens that no longer fit.
@@ -902,8 +902,8 @@ metadata:
     app.kubernetes.io/instance: gvm-operator
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: gvm-operator
-    app.kubernetes.io/version: 0.12.0
-    helm.sh/chart: gvm-operator-0.12.0
+    app.kubernetes.io/version: VERSION
+    helm.sh/chart: gvm-operator-VERSION
     team: research
   annotations:
     example/service: three
@@ -929,8 +929,8 @@ metadata:
     app.kubernetes.io/instance: gvm-operator
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: gvm-operator
-    app.kubernetes.io/version: 0.12.0
-    helm.sh/chart: gvm-operator-0.12.0
+    app.kubernetes.io/version: VERSION
+    helm.sh/chart: gvm-operator-VERSION
     team: research
   annotations:
     example/role: gvm

@@ -1,6 +1,6 @@
 ---
 # NOTES.txt
-The GVM operator 0.12.0 is installed and runs the GVMTrainingJobs of red, blue.
+The GVM operator VERSION is installed and runs the GVMTrainingJobs of red, blue.
 
 1. Wait until it is ready:
 
@@ -17,7 +17,7 @@ The GVM operator 0.12.0 is installed and runs the GVMTrainingJobs of red, blue.
      kubectl describe gvmjob -n NAMESPACE NAME
      kubectl logs -n gvm-system deployment/gvm-operator
 
-images.registry is empty, so the nodes must be able to pull gvm-operator:0.12.0 and the other images by these names.
+images.registry is empty, so the nodes must be able to pull gvm-operator:VERSION and the other images by these names.
 
 Prometheus cannot scrape the jobs' pods. Set settings.monitoringNamespace to its namespace.
 ---
@@ -31,8 +31,8 @@ metadata:
     app.kubernetes.io/instance: gvm-operator
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: gvm-operator
-    app.kubernetes.io/version: 0.12.0
-    helm.sh/chart: gvm-operator-0.12.0
+    app.kubernetes.io/version: VERSION
+    helm.sh/chart: gvm-operator-VERSION
     rbac.authorization.k8s.io/aggregate-to-view: "true"
     rbac.authorization.k8s.io/aggregate-to-edit: "true"
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
@@ -50,8 +50,8 @@ metadata:
     app.kubernetes.io/instance: gvm-operator
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: gvm-operator
-    app.kubernetes.io/version: 0.12.0
-    helm.sh/chart: gvm-operator-0.12.0
+    app.kubernetes.io/version: VERSION
+    helm.sh/chart: gvm-operator-VERSION
     rbac.authorization.k8s.io/aggregate-to-edit: "true"
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
 rules:
@@ -72,8 +72,8 @@ metadata:
     app.kubernetes.io/instance: gvm-operator
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: gvm-operator
-    app.kubernetes.io/version: 0.12.0
-    helm.sh/chart: gvm-operator-0.12.0
+    app.kubernetes.io/version: VERSION
+    helm.sh/chart: gvm-operator-VERSION
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
 rules:
 - apiGroups: [gvm.rlhflow.dev]
@@ -97,8 +97,8 @@ metadata:
     app.kubernetes.io/instance: gvm-operator
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: gvm-operator
-    app.kubernetes.io/version: 0.12.0
-    helm.sh/chart: gvm-operator-0.12.0
+    app.kubernetes.io/version: VERSION
+    helm.sh/chart: gvm-operator-VERSION
 spec:
   # Two operators at a time would work on the same jobs.
   replicas: 1
@@ -116,8 +116,8 @@ spec:
         app.kubernetes.io/instance: gvm-operator
         app.kubernetes.io/managed-by: Helm
         app.kubernetes.io/name: gvm-operator
-        app.kubernetes.io/version: 0.12.0
-        helm.sh/chart: gvm-operator-0.12.0
+        app.kubernetes.io/version: VERSION
+        helm.sh/chart: gvm-operator-VERSION
       annotations:
         checksum/token-key: e5a546c3ce0e740cff61b77c5554fd31da35db2b5e4c9c8e665e94769ce5125c
         kubectl.kubernetes.io/default-container: operator
@@ -135,7 +135,7 @@ spec:
           type: RuntimeDefault
       containers:
       - name: operator
-        image: gvm-operator:0.12.0
+        image: gvm-operator:VERSION
         env:
         - name: GVM_OPERATOR_NAMESPACE
           valueFrom:
@@ -144,15 +144,15 @@ spec:
         - name: GVM_OPERATOR_WATCH_NAMESPACES
           value: "red,blue"
         - name: GVM_OPERATOR_ROLLOUT_IMAGE
-          value: gvm-rollout:0.12.0
+          value: gvm-rollout:VERSION
         - name: GVM_OPERATOR_ALLOCATOR_IMAGE
-          value: gvm-allocator:0.12.0
+          value: gvm-allocator:VERSION
         - name: GVM_OPERATOR_LEARNER_IMAGE
-          value: gvm-trainer:0.12.0
+          value: gvm-trainer:VERSION
         - name: GVM_OPERATOR_ROLLOUT_CUDA_IMAGE
-          value: gvm-cuda:0.12.0
+          value: gvm-cuda:VERSION
         - name: GVM_OPERATOR_LEARNER_CUDA_IMAGE
-          value: gvm-cuda:0.12.0
+          value: gvm-cuda:VERSION
         - name: GVM_OPERATOR_IMAGE_PULL_SECRETS
           value: ""
         - name: GVM_OPERATOR_IMAGE_PULL_POLICY
@@ -266,8 +266,8 @@ metadata:
     app.kubernetes.io/instance: gvm-operator
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: gvm-operator
-    app.kubernetes.io/version: 0.12.0
-    helm.sh/chart: gvm-operator-0.12.0
+    app.kubernetes.io/version: VERSION
+    helm.sh/chart: gvm-operator-VERSION
 spec:
   selector:
     matchLabels:
@@ -291,8 +291,8 @@ metadata:
     app.kubernetes.io/instance: gvm-operator
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: gvm-operator
-    app.kubernetes.io/version: 0.12.0
-    helm.sh/chart: gvm-operator-0.12.0
+    app.kubernetes.io/version: VERSION
+    helm.sh/chart: gvm-operator-VERSION
 spec:
   namespaceSelector:
     matchNames:
@@ -335,8 +335,8 @@ metadata:
     app.kubernetes.io/instance: gvm-operator
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: gvm-operator
-    app.kubernetes.io/version: 0.12.0
-    helm.sh/chart: gvm-operator-0.12.0
+    app.kubernetes.io/version: VERSION
+    helm.sh/chart: gvm-operator-VERSION
 rules:
 - apiGroups: [gvm.rlhflow.dev]
   resources: [gvmtrainingjobs]
@@ -385,8 +385,8 @@ metadata:
     app.kubernetes.io/instance: gvm-operator
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: gvm-operator
-    app.kubernetes.io/version: 0.12.0
-    helm.sh/chart: gvm-operator-0.12.0
+    app.kubernetes.io/version: VERSION
+    helm.sh/chart: gvm-operator-VERSION
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
@@ -406,8 +406,8 @@ metadata:
     app.kubernetes.io/instance: gvm-operator
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: gvm-operator
-    app.kubernetes.io/version: 0.12.0
-    helm.sh/chart: gvm-operator-0.12.0
+    app.kubernetes.io/version: VERSION
+    helm.sh/chart: gvm-operator-VERSION
 rules:
 - apiGroups: [gvm.rlhflow.dev]
   resources: [gvmtrainingjobs]
@@ -456,8 +456,8 @@ metadata:
     app.kubernetes.io/instance: gvm-operator
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: gvm-operator
-    app.kubernetes.io/version: 0.12.0
-    helm.sh/chart: gvm-operator-0.12.0
+    app.kubernetes.io/version: VERSION
+    helm.sh/chart: gvm-operator-VERSION
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
@@ -477,8 +477,8 @@ metadata:
     app.kubernetes.io/instance: gvm-operator
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: gvm-operator
-    app.kubernetes.io/version: 0.12.0
-    helm.sh/chart: gvm-operator-0.12.0
+    app.kubernetes.io/version: VERSION
+    helm.sh/chart: gvm-operator-VERSION
 rules:
 - apiGroups: [""]
   resources: [nodes]
@@ -494,8 +494,8 @@ metadata:
     app.kubernetes.io/instance: gvm-operator
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: gvm-operator-nodes
-    app.kubernetes.io/version: 0.12.0
-    helm.sh/chart: gvm-operator-0.12.0
+    app.kubernetes.io/version: VERSION
+    helm.sh/chart: gvm-operator-VERSION
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: ClusterRole
@@ -516,8 +516,8 @@ metadata:
     app.kubernetes.io/instance: gvm-operator
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: gvm-operator
-    app.kubernetes.io/version: 0.12.0
-    helm.sh/chart: gvm-operator-0.12.0
+    app.kubernetes.io/version: VERSION
+    helm.sh/chart: gvm-operator-VERSION
   annotations:
     # Another key would give running jobs' pods tokens that no longer fit.
     helm.sh/resource-policy: keep
@@ -538,8 +538,8 @@ metadata:
     app.kubernetes.io/instance: gvm-operator
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: gvm-operator
-    app.kubernetes.io/version: 0.12.0
-    helm.sh/chart: gvm-operator-0.12.0
+    app.kubernetes.io/version: VERSION
+    helm.sh/chart: gvm-operator-VERSION
 spec:
   selector:
     app.kubernetes.io/name: gvm-operator
@@ -562,5 +562,5 @@ metadata:
     app.kubernetes.io/instance: gvm-operator
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: gvm-operator
-    app.kubernetes.io/version: 0.12.0
-    helm.sh/chart: gvm-operator-0.12.0
+    app.kubernetes.io/version: VERSION
+    helm.sh/chart: gvm-operator-VERSION

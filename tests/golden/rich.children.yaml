@@ -549,7 +549,7 @@ spec:
     spec:
       containers:
       - name: allocator
-        image: gvm-allocator:0.12.0
+        image: gvm-allocator:VERSION
         command:
         - python
         - -m
@@ -859,7 +859,7 @@ spec:
     spec:
       containers:
       - name: learner
-        image: gvm-cuda:0.12.0
+        image: gvm-cuda:VERSION
         command:
         - python
         - -c
@@ -921,7 +921,7 @@ spec:
             fieldRef:
               fieldPath: metadata.uid
         - name: GVM_GPU_IMAGE
-          value: gvm-cuda:0.12.0
+          value: gvm-cuda:VERSION
         resources:
           limits:
             nvidia.com/gpu: 8

@@ -10,18 +10,17 @@
 """
 
 import re
-import time
 
 import pytest
+from advised_displays import as_watched, check_displays
 from dashboards import Watched, board, rules
-from needed import HAS_PROMETHEUS, NO_PROMETHEUS
 from real_runs import check_records, metrics
-from short_run import gvm_run
+from short_run import gvm_run, other_advised_run
 from tools.dashboards.substitution import targets
 
 pytestmark = pytest.mark.slow
 
-__all__ = ["gvm_run"]
+__all__ = ["gvm_run", "other_advised_run"]
 
 OF_OTHER_JOBS = (
     r"gvm_(reward_part|reward_metric|source|episode|mirror|masked|pass_at|teacher|sft|allocation_(floor|cap))"
@@ -44,17 +43,11 @@ def test_the_budget_is_met_on_average_with_a_price_and_replay(run) -> None:
 
 @pytest.fixture(scope="module")
 def seen(run) -> Watched:
-    """The run as Prometheus saw it, up to the last moment at which the learner was scraped."""
-    if not HAS_PROMETHEUS:
-        pytest.skip(NO_PROMETHEUS)
-    iterations = run.prometheus.ask("query_range", query="gvm_iteration", start=run.started, end=time.time(), step=1)
-    assert iterations["result"], "the learner was never scraped"
-    return Watched(
-        prometheus=run.prometheus,
-        start=run.started,
-        end=max(float(moment) for moment, _ in iterations["result"][0]["values"]),
-        variables={"namespace": "default", "job": "watched"},
-    )
+    return as_watched(run)
+
+
+def test_no_display_of_an_advised_job_is_empty_or_describes_it_as_a_loss(other_advised_run) -> None:
+    check_displays(other_advised_run)
 
 
 def test_the_training_dashboard_draws_all_that_was_measured_and_nothing_else(run, seen: Watched) -> None:
@@ -68,10 +61,11 @@ def test_the_training_dashboard_draws_all_that_was_measured_and_nothing_else(run
     assert len(seen.without_numbers(absent)) == len(absent) == 21
     absent += [each for each in wanted if "(estimate)" in each.legend]  # policy gvm does not know its chances
     absent += [each for each in wanted if each.legend == "useful groups"]  # RAFT has no groups
-    assert len(seen.without_numbers(absent)) == 25
+    absent += [each for each in wanted if each.legend == "accepted share"]  # it equals the mean reward
+    assert len(seen.without_numbers(absent)) == 26
     if not metrics(run.run_dir)[1].get("decisions"):  # levers only set themselves with allocation.cost: total
         absent += [each for each in wanted if "gvm_lever_setting" in each.expr]
-        assert len(seen.without_numbers(absent)) == 26
+        assert len(seen.without_numbers(absent)) == 27
     (empty,) = seen.without_numbers([each for each in wanted if each not in absent])
     assert empty.startswith("KL divergence (to reference): "), "it is not measured without a klCoefficient"
 
@@ -109,9 +103,8 @@ def test_figures_agree_with_the_run_s_own_records(run, seen: Watched) -> None:
         (series,) = seen.series(expr, is_instant=True)
         return float(series["values"][-1][1])
 
-    # The learner may end before its last iteration is scraped.
     iteration = int(value("gvm_iteration"))
-    assert iteration >= run.num_iterations - 1
+    assert iteration >= run.num_iterations - 1  # the range ends on a whole second
     last = lines[iteration]
     assert value("gvm_step") == last["step"]
     assert value("gvm_accept_rate") == pytest.approx(last["accept_rate"])
@@ -131,8 +124,8 @@ def test_job_alerts_are_silent_on_a_healthy_run(seen: Watched) -> None:
         assert (firing == []) == (rule["alert"] != "GVMOperatorAbsent"), (rule["alert"], firing)
 
 
-LATE = "gvm_gradient_noise|gvm_realised_variance.*|gvm_variance_.+|gvm_prior_strength"
-"""Series that begin when something was measured, or change their label."""
+LATE = "gvm_gradient_noise|gvm_realised_variance.*|gvm_variance_.+|gvm_prior_strength|gvm_curve_.+"
+"""Series that begin when something was measured, or change their label. Those of the curve have their own limit."""
 
 
 def test_a_job_has_few_series_and_iterations_add_none(run, seen: Watched) -> None:

@@ -6,6 +6,7 @@ from collections import Counter, defaultdict
 
 import pyarrow.dataset as ds
 import pytest
+from advised_displays import check_displays
 from real_runs import check_final_checkpoint, check_records, ledger, metrics, processes_of
 
 from gvm_api.figures.wording import percent
@@ -52,6 +53,10 @@ def test_the_displays_are_those_of_the_recommended_job(run) -> None:
     assert plots.isdisjoint({"floor_and_cap", "price", "kl"})
     assert max(abs(line["kl"] or 0) for line in metrics(run.run_dir)[1:]) < 1e-6
     assert "KL to old policy" not in run.output
+
+
+def test_no_display_is_empty_or_describes_the_run_as_a_loss(run) -> None:
+    check_displays(run)
 
 
 def test_the_final_checkpoint_is_a_hugging_face_folder_that_answers(run) -> None:

@@ -204,10 +204,6 @@ def _sizes(summary):
     return averaged("plan", lambda plans: summary([size for plan in plans for size in plan.sample_sizes]))
 
 
-def _size_quantile(q):
-    return _sizes(lambda sizes: _quantile(sizes, q, "gvm_allocation_sample_size"))
-
-
 def _size_shares(sizes):
     edges = {f"{edge:.1f}": edge for edge in _BUCKETS["gvm_allocation_sample_size"]} | {"+Inf": float("inf")}
     return {name: fmean(size <= edge for size in sizes) for name, edge in edges.items()}
@@ -387,10 +383,14 @@ def jobs(read):
     return now(of_jobs(read))
 
 
-def _status(read, otherwise=None):
+def _last_score(name):
+    return last_in_range(of_latest("evaluated", lambda score: {"heldout": getattr(score, name)}))
+
+
+def _status(read, otherwise=lambda _: None):
     def expected(point):
         state = states(point.days, point.scrape).get(point.run.name)
-        return otherwise if state is None else read(state)
+        return otherwise(point) if state is None else read(state)
 
     return expected
 
@@ -448,6 +448,15 @@ def _waiting(point):
     return {f"{name} {state.phase}": point.time - state.created for name, state in waiting.items()}
 
 
+def _troubled(point):
+    return {
+        f"{name} {trouble}": 1
+        for name, state in states(point.days, point.scrape).items()
+        for trouble, holds in (("collapsed", state.is_collapsed), ("silent", state.is_silent))
+        if holds
+    }
+
+
 def _tokens_by_job(point):
     lines = {name: run.latest("shown", point.scrape) for name, run in point.days.runs.items()}
     return {name: each and each.tokens_per_second for name, each in lines.items()}
@@ -479,10 +488,6 @@ def _prompt_shares(plan):
     return _by_difficulty(plan, [1] * len(plan.sample_sizes))
 
 
-def _relative_shares(plan):
-    return {name: _sample_shares(plan)[name] / share for name, share in _prompt_shares(plan).items() if share}
-
-
 def _cost_shares(line):
     work, prices = line.work_total, line.prices
     costs = {"prefill": prices.prefilled * work.prefilled, "generation": work.generated, "replay": 0}
@@ -511,12 +516,16 @@ _WITH_GRADIENT = of_line(lambda line: 1 - line.zero_gradient_fraction)
 _PLAN_SECONDS = "gvm_plan_seconds"
 
 TRAINING = {
-    "Phase": [_word(_status(lambda state: state.phase, "gone, or not scraped"))],
+    "Phase": [_word(_status(lambda state: state.phase, lambda _: "gone, or not scraped"))],
     "Stage": [_word(last_in_range(of_latest("stage", str)))],
-    "Iteration": [_status(lambda state: state.iteration), _status(lambda _: MAX_ITERATIONS)],
+    "Findings": [_word(lambda _: "NoFindings")],
+    "Iteration": [
+        _status(lambda state: state.iteration, last_in_range(of_field("iteration"))),
+        _status(lambda _: MAX_ITERATIONS, lambda _: MAX_ITERATIONS),
+    ],
     "Time left": [_time_left],
-    "Accuracy": [_status(lambda state: state.accuracy)],
-    "Held-out reward": [_status(_reward)],
+    "Accuracy": [_status(lambda state: state.accuracy, _last_score("accuracy"))],
+    "Held-out reward": [_status(_reward, _last_score("reward_mean"))],
     "Prompts with a gradient": [last_in_range(_WITH_GRADIENT)],
     "Training reward": [last_in_range(of_field("reward_mean_uniform"))],
     "Length": [_latest_length],
@@ -532,11 +541,10 @@ TRAINING = {
         score(lambda each: dict(zip(("low heldout", "high heldout"), each.reward_interval, strict=True))),
         _status(_reward),
     ],
-    "Mean reward": [field("reward_mean_uniform"), field("reward_mean")],
+    "Mean reward": [field("reward_mean_uniform"), field("reward_mean"), field("accept_rate")],
     "Response length": [*map(_length_quantile, (0.5, 0.9, 0.99)), _lengths(fmean)],
     "Entropy": [field("entropy"), _sft_loss],
     "KL divergence": [field("kl"), field("reference_kl"), field("teacher_kl")],
-    "Acceptance rate": [field("accept_rate")],
     "Loss": [field("loss")],
     "Gradient norm": [field("grad_norm"), peak(of_field("num_updates_skipped"))],
     "Clipped tokens": [
@@ -564,12 +572,10 @@ TRAINING = {
     "Tool tokens": [line(lambda each: each.tokens_tool / each.num_samples)],
     "Tool time": [line(lambda each: each.tool_seconds / each.num_samples)],
     "Samples per prompt (n_i)": [_sizes(_size_shares)],
-    "Quantiles of n_i": list(map(_size_quantile, (0.1, 0.5, 0.9, 0.99))),
     "Sampling threshold": [field("price")],
     "Sampled prompts": [
         line(lambda each: each.num_sampled / each.num_prompts),
         line(lambda each: each.num_explored / each.num_prompts),
-        line(lambda each: each.num_samples_solved / each.num_samples),
     ],
     "Replayed responses": [field("num_replayed"), field("replay_size")],
     "Age of responses": [field("replay_age_mean"), field("staleness")],
@@ -577,8 +583,10 @@ TRAINING = {
     "Strength of the prior": [line(lambda each: {each.prior: each.prior_strength})],
     "Samples by acceptance rate": [now(of_latest("plan", _sample_shares))],
     "Prompts by acceptance rate": [now(of_latest("plan", _prompt_shares))],
-    "Samples relative to equal shares": [now(of_latest("plan", _relative_shares))],
-    "Inequality of n_i (Gini)": [field("sample_size_gini")],
+    "Inequality of n_i (Gini)": [
+        field("sample_size_gini"),
+        line(lambda each: each.num_samples_solved / each.num_samples),
+    ],
     "Prompts at minSamples and maxSamples": [_per_plan("num_at_floor"), _per_plan("num_at_cap")],
     "Prompts with a gradient over time": [
         now(_WITH_GRADIENT),
@@ -592,11 +600,12 @@ TRAINING = {
         in_range("plan", lambda plan: sum(plan.sample_sizes), of_allocator=True),
     ],
     "Known prompts": [_known_prompts],
-    "Predicted variance": [
+    "Variance": [
         line(lambda each: each.predicted_variance or each.predicted_error),
         line(lambda each: each.predicted_variance_uniform or each.predicted_error_uniform),
+        field("realised_variance"),
+        field("realised_variance_uniform"),
     ],
-    "Realised variance": [field("realised_variance"), field("realised_variance_uniform")],
     "Variance ratio over time": [
         line(lambda each: {"realised": 1 - each.variance_saved}),
         line(lambda each: each.realised_variance / each.realised_variance_uniform),
@@ -615,9 +624,8 @@ TRAINING = {
     "Set by the run": [line(lambda each: {"width": each.decisions["width"].value})],
     "Baseline": [_word(last_in_range(of_line(lambda each: each.decisions["baseline"].value)))],
     "Samples drawn": [per_second(lambda each: _counts(each, "num_samples")), field("samples_per_second")],
-    "Tokens generated": [per_second(lambda each: _counts(each, "tokens_generated"))],
+    "Tokens generated": [per_second(lambda each: _counts(each, "tokens_generated")), field("tokens_per_second")],
     "Prompt tokens": [per_second(lambda each: _counts(each, "tokens_prompt"))],
-    "Sampling speed": [field("tokens_per_second")],
     "GPU-hours by role": [in_range("counted", _gpu_hours_by_role)],
     "GPU-hours by stage": [in_range("counted", _gpu_hours_by_stage)],
     "Idle share": [
@@ -684,11 +692,8 @@ FLEET = _OF_BOTH | {
     ],
     "Phases": [jobs(lambda state: 1 + _PHASES.index(state.phase))],
     "Waiting jobs": [_waiting],
-    "Restarts": [
-        peak(of_jobs(lambda state: state.restarts)),
-        peak(of_jobs(lambda state: int(state.is_silent))),
-        peak(of_jobs(lambda state: int(state.is_collapsed))),
-    ],
+    "Jobs in trouble": [_troubled],
+    "Restarts": [peak(of_jobs(lambda state: state.restarts))],
     "Completed iterations": [jobs(lambda state: state.iteration / MAX_ITERATIONS)],
     "Accuracy": [jobs(lambda state: state.accuracy)],
     "Tokens by job": [_tokens_by_job],

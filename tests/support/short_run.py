@@ -55,6 +55,13 @@ def gvm_run(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFac
     yield from _watched_run(request, folder, dataset={}, algorithm={}, allocation={}, is_warm=True)
 
 
+@pytest.fixture(params=[{"name": "grpo", "baseline": "weighted"}, {"name": "raftpp"}], ids=lambda each: each["name"])
+def other_advised_run(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Run]:
+    """The jobs of `gvm init` besides that of `run`."""
+    algorithm, allocation = request.param, {"policy": "gvm_auto"}
+    yield from _watched_run(request, tmp_path, dataset={}, algorithm=algorithm, allocation=allocation, is_warm=True)
+
+
 def _watched_run(request, folder, *, dataset, algorithm, allocation, is_warm=False) -> Iterator[Run]:
     run_dir, started = folder / "run", time.time()
     file = short_job(

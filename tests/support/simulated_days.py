@@ -462,6 +462,7 @@ def simulate():
             (START + 20 * HOUR, {"phase": "Running", "restarts": 0}),
             (START + 23 * HOUR, {"phase": "Succeeded", "iteration": MAX_ITERATIONS}),
         ),
+        "ruined": _states(START + 50 * HOUR, (START + 51 * HOUR, {"phase": "Failed"})),
         "suspended": _states(START + 40 * HOUR, (START + 41 * HOUR, {"phase": "Suspended"})),
         "queued": _states(END - 100 * MINUTE),
     }

@@ -78,7 +78,11 @@ def test_the_chart_holds_what_make_generate_writes(name: str) -> None:
 
 
 def test_the_chart_holds_no_other_dashboards() -> None:
-    assert sorted(path.name for path in FOLDER.iterdir()) == NAMES == ["fleet.json", "operator.json", "training.json"]
+    assert (
+        sorted(path.name for path in FOLDER.iterdir())
+        == NAMES
+        == ["convergence.json", "fleet.json", "operator.json", "training.json"]
+    )
 
 
 def test_the_command_writes_all_files_and_refuses_what_is_no_folder(tmp_path: Path, capsys: Any) -> None:
@@ -101,6 +105,7 @@ def test_processes_do_not_load_what_only_the_dashboards_need() -> None:
 
 def test_dashboards_have_distinct_stable_uids_and_titles() -> None:
     assert {name: (board["uid"], board["title"]) for name, board in BOARDS.items()} == {
+        "convergence.json": ("gvm-convergence", "GVM convergence"),
         "training.json": ("gvm-training", "GVM training"),
         "fleet.json": ("gvm-fleet", "GVM fleet"),
         "operator.json": ("gvm-operator", "GVM operator"),
@@ -114,7 +119,7 @@ def test_a_dashboard_has_what_grafana_needs(name: str) -> None:
     assert board["schemaVersion"] >= 36
     assert board["refresh"] == "30s"
     assert board["time"]["to"] == "now"
-    ids = [panel["id"] for panel in board["panels"]]
+    ids = [panel["id"] for panel in (*panels(board), *(row for row in board["panels"] if row["type"] == "row"))]
     assert sorted(ids) == list(range(1, len(ids) + 1))
     titles = [panel["title"] for panel in panels(board)]
     assert len(set(titles)) == len(titles), "a title stands twice"
@@ -122,15 +127,24 @@ def test_a_dashboard_has_what_grafana_needs(name: str) -> None:
 
 @pytest.mark.parametrize("name", NAMES)
 def test_panels_fill_the_grid_without_overlap(name: str) -> None:
-    taken: dict[tuple[int, int], str] = {}
-    for panel in BOARDS[name]["panels"]:
-        at = panel["gridPos"]
-        assert at["x"] + at["w"] <= 24
-        for cell in itertools.product(range(at["x"], at["x"] + at["w"]), range(at["y"], at["y"] + at["h"])):
-            assert cell not in taken, f"{panel['title']} lies on {taken.get(cell)}"
-            taken[cell] = panel["title"]
-    height = 1 + max(y for _, y in taken)
-    assert len(taken) == 24 * height, "there are holes"
+    shown = BOARDS[name]["panels"]
+    for group in (shown, *([row, *row["panels"]] for row in shown if row.get("collapsed"))):
+        taken: dict[tuple[int, int], str] = {}
+        for panel in group:
+            at = panel["gridPos"]
+            assert at["x"] + at["w"] <= 24
+            for cell in itertools.product(range(at["x"], at["x"] + at["w"]), range(at["y"], at["y"] + at["h"])):
+                assert cell not in taken, f"{panel['title']} lies on {taken.get(cell)}"
+                taken[cell] = panel["title"]
+        height = 1 + max(y for _, y in taken) - group[0]["gridPos"]["y"]
+        assert len(taken) == 24 * height, "there are holes"
+
+
+def test_the_first_screen_shows_whether_the_run_learns_and_what_is_wrong() -> None:
+    shown = panels(BOARDS["training.json"], with_collapsed=False)
+    first_screen = {panel["title"] for panel in shown if panel["gridPos"]["y"] + panel["gridPos"]["h"] <= 18}
+    assert {"Phase", "Findings", "Accuracy by set", "Mean reward"} <= first_screen
+    assert [panel["title"] for panel in shown if "variance" in json.dumps(panel["targets"])] == []
 
 
 @pytest.mark.parametrize("name", NAMES)
@@ -186,11 +200,12 @@ def test_a_panel_says_what_it_shows_and_how_to_read_it(where: str, panel: dict[s
     assert defaults["unit"] in UNITS or defaults["unit"].startswith("suffix:"), where
     assert len(defaults["noValue"]) > 5, where
     assert panel["datasource"] == {"type": "prometheus", "uid": "${datasource}"}, where
-    if panel["type"] in ("timeseries", "state-timeline"):
+    if panel["type"] in ("timeseries", "trend", "state-timeline"):
         assert panel["options"]["legend"]["showLegend"], where
     for target in panel["targets"]:
         assert target["datasource"]["uid"] == "${datasource}", where
-        assert target["format"] == {"table": "table", "heatmap": "heatmap"}.get(panel["type"], "time_series"), where
+        formats = {"table": "table", "trend": "table", "heatmap": "heatmap"}
+        assert target["format"] == formats.get(panel["type"], "time_series"), where
         assert target.get("instant", False) != target.get("range", False), where
     assert len({target["refId"] for target in panel["targets"]}) == len(panel["targets"]), where
 
@@ -218,7 +233,7 @@ def test_a_legend_names_labels_that_the_query_keeps(where: str, panel: dict[str,
         kept |= set(re.findall(r'label_replace\(.*?, "(\w+)"', target["expr"]))
         assert set(re.findall(r"{{(\w+)}}", target["legendFormat"])) <= kept, where
     legends = [target["legendFormat"] for target in panel["targets"]]
-    assert panel["type"] == "table" or len(set(legends)) == len(legends), where
+    assert panel["type"] in ("table", "trend") or len(set(legends)) == len(legends), where
 
 
 # --- queries ----------------------------------------------------------------------------------------------------
@@ -246,7 +261,7 @@ def test_queries_match_the_type_of_each_metric() -> None:
 
 def test_single_values_do_not_depend_on_a_panel_s_width() -> None:
     for where, panel in every_panel():
-        for target in panel["targets"] if panel["type"] in ("stat", "bargauge", "table") else ():
+        for target in panel["targets"] if panel["type"] in ("stat", "bargauge", "table", "trend") else ():
             assert target["instant"], where
             assert not re.search(r"\$(__interval|__rate_interval|window)", target["expr"]), where
 

@@ -1,4 +1,4 @@
-"""Every query of the three dashboards on three simulated days in a real Prometheus, compared with what happened.
+"""Every query of the dashboards over time on three simulated days in a real Prometheus, compared with what happened.
 
 `simulated_days` has runs with iterations of an hour and of 5 seconds, and `expected_panels` the truth for each query.
 """
@@ -109,7 +109,7 @@ def first_query(name, title):
 def test_the_rate_of_tokens_is_right_in_every_minute_with_the_shortest_window(days, prometheus, job, span):
     view = {"span": span, "step": MINUTE, "window": 2 * MINUTE}
     shown = ask(prometheus, first_query("training", "Tokens generated"), job=job, **view)
-    (expectation,) = EXPECTED["training"]["Tokens generated"]
+    expectation, _ = EXPECTED["training"]["Tokens generated"]
     for moment, values in shown.items():
         assert agrees(values, by_name(expectation(Point(days, days.runs[job], moment, **view)))), END - moment
     rates = [values["main"] for values in shown.values() if values.get("main")]
@@ -145,7 +145,7 @@ def test_each_restart_and_failure_is_marked_at_the_next_point(days, prometheus, 
 
     restarts = changes(lambda before, after: after.restarts > before.restarts)
     failures = changes(lambda before, after: after.phase == "Failed" != before.phase)
-    assert (len(restarts), len(failures)) == (12, 2)
+    assert (len(restarts), len(failures)) == (12, 3)
     step = interval(span, num_pixels)
     end = END if span == HOUR else END + step
     for name, title, job, events in (

@@ -18,9 +18,10 @@ PLUGINS = {
     "state-timeline": "StateTimeline",
     "table": "Table",
     "timeseries": "TimeSeries",
+    "trend": "Trend",
 }
 """The name of each type of panel in the schema."""
-WITH_FIELD_OPTIONS = ("heatmap", "state-timeline", "table", "timeseries")
+WITH_FIELD_OPTIONS = ("heatmap", "state-timeline", "table", "timeseries", "trend")
 PROMETHEUS_KEYS = ("expr", "titleFormat", "textFormat")
 """Keys of an annotation that belong to its data source, and so are not in the schema."""
 INTERVAL_KEYS = ("auto", "auto_min", "auto_count")
@@ -77,7 +78,7 @@ def as_typescript(dashboard):
     return "\n".join((HEAD, *imports, *constants))
 
 
-@pytest.mark.parametrize("name", ["training", "fleet", "operator"])
+@pytest.mark.parametrize("name", ["convergence", "training", "fleet", "operator"])
 def test_a_dashboard_fits_grafana_s_schema(type_errors, name):
     errors = type_errors(board(name))
     assert not errors, errors

@@ -22,7 +22,7 @@ def board() -> Board:
         rows=(
             learning.glance(),
             *learning.rows(),
-            learning.off_policy_row(),
+            learning.objective_row(),
             task.row(),
             allocation.row(),
             allocation.unequal_sizes_row(),

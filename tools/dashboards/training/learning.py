@@ -31,9 +31,19 @@ def rows() -> tuple[Row, Row]:
     return Row("Learning", (*_outcomes(), *_responses())), Row("Updates", _updates())
 
 
-def off_policy_row() -> Row:
-    """The row on samples from other weights than those that are trained."""
-    return Row("Several updates, stale samples, replay and KL penalties", _off_policy(), is_collapsed=True)
+def objective_row() -> Row:
+    """The row on what only some objectives have."""
+    return Row("KL, clipping, replay and fitted baselines", (*_off_policy(), _baseline()), is_collapsed=True)
+
+
+def _baseline() -> panels.Number:
+    says = (
+        "The fitted baseline in use. Normal: that of algorithm.baseline. Another one takes its place until it has "
+        "been fitted, and if its fit diverges."
+    )
+    frame = Frame("Baseline", says, "none", width=4, none="not fitted")
+    baseline = JOB.last_turn("gvm_lever_choice", "choice", 'lever="baseline"')
+    return word(frame, Query(or_word(baseline, "choice", frame.none), "{{choice}}"), colors={})
 
 
 def _phase() -> panels.Number:
@@ -307,7 +317,7 @@ def _off_policy() -> tuple[panels.Lines, ...]:
                 "absent with one update per iteration on fresh samples, where it is only rounding noise.",
                 panels.NATS,
                 none="not measured",
-                width=6,
+                width=5,
             ),
             Query(_KL, "to old policy"),
             # Learners before 0.3.0 expose 0 if they do not measure it.
@@ -322,7 +332,7 @@ def _off_policy() -> tuple[panels.Lines, ...]:
                 "importanceCap, and the distance of the mean weight from 1. Normal: both near 0. Masked responses were "
                 "further off policy than maskMismatchAbove.",
                 panels.SHARE,
-                width=6,
+                width=5,
             ),
             Query(JOB.newest("gvm_clip_fraction"), "clipped"),
             Query(JOB.newest("gvm_importance_truncated_fraction"), "above importanceCap"),
@@ -338,7 +348,7 @@ def _off_policy() -> tuple[panels.Lines, ...]:
                 "prompts were rarely solved within replay.maxAge.",
                 "none",
                 none="no replay",
-                width=6,
+                width=5,
             ),
             Query(JOB.newest("gvm_replayed_responses"), "trained on"),
             Query(JOB.newest("gvm_replay_stored_responses"), "stored"),
@@ -350,7 +360,7 @@ def _off_policy() -> tuple[panels.Lines, ...]:
                 "In iterations, when they are trained on. Replayed: mean age; normal is far below replay.maxAge. "
                 "New: at most algorithm.maxStaleness.",
                 "none",
-                width=6,
+                width=5,
             ),
             Query(JOB.newest("gvm_replay_age_iterations"), "replayed"),
             Query(JOB.newest("gvm_sample_staleness_iterations"), "fresh"),

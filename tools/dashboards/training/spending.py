@@ -4,9 +4,8 @@ from functools import partial
 
 from tools.dashboards import panels
 from tools.dashboards.boards import Row
-from tools.dashboards.panels import Frame, Query, bars, lines, stacked, word
+from tools.dashboards.panels import Frame, Query, bars, lines, stacked
 from tools.dashboards.promql import ONE_JOB as JOB
-from tools.dashboards.promql import or_word
 
 _PARTS = "Training is on new responses, and replay on stored ones. Evaluations are not included."
 
@@ -14,17 +13,14 @@ _PARTS = "Training is on new responses, and replay on stored ones. Evaluations a
 def row() -> Row:
     """The row."""
     so_far = JOB.last_known("gvm_cost_tokens", "part")
-    baseline = JOB.last_turn("gvm_lever_choice", "choice", 'lever="baseline"')
-    frame = partial(Frame, width=5, none="unknown")
+    frame = partial(Frame, width=6, none="unknown")
     shown = (
         bars(
             frame("Cost so far", f"Shares of the whole run's cost, at the job's prices. {_PARTS}", panels.SHARE),
             Query(f"{so_far} / scalar(sum({so_far}))", "{{part}}"),
         ).max(1),
         stacked(
-            frame(
-                "Cost of an iteration", f"In generated tokens, at the job's prices. {_PARTS}", panels.TOKENS, width=6
-            ),
+            frame("Cost of an iteration", f"In generated tokens, at the job's prices. {_PARTS}", panels.TOKENS),
             Query(JOB.newest("gvm_iteration_cost_tokens", "part"), "{{part}}"),
         ),
         lines(
@@ -49,18 +45,6 @@ def row() -> Row:
             ),
             Query(JOB.newest("gvm_lever_setting", "lever"), "{{lever}}"),
             low=0,
-        ),
-        word(
-            frame(
-                "Baseline",
-                "The fitted baseline in use. Normal: that of algorithm.baseline. Another one takes its place until it "
-                "has been fitted, and if its fit diverges.",
-                "none",
-                width=3,
-                none="not fitted",
-            ),
-            Query(or_word(baseline, "choice", "not fitted"), "{{choice}}"),
-            colors={},
         ),
     )
     return Row("Where the cost went", shown)

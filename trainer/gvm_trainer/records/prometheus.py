@@ -136,8 +136,8 @@ class LearnerMetrics:
 
     def _show_curve(self) -> None:
         values = _curve_gauges(self._curve.points(), has_gpus=any(self._gpus.values()))
-        # Iteration 0 always has a time, so that a run that went back to its start drops all earlier points.
-        iterations = {"0", *(iteration for _, iteration in values)}
+        # One series has no iteration, so that even a curve without points replaces that of an earlier learner.
+        iterations = {"", *(iteration for _, iteration in values)}
         values |= dict.fromkeys((("gvm_curve_timestamp_seconds", each) for each in iterations), time.time())
         for name, *labels in self._curve_series | values.keys():
             self._show(name, values.get((name, *labels)), *labels)

@@ -1,11 +1,14 @@
 """The operator's settings, probes and images."""
 
+from importlib.metadata import version
 from typing import Any
 
 import pytest
 from rendered_chart import EVERYTHING, MONITORING, container, environment, objects, of_kind, pod, settings, the
 
 from gvm_operator.settings import PREFIX, Settings
+
+VERSION = version("gvm-operator")
 
 
 def test_the_operator_is_given_every_setting_and_no_other() -> None:
@@ -17,11 +20,11 @@ def test_the_operator_is_given_every_setting_and_no_other() -> None:
 def test_default_chart_settings_match_the_operator_defaults() -> None:
     given = {
         "watch_namespaces": ("research",),
-        "rollout_image": "gvm-rollout:0.12.0",
-        "allocator_image": "gvm-allocator:0.12.0",
-        "learner_image": "gvm-trainer:0.12.0",
-        "rollout_cuda_image": "gvm-cuda:0.12.0",
-        "learner_cuda_image": "gvm-cuda:0.12.0",
+        "rollout_image": f"gvm-rollout:{VERSION}",
+        "allocator_image": f"gvm-allocator:{VERSION}",
+        "learner_image": f"gvm-trainer:{VERSION}",
+        "rollout_cuda_image": f"gvm-cuda:{VERSION}",
+        "learner_cuda_image": f"gvm-cuda:{VERSION}",
     }
     assert settings({}) == Settings().model_copy(update=given)
 
@@ -91,7 +94,7 @@ def test_images_take_registry_tag_and_digest() -> None:
     assert each["image"] == "registry.example/team/gvm-operator@sha256:" + "0" * 64
     assert each["imagePullPolicy"] == "Always"
     assert variables["GVM_OPERATOR_ROLLOUT_IMAGE"] == "registry.example/team/vllm-gvm:1.2"
-    assert variables["GVM_OPERATOR_LEARNER_IMAGE"] == "registry.example/team/gvm-trainer:0.12.0"
+    assert variables["GVM_OPERATOR_LEARNER_IMAGE"] == f"registry.example/team/gvm-trainer:{VERSION}"
     assert variables["GVM_OPERATOR_IMAGE_PULL_POLICY"] == "IfNotPresent"
 
 

@@ -160,6 +160,17 @@ def test_a_resumed_run_shows_where_it_stands_without_counting_it_again(tmp_path:
     assert not (tmp_path / "metrics.jsonl").exists()
 
 
+def test_a_resumed_learner_has_the_whole_learning_curve(tmp_path: Path) -> None:
+    first, resumed = Told(tmp_path), Told(tmp_path)
+    lines = [IterationRecord(iteration=n, samples_total=8 * n, eval={"a": {"accuracy": n / 100}}) for n in range(90)]
+    for line in lines:
+        first.reporter.write(line, [])
+    for line in lines[-10:]:
+        resumed.reporter.show(line)
+    for told in (first, resumed):
+        assert [told.value("gvm_curve_samples", iteration=str(n)) for n in range(90)] == [8 * n for n in range(90)]
+
+
 def test_an_evaluation_that_a_resumed_run_makes_up_for_is_reported_everywhere(tmp_path, caplog):
     Told(tmp_path).reporter.write(IterationRecord(**LINE), [10, 20])
     told = Told(tmp_path)
@@ -365,4 +376,5 @@ def test_a_finding_is_logged_once_and_a_resumed_learner_reports_the_same(tmp_pat
         resumed.reporter.show(line)
     asyncio.run(resumed.reporter.succeeded())
     (finding,) = resumed.listener.heard[-1].findings
+    assert [resumed.value("gvm_finding", reason=reason) for reason in (finding.reason, "NoFindings")] == [1, 0]
     assert "up from 40 % in iteration 1" in finding.evidence
