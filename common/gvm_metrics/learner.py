@@ -142,7 +142,7 @@ LEARNER = (
         "gauge",
         "1",
         "What the run chose in the last iteration, by lever: predictor (prompts read), width (samples per sampled "
-        "prompt) or replay (responses).",
+        "prompt), replay (responses) or focus (preference for repeating useful prompts, 0 to 1).",
         "lever",
     ),
     of_job(

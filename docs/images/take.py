@@ -39,7 +39,10 @@ ARITHMETIC: dict[str, Settings] = {
         "allocation": {"policy": "uniform", "samplesPerPrompt": 8, "measureVariance": False},
         "learner.learningRate": 5e-5,
     },
-    "chosen-groups": {"algorithm": {"name": "grpo", "maxIterations": 30}, "learner.learningRate": 5e-5},
+    "chosen-groups": {
+        "algorithm": {"name": "grpo", "promptsPerIteration": 256, "maxIterations": 30},
+        "learner.learningRate": 5e-5,
+    },
     "recommended": {},
 }
 """Changes to the example, with the group size and learning rates of benchmarks/results/recipe.md."""

@@ -180,7 +180,8 @@ def _seconds(line):
 def per_second(read):
     def summary(counted):
         seconds = sum(each.line.seconds["total"] for each in counted)
-        return {name: total / seconds for name, total in _summed(read(each.line) for each in counted).items()}
+        totals = _summed(read(each.line) for each in counted)
+        return {name: total / seconds for name, total in totals.items() if total}
 
     return averaged("counted", summary)
 
@@ -194,10 +195,6 @@ def _quantile(values, q, histogram):
 
 def _lengths(summary):
     return averaged("trained", lambda counted: summary([length for each in counted for length in each.lengths]))
-
-
-def _length_quantile(q):
-    return _lengths(lambda lengths: _quantile(lengths, q, "gvm_response_tokens"))
 
 
 def _sizes(summary):
@@ -244,10 +241,6 @@ def in_range(kind, read, *, of_allocator=False):
 
 def _gpu_hours_by_role(counted):
     return {role: GPUS[role] * counted.line.seconds["total"] / HOUR for role in ("rollout", "learner")}
-
-
-def _gpu_hours_by_stage(counted):
-    return {stage: sum(GPUS.values()) * seconds / HOUR for stage, seconds in _seconds(counted.line).items()}
 
 
 def _time_left(point):
@@ -542,7 +535,7 @@ TRAINING = {
         _status(_reward),
     ],
     "Mean reward": [field("reward_mean_uniform"), field("reward_mean"), field("accept_rate")],
-    "Response length": [*map(_length_quantile, (0.5, 0.9, 0.99)), _lengths(fmean)],
+    "Response length": [_lengths(fmean)],
     "Entropy": [field("entropy"), _sft_loss],
     "KL divergence": [field("kl"), field("reference_kl"), field("teacher_kl")],
     "Loss": [field("loss")],
@@ -627,12 +620,11 @@ TRAINING = {
     "Tokens generated": [per_second(lambda each: _counts(each, "tokens_generated")), field("tokens_per_second")],
     "Prompt tokens": [per_second(lambda each: _counts(each, "tokens_prompt"))],
     "GPU-hours by role": [in_range("counted", _gpu_hours_by_role)],
-    "GPU-hours by stage": [in_range("counted", _gpu_hours_by_stage)],
     "Idle share": [
         line(lambda each: {"rollout": each.idle_rollout, "learner": each.idle_learner}),
         field("unused_rollout"),
     ],
-    "Time by stage": [per_second(lambda each: {stage: s for stage, s in _seconds(each).items() if s})],
+    "Time by stage": [per_second(_seconds)],
     "Current stage": [peak(_stages)],
     "Iteration time": [now(of_latest("shown", lambda each: each.seconds["total"])), _since_progress],
     "Optimiser steps": [field("step")],

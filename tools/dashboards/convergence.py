@@ -3,7 +3,7 @@
 from tools.dashboards import panels
 from tools.dashboards.boards import CONVERGENCE, Board, Row, any_of, datasource, label_values
 from tools.dashboards.fleet.jobs import OPEN
-from tools.dashboards.panels import Frame, Query, column, curves, rows
+from tools.dashboards.panels import Frame, Query, column, curves, rows, with_numeric_column
 from tools.dashboards.promql import EACH_JOB, Scope
 
 _JOBS = Scope('namespace=~"$namespace", job=~"$job"')
@@ -43,8 +43,8 @@ _GPU_HOURS = f"{_points('gvm_curve_gpu_seconds')} / 3600"
 
 
 def _curves() -> tuple[panels.Curves, ...]:
-    def against(title: str, says: str, spent: str, axis: str, none: str = _NONE) -> panels.Curves:
-        frame = Frame(title, f"{says} {_COMPARABLE}", panels.SHARE, height=10, none=none)
+    def against(title: str, says: str, spent: str, axis: str, none: str = _NONE, height: int = 10) -> panels.Curves:
+        frame = Frame(title, f"{says} {_COMPARABLE}", panels.SHARE, height=height, none=none)
         queries = (f"{_ACCURACY} and {spent}", spent) if spent else (_ACCURACY,)
         named = (Query(f'label_join({query}, "name", "/", "namespace", "job")') for query in queries)
         return curves(frame, *named, x="Value #B" if spent else "iteration", each="name", axis=axis)
@@ -65,6 +65,7 @@ def _curves() -> tuple[panels.Curves, ...]:
             _GPU_HOURS,
             "GPU-hours",
             none="no selected job has GPUs",
+            height=8,
         ),
     )
 
@@ -80,7 +81,7 @@ def _best_scores() -> panels.Table:
         "several evaluations is probably too high. gvm compare says whether a difference is beyond chance.",
         "none",
         width=16,
-        height=10,
+        height=8,
         none=_NONE,
     )
     columns = {
@@ -102,4 +103,4 @@ def _best_scores() -> panels.Table:
     units = {"best": panels.SHARE, "last": panels.SHARE} | dict.fromkeys(("samples", "cost", "GPU-hours"), panels.COUNT)
     for title, unit in units.items():
         column(table, title, unit=unit)
-    return column(table, "job", link=OPEN)
+    return column(with_numeric_column(table, "at iteration"), "job", link=OPEN)

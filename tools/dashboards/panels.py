@@ -117,20 +117,29 @@ def curves(frame: Frame, *queries: Query, x: str, each: str, axis: str) -> Curve
     """
     panel = _framed(Curves(), frame, queries, is_instant=True, format_=PromQueryFormat.TABLE)
     y = "Value #A" if len(queries) > 1 else "Value"
-    steps: dict[str, object] = {
-        "merge": {},
-        "convertFieldType": {"conversions": [{"targetField": x, "destinationType": "number"}]},
-        "sortBy": {"sort": [{"field": x}]},
-        "groupingToMatrix": {"rowField": x, "columnField": each, "valueField": y, "emptyValue": "null"},
-    }
-    for name, options in steps.items():
+    for name, options in (
+        ("merge", {}),
+        ("convertFieldType", _as_number(x)),
+        ("sortBy", {"sort": [{"field": each}]}),  # so that the lines have the same colours in all panels
+        ("sortBy", {"sort": [{"field": x}]}),
+        ("groupingToMatrix", {"rowField": x, "columnField": each, "valueField": y, "emptyValue": "null"}),
+    ):
         panel.with_transformation(models.DataTransformerConfig(id_val=name, options=options))
-    of_axis = {"displayName": axis, "custom.axisLabel": axis, "unit": COUNT}
+    of_axis = {"displayName": axis, "custom.axisLabel": axis, "unit": COUNT} | ({} if "Value" in x else {"decimals": 0})
     panel.override_by_name(f"{x}\\{each}", [models.DynamicConfigValue(key, value) for key, value in of_axis.items()])
-    # A job keeps its colour in all panels, and has no value where only others have a point.
     panel.color_scheme(builders.FieldColor().mode(models.FieldColorModeId.PALETTE_CLASSIC))
     panel.line_width(2).span_nulls(True).show_points(kinds.VisibilityMode.ALWAYS).point_size(5)
     return panel.legend(_legend(calcs=())).tooltip(_tooltip())
+
+
+def _as_number(field: str) -> dict[str, object]:
+    """Options of the transformation convertFieldType. A label is text."""
+    return {"conversions": [{"targetField": field, "destinationType": "number"}]}
+
+
+def with_numeric_column(panel: Table, title: str) -> Table:
+    """The same, with a label's column sorted and aligned as numbers."""
+    return panel.with_transformation(models.DataTransformerConfig(id_val="convertFieldType", options=_as_number(title)))
 
 
 def stacked(frame: Frame, *queries: Query, is_share: bool = False) -> Lines:
@@ -169,6 +178,7 @@ def bars(frame: Frame, *queries: Query) -> Bars:
     """One bar per series, showing its value at the end of the range."""
     panel = _framed(Bars(), frame, queries, is_instant=True).min(0)
     panel.reduce_options(common.ReduceDataOptions().calcs(["lastNotNull"]).values(False))
+    panel.text(common.VizTextDisplayOptions().title_size(14).value_size(16))
     panel.orientation(kinds.VizOrientation.HORIZONTAL).display_mode(kinds.BarGaugeDisplayMode.GRADIENT)
     return panel.color_scheme(builders.FieldColor().mode(models.FieldColorModeId.PALETTE_CLASSIC_BY_NAME))
 
@@ -179,7 +189,8 @@ def rows(frame: Frame, *queries: Query, columns: Mapping[str, str], drop: Sequen
     The value of the n-th query is in the field `Value #A`, `Value #B`, …, or `Value` if there is only one query.
     """
     panel = _framed(Table(), frame, queries, is_instant=True, format_=PromQueryFormat.TABLE)
-    panel.show_header(True).with_transformation(models.DataTransformerConfig(id_val="merge", options={}))
+    panel.show_header(True).min_width(90)
+    panel.with_transformation(models.DataTransformerConfig(id_val="merge", options={}))
     # The frame's text is for an empty table, and would also fill empty cells.
     panel.override_by_regexp(".*", [models.DynamicConfigValue(id_val="noValue", value="–")])
     options = {

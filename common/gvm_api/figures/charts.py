@@ -184,8 +184,8 @@ CHARTS = (
         in_report="tokens_without_gradient",
         title="Tokens without gradient",
         caption="Generated tokens that the model learned nothing from: in rejected responses under RAFT, "
-        "in groups with equal rewards under GRPO, skipped by a fitted baseline to save training, not judged, "
-        "or masked. Lower is better.",
+        "in groups with equal rewards under GRPO, not judged, or masked. A fitted baseline also skips responses with "
+        "a small gradient, on purpose.",
         unit="share of the generated tokens",
         scale="whole",
         series=(Series("no_gradient_token_fraction", "no gradient"),),

@@ -74,7 +74,7 @@ def draw(
         page.add_script_tag(path=script)
         shown: dict[str, Fields] = page.evaluate("json => draw(...JSON.parse(json))", json.dumps([panels, times]))
         page.wait_for_function("isDrawn()", timeout=60_000)
-        page.screenshot(path=picture, full_page=True)
+        page.screenshot(path=picture, full_page=True, clip={"x": 0, "y": 0, "width": _WIDTH, "height": 10**5})
     if errors:
         raise RuntimeError(f"{board['title']} cannot be drawn: {errors[0]}")
     return shown

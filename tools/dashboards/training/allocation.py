@@ -86,17 +86,18 @@ def _accounts() -> tuple[panels.Lines | panels.Bars | panels.Number, ...]:
 
 def _ledger() -> panels.Bars:
     """Totals, because the three counters move at different moments of an iteration."""
+    drawn = JOB.increase("gvm_samples_total", "stage", where=('stage=~"pilot|main"',))
     return bars(
         Frame(
             "Ledger",
             "Training samples in the selected range: drawn in completed iterations, recorded in the allocator's "
-            "ledger, and planned. Normal: equal, apart from iterations that a restart or an end of the range cut off. "
-            "A larger gap means that samples were lost or counted twice.",
+            "ledger, and planned. Normal: nearly equal, because Prometheus extrapolates, and a restart or an end of "
+            "the range cuts off iterations. A larger gap means that samples were lost or counted twice.",
             panels.SAMPLES,
             width=10,
         ),
-        Query(JOB.increase("gvm_samples_total", "stage", where=('stage=~"pilot|main"',)), "drawn, {{stage}}"),
-        Query(JOB.increase("gvm_ledger_samples_total", "stage"), "ledger, {{stage}}"),
+        Query(f"{drawn} > 0", "drawn, {{stage}}"),
+        Query(f"{JOB.increase('gvm_ledger_samples_total', 'stage')} > 0", "ledger, {{stage}}"),
         Query(JOB.increase("gvm_allocation_budget_samples_total"), "planned, main"),
     )
 

@@ -15,8 +15,11 @@ def rows() -> tuple[Row, Row]:
 
 
 def _per_second(metric: str) -> str:
-    """A counter's increase by stage, divided by the duration of the iterations that caused it."""
-    return JOB.ratio(metric, "stage", per="gvm_stage_seconds_total")
+    """A counter's increase by stage, divided by the duration of the iterations that caused it.
+
+    Stages without any are left out.
+    """
+    return f"{JOB.ratio(metric, 'stage', per='gvm_stage_seconds_total')} > 0"
 
 
 def _drawn() -> tuple[panels.Lines, ...]:
@@ -63,12 +66,8 @@ def _spent() -> tuple[panels.Lines | panels.Bars, ...]:
     )
     return (
         bars(
-            Frame("GPU-hours by role", says, panels.GPU_HOURS, height=8),
-            Query(_gpu_hours("role"), "{{role}}"),
-        ),
-        bars(
-            Frame("GPU-hours by stage", says, panels.GPU_HOURS, height=8),
-            Query(_gpu_hours("stage"), "{{stage}}"),
+            Frame("GPU-hours by role", says, panels.GPU_HOURS),
+            Query(f"{JOB.increase('gvm_gpu_seconds_total', 'role')} / 3600", "{{role}}"),
         ),
         lines(
             Frame(
@@ -77,7 +76,7 @@ def _spent() -> tuple[panels.Lines | panels.Bars, ...]:
                 "the servers are idle, use fewer of them or fewer updates per iteration. If the learner is idle, add "
                 "servers. Unused time also counts weight syncs, and servers that only decode a few stragglers.",
                 panels.SHARE,
-                height=8,
+                width=16,
             ),
             Query(JOB.newest("gvm_idle_fraction", "role"), "{{role}}"),
             Query(JOB.newest("gvm_rollout_unused_fraction"), "rollout, unused"),
@@ -85,10 +84,6 @@ def _spent() -> tuple[panels.Lines | panels.Bars, ...]:
             high=1,
         ),
     )
-
-
-def _gpu_hours(by: str) -> str:
-    return f"{JOB.increase('gvm_gpu_seconds_total', by)} / 3600"
 
 
 def _stages() -> tuple[panels.Lines, panels.States]:
@@ -102,7 +97,7 @@ def _stages() -> tuple[panels.Lines, panels.States]:
                 width=12,
                 height=9,
             ),
-            Query(f"{_per_second('gvm_stage_seconds_total')} > 0", "{{stage}}"),
+            Query(_per_second("gvm_stage_seconds_total"), "{{stage}}"),
             is_share=True,
         ),
         states(

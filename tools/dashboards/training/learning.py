@@ -18,7 +18,6 @@ _KL = (
 )
 """Absent where it is only rounding noise, see `has_moved_since_sampling`."""
 _IN_STATUS = "first set, in the job's status"
-_QUANTILES = ((0.5, "p50"), (0.9, "p90"), (0.99, "p99"))
 
 
 def glance() -> Row:
@@ -217,16 +216,14 @@ def _outcomes() -> tuple[panels.Lines, ...]:
 
 
 def _responses() -> tuple[panels.Lines, ...]:
-    lengths = [Query(JOB.iteration_quantile(q, "gvm_response_tokens"), name) for q, name in _QUANTILES]
     return (
         lines(
             Frame(
                 "Response length",
-                "Tokens per training sample; quantiles are approximate. Normal: no drift towards maxResponseTokens.",
+                "Mean tokens of a training sample. Normal: no drift towards maxResponseTokens.",
                 panels.TOKENS,
                 width=6,
             ),
-            *lengths,
             Query(JOB.iteration_mean("gvm_response_tokens"), "mean"),
             low=0,
         ),

@@ -24,10 +24,11 @@ def _sync() -> tuple[panels.Lines, ...]:
         lines(
             Frame(
                 "Parity of servers and learner",
-                "Difference between the log-probabilities of servers and learner for sampled tokens, at its worst "
+                "Difference in nats between the log-probabilities of servers and learner for sampled tokens, "
+                "at its worst "
                 "since the previous point. Normal: the mean is far below the tolerance. Above it the run fails, "
                 "because it would train on samples from another model.",
-                panels.NATS,
+                "sci",
                 width=12,
             ),
             Query(JOB.peak("gvm_parity_mean_abs_nats"), "mean"),
@@ -71,6 +72,7 @@ def _trouble() -> tuple[panels.Lines | panels.Number, ...]:
             ),
             Query(JOB.peak("gvm_retries_total", "target"), "{{target}}"),
             low=0,
+            high=5,
         ),
         lines(
             quarter(
@@ -82,6 +84,7 @@ def _trouble() -> tuple[panels.Lines | panels.Number, ...]:
             ),
             Query(JOB.ratio("gvm_verifier_failures_total", "cause", per="gvm_samples_total"), "{{cause}}"),
             low=0,
+            high=0.01,
         ),
         lines(
             quarter(
@@ -116,7 +119,8 @@ def _allocator() -> tuple[panels.Lines | panels.Number, ...]:
                 width=9,
                 none=panels.UNSCRAPED,
             ),
-            Query(JOB.quantile(0.95, "gvm_allocator_request_seconds", "route"), "{{route}}"),
+            # A route without requests has NaN, which leaves Grafana without an axis.
+            Query(f"{JOB.quantile(0.95, 'gvm_allocator_request_seconds', 'route')} >= 0", "{{route}}"),
             low=0,
         ),
         lines(

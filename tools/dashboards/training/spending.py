@@ -27,7 +27,7 @@ def row() -> Row:
             frame(
                 "No gradient",
                 "Share of the generated tokens that moved no weight, in the last iteration and in the whole run. "
-                "Lower is better.",
+                "A fitted baseline skips responses with a small gradient on purpose. Otherwise, lower is better.",
                 panels.SHARE,
             ),
             Query(JOB.newest("gvm_no_gradient_token_fraction", "span"), "{{span}}"),
@@ -38,8 +38,8 @@ def row() -> Row:
             frame(
                 "Set by the run",
                 "Prompts read to predict their difficulty (predictor), stored responses trained on again (replay), "
-                "and samples per chosen prompt (width). With allocation.cost total, the first two "
-                "fall to 0 if they do not pay. The learner's log says why.",
+                "samples per chosen prompt (width), and the preference for repeating useful prompts (focus). With "
+                "allocation.cost total, the first two fall to 0 if they do not pay. The learner's log says why.",
                 panels.COUNT,
                 none="none in use",
             ),
