@@ -103,6 +103,7 @@ def _document(board: Board) -> dict[str, Any]:
             panel["options"]["tooltip"] = {"mode": "single"}
         if panel["type"] == "table":
             del panel["options"]["footer"]
+            panel["fieldConfig"]["defaults"]["custom"] = {"minWidth": 90}  # so that all columns fit
     document["panels"] = _with_collapsed_rows(document["panels"])
     return document
 

@@ -189,8 +189,7 @@ def rows(frame: Frame, *queries: Query, columns: Mapping[str, str], drop: Sequen
     The value of the n-th query is in the field `Value #A`, `Value #B`, …, or `Value` if there is only one query.
     """
     panel = _framed(Table(), frame, queries, is_instant=True, format_=PromQueryFormat.TABLE)
-    panel.show_header(True).min_width(90)
-    panel.with_transformation(models.DataTransformerConfig(id_val="merge", options={}))
+    panel.show_header(True).with_transformation(models.DataTransformerConfig(id_val="merge", options={}))
     # The frame's text is for an empty table, and would also fill empty cells.
     panel.override_by_regexp(".*", [models.DynamicConfigValue(id_val="noValue", value="–")])
     options = {
