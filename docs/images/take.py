@@ -105,7 +105,8 @@ def compare() -> Path:
                 python("benchmarks.lab", arithmetic_job(name), f"--run-dir={run_dir}", f"--set=algorithm.seed={seed}")
             labelled.append(f"{name}={run_dir}")
     page = RUNS / "compare.html"
-    python("gvm_cli", "compare", *labelled, "--cost=price", "--token-tolerance=0.5", f"--output={page}")
+    options = ("--cost=price", "--token-tolerance=0.5", "--allow-differences")  # each job has its own tuned rate
+    python("gvm_cli", "compare", *labelled, *options, f"--output={page}")
     return page
 
 
