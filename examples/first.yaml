@@ -18,7 +18,6 @@ spec:
     name: grpo
     baseline: weighted                 # for short responses: noisy failures count less
     maxIterations: 20
-    seed: 1
   allocation:
     policy: gvm_auto                   # spends 128 samples on the best of 1,024 prompts
   rollout:
@@ -28,4 +27,5 @@ spec:
     learningRate: 2.0e-4
   evaluation:
     datasets:
-      - path: examples/first/eval.jsonl
+      - name: heldout
+        path: examples/first/eval.jsonl

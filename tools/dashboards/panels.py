@@ -125,7 +125,7 @@ def curves(frame: Frame, *queries: Query, x: str, each: str, axis: str) -> Curve
         ("groupingToMatrix", {"rowField": x, "columnField": each, "valueField": y, "emptyValue": "null"}),
     ):
         panel.with_transformation(models.DataTransformerConfig(id_val=name, options=options))
-    of_axis = {"displayName": axis, "custom.axisLabel": axis, "unit": COUNT} | ({} if "Value" in x else {"decimals": 0})
+    of_axis = {"displayName": axis, "custom.axisLabel": axis, "unit": COUNT}
     panel.override_by_name(f"{x}\\{each}", [models.DynamicConfigValue(key, value) for key, value in of_axis.items()])
     panel.color_scheme(builders.FieldColor().mode(models.FieldColorModeId.PALETTE_CLASSIC))
     panel.line_width(2).span_nulls(True).show_points(kinds.VisibilityMode.ALWAYS).point_size(5)

@@ -2483,7 +2483,7 @@ spec:
                           minimum: 1
                         name:
                           type: string
-                          description: Name of the set in metrics and reports. Several sets need different names.
+                          description: Name of the set in metrics and reports.
                           pattern: ^[a-z0-9]([a-z0-9_-]*[a-z0-9])?$
                           minLength: 1
                           maxLength: 40
@@ -2537,6 +2537,7 @@ spec:
                           minimum: 1
                       required:
                       - path
+                      - name
                       x-kubernetes-validations:
                       - rule: '!(has(self.samples)&&1.0 < double(self.samples)&&!(has(self.temperature)&&0.0 < double(self.temperature)))'
                         message: 'samples at temperature 0 would all be the same; set a temperature above 0, or samples: 1'

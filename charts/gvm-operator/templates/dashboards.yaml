@@ -5,7 +5,7 @@
 apiVersion: v1
 kind: ConfigMap
 metadata:
-  name: {{ include "gvm-operator.fullname" $ }}-{{ base $path | trimSuffix ".json" }}
+  name: {{ printf "%s-%s" (include "gvm-operator.fullname" $) (base $path | trimSuffix ".json") | trunc 63 }}
   namespace: {{ $.Release.Namespace }}
   labels:
     {{- include "gvm-operator.labelsAnd" (list $ $.Values.monitoring.dashboards.labels) | nindent 4 }}

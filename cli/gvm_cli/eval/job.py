@@ -31,7 +31,7 @@ def with_sets(job: GVMTrainingJob, datasets: Sequence[str], fields: Mapping[str,
         InvalidJobError: there is no set, or the fields do not fit together.
     """
     manifest = _manifest(job)
-    job_sets = {data.name: _manifest(data) | {"name": data.name} for data in job.spec.evaluation.datasets}
+    job_sets = {data["name"]: data for data in manifest["spec"].get("evaluation", {}).get("datasets", ())}
     chosen = {} if datasets else job_sets
     for dataset in dict.fromkeys(datasets):
         name = _free_name(dataset, taken=[*chosen, *job_sets]) if dataset not in job_sets else dataset

@@ -107,7 +107,7 @@ CHARTS = (
         on_page="entropy",
         in_report="entropy",
         title="Entropy of the policy",
-        caption="Measured on the responses that were trained on. It falls slowly as the model becomes more certain. "
+        caption="Measured on the training responses. It falls slowly as the model becomes more certain. "
         "Near 0, all samples of a prompt are alike.",
         unit="nats / token",
         series=(Series("entropy", "entropy"),),

@@ -160,8 +160,8 @@ class EvaluationDataset(DataSpec):
 
     rules = EVALUATION_DATASET
 
-    name: Label = "heldout"
-    """Name of the set in metrics and reports. Several sets need different names."""
+    name: Label
+    """Name of the set in metrics and reports."""
 
     source: Label | None = None
     """The entry of `dataset.sources` whose templates and rewards this set has. Unset: the one with the same name, or

@@ -28,7 +28,7 @@ START = 1_700_006_400
 END = START + 4 * DAY
 NUM_GPUS = 8
 _FOUR_GPUS = {"resources": {"limits": {"nvidia.com/gpu": 4}}}
-_EVALUATED = {"datasets": [{"path": "eval.jsonl"}]}
+_EVALUATED = {"datasets": [{"name": "heldout", "path": "eval.jsonl"}]}
 SPENT = {
     "By iteration": ITERATIONS,
     "By samples": from_totals(total_samples),

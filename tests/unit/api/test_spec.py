@@ -310,12 +310,7 @@ BAD_VALUES: list[tuple[str, Any, str, tuple[str, ...]]] = [
     ("spec/learner/sharedMemory", "8 Gi", "spec.learner.sharedMemory", ("'8 Gi' is not a quantity", "16Gi")),
     ("spec/weightSync/backend", "nccl", "spec.weightSync.backend", ("nccl needs GPUs", "weightSync.backend: http")),
     ("spec/evaluation/datasets", DATASET, "spec.evaluation.datasets", ("valid array",)),
-    (
-        "spec/evaluation/datasets",
-        [{"path": "x"}, {"path": "y"}],
-        "spec.evaluation.datasets",
-        ("'heldout' is used twice", "a different name"),
-    ),
+    ("spec/evaluation/datasets", [{"path": "x"}], "spec.evaluation.datasets[0].name", ("is missing", "add name")),
     ("spec/learner/reportTo", ["wandb", "wandb"], "spec.learner.reportTo", ("'wandb' is given twice",)),
     ("spec/learner/reportTo", ["neptune"], "spec.learner.reportTo[0]", ("'neptune'", "'wandb' or 'mlflow'")),
     ("spec/evaluation/datasets", [DATASET, DATASET], "spec.evaluation.datasets", ("'aime' is used twice",)),

@@ -49,6 +49,8 @@ BOUNDED = {
     "part",
     # of the reward's code, 64 at most
     "metric",
+    # of the learning curve, which is thinned to 200 points
+    "iteration",
 }
 
 
@@ -61,7 +63,7 @@ def test_a_metric_follows_prometheus_conventions(family: Family) -> None:
     assert re.fullmatch(r"gvm_[a-z]+(_[a-z]+)*", family.name)
     assert family.name.endswith("_total") == (family.kind == "counter")
     for suffix, unit in (("seconds", "seconds"), ("bytes", "bytes"), ("nats", "nats")):
-        if re.search(rf"_{suffix}(_total)?$", family.name) and not family.name.endswith("gpu_seconds_total"):
+        if re.search(rf"_{suffix}(_total)?$", family.name) and "_gpu_seconds" not in family.name:
             assert family.unit == unit
     assert family.meaning.endswith(".")
     assert bool(family.buckets) == (family.kind == "histogram")

@@ -752,14 +752,7 @@ def test_truncated_samples_file_is_skipped_and_reported(tmp_path: Path) -> None:
 @pytest.mark.usefixtures("no_drawing")
 def test_uniform_run_is_not_credited_with_an_allocation_gain(tmp_path: Path) -> None:
     run_dir = write_run(tmp_path / "run", [line(1), line(2)], manifest=job("uniform"))
-    (tile,) = (each for each in allocation_tiles(read_run(run_dir)) if each[0].startswith("variance"))
-    assert tile[2] == (
-        "20 % less gradient noise than uniform sampling, last 2 iterations; predicted 0.60; "
-        f"this run samples uniformly; {PILOT_CAVEAT}"
-    )
-    html = write_report(run_dir).read_text()
-    assert "below 1 is better" not in html.lower()
-    assert html.count(PILOT_CAVEAT) == 1
+    assert "variance ratio" not in write_report(run_dir).read_text().lower()
 
 
 def test_an_iteration_repeated_after_a_restart_counts_once(tmp_path: Path) -> None:

@@ -123,9 +123,9 @@ def complete() -> LearnerMetrics:
     measures.compared(mean_abs=0.001, max_abs=0.002, tolerance=0.15)
     measures.show_sft(SftProgress(step=1, max_steps=1, loss=0.5, accuracy_before=0.1))
     measures.set_allocation([6, 1, 1], [0.1, 0.5, 0.9])
-    measures.recall([IterationRecord(iteration=0, eval={name: {"accuracy": 0.1} for name in LINE["eval"]})])
+    measures.recall([IterationRecord(iteration=n, seconds={"total": 1.0}) for n in (1, 2)])
     measures.show(IterationRecord(**featured(LINE)))
-    measures.show(IterationRecord(**featured(LINE) | LINE))
+    measures.show(IterationRecord(**featured(LINE) | LINE | {"samples_total": 24}))
     measures.set_variance_saved({"realised": 0.25, "predicted": 0.75})
     measures.count(IterationRecord(**LINE), [20, 60, 60])
     return measures
