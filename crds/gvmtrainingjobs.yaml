@@ -124,7 +124,7 @@ spec:
                   lora:
                     type: object
                     description: 'Train a low-rank adapter (LoRA) instead of all weights; `{}` uses the defaults below. It needs less memory, and servers download megabytes instead of gigabytes at each
-                      weight sync. Use about ten times the learning rate. Unset: all weights are trained.'
+                      weight sync. It needs a higher learning rate. Unset: all weights are trained.'
                     properties:
                       rank:
                         type: integer

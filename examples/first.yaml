@@ -24,7 +24,7 @@ spec:
     maxResponseTokens: 8
     stop: ["\n"]
   learner:
-    learningRate: 2.0e-4
+    learningRate: 3.0e-4
   evaluation:
     datasets:
       - name: heldout

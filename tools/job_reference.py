@@ -38,7 +38,7 @@ metadata:
 spec:
   model: {{path: Qwen/Qwen2.5-Math-1.5B}}
   dataset: {{path: train.jsonl}}
-  algorithm: {{name: grpo}}
+  algorithm: {{name: grpo}}                # for short responses, add baseline: weighted
   allocation: {{policy: {POLICY}}}
 ```
 

@@ -66,6 +66,7 @@ scrape_configs:
   honor_labels: true                     # keep the training job's namespace and job
   file_sd_configs:
   - files: [runs/arithmetic/targets.json]
+    refresh_interval: 5s                 # finds a run that starts later
 ```
 
     prometheus --config.file prometheus.yml

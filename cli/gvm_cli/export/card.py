@@ -131,7 +131,8 @@ def _training_facts(
         if not chosen.iteration:
             return
     if spec.algorithm.trains_on_reward:
-        yield f"Algorithm: {spec.algorithm.name}, with the allocation policy {_name(spec.allocation.policy)}"
+        baseline = f" (baseline: {spec.algorithm.baseline})" if spec.algorithm.fits_baseline else ""
+        yield f"Algorithm: {spec.algorithm.name}{baseline}, with the allocation policy {_name(spec.allocation.policy)}"
     if (teacher := spec.algorithm.teacher) is not None:
         yield f"On-policy distillation from {_teacher(run, teacher)}"
     for field, name in spec.algorithm.own_functions.items():

@@ -3,7 +3,7 @@
 from dataclasses import dataclass
 from typing import Literal
 
-from gvm_api.job_file.recommended import BASELINE, POLICY, SHORT_RESPONSE_TOKENS, can_fit_baseline
+from gvm_api.job_file.recommended import BASELINE, POLICY, SHORT_RESPONSE_TOKENS, baseline_conflict
 from gvm_api.load import validate_job
 from gvm_api.spec import GVMTrainingJob
 from gvm_api.spec.values import WITH_BASELINES
@@ -39,8 +39,12 @@ def verdict_on(job: GVMTrainingJob, probe: Probe) -> Verdict:
     saving = forecast.baseline if forecast else None
     if forecast and saving is None and spec.algorithm.family == "rloo":  # from the learner of an earlier release
         saving = forecast.breadth
-    if spec.reward.compares_groups or not can_fit_baseline(spec):
-        reason = "use groups, because other settings of this job need them"
+    if (
+        conflict := "the reward compares a group's responses"
+        if spec.reward.compares_groups
+        else baseline_conflict(spec)
+    ):
+        reason = f"use groups, which this job needs: {conflict}"
         return Verdict(baseline="group", reason=reason, settings=advise(job, probe).settings)
     if saving is None:
         reason = "these samples cannot tell which baseline is better"

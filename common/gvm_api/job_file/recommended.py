@@ -19,7 +19,7 @@ LEARNING_RATE, ADAPTER_LEARNING_RATE = 1e-6, 3e-5
 TYPICAL_LENGTH_SHARE = 0.25
 """Assumed mean length of a response, as a share of `rollout.maxResponseTokens`."""
 SHORT_RESPONSE_TOKENS = 512
-"""Up to this length, we recommend `BASELINE`. For longer reasoning we have no evidence from training."""
+"""Up to this mean length, we recommend `BASELINE`. For longer reasoning we have no evidence from training."""
 
 
 def baseline_advice(spec: JobSpec, response_tokens: int | None = None, *, as_option: bool = False) -> str:
@@ -31,11 +31,12 @@ def baseline_advice(spec: JobSpec, response_tokens: int | None = None, *, as_opt
     responses = f"responses of {'about' if response_tokens else 'up to'} {length:,} tokens"
     setting = "--baseline" if as_option else "algorithm.baseline:"
     if length > SHORT_RESPONSE_TOKENS and algorithm.fits_baseline:
+        condition = "" if response_tokens else f"if they average more than {SHORT_RESPONSE_TOKENS}, "
         return (
-            f"a fitted baseline is only measured with short responses, and this job has {responses}; if they are long "
-            f"reasoning, we recommend {setting} group (docs/convergence.md)"
+            f"a fitted baseline is only measured with short responses, and this job has {responses}; {condition}we "
+            f"recommend {setting} group (docs/convergence.md)"
         )
-    if length > SHORT_RESPONSE_TOKENS or algorithm.fits_baseline or not can_fit_baseline(spec):
+    if length > SHORT_RESPONSE_TOKENS or algorithm.fits_baseline or baseline_conflict(spec):
         return ""
     others = {
         "name: grpo": algorithm.name not in WITH_BASELINES,
@@ -45,16 +46,16 @@ def baseline_advice(spec: JobSpec, response_tokens: int | None = None, *, as_opt
     return f"for {responses}, we recommend {setting} {BASELINE}{besides} (docs/convergence.md)"
 
 
-def can_fit_baseline(spec: JobSpec) -> bool:
-    """Whether the job would be valid with the recommended algorithm and allocation."""
+def baseline_conflict(spec: JobSpec) -> str:
+    """Why the job would be invalid with the recommended algorithm and allocation. Empty if it would not."""
     fields = spec.model_dump(mode="json", exclude_unset=True)
     fields["algorithm"] = fields.get("algorithm", {}) | {"name": "grpo", "baseline": BASELINE, "weights": "prompt_mean"}
     fields["allocation"] = {"policy": POLICY}
     try:
         JobSpec.model_validate(fields)
-    except ValidationError:
-        return False
-    return True
+    except ValidationError as error:
+        return error.errors()[0]["msg"].removeprefix("Value error, ").partition(";")[0]
+    return ""
 
 
 def usual_learning_rate(spec: JobSpec) -> float:

@@ -70,7 +70,8 @@ def allocation_advice(spec: JobSpec, max_prompts: int = MAX_PROMPTS) -> str:
             return ""
     fields = f"allocation: {{policy: {POLICY}, samplesPerPrompt: {per_prompt:g}}}"
     if allocation.tokens_per_prompt is None and num_prompts != algorithm.prompts_per_iteration:
-        fields += f" and algorithm.promptsPerIteration: {num_prompts}, if the data has that many"
+        condition = "each source has its share of them" if spec.dataset.sources else "the data has that many"
+        fields += f" and algorithm.promptsPerIteration: {num_prompts}, if {condition}"
     return f"the recommended settings are {fields}; gvm simulate --log compares them on a recorded run"
 
 

@@ -81,7 +81,7 @@ class ModelSpec(SpecPart):
 
     lora: Learning[LoraSpec | None] = None
     """Train a low-rank adapter (LoRA) instead of all weights; `{}` uses the defaults below. It needs less memory, and
-    servers download megabytes instead of gigabytes at each weight sync. Use about ten times the learning rate. Unset:
+    servers download megabytes instead of gigabytes at each weight sync. It needs a higher learning rate. Unset:
     all weights are trained."""
 
     @property
