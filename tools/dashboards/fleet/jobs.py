@@ -84,7 +84,7 @@ def every_job() -> panels.Table:
         "Value #B": "iteration",
         "Value #C": "of",
         "Value #D": "accuracy",
-        "Value #H": "held-out reward",
+        "Value #H": "reward",
         "Value #E": "restarts",
         "Value #F": "running for",
         "Value #G": "GPUs",
