@@ -172,10 +172,10 @@ def test_validate_says_ok_and_names_the_job() -> None:
             "allocation.policy=gvm_select allocation.cost=total",
             [r"0.31 visits each for 8,192 prompts.*gvm_auto also learns from similar prompts"],
         ),
-        ("allocation.policy=gvm_auto", []),
+        ("allocation.policy=gvm_auto", ["up to 80 tokens, we recommend algorithm.baseline: weighted"]),
         (
             "allocation.policy=gvm_auto allocation.prior.source=population",
-            ["too rarely.*remove allocation.prior.source"],
+            ["we recommend algorithm.baseline: weighted", "too rarely.*remove allocation.prior.source"],
         ),
         ("dataset.path=org/data", ["unless the data has more than 1,280 rows, the recommended settings are"]),
         ("algorithm.name=grpo", ["the recommended settings are", "too rarely.*gvm_auto.*knownRates with it$"]),
