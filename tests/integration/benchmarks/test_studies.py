@@ -165,7 +165,7 @@ def test_the_tables_of_the_recommended_job_follow_from_the_records(page):
     [
         (4, 20, ["4.0 (4.0 to 4.0)", "2.0 (2.0 to 2.0)"]),
         (1.6, 40, ["1.6 (1.6 to 1.6)", "0.8 (0.8 to 0.8)"]),
-        (0.9, 60, ["none", "none"]),
+        (0.8, 60, ["none", "none"]),
     ],
 )
 def test_the_recipe_continues_until_it_has_the_final_accuracy_of_plain_grpo(pace, iterations, cells):
