@@ -70,7 +70,7 @@ _AS_PUBLISHED: dict[str, dict[str, Any]] = {
 """Settings like those of published models: parts that the defaults leave out, and fields that only vLLM reads."""
 
 
-def write_tiny_model(model_type: str, architecture: str, folder: Path, **settings: Any) -> None:
+def write_tiny_model(model_type: str, architecture: str, folder: Path, *, seed: int = 0, **settings: Any) -> None:
     """Save a model in bfloat16, without a tokenizer. `architecture` is the name by which vLLM knows it.
 
     Raises:
@@ -84,7 +84,7 @@ def write_tiny_model(model_type: str, architecture: str, folder: Path, **setting
         num_parameters = loader.from_config(config).num_parameters()
     if num_parameters > _MOST_PARAMETERS:
         raise ValueError(f"it still has {num_parameters:,} parameters")
-    torch.manual_seed(0)
+    torch.manual_seed(seed)
     model = loader.from_config(config, dtype=torch.bfloat16)
     for tensor in model.state_dict().values():  # zeros and ones would hide weights that a sync loses or mixes up
         if tensor.is_floating_point() and tensor.ndim:

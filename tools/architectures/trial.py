@@ -53,6 +53,7 @@ def try_architecture(model_type: str, architecture: str, folder: Path) -> dict[s
     try:
         with _step("their default configuration cannot be shrunk"):
             write_tiny_model(model_type, architecture, folder)
+            write_tiny_model(model_type, architecture, other := folder / "other", seed=1)
         with _step("transformers cannot run a tiny one on a CPU"):
             expected = transformers_logprobs(folder)
         # The learner comes first, because vLLM changes transformers' classes for the models that it runs with them.
@@ -62,7 +63,7 @@ def try_architecture(model_type: str, architecture: str, folder: Path) -> dict[s
             served = ServedModel(folder)
     except StepError as error:
         return {"untried": str(error)}
-    row = {}
+    row, from_files = {}, served.tensors()
     for way in WAYS:
         learner = adapted if way == "adapter" else whole
         fault = learner if isinstance(learner, str) else _attempt(partial(_sync, served, learner, way))
@@ -70,6 +71,9 @@ def try_architecture(model_type: str, architecture: str, folder: Path) -> dict[s
             row[way] = fault
         if way != WAYS[-1]:
             served = ServedModel(folder)
+    if isinstance(whole, Trained) and "all_weights" not in row:
+        if fault := _attempt(partial(_replace, ServedModel(other), whole.first, from_files)):
+            row["all_weights"] = fault
     return row
 
 
@@ -111,17 +115,30 @@ def _sync(served: ServedModel, trained: Trained, way: str) -> str:
         expected.sent = {key: value for named in weights.items() for key, value in fingerprints_of(*named).items()}
         if weights is trained.first:
             expected.learn_layout(served.fingerprints())
-            if wrong := [name for name, tensor in served.tensors().items() if not _same(tensor, from_files[name])]:
-                print("the learner's checks say:", expected.fault(served.fingerprints()) or "nothing", wrong)
-                raise StepError(f"a sync does not restore vLLM's {re.sub(r'^.*?[.][0-9]+[.]', '', wrong[0])}")
+            if wrong := _differing(served, from_files):
+                print("the learner's checks say:", expected.fault(served.fingerprints()) or "nothing")
+                raise StepError(f"a sync does not restore vLLM's {wrong}")
         with _step("the learner's checks refuse a sync"):
             if fault := expected.fault(served.fingerprints()):
                 raise ValueError(fault)
     return ""
 
 
-def _same(tensor: Tensor, original: Tensor) -> bool:
-    return torch.equal(tensor.nan_to_num(), original.nan_to_num())
+def _replace(served: ServedModel, weights: Weights, from_files: Weights) -> str:
+    """A sync must leave nothing of another model. Zeroing does not show that, because it skips vLLM's own copies."""
+    with _step("vLLM does not accept the learner's weights"):
+        served.load(weights)
+    if wrong := _differing(served, from_files):
+        raise StepError(f"a sync does not update vLLM's {wrong}")
+    return ""
+
+
+def _differing(served: ServedModel, expected: Weights) -> str:
+    """The name within its layer of the first tensor that is not as expected, if there is one. The log gets them all."""
+    tensors = served.tensors()
+    wrong = [name for name in tensors if not torch.equal(tensors[name].nan_to_num(), expected[name].nan_to_num())]
+    print("differing tensors:", wrong)
+    return re.sub(r"^.*?[.][0-9]+[.]", "", wrong[0]) if wrong else ""
 
 
 def _samples() -> list[TrainingSample]:

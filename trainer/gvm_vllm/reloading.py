@@ -23,6 +23,7 @@ def reload(model: Any, config: Any, weights: Iterable[tuple[str, Tensor]]) -> li
     loadable = _parameter_names(model)  # quantisation adds scales afterwards, which are computed from the weights
     loaded = model.load_weights(weights)
     finalize_layerwise_reload(model, config)
+    _update_convolutions(model)
     arrived = {alias for name in loaded or () for alias in aliases.get(name, [name])}
     return sorted((_parameter_names(model) & loadable) - arrived)
 
@@ -79,3 +80,14 @@ def _pack_experts_again(model: nn.Module) -> None:
         for _, method in _kernels(model):
             if isinstance(method, FusedMoEMethodBase) and method.moe_kernel is not None:
                 method.moe_kernel = None
+
+
+def _update_convolutions(model: Any) -> None:
+    """Give Mamba-2's layers their new convolution.
+
+    They compute with a view of that weight. On CPUs with instructions for bfloat16, vLLM replaces the weight with a
+    packed one, and the view would keep the first values without any error.
+    """
+    for layer in model.modules():
+        if hasattr(layer, "conv_weights") and hasattr(layer.conv1d, "_cpu_unpacked_conv_weight"):
+            layer.conv_weights.data.copy_(layer.conv1d._cpu_unpacked_conv_weight)
