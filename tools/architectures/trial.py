@@ -72,7 +72,8 @@ def try_architecture(model_type: str, architecture: str, folder: Path) -> dict[s
         if way != WAYS[-1]:
             served = ServedModel(folder)
     if isinstance(whole, Trained) and "all_weights" not in row:
-        if fault := _attempt(partial(_replace, ServedModel(other), whole.first, from_files)):
+        fault = _attempt(partial(_replace, ServedModel(other), whole.first, from_files))
+        if fault:
             row["all_weights"] = fault
     return row
 
