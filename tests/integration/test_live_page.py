@@ -280,6 +280,19 @@ def selected_line(iteration: int) -> dict[str, Any]:
 
 
 @pytest.mark.slow
+def test_a_variance_ratio_that_is_only_predicted_is_shown_as_such(run: Run, open_page: Open) -> None:
+    (run.folder / "metrics.jsonl").write_text("".join(json.dumps(selected_line(i)) + "\n" for i in range(3)))
+    with run.served():
+        page = open_page()
+        expect(page, "#allocation-numbers .card:has-text('Variance ratio')", "not measured; predicted 0.50")
+        assert table_of(page, "variance") == [
+            ["iteration", "predicted variance ratio"],
+            ["1", "0.5"],
+            ["2", "0.5"],
+        ]
+
+
+@pytest.mark.slow
 def test_gvm_select_run_shows_skipped_prompts_and_hides_unused_sections(run: Run, open_page: Open) -> None:
     (run.folder / "job.yaml").write_text(re.sub(r"allocation: .*", "allocation: {policy: gvm_select}", JOB))
     (run.folder / "metrics.jsonl").write_text("".join(json.dumps(selected_line(i)) + "\n" for i in range(3)))
@@ -290,12 +303,6 @@ def test_gvm_select_run_shows_skipped_prompts_and_hides_unused_sections(run: Run
         learner.say(stage="plan", iteration=2)
         page = open_page()
         expect(page, "#stage-help", "which prompts are worth sampling")
-        expect(page, "#allocation-numbers .card:has-text('Variance ratio')", "not measured; predicted 0.50")
-        assert table_of(page, "variance") == [
-            ["iteration", "predicted variance ratio"],
-            ["1", "0.5"],
-            ["2", "0.5"],
-        ]
         assert table_of(page, "coverage") == [
             ["iteration", "sampled", "for exploration"],
             ["1", "25.0 %", "3.1 %"],
@@ -309,6 +316,7 @@ def test_gvm_select_run_shows_skipped_prompts_and_hides_unused_sections(run: Run
         assert table_of(page, "replay")[-1] == ["2", "60"]
         assert table_of(page, "gradient-share")[-1] == ["2", "80.0 %"]
         assert "KL" not in page.locator("main").inner_text()
+        assert "Variance ratio" not in page.locator("main").inner_text()
         assert table_of(page, "histogram")[1:4] == [["0", "96"], ["1", "30"], ["2", "1"]]
         assert {"pilot sampling", "gradient norms", "scoring"}.isdisjoint(table_of(page, "stages")[0])
         assert "NaN" not in page.locator("main").inner_text()
