@@ -32,19 +32,13 @@ def check_new_job(
 ) -> Iterator[Finding]:
     """One prompt as the model reads it, the verdicts on responses to it, and the warnings."""
     task = Task(replace(task.problems, template=spec.dataset.prompt_template), spec.dataset.system_prompt)
-    part, judged = spec.reward.deciding, reward.judged
+    part = spec.reward.deciding
     usable = judgeable_rows(part, [row for row in task.rows if row.kind.is_comparable]) if part.is_built_in else []
-    row = task.row(problem) if judged and (problem := judged[0][0].example.problem) else (usable or task.rows)[0]
+    row = (usable or task.rows)[0]
     example = example_of(task, row.problem, part)
     yield from _prompt_findings(spec, task, row, tokenizer)
     limit = None if tokenizer is None else ResponseLimit(spec, tokenizer)
-    yield from verdict_findings(spec.reward, {part.name: _judge_in_process(example, part) if usable else judged}, limit)
-    if reward.separation:  # the long responses may be beyond this job's limit
-        yield from reward.separation.short.findings(part.threshold, "spec.reward")
-        if reward.separation.needs_unasked_form:
-            accepted = quoted(reward.separation.best.right.attempt.rollout.text, 100)
-            doubt = f"it wants a form such as {accepted}, but the prompts seem to ask for none"
-            yield Finding.of(SpecWarning("spec.reward", doubt, "ask for that form in dataset.systemPrompt"))
+    yield from verdict_findings(spec.reward, {part.name: _judge_in_process(example, part) if usable else ()}, limit)
     yield from map(Finding.of, limit.long_answers(task, part, None) if limit else ())
     yield from (Finding("shown", remark) for remark in alternatives_remarks(task, [part]))
     yield from map(Finding.of, task_warnings(task, [part]))

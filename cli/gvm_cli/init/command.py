@@ -50,7 +50,7 @@ def init(
     ] = None,
     lora: Annotated[bool, typer.Option("--lora", help="Train an adapter even if all weights would fit.")] = False,
     algorithm: Annotated[
-        str, typer.Option(help="grpo, or raftpp for GVM-RAFT++. Default: grpo on GPUs and for graded rewards.")
+        str, typer.Option(help="grpo, or raftpp for GVM-RAFT++. Default: grpo on GPUs and for your own reward.")
     ] = "",
     baseline: Annotated[
         str,
@@ -123,10 +123,6 @@ def init(
     except ValueError as error:
         raise InvalidJobError([str(error)]) from error
     _print_choices(file, plan, chosen, sizes)
-    if chosen.is_graded and not algorithm and recipe.algorithm == "raftpp":
-        typer.echo(
-            "RAFT++ trains only on accepted responses. To train on all levels of the reward, add --algorithm grpo."
-        )
     if is_adapter(model) and spec.model.lora is None:
         typer.echo("The adapter in --model is merged, and all weights are trained. Add --lora to train it further.")
     for finding in findings:

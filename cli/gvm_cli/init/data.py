@@ -20,7 +20,7 @@ from gvm_trainer.prompts.problems import TOOLS_COLUMN, VARIABLES_COLUMN, Problem
 from gvm_trainer.prompts.row_images import RowImages
 from gvm_trainer.prompts.rows import Rows, check_path, open_rows
 
-_NUM_ANSWERS, _NUM_EXAMPLES = 1000, 3
+_NUM_ANSWERS = 1000
 _NUM_TOKENISED = 1000
 _MAX_HUB_ROWS = 40_000
 """More than an iteration considers."""
@@ -76,7 +76,6 @@ def plan_data(
         plan,
         has_tools=any(problem.tools for problem in spread),
         task=Task(training),
-        examples=spread[:_NUM_EXAMPLES],
         is_counted=num_rows is not None,
         notes=[*column_notes, *task_notes, *rate_notes, *plan.notes, *warnings],
     )

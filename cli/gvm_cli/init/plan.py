@@ -7,8 +7,6 @@ from typing import TYPE_CHECKING, Any
 from gvm_api.spec.reward import Difference
 
 if TYPE_CHECKING:  # they load pyarrow, for which the command's help should not wait
-    from gvm_trainer.dry_run.evasion import Judged
-    from gvm_trainer.dry_run.separation import Separation
     from gvm_trainer.dry_run.task import Task
     from gvm_trainer.prompts.problems import Problem
 
@@ -41,8 +39,6 @@ class DataPlan:
     template: str = "{prompt}"
     task: "Task | None" = None
     """The training rows, before any instruction is added. None if they could not be read."""
-    examples: Sequence["Problem"] = ()
-    """A few rows to try the user's function on."""
     evaluation: Mapping[str, str | int] = field(default_factory=dict)
     """The fields in which the evaluation set differs from the training set. Empty: there is none."""
     evaluation_note: str = ""
@@ -70,29 +66,14 @@ class RewardPlan:
     pattern: str = ""
     ignore: Sequence[Difference] = ()
     require_order: bool = False
-    threshold: float | None = None
-    """`acceptThreshold`, if its default would accept wrong responses, or reject correct ones."""
     instruction: str = ""
     """Tells the model how to answer."""
     unread_sentence: str = ""
     """A sentence of most rows that might ask for another form than the instruction, which the reward would reject."""
-    is_graded: bool = False
-    """Whether it gave values other than 0 and 1."""
-    needs_grpo: bool = False
-    """Whether it did so even for responses in the usual forms, so that RAFT would discard partial credit."""
-    accepts: bool | None = True
-    """Whether it accepts a correct answer. None if it could not be tried."""
-    judged: "Judged" = ()
-    """The verdicts of the user's function on made-up responses."""
-    separation: "Separation | None" = None
-    """What it gave right and wrong answers in the whole form."""
     note: str
     """Tells the user what was chosen, and why."""
 
     @property
-    def may_be_graded(self) -> bool:
-        """Whether it may give values other than 0 and 1, as a function that needs its own response format might.
-
-        Assuming so is harmless, because for 0 and 1 the mean reward is the accuracy.
-        """
-        return self.is_graded or (self.type in ("python", "http") and not self.accepts)
+    def is_own(self) -> bool:
+        """Whether it is the user's function or service, whose values only real responses show."""
+        return self.type in ("python", "http")

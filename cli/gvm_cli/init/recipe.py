@@ -60,7 +60,6 @@ def recipe_fields(recipe: Recipe, num_gpus: int) -> Fields:
         "reward.pattern": reward.pattern or None,
         "reward.ignore": list(reward.ignore) or None,
         "reward.requireOrder": reward.require_order or None,
-        "reward.acceptThreshold": reward.threshold,
         "rollout.replicas": 1,
         "rollout.maxResponseTokens": response_tokens,
         "learner.learningRate": lora_rate if recipe.lora else rate,
@@ -138,9 +137,10 @@ def _evaluation(recipe: Recipe, num_gpus: int) -> Fields:
     held_out = {"name": "heldout", **_source(recipe.data), **recipe.data.evaluation}
     if num_gpus:
         num_samples = 4 if held_out["holdOut"] > 125 else 16
-        held_out |= {"temperature": 1.0, "samples": num_samples, "passAt": [num_samples]}
+        held_out |= {"temperature": 1.0, "samples": num_samples}
+        held_out |= {} if recipe.reward.is_own else {"passAt": [num_samples]}
     return {
-        "evaluation.metric": "reward" if recipe.reward.may_be_graded else None,
+        "evaluation.metric": "reward" if recipe.reward.is_own else None,
         "evaluation.everyIterations": 10 if num_gpus else None,
         "evaluation.datasets": [held_out],
     }

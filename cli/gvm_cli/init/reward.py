@@ -7,8 +7,12 @@ from gvm_api.job_file.recommended import BASELINE
 from gvm_api.spec import RewardSpec
 from gvm_api.spec.rules.rewards import IS_ADDRESS
 from gvm_cli.init.built_in_reward import built_in_reward
-from gvm_cli.init.function_reward import function_reward
 from gvm_cli.init.plan import DataPlan, RewardPlan
+
+_VALUE = (
+    "The best model is the one with the highest mean reward. If the reward has other values than 0 and 1, an accuracy "
+    "needs reward.acceptThreshold, the lowest reward of a correct response."
+)
 
 
 def check_option(option: str) -> None:
@@ -38,12 +42,12 @@ def choose_reward(option: str, data: DataPlan, can_be_told: Callable[[str], bool
         ValueError: none is named, and no built-in reward can judge the answers.
     """
     if "://" in option:
-        note = (
-            "The reward is your service, which was not called; try it with gvm validate --call-services. Its values "
-            "are not known, so the mean reward chooses the best model."
-        )
-        return RewardPlan(type="http", url=option, accepts=None, note=note)
-    return function_reward(option, data) if ":" in option else built_in_reward(option, data, can_be_told)
+        note = f"The reward is your service, which was not called; try it with gvm validate --call-services. {_VALUE}"
+        return RewardPlan(type="http", url=option, note=note)
+    if ":" in option:
+        note = f"The reward is your function {option}; for a cluster, say in spec.code where its file is. {_VALUE}"
+        return RewardPlan(type="python", function=option, note=note)
+    return built_in_reward(option, data, can_be_told)
 
 
 def check_baseline(option: str, algorithm: str) -> None:
@@ -57,17 +61,11 @@ def check_baseline(option: str, algorithm: str) -> None:
 
 
 def choose_algorithm(option: str, reward: RewardPlan, *, has_gpus: bool) -> str:
-    """GRPO, except on CPUs with a reward that is known to accept correct answers and to reject the others.
+    """GRPO, except on CPUs with a built-in reward.
 
     Raises:
-        ValueError: `--algorithm` is not known, or might have nothing to train on.
+        ValueError: `--algorithm` is not known.
     """
     if option not in ("", "grpo", "raftpp"):
         raise ValueError(f"--algorithm: {option!r} is not grpo or raftpp; for another, edit algorithm.name in the file")
-    if option == "raftpp" and not reward.accepts and reward.threshold is None:
-        result = "could not be tried here" if reward.accepts is None else "accepted none of the made-up ones"
-        raise ValueError(
-            f"--algorithm: raftpp only trains on accepted responses, and the reward {result}; use grpo, and if the "
-            "reward can reach reward.acceptThreshold, edit algorithm.name in the file"
-        )
-    return option or ("grpo" if has_gpus or reward.needs_grpo or not reward.accepts else "raftpp")
+    return option or ("grpo" if has_gpus or reward.is_own else "raftpp")

@@ -430,31 +430,6 @@ def test_repeated_rows_count_as_one_prompt():
     assert "1,280 rows have only 40 different prompts" in result.stdout
 
 
-@pytest.mark.parametrize(
-    ("marks", "threshold", "is_warned"),
-    [
-        ("10 if answer in completion else 1", 10, False),
-        ("float(answer in completion)", 1, False),
-        ("5", 1, True),
-        ("(answer in completion) - 0.001 * len(completion)", 0.5, False),
-        ("completion.endswith('#' + answer) - 0.002 * max(len(completion) - 40, 0)", 0.5, False),
-    ],
-)
-def test_the_threshold_separates_correct_from_wrong_responses_or_there_is_a_warning(marks, threshold, is_warned):
-    Path("own.py").write_text(f"def marks(completion, answer):\n    return {marks}\n")
-    spec, result = new_job(simple("What is entry #?", NUMBERS), "--reward=own:marks", "--algorithm=raftpp")
-    assert (spec.reward.accept_threshold, '"I do not know." gets 5' in result.stderr) == (threshold, is_warned)
-
-
-def test_a_function_is_tried_in_the_requested_form_without_changing_the_algorithm():
-    Path("own.py").write_text(
-        "def tagged(completion, answer):\n    return completion == f'<answer>{answer}</answer>'\n"
-    )
-    spec, result = new_job(asked("Use <answer></answer>.", NUMBERS), "--reward=own:tagged")
-    assert '"<answer>40</answer>" reward 1, accepted' in " ".join(result.stdout.split())
-    assert spec.algorithm.name == "grpo"
-
-
 def test_the_reward_may_be_a_service_which_is_not_called():
     spec, _ = new_job([{"prompt": f"Write poem {at}."} for at in range(12)], "--reward=http://127.0.0.1:9/score")
     assert (spec.reward.type, spec.reward.url, spec.algorithm.name) == ("http", "http://127.0.0.1:9/score", "grpo")
@@ -486,18 +461,3 @@ def test_static_validation_says_what_it_skips_and_counts_only_training_prompts()
     said = CliRunner().invoke(app, ["validate", "job.yaml", "--static", *changes]).stderr
     assert "because --static skips the dry run" in said
     assert "for 90 prompts" in said
-
-
-@pytest.mark.parametrize(
-    ("marks", "threshold", "algorithm"),
-    [
-        ("(answer in completion) - 0.001 * max(len(completion) - 200, 0)", 0.5, "raftpp"),
-        ("0.98 * completion.endswith('#' + answer)", 0.5, "grpo"),
-        ("0.8 * (answer in completion) + 0.2 * completion.startswith('<answer>')", 1, "grpo"),
-        ("-len(completion)", 1, "grpo"),
-    ],
-)
-def test_a_threshold_is_only_lowered_for_correct_answers_and_leaves_the_algorithm(marks, threshold, algorithm):
-    Path("own.py").write_text(f"def marks(completion, answer):\n    return {marks}\n")
-    spec, _ = new_job(simple("What is entry #?", NUMBERS), "--reward=own:marks")
-    assert (spec.reward.accept_threshold, spec.algorithm.name) == (threshold, algorithm)

@@ -457,29 +457,14 @@ def test_init_streams_the_start_of_hub_data(tmp_path: Path, monkeypatch: pytest.
     assert (code, "The data set could not be read" in said) == (0, True), said
 
 
-@pytest.mark.parametrize(
-    ("reward", "algorithm", "metric"),
-    [
-        ("float(completion == answer)", "raftpp", None),
-        ("-abs(20 - len(completion))", "grpo", "reward"),
-        ("0.4 * completion.count('<step>')", "grpo", "reward"),
-    ],
-)
-def test_init_writes_raft_only_for_a_reward_that_accepts(tmp_path, monkeypatch, reward, algorithm, metric) -> None:
+@pytest.mark.parametrize("gpus", ["0", "2"])
+def test_init_trains_and_ranks_by_the_value_of_an_own_reward(tmp_path, monkeypatch, gpus) -> None:
     monkeypatch.chdir(tmp_path)
-    (tmp_path / "own.py").write_text(f"def score(completion, answer):\n    return {reward}\n")
-    spec, said = init_for(tmp_path, rows_with(*"0123456789"), "--reward", "own:score")
-    assert (spec.algorithm.name, spec.evaluation.metric == "reward") == (algorithm, bool(metric)), said
-    code, said = init(tmp_path, "--model=m", "--gpus=2", "--reward=own:score", "--algorithm=raftpp", "--force")
-    assert code == (0 if algorithm == "raftpp" else 2), said
-
-
-def test_init_notices_partial_credit_for_a_nearly_correct_answer(tmp_path, monkeypatch) -> None:
-    monkeypatch.chdir(tmp_path)
-    matching_digits = "sum(a == b for a, b in zip(completion, answer)) / len(answer)"
-    (tmp_path / "digits.py").write_text(f"def score(completion, answer):\n    return {matching_digits}\n")
-    spec, said = init_for(tmp_path, rows_with(*map(str, range(100, 110))), "--reward", "digits:score")
+    (tmp_path / "own.py").write_text("def score(completion, answer):\n    return 1 + 9 * (answer in completion)\n")
+    spec, said = init_for(tmp_path, rows_with(*"0123456789"), "--reward", "own:score", "--gpus", gpus)
     assert (spec.algorithm.name, spec.evaluation.metric) == ("grpo", "reward"), said
+    assert spec.evaluation.datasets[0].pass_at == ()
+    assert "acceptThreshold" not in (tmp_path / "job.yaml").read_text()
 
 
 @pytest.mark.parametrize(

@@ -64,29 +64,9 @@ def validate(*settings):
     return CliRunner().invoke(app, ["validate", "job.yaml", *(f"--set=reward.{each}" for each in settings)]).stderr
 
 
-@pytest.mark.parametrize(
-    ("request_", "function", "threshold", "algorithm"),
-    [(THINK, "with_form", 1.5, "raftpp"), (TALL, "with_lines", 2.5, "grpo"), (THINK, "with_brevity", 1.7, "grpo")],
-)
-def test_the_threshold_lies_between_right_and_wrong_in_the_whole_form(request_, function, threshold, algorithm):
-    spec, warnings = init(request_, function)
-    assert (spec.reward.accept_threshold, spec.algorithm.name) == (threshold, algorithm)
-    assert (spec.evaluation.metric, "acceptThreshold" in warnings) == ("reward", False)
-
-
-def test_init_says_if_no_threshold_separates_them():
-    assert "no acceptThreshold separates right from wrong" in init(THINK, "only_form")[1]
-
-
-def test_a_form_that_only_the_function_knows_is_no_warning():
-    assert "acceptThreshold" not in init("", "only_secret")[1]
-
-
-@pytest.mark.parametrize(
-    ("request_", "function", "warns"), [("", "lenient", True), (BOX, "lenient", False), ("", "with_form", False)]
-)
-def test_init_names_a_form_that_the_function_needs_and_no_prompt_asks_for(request_, function, warns):
-    assert ("seem to ask for none" in " ".join(init(request_, function)[1].split())) == warns
+def test_validate_says_if_no_threshold_separates_them():
+    init(THINK, "only_form")
+    assert "no acceptThreshold separates right from wrong" in validate()
 
 
 def test_validate_names_a_threshold_that_accepts_a_wrong_answer():

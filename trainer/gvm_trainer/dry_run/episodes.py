@@ -80,13 +80,6 @@ def evasive_attempt(example: Example, writer: Writer, *, is_episode: bool) -> At
     return _attempt(example, EVASIVE, "evasive", writer, is_episode=is_episode)
 
 
-def near_misses(example: Example) -> list[Attempt]:
-    """Responses whose answer differs in its last character, for which a graded reward may give partial credit."""
-    wrong = nearly(inside_tags(answer_text(example)))
-    responses = (f"The answer is \\boxed{{{wrong}}}.", wrong)
-    return [_attempt(example, response, "near miss", Writer(), is_episode=False) for response in responses]
-
-
 def nearly(answer: str) -> str:
     """The answer with another last character."""
     return answer[:-1] + ("2" if answer.endswith("1") else "1")
