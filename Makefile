@@ -160,9 +160,8 @@ e2e: $(READY) ## the whole product on a cluster: container images, chart, kubect
 release-check: release-compare ## build wheel, source, chart and bills of materials into dist/, and try each in an empty place, with a whole run
 	$(BIN)/python tests/release/run.py
 
-release-compare: $(READY) ## run every earlier release beside this checkout, on rewards, tool calls, rows, answers and init's jobs
+release-compare: $(READY) ## run every earlier release beside this checkout, on rewards, tool calls, rows and answers
 	$(BIN)/python tests/release/differential/compare.py
-	$(BIN)/python tests/release/differential/init_jobs.py
 
 release-golden: $(READY) ## record what this release leaves behind, for the upgrade tests of later ones
 	PYTHONPATH=$(CURDIR):$(CURDIR)/tests/support $(BIN)/python tests/release/golden.py

@@ -46,36 +46,11 @@ _attribute = cache(to_snake)
 
 
 def cheapest_layout(
-    job: GVMTrainingJob,
-    shape: ModelShape,
-    machine: Machine,
-    assumed: Assumptions,
-    *,
-    colocate: bool,
-    allows_nccl: bool,
+    job: GVMTrainingJob, shape: ModelShape, machine: Machine, assumed: Assumptions, *, allows_nccl: bool
 ) -> Fields | None:
-    """The fields that give the fewest GPU hours, or None if nothing fits. GPUs that are left over count as paid.
-
-    `colocate` decides `algorithm.maxStaleness`, which a command keeps in every release. It only yields if the model's
-    real layers do not fit that way.
-    """
-    for shares_gpus in (colocate, not colocate):
-        splits = (split for split in _splits(machine) if ("rollout.colocate" in split) == shares_gpus)
-        if layout := _cheapest(job, shape, machine, splits, assumed, allows_nccl):
-            return layout
-    return None
-
-
-def _cheapest(
-    job: GVMTrainingJob,
-    shape: ModelShape,
-    machine: Machine,
-    splits: Iterator[Fields],
-    assumed: Assumptions,
-    allows_nccl: bool,
-) -> Fields | None:
+    """The fields that give the fewest GPU hours, or None if nothing fits. GPUs that are left over count as paid."""
     best, least = None, math.inf
-    for split in splits:
+    for split in _splits(machine):
         settings = _fastest_learner(with_fields(job.spec, split), shape, machine, assumed)
         if settings is None:
             continue

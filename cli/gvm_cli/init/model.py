@@ -19,8 +19,6 @@ _DIRECT_NAME = re.compile(r"qwen.*-(base|instruct)", re.IGNORECASE)
 """Qwen's other models have the chat template of its thinking ones."""
 _THINKING_TEMPLATE = re.compile(r"</?think>|\[THINK\]|enable_thinking")
 _SMOLVLM_TILES = 17
-_ADAPTED_BY_DEFAULT = ("glm4_moe", "nemotron_h")
-"""All their weights can be trained, but earlier releases chose an adapter, and the same command keeps its choice."""
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -98,11 +96,6 @@ class Model:
     def needs_adapter(self) -> bool:
         """Whether only an adapter can be sent to the servers."""
         return self.verdict().needs_adapter
-
-    @property
-    def gets_adapter(self) -> bool:
-        """Whether a job that is sized for GPUs trains an adapter even if all weights would fit, and avoids NCCL."""
-        return self.needs_adapter or self.config.get("model_type") in _ADAPTED_BY_DEFAULT
 
 
 def read_model(path: str) -> Model:

@@ -16,7 +16,6 @@ from gvm_cli.init.layout import cheapest_layout, node_gibibytes, unsized_layout,
 from gvm_cli.init.lengths import prompt_limit
 from gvm_cli.init.machine import Machine
 from gvm_cli.init.plan import Fields
-from gvm_cli.init.promise.rule import Placement, promised_placement
 from gvm_cli.init.recipe import Recipe, recipe_fields
 from gvm_cli.init.resources import DISK, sized_resources
 from gvm_cli.plan.estimate import estimate
@@ -86,36 +85,22 @@ def _unsized_job(recipe: Recipe, machine: Machine, explanation: str) -> tuple[Fi
     return fields | unsized_layout(_job(fields), machine), [note]
 
 
-def promised_jobs(recipe: Recipe, shape: ModelShape, machine: Machine) -> Iterator[tuple[Fields, Placement]]:
-    """The variants of a recipe that fit by the fixed rule, without their layouts.
-
-    All weights come first, then LoRA, and last less room to think, because truncated responses destabilise training.
-    """
-    variants = [] if recipe.lora or recipe.model.gets_adapter else [recipe]
-    variants.append(replace(recipe, lora=True))
+def _variants(recipe: Recipe) -> Iterator[Recipe]:
+    """All weights first, then LoRA, and last less room to think, because truncated responses destabilise training."""
+    if not (recipe.lora or recipe.model.needs_adapter):
+        yield recipe
+    yield replace(recipe, lora=True)
     if recipe.model.thinks and (recipe.response_tokens or 0) <= recipe.thinking_tokens // 2:
-        variants.append(replace(recipe, lora=True, thinking_tokens=recipe.thinking_tokens // 2))
-    for variant in variants:
-        fields = recipe_fields(variant, machine.num_gpus)
-        placement = promised_placement(
-            _job(fields).spec,
-            shape,
-            machine,
-            response_tokens=recipe.response_tokens,
-            allows_nccl=not recipe.model.gets_adapter,
-        )
-        if placement is not None:
-            yield fields, placement
+        yield replace(recipe, lora=True, thinking_tokens=recipe.thinking_tokens // 2)
 
 
 def _first_that_fits(recipe: Recipe, shape: ModelShape, machine: Machine) -> Fields | None:
-    """The first variant whose real layers fit too, with its layout and its resources."""
-    for fields, placement in promised_jobs(recipe, shape, machine):
+    """The first variant that fits, with its layout and its resources."""
+    for variant in _variants(recipe):
+        fields = recipe_fields(variant, machine.num_gpus)
         job = _job(fields)
         assumed = _assumptions(recipe, job.spec)
-        layout = cheapest_layout(
-            job, shape, machine, assumed, colocate=placement == "colocated", allows_nccl=not recipe.model.gets_adapter
-        )
+        layout = cheapest_layout(job, shape, machine, assumed, allows_nccl=not recipe.model.needs_adapter)
         if layout is not None:
             spec = with_fields(job.spec, layout)
             resources = sized_resources(spec, shape, recipe.model, per_process=machine.process_memory)
@@ -184,12 +169,8 @@ def _layout_notes(recipe: Recipe, fields: Fields, shape: ModelShape, machine: Ma
     split = f"sampling on {counted(planned.num_server_gpus, 'GPU')} overlaps training on {planned.num_learner_gpus}"
     if planned.is_shared:
         split = f"servers and learner share {counted(planned.num_gpus, 'GPU')}"
-    why = (
-        "vLLM can only receive an adapter for this type"
-        if recipe.model.needs_adapter
-        else "that is this type's default"
-    )
-    if spec.model.lora and not (recipe.lora or recipe.model.gets_adapter):
+    why = "vLLM can only receive an adapter for this type"
+    if spec.model.lora and not (recipe.lora or recipe.model.needs_adapter):
         with_room = _first_that_fits(recipe, shape, replace(machine, host_memory=_UNLIMITED))
         fits_gpus = with_room is not None and "model.lora" not in with_room
         why = f"all weights do not fit in {'host' if fits_gpus else 'GPU'} memory"

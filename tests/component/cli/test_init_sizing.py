@@ -1,11 +1,9 @@
 """The jobs that `gvm init` sizes for GPUs, as `gvm validate`, `gvm plan` and the operator see them."""
 
-import csv
 import itertools
 import json
 import re
 from datetime import UTC, datetime
-from pathlib import Path
 
 import pytest
 import yaml
@@ -16,12 +14,11 @@ from typer.testing import CliRunner
 
 from gvm_api.grace_period import stop_seconds
 from gvm_api.load import load_with_warnings, parse_job
-from gvm_cli.init.job_text import job_text
 from gvm_cli.init.machine import Machine, choose_machine
 from gvm_cli.init.model import Model, read_model
 from gvm_cli.init.plan import DataPlan, RewardPlan
 from gvm_cli.init.recipe import Recipe
-from gvm_cli.init.sizing import promised_jobs, sized_job
+from gvm_cli.init.sizing import sized_job
 from gvm_cli.main import app
 from gvm_cli.plan.cpus import estimate_on_cpus
 from gvm_cli.plan.estimate import Estimate, estimate
@@ -33,9 +30,6 @@ from gvm_operator.decision.observed import Observed
 
 MODELS = ("Qwen2.5-0.5B", "Qwen2.5-1.5B", "Qwen3-4B", "Qwen2-7B", "Qwen2.5-14B", "Qwen3-32B")
 MATRIX = itertools.product(MODELS, (1, 2, 3, 8, 16), ("RTX-4090", "A100-40", "L40S", "H100"), (200, 7000, 500_000))
-_, *RECORDED = csv.reader((Path(__file__).parents[2] / "golden/releases/init-choices.csv").read_text().splitlines())
-PROMISED = {(name, int(num_gpus), gpu, int(num_rows)): choices for name, num_gpus, gpu, num_rows, *choices in RECORDED}
-"""What release 0.9.0 wrote for each case of MATRIX, or empty values if nothing fitted. Never edit the file."""
 
 
 def gvm(*arguments):
@@ -76,43 +70,11 @@ def recipe_of(parent, name, num_rows, lengths=(), **options):
     return Recipe(model=model, data=data, reward=reward, **{"algorithm": "grpo", **options})
 
 
-def choices_in(text):
-    """A job's algorithm and budget, in the columns of PROMISED."""
-    spec = parse_job(text, source="job").spec
-    algorithm, allocation = spec.algorithm, spec.allocation
-    values = (
-        *(algorithm.name, allocation.policy, algorithm.max_iterations, algorithm.prompts_per_iteration),
-        *(allocation.samples_per_prompt, algorithm.updates_per_iteration, algorithm.max_staleness),
-        *(spec.model.lora.rank if spec.model.lora else 0, spec.learner.learning_rate),
-        *(spec.dataset.max_prompt_tokens, spec.rollout.max_response_tokens),
-    )
-    return list(map(str, values))
-
-
-def with_adapter_rate(choices):
-    """The learning rate of an adapter is no part of the promise, and is higher than in 0.9.0."""
-    *budget, rank, rate, prompt_tokens, response_tokens = choices
-    return [*budget, rank, rate if rank in ("", "0") else "3e-05", prompt_tokens, response_tokens]
-
-
-def test_the_fixed_rule_makes_the_choices_of_release_0_9_in_the_whole_matrix(tmp_path):
-    assert len(PROMISED) == 360
-    for (name, num_gpus, gpu, num_rows), promised in PROMISED.items():
-        recipe, machine = recipe_of(tmp_path, name, num_rows), Machine(num_gpus=num_gpus, gpu=gpu)
-        choices = [""] * len(promised)
-        for fields, placement in itertools.islice(promised_jobs(recipe, recipe.model.shape(), machine), 1):
-            choices = choices_in(job_text(fields | {"algorithm.maxStaleness": int(placement == "separate")}))
-        assert choices == with_adapter_rate(promised), (name, num_gpus, gpu, num_rows)
-
-
-def test_a_planner_that_prefers_the_other_placement_changes_no_promised_choice(tmp_path, monkeypatch):
-    for case, slowed in ((("Qwen2.5-1.5B", 8, "H100", 7000), False), (("Qwen2.5-14B", 8, "H100", 7000), True)):
-        monkeypatch.setattr(
-            Estimate, "seconds", property(lambda plan, slowed=slowed: 1 + 99 * (plan.is_shared == slowed))
-        )
-        text, _ = sized(tmp_path, case[0], Machine(num_gpus=8, gpu="H100"), 7000)
-        assert choices_in(text) == PROMISED[case]
-        assert parse_job(text, source="job").spec.rollout.colocate == slowed
+@pytest.mark.parametrize("shares_gpus", [False, True])
+def test_the_planner_decides_whether_servers_and_learner_share_their_gpus(tmp_path, monkeypatch, shares_gpus):
+    monkeypatch.setattr(Estimate, "seconds", property(lambda plan: 1 + 99 * (plan.is_shared != shares_gpus)))
+    text, _ = sized(tmp_path, "Qwen2.5-1.5B", Machine(num_gpus=8, gpu="H100"), 7000)
+    assert parse_job(text, source="job").spec.rollout.colocate == shares_gpus
 
 
 def test_shorter_responses_move_gpus_from_the_servers_to_the_learner(tmp_path):
@@ -141,9 +103,8 @@ def test_shorter_responses_move_gpus_from_the_servers_to_the_learner(tmp_path):
 def test_each_job_passes_without_a_warning_or_init_says_what_would_fit(tmp_path, name, num_gpus, gpu, num_rows):
     try:
         text, notes = sized(tmp_path, name, Machine(num_gpus=num_gpus, gpu=gpu), num_rows)
-        assert choices_in(text) == with_adapter_rate(PROMISED[name, num_gpus, gpu, num_rows])
     except ValueError as error:
-        assert not any(PROMISED[name, num_gpus, gpu, num_rows])
+        assert num_gpus <= 3, "every model fits eight GPUs"
         count, gpu = re.search(r"nothing fits .* would fit with --gpus (\d+) --gpu ([\w-]+)", str(error)).groups()
         text, notes = sized(tmp_path, name, Machine(num_gpus=(num_gpus := int(count)), gpu=gpu), num_rows)
     (file := tmp_path / "job.yaml").write_text(text)
@@ -365,15 +326,6 @@ def test_pods_request_disk_for_the_download_and_the_synced_weights():
     # Three copies of 14.2 GiB, and 2 GiB of caches for each role.
     assert [role.resources.requests["ephemeral-storage"] for role in (spec.learner, spec.rollout)] == ["45Gi", "2Gi"]
     assert "45Gi of the node's disk" in said
-
-
-@pytest.mark.parametrize(
-    ("name", "num_gpus", "gpu", "staleness"),
-    [("Qwen2.5-1.5B", 2, "A100-80", 1), ("Qwen2.5-14B", 2, "H100", 1), ("Qwen2.5-14B", 8, "H100", 0)],
-)
-def test_the_learners_savings_do_not_change_the_staleness_of_release_0_6(tmp_path, name, num_gpus, gpu, staleness):
-    text, _ = sized(tmp_path, name, Machine(num_gpus=num_gpus, gpu=gpu))
-    assert parse_job(text, source="job").spec.algorithm.max_staleness == staleness
 
 
 def test_gradients_cross_gpus_once_where_they_fit_and_longer_responses_enlarge_the_micro_batch(tmp_path):

@@ -261,8 +261,7 @@ def test_validate_accepts_the_job_that_init_writes(kind, options):
     written = init(config, options)
     checked = gvm("validate", "job.yaml", "--static")
     assert (written.exit_code, checked.exit_code) == (0, 0), written.stderr + checked.stderr
-    keeps_adapter = kind == "glm4_moe" and options != "--gpus=0"
-    assert (load_job(Path("job.yaml")).spec.model.lora is not None) == (verdict.needs_adapter or keeps_adapter)
+    assert (load_job(Path("job.yaml")).spec.model.lora is not None) == verdict.needs_adapter
     assert all(("has not been tried" in done.stderr) == (kind == "zamba2") for done in (written, checked))
 
 
