@@ -12,7 +12,7 @@ This needs one pass over the existing softmax, and no [V, d] buffer. For two gra
 of the product is at most 8/K. A Kronecker sketch with the same number of values, √K × √K, has (1 + 2/√K)² − 1: 27 %
 instead of 3 %.
 
-Shapes: N tokens, V vocabulary, d width, B samples, K = NUM_BUCKETS.
+Shapes: N tokens, V vocabulary, d width, B samples, K = NUM_BUCKETS, F = K/2 + 1 frequencies.
 """
 
 from typing import Self
@@ -22,6 +22,7 @@ from torch import Tensor
 
 NUM_BUCKETS = 256
 """Length of a sketch."""
+_NUM_FREQUENCIES = NUM_BUCKETS // 2 + 1
 
 
 class HeadSketch:
@@ -37,12 +38,14 @@ class HeadSketch:
         self.vocab_signs = _signs(num_vocab, draw)
         self.width_signs = _signs(width, draw)
         self.width_buckets = torch.randint(0, NUM_BUCKETS, (width,), generator=draw)
+        self.fourier, self.inverse_fourier = _fourier_matrices()
 
     def to(self, device: torch.device | str) -> Self:
         """The maps on another device."""
         self.vocab_signs = self.vocab_signs.to(device)
         self.width_signs = self.width_signs.to(device)
         self.width_buckets = self.width_buckets.to(device)
+        self.fourier, self.inverse_fourier = self.fourier.to(device), self.inverse_fourier.to(device)
         return self
 
     def sketch_residuals(self, probs: Tensor, targets: Tensor, slope: Tensor | None = None) -> Tensor:
@@ -72,9 +75,7 @@ class SketchSum:
 
     def __init__(self, maps: HeadSketch, *, num_samples: int) -> None:
         self._maps = maps
-        self._transformed = torch.zeros(
-            num_samples, NUM_BUCKETS // 2 + 1, dtype=torch.complex64, device=maps.vocab_signs.device
-        )
+        self._transformed = maps.fourier.new_zeros(num_samples, 2 * _NUM_FREQUENCIES)
         self._seen: set[int] = set()
 
     @torch.no_grad()
@@ -94,16 +95,31 @@ class SketchSum:
         if part in self._seen:
             return
         self._seen.add(part)
-        if len(targets) == 0:  # some Fourier transforms reject empty input
+        if len(targets) == 0:  # the residuals of no tokens cannot be folded
             return
-        residuals = torch.fft.rfft(self._maps.sketch_residuals(probs, targets, slope).float())
-        inputs = torch.fft.rfft(self._maps.sketch_inputs(hidden.float()))
-        self._transformed.index_add_(0, rows, residuals.mul_(inputs))
+        residuals = self._spectra(self._maps.sketch_residuals(probs, targets, slope).float())
+        inputs = self._spectra(self._maps.sketch_inputs(hidden.float()))
+        self._transformed.index_add_(0, rows, torch.view_as_real(residuals.mul_(inputs)).flatten(1))
+
+    def _spectra(self, sketches: Tensor) -> Tensor:
+        return torch.view_as_complex((sketches @ self._maps.fourier).view(-1, _NUM_FREQUENCIES, 2))
 
     def sketches(self) -> Tensor:
         """[B, K] float32."""
-        sketches: Tensor = torch.fft.irfft(self._transformed, n=NUM_BUCKETS)
-        return sketches
+        return self._transformed @ self._maps.inverse_fourier
+
+
+def _fourier_matrices() -> tuple[Tensor, Tensor]:
+    """The real Fourier transform [K, 2F] and its inverse [2F, K]; a frequency's real part is before its imaginary one.
+
+    cuFFT would need memory outside torch's cache for each new number of tokens, and fails on a nearly full GPU.
+    """
+    turns = torch.outer(torch.arange(NUM_BUCKETS), torch.arange(_NUM_FREQUENCIES)) % NUM_BUCKETS
+    angles = turns.double() * (2 * torch.pi / NUM_BUCKETS)
+    waves = torch.stack([angles.cos(), -angles.sin()], dim=2)
+    weights = torch.full((_NUM_FREQUENCIES, 1), 2 / NUM_BUCKETS)  # each frequency stands for its conjugate too
+    weights[[0, -1]] /= 2
+    return waves.flatten(1).float(), (waves * weights).flatten(1).T.float()
 
 
 def _signs(count: int, generator: torch.Generator) -> Tensor:

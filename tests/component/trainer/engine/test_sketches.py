@@ -129,3 +129,22 @@ def test_sketch_products_are_unbiased_with_bounded_variance(num_vocab: int) -> N
     assert (error < 0.006).all()
     assert (np.abs(products.mean(axis=0) - truth) < 4 * error).all()
     assert (products.var(axis=0) < 8 / NUM_BUCKETS * 1.2).all()
+
+
+def test_sketches_are_those_of_a_fast_fourier_transform_without_calling_one() -> None:
+    torch.manual_seed(0)
+    maps, rows = HeadSketch(num_vocab=NUM_VOCAB, width=WIDTH, seed=3), torch.arange(40) % 3
+    probs, targets, hidden = torch.randn(40, NUM_VOCAB).softmax(1), torch.arange(40), torch.randn(40, WIDTH)
+    residuals, inputs = maps.sketch_residuals(probs.clone(), targets), maps.sketch_inputs(hidden)
+    convolved = torch.fft.irfft(torch.fft.rfft(residuals.double()) * torch.fft.rfft(inputs.double()))
+    expected = convolved.new_zeros(3, NUM_BUCKETS).index_add_(0, rows, convolved)
+
+    with torch.profiler.profile(activities=[torch.profiler.ProfilerActivity.CPU]) as profile:
+        total = SketchSum(maps, num_samples=3)
+        total.add(0, rows, probs, targets, hidden)
+        sketches = total.sketches()
+
+    assert (sketches - expected).norm() < 1e-6 * expected.norm()
+    operations = {event.name for event in profile.events()}
+    assert "aten::mm" in operations
+    assert not [name for name in operations if "fft" in name]
