@@ -12,6 +12,7 @@ JOB_FILE = "GVM_JOB_FILE"
 RUN_DIR = "GVM_RUN_DIR"
 ALLOCATOR_URL = "GVM_ALLOCATOR_URL"
 ALLOCATOR_TOKEN = "GVM_ALLOCATOR_TOKEN"
+"""The job's token, which the servers demand too."""
 ROLLOUT_URLS = "GVM_ROLLOUT_URLS"
 HOST = "GVM_HOST"
 PORT = "GVM_PORT"
@@ -38,6 +39,9 @@ FOR_SERVERS = "GVM_FOR_SERVERS_"
 """In such a pod, the prefix of variables that only the servers get, under the rest of their name."""
 MODELS_TO_COPY = "GVM_MODELS_TO_COPY"
 """For the pod that copies the models of other jobs: their paths in the job, and where they are mounted, as JSON."""
+
+LOOPBACK = "127.0.0.1"
+"""The address of processes that only others on the same machine, or in the same pod, may reach."""
 
 INVALID_INPUT = "InvalidInput: "
 """Start of the final message of a learner that cannot use its input. A restart would not help."""
@@ -117,6 +121,12 @@ def learner_env() -> LearnerEnv:
         port=require_port(PORT),
         learner_id=require(LEARNER_ID),
     )
+
+
+def authorization() -> dict[str, str]:
+    """The header with the job's token, for requests to its servers. Empty in a process that belongs to no job."""
+    token = os.environ.get(ALLOCATOR_TOKEN)
+    return {"Authorization": f"Bearer {token}"} if token else {}
 
 
 def weights_dir() -> Path:

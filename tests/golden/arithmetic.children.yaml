@@ -684,6 +684,10 @@ spec:
           value: 0.0.0.0
         - name: GVM_PORT
           value: '8000'
+        - name: VLLM_HOST_IP
+          value: 127.0.0.1
+        - name: GLOO_SOCKET_IFNAME
+          value: lo
         - name: VLLM_CPU_KVCACHE_SPACE
           value: '1'
         - name: VLLM_CPU_OMP_THREADS_BIND
@@ -694,6 +698,11 @@ spec:
           value: '1'
         - name: THP_MEM_ALLOC_ENABLE
           value: '1'
+        - name: GVM_ALLOCATOR_TOKEN
+          valueFrom:
+            secretKeyRef:
+              name: arithmetic-allocator-token
+              key: token
         - name: OMP_NUM_THREADS
           value: '1'
         resources:

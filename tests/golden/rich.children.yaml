@@ -715,8 +715,17 @@ spec:
           value: 0.0.0.0
         - name: GVM_PORT
           value: '8000'
+        - name: VLLM_HOST_IP
+          value: 127.0.0.1
+        - name: GLOO_SOCKET_IFNAME
+          value: lo
         - name: VLLM_USE_FLASHINFER_SAMPLER
           value: '0'
+        - name: GVM_ALLOCATOR_TOKEN
+          valueFrom:
+            secretKeyRef:
+              name: math-7b-allocator-token
+              key: token
         - name: GVM_GPU_IMAGE
           value: registry.example/rollout:1.2
         - name: HF_HOME

@@ -11,6 +11,7 @@ from typing import Any
 import pytest
 import yaml
 from needed import HAS_PROMETHEUS
+from open_ports import OpenPorts, watching_ports
 from real_runs import ROOT, finish, short_job, start
 
 
@@ -22,6 +23,7 @@ class Run:
     output: str
     started: float
     prometheus: Any
+    ports: OpenPorts
     num_iterations: int
     samples_per_iteration: int
 
@@ -77,12 +79,15 @@ def _watched_run(request, folder, *, dataset, algorithm, allocation, is_warm=Fal
     if HAS_PROMETHEUS:
         watching = request.getfixturevalue("run_prometheus")(folder, [scrape_config(run_dir)])
     with watching as prometheus:
-        output = finish(start(file, run_dir, is_warm=is_warm), run_dir)
+        process = start(file, run_dir, is_warm=is_warm)
+        with watching_ports(process.pid) as ports:
+            output = finish(process, run_dir)
         yield Run(
             run_dir=run_dir,
             output=output,
             started=started,
             prometheus=prometheus,
+            ports=ports,
             num_iterations=4,
             samples_per_iteration=64,
         )

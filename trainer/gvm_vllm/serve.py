@@ -10,6 +10,7 @@ import sys
 import traceback
 from collections.abc import Sequence
 
+from gvm_api import env
 from gvm_api.outages import DEADLINE_SECONDS, Outage
 from gvm_api.spec.model import SERVED_RANKS, ModelSpec
 from gvm_host import gpus
@@ -55,6 +56,7 @@ def serve_arguments(arguments: Sequence[str]) -> list[str]:
     """The arguments of `vllm serve`, with local folders in place of `--model` and `--revision`.
 
     Given an adapter's folder, the server loads the adapter's base model. The first weight sync brings the adapter.
+    The server of a job demands that job's token.
 
     Raises:
         ValueError: there is no such model.
@@ -71,7 +73,9 @@ def serve_arguments(arguments: Sequence[str]) -> list[str]:
     if parsed.max_lora_rank is not None:
         rank = max(parsed.max_lora_rank, read_adapter_config(source.adapter)["r"] if source.adapter else 0)
         resolved += ["--max-lora-rank", str(next((served for served in SERVED_RANKS if served >= rank), rank))]
-    return [*resolved, *passed_on]
+    # The last middleware sees a request first. The operator does not name this one, because older images lack it.
+    guard = ["--middleware", "gvm_vllm.bearer.JobToken"] if env.ALLOCATOR_TOKEN in os.environ else []
+    return [*resolved, *passed_on, *guard]
 
 
 if __name__ == "__main__":

@@ -15,6 +15,9 @@ from gvm_cli.run import gpus, ports, processes
 from gvm_operator.children import manifests
 from gvm_operator.children.site import Site
 
+_ON_LOOPBACK = {"GLOO_SOCKET_IFNAME": "lo", "NCCL_SOCKET_IFNAME": "lo"}
+"""Both libraries would listen on the machine's own address."""
+
 
 class Layout:
     """Where and how each process of a job runs. Processes are named by role and index, such as rollout-0.
@@ -33,11 +36,11 @@ class Layout:
         wanted = [*self.servers, *learners, "weights", "rendezvous"]
         self.ports = dict(zip(wanted, ports.free_ports(len(wanted)), strict=True))
         self.site = Site(
-            allocator_url=f"http://127.0.0.1:{self.ports[names.ALLOCATOR]}",
-            rollout_urls=tuple(f"http://127.0.0.1:{self.ports[name]}" for name in rollouts),
-            weights_host="127.0.0.1",
+            allocator_url=f"http://{env.LOOPBACK}:{self.ports[names.ALLOCATOR]}",
+            rollout_urls=tuple(f"http://{env.LOOPBACK}:{self.ports[name]}" for name in rollouts),
+            weights_host=env.LOOPBACK,
             weights_port=self.ports["weights"],
-            rendezvous_host="127.0.0.1",
+            rendezvous_host=env.LOOPBACK,
             rendezvous_port=self.ports["rendezvous"],
             run_dir=str(run_dir.absolute()),
             job_file=str(local_runs.job_file(run_dir).absolute()),
@@ -63,8 +66,8 @@ class Layout:
     def _environment(self, name: str, container: dict[str, Any]) -> dict[str, str]:
         """A container's `env`. References to the job's own Secret are resolved; others only exist in a cluster."""
         role, _, index = name.partition("-")
-        address = {env.HOST: "127.0.0.1", env.PORT: str(self.ports[name])} if name in self.ports else {}
-        variables = {"JOB_COMPLETION_INDEX": index} if role == names.LEARNER else {}
+        address = {env.HOST: env.LOOPBACK, env.PORT: str(self.ports[name])} if name in self.ports else {}
+        variables = _ON_LOOPBACK | ({"JOB_COMPLETION_INDEX": index} if role == names.LEARNER else {})
         if name in self._gpus:
             variables[local_gpus.VARIABLE] = self._gpus[name]
         for entry in container["env"]:

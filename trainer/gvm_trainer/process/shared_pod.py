@@ -26,8 +26,8 @@ from gvm_host.root_cause import last_line, root_cause
 from gvm_trainer.process.termination import InvalidInputError, report_to_doctor
 
 _VISIBLE = "CUDA_VISIBLE_DEVICES"
-_IMAGE_VARIABLES = ("PATH", "LD_LIBRARY_PATH", "HOME")
-"""Variables that the servers need even if `learner.env` has replaced the image's values."""
+_COMMON = ("PATH", "LD_LIBRARY_PATH", "HOME", env.ALLOCATOR_TOKEN)
+"""Variables that the servers need even if `learner.env` has replaced their values."""
 _POLL_SECONDS = 0.25
 _OUTPUT = threading.Lock()
 
@@ -110,7 +110,7 @@ def _learner_variables() -> dict[str, str]:
 
 def _start_server(spec: JobSpec, index: int, url: str) -> _Child:
     # Settings for the learner can break a server: vLLM cannot sleep with torch's expandable segments, for example.
-    hidden = {env.ALLOCATOR_TOKEN, *(entry["name"] for entry in spec.learner.env)}.difference(_IMAGE_VARIABLES)
+    hidden = {entry["name"] for entry in spec.learner.env}.difference(_COMMON)
     variables = {name: value for name, value in _learner_variables().items() if name not in hidden}
     for name, value in os.environ.items():
         if name.startswith(env.FOR_SERVERS):

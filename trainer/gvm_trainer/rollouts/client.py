@@ -10,6 +10,7 @@ from typing import Self
 
 import httpx
 
+from gvm_api import env
 from gvm_api.progress import Waiting
 from gvm_trainer.process.readiness import wait_for
 from gvm_trainer.rollouts import samples_api
@@ -87,6 +88,7 @@ class RolloutClient:
         )
         self.usage = self._dispatcher.usage
         self.http = httpx.AsyncClient(
+            headers=env.authorization(),
             timeout=http_timeout(timeout_seconds),
             limits=httpx.Limits(max_connections=None, keepalive_expiry=KEEPALIVE_SECONDS),
             transport=transport,

@@ -9,6 +9,7 @@ import httpx
 from pydantic import TypeAdapter
 from tenacity import retry, retry_if_exception_type, stop_after_delay, wait_fixed
 
+from gvm_api import env
 from gvm_trainer.rollouts.servers import http_timeout
 from gvm_trainer.weight_sync.contract import UnreachableError, WeightSyncError
 from gvm_trainer.weight_sync.fingerprints import Worker
@@ -24,7 +25,13 @@ _RESUME_SECONDS = 3.0
 def open_http(timeout_seconds: float) -> httpx.AsyncClient:
     """A client for weight-update calls. It keeps no connections, because vLLM may close an idle one during a call."""
     limits = httpx.Limits(max_keepalive_connections=0)
-    return httpx.AsyncClient(timeout=http_timeout(timeout_seconds), limits=limits, trust_env=False, verify=_tls())
+    return httpx.AsyncClient(
+        headers=env.authorization(),
+        timeout=http_timeout(timeout_seconds),
+        limits=limits,
+        trust_env=False,
+        verify=_tls(),
+    )
 
 
 @cache

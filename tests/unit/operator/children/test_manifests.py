@@ -281,10 +281,10 @@ def test_the_token_is_in_the_secret_and_nowhere_else(job: GVMTrainingJob) -> Non
     assert holders == ["Secret"]
 
 
-def test_only_the_allocator_and_the_learner_are_given_the_token(job: GVMTrainingJob) -> None:
+def test_every_role_is_given_the_token(job: GVMTrainingJob) -> None:
     containers = manifests.main_containers(children_of(job))
     given = {role for role, c in containers.items() if any(e["name"] == env.ALLOCATOR_TOKEN for e in c["env"])}
-    assert given == {"allocator", "learner"}
+    assert given == {"allocator", "learner", "rollout"}
 
 
 def test_no_pod_can_use_the_api_server(job: GVMTrainingJob) -> None:
