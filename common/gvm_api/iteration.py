@@ -82,7 +82,7 @@ class EvaluationScore(Figures):
     model_config = ConfigDict(extra="allow")
 
     accuracy: float | None = None
-    """Share of accepted samples, averaged over prompts."""
+    """Share of accepted samples, averaged over prompts. Null if the set's reward is in `graded_rewards`."""
 
     standard_error: float | None = None
     """Standard error of the accuracy over the set's prompts. Null if the set has a single prompt."""
@@ -181,6 +181,11 @@ class EvaluationScore(Figures):
     def is_graded(self) -> bool:
         """Whether the mean reward differs from the accuracy, which it equals if all rewards are 0 or 1."""
         return self.reward_mean not in (None, self.accuracy)
+
+    @property
+    def has_only_rewards(self) -> bool:
+        """Whether there is no accuracy, because the reward does not say which responses are correct."""
+        return self.accuracy is None and self.reward_mean is not None
 
     @property
     def num_samples(self) -> int:
@@ -358,7 +363,7 @@ class Sampled(Figures):
     """The samples, and how they were judged."""
 
     accept_rate: Annotated[float | None, Gauge("gvm_accept_rate")] = None
-    """Share of judged samples that were accepted; null if none was judged."""
+    """Share of judged samples that were accepted; null if none was judged, or with `graded_rewards`."""
 
     reward_mean: Annotated[float | None, Gauge("gvm_reward_mean")] = None
     """Mean reward of the judged samples."""
@@ -688,6 +693,10 @@ class IterationRecord(Synced, RetryCounts, Updated, Replayed, RandomGroups, Plan
     """Samples that were rejected for their length or form, by cause, such as `cut_off` or `other_form`. A sample can
     have several causes. Null before release 0.7.0."""
 
+    graded_rewards: tuple[str, ...] | None = None
+    """The rewards that say nothing about correctness, because they have no `acceptThreshold` and have given other
+    values than 0 and 1: names of `reward.parts`, or `reward`. Left out if there are none."""
+
     task: str | None = None
     """Identifies the code and the settings that decide a given model's mean reward. A fall between iterations that
     differ in it is no collapse. Null before release 0.11.0."""
@@ -794,6 +803,11 @@ class IterationRecord(Synced, RetryCounts, Updated, Replayed, RandomGroups, Plan
     def num_judged(self) -> int:
         """Samples that got a verdict."""
         return self.num_samples - (self.num_timeouts or 0) - (self.num_errors or 0)
+
+    @property
+    def has_only_rewards(self) -> bool:
+        """Whether samples were judged, but by a reward that does not say which are correct."""
+        return self.accept_rate is None and self.reward_mean is not None
 
     def stage_seconds(self, stage: str) -> float | None:
         """Seconds spent in one stage of the loop, or `total`; None if not recorded."""
