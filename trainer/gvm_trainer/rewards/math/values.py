@@ -81,11 +81,24 @@ def is_same_number(gold: Node, given: Node) -> bool:
     """Whether the values are the same, or one is the other as a calculator or a table of floats shows it."""
     if is_same_value(gold.formula, given.formula) or _is_rounded(gold, given) or _is_rounded(given, gold):
         return True
+    if _is_computed(gold, given):
+        return True
     short = real_number(given.formula) if re.fullmatch(r"-?[\d.]{16,38}", gold.text) else None
     if short is None or abs(short) > 1e38 or Fraction(f"{float(short):.6g}") != short:
         return False
     # 6.02e23 is stored as 601999999999999995805696, and 0.1 as 0.10000000149011612.
     return gold.text == (f"{float(short):.0f}" if short > 2**53 else repr(*struct.unpack("f", struct.pack("f", short))))
+
+
+def _is_computed(gold: Node, given: Node) -> bool:
+    """Whether the reference is a short number with the error of float64 arithmetic, such as 0.30000000000000004."""
+    written = re.fullmatch(r"-?(\d*)\.(\d{6,50})(?: ?\* ?10\^\{-?\d\d?\})?", gold.text)
+    if not written or not 15 <= len((written[1] + written[2]).lstrip("0")) <= 17:
+        return False
+    if (computed := real_number(gold.formula)) is None:
+        return False
+    short = Fraction(f"{float(computed):.10g}")
+    return real_number(given.formula) == short and abs(computed - short) <= abs(short) / 10**12
 
 
 def _is_rounded(decimal: Node, exact: Node) -> bool:
