@@ -116,15 +116,19 @@ def caveats(groups: Sequence[Group]) -> list[str]:
     _check_averaged(groups)
     first, *others = firsts = [group.runs[0] for group in groups]
     differences = _configured_differences(groups, firsts)
-    differences += [
-        difference for run in others for difference in recorded_differences(first, run, last_shared(firsts))
-    ]
+    for run in others:
+        # Recorded rates that differ are no news if the configured ones do.
+        has_same_rate = run.job.spec.learner.learning_rate == first.job.spec.learner.learning_rate
+        differences += (recorded_differences if has_same_rate else evaluation_difference)(
+            first, run, last_shared(firsts)
+        )
     differences += step_differences(firsts, last_shared(firsts))
     return _as_caveats([*differences, *input_differences(runs)])
 
 
 def _as_caveats(differences: Sequence[SpecWarning]) -> list[str]:
-    return [f"Not like for like: {difference.error.finding}." for difference in differences]
+    findings = "; ".join(difference.error.finding for difference in differences)
+    return [f"Not like for like: {findings}."] if findings else []
 
 
 def _at_least_two(groups: Sequence[Group]) -> list[Run]:

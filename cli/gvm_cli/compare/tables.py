@@ -7,7 +7,7 @@ from gvm_api.figures.score_limits import limits_in_run, score_limits
 from gvm_api.iteration import EvaluationScore, Metric
 from gvm_cli.compare.comparison import Comparison, Result, costs_of_evaluations, is_interpolated
 from gvm_cli.compare.costs import COSTS, CostName, accounting_conflict
-from gvm_cli.compare.differences import sft_remark, steps_remark, token_excess, token_means
+from gvm_cli.compare.differences import sft_remark, token_excess, token_means
 from gvm_cli.compare.groups import Group
 from gvm_cli.compare.seed_statistics import FEWEST_SEEDS, Interval
 from gvm_cli.compare.verdicts import both_pairs, bounds, listed
@@ -67,7 +67,7 @@ def remarks(groups: Sequence[Group], token_tolerance: float) -> list[str]:
             "tokens therefore compare different numbers of updates, and results by iterations different numbers of "
             "tokens."
         )
-    notes += filter(None, [steps_remark(groups), sft_remark(groups)])
+    notes += filter(None, [sft_remark(groups)])
     runs = [run for group in groups for run in group.runs]
     notes += [f"The settings of {run.directory} changed {switch.text}." for run in runs for switch in run.switches]
     if conflict := accounting_conflict(groups):

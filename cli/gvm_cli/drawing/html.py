@@ -45,7 +45,8 @@ table {{ border-collapse: collapse; font-variant-numeric: tabular-nums; font-siz
 th, td {{ padding: .3rem 1.25rem .3rem 0; text-align: left; border-bottom: 1px solid var(--line); white-space: nowrap;
   vertical-align: top; }}
 .numbers td, .numbers thead th:not(:first-child) {{ text-align: right; }}
-thead th {{ color: var(--muted); font-size: .85rem; font-weight: normal; vertical-align: bottom; white-space: normal; }}
+thead th {{ color: var(--muted); font-size: .85rem; font-weight: normal; vertical-align: bottom; white-space: normal;
+  overflow-wrap: normal; }}
 tbody th {{ font-weight: 600; }}
 .prose td {{ white-space: normal; min-width: 12rem; }}
 pre {{ overflow-x: auto; margin: .5rem 0; padding: .75rem; background: var(--card); border-radius: .5rem;

@@ -339,15 +339,16 @@ def test_invalid_run_directory_or_label_is_refused(tmp_path: Path) -> None:
             read_groups([given])
 
 
-def test_groups_that_are_compared_anyway_get_one_caveat_per_difference(tmp_path: Path) -> None:
+def test_groups_that_are_compared_anyway_get_one_caveat_with_each_difference_once(tmp_path: Path) -> None:
     other = {"learner": {"learningRate": 0.5}, "allocation": {"samplesPerPrompt": 16}}
     for seed in range(2):
         write_run(tmp_path / f"g{seed}", seed=seed)
         write_run(tmp_path / f"u{seed}", policy="uniform", seed=seed, tokens=2000, line=None, **other)
-    rate, budget = caveats(read_groups(sorted(map(str, tmp_path.iterdir()))))
+    (caveat,) = caveats(read_groups(sorted(map(str, tmp_path.iterdir()))))
+    rate, budget = caveat.split("; ")
     assert rate.startswith("Not like for like: spec.learner.learningRate: ")
-    assert rate.endswith(f" but 0.5 in {tmp_path / 'u0'}.")
-    assert budget.startswith("Not like for like: spec.allocation: ")
+    assert rate.endswith(f" but 0.5 in {tmp_path / 'u0'}")
+    assert budget.startswith("spec.allocation: ")
 
 
 def test_runs_with_different_jobs_are_never_averaged(tmp_path: Path) -> None:
