@@ -35,6 +35,16 @@ LEARNER = (
         f"too. Of more than {MAX_POINTS}, it has evenly spaced ones, the best and the last.",
         "iteration",
     ),
+    of_job("gvm_curve_reward", "gauge", "1", "Mean reward there, if that is the curve's metric.", "iteration"),
+    of_job(
+        "gvm_curve_metric",
+        "gauge",
+        "1",
+        "1 for the curve's metric, and 0 for the other. It is reward if evaluation.metric is, and the mean reward "
+        "differs from the accuracy.",
+        "metric",
+    ),
+    of_job("gvm_curve_bound", "gauge", "1", "Low and high end of that metric's 95 % interval.", "iteration", "bound"),
     of_job("gvm_curve_samples", "gauge", "samples", "Training samples up to that evaluation.", "iteration"),
     of_job(
         "gvm_curve_cost_tokens",

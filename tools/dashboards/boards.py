@@ -48,6 +48,8 @@ class Board(NamedTuple):
     annotations: Sequence[Annotation]
     span: str = "now-6h"
     """Time range shown at first."""
+    refresh: str = "30s"
+    """How often an open dashboard repeats its queries. Empty for never."""
 
     def text(self) -> str:
         """The JSON that Grafana reads."""
@@ -125,7 +127,9 @@ def _with_collapsed_rows(laid_out: Sequence[dict[str, Any]]) -> list[dict[str, A
 
 def _built(board: Board) -> models.Dashboard:
     builder = builders.Dashboard(_TITLES[board.uid]).uid(board.uid).description(board.says).tags(["gvm"]).editable()
-    builder.time(board.span, "now").refresh("30s").timezone("browser").tooltip(models.DashboardCursorSync.CROSSHAIR)
+    builder.time(board.span, "now").refresh(board.refresh).timezone("browser").tooltip(
+        models.DashboardCursorSync.CROSSHAIR
+    )
     for variable in board.variables:
         builder.with_variable(variable)
     for uid in _TITLES:

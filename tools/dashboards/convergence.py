@@ -1,106 +1,133 @@
-"""The dashboard that compares jobs: held-out accuracy against what each has spent."""
+"""The dashboard that compares jobs: the held-out score against what each has spent."""
 
+from gvm_cli.compare.costs import COSTS
 from tools.dashboards import panels
 from tools.dashboards.boards import CONVERGENCE, Board, Row, any_of, datasource, label_values
 from tools.dashboards.fleet.jobs import OPEN
-from tools.dashboards.panels import Frame, Query, column, curves, rows, with_numeric_column
+from tools.dashboards.panels import Frame, Query, column, curves, rows, sorted_by, with_numeric_column, with_unit
 from tools.dashboards.promql import EACH_JOB, Scope
 
-_JOBS = Scope('namespace=~"$namespace", job=~"$job"')
+_last = Scope('namespace=~"$namespace", job=~"$job"').last_in_range
 _OF_JOB, _OF_POINT = ", ".join(EACH_JOB), ", ".join((*EACH_JOB, "iteration"))
 _NONE = "no evaluation in the time range"
-_COMPARABLE = "Compare only jobs with the same first held-out set."
+_COMPARABLE = (
+    "A line is the accuracy, unless it is marked as the mean reward. Compare only jobs with the same reward and the "
+    "same first held-out set."
+)
 
 
 def board() -> Board:
     """The whole dashboard."""
+    by_iteration = _curves("By iteration", "Iterations of different jobs can differ widely in cost.", "", "iteration")
+    by_cost = _curves(
+        "By cost", f"As in gvm compare --cost price. {COSTS['price'].meaning}", _COST, COSTS["price"].name
+    )
+    by_samples = _curves("By samples", "Training samples, including any pilot.", _SAMPLES, "samples")
+    by_hours = _curves(
+        "By GPU-hours",
+        "The job's GPUs × the time of its iterations, without start-up, evaluations, checkpoints, and iterations "
+        "that a restart has undone.",
+        _GPU_HOURS,
+        "GPU-hours",
+        none="no selected job has GPUs",
+    )
     return Board(
         uid=CONVERGENCE,
         says="Which of the selected jobs learns faster. The time range only decides which jobs are found.",
         variables=(
             datasource(),
-            any_of(label_values("namespace", "Namespace", "label_values(gvm_curve_accuracy, namespace)")),
-            any_of(label_values("job", "Jobs", 'label_values(gvm_curve_accuracy{namespace=~"$namespace"}, job)')),
+            any_of(label_values("namespace", "Namespace", "label_values(gvm_curve_samples, namespace)")),
+            any_of(label_values("job", "Jobs", 'label_values(gvm_curve_samples{namespace=~"$namespace"}, job)')),
         ),
-        rows=(Row("Held-out accuracy", (*_curves(), _best_scores())),),
+        rows=(
+            Row("Held-out score", (by_iteration, by_cost, _best_scores())),
+            Row("By samples and GPU-hours", (by_samples, by_hours), is_collapsed=True),
+        ),
         annotations=(),
         span="now-30d",
+        refresh="",  # each query reads every scrape of every point in that range
     )
 
 
-def _points(metric: str) -> str:
-    """A series for each point of a job's curve, as its newest learner last exposed it.
+def _current(series: str) -> str:
+    """Those series that belong to a job's curve as its newest learner last exposed it.
 
     Earlier learners may have had other values, or further points, if the job has restarted or gone back.
     """
-    changed = _JOBS.last_in_range("gvm_curve_timestamp_seconds")
-    newest = f"{changed} == on ({_OF_JOB}) group_left () max by ({_OF_JOB}) ({changed})"
-    return f"max by ({_OF_POINT}) ({_JOBS.last_in_range(metric)} and ({newest}))"
+    changed = "gvm_curve_timestamp_seconds"
+    latest = f"max by ({_OF_JOB}) ({_last(changed, _WHOLE_CURVE)})"
+    return f"({series}) and ignoring (metric) ({_last(changed)} == on ({_OF_JOB}) group_left () {latest})"
 
 
-_ACCURACY, _SAMPLES, _COST = map(_points, ("gvm_curve_accuracy", "gvm_curve_samples", "gvm_curve_cost_tokens"))
-_GPU_HOURS = f"{_points('gvm_curve_gpu_seconds')} / 3600"
-
-
-def _curves() -> tuple[panels.Curves, ...]:
-    def against(title: str, says: str, spent: str, axis: str, none: str = _NONE, height: int = 10) -> panels.Curves:
-        frame = Frame(title, f"{says} {_COMPARABLE}", panels.SHARE, height=height, none=none)
-        queries = (f"{_ACCURACY} and {spent}", spent) if spent else (_ACCURACY,)
-        named = (Query(f'label_join({query}, "name", "/", "namespace", "job")') for query in queries)
-        return curves(frame, *named, x="Value #B" if spent else "iteration", each="name", axis=axis)
-
-    return (
-        against("By iteration", "Iterations of different jobs can differ widely in cost.", "", "iteration"),
-        against("By samples", "Training samples, including any pilot.", _SAMPLES, "samples"),
-        against(
-            "By cost",
-            "Prefilled, generated and trained tokens at GPU-like prices, as in gvm compare --cost price.",
-            _COST,
-            "cost in generated tokens",
-        ),
-        against(
-            "By GPU-hours",
-            "The job's GPUs × the time of its iterations, without start-up, evaluations, checkpoints, and iterations "
-            "that a restart has undone.",
-            _GPU_HOURS,
-            "GPU-hours",
-            none="no selected job has GPUs",
-            height=8,
-        ),
+def _scores() -> str:
+    """Each point's value of the job's metric, which the label `metric` names."""
+    is_reward = _last("gvm_curve_metric", 'metric="reward"')
+    rewards = f"{_last('gvm_curve_reward')} and ignoring (iteration, metric) ({is_reward} == 1)"
+    return _current(
+        f'label_replace({rewards}, "metric", "mean reward", "", "") or ignoring (metric) '
+        f'label_replace({_last("gvm_curve_accuracy")}, "metric", "accuracy", "", "")'
     )
 
 
+_WHOLE_CURVE = 'iteration=""'
+_SCORES = _scores()
+_SAMPLES, _COST = _last("gvm_curve_samples"), _last("gvm_curve_cost_tokens")
+_GPU_HOURS = f"{_last('gvm_curve_gpu_seconds')} / 3600"
+
+
+def _curves(title: str, says: str, spent: str, axis: str, none: str = _NONE) -> panels.Curves:
+    """The scores against what was spent, or else against their iterations."""
+    scores = f"({_SCORES}) and ignoring (metric) {spent}" if spent else _SCORES
+    named = f'label_join(max by ({_OF_POINT}, metric) ({scores}), "name", "/", "namespace", "job")'
+    marked = f'label_replace({named}, "mark", " (mean reward)", "metric", "mean reward")'
+    queries = [Query(f'label_join({marked}, "name", "", "name", "mark")')]
+    if spent:
+        queries.append(Query(f"max by ({_OF_POINT}) ({_current(spent)})"))
+    frame = Frame(title, f"{says} {_COMPARABLE}", panels.SHARE, width=12, height=10, none=none)
+    panel = curves(frame, *queries, x="Value #B" if spent else "iteration", each="name", axis=axis, is_whole=not spent)
+    return with_unit(panel, r".* \(mean reward\)", "none")
+
+
 def _best_scores() -> panels.Table:
-    trained = f"{_ACCURACY} unless {_SAMPLES} == 0"
-    highest = f"({trained}) == on ({_OF_JOB}) group_left () max by ({_OF_JOB}) ({trained})"
-    latest_best = f"topk by ({_OF_JOB}) (1, {_SAMPLES} and ({highest}))"
-    last = f"topk by ({_OF_JOB}) (1, {_SAMPLES})"
+    highest = f"({_SCORES}) == on ({_OF_JOB}) group_left () max by ({_OF_JOB}) ({_SCORES})"
+    latest_best = f"topk by ({_OF_JOB}) (1, {_SAMPLES} and ignoring (metric) ({highest}))"
+    last = f"topk by ({_OF_JOB}) (1, {_current(_SAMPLES)})"
+    bounds = (_last("gvm_curve_bound", f'bound="{bound}"') for bound in ("low", "high"))
     frame = Frame(
         "Best scores",
-        "Each job's highest accuracy after training, what it had spent by then, and its last accuracy. The highest of "
-        "several evaluations is probably too high. gvm compare says whether a difference is beyond chance.",
+        "Each job's highest score with its 95 % interval, what it had spent by then, and its last score. At iteration "
+        "0, training has only made it worse. The highest of several evaluations is probably too high. gvm compare "
+        "says whether a difference is beyond chance.",
         "none",
-        width=16,
-        height=8,
+        width=24,
+        height=6,
         none=_NONE,
     )
     columns = {
         "namespace": "namespace",
         "job": "job",
+        "metric": "metric",
         "Value #A": "best",
+        "Value #B": "95 % from",
+        "Value #C": "95 % to",
         "iteration": "at iteration",
-        "Value #B": "samples",
-        "Value #C": "cost",
-        "Value #D": "GPU-hours",
-        "Value #E": "last",
+        "Value #D": "samples",
+        "Value #E": COSTS["price"].unit,
+        "Value #F": "GPU-hours",
+        "Value #G": "last",
     }
     table = rows(
         frame,
-        *(Query(f"{figure} and {latest_best}") for figure in (_ACCURACY, _SAMPLES, _COST, _GPU_HOURS)),
-        Query(f"max by ({_OF_JOB}) ({_ACCURACY} and {last})"),
+        Query(f"max by ({_OF_POINT}, metric) (({_SCORES}) and ignoring (metric) {latest_best})"),
+        *(
+            Query(f"max by ({_OF_POINT}) ({figure} and ignoring (bound) {latest_best})")
+            for figure in (*bounds, _SAMPLES, _COST, _GPU_HOURS)
+        ),
+        Query(f"max by ({_OF_JOB}) (({_SCORES}) and ignoring (metric) {last})"),
         columns=columns,
     )
-    units = {"best": panels.SHARE, "last": panels.SHARE} | dict.fromkeys(("samples", "cost", "GPU-hours"), panels.COUNT)
-    for title, unit in units.items():
-        column(table, title, unit=unit)
-    return column(with_numeric_column(table, "at iteration"), "job", link=OPEN)
+    for title in ("best", "95 % from", "95 % to", "last"):
+        column(table, title, decimals=3)
+    for title in ("samples", COSTS["price"].unit, "GPU-hours"):
+        column(table, title, unit=panels.COUNT)
+    return column(sorted_by(with_numeric_column(table, "at iteration"), "best"), "job", link=OPEN)

@@ -110,23 +110,30 @@ def lines(
     return panel
 
 
-def curves(frame: Frame, *queries: Query, x: str, each: str, axis: str) -> Curves:
+def curves(frame: Frame, *queries: Query, x: str, each: str, axis: str, is_whole: bool) -> Curves:
     """The first query's values against the field `x`, as a line for each value of the label `each`.
 
-    Fields are named as in `rows`. `axis` is the title of the x-axis.
+    Fields are named as in `rows`. `axis` is the title of the x-axis, and `is_whole` allows only whole numbers on it.
     """
     panel = _framed(Curves(), frame, queries, is_instant=True, format_=PromQueryFormat.TABLE)
     y = "Value #A" if len(queries) > 1 else "Value"
+    x_of_matrix = f"{x}\\{each}"
     for name, options in (
         ("merge", {}),
         ("convertFieldType", _as_number(x)),
         ("sortBy", {"sort": [{"field": each}]}),  # so that the lines have the same colours in all panels
         ("sortBy", {"sort": [{"field": x}]}),
         ("groupingToMatrix", {"rowField": x, "columnField": each, "valueField": y, "emptyValue": "null"}),
+        ("convertFieldType", _as_number(x_of_matrix)),  # before Grafana 11.6, that field is text again
     ):
         panel.with_transformation(models.DataTransformerConfig(id_val=name, options=options))
-    of_axis = {"displayName": axis, "custom.axisLabel": axis, "unit": COUNT}
-    panel.override_by_name(f"{x}\\{each}", [models.DynamicConfigValue(key, value) for key, value in of_axis.items()])
+    of_axis = {
+        "displayName": axis,
+        "custom.axisLabel": axis,
+        **({"unit": "none", "decimals": 0} if is_whole else {"unit": COUNT}),
+    }
+    panel.override_by_name(x_of_matrix, [models.DynamicConfigValue(key, value) for key, value in of_axis.items()])
+    panel.axis_placement(kinds.AxisPlacement.RIGHT)  # which leaves room for the x-axis' last number
     panel.color_scheme(builders.FieldColor().mode(models.FieldColorModeId.PALETTE_CLASSIC))
     panel.line_width(2).span_nulls(True).show_points(kinds.VisibilityMode.ALWAYS).point_size(5)
     return panel.legend(_legend(calcs=())).tooltip(_tooltip())
@@ -135,6 +142,17 @@ def curves(frame: Frame, *queries: Query, x: str, each: str, axis: str) -> Curve
 def _as_number(field: str) -> dict[str, object]:
     """Options of the transformation convertFieldType. A label is text."""
     return {"conversions": [{"targetField": field, "destinationType": "number"}]}
+
+
+def with_unit(panel: Curves, names: str, unit: str) -> Curves:
+    """The same with another unit, and so another y-axis, for the lines whose names match a regular expression."""
+    return panel.override_by_regexp(names, [models.DynamicConfigValue("unit", unit)])
+
+
+def sorted_by(panel: Table, title: str) -> Table:
+    """The same with the highest value of a column first."""
+    options = {"sort": [{"field": title, "desc": True}]}
+    return panel.with_transformation(models.DataTransformerConfig(id_val="sortBy", options=options))
 
 
 def with_numeric_column(panel: Table, title: str) -> Table:
@@ -200,9 +218,13 @@ def rows(frame: Frame, *queries: Query, columns: Mapping[str, str], drop: Sequen
     return panel.with_transformation(models.DataTransformerConfig(id_val="organize", options=options))
 
 
-def column(panel: Table, title: str, *, unit: str = "", link: tuple[str, str] | None = None) -> Table:
-    """The same with the unit of a column, and a link (title, URL) on its cells."""
+def column(
+    panel: Table, title: str, *, unit: str = "", decimals: int | None = None, link: tuple[str, str] | None = None
+) -> Table:
+    """The same with the unit and decimals of a column, and a link (title, URL) on its cells."""
     properties = [models.DynamicConfigValue(id_val="unit", value=unit)] if unit else []
+    if decimals is not None:
+        properties.append(models.DynamicConfigValue(id_val="decimals", value=decimals))
     if link:
         links = [{"title": link[0], "url": link[1]}]
         properties.append(models.DynamicConfigValue(id_val="links", value=links))

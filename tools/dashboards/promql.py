@@ -74,9 +74,9 @@ class Scope:
         recent = self._last_minute(metric, by)
         return f"({self.newest(metric, *by)} or on () {recent} or on () last_over_time({recent}[{_RANGE}:1m]))"
 
-    def last_in_range(self, metric: str) -> str:
+    def last_in_range(self, metric: str, *where: str) -> str:
         """The last value of each series of a gauge in the time range, with the labels of its scrape."""
-        return f"last_over_time({self.of(metric)}[{_RANGE}])"
+        return f"last_over_time({self.of(metric, *where)}[{_RANGE}])"
 
     def last_active(self, metric: str, label: str, *where: str) -> str:
         """The series that are 1, or else those that last were in the time range."""

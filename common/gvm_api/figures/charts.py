@@ -124,7 +124,7 @@ CHARTS = (
             Series(
                 "derived.values.old_policy_kl",
                 "to old policy",
-                remark="The old policy drew the samples; the KL to it should be small and steady.",
+                remark="The old policy drew the samples; the KL to it may peak, but should not stay high.",
             ),
             # It is 0 if it was not measured.
             Series(

@@ -1,12 +1,13 @@
-"""A run's held-out accuracy against what it has spent, as `gvm compare` and Grafana count both. Pure."""
+"""A run's held-out score against what it has spent, as `gvm compare` and Grafana count both. Pure."""
 
 import math
 from typing import NamedTuple
 
 from gvm_api.cost import GPU_LIKE
 from gvm_api.figures.evaluations import superseded
+from gvm_api.figures.intervals import score_estimate
 from gvm_api.figures.spending import cost_of
-from gvm_api.iteration import IterationRecord
+from gvm_api.iteration import IterationRecord, Metric
 
 MAX_POINTS = 200
 
@@ -15,6 +16,9 @@ class CurvePoint(NamedTuple):
     """An evaluation on the first set, and what the run had spent on training by then. NaN was not recorded."""
 
     iteration: int
+    score: float
+    """The value of the metric by which the job is ranked."""
+    interval: tuple[float, float]
     accuracy: float
     samples: float
     cost: float
@@ -40,7 +44,8 @@ def training_seconds(line: IterationRecord) -> float:
 class LearningCurve:
     """Follows a run's records without keeping them."""
 
-    def __init__(self) -> None:
+    def __init__(self, ranked_by: Metric) -> None:
+        self._ranked_by = ranked_by
         self._points: list[CurvePoint] = []
         self._gpu_seconds = {0: 0.0}
         """The total after each iteration."""
@@ -53,13 +58,27 @@ class LearningCurve:
         while self._points and self._points[-1].iteration >= line.iteration:
             self._points.pop()
         name, score = next(iter(line.scores.items()), ("", None))
-        if score is None or score.accuracy is None:
+        if score is None or (value := score.value(self._ranked_by)) is None:
             return
         last, self._last_evaluated = self._last_evaluated, line
         if last and (name not in last.scores or superseded([last, line], name)):
             self._points.clear()
-        samples = line.samples_total or (math.nan if line.iteration else 0)
-        self._points.append(CurvePoint(line.iteration, score.accuracy, samples, comparable_cost(line), gpu_seconds))
+        estimate = score_estimate(score, self._ranked_by)
+        point = CurvePoint(
+            iteration=line.iteration,
+            score=value,
+            interval=(estimate.low, estimate.high) if estimate else (math.nan, math.nan),
+            accuracy=math.nan if score.accuracy is None else score.accuracy,
+            samples=line.samples_total or (math.nan if line.iteration else 0),
+            cost=comparable_cost(line),
+            gpu_seconds=gpu_seconds,
+        )
+        self._points.append(point)
+
+    @property
+    def metric(self) -> Metric:
+        """What the scores are. The mean of rewards that are all 0 or 1 is an accuracy."""
+        return "accuracy" if all(point.score == point.accuracy for point in self._points) else "reward"
 
     def points(self) -> list[CurvePoint]:
         """The evaluations since the set or its reward last changed.
@@ -69,5 +88,5 @@ class LearningCurve:
         if len(self._points) <= MAX_POINTS:
             return list(self._points)
         stride = 2 ** math.ceil(math.log2(len(self._points) / MAX_POINTS))
-        best = max(self._points[1:], key=lambda point: (point.accuracy, point.iteration))
+        best = max(self._points[1:], key=lambda point: (point.score, point.iteration))
         return sorted({*self._points[::stride], best, self._points[-1]})

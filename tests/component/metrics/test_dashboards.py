@@ -117,7 +117,8 @@ def test_a_dashboard_has_what_grafana_needs(name: str) -> None:
     board = BOARDS[name]
     assert board["tags"] == ["gvm"]
     assert board["schemaVersion"] >= 36
-    assert board["refresh"] == "30s"
+    refreshes = {"now-1h": "30s", "now-6h": "30s", "now-24h": "5m", "now-30d": ""}
+    assert board["refresh"] == refreshes[board["time"]["from"]], "long ranges keep Prometheus busy"
     assert board["time"]["to"] == "now"
     ids = [panel["id"] for panel in (*panels(board), *(row for row in board["panels"] if row["type"] == "row"))]
     assert sorted(ids) == list(range(1, len(ids) + 1))

@@ -27,4 +27,5 @@ def board() -> Board:
             Annotation("Failures", JOBS.rises("gvm_job_phase", 'phase="Failed"'), "red", "The job failed."),
         ),
         span="now-24h",
+        refresh="5m",
     )

@@ -14,12 +14,12 @@ from prometheus_client import start_http_server
 
 from gvm_api import names
 from gvm_api.figures.health.finding import NO_FINDINGS, Finding
-from gvm_api.figures.learning_curve import CurvePoint, LearningCurve
+from gvm_api.figures.learning_curve import LearningCurve
 from gvm_api.figures.spending import PARTS, spending
 from gvm_api.figures.stages import STAGES as LOOP_STAGES
 from gvm_api.figures.stages import other_seconds
 from gvm_api.figures.variance import VARIANCES
-from gvm_api.iteration import IterationRecord, VarianceKind
+from gvm_api.iteration import IterationRecord, Metric, VarianceKind
 from gvm_api.spec import GVMTrainingJob
 from gvm_api.status import SftProgress
 from gvm_api.wire import PriorSource
@@ -52,7 +52,8 @@ class LearnerMetrics:
         self._stages: set[str] = set()
         self._reasons: set[str] = set()
         self._labelled: set[tuple[str, ...]] = set()
-        self._curve = LearningCurve()
+        self._curve = LearningCurve(spec.evaluation.metric)
+        self._pass_at: dict[str, Mapping[str, float | None]] = {}
         self._curve_series: set[tuple[str, ...]] = set()
         self._scrapes, self._shown_at = Scrapes(), 0.0
         self.registry.prometheus.register(self._scrapes)
@@ -123,7 +124,8 @@ class LearnerMetrics:
             self._show("gvm_eval_reward", score.reward_mean, name)
             for bound, value in zip(("low", "high"), score.reward_interval or (None, None), strict=True):
                 self._show("gvm_eval_reward_bound", value, name, bound)
-            for k, chance in (score.pass_at or {}).items():
+            self._pass_at[name] = dict.fromkeys(self._pass_at.get(name, ())) | (score.pass_at or {})
+            for k, chance in self._pass_at[name].items():
                 self._show("gvm_pass_at", chance, name, k)
         values = _labelled_gauges(line)
         for name, *labels in self._labelled | values.keys():
@@ -135,9 +137,10 @@ class LearnerMetrics:
         self._shown_at = monotonic()
 
     def _show_curve(self) -> None:
-        values = _curve_gauges(self._curve.points(), has_gpus=any(self._gpus.values()))
+        values = _curve_gauges(self._curve, has_gpus=any(self._gpus.values()))
         # One series has no iteration, so that even a curve without points replaces that of an earlier learner.
-        iterations = {"", *(iteration for _, iteration in values)}
+        iterations = {"", *(iteration for _, iteration, *_ in values)}
+        values |= {("gvm_curve_metric", metric): float(metric == self._curve.metric) for metric in get_args(Metric)}
         values |= dict.fromkeys((("gvm_curve_timestamp_seconds", each) for each in iterations), time.time())
         for name, *labels in self._curve_series | values.keys():
             self._show(name, values.get((name, *labels)), *labels)
@@ -251,16 +254,22 @@ class LearnerMetrics:
         self.registry.add(name, amount, *self._job, *labels)
 
 
-def _curve_gauges(points: Sequence[CurvePoint], *, has_gpus: bool) -> dict[tuple[str, ...], float]:
-    """The recorded values of a learning curve, by name and iteration."""
+def _curve_gauges(curve: LearningCurve, *, has_gpus: bool) -> dict[tuple[str, ...], float]:
+    """The recorded values of a learning curve, by name, iteration and further labels."""
+    points, is_reward = curve.points(), curve.metric == "reward"
+    # A reward that turns out to be graded has no accuracy, even if its first values were 0 and 1.
+    has_accuracy = not any(math.isnan(point.accuracy) for point in points)
     return {
-        (name, str(point.iteration)): value
+        (name, str(point.iteration), *labels): value
         for point in points
-        for name, value in (
-            ("gvm_curve_accuracy", point.accuracy),
-            ("gvm_curve_samples", point.samples),
-            ("gvm_curve_cost_tokens", point.cost),
-            ("gvm_curve_gpu_seconds", point.gpu_seconds if has_gpus else math.nan),
+        for name, labels, value in (
+            ("gvm_curve_accuracy", (), point.accuracy if has_accuracy else math.nan),
+            ("gvm_curve_reward", (), point.score if is_reward else math.nan),
+            ("gvm_curve_bound", ("low",), point.interval[0]),
+            ("gvm_curve_bound", ("high",), point.interval[1]),
+            ("gvm_curve_samples", (), point.samples),
+            ("gvm_curve_cost_tokens", (), point.cost),
+            ("gvm_curve_gpu_seconds", (), point.gpu_seconds if has_gpus else math.nan),
         )
         if not math.isnan(value)
     }

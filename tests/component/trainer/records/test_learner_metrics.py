@@ -31,7 +31,8 @@ def job(**spec: Any) -> GVMTrainingJob:
 
 
 GPU = {"resources": {"limits": {"nvidia.com/gpu": 2}}}
-ON_GPUS = job(rollout={"replicas": 3, **GPU}, learner={"processesPerNode": 2, **GPU})
+BY_REWARD = {"datasets": [{"name": "heldout", "path": "eval.jsonl"}], "metric": "reward"}
+ON_GPUS = job(rollout={"replicas": 3, **GPU}, learner={"processesPerNode": 2, **GPU}, evaluation=BY_REWARD)
 SECONDS = {**dict.fromkeys(STAGES, 0.0), "pilot": 1.0, "main": 4.0, "train": 3.0, "total": 10.0}
 LINE: dict[str, Any] = {
     "iteration": 3,
@@ -125,7 +126,8 @@ def complete() -> LearnerMetrics:
     measures.set_allocation([6, 1, 1], [0.1, 0.5, 0.9])
     measures.recall([IterationRecord(iteration=n, seconds={"total": 1.0}) for n in (1, 2)])
     measures.show(IterationRecord(**featured(LINE)))
-    measures.show(IterationRecord(**featured(LINE) | LINE | {"samples_total": 24}))
+    scores = {"heldout": LINE["eval"]["heldout"] | {"pass_at": {"2": 0.9}}}
+    measures.show(IterationRecord(**featured(LINE) | LINE | {"samples_total": 24, "eval": scores}))
     measures.set_variance_saved({"realised": 0.25, "predicted": 0.75})
     measures.count(IterationRecord(**LINE), [20, 60, 60])
     return measures
@@ -322,3 +324,13 @@ def test_a_resumed_learner_shows_the_last_iteration_s_duration_for_the_alert_abo
     measures = LearnerMetrics(ON_GPUS)
     measures.show(IterationRecord.model_validate({"iteration": 1, "seconds": SECONDS}))
     assert value(measures, "gvm_iteration_seconds") == 10
+
+
+def test_a_reward_that_turns_out_to_be_graded_loses_its_accuracies() -> None:
+    measures = complete()
+    measures.show(
+        IterationRecord(iteration=4, eval={"heldout": {"reward_mean": 0.4, "num_prompts": 100, "samples": 2}})
+    )
+    assert [value(measures, "gvm_curve_reward", iteration=at) for at in ("3", "4")] == [-4.0, 0.4]
+    exposed = measures.registry.render().decode()
+    assert [name for name in ("gvm_accuracy{", "gvm_curve_accuracy{", "gvm_pass_at{") if name in exposed] == []

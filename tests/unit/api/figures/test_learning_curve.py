@@ -7,7 +7,7 @@ from gvm_api.iteration import IterationRecord
 
 
 def curve_of(accuracies):
-    curve = LearningCurve()
+    curve = LearningCurve("accuracy")
     for iteration, accuracy in accuracies:
         scores = None if accuracy is None else {"heldout": {"accuracy": accuracy}}
         curve.add(IterationRecord(iteration=iteration, eval=scores, seconds={"total": 10}), num_gpus=2)
@@ -29,3 +29,12 @@ def test_an_evaluation_that_is_made_up_for_counts_its_iteration_once():
 def test_what_the_records_lack_is_unknown_rather_than_too_low():
     *_, last = curve_of([(0, 0.1), (1, None), (3, None), (4, 0.2)])
     assert all(map(math.isnan, (last.gpu_seconds, last.samples, last.cost)))
+
+
+def test_a_job_that_is_ranked_by_its_reward_has_an_accuracy_only_while_the_two_are_equal():
+    curve = LearningCurve("reward")
+    for iteration, (accuracy, reward, metric) in enumerate([(0.25, 0.25, "accuracy"), (None, 0.6, "reward")]):
+        scores = {"heldout": {"accuracy": accuracy, "reward_mean": reward}}
+        curve.add(IterationRecord(iteration=iteration, eval=scores), num_gpus=0)
+        assert curve.metric == metric
+    assert [point.score for point in curve.points()] == [0.25, 0.6]
