@@ -44,13 +44,15 @@ class Job(ABC):
         """Wait until it has succeeded, for at most `timeout` seconds.
 
         Raises:
-            JobError: it has failed or was stopped.
+            JobError: it has failed, was stopped, or has left no good model.
             TimeoutError: it has not ended in time. It keeps running.
         """
         begun = time.monotonic()
         while True:
             status, has_ended = self._poll()
             state = f"{status.phase}: {status.message}".removesuffix(": ")
+            if has_ended and status.has_ended_without_model:
+                raise JobError(f"job {self.name} has no good model: {status.message}")
             if has_ended and status.phase == "Succeeded":
                 return status
             if has_ended:
@@ -67,12 +69,12 @@ class Job(ABC):
             return [json.loads(text) for text, _ in copy.read_metrics().lines]
 
     def download(self, destination: str | os.PathLike[str], path: str | None = None) -> Path:
-        """Copy a folder or file of the run directory, by default the trained model, to `destination`, and return that.
+        """Copy a folder or file of the run directory, by default its best good model, to `destination`. Returns that.
 
         Raises:
             FileExistsError: `destination` exists.
             FileNotFoundError: the run directory has no such path, e.g. because the job has not ended. Or the run has
-                been trained beyond its final model.
+                no good model, or has been trained beyond its final one.
             ValueError: `path` leads out of the run directory.
         """
         target = Path(destination).expanduser()

@@ -92,9 +92,12 @@ class LocalJob(Job):
 
     def _poll(self) -> tuple[JobStatus, bool]:
         has_ended, status = self._live_runner() is None, local_runs.read_status(self.run_dir)
-        models = RunModels.read(RunDirectory(self.run_dir)) if has_ended and status.phase == "Pending" else None
-        if models is not None and models.has_finished:
+        may_have_succeeded = has_ended and status.phase in ("Pending", "Succeeded")
+        models = RunModels.read(RunDirectory(self.run_dir)) if may_have_succeeded else None
+        if models is not None and status.phase == "Pending" and models.has_finished:
             status = JobStatus(phase="Succeeded")  # a copy of a cluster's run has no status
+        if models is not None and status.phase == "Succeeded":
+            status = models.described_in(status)  # earlier releases called more models good
         if has_ended and status.phase not in (*TERMINAL, "Suspended"):
             status = status.model_copy(update={"phase": "Suspended", "message": "it was killed; submit it to resume"})
         return status, has_ended

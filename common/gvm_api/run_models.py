@@ -9,7 +9,7 @@ from pathlib import Path, PurePosixPath
 from typing import Self
 
 from gvm_api.figures.best import best_of
-from gvm_api.figures.early_stop import has_ended
+from gvm_api.figures.early_stop import default_model, has_ended
 from gvm_api.figures.health.good_models import GoodModels
 from gvm_api.finite_json import read_object
 from gvm_api.iteration import IterationRecord, read_record
@@ -17,6 +17,7 @@ from gvm_api.load import load_job
 from gvm_api.run_directory import RunDirectory
 from gvm_api.run_inputs import ModelOrigin
 from gvm_api.spec import JobSpec
+from gvm_api.status import JobStatus
 
 _MODEL_PATH = re.compile(r"checkpoints/(?:(best|final)|iteration-([0-9]{6})(?:/model)?)")
 
@@ -59,10 +60,7 @@ class RunModels:
             raise NoSuchModelError("the run has no checkpoint yet")
         if asked is None:
             if (default := self.good.default(self.iterations)) is None:
-                raise NoSuchModelError(
-                    "the run has no good model, because it has no checkpoint from before its collapse; train again "
-                    "with gvm resume --iteration 0 and a lower learner.learningRate, or ask for the final model by name"
-                )
+                raise NoSuchModelError(self.lack_of_good_model)
             return (
                 self.choose("latest") if default.role == "latest" else self._model_at(default.iteration, default.role)
             )
@@ -78,6 +76,22 @@ class RunModels:
         kept = ", ".join(map(str, self.iterations))
         raise NoSuchModelError(f"{self._why_missing(asked)}; the run has the models of these iterations: {kept}")
 
+    @property
+    def lack_of_good_model(self) -> str:
+        """A message that none of the models is good, with the cause and the ways on. Empty if one is."""
+        if not (why := self.good.why_none_is_good(self.iterations)):
+            return ""
+        fix = "train again with gvm resume --iteration 0 and a lower learner.learningRate"
+        if self.good.cannot_learn:
+            fix = "correct that and train again"
+        return f"the run has no good model, because {why}; {fix}, or ask for the final model by name"
+
+    def described_in(self, status: JobStatus) -> JobStatus:
+        """The status of the finished run, with its default model or the cause of having none."""
+        lack, model = self.lack_of_good_model, default_model(self.good, self.iterations)
+        progress = status.progress.updated(model=model, has_no_good_model=bool(lack) or None)
+        return status.model_copy(update={"progress": progress, "message": lack or status.message})
+
     @cached_property
     def iterations(self) -> list[int]:
         """The iterations that have a model, ascending."""
@@ -85,7 +99,7 @@ class RunModels:
 
     @cached_property
     def best(self) -> ChosenModel | None:
-        """The best model, if it was kept. The records decide, because earlier releases and mirrors have no link."""
+        """The best good model, if it was kept. The records decide, as earlier releases and mirrors have no link."""
         iteration = self.good.best(self.iterations)
         return None if iteration is None else self._model_at(iteration, "best")
 
@@ -145,8 +159,11 @@ class RunModels:
 
     def _why_missing(self, asked: str) -> str:
         if asked == "best":
-            best = best_of(self.saved_lines, self.spec.evaluation)
-            return f"iteration {best.iteration} was not kept" if best else "the run has no evaluation after training"
+            if why := self.good.why_none_is_good(self.iterations):
+                return f"the run has no good model, because {why}"
+            if (best := best_of(self.saved_lines, self.spec.evaluation)) is None:
+                return "the run has no evaluation after training, or too few of its responses were judged"
+            return f"iteration {best.iteration} {'is not good' if self.good.excludes_later_models else 'was not kept'}"
         if asked != "final":
             return "the run has no such checkpoint"
         if not self.run.final_model.is_dir():

@@ -181,11 +181,10 @@ class JobProgress(Contract):
     """The model of that iteration in the run directory: checkpoints/best."""
 
     model: DefaultModel | None = UNSET
-    """The model that `gvm export` and job:// take: the best one, or else the latest. After a collapse under
-    learner.stopOnCollapse, only good ones count."""
+    """What `gvm export`, `gvm download` and job:// take: the best good model, or without scores the latest."""
 
     has_no_good_model: bool | None = UNSET
-    """True if learner.stopOnCollapse has met a collapse, and no checkpoint is from before it."""
+    """True if every checkpoint has collapsed, or is clearly worse than the start."""
 
     accept_rate: float | None = None
     """Share of the last iteration's samples that were accepted."""
@@ -399,7 +398,7 @@ class JobStatus(Contract):
 
     @property
     def has_ended_without_model(self) -> bool:
-        """Whether the job has succeeded, but has collapsed and left no good model."""
+        """Whether the job has reached its end, but has left no good model."""
         return self.phase == "Succeeded" and bool(self.progress.has_no_good_model)
 
     def role(self, name: str) -> RoleStatus:

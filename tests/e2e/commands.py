@@ -15,14 +15,13 @@ NAME = "phases"
 READERS = ("samples JOB", "report JOB", "download JOB copy --path metrics.jsonl")
 MODELS = ("download JOB model", "export JOB exported")
 COMMANDS = ("status JOB", "page JOB", *READERS, *MODELS, "resume JOB")
-_NO_MODEL = {"download JOB model": "--checkpoint|--path"}
 REFUSALS = {
     "Pending": dict.fromkeys(("page JOB", *READERS, *MODELS), "gvm status") | {"resume JOB": "wait until"},
-    "Running": _NO_MODEL | {"resume JOB": "wait until"},
-    "Suspended": _NO_MODEL | dict.fromkeys(("page JOB", "resume JOB"), "spec.suspend: false"),
+    "Running": {"resume JOB": "wait until"},
+    "Suspended": dict.fromkeys(("page JOB", "resume JOB"), "spec.suspend: false"),
     "Succeeded": {"page JOB": "gvm report", "resume JOB": "raise it"},
-    "Failed": _NO_MODEL | {"page JOB": "gvm report"},
-    "Deleted": _NO_MODEL | {"page JOB": "gvm report"} | dict.fromkeys(("status JOB", "resume JOB"), "file again"),
+    "Failed": {"page JOB": "gvm report"},
+    "Deleted": {"page JOB": "gvm report"} | dict.fromkeys(("status JOB", "resume JOB"), "file again"),
 }
 """The commands that refuse in each phase, with a pattern for the next step. All others must succeed."""
 

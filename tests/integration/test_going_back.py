@@ -97,7 +97,7 @@ def test_a_collapse_ends_the_run_and_the_printed_command_continues_from_the_last
 @pytest.mark.usefixtures("no_drawing")
 def test_a_run_that_collapses_at_once_has_no_model_to_export_and_can_start_again():
     project.write_project(Path(), SOLVING | {"learner.learningRate": 0.1})
-    ruined = succeeds("run", "job.yaml")
+    ruined = gvm("run", "job.yaml")
     assert "gvm export" not in ruined.stdout
     with pytest.raises(NoSuchModelError, match="has no good model"):
         RunModels.read(RUN).choose()

@@ -237,7 +237,7 @@ class LeaderSetup:
     def _models(self) -> dict[str, object]:
         good, remaining = self.checkpoints.good, self.checkpoints.remaining
         model = None if good is None else default_model(good, remaining)
-        has_none = model is None and good is not None and good.ends_run
+        has_none = good is not None and bool(good.why_none_is_good(remaining))
         return {"best_iteration": self.checkpoints.linked, "model": model, "has_no_good_model": has_none or None}
 
     def _findings(self, lines: Sequence[IterationRecord]) -> list[Finding]:

@@ -69,6 +69,7 @@ class TrainingLoop:
 
         Raises:
             StoppedError: the process was asked to stop, and has saved what it could.
+            InvalidInputError: the reward does not work, or the run cannot learn.
         """
         state = await self.checkpointer.restore()
         await self._start(state)
@@ -158,12 +159,16 @@ class TrainingLoop:
             line = line.model_copy(update={"eval": await self._evaluate(state)})
         line = await self.guard.observe(state, line)
         is_best = state.best_iteration == state.iteration
-        if is_best or self.spec.checkpoints_after(state.iteration) or self._ends_early(state, line):
+        if failure := self.guard.failure(state, line):  # without a checkpoint, so that a restart cannot succeed
+            await self.checkpointer.saving.finish()
+        elif is_best or self.spec.checkpoints_after(state.iteration) or self._ends_early(state, line):
             with reporter.timed("checkpoint"):
                 await self.checkpointer.save(state, reporter.with_times(line, state))
         elif self._is_resumable(state):
             await self.checkpointer.remember(state, reporter.with_times(line, state))
         reporter.write(reporter.with_times(line, state), [rollout.num_generated for rollout in batch.rollouts])
+        if failure:
+            raise failure
 
     async def _next_prompts(self, state: RunState) -> list[Prompt]:
         with self.reporter.timed("plan"):

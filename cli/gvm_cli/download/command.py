@@ -6,7 +6,7 @@ from typing import Annotated
 import typer
 
 from gvm_api import names
-from gvm_cli.download.copying import FINAL_MODEL, download_whole, resolve
+from gvm_cli.download.copying import download_whole, resolve
 from gvm_cli.records.job_files import JobFiles
 from gvm_cli.records.kubectl import exit_on_transfer_errors
 from gvm_cli.terminal import progress
@@ -16,7 +16,7 @@ def download(
     name: Annotated[str, typer.Argument(metavar="JOB", help="Name of a job in a cluster.")],
     destination: Annotated[Path, typer.Argument(help="Where to put the copy. It must not exist.")],
     path: Annotated[
-        str | None, typer.Option(help=f"File or folder in the run directory; . for all of it. Default: {FINAL_MODEL}.")
+        str | None, typer.Option(help="File or folder in the run directory; . for all of it. Default: the model.")
     ] = None,
     namespace: Annotated[
         str | None, typer.Option("--namespace", "-n", help="Namespace. Default: that of the kubeconfig's context.")
@@ -26,8 +26,8 @@ def download(
     """Download a job's trained model, or other files, from a cluster.
 
     The job may be running or finished, or deleted if its claim was retained.
-    checkpoints/final is refused if the run has since been trained further. After a
-    collapse under learner.stopOnCollapse, the default is the best good model.
+    The default is the model that gvm export takes: the best good one.
+    checkpoints/final is refused if the run has since been trained further.
 
     Example: gvm download arithmetic model -n research
     """

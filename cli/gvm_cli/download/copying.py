@@ -13,20 +13,21 @@ FINAL_MODEL = "checkpoints/final"
 def resolve(wanted: str | None, read_models: Callable[[], AbstractContextManager[RunModels | None]]) -> tuple[str, str]:
     """The path to copy for the wanted one, and how to name it: a model with its iteration.
 
-    None stands for the final model, or for the best good one if `learner.stopOnCollapse` has met a collapse.
+    None stands for the model that `gvm export` takes.
 
     Raises:
-        NoSuchModelError: the run has no such model, or has been trained beyond its final one.
+        NoSuchModelError: the run has no such model or no good one, or has been trained beyond its final one.
     """
     path = FINAL_MODEL if wanted is None else wanted
     parts = PurePosixPath(path).parts
     if (asked := model_named_by("/".join(parts[:2]))) not in ("best", "final"):
         return path, path
     with read_models() as models:
-        if wanted is None and models is not None and models.good.excludes_later_models:
+        if wanted is None and models is not None and models.iterations:
             good = models.choose()
             source = good.model.relative_to(models.run.path).as_posix()
-            return source, f"the {good.role} model (iteration {good.iteration})"
+            so_far = "" if models.has_finished or good.role == "final" else " of the unfinished run"
+            return source, f"the {good.role} model{so_far} (iteration {good.iteration})"
         if models is None or not (models.run.final_model.is_dir() if asked == "final" else models.iterations):
             return path, path  # the caller knows the job's phase, which explains why it is missing
         try:

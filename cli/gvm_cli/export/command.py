@@ -35,10 +35,7 @@ def export(
     ],
     checkpoint: Annotated[
         str | None,
-        typer.Option(
-            help="best, final, or an iteration. Default: best if the run has it, else final; after a collapse under "
-            "learner.stopOnCollapse, the best good one."
-        ),
+        typer.Option(help="best, final, or an iteration. Default: the best good model, or without scores the last."),
     ] = None,
     form: Annotated[
         Format, typer.Option("--format", help="merged: a complete model. adapter: only the adapter of a LoRA run.")
@@ -167,6 +164,8 @@ def _write(
     if asked is None and models.good.excludes_later_models:
         fault = "model of {} has collapsed" if models.good.collapse else "training reward of {} has fallen"
         warn([f"the {fault.format(location.name)}, so this checkpoint is from before that"])
+    elif asked is None and chosen.iteration == 0 < models.iterations[-1]:
+        warn([f"no iteration of {location.name} has left a good model, so this is the result of SFT"])
     if chosen.role == "latest":
         warn([f"{location.name} has not finished, so this is its latest checkpoint"])
     if form == "adapter" and repository and not base.is_on_hub:

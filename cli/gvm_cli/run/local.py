@@ -24,6 +24,7 @@ from gvm_api.load import InvalidJobError
 from gvm_api.progress import Progress
 from gvm_api.rewind import due_rewind
 from gvm_api.run_directory import RunDirectory
+from gvm_api.run_models import RunModels
 from gvm_api.spec import GVMTrainingJob
 from gvm_api.status import JobStatus, RoleStatus
 from gvm_api.tokens import read_token
@@ -151,7 +152,9 @@ class LocalRun:
             lines = self._files.read_metrics().records
             message = unchanged_message(lines) or recorded_stop_message(self.job.spec, lines)
             message = with_warning(message, findings(self.job.spec, lines))
-            self._update_status(phase="Succeeded", completion_time=_now(), message=message)
+            ended = self._status.model_copy(update={"phase": "Succeeded", "message": message})
+            ended = RunModels(self._files, self.job.spec).described_in(ended)
+            self._update_status(**dict(ended) | {"completion_time": _now()})
         except (RunFailedError, InvalidJobError) as error:
             self._update_status(phase="Failed", completion_time=_now(), message=str(error).splitlines()[0])
             is_refused = isinstance(error, InvalidJobError) and self._files.job.read_bytes() == recorded_job

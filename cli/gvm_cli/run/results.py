@@ -149,14 +149,12 @@ def _time(lines: Sequence[IterationRecord]) -> list[str]:
 
 
 def _export_commands(run: RunDirectory, spec: JobSpec, lines: Sequence[IterationRecord]) -> list[str]:
-    """Also names the result of sft if no iteration has improved on it, since `gvm export` never chooses that itself."""
+    """Also names the result of sft if no iteration has improved on it, although none is clearly worse."""
     command, models = f"gvm export {run.path} my-model", RunModels(run, spec)
-    if models.good.ends_run:
-        good = models.good.default(models.iterations)
-        return [] if good is None else [f"{command}  # the {good.role} model, from iteration {good.iteration}"]
-    if models.good.collapse is not None:
-        last = models.good.newest_good(models.iterations)
-        return [] if last is None else [f"{command} --checkpoint {last}  # the last good model"]
+    if (good := models.good.default(models.iterations)) is None and models.lack_of_good_model:
+        return []
+    if good is not None and (models.good.excludes_later_models or not good.iteration):
+        return [f"{command}  # the {good.role} model, from iteration {good.iteration}"]
     if spec.sft is None or models.best is None or 0 not in models.iterations:
         return [command]
     values = values_of(lines, spec.evaluation.datasets[0].name, spec.evaluation.metric)
@@ -166,15 +164,16 @@ def _export_commands(run: RunDirectory, spec: JobSpec, lines: Sequence[Iteration
 
 
 def _best(run: RunDirectory, spec: JobSpec, lines: Sequence[IterationRecord]) -> str:
-    models = RunModels(run, spec)
-    if (best := models.best) is None or (models.good.ends_run and best.iteration > models.good.last_good):
+    if (best := RunModels(run, spec).best) is None:
         return ""
     name, metric = spec.evaluation.datasets[0].name, spec.evaluation.metric
     iteration = best.iteration
     path = run.best_model if run.best_model.resolve() == best.model.resolve() else best.model
     values, label = values_of(lines, name, metric), scores_of(lines, name)[iteration].label(metric)
     parts = [str(path), f"iteration {iteration}, {label} {values[iteration]:.3f} on {name}"]
-    if 0 in values and values[iteration] <= values[0]:
+    if iteration == 0:
+        parts.append("the result of SFT, because no iteration has left a good model")
+    elif 0 in values and values[iteration] <= values[0]:
         parts.append(f"no higher than {start_label(lines)} ({values[0]:.3f})")
     elif iteration == lines[-1].iteration:
         parts.append("the same model as the final one")

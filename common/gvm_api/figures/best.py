@@ -3,7 +3,7 @@
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 
-from gvm_api.figures.evaluations import values_of
+from gvm_api.figures.evaluations import values_of, without_inconclusive
 from gvm_api.iteration import IterationRecord
 from gvm_api.spec import EvaluationSpec
 
@@ -27,8 +27,10 @@ class Best:
 
 
 def best_of(lines: Sequence[IterationRecord], evaluation: EvaluationSpec) -> Best | None:
-    """The best of the evaluations that are comparable with the latest. The one before training does not count."""
-    values = values_of(lines, evaluation.datasets[0].name, evaluation.metric) if evaluation.datasets else {}
+    """The best conclusive evaluation of those comparable with the latest. The one before training does not count."""
+    if not evaluation.datasets:
+        return None
+    values = values_of(without_inconclusive(lines), evaluation.datasets[0].name, evaluation.metric)
     values.pop(0, None)
     if not values:
         return None

@@ -4,7 +4,7 @@ from collections.abc import Collection, Sequence
 from pathlib import Path
 
 from gvm_api.figures.best import best_of
-from gvm_api.figures.evaluations import values_of
+from gvm_api.figures.evaluations import is_inconclusive, values_of
 from gvm_api.figures.health.good_models import GoodModels
 from gvm_api.figures.wording import counted
 from gvm_api.iteration import EvaluationScore, IterationRecord
@@ -27,7 +27,9 @@ def stop_reason(spec: JobSpec, lines: Sequence[IterationRecord]) -> str:
     if target is not None and best.value >= target:
         return f"{metric} has reached {target:g}"
     # A tie is no improvement, or a plateau would never end the run.
-    if stop.patience is not None and iteration // every - best.iterations[0] // every >= stop.patience:
+    since = best.iterations[0]
+    num_void = sum(is_inconclusive(line) for line in lines if line.iteration > since and line.iteration % every == 0)
+    if stop.patience is not None and iteration // every - since // every - num_void >= stop.patience:
         return f"{metric} has not improved in {counted(stop.patience, 'evaluation')}"
     return ""
 
@@ -49,14 +51,15 @@ def collapse_stop_message(spec: JobSpec, lines: Sequence[IterationRecord], model
     """The message if `learner.stopOnCollapse` ends the run."""
     if not models.ends_run or (iteration := lines[-1].iteration) >= spec.algorithm.max_iterations:
         return ""
-    model = good_model_text(default_model(models, models.recorded_checkpoints))
+    kept = models.recorded_checkpoints
+    model = good_model_text(default_model(models, kept), models.why_none_is_good(kept))
     return f"stopped early after iteration {iteration}, because the model has collapsed; {model}"
 
 
-def good_model_text(model: DefaultModel | None) -> str:
-    """What is left after a collapse, as a clause."""
+def good_model_text(model: DefaultModel | None, why_none: str) -> str:
+    """What is left of a run that has gone wrong, as a clause."""
     if model is None:
-        return "there is no good model, because no checkpoint is from before the collapse"
+        return f"there is no good model, because {why_none}"
     path = RunDirectory(Path()).checkpoint(model.iteration) / "model"
     return f"the best good model is {path}, with {model.scores}" if model.scores else f"the last good model is {path}"
 
@@ -65,13 +68,16 @@ def score_stop_message(spec: JobSpec, lines: Sequence[IterationRecord]) -> str:
     """`stop_reason` as a sentence that also names the best checkpoint."""
     if not (reason := stop_reason(spec, lines)) or (best := best_of(lines, spec.evaluation)) is None:
         return ""
+    stopped = f"stopped early after iteration {lines[-1].iteration}, because {reason}"
+    if shortfall := GoodModels(spec, lines).shortfall(best.iteration):
+        return f"{stopped}; {shortfall}"
     # Releases before 0.6.0, whose scores have no fingerprint, only kept the first model of a tie.
     saved = {line.iteration for line in lines if any(score.fingerprint for score in line.scores.values())}
     model = RunDirectory(Path()).checkpoint(best.latest_among(saved) or best.iterations[0]) / "model"
     name = spec.evaluation.datasets[0].name
     after_sft = values_of(lines, name, spec.evaluation.metric).get(0) if spec.sft else None
     return (
-        f"stopped early after iteration {lines[-1].iteration}, because {reason}; the best model is {model}, with "
+        f"{stopped}; the best model is {model}, with "
         f"{best.value:.3f} on {name}{'' if after_sft is None else f' (SFT alone: {after_sft:.3f})'}"
     )
 

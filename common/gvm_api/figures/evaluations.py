@@ -19,6 +19,9 @@ from gvm_api.figures.intervals import (
 from gvm_api.iteration import EvaluationScore, IterationRecord, Metric
 from gvm_api.run_directory import RunDirectory
 
+_MOST_UNJUDGED = 0.1
+"""Unjudged responses lower a score, but this share cannot lower it by as much as a good model may lose."""
+
 
 class SetResults(BaseModel):
     """What one evaluation found on one set."""
@@ -74,6 +77,20 @@ def scores_of(lines: Sequence[IterationRecord], name: str) -> dict[int, Evaluati
     ]
     start = max((index + 1 for index, key in enumerate(keys) if key != keys[-1]), default=0)
     return dict(list(scores.items())[start:])
+
+
+def without_inconclusive(lines: Sequence[IterationRecord]) -> list[IterationRecord]:
+    """The records without the evaluations whose score on the first set says nothing certain about the model."""
+    return [line.model_copy(update={"eval": None}) if is_inconclusive(line) else line for line in lines]
+
+
+def is_inconclusive(line: IterationRecord) -> bool:
+    """Whether the record has a score on the first set for which too many responses were not judged."""
+    return any(not _is_conclusive(score) for score in list(line.scores.values())[:1])
+
+
+def _is_conclusive(score: EvaluationScore) -> bool:
+    return score.unjudged_fraction <= _MOST_UNJUDGED
 
 
 def superseded(lines: Sequence[IterationRecord], name: str) -> list[int]:
@@ -168,7 +185,8 @@ def change(
         return None
     best_of = len(values.keys() - {0}) if is_best else 1
     before, after = (read_results(run, at).get(name) for at in (since, iteration))
-    score = scores_of(lines, name)[iteration]
+    first, score = (scores_of(lines, name)[at] for at in (since, iteration))
+    is_conclusive = _is_conclusive(first) and _is_conclusive(score)
     difference = paired = after.minus(before, metric, best_of=best_of) if before and after else None
     if difference is None:
         if metric == "reward" or not (num_prompts := score.num_prompts):
@@ -180,6 +198,6 @@ def change(
         difference=difference,
         is_paired=paired is not None,
         best_of=best_of,
-        verdict=verdict_on(difference, score, metric),
+        verdict=verdict_on(difference, score, metric) if is_conclusive else "but too few responses were judged to tell",
         follows_sft=lines[0].sft is not None,
     )

@@ -206,10 +206,11 @@ def unchanged_message(lines: Sequence[IterationRecord]) -> str:
         return f"{UNMOVED}{since}, apart from any weight decay: the gradient of every update was 0"
     if not trained or trained[-1].step != 0:
         return ""
-    return f"{UNCHANGED_SINCE_SFT if lines[0].sft else UNCHANGED}: {_why_unchanged(trained)}"
+    return f"{UNCHANGED_SINCE_SFT if lines[0].sft else UNCHANGED}: {why_unchanged(trained)}"
 
 
-def _why_unchanged(lines: Sequence[IterationRecord]) -> str:
+def why_unchanged(lines: Sequence[IterationRecord]) -> str:
+    """Why these iterations have taught the model nothing."""
     if num_skipped := sum(line.num_updates_skipped or 0 for line in lines):
         return f"{counted(num_skipped, 'update')} had a loss or gradient that was not finite"
     num_samples, rate = sum(line.num_samples for line in lines), accept_rate(lines)

@@ -85,9 +85,11 @@ def result(status: JobStatus, report: Progress | None) -> str:
 
 def _collapse_note(progress: JobProgress, report: Progress | None) -> str:
     """After a collapse, the newest scores are not those of the model that is handed out."""
+    has_collapsed = report is not None and any(finding.reason == COLLAPSED for finding in report.findings)
     if progress.has_no_good_model:
-        return f"; {good_model_text(None)}"
-    if report is None or progress.model is None or all(finding.reason != COLLAPSED for finding in report.findings):
+        why = "it has collapsed" if has_collapsed else "training has made the model worse"
+        return f"; {good_model_text(None, why)}"
+    if progress.model is None or not (has_collapsed or progress.model.iteration == 0):
         return ""
     scores = f", with {progress.model.scores}" if progress.model.scores else ""
     return f"; its model is that of iteration {progress.model.iteration}{scores}"

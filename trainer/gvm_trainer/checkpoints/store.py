@@ -226,7 +226,8 @@ class Checkpoints:
         self.best = best
         with self._pruning:
             iterations = self.iterations()
-            self._link_best(best if self.keep_best and best in iterations else None)
+            linked = best if self.good is None else self.good.best(iterations)
+            self._link_best(linked if self.keep_best and linked in iterations else None)
             for iteration in set(iterations) - self.kept(iterations) - self._held:
                 _delete(self._run.checkpoint(iteration))
             self.remaining = sorted(self.kept(self.iterations()))
@@ -254,9 +255,11 @@ class Checkpoints:
 
     def kept(self, iterations: Sequence[int]) -> set[int]:
         """The iterations whose checkpoints the job wants to keep. `iterations` must be ascending."""
-        best = {0, self.best, self.former_best} if self.keep_best else set()  # 0 is the result of sft
+        best, former_best = ({0, self.best}, self.former_best) if self.keep_best else (set(), None)  # 0 is from sft
         kept = {*iterations[-self.keep_last :], *(iteration for iteration in iterations if iteration in best)}
-        return kept if self.good is None else kept | self.good.to_keep(iterations, kept)
+        if self.good is None:
+            return kept | {iteration for iteration in iterations if iteration == former_best}
+        return kept | self.good.to_keep(iterations, kept, former_best)
 
     @asynccontextmanager
     async def held(self, iteration: int) -> AsyncIterator[bool]:

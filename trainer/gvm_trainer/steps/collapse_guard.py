@@ -10,6 +10,7 @@ from gvm_api.iteration import IterationRecord
 from gvm_api.job_file.changes import settings
 from gvm_api.spec import JobSpec
 from gvm_api.spec.affects import Affects
+from gvm_trainer.process.termination import InvalidInputError
 from gvm_trainer.records.reporter import Reporter
 from gvm_trainer.run_state import RunState
 from gvm_trainer.steps.checkpointing import Checkpointer
@@ -41,21 +42,30 @@ class CollapseGuard:
         return GoodModels(self.spec, [*self.reporter.relevant, *unwritten], state.evaluations)
 
     def wants_evaluation(self, state: RunState, *unwritten: IterationRecord) -> bool:
-        """Whether only an evaluation can tell if the run has to end."""
-        return bool(self.spec.learner.stop_on_collapse) and self.verdict(state, *unwritten).awaits_evaluation
+        """Whether only an evaluation can tell if the model has collapsed."""
+        return self.verdict(state, *unwritten).awaits_evaluation
 
     async def observe(self, state: RunState, line: IterationRecord) -> IterationRecord:
         """Protect the good checkpoints before this iteration's is saved. After a collapse, the record names one."""
         checkpoints = self.checkpointer.checkpoints
         models = checkpoints.good = self.verdict(state, line)
-        if self.spec.learner.stop_on_collapse:
-            line = line.model_copy(update={"last_good_iteration": models.last_good})
+        line = line.model_copy(update={"last_good_iteration": models.last_good})
         if models.collapse is None:
             return line
         await self.checkpointer.saving.finish()
         is_saved = state.best_iteration == line.iteration or self.spec.checkpoints_after(line.iteration)
         kept = checkpoints.kept(sorted({*checkpoints.iterations(), *([line.iteration] if is_saved else [])}))
         return line.model_copy(update={"last_good_checkpoint": models.newest_good(kept)})
+
+    def failure(self, state: RunState, line: IterationRecord) -> InvalidInputError | None:
+        """The error that ends a run that cannot learn."""
+        if not (cause := self.verdict(state, line).cannot_learn):
+            return None
+        fix = (
+            "read some responses with `gvm samples`, and correct the reward, the prompts or the length limit. If they "
+        )
+        fix += "are all just wrong, use easier prompts, a stronger model, or spec.sft"
+        return InvalidInputError("", f"the run cannot learn, because {cause}", fix)
 
     def stop_message(self, state: RunState) -> str:
         """Why a collapse has ended the run early, and which model is left. Empty if none has."""

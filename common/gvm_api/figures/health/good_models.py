@@ -1,7 +1,10 @@
 """Decides whether a run has collapsed, which of its models are good, which is handed out, and which must be kept. Pure.
 
-Held-out scores outrank the training reward, which also falls if the prompts get harder or the reward changes. Only
-`learner.stopOnCollapse` lets a collapse end the run, or change which models are kept and handed out.
+Held-out scores outrank the training reward, which also falls if the prompts get harder or the reward changes. A score
+with many unjudged responses counts as no score. `learner.stopOnCollapse` only decides whether a collapse ends the run.
+
+For example, with the accuracies 0.60 at the start, 0.88 after iteration 5, 0.84 after 10 and 0.05 after 15, the run has
+collapsed. The model of iteration 5 is handed out, that of 10 is the one to go back to, and both are kept.
 """
 
 from collections.abc import Collection, Iterable, Sequence
@@ -10,10 +13,12 @@ from functools import cached_property
 from typing import NamedTuple
 
 from gvm_api.figures.best import best_of
-from gvm_api.figures.evaluations import scores_of
+from gvm_api.figures.evaluations import scores_of, without_inconclusive
+from gvm_api.figures.health.no_update import why_it_cannot_learn
 from gvm_api.figures.health.relevant import relevant_records
 from gvm_api.figures.health.reward_fall import TrainingCurve, training_curves
-from gvm_api.figures.health.score_fall import ScoreTrend, first_set, is_stuck_below, score_trends
+from gvm_api.figures.health.score_fall import ScoreTrend, first_set, is_clearly_worse, is_stuck_below, score_trends
+from gvm_api.figures.sft import score_before_sft
 from gvm_api.iteration import EvaluationScore, IterationRecord
 from gvm_api.spec import JobSpec
 
@@ -48,10 +53,9 @@ class GoodModels:
     def __init__(
         self, spec: JobSpec, lines: Sequence[IterationRecord], evaluations: Sequence[IterationRecord] = ()
     ) -> None:
-        self._spec, self._lines = spec, relevant_records(lines)
-        evaluated = {line.iteration: line for line in (*evaluations, *lines) if line.scores}
+        self._spec, self._lines = spec, without_inconclusive(relevant_records(lines))
+        evaluated = {line.iteration: line for line in without_inconclusive([*evaluations, *lines]) if line.scores}
         self._evaluated = [evaluated[iteration] for iteration in sorted(evaluated)]
-        self._is_guarded = bool(spec.learner.stop_on_collapse)
 
     @cached_property
     def collapse(self) -> Collapse | None:
@@ -86,12 +90,17 @@ class GoodModels:
     @property
     def ends_run(self) -> bool:
         """Whether `learner.stopOnCollapse` allows no further iteration."""
-        return self._is_guarded and self.collapse is not None
+        return bool(self._spec.learner.stop_on_collapse) and self.collapse is not None
 
     @property
     def excludes_later_models(self) -> bool:
         """Whether the models after `last_good` are only handed out by name."""
-        return self.ends_run or (self._is_guarded and self.awaits_evaluation)
+        return self.collapse is not None or self.awaits_evaluation
+
+    @cached_property
+    def cannot_learn(self) -> str:
+        """See `why_it_cannot_learn`. Such a run fails."""
+        return why_it_cannot_learn(self._spec, self._lines)
 
     @cached_property
     def last_good(self) -> int:
@@ -110,9 +119,7 @@ class GoodModels:
         newest = last.last_good_checkpoint
         if "last_good_checkpoint" not in last.model_fields_set:  # an earlier release did not record it
             newest = self.last_good - self.last_good % storage.checkpoint_every_iterations or None
-        best = self.best(self._scores) if storage.keep_best else None
-        if self._is_guarded:
-            best = self._best_among(self._scores, until=self.last_good)
+        best = self._best_among(self._scores, until=self.last_good)
         return {iteration for iteration in (newest, best) if iteration is not None}
 
     def newest_good(self, checkpoints: Iterable[int]) -> int | None:
@@ -120,40 +127,79 @@ class GoodModels:
         return max((checkpoint for checkpoint in checkpoints if checkpoint <= self.last_good), default=None)
 
     def default(self, checkpoints: Collection[int]) -> Default | None:
-        """The best of the models that may be handed out, or without scores the newest. None if there is none."""
+        """The best good model, or without scores the newest. None if no model is good.
+
+        The result of sft, which is iteration 0, takes the place of a model that is clearly worse.
+        """
+        if (leading := self._leading(checkpoints)) and not self._is_worthless(leading.iteration):
+            return leading
+        if 0 in checkpoints and not self._is_worthless(0):
+            return Default(0, "best" if 0 in self._scores else "last good", self._scores.get(0))
+        return None
+
+    def why_none_is_good(self, checkpoints: Collection[int]) -> str:
+        """Why there is no `default`, as a clause. Empty if there is one, or before the first checkpoint."""
+        if self.default(checkpoints) is not None or not (checkpoints or self.collapse):
+            return ""
+        if (leading := self._leading(checkpoints)) is not None:
+            return self.cannot_learn or self.shortfall(leading.iteration)
+        return f"no checkpoint is from before the {'collapse' if self.collapse else 'fall of its training reward'}"
+
+    def best(self, checkpoints: Collection[int]) -> int | None:
+        """The iteration of the `default`, if it was chosen by its score."""
+        default = self.default(checkpoints)
+        return default.iteration if default and default.role in ("best", "best good") else None
+
+    def shortfall(self, iteration: int) -> str:
+        """The evidence that a model is clearly worse than the start, by its newest score. Empty if it is not."""
+        metric, name = self._spec.evaluation.metric, first_set(self._evaluated)
+        if 0 not in self._scores:
+            return ""
+        at = max(at for at in self._scores if at <= iteration)
+        score = self._scores[at]
+        for start in filter(None, (self._scores[0], score_before_sft(self._evaluated, name))):
+            if is_clearly_worse(score, start, metric):
+                when = f"iteration {at:,}" if at else "SFT"
+                return (
+                    f"training has made the model worse: its {score.label(metric)} on {name} fell from "
+                    f"{start.value(metric):.3g} to {score.value(metric):.3g} after {when}"
+                )
+        return ""
+
+    def to_keep(self, checkpoints: Collection[int], kept: Collection[int], former_best: int | None = None) -> set[int]:
+        """Which of these checkpoints the run needs for their models, besides those that are `kept` for other reasons.
+
+        All must fit into `max_checkpoints`, for which volumes are sized, so the most important go first. The last are
+        those that may yet turn out to be good.
+        """
+        leading, newest = self._leading(checkpoints), self.newest_good(checkpoints)
+        # The next evaluation may show that the training reward was wrong about all models since the last one.
+        bounds = (min(self.last_good, self._evaluated_well), self.last_good)
+        best = [at for bound in bounds if (at := self._best_among(checkpoints, until=bound))] or [newest]
+        unproven = [] if self.collapse else sorted(at for at in checkpoints if at > self.last_good)
+        first = None if leading is None or leading.role == "latest" else leading.iteration
+        ranked = dict.fromkeys([0, first, *best, former_best, newest, *unproven])
+        wanted = [at for at in ranked if at is not None and at in checkpoints and at not in kept]
+        return set(wanted[: max(self._spec.max_checkpoints - 1 - len(kept), 0)])
+
+    def _leading(self, checkpoints: Collection[int]) -> Default | None:
+        """The best or the newest model from before any collapse, whatever the start was like."""
         if self.excludes_later_models:
             best, newest = self._best_among(checkpoints, until=self.last_good), self.newest_good(checkpoints)
             roles = ("best good", "last good")
         else:
-            best, newest, roles = self.best(checkpoints), max(checkpoints, default=None), ("best", "latest")
+            best, newest, roles = self._highest(checkpoints), max(checkpoints, default=None), ("best", "latest")
         iteration = best or newest
         return None if iteration is None else Default(iteration, roles[best is None], self._scores.get(iteration))
 
-    def best(self, checkpoints: Collection[int]) -> int | None:
-        """The iteration with the highest score up to the newest checkpoint, if it was kept. It need not be good."""
+    def _highest(self, checkpoints: Collection[int]) -> int | None:
+        """The iteration with the highest score up to the newest checkpoint, if it was kept."""
         saved = [line for line in self._evaluated if line.iteration <= max(checkpoints, default=0)]
         best = best_of(saved, self._spec.evaluation)
         return None if best is None else best.latest_among(checkpoints)
 
-    def to_keep(self, checkpoints: Collection[int], kept: Collection[int]) -> set[int]:
-        """Which of these checkpoints a collapse may need, besides those that are `kept` for other reasons.
-
-        The best good one always stays. The others must fit into `max_checkpoints`, for which volumes are sized: first
-        the newest good one, and then those that may yet turn out to be good.
-        """
-        if not self._is_guarded:
-            return set()
-        # The next evaluation may show that the training reward was wrong about all models since the last one.
-        bounds = (self.last_good, min(self.last_good, self._evaluated_well))
-        best = {self._best_among(checkpoints, until=bound) for bound in bounds}
-        needed = set(checkpoints) & {0, self.best(checkpoints), *best}
-        newest = self.newest_good(checkpoints)
-        if newest is not None and best == {None}:
-            needed.add(newest)
-        unproven = [] if self.collapse else sorted(at for at in checkpoints if at > self.last_good)
-        wanted = [at for at in (newest, *unproven) if at is not None and at not in {*kept, *needed}]
-        room = self._spec.max_checkpoints - 1 - len({*kept, *needed})
-        return needed | set(wanted[: max(room, 0)])
+    def _is_worthless(self, iteration: int) -> bool:
+        return bool((iteration and self.cannot_learn) or self.shortfall(iteration))
 
     @cached_property
     def _curves(self) -> list[TrainingCurve]:

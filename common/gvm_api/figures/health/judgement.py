@@ -6,6 +6,7 @@ when their fault does. A figure that an earlier release did not record gives no 
 
 from collections.abc import Iterator, Sequence
 
+from gvm_api.figures.evaluations import without_inconclusive
 from gvm_api.figures.health.collapse import collapse_finding, falling_reward
 from gvm_api.figures.health.constant_answer import is_at_baseline, repeats_one_answer
 from gvm_api.figures.health.finding import Finding
@@ -33,7 +34,7 @@ _CHECK_THE_PROMPT = (
 
 def findings(spec: JobSpec, lines: Sequence[IterationRecord]) -> list[Finding]:
     """What is wrong with a run after the last of these records, most important first. Empty if nothing is."""
-    lines = relevant_records(lines)
+    lines = without_inconclusive(relevant_records(lines))
     trained = [line for line in lines if line.iteration > 0]
     if not trained:
         return []

@@ -6,7 +6,7 @@ from itertools import groupby
 from statistics import fmean
 
 from gvm_api.figures.derived import reward_curve
-from gvm_api.figures.evaluations import since_code_change, values_of
+from gvm_api.figures.evaluations import since_code_change, values_of, without_inconclusive
 from gvm_api.figures.health.sources import records_on_sources
 from gvm_api.iteration import METRICS, IterationRecord
 
@@ -25,7 +25,7 @@ def relevant_records(lines: Sequence[IterationRecord]) -> list[IterationRecord]:
     current = since_code_change([by_iteration[iteration] for iteration in sorted(by_iteration)])
     trained = [line for line in current if line.iteration > 0]
     kept = {line.iteration for line in (*trained[:1], *trained[-_NEWEST:], *records_on_sources(current))}
-    kept |= {*_by_reward(with_current_reward(trained)), *_by_score(current)}
+    kept |= {*_by_reward(with_current_reward(trained)), *_by_score(current), *_by_score(without_inconclusive(current))}
     return [by_iteration[iteration] for iteration in sorted(kept)]
 
 

@@ -21,6 +21,8 @@ _ALWAYS_ACCEPTED = 0.99
 """An accuracy that was never below this says nothing about a graded reward."""
 _LOST, _CERTAIN = 1 / 3, 4.0
 """A score has collapsed if it is below the best by this share, and by this many standard errors."""
+_WORSE = 2.0
+"""Standard errors by which a model must be below the start to be clearly worse. Only a run's best one is tested."""
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -68,12 +70,33 @@ def is_stuck_below(scores: Sequence[EvaluationScore], reward: float) -> bool:
     return high < reward and all(low <= score.reward_mean for score in earlier[:1] if score.reward_mean is not None)
 
 
+def is_clearly_worse(score: EvaluationScore, start: EvaluationScore, metric: Metric) -> bool:
+    """Whether neither chance nor unjudged responses explain why a score is lower.
+
+    As in `score_trends`, a lower mean reward does not count while a telling accuracy holds.
+    """
+    if metric == "reward" and RARELY_ACCEPTED <= (start.accuracy or 0.0) < _ALWAYS_ACCEPTED:
+        return _is_lower(score, start, "reward") and _is_lower(score, start, "accuracy")
+    return _is_lower(score, start, metric)
+
+
+def _is_lower(score: EvaluationScore, start: EvaluationScore, metric: Metric) -> bool:
+    before, after, errors = start.value(metric), score.value(metric), _standard_errors((start, score), metric)
+    if before is None or after is None or not (errors or (score.num_prompts or 0) >= FEWEST_PROMPTS):
+        return False
+    return before - after > _WORSE * math.hypot(*errors) + score.unjudged_fraction * abs(before)
+
+
+def _standard_errors(scores: Sequence[EvaluationScore], metric: Metric) -> list[float]:
+    estimates = filter(None, (score_estimate(score, metric) for score in scores))
+    return [(estimate.high - estimate.low) / 2 / 1.96 for estimate in estimates]
+
+
 def _trend(lines: Sequence[IterationRecord], name: str, metric: Metric) -> ScoreTrend:
     scores, values = scores_of(lines, name), values_of(lines, name, metric)
     best, newest = max(reversed(values), key=values.__getitem__), max(values)
     fall, num_prompts = values[best] - values[newest], scores[newest].num_prompts or 0
-    estimates = filter(None, (score_estimate(scores[at], metric) for at in (best, newest)))
-    errors = [(estimate.high - estimate.low) / 2 / 1.96 for estimate in estimates]
+    errors = _standard_errors((scores[best], scores[newest]), metric)
     whole = values[best]
     if metric == "reward":  # 0 need not be the worst one. Rewards of 0 and 1 span about two standard deviations.
         spread = 2 * fmean(errors or [0.0]) * math.sqrt(num_prompts)

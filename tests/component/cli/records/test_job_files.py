@@ -311,10 +311,11 @@ def test_only_the_model_that_is_exported_is_fetched(cluster):
 def test_a_download_names_its_iteration_and_refuses_a_final_model_that_was_trained_further(cluster):
     final = cluster.run / "checkpoints/final"
     ModelOrigin(iteration=3, base_weights="", training="").write(final)
-    assert gvm("download", "sums", "first").stdout == "downloaded checkpoints/final (iteration 3) to first\n"
+    assert gvm("download", "sums", "first").stdout == "downloaded the final model (iteration 3) to first\n"
     (model := cluster.run / "checkpoints/iteration-000006/model").mkdir(parents=True)
     (model / "config.json").touch()
-    result = gvm("download", "sums", "second")
+    assert "the latest model of the unfinished run (iteration 6)" in gvm("download", "sums", "latest").stdout
+    result = gvm("download", "sums", "second", "--path", "checkpoints/final")
     assert (result.exit_code, Path("second").exists()) == (2, False)
     assert "is from iteration 3, while the run has reached iteration 6" in result.stderr
     assert "give a path such as checkpoints/iteration-000006/model" in result.stderr

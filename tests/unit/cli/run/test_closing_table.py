@@ -95,7 +95,7 @@ def test_best_checkpoint_row_has_a_caveat_about_chance(tmp_path, nums, said):
 
 @pytest.mark.parametrize(
     ("rewards", "is_kept", "is_named"),
-    [([-4, -6, -5], True, True), ([-4, -6, -5], False, False), ([-4, -3], True, False)],
+    [([-4, -4.01, -4], True, True), ([-4, -4.01, -4], False, False), ([-4, -3], True, False)],
 )
 def test_the_result_of_sft_is_offered_if_no_iteration_is_better(tmp_path, rewards, is_kept, is_named):
     run = write_graded_run(tmp_path, rewards)

@@ -1,10 +1,13 @@
 """Held-out scores outrank the training reward, and the best good model is handed out and kept."""
 
+from pathlib import Path
+
 import numpy as np
 import pytest
 from health_records import PYTHON, iteration, job_spec, scores
 
-from gvm_api.figures.early_stop import recorded_stop_message
+from gvm_api.figures.early_stop import recorded_stop_message, stop_reason
+from gvm_api.figures.evaluations import change
 from gvm_api.figures.health.good_models import GoodModels
 from gvm_api.figures.health.judgement import findings
 from gvm_api.figures.health.relevant import relevant_records
@@ -136,11 +139,73 @@ def test_the_best_good_model_is_kept_when_a_worse_one_has_the_higher_reward():
     assert (models.ends_run, models.default(kept)[:2]) == (True, (4, "best good"))
 
 
-def test_the_guard_keeps_the_best_model_and_the_result_of_sft_even_without_keep_best():
+def test_the_best_model_and_the_result_of_sft_are_kept_even_without_keep_best():
     lines = records([0.8] * 12, {0: 0.7, 4: 0.9, 8: 0.88, 12: 0.87})
     spec = guarded(storage={"keepLast": 1, "keepBest": False})
     assert GoodModels(spec, lines).to_keep([0, 4, 8, 12], {12}) == {0, 4}
-    assert GoodModels(job_spec(evaluation=HELD_OUT), lines).to_keep([0, 4, 8, 12], {12}) == set()
+
+
+@pytest.mark.parametrize("accuracies", [{}, {0: 0.6, 10: 0.8, 20: 0.05, 100: 0.04}])
+def test_a_run_that_goes_on_after_a_collapse_keeps_and_hands_out_its_good_model(accuracies):
+    spec = guarded(learner={"stopOnCollapse": False}, evaluation=HELD_OUT if accuracies else {})
+    lines, kept = records(FALL + [0.1] * 84, accuracies), []
+    for end in range(5, 101, 5):
+        models = GoodModels(spec, [line for line in lines if line.iteration <= end])
+        kept = sorted({end - 5, end} - {0} | models.to_keep([*kept, end], {end - 5, end} - {0}))
+    assert (models.ends_run, kept, models.default(kept).iteration) == (False, [10, 95, 100], 10)
+
+
+def test_the_training_reward_cannot_vouch_for_a_model_that_has_evaluated_badly():
+    lines = records([0.8] * 17 + [0.1] * 4, {0: 0.75, 5: 0.8, 10: 0.3, 15: 0.3, 20: 0.05})
+    assert GoodModels(guarded(), lines).collapse.last_good == 5
+
+
+def unjudged(lines, share, *iterations):
+    """The records, with this share of the responses of these evaluations not judged."""
+    for at in iterations:
+        score = lines[at].scores["heldout"].model_copy(update={"num_unjudged": round(share * 256)})
+        lines[at] = lines[at].model_copy(update={"eval": {"heldout": score}})
+    return lines
+
+
+@pytest.mark.parametrize(("share", "has_collapsed"), [(0.79, False), (0.02, True)])
+def test_a_score_with_many_unjudged_responses_confirms_no_collapse(share, has_collapsed):
+    lines = unjudged(records([0.9] * 4, {0: 0.96, 2: 0.96, 4: 0.21}), share, 4)
+    assert GoodModels(guarded(), lines).ends_run == has_collapsed
+    assert bool(findings(guarded(), lines)) == has_collapsed
+    assert ("judged" in change(RunDirectory(Path("none")), lines, "heldout").verdict) != has_collapsed
+
+
+def test_such_a_score_neither_chooses_a_model_nor_disowns_it_nor_uses_up_the_patience():
+    spec = guarded(evaluation=HELD_OUT | {"everyIterations": 1, "stop": {"patience": 2}})
+    lines = unjudged(records([0.5] * 4, {0: 0.5, 1: 0.55, 2: 0.7, 3: 0.1, 4: 0.55}), 0.2, 2, 3)
+    assert (GoodModels(spec, lines[:4]).default([1, 2, 3])[:2], stop_reason(spec, lines)) == ((1, "best"), "")
+    lines = unjudged(records([0.5] * 2, {0: 0.5, 2: 0.1}), 0.8, 2)
+    assert GoodModels(spec, lines).default([2])[:2] == (2, "latest")
+
+
+def test_a_fall_in_training_waits_for_a_score_that_tells():
+    models = GoodModels(guarded(), unjudged(records(FALL, {0: 0.75, 16: 0.1}), 0.8, 16))
+    assert (models.ends_run, models.awaits_evaluation, models.default([10, 16]).iteration) == (False, True, 10)
+
+
+def test_an_unchanged_model_is_seldom_called_worse_than_the_start():
+    rng = np.random.default_rng(0)
+    runs = (records([0.5] * 2, dict(zip((0, 2), rng.binomial(256, 0.5, 2) / 256, strict=True))) for _ in range(200))
+    assert sum(GoodModels(guarded(), lines).default([2]) is None for lines in runs) <= 8
+
+
+def test_the_kept_checkpoints_of_any_run_fit_the_volume_and_include_the_default():
+    rng = np.random.default_rng(0)
+    for _ in range(20):
+        evaluation = HELD_OUT | {"metric": str(rng.choice(["accuracy", "reward"]))}
+        spec = guarded(reward=PARTS, evaluation=evaluation, storage={"keepLast": 1})
+        lines, kept = trading(np.clip(0.7 + rng.normal(0, 0.1, 17).cumsum(), 0.01, 0.99)), set()
+        for end in range(1, 17):
+            models, checkpoints = GoodModels(spec, lines[: end + 1]), {*kept, end}
+            kept = {end} | models.to_keep(checkpoints, {end}, former_best=1)
+            assert len(kept) < spec.max_checkpoints
+            assert models.default(kept) == models.default(checkpoints)
 
 
 def test_a_checkpoint_that_may_yet_be_the_last_good_one_is_kept_if_the_volume_has_room():
