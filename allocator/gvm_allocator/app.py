@@ -19,7 +19,7 @@ from gvm_allocator.live.page import Page
 from gvm_allocator.live.run_record import RunRecord
 from gvm_allocator.live.run_routes import run_routes
 from gvm_allocator.service.bearer import Bearer, Tokens
-from gvm_allocator.service.body_limit import BodyLimit
+from gvm_allocator.service.body_limit import BodyLimit, LimitedRequest
 from gvm_allocator.service.jobs import Jobs, NotFoundError, UnknownJobError
 from gvm_allocator.service.ledger import ConflictError
 from gvm_allocator.service.metrics import Metrics
@@ -118,7 +118,7 @@ def _guarded_route_class(bearer: Bearer) -> type[APIRoute]:
 
             async def check_first(request: Request) -> Response:
                 bearer(request.path_params["job"], request)
-                return await handle(request)
+                return await handle(LimitedRequest(request.scope, request.receive))
 
             return check_first
 

@@ -6,15 +6,18 @@ import textwrap
 from collections.abc import Callable
 from functools import cache
 from itertools import pairwise
-from typing import Annotated, Any, ClassVar, get_args
+from typing import Annotated, Any, ClassVar, TypeVar, get_args
 
-from pydantic import BaseModel, ConfigDict, Field, GetJsonSchemaHandler, ValidationInfo, model_validator
+from pydantic import BaseModel, ConfigDict, FailFast, Field, GetJsonSchemaHandler, ValidationInfo, model_validator
 from pydantic.alias_generators import to_camel
 from pydantic.fields import FieldInfo
 
 from gvm_api.rule import Rule
 
 Count = Annotated[int, Field(ge=0, le=2**53)]
+_Item = TypeVar("_Item")
+Items = Annotated[tuple[_Item, ...], FailFast()]
+"""A list in a request. Only its first wrong item is described, because an error takes far more memory than its item."""
 
 UNSET: Any = Field(default=None, exclude_if=lambda value: value is None)
 """Default of a field that is not written out while it is unset, so that earlier releases can read the job."""

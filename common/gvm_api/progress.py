@@ -4,7 +4,7 @@ from typing import Literal
 
 from pydantic import Field
 
-from gvm_api.base import Contract, Count
+from gvm_api.base import Contract, Count, Items
 from gvm_api.figures.health.finding import Finding
 from gvm_api.status import DefaultModel, MeanReward, Resumed, SftProgress
 
@@ -99,7 +99,7 @@ class Progress(Contract):
     """What is wrong with a part of the run, by the type of the job's condition that shows it. An empty message means
     that the part works."""
 
-    findings: tuple[Finding, ...] = Field(default=(), exclude_if=lambda findings: not findings)
+    findings: Items[Finding] = Field(default=(), exclude_if=lambda findings: not findings)
     """What the run's records show to be wrong with its training, most important first."""
 
     message: str = ""

@@ -9,7 +9,7 @@ from typing import Annotated, Any, Literal, Self
 
 from pydantic import BeforeValidator, Field, model_validator
 
-from gvm_api.base import Contract, Count
+from gvm_api.base import Contract, Count, Items
 from gvm_api.errors import SpecError
 from gvm_api.job_file.recorded import upgraded_allocation
 from gvm_api.spec import MAX_PROMPTS, AllocationSpec, Family
@@ -22,7 +22,7 @@ Rate = Annotated[float, Field(ge=0, le=1)]
 Cost = Annotated[float, Field(gt=0, le=2**53)]
 """Samples, or generated tokens."""
 PromptId = Annotated[str, Field(min_length=1)]
-Prompts = Annotated[tuple[PromptId, ...], Field(min_length=1, max_length=MAX_PROMPTS)]
+Prompts = Annotated[Items[PromptId], Field(min_length=1, max_length=MAX_PROMPTS)]
 PriorSource = Literal["fixed", "population", "predicted"]
 
 Known = Annotated[float, Field(ge=0, le=2**53)]
@@ -108,7 +108,7 @@ class PromptOutcome(Contract):
     num_tokens: Count = 0
     """Response tokens of all these samples."""
 
-    grad_norms: tuple[Norm, ...] = ()
+    grad_norms: Items[Norm] = ()
     """L2 norms ‖∇ Σ_t log π‖ of the accepted samples for which they were measured."""
 
     predicted_rate: Rate | None = None
@@ -162,7 +162,7 @@ class ObserveRequest(Mutation):
     policy_version: Count
     """How often the model that draws the samples has changed."""
 
-    outcomes: Annotated[tuple[PromptOutcome, ...], Field(max_length=MAX_PROMPTS)]
+    outcomes: Annotated[Items[PromptOutcome], Field(max_length=MAX_PROMPTS)]
     """The results of each prompt that was sampled."""
 
 
@@ -188,7 +188,7 @@ class PlanRequest(Mutation):
     budget: Count
     """Total number of samples, Σ n_i, without the pilot."""
 
-    pooled_sizes: tuple[Count, ...] = ()
+    pooled_sizes: Items[Count] = ()
     """Number of pilot samples of each prompt that will be trained on together with the new ones. Empty if there are
     none."""
 
@@ -233,16 +233,16 @@ class Plan(Contract):
 class PromptWork(Contract):
     """The prompt tokens that sampling each prompt adds to an iteration. A shared template adds none."""
 
-    prefilled_once: tuple[Count, ...]
+    prefilled_once: Items[Count]
     """Tokens that a server reads for the prompt's first sample only."""
 
-    prefilled_each: tuple[Count, ...]
+    prefilled_each: Items[Count]
     """Tokens that a server reads for every sample."""
 
-    trained_once: tuple[Count, ...]
+    trained_once: Items[Count]
     """Tokens that an update reads once if any of the prompt's responses is trained on."""
 
-    trained_each: tuple[Count, ...]
+    trained_each: Items[Count]
     """Tokens that an update reads for every response that is trained on."""
 
 
@@ -255,7 +255,7 @@ class SampleCosts(Contract):
     trained: Annotated[float, Field(ge=0, le=1e6)]
     """Price of a prompt or response token that is trained on."""
 
-    prompt_tokens: tuple[Count, ...]
+    prompt_tokens: Items[Count]
     """The length of each prompt, in tokens."""
 
     prompt_work: PromptWork | None = _omitted_if_default(None)
@@ -291,11 +291,11 @@ class RulesRequest(Mutation):
     seed: Count
     """Seed of the run. Determines the prompts' price factors and which prompts are explored."""
 
-    predicted_rates: tuple[Rate, ...] = ()
+    predicted_rates: Items[Rate] = ()
     """The trainer's prediction of each prompt's acceptance rate, made without that prompt's own results. Empty if there
     are no predictions."""
 
-    predicted_disagreements: tuple[Rate, ...] = _omitted_if_default(())
+    predicted_disagreements: Items[Rate] = _omitted_if_default(())
     """For policy `gvm_auto`, together with `predictedRates`: the predicted probability that of two samples of a prompt,
     one is accepted and the other rejected. Similar prompts can have a mean rate of ½ and still never give a mixed
     group."""
@@ -314,7 +314,7 @@ class RulesRequest(Mutation):
     """The costs of prefill and training. If they are given, a sample's benefit is weighed against its total cost, and
     otherwise against its generated tokens."""
 
-    sources: tuple[str, ...] = _omitted_if_default(())
+    sources: Items[str] = _omitted_if_default(())
     """Name of each prompt's source. Each source has its own prior, lengths and exploration. Empty if all prompts have
     the same source."""
 
@@ -326,10 +326,10 @@ class RulesRequest(Mutation):
     """Whether `gvm_auto` gives about the same chance to all prompts that are likely enough to have a gradient, instead
     of favouring the likeliest. Recommended for algorithms that compare a group's samples."""
 
-    known_accepted: tuple[Known, ...] = _omitted_if_default(())
+    known_accepted: Items[Known] = _omitted_if_default(())
     """For `gvm_auto` and `gvm_select`: how many of each prompt's `knownSamples` were accepted."""
 
-    known_samples: tuple[Known, ...] = _omitted_if_default(())
+    known_samples: Items[Known] = _omitted_if_default(())
     """Each prompt's number of samples from before the run, perhaps by another model; 0 if the prompt has none. Empty if
     no prompt has any."""
 
@@ -384,7 +384,7 @@ class PolicyMemory(Contract):
     policy: str = ""
     """Name of the policy."""
 
-    values: Annotated[tuple[float, ...], Field(max_length=64)] = ()
+    values: Annotated[Items[float], Field(max_length=64)] = ()
     """The stored numbers, whose meaning is up to the policy."""
 
 
@@ -541,23 +541,23 @@ class GradientsRequest(Mutation):
     prompt_ids: Prompts
     """All prompts of the iteration, including those without samples."""
 
-    num_judged: tuple[Count, ...]
+    num_judged: Items[Count]
     """Number of judged samples for each prompt, n."""
 
-    num_accepted: tuple[Count, ...]
+    num_accepted: Items[Count]
     """Number of accepted samples for each prompt, k."""
 
-    predicted_rates: tuple[Rate, ...] = ()
+    predicted_rates: Items[Rate] = ()
     """As in the request for the rules. Empty if there are none."""
 
-    gradients: Annotated[tuple[PromptGradients, ...], Field(max_length=2 * MAX_PROMPTS)]
+    gradients: Annotated[Items[PromptGradients], Field(max_length=2 * MAX_PROMPTS)]
     """The measurements for the iteration's prompts, and for other prompts whose stored responses were trained on
     again."""
 
     fits_baseline: bool = _omitted_if_default(False)
     """As in the request for the rules."""
 
-    sources: tuple[str, ...] = _omitted_if_default(())
+    sources: Items[str] = _omitted_if_default(())
     """As in the request for the rules."""
 
     @property
@@ -633,7 +633,7 @@ class PromptPosterior(Contract):
 class PosteriorRequest(Contract):
     """A request for the estimates of some prompts."""
 
-    prompt_ids: Annotated[tuple[PromptId, ...], Field(max_length=MAX_PROMPTS)]
+    prompt_ids: Annotated[Items[PromptId], Field(max_length=MAX_PROMPTS)]
     """The prompts whose estimates are wanted."""
 
 

@@ -1,10 +1,29 @@
-"""ASGI middleware that rejects request bodies above a size, whether or not the size is announced."""
+"""Limits of request bodies: their size, whether or not it is announced, and the number of fields in an object."""
 
+import json
 from collections.abc import Callable
+from typing import Any
 
-from fastapi import HTTPException
+from fastapi import HTTPException, Request
 from fastapi.responses import JSONResponse
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
+
+_MOST_FIELDS = 256
+"""More than any object of the API has. Validation would make an error of each unknown one."""
+
+
+class LimitedRequest(Request):
+    """A request whose JSON has no object with more than `_MOST_FIELDS` fields."""
+
+    async def json(self) -> Any:
+        """The body. Raises HTTPException 422 at the first such object."""
+        return json.loads(await self.body(), object_hook=_limited)
+
+
+def _limited(fields: dict[str, Any]) -> dict[str, Any]:
+    if len(fields) > _MOST_FIELDS:
+        raise HTTPException(422, f"body: has an object with {len(fields)} fields; remove those that the API lacks")
+    return fields
 
 
 class BodyLimit:

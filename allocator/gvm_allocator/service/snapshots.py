@@ -11,7 +11,7 @@ from gvm_allocator.allocation.estimates.rows import COLUMNS, RETIRED_COLUMNS
 from gvm_allocator.allocation.posterior import Posterior
 from gvm_allocator.service.ledger import Entry, Identity, Kind, Ledger
 from gvm_allocator.service.state import JobState
-from gvm_api.base import Count
+from gvm_api.base import Count, Items
 from gvm_api.load import describe_problem
 from gvm_api.spec import Family
 from gvm_api.wire import LedgerTotals, PromptId, Snapshot
@@ -25,12 +25,12 @@ class _State(BaseModel):
 
     model_config = ConfigDict(frozen=True, extra="forbid")
 
-    columns: tuple[str, ...] = COLUMNS
-    ids: tuple[PromptId, ...] = ()
-    rows: tuple[tuple[_Number, ...], ...] = ()
-    visits: tuple[tuple[_Number, ...], ...] = ()
-    models: tuple[tuple[_Number, ...], ...] = ()
-    entries: tuple[tuple[Kind, Count, Count, str, str, str], ...] = ()
+    columns: Items[str] = COLUMNS
+    ids: Items[PromptId] = ()
+    rows: Items[Items[_Number]] = ()
+    visits: Items[Items[_Number]] = ()
+    models: Items[Items[_Number]] = ()
+    entries: Items[tuple[Kind, Count, Count, str, str, str]] = ()
     totals: LedgerTotals | None = Field(default=None)
     family: Family | None = None
 
