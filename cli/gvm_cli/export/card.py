@@ -18,6 +18,7 @@ from gvm_api.figures.sft import score_before_sft, sft_summary, start_label
 from gvm_api.figures.summary import unchanged_message
 from gvm_api.iteration import METRICS, IterationRecord
 from gvm_api.job_models import JobModel, as_written
+from gvm_api.keys import HIDDEN, keys_in
 from gvm_api.run_directory import RunDirectory
 from gvm_api.run_history import Switch, changes_text
 from gvm_api.run_inputs import RunInputs, SourceJob
@@ -102,7 +103,10 @@ def model_card(
         "## Evaluation",
         "\n".join(f"- {line}" for line in evaluation(run, spec, lines, chosen)) or "This checkpoint was not evaluated.",
     ]
-    return "\n\n".join(parts) + "\n"
+    card = "\n\n".join(parts) + "\n"
+    for key in keys_in(_prompts(spec)):  # the program has them too
+        card = card.replace(key, HIDDEN)
+    return card
 
 
 def health_warnings(spec: JobSpec, lines: Sequence[IterationRecord], chosen: ChosenModel) -> list[str]:

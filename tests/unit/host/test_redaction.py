@@ -1,6 +1,7 @@
 """Credentials are removed from reports and trackers."""
 
-from gvm_host.redaction import without_passwords, without_secrets
+from gvm_api.keys import without_keys
+from gvm_host.redaction import without_secrets
 
 
 def test_credentials_are_hidden_wherever_a_job_can_have_them():
@@ -18,4 +19,4 @@ def test_credentials_are_hidden_wherever_a_job_can_have_them():
 
 
 def test_a_message_loses_the_passwords_of_its_urls():
-    assert without_passwords("no answer from http://me:p@ss@host/api") == "no answer from http://(hidden)@host/api"
+    assert without_keys("no answer from http://me:p@ss@host/api") == "no answer from http://(hidden)@host/api"

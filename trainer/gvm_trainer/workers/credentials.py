@@ -1,15 +1,16 @@
 """Keeps credentials and the addresses of the job's servers out of users' code, and out of its output."""
 
 import os
-import re
 from collections.abc import Collection, Iterable
 from functools import cache
+from pathlib import Path
 
 import psutil
 
-from gvm_api import env
+from gvm_api import env, limits, yaml_format
+from gvm_api.keys import is_key_name, keys_in
 from gvm_api.spec import JobSpec
-from gvm_api.spec.mirror import SECRETS, is_credential
+from gvm_api.spec.mirror import is_credential
 from gvm_api.spec.teacher import TEACHER_API_KEY
 
 _ALWAYS = (
@@ -20,7 +21,6 @@ _ALWAYS = (
 )
 OF_THE_HUB = ("HF_TOKEN", "HUGGING_FACE_HUB_TOKEN")
 """Rewards get these, to load models. Tools and agents do not, because they act on what the policy writes."""
-_SECRET_NAME = re.compile(r"(KEY(_ID)?|TOKEN|SECRET|PASSWORD|CREDENTIALS?|AUTH)(_?[0-9]+)?$", re.IGNORECASE)
 _SHORTEST_SECRET = 8  # characters; shorter values, such as "true", occur in ordinary text
 
 
@@ -35,15 +35,23 @@ def environment(hidden: Collection[str] = ()) -> dict[str, str]:
 
 
 def secrets(also: Collection[str] = ()) -> dict[str, str]:
-    """The name for each value of the variables that are named like keys, or are in `also`.
+    """The name for each value of the variables that are named like keys, or are in `also`, and for the job's keys.
 
     That includes variables which this process has removed since it started, because /proc still shows them.
     """
-    return {
-        value.strip(): name
-        for name, value in (*_initial_environment().items(), *os.environ.items())
-        if (_SECRET_NAME.search(name) or name in SECRETS or name in also) and len(value.strip()) >= _SHORTEST_SECRET
-    }
+    variables = (*_initial_environment().items(), *os.environ.items())
+    found = [(name, value) for name, value in variables if _holds_key(name) or name in also]
+    written = [("a key in the job", key) for key in _keys_of_job(os.environ.get(env.JOB_FILE))]
+    return {value.strip(): name for name, value in (*written, *found) if len(value.strip()) >= _SHORTEST_SECRET}
+
+
+_holds_key = cache(is_key_name)  # asked for each result of a tool
+
+
+@cache
+def _keys_of_job(file: str | None) -> list[str]:
+    text = Path(file).read_text(encoding="utf-8") if file and Path(file).is_file() else ""
+    return keys_in(yaml_format.load_all(text, max_values=2 * limits.MAX_JOB_VALUES))
 
 
 @cache

@@ -5,6 +5,8 @@ import subprocess
 import sys
 
 from gvm_api import env
+from gvm_api.keys import is_key_name
+from gvm_api.spec.mirror import SECRETS
 from gvm_trainer.workers import credentials
 
 
@@ -21,3 +23,13 @@ def test_a_key_is_masked_after_the_learner_has_removed_its_variable():
     )
     variables = os.environ | {"AWS_SECRET_ACCESS_KEY": "made-up-key"}
     assert subprocess.check_output([sys.executable, "-c", code], env=variables, text=True) == "is ***\n"
+
+
+def test_a_key_in_the_job_is_masked_in_what_the_users_code_says(tmp_path, monkeypatch):
+    (tmp_path / "job.yaml").write_text("spec: {reward: {arguments: {openai_key: made-up-key, model: made-up-name}}}")
+    monkeypatch.setenv("GVM_JOB_FILE", str(tmp_path / "job.yaml"))
+    assert credentials.redacted("made-up-name refuses made-up-key", credentials.secrets()) == "made-up-name refuses ***"
+
+
+def test_all_keys_of_object_stores_are_named_like_keys():
+    assert all(map(is_key_name, SECRETS))
