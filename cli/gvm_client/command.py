@@ -137,7 +137,7 @@ def _follow(job: JobInCluster, *, quiet: bool, as_json: bool) -> None:
         for condition in status.conditions:
             if condition.reason in _DEAD_ENDS:
                 _exit(_DEAD_ENDS[condition.reason], f"job {job.name} does not start: {condition.message}")
-        if not quiet and status.message and (line := f"{job.name}: {state}{_accuracy(status)}") != shown:
+        if not quiet and status.message and (line := f"{job.name}: {state}{_score(status)}") != shown:
             typer.echo(printable(shown := line), err=as_json)
         job.pause(pause_seconds(time.monotonic() - begun))
 
@@ -149,11 +149,12 @@ def _warnings(status: JobStatus) -> list[str]:
     return [accepted.message] if accepted and has_warnings else []
 
 
-def _accuracy(status: JobStatus) -> str:
-    accuracy, limits = status.progress.accuracy, status.progress.score_limits
-    if accuracy is None or status.phase != "Running":
+def _score(status: JobStatus) -> str:
+    accuracy, reward, limits = status.progress.accuracy, status.progress.eval_reward, status.progress.score_limits
+    score = (f"mean reward {reward.mean:.3f}" if reward else "") if accuracy is None else f"accuracy {accuracy:.3f}"
+    if not score or status.phase != "Running":
         return ""
-    return "; ".join(["", f"accuracy {accuracy:.3f}", *filter(None, [limits])])
+    return "; ".join(["", score, *filter(None, [limits])])
 
 
 class _Records:

@@ -120,6 +120,12 @@ async def _build_loop(
     inputs, input_warnings = await setup.complete_inputs(data, reward, environment_checksum)
     method = await _open_method(setup, environment, reporter, prices, inputs.code)
     checkpointer = _checkpointer(setup, inputs, data.examples, method.parts, mirror, reporter)
+    reward_watch = RewardWatch(
+        spec,
+        text,
+        needs_positive_rewards=method.estimator.advantage.needs_positive_rewards,
+        verifier=reward,
+    )
     loop = TrainingLoop(
         spec=spec,
         training=setup.training,
@@ -127,12 +133,7 @@ async def _build_loop(
             setup.training.prompts, spec.algorithm.prompts_per_iteration, method.schedule.anticipate
         ),
         schedule=method.schedule,
-        reward_watch=RewardWatch(
-            spec,
-            text,
-            needs_positive_rewards=method.estimator.advantage.needs_positive_rewards,
-            warnings=lambda: reward.warnings,
-        ),
+        reward_watch=reward_watch,
         updater=Updater(
             spec, method.estimator, method.extensions, collective=collective, reporter=reporter, parity=parity
         ),
@@ -146,6 +147,7 @@ async def _build_loop(
             reporter=reporter,
             records=setup.records,
             held_out=data.held_out,
+            correctness=reward_watch.correctness,
             code=inputs.code_fingerprint,
         ),
         checkpointer=checkpointer,

@@ -72,6 +72,7 @@ class TrainingLoop:
             InvalidInputError: the reward does not work, or the run cannot learn.
         """
         state = await self.checkpointer.restore()
+        self.reward_watch.correctness.recall(self.reporter.relevant)
         await self._start(state)
         with stopping.deferred(self.checkpointer.announce_stop):
             with suppress(StoppedError), closing(self.upcoming), ExitStack() as at_end:
@@ -115,7 +116,7 @@ class TrainingLoop:
         return await self._check_reward(batch)
 
     async def _train(self, state: RunState, batch: SampledBatch) -> Trained:
-        async with beside(self.reporter.record_samples(batch)) as recording:
+        async with beside(self.reporter.record_samples(self.reward_watch.reported(batch))) as recording:
             trained = await self.updater.run(batch, may_stop=self._is_resumable(state))
             with self.reporter.timed("records"):
                 await recording
@@ -151,13 +152,13 @@ class TrainingLoop:
         scores: dict[str, EvaluationScore] | None,
     ) -> None:
         """Write the iteration's metrics, and a checkpoint if one is due."""
-        reporter = self.reporter
+        reporter, batch = self.reporter, self.reward_watch.reported(batch)
         line = reporter.record(state, batch, trained, synced, scores, num_dropped=self.training.num_dropped)
         rejections = await asyncio.to_thread(self.reward_watch.rejections, batch)
         line = line.model_copy(update={"rejections": rejections, "task": self.guard.task})
         if not scores and self.spec.syncs_after(state.iteration) and self.guard.wants_evaluation(state, line):
             line = line.model_copy(update={"eval": await self._evaluate(state)})
-        line = await self.guard.observe(state, line)
+        line = await self.guard.observe(state, self.reward_watch.correctness.noted_in(line))
         is_best = state.best_iteration == state.iteration
         if failure := self.guard.failure(state, line):  # without a checkpoint, so that a restart cannot succeed
             await self.checkpointer.saving.finish()
@@ -185,6 +186,9 @@ class TrainingLoop:
         if fault := self.reward_watch.fault(batch):
             await self.reporter.record_samples(batch)
             raise InvalidInputError("", fault)
+        if error := await self.reward_watch.refusal(batch):
+            raise InvalidInputError.wrapping(error)
+        self.reward_watch.correctness.observe(batch.groups)
         if notes := self.reward_watch.remarks(batch):
             self.reporter.warn("; ".join(notes))
         return batch
@@ -211,11 +215,13 @@ class TrainingLoop:
             line = IterationRecord.of(iteration=0, step=0, eval=scores, **({"sft": state.sft} if state.sft else {}))
             if scores:
                 state.note_scores(scores, self.spec.evaluation)
-            self.reporter.write(self.reporter.with_times(line, state), [])
+            self.reporter.write(self.reporter.with_times(self.reward_watch.correctness.noted_in(line), state), [])
         elif self.evaluator.is_overdue(state) or self.guard.wants_evaluation(state):
             scores = await self.evaluator.run(state.iteration)
             state.note_scores(scores, self.spec.evaluation)
-            line = self.reporter.relevant[-1].model_copy(update={"eval": scores})
+            line = self.reward_watch.correctness.noted_in(
+                self.reporter.relevant[-1].model_copy(update={"eval": scores})
+            )
             self.reporter.add_scores(await self.guard.observe(state, line))
             await self.checkpointer.prune(state)
 

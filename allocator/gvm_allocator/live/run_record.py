@@ -194,12 +194,12 @@ def _read_samples(content: bytes) -> bytes:
 
 
 def _set_view(comparison: BeforeAndAfter) -> SetView:
-    change, difference = comparison.change, comparison.change.difference
+    change = comparison.change
     return SetView(
-        since=change.since,
-        iteration=change.iteration,
-        change=(difference.value, difference.low, difference.high),
-        verdict=change.verdict,
+        since=comparison.since,
+        iteration=comparison.iteration,
+        change=(change.difference.value, change.difference.low, change.difference.high) if change else None,
+        verdict=change.verdict if change else "",
         reward_change=comparison.reward_change.text if comparison.reward_change else None,
         pairs=tuple(
             (_truncate_texts(before), _truncate_texts(after)) for before, after in comparison.pairs[:_MOST_SAMPLES]

@@ -142,8 +142,8 @@ class SetView(Contract):
 
     since: Count
     iteration: Count
-    change: tuple[float, float, float]
-    """The change in accuracy, and the ends of its 95 % interval."""
+    change: tuple[float, float, float] | None
+    """The change in accuracy, and the ends of its 95 % interval. Null if the run has no accuracy."""
 
     verdict: str
     reward_change: str | None = None

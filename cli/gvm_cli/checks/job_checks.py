@@ -10,6 +10,7 @@ from typing import Annotated
 import typer
 
 from gvm_api.errors import SpecError, SpecWarning, as_error
+from gvm_api.job_file.reward_use import ignored_parts
 from gvm_api.job_file.training_warnings import training_warnings
 from gvm_api.job_models import JobModel
 from gvm_api.load import InvalidJobError, one_line
@@ -107,7 +108,7 @@ def check_job(
         _chat_template,
         _data,
         _code,
-        _acceptance,
+        partial(_acceptance, starts_run=trains and not resumes),
         _training_warnings,
         _one_node_warnings,
         queue_warnings,
@@ -302,9 +303,11 @@ def _code(job: GVMTrainingJob, *, runs_here: bool) -> Iterator[str]:
                 yield SpecWarning(field, reason, f"write {job.spec.code.path.rstrip('/')}/{inside}")
 
 
-def _acceptance(job: GVMTrainingJob, *, runs_here: bool) -> Iterator[str]:  # noqa: ARG001 (like the other checks)
-    """Rewards that can accept nothing, or reject nothing."""
+def _acceptance(job: GVMTrainingJob, *, runs_here: bool, starts_run: bool) -> Iterator[str]:  # noqa: ARG001 (as all)
+    """Rewards that can accept nothing or reject nothing, and parts that a new run would ignore."""
     spec, reward = job.spec, job.spec.reward
+    if starts_run and (error := ignored_parts(spec)):
+        raise error
     if spec.environment is None and any(part.type == "environment" for part in reward.resolved_parts):
         raise SpecError("spec.reward", "type environment needs spec.environment", "add a class or an agent there")
     deciding = {(source.rewards or reward.deciding_first)[0] for source in spec.dataset.sources}

@@ -47,8 +47,8 @@ class Result:
     """The value of spec.allocation.policy in its runs."""
 
     num_seeds: int
-    accuracy: Interval
-    """Accuracy at the last point of the grid of costs."""
+    accuracy: Interval | None
+    """Accuracy at the last point of the grid of costs. None if a run has none."""
 
     reward: Interval | None = None
     """Mean reward at that point. None if a run has not measured it there."""
@@ -226,7 +226,7 @@ def _evaluation_set(groups: Sequence[Group]) -> str:
 def _metric(groups: Sequence[Group]) -> Metric:
     """The mean reward if a job asks for it, and all runs have measured it."""
     runs, name = [run for group in groups for run in group.runs], _evaluation_set(groups)
-    is_asked = any(run.job.spec.evaluation.metric == "reward" for run in runs)
+    is_asked = any(run.metric == "reward" for run in runs)
     return "reward" if is_asked and all(run.curve(name, "reward") for run in runs) else "accuracy"
 
 
@@ -235,7 +235,7 @@ def costs_of_evaluations(run: Run, name: str, spent: Spent) -> FloatArray:
     return _curve(run, name, spent)[0]
 
 
-def _curve(run: Run, name: str, spent: Spent, metric: Metric = "accuracy") -> tuple[FloatArray, FloatArray]:
+def _curve(run: Run, name: str, spent: Spent, metric: Metric | None = None) -> tuple[FloatArray, FloatArray]:
     scored = run.curve(name, metric)
     by_iteration = {line.iteration: cost for line, cost in zip(run.lines, spent(run.lines), strict=True)}
     x = np.array([by_iteration[line.iteration] for line, _, _ in scored], dtype=float)
@@ -274,7 +274,7 @@ def _result(side: _Side, base: _Side, name: str, spent: Spent, limit: float) -> 
         label=side.group.label,
         policy=side.group.runs[0].job.spec.allocation.policy,
         num_seeds=len(side.curves),
-        accuracy=_mean_at(limit, accuracies),
+        accuracy=_mean_at(limit, accuracies) if all(len(cost) for cost, _ in accuracies) else None,
         reward=_mean_at(limit, rewards) if has_rewards else None,
         is_interpolated=side.is_interpolated,
         cost_to_best=side.curves.mean.cost_of(base.curves.mean.best).item(),

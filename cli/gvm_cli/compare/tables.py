@@ -117,7 +117,7 @@ def coarse_remarks(groups: Sequence[Group], comparison: Comparison) -> list[str]
         if costs[0] < comparison.limit < _NEAR * costs[-1]:
             notes.append(
                 f"{run.directory} was not evaluated between {costs[0]:,.0f} and {costs[-1]:,.0f} "
-                f"{comparison.cost.unit}. Accuracy rarely rises in a straight line, so its interpolated value may be "
+                f"{comparison.cost.unit}. A score rarely rises in a straight line, so its interpolated value may be "
                 "far off; lower spec.evaluation.everyIterations."
             )
     return notes
@@ -138,7 +138,7 @@ def _incomplete_remark(run: Run) -> str:
 def result_table(comparison: Comparison) -> Table:
     """Header and one row per group."""
     base, unit, form = comparison.baseline, comparison.cost.unit, comparison.form
-    is_graded = any(result.reward and result.reward.mean != result.accuracy.mean for result in comparison.results)
+    is_graded = any(row.reward and row.accuracy and row.reward.mean != row.accuracy.mean for row in comparison.results)
     others = [metric for metric in FORMATS if metric != comparison.metric and is_graded]
     rows: Table = [
         (

@@ -1,7 +1,7 @@
 """What `gvm eval` prints: each model's results on each set, and their difference from the first model's."""
 
 import json
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import asdict, dataclass
 
 from rich.console import Console
@@ -24,7 +24,8 @@ class Result:
     model: str
     iteration: int | None
     score: EvaluationScore
-    accuracy: Estimate
+    accuracy: Estimate | None
+    """None if the reward does not say which responses are correct."""
     difference: Estimate | None
     """Accuracy minus the first model's, on the same prompts. None for that model itself."""
     reward_difference: Estimate | None
@@ -32,6 +33,8 @@ class Result:
 
 def results_of(by_model: Mapping[str, Evaluated]) -> list[Result]:
     """The results by set, and then by model."""
+    graded = {name for each in by_model.values() for name, on_set in each.sets.items() if on_set.score.has_only_rewards}
+    by_model = {model: _without_accuracy(evaluated, graded) for model, evaluated in by_model.items()}
     first = next(iter(by_model.values()))
     return [
         Result(
@@ -39,13 +42,22 @@ def results_of(by_model: Mapping[str, Evaluated]) -> list[Result]:
             model=model,
             iteration=evaluated.iteration,
             score=evaluated.sets[name].score,
-            accuracy=accuracy_estimate(list(evaluated.sets[name].accuracies.values())),
+            accuracy=None if name in graded else accuracy_estimate(list(evaluated.sets[name].accuracies.values())),
             difference=None if evaluated is first else _difference(first_set, evaluated.sets[name], "accuracy"),
             reward_difference=None if evaluated is first else _difference(first_set, evaluated.sets[name], "reward"),
         )
         for name, first_set in first.sets.items()
         for model, evaluated in by_model.items()
     ]
+
+
+def _without_accuracy(evaluated: Evaluated, names: Collection[str]) -> Evaluated:
+    """One model may have got only 0 and 1 on a set, although another has shown that the reward has other values."""
+    sets = dict(evaluated.sets)
+    for name in names:
+        score = sets[name].score.model_copy(update={"accuracy": None, "standard_error": None})
+        sets[name] = sets[name].model_copy(update={"score": score, "accuracies": {}})
+    return evaluated.model_copy(update={"sets": sets})
 
 
 def _difference(first: EvaluatedSet, second: EvaluatedSet, metric: Metric) -> Estimate | None:
@@ -63,7 +75,7 @@ def as_json(results: Sequence[Result]) -> str:
             "model": result.model,
             "iteration": result.iteration,
             **result.score.model_dump(mode="json"),
-            "interval": [result.accuracy.low, result.accuracy.high],
+            "interval": [result.accuracy.low, result.accuracy.high] if result.accuracy else None,
             "difference": _as_object(result.difference),
             "reward_difference": _as_object(result.reward_difference),
         }
@@ -83,7 +95,7 @@ def print_results(console: Console, results: Sequence[Result]) -> None:
         console.print(f"{name}: {_size(on_set[0].score)}, with 95 % intervals")
         # Two tables, because one with four intervals would not fit a terminal.
         is_graded = any(result.score.is_graded for result in on_set)
-        for row_of in (_accuracy_row, _reward_row) if is_graded else (_accuracy_row,):
+        for row_of in [*([_accuracy_row] if on_set[0].accuracy else []), *([_reward_row] if is_graded else [])]:
             rows = [row_of(result, is_compared=len(on_set) > 1) for result in on_set]
             print_table(console, "", [list(rows[0]), *(list(row.values()) for row in rows)])
         for line in _sentences(on_set):
@@ -105,10 +117,12 @@ def _reward_row(result: Result, *, is_compared: bool) -> dict[str, str]:
         "model": _model(result),
         result.score.label("reward"): score_text(result.score, "reward"),
         **({"paired difference": difference} if is_compared else {}),
+        **({} if result.accuracy else {"mean tokens": f"{result.score.response_tokens_mean:,.0f}"}),
     }
 
 
 def _accuracy_row(result: Result, *, is_compared: bool) -> dict[str, str]:
+    assert result.accuracy is not None
     difference = result.difference.text("+.3f") if result.difference else ""
     return {
         "model": _model(result),
@@ -134,5 +148,5 @@ def _sentences(results: Sequence[Result]) -> Iterator[str]:
         for limit in score_limits(result.score, first, "for the first model", with_unjudged=False):
             yield f"{result.model}: {limit}"
         if num := result.score.num_unjudged:
-            why = result.score.unjudged_message
-            yield f"{result.model}: {counted(num, 'response')} not judged, and counted as wrong ({why})"
+            why, counted_as = result.score.unjudged_message, "wrong" if result.accuracy else "0 or less"
+            yield f"{result.model}: {counted(num, 'response')} not judged, and counted as {counted_as} ({why})"

@@ -9,7 +9,7 @@ from typing import Any
 from gvm_api.figures.early_stop import has_ended
 from gvm_api.figures.evaluations import values_of
 from gvm_api.finite_json import read_object
-from gvm_api.iteration import EvaluationScore, IterationRecord, Metric
+from gvm_api.iteration import METRICS, EvaluationScore, IterationRecord, Metric
 from gvm_api.job_file.small_data import fitted
 from gvm_api.load import InvalidJobError, load_job
 from gvm_api.rewind import Rewind
@@ -94,16 +94,29 @@ class Run:
     def evaluation_sets(self) -> tuple[str, ...]:
         """Names of the evaluation sets in the order of the job."""
         scores = [(name, score) for line in self.evaluated for name, score in line.scores.items()]
-        return tuple(dict.fromkeys(name for name, score in scores if score.accuracy is not None))
+        return tuple(
+            dict.fromkeys(name for name, score in scores if (score.accuracy, score.reward_mean) != (None, None))
+        )
 
     @property
     def is_graded(self) -> bool:
         """Whether a held-out mean reward differs from its accuracy."""
         return any(score.is_graded for line in self.evaluated for score in line.scores.values())
 
-    def curve(self, name: str, metric: Metric = "accuracy") -> list[tuple[IterationRecord, EvaluationScore, float]]:
-        """The records with a result on a set that can be compared with its latest: record, score, result."""
-        values = values_of(self.lines, name, metric)
+    @property
+    def metric(self) -> Metric:
+        """The job's `evaluation.metric`, unless the run has measured only the other one on the first set."""
+        measured = [metric for name in self.evaluation_sets[:1] for metric in METRICS if self.curve(name, metric)]
+        return measured[0] if len(measured) == 1 else self.job.spec.evaluation.metric
+
+    def curve(self, name: str, metric: Metric | None = None) -> list[tuple[IterationRecord, EvaluationScore, float]]:
+        """The records with a result on a set that can be compared with its latest: record, score, result.
+
+        By default the result is the accuracy, or the mean reward if the run has no accuracy.
+        """
+        values = values_of(self.lines, name, metric or "accuracy")
+        if metric is None and not values:
+            values = values_of(self.lines, name, "reward")
         return [(line, line.scores[name], values[line.iteration]) for line in self.lines if line.iteration in values]
 
 

@@ -9,7 +9,7 @@ from typing import Any, Literal
 from gvm_cli.records.run import open_run
 
 Row = dict[str, Any]
-Outcome = Literal["accepted", "rejected", "timeout", "error"]
+Outcome = Literal["accepted", "rejected", "scored", "timeout", "error"]
 Stage = Literal["pilot", "main"]
 SortKey = Literal["n_i", "tokens", "p", "G", "reward"]
 

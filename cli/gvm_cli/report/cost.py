@@ -79,7 +79,7 @@ def cost_table(run: Run) -> Table:
 def _accept_rate(run: Run) -> Table:
     """No row if it would only repeat the reward."""
     judged = [line for line in since_code_change(run.lines) if line.accept_rate is not None]
-    if all(map(accept_rate_repeats_reward, judged)):
+    if run.lines[-1].has_only_rewards or all(map(accept_rate_repeats_reward, judged)):
         return []
     span = "first with the reward's current code" if code_change(run.lines) else "first"
     return [("accept rate", f"{judged[0].accept_rate:.1%} to {judged[-1].accept_rate:.1%}", f"{span}, last iteration")]
@@ -102,7 +102,7 @@ def problem_table(run: Run) -> Table:
         worst[name] = max(worst.get(name, 0.0), score.unjudged_fraction)
     for name, fraction in worst.items():
         if fraction:
-            remark = "of an evaluation at most; they count as wrong, so its accuracy is too low"
+            remark = "of an evaluation at most; they count as wrong, so its score may be too low"
             rows.append((f"not judged in {name}", percent(fraction), remark))
     for target, read in _RETRIES.items():
         count = _sum_if_recorded(lines, read)

@@ -7,7 +7,8 @@ _TERMS = (
     (
         "accuracy",
         "Share of accepted responses on a held-out set. Responses that could not be judged count as wrong. Measured "
-        "every few iterations, at the end, and by default before training.",
+        "every few iterations, at the end, and by default before training. A reward of your own has one if the job "
+        "sets reward.acceptThreshold, or as long as all its values are 0 or 1.",
     ),
     (
         "mean reward",

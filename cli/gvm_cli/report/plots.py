@@ -34,7 +34,7 @@ def section_plots(run: Run, data: ChartData, section: Section) -> list[Plot]:
 
 def convergence(run: Run, data: ChartData) -> Figure | None:
     """The job's metric by iteration and by generated tokens, next to each other."""
-    chart = ACCURACY if run.job.spec.evaluation.metric == "accuracy" else replace(HELD_OUT_REWARD, only_if="")
+    chart = ACCURACY if run.metric == "accuracy" else replace(HELD_OUT_REWARD, only_if="")
     if not data.curves(chart):
         return None
     figure, both_axes = new_figure(y=chart.unit, columns=2)

@@ -15,7 +15,7 @@ from gvm_cli.terminal import printable
 
 _NUM_SAMPLES, _NUM_PAIRS = 8, 4
 _MOST_CHARACTERS = 1500
-_OUTCOMES = ("accepted", "rejected", "timeout", "error")
+_OUTCOMES = ("accepted", "rejected", "scored", "timeout", "error")
 _VERDICTS = {"accepted": "good", "rejected": "bad"}
 
 
@@ -71,7 +71,7 @@ def before_and_after_cards(name: str, comparison: BeforeAndAfter) -> list[Card]:
     """For a few prompts of a set, the response in the first evaluation, and that in the last."""
     whens = [
         f"after iteration {iteration:,}" if iteration else comparison.start
-        for iteration in (comparison.change.since, comparison.change.iteration)
+        for iteration in (comparison.since, comparison.iteration)
     ]
     return [
         replace(

@@ -56,9 +56,9 @@ def _achievement(run: Run, compared: Compared) -> str:
         return f"{unchanged[0].upper()}{unchanged[1:]}. The run took {_cost(run.lines[-1])}."
     cost = _cost(run.lines[-1])
     if not run.evaluation_sets:
-        return f"{cost}. Accuracy was not measured; add spec.evaluation.datasets to the job."
+        return f"{cost}. No score was measured; add spec.evaluation.datasets to the job."
     name = run.evaluation_sets[0]
-    metric = run.job.spec.evaluation.metric if run.curve(name, "reward") else "accuracy"
+    metric = run.metric
     scored, form = run.curve(name, metric), FORMATS[metric]
     (start, _, first), (line, _, last) = scored[0], scored[-1]
     if len(scored) == 1:

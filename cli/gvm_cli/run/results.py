@@ -95,8 +95,11 @@ def _held_out_rows(run: RunDirectory, spec: JobSpec, lines: Sequence[IterationRe
     last = scores[max(scores)]
     accuracy, reward = (_describe_change(run, lines, name, metric) for metric in METRICS)
     limits = limits_in_run(lines, name, with_unjudged=False)
+    remarks = list(filter(None, [scoring_change(lines, name), *limits]))
+    if last.has_only_rewards:
+        return {f"{last.label('reward')} {name}": "\n".join([reward, *remarks])}
     return {
-        f"accuracy {name}": "\n".join(filter(None, [accuracy, scoring_change(lines, name), *limits])),
+        f"accuracy {name}": "\n".join(filter(None, [accuracy, *remarks])),
         f"{last.label('reward')} {name}": "equal to the accuracy" if reward and reward == accuracy else reward,
     }
 

@@ -45,7 +45,7 @@ def samples(
         ),
     ] = False,
     changed: Annotated[
-        bool, typer.Option("--changed", help="Like --eval, but only prompts whose accuracy has changed.")
+        bool, typer.Option("--changed", help="Like --eval, but only prompts whose score has changed.")
     ] = False,
     prompt: Annotated[str | None, typer.Option(help="ID of a prompt.")] = None,
     source: Annotated[str | None, typer.Option(help="Name of one of dataset.sources, or of an evaluation set.")] = None,

@@ -1,7 +1,8 @@
 """`gvm samples --eval`: the responses to the same held-out prompt in several evaluations."""
 
-from collections import Counter
-from collections.abc import Mapping, Sequence
+import math
+from collections import defaultdict
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
 
@@ -56,7 +57,10 @@ def by_prompt(
     matching = find(run_dir, {last: files[last]}, replace(query, limit=0), keys)
     prompts = list(dict.fromkeys(map(_prompt, matching)))
     if only_changed:
-        before, after = (_num_accepted(run_dir, {iteration: files[iteration]}) for iteration in (min(files), last))
+        columns_read = ("source", "prompt_id", "outcome", "reward")
+        ends = [list(find(run_dir, {at: files[at]}, Query(), columns_read)) for at in (min(files), last)]
+        graded = {row["source"] for row in ends[1] if row["outcome"] == "scored"}
+        before, after = (_totals(rows, graded) for rows in ends)
         prompts = [prompt for prompt in prompts if before.get(prompt, 0) != after.get(prompt, 0)]
     chosen: dict[tuple[str, str], list[Row]] = {prompt: [] for prompt in prompts[: query.limit or None]}
     for row in find(run_dir, files, Query(prompt_id=query.prompt_id, source=query.source), columns):
@@ -70,5 +74,9 @@ def _prompt(row: Row) -> tuple[str, str]:
     return row["source"], row["prompt_id"]
 
 
-def _num_accepted(run_dir: Path, files: Mapping[int, Path]) -> Mapping[tuple[str, str], int]:
-    return Counter(map(_prompt, find(run_dir, files, Query(outcome="accepted"), ("source", "prompt_id"))))
+def _totals(rows: Sequence[Row], graded: Collection[str]) -> Mapping[tuple[str, str], float]:
+    """Each prompt's number of accepted responses, or the sum of its rewards in a set without verdicts."""
+    values = defaultdict(list)
+    for row in rows:
+        values[_prompt(row)].append(row["reward"] or 0.0 if row["source"] in graded else row["outcome"] == "accepted")
+    return {prompt: math.fsum(each) for prompt, each in values.items()}

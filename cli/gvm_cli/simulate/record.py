@@ -160,6 +160,8 @@ def _batch(
     counts: defaultdict[str, IntArray] = defaultdict(lambda: np.zeros(4, np.int64))
     for row in samples:
         verdict, num_tokens = row["outcome"], row["num_tokens"] or 0
+        if verdict == "scored":
+            raise ValueError("the run has no acceptance rates, because its reward is graded and has no acceptThreshold")
         counts[row["prompt_id"]] += (1, verdict in ("accepted", "rejected"), verdict == "accepted", num_tokens)
     sizes, judged, accepted, tokens = np.array([counts[prompt_id] for prompt_id in plan.prompt_ids]).T
     estimated = clip_rates(np.nan_to_num(np.array(plan.accept_rates), nan=0.5))

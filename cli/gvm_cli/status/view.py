@@ -151,11 +151,12 @@ def _head(job: Manifest, status: JobStatus, now: datetime) -> list[Text]:
     metadata = job["metadata"]
     title = Text.assemble((metadata["name"], "bold"), f" in {metadata['namespace']}  ", _phase(status))
     title.append(f"  {_age(metadata.get('creationTimestamp'), now)} old")
+    has_verdicts = status.progress.accuracy is not None or status.progress.eval_reward is None
     figures = {
         "iteration": _iterations(status),
-        "accuracy": _number(status.progress.accuracy, ".3f"),
+        **({"accuracy": _number(status.progress.accuracy, ".3f")} if has_verdicts else {}),
         **({"held-out mean reward": status.progress.eval_reward.text} if status.progress.eval_reward else {}),
-        "accept rate": _number(status.progress.accept_rate, ".3f"),
+        **({"accept rate": _number(status.progress.accept_rate, ".3f")} if has_verdicts else {}),
         "variance ratio": _variance_ratio(status),
         "samples/s": _number(status.progress.samples_per_second, ".0f"),
         "restarts": str(status.restarts),

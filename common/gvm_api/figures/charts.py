@@ -62,7 +62,7 @@ CHARTS = (
                 "derived.values.sampled_reward",
                 "mean",
                 colour=0,
-                remark="Sampling harder prompts lowers the samples’ mean even while accuracy rises.",
+                remark="Sampling harder prompts can lower the samples’ mean even while the model improves.",
             ),
             Series(
                 "reward_std",
@@ -153,7 +153,7 @@ CHARTS = (
         on_page="pass-at",
         in_report="pass_at_k",
         title="pass@k on held-out prompts",
-        caption="Chance that at least one of k samples is accepted. If it falls while accuracy rises, the model is "
+        caption="Chance that at least one of k samples is accepted. If it falls while accuracy rises, the model may be "
         "losing variety.",
         unit="pass@k",
         scale="share",
@@ -366,8 +366,8 @@ CHARTS = (
         section="time",
         on_page="samples-per-second",
         title="Samples per second",
-        caption="Training samples divided by the time it took to generate them. It should be steady. A dip means a "
-        "slow server or long responses.",
+        caption="Training samples divided by the time it took to generate them. It should be steady. After a dip, look "
+        "for a slow server or long responses.",
         unit="samples / second",
         series=(Series("samples_per_second", "samples per second"),),
     ),

@@ -133,8 +133,8 @@ def choice_warning(spec: JobSpec, lines: Sequence[IterationRecord]) -> str:
     verdict = "no more" if choice.chosen <= choice.random else "hardly more"
     if is_behind:
         verdict = "fewer"
-    cause = _likely_cause(spec, choice, is_behind=is_behind, is_graded=is_graded)
-    return f"choosing prompts has found {verdict} useful groups than chance would ({shares}): {cause}"
+    advice = _advice(spec, choice, is_behind=is_behind, is_graded=is_graded)
+    return f"choosing prompts has found {verdict} useful groups than chance would ({shares}): {advice}"
 
 
 def _threshold_warning(spec: JobSpec, lines: Sequence[IterationRecord]) -> str:
@@ -154,14 +154,14 @@ def _threshold_warning(spec: JobSpec, lines: Sequence[IterationRecord]) -> str:
     )
 
 
-def _likely_cause(spec: JobSpec, choice: Choice, *, is_behind: bool, is_graded: bool) -> str:
+def _advice(spec: JobSpec, choice: Choice, *, is_behind: bool, is_graded: bool) -> str:
     allocation = spec.allocation
     if is_behind and is_graded and allocation.facts.predicts != "groups":
         return "rewards differ, but gvm_select only sees whether they reach reward.acceptThreshold; use gvm_auto"
     if is_behind and allocation.known_rates is not None:
-        return "allocation.knownRates probably do not fit this model; remove them"
+        return "try it without allocation.knownRates, which may not fit this model"
     if is_behind:
-        return "the model probably changes faster than the estimates can follow; raise allocation.exploration"
+        return "try a higher allocation.exploration, in case the model changes faster than the estimates"
     if choice.random >= _LITTLE_ROOM:
         return "nearly every group is useful anyway, so there is little to gain"
     if choice.random <= _TOO_RARE and is_graded:
@@ -172,9 +172,9 @@ def _likely_cause(spec: JobSpec, choice: Choice, *, is_behind: bool, is_graded: 
     if choice.random <= _TOO_RARE:
         return "hardly any prompt gives one, so there is nothing to choose"
     if not allocation.predicts_groups:
-        return "prompts probably come back too rarely; use gvm_auto with its predictions, or allocation.knownRates"
+        return "try gvm_auto with its predictions, or allocation.knownRates"
     return (
-        "probably too few prompts are clearly useless, or their difficulty does not show in their text; "
+        "too few prompts may be clearly useless, or their difficulty may not show in their text; "
         "in the second case, allocation.knownRates would help"
     )
 

@@ -6,7 +6,7 @@ from dataclasses import dataclass, replace
 from typing import Any
 
 from gvm_api.figures.derived import derive
-from gvm_api.figures.evaluations import since_code_change, superseded
+from gvm_api.figures.evaluations import scores_of, since_code_change, superseded, values_of
 from gvm_api.figures.series import Chart, Series, Style
 from gvm_api.figures.variance import RECENT_ITERATIONS
 from gvm_api.iteration import IterationRecord
@@ -43,6 +43,11 @@ class ChartData:
         for name in {name for line in lines for name in line.scores}:
             for iteration in superseded(lines, name):
                 del by_iteration[iteration]["eval"][name]
+            for iteration in scores_of(lines, name).keys() - values_of(lines, name, "accuracy").keys():
+                by_iteration[iteration]["eval"][name]["accuracy"] = None
+        if any(line.has_only_rewards for line in lines):
+            for record in self._records:
+                record["accept_rate"] = None
 
     def curves(self, chart: Chart) -> list[Curve]:
         """The lines of a chart that have values. Empty if the chart is not shown."""

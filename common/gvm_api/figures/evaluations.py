@@ -127,8 +127,14 @@ def code_change(lines: Sequence[IterationRecord]) -> str:
 
 
 def values_of(lines: Sequence[IterationRecord], name: str, metric: Metric) -> dict[int, float]:
-    """One metric of `scores_of`, wherever it was measured."""
-    return {at: value for at, score in scores_of(lines, name).items() if (value := score.value(metric)) is not None}
+    """One metric of `scores_of`, wherever it was measured.
+
+    Once a reward has turned out not to say what is correct, the earlier accuracies mean nothing either.
+    """
+    scores = scores_of(lines, name)
+    if metric == "accuracy" and any(score.has_only_rewards for score in scores.values()):
+        return {}
+    return {at: value for at, score in scores.items() if (value := score.value(metric)) is not None}
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)

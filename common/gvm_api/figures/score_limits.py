@@ -18,12 +18,14 @@ def score_limits(
         where: names that one, as in "before training".
         with_unjudged: false if the caller reports the responses that were not judged, with their cause.
     """
+    result = "count as 0, or as the lowest reward" if score.has_only_rewards else "count as wrong"
     limits = [*_cut_off(score, other, where), *_left_out(score)]
     if with_unjudged and score.unjudged_fraction:
-        limits.append(f"{percent(score.unjudged_fraction)} of the responses were not judged, and count as wrong")
+        limits.append(f"{percent(score.unjudged_fraction)} of the responses were not judged, and {result}")
     if score.num_penalised and score.num_samples:
         failed = percent(score.num_penalised / score.num_samples)
-        limits.append(f"{failed} of the responses ended in an error or a timeout, and count as wrong")
+        penalty = "got reward.failureReward" if score.has_only_rewards else "count as wrong"
+        limits.append(f"{failed} of the responses ended in an error or a timeout, and {penalty}")
     if score.overlap_remark:
         limits.append(score.overlap_remark)
     return limits
@@ -59,25 +61,6 @@ def _cut_off(score: EvaluationScore, other: EvaluationScore | None, where: str) 
         yield clause
         return
     yield f"{clause} ({'not recorded' if other.cut_off_fraction is None else percent(other.cut_off_fraction)} {where})"
-    if _gains_by_finishing(other, score):
-        yield "the gain in accuracy is mostly that fewer responses are cut off"
-    elif _gains_by_finishing(score, other):
-        yield "the loss in accuracy is mostly that more responses are cut off"
-
-
-def _gains_by_finishing(before: EvaluationScore, after: EvaluationScore) -> bool:
-    """Whether the responses that are no longer lost to the limit make up more than half of a gain.
-
-    They are taken to be correct as often as all the responses of both evaluations that were not lost.
-    """
-    lost_before, lost_after = before.cut_off_wrong_fraction, after.cut_off_wrong_fraction
-    if lost_before is None or lost_after is None or before.accuracy is None or after.accuracy is None:
-        return False
-    gain, recovered = after.accuracy - before.accuracy, lost_before - lost_after
-    if min(gain, recovered) < NOTABLE:
-        return False
-    accuracy_if_finished = (before.accuracy + after.accuracy) / (2 - lost_before - lost_after)
-    return recovered * accuracy_if_finished > gain / 2
 
 
 def _left_out(score: EvaluationScore) -> Iterator[str]:

@@ -48,6 +48,6 @@ def sft_progress(line: IterationRecord) -> SftProgress | None:
         step=sft.step,
         max_steps=sft.max_steps,
         loss=sft.losses[-1] if sft.losses else None,
-        accuracy_before=before.accuracy if before else None,
+        accuracy_before=before.accuracy if before and not (after and after.has_only_rewards) else None,
         accuracy_after=after.accuracy if after else None,
     )

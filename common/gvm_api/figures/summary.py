@@ -26,7 +26,7 @@ UNMOVED = "the model is unchanged"
 UNCHANGED = f"no update was made; {UNMOVED}"
 UNCHANGED_SINCE_SFT = f"{UNCHANGED} since SFT"
 LEGEND = (
-    "accuracy is measured on held-out prompts; reward and len (tokens) are means\n"
+    "accuracy or mean reward: on held-out prompts; reward and len (tokens) are means\n"
     "over the training samples; with groups, entropy only covers those trained on;\n"
     "under gvm_auto and gvm_select, reward is an estimate over all prompts;\n"
     "gradient: share of sampled prompts that gave one"
@@ -45,12 +45,12 @@ def summary_line(line: IterationRecord, max_iterations: int, *, width: int | Non
         iteration  4/20  accuracy 0.807  reward 0.677  len   48  gradient  44 %   6.1 s  entropy 0.033
           KL to old policy 0.005  19.2k tokens     91 samples/s  loss -0.395  (sampling 2.9)
     """
-    accuracy, length = next(iter(_accuracies(line).values()), None), finite(line.response_tokens_mean)
+    length = finite(line.response_tokens_mean)
     seconds = f"{_seconds(finite(line.stage_seconds('total'))):>6}"
     with_gradient = finite(gradient_share([line]))
     columns = [
         f"iteration {line.iteration:>{len(str(max_iterations))}}/{max_iterations}".ljust(len(_BEFORE)),
-        f"accuracy {_format_padded(accuracy, '.3f', 5)}",
+        _held_out_column(line),
         f"reward {_format_to_width(training_reward(line), 5)}{' (judged only)' if reward_caveat([line]) else ''}",
         f"len {MISSING if length is None else _length(length):>4}",
         *([f"KL to teacher {_format_to_width(line.teacher_kl, 5)}"] if line.teacher_kl is not None else []),
@@ -65,7 +65,7 @@ def summary_line(line: IterationRecord, max_iterations: int, *, width: int | Non
         f"{compact(_generated_tokens(line)):>5} tokens",
         f"{compact(finite(line.samples_per_second)):>5} samples/s",
     ]
-    if not accept_rate_repeats_reward(line):
+    if not (line.has_only_rewards or accept_rate_repeats_reward(line)):
         columns.append(f"accepted {_format_padded(finite(line.accept_rate), '.3f', 5)}")
     if not is_loss_noise(line):
         columns.append(f"loss {_format_to_width(line.loss, 6, sign='+')}")
@@ -78,6 +78,13 @@ def summary_line(line: IterationRecord, max_iterations: int, *, width: int | Non
     while width is not None and len(columns) > 1 and len("  ".join(columns)) > width:
         columns.pop()
     return "  ".join(columns).rstrip()
+
+
+def _held_out_column(line: IterationRecord) -> str:
+    score = next(iter((line.eval or {}).values()), None)
+    if (score or line).has_only_rewards:
+        return f"mean reward {_format_to_width(score.reward_mean if score else None, 5)}"
+    return f"accuracy {_format_padded(finite(score.accuracy) if score else None, '.3f', 5)}"
 
 
 def remarks(line: IterationRecord, earlier: Iterable[IterationRecord] = ()) -> list[str]:
@@ -101,7 +108,11 @@ def remarks(line: IterationRecord, earlier: Iterable[IterationRecord] = ()) -> l
 
 
 def _evaluations(line: IterationRecord) -> list[str]:
-    others = [f"{name} {_format_padded(value, '.3f', 0)}" for name, value in list(_accuracies(line).items())[1:]]
+    others = [
+        f"{name} {_format_padded(finite(score.accuracy) if score else None, '.3f', 0)}"
+        for name, score in list((line.eval or {}).items())[1:]
+        if not (score and score.has_only_rewards)
+    ]
     passes = [
         f"{name}: " + ", ".join(f"pass@{k} {_format_padded(chance, '.3f', 0)}" for k, chance in score.pass_at.items())
         for name, score in line.scores.items()
@@ -217,7 +228,10 @@ def why_unchanged(lines: Sequence[IterationRecord]) -> str:
     if not num_samples:
         return "no response was sampled; raise spec.allocation.samplesPerPrompt"
     responses = counted(num_samples, "response")
-    if rate is None:
+    if lines[-1].has_only_rewards:
+        causes = [f"{responses} were scored, but no prompt's responses gave a gradient"]
+        causes += ["the algorithm needs different rewards among the responses to one prompt"]
+    elif rate is None:
         why = next((line.unjudged_message for line in reversed(lines) if line.unjudged_message), None)
         causes = [f"none of {responses} could be judged" + (f" ({shortened(why)})" if why else "")]
     elif rate == 0:
@@ -245,10 +259,6 @@ def accept_rate(lines: Sequence[IterationRecord]) -> float | None:
 def unjudged_fraction(line: IterationRecord) -> float | None:
     """Share of an iteration's samples that could not be judged. None if nothing was sampled."""
     return (line.num_samples - line.num_judged) / line.num_samples if line.num_samples else None
-
-
-def _accuracies(line: IterationRecord) -> dict[str, float | None]:
-    return {name: finite(score.accuracy) if score else None for name, score in (line.eval or {}).items()}
 
 
 def _generated_tokens(line: IterationRecord) -> float | None:

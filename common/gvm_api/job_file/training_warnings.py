@@ -16,7 +16,7 @@ from gvm_api.job_file.recommended import (
 from gvm_api.job_file.small_data import idle_updates
 from gvm_api.rounds import GROUP, selection_uses_prices, usual_width
 from gvm_api.spec import JobSpec
-from gvm_api.spec.training import MAX_PROMPTS, WITH_BASELINES
+from gvm_api.spec.training import MAX_PROMPTS
 
 _MEDIAN_ENTRY = 7.6
 """Median entry of the gradient of n sampled tokens' log-probabilities, times √(parameters / n). Measured on
@@ -35,7 +35,7 @@ _TIGHT_CLIP = 0.1
 
 def training_warnings(spec: JobSpec, num_parameters: int | None) -> list[str]:
     """The warnings for a job whose model has `num_parameters`, or None if that is unknown."""
-    checks = (_ignored_parts, _groups_of_one, _wide_bounds, _tight_clip, _baseline_cost_warnings, _unpriced_teacher)
+    checks = (_groups_of_one, _wide_bounds, _tight_clip, _baseline_cost_warnings, _unpriced_teacher)
     return [
         *(warning for check in checks for warning in check(spec)),
         *_unworkable_rates(spec),
@@ -98,29 +98,10 @@ def _long_warmup(spec: JobSpec) -> Iterator[str]:
         )
 
 
-def _ignored_parts(spec: JobSpec) -> Iterator[str]:
-    algorithm, reward = spec.algorithm, spec.reward
-    has_others = len(reward.parts) > 1 and any(part.weight for part in reward.parts if part.name != reward.accept_by)
-    if spec.counts_rewards or not has_others or not algorithm.trains_on_reward:
-        return
-    if algorithm.family == "raft":
-        why, fix = f"{algorithm.name} trains on accepted responses, whatever their rewards", "name: grpo"
-    elif algorithm.name in WITH_BASELINES:
-        why, fix = "algorithm.partialCredit is false", "partialCredit: true"
-    else:
-        why, fix = f"{algorithm.name} has no partial credit under policy {spec.allocation.policy}", "name: grpo"
-    yield SpecWarning(
-        "spec.reward.parts",
-        f"only acceptBy ({reward.accept_by}) is trained on, and the other parts are just reported, because {why}",
-        f"to train on their weighted sum, set algorithm.{fix}",
-    )
-
-
 def _groups_of_one(spec: JobSpec) -> Iterator[str]:
     comparing = {part.name for part in spec.reward.resolved_parts if part.scope == "group"}
     for at, data in enumerate(spec.evaluation.datasets):
-        of_source = () if (source := data.source_in(spec.dataset)) is None else spec.dataset.sources[source].rewards
-        asked = data.rewards or of_source or spec.reward.deciding_first
+        asked = spec.reward.parts_for(data, spec.dataset)
         if data.samples == 1 and comparing.intersection(asked if spec.evaluation.metric == "reward" else asked[:1]):
             yield SpecWarning(
                 f"spec.evaluation.datasets[{at}].samples",

@@ -200,7 +200,7 @@ def _algorithm(spec: JobSpec) -> Iterator[_UnusedFields]:
             f"with oldLogprobs rollout, because the clipped ratio of {algorithm.name} already corrects for the servers"
         )
         yield _UnusedFields("algorithm", "importanceCap", why, "remove it, or set oldLogprobs: learner")
-    if all(part.is_built_in for part in spec.reward.resolved_parts) and 0 < spec.reward.accept_threshold < 1:
+    if all(part.is_built_in for part in spec.reward.resolved_parts) and 0 < (spec.reward.accept_threshold or 1) < 1:
         yield _UnusedFields("reward", "acceptThreshold", f"with type {spec.reward.type}, whose rewards are 0 or 1")
     judges = {"reward": spec.reward} | {f"reward.parts.{at}": part for at, part in enumerate(spec.reward.parts)}
     for section, judge in judges.items():

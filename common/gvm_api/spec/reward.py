@@ -1,7 +1,8 @@
 """How responses are judged: `reward`."""
 
+import math
 import re
-from typing import Annotated, Any, Literal
+from typing import TYPE_CHECKING, Annotated, Any, Literal
 
 from pydantic import Field
 
@@ -11,12 +12,29 @@ from gvm_api.spec.affects import Learning, Limits, Pods
 from gvm_api.spec.rules.rewards import JUDGE, REWARD
 from gvm_api.spec.values import Name, Positive, Template
 
+if TYPE_CHECKING:
+    from gvm_api.spec.data import DatasetSpec, EvaluationDataset
+
 Label = Annotated[str, Field(min_length=1, max_length=40, pattern=r"^[a-z0-9]([a-z0-9_-]*[a-z0-9])?$")]
 """A name in metrics and reports."""
 Seconds = Annotated[float, Field(gt=0)]
 Concurrency = Annotated[int, Field(ge=1, le=4096)]
 Signature = Literal["plain", "trl", "trl_chat", "verl"]
 Difference = Literal["case", "fullStop"]
+
+
+def reaches(value: float, threshold: float) -> bool:
+    """Whether a reward is at least the threshold, apart from rounding errors up to those of a float32."""
+    return value >= threshold or _is_close(value, threshold)
+
+
+def is_verdict(value: float) -> bool:
+    """Whether a reward is 0 or 1, apart from rounding errors."""
+    return _is_close(value, 0.0) or _is_close(value, 1.0)
+
+
+def _is_close(first: float, second: float) -> bool:
+    return math.isclose(first, second, rel_tol=2e-7, abs_tol=1e-12)
 
 
 class Judge(SpecPart):
@@ -45,8 +63,8 @@ class Judge(SpecPart):
 
     scope: Learning[Literal["response", "group"] | None] = UNSET
     """What one call of `function` gets. group: all responses to a prompt, in lists as in TRL, so that it can compare
-    them; timeoutSeconds and concurrency then count groups. Unset: one response, and `gvm validate` warns if the
-    function compares responses."""
+    them; timeoutSeconds and concurrency then count groups. Unset: one response, and a function that is found
+    to compare responses is refused."""
 
     arguments: Learning[dict[str, Any]] = Field(default_factory=dict)
     """python: further keyword arguments. A function or class that takes just these is called once, and has to return
@@ -127,9 +145,17 @@ class RewardPart(Judge):
 
     @property
     def threshold(self) -> float:
-        """`accept_threshold` of one of the `resolved_parts`."""
-        assert self.accept_threshold is not None
-        return self.accept_threshold
+        """`accept_threshold` of one of the `resolved_parts`, or else that of a reward of 0 or 1."""
+        return 1.0 if self.accept_threshold is None else self.accept_threshold
+
+    @property
+    def defines_correct(self) -> bool:
+        """Whether the job says which values of one of the `resolved_parts` are those of a correct response."""
+        return self.is_built_in or self.accept_threshold is not None
+
+    def accepts(self, value: float) -> bool:
+        """Whether a value reaches `threshold`."""
+        return reaches(value, self.threshold)
 
     @property
     def seconds(self) -> float:
@@ -164,9 +190,9 @@ class RewardSpec(Judge):
     """The whole reward of a response that makes the reward or the environment fail or time out, twice, while they work
     for others. It counts as rejected. Outages never count. Unset: it is not judged, and so never penalised."""
 
-    accept_threshold: Learning[float] = 1.0
-    """Responses with at least this reward count as accepted; with `parts`, the reward of `acceptBy` counts, before its
-    weight. The budget is divided by acceptance rates, and raft and raftpp train only on accepted responses."""
+    accept_threshold: Learning[float | None] = 1.0
+    """The lowest reward of a correct response; with `parts`, that of `acceptBy`, before its weight. Unset: 1 is
+    correct, as long as all rewards are 0 or 1. Otherwise there is no accuracy, and raft, raftpp and passAt refuse."""
 
     timeout_seconds: Limits[Seconds] = 5.0
     """Seconds allowed for judging one response, or for one request to a service. After that the response counts as a
@@ -208,6 +234,11 @@ class RewardSpec(Judge):
     def deciding_first(self) -> list[str]:
         """Names of the `resolved_parts`, beginning with the one that decides acceptance."""
         return sorted([part.name for part in self.parts], key=lambda name: name != self.accept_by) or ["reward"]
+
+    def parts_for(self, data: "EvaluationDataset", dataset: "DatasetSpec") -> list[str]:
+        """Names of the `resolved_parts` that judge an evaluation set, beginning with the one that decides."""
+        of_source = () if (source := data.source_in(dataset)) is None else dataset.sources[source].rewards
+        return list(data.rewards or of_source or self.deciding_first)
 
     @property
     def header_variables(self) -> list[str]:

@@ -66,13 +66,13 @@ def validate(*settings):
 
 def test_validate_says_if_no_threshold_separates_them():
     init(THINK, "only_form")
-    assert "no acceptThreshold separates right from wrong" in validate()
+    assert "a right answer gets no more than a wrong one" in validate()
 
 
 def test_validate_names_a_threshold_that_accepts_a_wrong_answer():
     init(THINK, "with_form")
     said = validate("acceptThreshold=1")
-    assert ("1 makes wrong answers count as correct" in said, "set it to 1.5" in said) == (True, True)
+    assert ("1 makes wrong answers count as correct" in said, "1.5" in said) == (True, False)
 
 
 @pytest.mark.parametrize(

@@ -36,10 +36,9 @@ def test_a_folder_of_code_that_is_not_here_is_a_warning_for_a_cluster_and_an_err
 @pytest.mark.usefixtures("dry_runs")
 def test_a_reward_part_that_is_not_here_is_named():
     parts = [{"name": "right", "type": "exact"}, {"name": "tidy", "type": "python", "function": "elsewhere:tidy"}]
-    result = validate({"spec/reward": {"parts": parts, "acceptBy": "right"}})
+    result = validate({"spec/reward": {"parts": parts, "acceptBy": "right"}, "spec/algorithm/name": "grpo"})
     assert result.exit_code == 0
     assert "spec.reward.parts[1].function 'elsewhere:tidy' was not checked" in result.stderr
-    assert "only acceptBy (right) is trained on" in result.stderr
 
 
 @pytest.mark.parametrize(
@@ -92,6 +91,7 @@ def test_an_evaluation_that_gives_a_comparing_reward_single_samples_is_named(met
     result = validate(
         {
             "spec/reward": {"parts": [{"name": "right"}, RANKED | {"name": "rank"}], "acceptBy": "right"},
+            "spec/algorithm/name": "grpo",
             "spec/allocation": {"policy": "gvm_select", "minSamples": 2},
             "spec/evaluation": {"metric": metric, "datasets": [{"name": "test", "path": "org/test", **fields}]},
         }

@@ -29,7 +29,6 @@ from gvm_cli.status import view
 
 SPEC = job_spec(evaluation={"datasets": [{"name": "heldout", "path": "e"}]}, reward=PYTHON)
 CUT_OFF = "10 % of the responses were cut off at the length limit"
-GAIN = "the gain in accuracy is mostly that fewer responses are cut off"
 LEFT_OUT = "28 of 128 rows were left out for exceeding dataset.maxPromptTokens"
 
 
@@ -70,7 +69,8 @@ def test_log_table_report_card_and_live_page_show_the_limits(tmp_path):
         " ".join(card.evaluation(RunDirectory(tmp_path), SPEC, run.lines, chosen)),
         RunRecord(tmp_path).evaluations()[1].decode(),
     ):
-        assert all(limit in text for limit in (f"{CUT_OFF} (40 % before training)", GAIN, LEFT_OUT)), text
+        assert all(limit in text for limit in (f"{CUT_OFF} (40 % before training)", LEFT_OUT)), text
+        assert "mostly that" not in text, "nothing has shown what the responses that were cut off would have got"
 
 
 def test_a_comparison_shows_them_against_the_baseline(tmp_path):
@@ -78,7 +78,7 @@ def test_a_comparison_shows_them_against_the_baseline(tmp_path):
         Group(label=name, runs=(run_with(tmp_path / name, last),)) for name, last in (("a", BEFORE), ("b", AFTER))
     ]
     assert limit_remarks(groups, compare_groups(groups, "a", "tokens"))[1] == (
-        f"In {tmp_path}/b after iteration 2, {CUT_OFF} (40 % in {tmp_path}/a); {GAIN}; {LEFT_OUT}."
+        f"In {tmp_path}/b after iteration 2, {CUT_OFF} (40 % in {tmp_path}/a); {LEFT_OUT}."
     )
 
 
@@ -89,7 +89,7 @@ def test_gvm_eval_and_gvm_status_show_them():
         for name, result in (("old", BEFORE), ("new", AFTER))
     }
     print_results(console, results_of(models))
-    assert f"new: {CUT_OFF} (40 % for the first model)\nnew: {GAIN}\nnew: {LEFT_OUT}" in console.export_text()
+    assert f"new: {CUT_OFF} (40 % for the first model)\nnew: {LEFT_OUT}" in console.export_text()
     job = {"metadata": {"name": "a", "namespace": "b"}, "status": {"progress": {"scoreLimits": LEFT_OUT}}}
     console.print(view.detail(job, [], now), view.table([job], "b", now))
     assert console.export_text().count(LEFT_OUT) == 2
@@ -102,7 +102,7 @@ def test_gvm_eval_and_gvm_status_show_them():
         (score(0.5, None), score(0.6, None), []),
         (score(0.5, None), score(0.8, 0.1), [f"{CUT_OFF} (not recorded then)"]),
         (score(0.2, 0.2), score(0.8, 0.1), [f"{CUT_OFF} (20 % then)"]),
-        (score(0.0, 1.0), score(0.8, 0.1), [f"{CUT_OFF} (100 % then)", GAIN]),
+        (score(0.0, 1.0), score(0.8, 0.1), [f"{CUT_OFF} (100 % then)"]),
         (score(0.7, 0.8, cut_off_wrong_fraction=0.1), score(0.8, 0.1), [f"{CUT_OFF} (80 % then)"]),
         (None, score(0.8, 0.0, num_unanswered=1), ["1 of 101 rows was left out for having no answer"]),
     ],

@@ -23,6 +23,7 @@ from gvm_trainer.datatypes.samples import Group, Outcome, Prompt
 from gvm_trainer.prompts.prompt_set import PromptSet
 from gvm_trainer.records.run_writer import Records
 from gvm_trainer.rewards import Verdict
+from gvm_trainer.rewards.correctness import Correctness
 from gvm_trainer.rollouts.client import RolloutClient
 from gvm_trainer.rollouts.messages import Completion, SampleRequest, SamplingParams
 from gvm_trainer.steps.evaluation import Evaluator, merge_repeats, score
@@ -89,6 +90,7 @@ def run(
             reporter=SimpleNamespace(timed=nullcontext, fraction=lambda _, fraction: fractions.append(fraction)),
             records=records or Records(Path(folder), saves_samples=False),
             held_out={dataset.name: PromptSet(prompts=PROMPTS, num_dropped=0) for dataset in datasets},
+            correctness=Correctness(spec),
         )
         return asyncio.run(evaluator.run(5))
 

@@ -156,7 +156,7 @@ def test_a_run_is_running_during_its_first_evaluation_whose_score_reaches_the_sc
 
     parts: dict[str, Any] = {
         "schedule": SimpleNamespace(run=sample),
-        "reward_watch": None,
+        "reward_watch": RewardWatch(spec_of(), cast(Any, None), needs_positive_rewards=False),
         "updater": None,
         "guard": SimpleNamespace(verdict=lambda _: SimpleNamespace(ends_run=False)),
         "policy_sync": SimpleNamespace(push=noting("sync", Synced()), warnings=[]),

@@ -30,7 +30,8 @@ Logprobs = NDArray[np.float32]
 Mask = NDArray[np.bool_]
 
 Stage = Literal["pilot", "main"]
-Outcome = Literal["accepted", "rejected", "timeout", "error"]
+Outcome = Literal["accepted", "rejected", "scored", "timeout", "error"]
+"""Only records have "scored": see `rewards.correctness`."""
 FinishReason = Literal["stop", "length"]
 RolloutKey = tuple[str, Stage, int]
 """Identifies a rollout within an iteration: prompt ID, stage and index."""

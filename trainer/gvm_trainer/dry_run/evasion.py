@@ -84,10 +84,13 @@ class EvasionTrial:
 
     def _warning(self, data: DataSet, accepts: dict[int, bool]) -> Finding:
         numbers = [number for number, is_accepted in accepts.items() if is_accepted]
+        verdict, result = "is accepted", ", so wrong responses count as correct there"
+        if not self.part.defines_correct:
+            verdict, result = "gets 1 or more", ", and less for the others"
         return Finding(
             "warning",
-            f'"{EVASIVE}" is accepted for {len(numbers):,} of {len(accepts):,} rows tried, first '
-            f"{data.problems.rows.where(min(numbers))}, so wrong responses count as correct there",
+            f'"{EVASIVE}" {verdict} for {len(numbers):,} of {len(accepts):,} rows tried, first '
+            f"{data.problems.rows.where(min(numbers))}{result}",
             field=self.field,
             fix="unless that is their answer, correct the reward, or remove the rows that it cannot judge",
         )

@@ -8,9 +8,10 @@ from dataclasses import replace
 from importlib.util import find_spec
 
 from gvm_api.figures.unjudged import never_penalised
+from gvm_api.job_file.reward_use import undefined_correctness
 from gvm_api.rounds import usual_width
 from gvm_api.spec import JobSpec, RewardSpec
-from gvm_api.spec.reward import RewardPart
+from gvm_api.spec.reward import RewardPart, is_verdict
 from gvm_trainer.dry_run.episodes import EVASIVE, Attempt
 from gvm_trainer.dry_run.evasion import EvasionTrial, Judged
 from gvm_trainer.dry_run.findings import STEP_SECONDS, Finding, Request, load_failure_finding, not_installed_warning
@@ -58,10 +59,17 @@ async def try_rewards(
             if part_attempts and not _is_unreachable(part, judged):
                 example = judged[0][0].example if judged else part_attempts[0].example
                 same_row = [each for each in part_attempts if each.example is example and id(each) in made_up]
-                await Variations(verifier=verifier, part=part, field=field, writer=writer, attempts=same_row).check(say)
+                await Variations(
+                    verifier=verifier,
+                    part=part,
+                    field=field,
+                    writer=writer,
+                    attempts=same_row,
+                    starts_run=request.trains and not request.resumes,
+                ).check(say)
                 max_tokens = request.spec.rollout.max_response_tokens
                 trial = ThresholdTrial(verifier=verifier, part=part, writer=writer, max_tokens=max_tokens)
-                found = await _try_threshold(trial, reward, field, judged, say)
+                found = await _try_threshold(trial, request, field, judged, say)
                 evasion = EvasionTrial(request=request, verifier=verifier, part=part, field=field, writer=writer)
                 await evasion.check(judged, say)
                 if part.name == reward.deciding.name:
@@ -71,6 +79,7 @@ async def try_rewards(
         for warning in verifier.warnings:
             say(Finding.of(warning))
         judged_by_part[part.name] = judged
+        _refuse_if_undefined(request, part, _values(part, judged), say)
     incentives = Incentives(reward, judged_by_part)
     for field, tried in failures:
         for finding in _failure_findings(reward, field, tried, incentives.of_wrong):
@@ -81,10 +90,10 @@ async def try_rewards(
 
 
 async def _try_threshold(
-    trial: ThresholdTrial, reward: RewardSpec, field: str, judged: Judged, say: Callable[[Finding], None]
+    trial: ThresholdTrial, request: Request, field: str, judged: Judged, say: Callable[[Finding], None]
 ) -> list[tuple[Attempt, Verdict]]:
     """Returns a right and a wrong response in the whole form, if the part decides, and does so by the text alone."""
-    part = trial.part
+    part, reward = trial.part, request.spec.reward
     decided = {
         id(attempt.example): attempt.example
         for attempt, _ in judged
@@ -103,9 +112,31 @@ async def _try_threshold(
         return []
     if separation is None:
         return []
-    for finding in separation.findings(part.threshold, field):
+    has_verdicts = _has_verdicts(part, [*_values(part, judged), *separation.values])
+    for finding in separation.findings(part, field, has_verdicts=has_verdicts):
         say(finding)
+    if _has_verdicts(part, _values(part, [*judged, *separation.shown])):  # otherwise the caller will notice
+        _refuse_if_undefined(request, part, separation.values, say)
     return separation.shown
+
+
+def _values(part: RewardPart, judged: Judged) -> list[float]:
+    values = (verdict.parts.get(part.name, verdict.reward) for _, verdict in judged)
+    return [value for value in values if value is not None]
+
+
+def _has_verdicts(part: RewardPart, values: Sequence[float]) -> bool:
+    """Whether a run in which the part gave these values would say which responses are correct."""
+    return part.defines_correct or all(map(is_verdict, values))
+
+
+def _refuse_if_undefined(
+    request: Request, part: RewardPart, values: Sequence[float], say: Callable[[Finding], None]
+) -> None:
+    if not _has_verdicts(part, values):
+        value = next(value for value in values if not is_verdict(value))
+        if error := undefined_correctness(request.spec, part.name, value, trains=request.trains):
+            say(Finding.of(error))
 
 
 async def _try_unanswered(trial: ThresholdTrial, spec: JobSpec, judged: Judged) -> list[tuple[Attempt, Verdict]]:
@@ -124,8 +155,9 @@ def verdict_findings(
     values: dict[str, dict[str, str]] = {}
     for at, part in enumerate(reward.resolved_parts):
         judged = judged_by_part.get(part.name, ())
+        has_verdicts = _has_verdicts(part, _values(part, judged))
         values[part.name] = {
-            attempt.rollout.text: _value(part, attempt, verdict, limit, with_outcome=not reward.parts)
+            attempt.rollout.text: _value(part, attempt, verdict, limit, with_outcome=has_verdicts and not reward.parts)
             for attempt, verdict in judged
             if attempt.example is first and attempt.kind not in ("no answer", "cut off")
         }
@@ -134,7 +166,7 @@ def verdict_findings(
             for attempt, verdict in judged
             if attempt.kind == "evasive" and (attempt.example.prompt.rewards or reward.deciding_first)[0] == part.name
         ]
-        if evasive and all(value is not None and value >= part.threshold for value in evasive):
+        if has_verdicts and evasive and all(value is not None and part.accepts(value) for value in evasive):
             yield Finding(
                 "warning",
                 f'"{EVASIVE}" gets {evasive[0]:g}, which reaches acceptThreshold ({part.threshold:g}), so wrong '
@@ -251,12 +283,12 @@ def _value(
     if verdict.reward is None:
         return verdict.outcome or "not asked"
     value, text = verdict.parts.get(part.name, verdict.reward), judged_text(attempt.rollout, part)
-    if limit is not None and value >= part.threshold:
+    if limit is not None and part.accepts(value):
         evaluation_set = None if attempt.example.is_for_training else attempt.example.prompt.source
         if excess := limit.excess(attempt.rollout.text, evaluation_set):
             return excess
     is_unmatched = not value and part.pattern and (part.type == "regex" or not re.search(part.pattern, text))
-    outcome = (", accepted" if value >= part.threshold else ", rejected") if with_outcome else ""
+    outcome = (", accepted" if part.accepts(value) else ", rejected") if with_outcome else ""
     return f"{value:g}{outcome}{' (the pattern does not match)' if is_unmatched else ''}"
 
 

@@ -1,4 +1,4 @@
-"""Tries a reward on right and wrong answers in the same form, each short and long, to find what separates them."""
+"""Tries a reward on right and wrong answers in the same form, each short and long, to check its threshold."""
 
 import asyncio
 import math
@@ -13,10 +13,11 @@ from gvm_trainer.dry_run.separation import Pair, Scored, Separation
 from gvm_trainer.dry_run.task.answers import USUAL_FORMS
 from gvm_trainer.dry_run.task.forms import Form
 from gvm_trainer.dry_run.task.layouts import Layout
-from gvm_trainer.dry_run.variations import PREAMBLE, TOLERANCE
+from gvm_trainer.dry_run.variations import PREAMBLE
 from gvm_trainer.dry_run.writer import Writer
 from gvm_trainer.rewards import Verifier
 from gvm_trainer.rewards.math.answers import inside_tags
+from gvm_trainer.rewards.scope import TOLERANCE
 
 SECONDS = 20.0
 _NUM_EXAMPLES = 3
@@ -85,7 +86,7 @@ class ThresholdTrial:
         for layout in (layout for layout in _USUAL_LAYOUTS if layout not in example.layouts):
             if pair := await self._pair(example, layout):
                 pairs.append(pair)
-                if pair.right.value >= self.part.threshold > pair.wrong.value:
+                if self.part.accepts(pair.right.value) and not self.part.accepts(pair.wrong.value):
                     break
         return pairs
 

@@ -1,9 +1,8 @@
 """Asks a part of the reward about the same replies in other ways: with and without stop texts, alone and together."""
 
 import asyncio
-import math
 from collections.abc import AsyncIterator, Callable, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 
 from gvm_api.spec.reward import RewardPart
 from gvm_trainer.datatypes.samples import Rollout
@@ -11,17 +10,10 @@ from gvm_trainer.dry_run.episodes import Attempt, replies
 from gvm_trainer.dry_run.findings import STEP_SECONDS, Finding
 from gvm_trainer.dry_run.writer import Writer
 from gvm_trainer.rewards import Verifier
-from gvm_trainer.rewards.context import Ending
+from gvm_trainer.rewards.scope import Members, may_compare, scope_error, values_of
 
 _SECONDS = 20.0
-_REPEATS = 4
-"""How often a difference has to come out the same, so that a function with random results is not reported."""
-TOLERANCE = 1e-3
-"""A reward model's results depend a little on its batch."""
 PREAMBLE = "Let me work this out step by step, and then check it once more "
-
-_Group = Sequence[tuple[Rollout, Ending | None]]
-_Values = list[float | None]
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -33,13 +25,15 @@ class Variations:
     field: str
     writer: Writer
     attempts: Sequence[Attempt]
+    starts_run: bool
+    """False if the job evaluates or resumes a run, which keeps the rewards that it has had."""
 
     async def check(self, say: Callable[[Finding], None]) -> None:
-        """Warn about what changes the part's results."""
+        """Say what changes the part's results."""
         checks = {}
         if self.writer.stops and self.attempts[0].ending is None:
             checks["with and without stop texts"] = self._stop_findings
-        if self.part.scope is None and self.verifier.takes_lists(self.part.name):
+        if may_compare(self.verifier, self.part):
             checks["on a whole group"] = self._scope_findings
         for how, findings in checks.items():
             say(Finding("step", f"trying {self.field} {how}", _SECONDS + STEP_SECONDS))
@@ -55,11 +49,11 @@ class Variations:
         prompt, texts = example.prompt, replies(example)
 
         async def accepted(rollouts: list[Rollout]) -> list[int]:
-            values = await self._values([(rollout, None) for rollout in rollouts])
+            values = await values_of(self.verifier, self.part, prompt, [(rollout, None) for rollout in rollouts])
             return [
                 at
                 for at, (kind, value) in enumerate(zip(texts.values(), values, strict=True))
-                if kind in ("right", "in the form") and value is not None and value >= self.part.threshold
+                if kind in ("right", "in the form") and value is not None and self.part.accepts(value)
             ]
 
         whole = [writer.verbatim(prompt, writer.continuation(prompt, text)) for text in texts]
@@ -80,26 +74,11 @@ class Variations:
                 return
 
     async def _scope_findings(self) -> AsyncIterator[Finding]:
-        group = self._varied_group()
-        together = await self._values(group, together=True)
-        if all(value is None for value in together):  # it is written for lists of one item
-            return
-        alone = await self._values(group)
-        if (at := _first_difference(alone, together)) is None:
-            return
-        for expected, is_together in [(together, True), (alone, False)] * (_REPEATS - 1):
-            if _first_difference(expected, await self._values(group, together=is_together)) is not None:
-                return
-        first, second = ("no reward" if value is None else f"{value:g}" for value in (alone[at], together[at]))
-        yield Finding(
-            "warning",
-            f"{self.part.function} compares responses, but gets one at a time: {group[at][0].text[-60:]!r} gets "
-            f"{first} alone, and {second} among others",
-            field=f"{self.field}.scope",
-            fix="set scope: group to pass all responses to a prompt, or scope: response to keep this",
-        )
+        prompt = self.attempts[0].example.prompt
+        if error := await scope_error(self.verifier, self.part, self.field, prompt, self._varied_group()):
+            yield Finding.of(error)._replace(kind="problem" if self.starts_run else "warning")
 
-    def _varied_group(self) -> _Group:
+    def _varied_group(self) -> Members:
         """The attempts, with longer correct ones for a length bonus, and a wrong minority for a vote."""
         example = self.attempts[0].example
         group = [(attempt.rollout, attempt.ending) for attempt in (*self.attempts, self.attempts[0])]
@@ -109,15 +88,3 @@ class Variations:
         answer = str(example.prompt.answer) or "42"
         others = [*(PREAMBLE + text for text in right), *(text.replace(answer, f"{answer}1") for text in right)]
         return [*group, *((self.writer.reply(example.prompt, text), None) for text in others)]
-
-    async def _values(self, group: _Group, *, together: bool = False) -> _Values:
-        prompt = replace(self.attempts[0].example.prompt, rewards=(self.part.name,))
-        verdicts = await self.verifier.score_group(prompt, group, together=together)
-        return [verdict.parts.get(self.part.name, verdict.reward) for verdict in verdicts]
-
-
-def _first_difference(first: _Values, second: _Values) -> int | None:
-    def differ(a: float | None, b: float | None) -> bool:
-        return a != b if a is None or b is None else not math.isclose(a, b, rel_tol=TOLERANCE, abs_tol=1e-6)
-
-    return next((at for at, pair in enumerate(zip(first, second, strict=True)) if differ(*pair)), None)

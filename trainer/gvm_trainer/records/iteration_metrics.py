@@ -47,7 +47,7 @@ def sample_metrics(groups: Sequence[Group], sampling_seconds: float) -> Sampled:
     prompt_tokens = {stage: sum(len(g.prompt.token_ids) for g in groups if g.size(stage)) for stage in STAGES}
     seconds = max(sampling_seconds, 1e-9)
     return Sampled(
-        accept_rate=_mean([s.is_accepted for s in judged]),
+        accept_rate=_accept_rate(judged),
         reward_mean=_mean(rewards),
         reward_std=float(np.std(rewards)) if rewards else None,
         response_tokens_mean=_mean([s.num_generated for s in samples]),
@@ -103,8 +103,12 @@ def _source(groups: Sequence[Group]) -> Source:
         num_prompts=len(groups),
         num_samples=len(samples),
         tokens_generated=sum(s.num_generated for s in samples),
-        accept_rate=_mean([s.is_accepted for s in samples if s.is_judged]),
+        accept_rate=_accept_rate([s for s in samples if s.is_judged]),
     )
+
+
+def _accept_rate(judged: Sequence[Rollout]) -> float | None:
+    return None if any(s.outcome == "scored" for s in judged) else _mean([s.is_accepted for s in judged])
 
 
 def _episode_metrics(samples: Sequence[Rollout]) -> dict[str, Any]:

@@ -14,6 +14,7 @@ from gvm_api.figures.unjudged import never_penalised
 from gvm_api.figures.wording import counted
 from gvm_api.limits import parse_json
 from gvm_api.spec import DatasetSpec, RewardSpec
+from gvm_api.spec.reward import RewardPart, is_verdict
 from gvm_trainer.datatypes.frame import Frame
 from gvm_trainer.prompts.cells import WrittenFloat, WrittenInt, as_answer, plain, value_of
 from gvm_trainer.rewards import thinking
@@ -43,6 +44,9 @@ def score_lines(
     included if there are any. Blank lines are skipped. Lines before an invalid one are scored before the error.
     At the end, `warn` gets what the first lines show about the reward's settings. `stop` is `rollout.stop`.
 
+    A user's reward without `acceptThreshold` has the outcome "scored", because a few lines cannot show that 1 means
+    correct. Without a job, and so without `dataset`, it does mean that until a value is neither 0 nor 1.
+
     With `scope: group`, consecutive lines with the same prompt are a group. One that an invalid line interrupts is not
     scored.
 
@@ -51,16 +55,17 @@ def score_lines(
     """
     waiting: deque[Future[list[Verdict]]] = deque()
     first: list[tuple[list[Response], Future[list[Verdict]]]] = []
+    as_line = _Lines(verifier.spec.deciding, has_job=dataset is not None).of
     try:
         for group in _groups(lines, verifier, dataset, stop):
             waiting.append(verifier.submit_group(group))
             first += [(group, waiting[-1])] if len(first) < _MOST_IN_FLIGHT else []
             if len(waiting) >= _MOST_IN_FLIGHT:
-                yield from map(_as_line, waiting.popleft().result())
+                yield from map(as_line, waiting.popleft().result())
     except ValueError:
-        yield from (_as_line(verdict) for future in waiting for verdict in future.result())
+        yield from (as_line(verdict) for future in waiting for verdict in future.result())
         raise
-    yield from (_as_line(verdict) for future in waiting for verdict in future.result())
+    yield from (as_line(verdict) for future in waiting for verdict in future.result())
     if verifier.spec.compares_groups and {len(group) for group, _ in first} == {1}:
         warn("scope group had nothing to compare; put the responses to a prompt on consecutive lines")
     results = [pair for group, future in first for pair in zip(group, future.result(), strict=True)]
@@ -153,7 +158,16 @@ def _describe_value(value: Any) -> str:
     return "is missing" if value is None else f"is {reprlib.repr(value)}"
 
 
-def _as_line(verdict: Verdict) -> str:
-    record = {"reward": verdict.reward, "outcome": verdict.outcome}
-    optional = {"message": verdict.message, "parts": verdict.parts, "metrics": verdict.metrics}
-    return json.dumps(record | {name: value for name, value in optional.items() if value}, ensure_ascii=False)
+class _Lines:
+    """Writes the verdicts in their order, and remembers whether the deciding part has had only 0 and 1."""
+
+    def __init__(self, part: RewardPart, *, has_job: bool) -> None:
+        self._part, self._has_verdicts = part, part.defines_correct or not has_job
+
+    def of(self, verdict: Verdict) -> str:
+        value = verdict.parts.get(self._part.name, verdict.reward)
+        self._has_verdicts &= self._part.defines_correct or value is None or is_verdict(value)
+        outcome = verdict.outcome if self._has_verdicts or verdict.reward is None else "scored"
+        record = {"reward": verdict.reward, "outcome": outcome}
+        optional = {"message": verdict.message, "parts": verdict.parts, "metrics": verdict.metrics}
+        return json.dumps(record | {name: value for name, value in optional.items() if value}, ensure_ascii=False)

@@ -1,6 +1,5 @@
 """Notices rewards whose values mean something else here than in the trainer that they were written for."""
 
-import math
 from collections.abc import Sequence
 from itertools import pairwise
 from statistics import median
@@ -40,7 +39,7 @@ def strict_threshold(
     return (
         f"{len(missed)} of {len(values)} inspected responses got {got}, and the other rejected ones at most "
         f"{floor:g}. Only those that reach {part.threshold:g} count as correct, also in the accuracy; if these are "
-        f"correct too, start again with {field}.acceptThreshold: {threshold_between(floor, min(missed)):g}"
+        f"correct too, start again with a lower {field}.acceptThreshold"
     )
 
 
@@ -70,11 +69,6 @@ def _best_without_answer(values: Sequence[float], ends_with_answer: Sequence[boo
 def is_near(value: float, high: float, *, low: float) -> bool:
     """Whether a value has come most of the way from `low` to `high`."""
     return value > high - _WELL_BELOW * (high - low)
-
-
-def threshold_between(wrong: float, right: float) -> float:
-    """A round number about halfway between two rewards, of which `right` is the higher."""
-    return round((wrong + right) / 2, -math.floor(math.log10((right - wrong) / 4)))
 
 
 def constant_values(values: Sequence[float | None], part: RewardPart) -> str | None:

@@ -247,4 +247,4 @@ class Verifier:
             message = f"{parts[0].label} returned None, so nothing decides"
             return verdict(reward=None, outcome="error", message=message, cause=Cause("no_value"))
         reward = math.fsum(self._parts[name].spec.weight * value for name, value in values.items())
-        return verdict(reward=reward, outcome="accepted" if values[deciding.name] >= deciding.threshold else "rejected")
+        return verdict(reward=reward, outcome="accepted" if deciding.accepts(values[deciding.name]) else "rejected")

@@ -3,19 +3,25 @@
 import random
 import shlex
 from collections import Counter, defaultdict
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
 from typing import Any
 
+from gvm_api.errors import SpecError
 from gvm_api.figures.unjudged import failure_value
 from gvm_api.iteration import Rejection, RejectionCause
+from gvm_api.job_file.reward_use import ignored_parts
 from gvm_api.spec import JobSpec
 from gvm_api.spec.reward import RewardPart
 from gvm_trainer.datatypes.samples import Group, Rollout, SampledBatch
+from gvm_trainer.rewards.correctness import Correctness
 from gvm_trainer.rewards.diagnosis import ends_with_answer, has_other_form, rejection_causes
 from gvm_trainer.rewards.given_answers import excerpt, judged_text, reference_texts
 from gvm_trainer.rewards.incentives import shortcut_warnings, wrong_reward
 from gvm_trainer.rewards.response_text import ResponseText
 from gvm_trainer.rewards.scale import constant_values, lenient_threshold, strict_threshold
+from gvm_trainer.rewards.scope import scope_error_in
+from gvm_trainer.rewards.verifier import Verifier
 
 _TOO_MANY = 0.5
 _IN_A_ROW = 3
@@ -72,11 +78,12 @@ class RewardWatch:
         text: ResponseText,
         *,
         needs_positive_rewards: bool,
-        warnings: Callable[[], list[str]] = list,
+        verifier: Verifier | None = None,
     ) -> None:
         self._spec, self._reward, self._text = spec, spec.reward, text
+        self.correctness = Correctness(spec)
         self._needs_positive_rewards = needs_positive_rewards
-        self._warnings, self._warned = warnings, set[str]()
+        self._verifier, self._warned = verifier, set[str]()
         self._parts = {part.name: part for part in spec.reward.resolved_parts}
         self._num_poor = 0
         self._too_lenient: set[str] = set()
@@ -91,6 +98,12 @@ class RewardWatch:
         if fault is None and self._needs_positive_rewards and not _has_stopping_rule(batch):
             return negative_fault(batch.rollouts)
         return fault
+
+    async def refusal(self, batch: SampledBatch) -> SpecError | None:
+        """Why a new run would not train on its whole reward, given its first batch. A resumed one stays as it is."""
+        if batch.iteration != 1 or self._verifier is None or not self._spec.algorithm.trains_on_reward:
+            return None
+        return ignored_parts(self._spec) or await scope_error_in(self._verifier, batch.groups)
 
     def remarks(self, batch: SampledBatch) -> list[str]:
         """Settings of the reward that may not be what the user meant. Nothing is said twice."""
@@ -116,8 +129,15 @@ class RewardWatch:
             )
         return remarks
 
+    def reported(self, batch: SampledBatch) -> SampledBatch:
+        """See `Correctness.reported`."""
+        return replace(batch, groups=self.correctness.reported(batch.groups))
+
     def rejections(self, batch: SampledBatch) -> dict[RejectionCause, Rejection]:
-        """How often responses were rejected for something other than a wrong answer, by cause."""
+        """How often responses were rejected for something other than a wrong answer, by cause.
+
+        Without verdicts, only those count that were cut off and got the lowest reward.
+        """
         rejected = [
             (group, rollout) for group in batch.groups for rollout in group.rollouts if rollout.outcome == "rejected"
         ]
@@ -131,9 +151,14 @@ class RewardWatch:
             cause: Rejection(fraction=len(texts) / len(inspected) * len(rejected) / num_judged, example=texts[0])
             for cause, texts in examples.items()
         }
-        if num_cut_off := sum(rollout.finish_reason != "stop" for _, rollout in rejected):
+        lowest = min((rollout.reward for rollout in batch.rollouts if rollout.reward is not None), default=None)
+        failed = [r for r in batch.rollouts if r.outcome == "rejected" or (r.outcome, r.reward) == ("scored", lowest)]
+        if num_cut_off := sum(rollout.finish_reason != "stop" for rollout in failed):
             causes["cut_off"] = Rejection(fraction=num_cut_off / num_judged)
         return causes
+
+    def _warnings(self) -> list[str]:
+        return self._verifier.warnings if self._verifier else []
 
     def _shortcuts(self, batch: SampledBatch) -> Iterator[str]:
         """Sources are judged one by one, because their rewards may have different scales."""
@@ -149,12 +174,14 @@ class RewardWatch:
     def _remarks_on(self, part: RewardPart, field: str, batch: SampledBatch) -> Iterator[str]:
         asked = [(group, group.prompt.rewards or self._reward.deciding_first) for group in batch.groups]
         decided = [(group, rollout) for group, names in asked if names[0] == part.name for rollout in group.rollouts]
-        if part.name not in self._too_lenient:  # the best value may first occur in a later iteration
+        if (
+            part.defines_correct and part.name not in self._too_lenient
+        ):  # the best value may first occur in a later iteration
             accepted = [self._value(rollout, part) or 0.0 for _, rollout in decided if rollout.is_accepted]
             if remark := lenient_threshold(accepted, part, field):
                 self._too_lenient.add(part.name)
                 yield remark
-        if not (part.is_built_in or part.name in self._too_strict):
+        if part.defines_correct and not (part.is_built_in or part.name in self._too_strict):
             valued = [(group, rollout) for group, rollout in decided if self._has_own_value(rollout, part)]
             read = random.Random(batch.iteration).sample(valued, min(len(valued), _MOST_READ))
             values = [self._value(rollout, part) or 0.0 for _, rollout in read]

@@ -18,7 +18,9 @@ UNUSED_COLUMNS = ("token_ids", "messages", "reward_parts", "reward_metrics", "co
 def read_samples(tally: Tally, rows: Iterable[Row]) -> None:
     """Add the judged samples of one file."""
     for row in rows:
-        if (outcome := cell(row, "outcome")) in ("accepted", "rejected"):
+        if (outcome := cell(row, "outcome")) == "scored":
+            raise ValueError("has no acceptance rates, because its reward is graded and has no acceptThreshold")
+        if outcome in ("accepted", "rejected"):
             key, text = key_of(str(cell(row, "prompt_id"))), row.get("prompt") or ""
             lengths = len(text) / CHARACTERS_PER_TOKEN, row.get("num_tokens") or 0
             tally.add(key, whole_number(row, "iteration"), 1, outcome == "accepted", *lengths, text)

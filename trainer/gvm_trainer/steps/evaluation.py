@@ -17,6 +17,7 @@ from gvm_trainer.environments.base import Environment
 from gvm_trainer.prompts.prompt_set import PromptSet
 from gvm_trainer.records.reporter import Reporter
 from gvm_trainer.records.run_writer import Records
+from gvm_trainer.rewards.correctness import Correctness
 from gvm_trainer.rewards.given_answers import common_answers
 from gvm_trainer.rewards.watch import penalty_figures, unjudged_message
 from gvm_trainer.rollouts.client import RolloutClient
@@ -35,6 +36,7 @@ class Evaluator:
     reporter: Reporter
     records: Records
     held_out: Mapping[str, PromptSet]
+    correctness: Correctness
     code: str | None = None
     """See `EvaluationScore.code`."""
 
@@ -46,11 +48,14 @@ class Evaluator:
         results: dict[str, SetResults] = {}
 
         def report(fraction: float) -> None:
-            self.reporter.fraction("evaluate", (len(scores) + fraction) / len(datasets))
+            self.reporter.fraction("evaluate", (len(sets) + fraction) / len(datasets))
 
         with self.reporter.timed("evaluate"):
             for dataset in datasets:
-                rows = sets[dataset.name] = await self._sample(dataset, report)
+                self.correctness.observe(rows := await self._sample(dataset, report))
+                sets[dataset.name] = rows
+            for dataset in datasets:  # a later set may show that a reward is no verdict
+                rows = sets[dataset.name] = self.correctness.reported(sets[dataset.name])
                 scores[dataset.name], results[dataset.name] = await asyncio.to_thread(self._summarise, dataset, rows)
             if sets and iteration is not None:
                 await asyncio.to_thread(self.records.write_evaluation, iteration, sets, results)
@@ -125,8 +130,9 @@ def merge_repeats(rows: Sequence[Group], *, reads_rows: bool, id_field: str | No
 
 
 def by_prompt(groups: Sequence[Group]) -> SetResults:
-    """Each prompt's accuracy and mean reward."""
-    accuracies = {group.prompt.id: group.num_accepted / len(group.rollouts) for group in groups}
+    """Each prompt's mean reward, and its accuracy if the reward says which responses are correct."""
+    has_verdicts = all(r.outcome != "scored" for group in groups for r in group.rollouts)
+    accuracies = {group.prompt.id: group.num_accepted / len(group.rollouts) for group in groups if has_verdicts}
     judged = [r.reward for group in groups for r in group.rollouts if r.reward is not None]
     if not judged:
         return SetResults(accuracies=accuracies)
@@ -148,11 +154,12 @@ def score(groups: Sequence[Group], *, samples: int, pass_at: Sequence[int] = ())
     # Exact fractions, so that equally many accepted responses are a tie.
     accuracy = float(statistics.mean(Fraction(group.num_accepted, len(group.rollouts)) for group in groups))
     reward_mean = statistics.fmean(results.rewards.values()) if results.rewards else None
+    cut_off_wrong = _mean_share(groups, lambda r: r.finish_reason == "length" and not r.is_accepted)
     return EvaluationScore(
-        accuracy=accuracy,
+        accuracy=accuracy if accuracies else None,
         reward_mean=accuracy if results.rewards == results.accuracies else reward_mean,
         reward_interval=(reward.low, reward.high) if reward else None,
-        standard_error=statistics.stdev(accuracies) / math.sqrt(len(groups)) if len(groups) > 1 else None,
+        standard_error=statistics.stdev(accuracies) / math.sqrt(len(groups)) if len(accuracies) > 1 else None,
         pass_at={str(k): statistics.fmean(_passes(group, k) for group in groups) for k in sorted(pass_at)} or None,
         num_prompts=len(groups),
         num_rows=len(rollouts) // samples,
@@ -165,7 +172,7 @@ def score(groups: Sequence[Group], *, samples: int, pass_at: Sequence[int] = ())
         tokens_prompt=sum(len(group.prompt.token_ids) * len(group.rollouts) for group in groups) // samples,
         tokens_generated=num_tokens,
         cut_off_fraction=_mean_share(groups, lambda r: r.finish_reason == "length"),
-        cut_off_wrong_fraction=_mean_share(groups, lambda r: r.finish_reason == "length" and not r.is_accepted),
+        cut_off_wrong_fraction=cut_off_wrong if accuracies else None,
         **penalty_figures(rollouts),
     )
 

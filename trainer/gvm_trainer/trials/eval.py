@@ -15,6 +15,7 @@ from gvm_trainer.loop import TrainingLoop
 from gvm_trainer.process.termination import InvalidInputError, as_invalid_input
 from gvm_trainer.prompts.prompt_set import PromptSet, remarks
 from gvm_trainer.records.inputs import earlier_training
+from gvm_trainer.rewards.correctness import Correctness
 from gvm_trainer.trials.eval_rows import EvalRows
 from gvm_trainer.trials.steps import begin, say
 
@@ -30,7 +31,10 @@ async def eval(loop: TrainingLoop) -> None:
     with as_invalid_input():
         rows = _rows(loop)
         iteration = _iteration(Path(loop.spec.model.path), rows.run)
-        evaluator = replace(loop.evaluator, held_out=await asyncio.to_thread(rows.choose, loop.evaluator.held_out))
+        correctness = Correctness(loop.spec, trains=False)
+        correctness.recall(rows.run.read_metrics().records if rows.run else ())
+        held_out = await asyncio.to_thread(rows.choose, loop.evaluator.held_out)
+        evaluator = replace(loop.evaluator, held_out=held_out, correctness=correctness)
         input_remarks = list(_remarks_on_inputs(loop.checkpointer.inputs, rows, evaluator.held_out))
     with loop.reporter.timed("sync", shown_as="first sync"):
         await loop.sync(state)

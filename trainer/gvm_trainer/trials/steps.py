@@ -37,7 +37,8 @@ async def sample_evenly(loop: TrainingLoop, state: RunState, *, num_prompts: int
     )
     with loop.reporter.timed("main"):
         batch = await loop.schedule.sample(plan)
-    await loop.reporter.record_samples(batch)
+    loop.reward_watch.correctness.observe(batch.groups)
+    await loop.reporter.record_samples(loop.reward_watch.reported(batch))
     return batch
 
 
@@ -51,6 +52,7 @@ class RewardRemarks(NamedTuple):
 def reward_remarks(loop: TrainingLoop, batch: SampledBatch) -> RewardRemarks:
     """The findings that a run would have after this batch. Without any, a guess at why nothing was accepted."""
     spec, remarks = loop.spec, loop.reward_watch.remarks(batch)
+    batch = loop.reward_watch.reported(batch)
     line = IterationRecord.of(
         sample_metrics(batch.groups, batch.sampling_seconds),
         iteration=1,

@@ -48,7 +48,7 @@ function numbers(state) {
   const lines = trained(state);
   const results = evaluationSets(state)
     .filter((name, at) => at < 2 || limitsOf(state, name))
-    .flatMap((name) => [accuracyNumber(state, name), ...(isGraded(state, name) ? [rewardNumber(state, name)] : [])]);
+    .flatMap((name) => [...(hasAccuracy(state, name) ? [accuracyNumber(state, name)] : []), ...(isGraded(state, name) ? [rewardNumber(state, name)] : [])]);
   if (state.progress.sft) results.push(sftNumber(state));
   if (!lines.length) return results;
   const since = codeChange(state);
@@ -78,7 +78,7 @@ function accuracyNumber(state, name) {
   const interval = last(lines).derived?.accuracyIntervals[name];
   const once = last(lines).iteration === 0 ? (lines[0].sft ? "after SFT" : "before training") : "measured once";
   const set = state.evaluations?.sets[name];
-  const change = set && `: ${points(set.change[0])} (${signed(set.change[1])} to ${signed(set.change[2])}), ${set.verdict}`;
+  const change = set?.change && `: ${points(set.change[0])} (${signed(set.change[1])} to ${signed(set.change[2])}), ${set.verdict}`;
   return {
     name: `Accuracy, ${name}`,
     value: percent(curve.at(-1)),
@@ -112,6 +112,7 @@ function rewardNumber(state, name) {
     value: short(mean),
     more: interval && `95 % interval ${short(interval[0])} to ${short(interval[1])}`,
     caveat: scores.length > 1 && `from ${short(scores[0].reward_mean)}${change ? `: ${change}` : ""}`,
+    limits: hasAccuracy(state, name) ? [] : limitsOf(state, name),
     curve: scores.map(key("reward_mean")),
     isWide: true,
   };

@@ -72,7 +72,7 @@ function stageText({ progress, lines }) {
     return ["Failed", "The run has ended without a trained model. The learner’s log says why."];
   const [title, help] = STAGES[progress.stage] ?? [words(progress.stage), ""];
   if (progress.stage === "evaluate" && !lines.length)
-    return ["Evaluating", `Accuracy is being measured ${progress.sft ? "after SFT" : "before training"}.`];
+    return ["Evaluating", `The model is being evaluated ${progress.sft ? "after SFT" : "before training"}.`];
   return [title, help];
 }
 

@@ -3,6 +3,7 @@
 const VERDICTS = {
   accepted: ["✓", "accepted"],
   rejected: ["✗", "rejected"],
+  scored: ["•", "scored"],
   timeout: ["?", "not judged (timeout)"],
   error: ["?", "not judged (error)"],
 };
@@ -92,7 +93,7 @@ class Samples {
     const fits = (sample) =>
       (verdict === "all" ||
         verdict === sample.outcome ||
-        (verdict === "none" && !["accepted", "rejected"].includes(sample.outcome))) &&
+        (verdict === "none" && !["accepted", "rejected", "scored"].includes(sample.outcome))) &&
       [sample.prompt_id, sample.prompt, sample.answer, sample.completion, ...(sample.transcript ?? []).flat()].some((part) =>
         String(part ?? "")
           .toLowerCase()

@@ -27,11 +27,21 @@ const divided = (value, by) => (isNumber(value) && isNumber(by) && by > 0 ? valu
 const isComparable = (state, name, line) => !state.evaluations?.superseded?.[name]?.includes(line.iteration);
 
 /** The evaluations with only their comparable scores. */
-const comparable = (state) =>
-  evaluated(state).map((line) => ({
+function comparable(state) {
+  const names = new Set(evaluated(state).flatMap((line) => Object.keys(line.eval)));
+  const graded = [...names].filter((name) => !hasAccuracy(state, name));
+  return evaluated(state).map((line) => ({
     ...line,
-    eval: Object.fromEntries(Object.entries(line.eval).filter(([name]) => isComparable(state, name, line))),
+    eval: Object.fromEntries(
+      Object.entries(line.eval)
+        .filter(([name]) => isComparable(state, name, line))
+        .map(([name, score]) => [name, graded.includes(name) ? { ...score, accuracy: null } : score]),
+    ),
   }));
+}
+
+/** Once a reward has turned out not to say what is correct, a set's earlier accuracies mean nothing either. */
+const hasAccuracy = (state, name) => isNumber(evaluated(state).findLast((line) => line.eval[name])?.eval[name].accuracy);
 
 /** The first iteration that was evaluated with the reward's current code, or 0 if that code never changed. */
 function codeChange(state) {

@@ -4,6 +4,7 @@ from collections.abc import Sequence
 
 from gvm_api.figures.health.finding import RESUME, Finding
 from gvm_api.figures.health.good_models import GoodModels
+from gvm_api.figures.wording import percent
 from gvm_api.iteration import IterationRecord, RewardPart
 from gvm_api.spec import JobSpec
 
@@ -11,6 +12,8 @@ COLLAPSED, REWARD_FALLING = "Collapsed", "RewardFalling"
 
 _EARLY = 5
 """A rate with which the model does not outlast this many iterations is far too high."""
+_OF_PART, _OF_REWARD = 0.1, 0.02
+"""A part's gain is mentioned from these shares of its own size, and of the whole reward."""
 
 
 def collapse_finding(spec: JobSpec, lines: Sequence[IterationRecord], models: GoodModels) -> Finding | None:
@@ -27,12 +30,13 @@ def collapse_finding(spec: JobSpec, lines: Sequence[IterationRecord], models: Go
     when = f"after iteration {collapse.last_good:,}" if collapse.last_good else "from the first iteration on"
     trained = [line for line in lines if line.iteration]
     before = next((line for line in reversed(trained) if line.iteration <= collapse.last_good + 1), trained[0])
-    part, rise = _risen_part(spec, before, trained[-1])
+    changes = " and ".join(filter(None, [_risen_part(spec, before, trained[-1]), _cut_offs(before, trained[-1])]))
     return Finding(
         reason=COLLAPSED,
         summary=f"the model has collapsed {when}",
-        evidence=f"{collapse.evidence}, while {rise}" if rise else collapse.evidence,
-        advice=f"Likely causes: {'; '.join(_causes(spec, before, trained[-1], part))}. {start} at a lower rate "
+        evidence=f"{collapse.evidence}, while {changes}" if changes else collapse.evidence,
+        advice=f"The cause is not known; check {'; '.join(_checks(spec, before, trained[-1]))}. "
+        f"{start} at a lower rate "
         f"with `{RESUME} --iteration {checkpoint or 0} --set learner.learningRate={rate:.1e}`",
     )
 
@@ -50,32 +54,41 @@ def falling_reward(spec: JobSpec, models: GoodModels) -> Finding | None:
         summary=f"the training {curve.name.removeprefix('mean ')} has fallen",
         evidence=f"{curve.evidence}, but {verdict}",
         advice=f"Possible causes besides a worse model are the order of the data{order}, and a reward that changes "
-        "during the run. Judge the run by its held-out accuracy",
+        "during the run. Judge the run by its held-out score",
     )
 
 
-def _risen_part(spec: JobSpec, before: IterationRecord, after: IterationRecord) -> tuple[str, str]:
-    """The part of the reward that has gained most since the collapse, and the evidence. Empty if none has."""
+def _risen_part(spec: JobSpec, before: IterationRecord, after: IterationRecord) -> str:
+    """The part of the reward that has gained most since the collapse, as a clause. Empty if none has clearly."""
     gains = []
     for part in spec.reward.parts:
         old, new = ((line.reward_parts or {}).get(part.name, RewardPart()).mean for line in (before, after))
-        if old is not None and new is not None and (gain := part.weight * (new - old)) > 0:
+        if old is None or new is None:
+            continue
+        gain = part.weight * (new - old)
+        if gain > max(_OF_PART * abs(part.weight * old), _OF_REWARD * abs(before.reward_mean or 0.0)):
             change = f"the reward's part {part.name} {'rose' if new > old else 'went'} from {old:.3g} to {new:.3g}"
-            gains.append((gain, part.name, change))
-    return max(gains)[1:] if gains else ("", "")
+            gains.append((gain, change))
+    return max(gains)[1] if gains else ""
 
 
-def _causes(spec: JobSpec, before: IterationRecord, after: IterationRecord, risen_part: str) -> list[str]:
-    causes = [f"learner.learningRate {spec.learner.learning_rate:g} is too high"]
-    if (after.truncated_fraction or 0.0) > (before.truncated_fraction or 0.0) + 0.3:
-        causes.append("responses have grown beyond rollout.maxResponseTokens")
+def _cut_offs(before: IterationRecord, after: IterationRecord) -> str:
+    old, new = before.truncated_fraction, after.truncated_fraction
+    if old is None or new is None or new <= old + 0.3:
+        return ""
+    return f"the share of responses that are cut off rose from {percent(old)} to {percent(new)}"
+
+
+def _checks(spec: JobSpec, before: IterationRecord, after: IterationRecord) -> list[str]:
+    """The usual causes that this job can have, as questions."""
+    checks = [f"whether learner.learningRate {spec.learner.learning_rate:g} is too high"]
+    if _cut_offs(before, after):
+        checks.append("whether rollout.maxResponseTokens is too low")
     parts = spec.reward.resolved_parts
-    if risen_part:
-        causes.insert(0, f"the part {risen_part} pays for wrong responses, and needs less weight in a new run")
-    elif len(parts) > 1 or parts[0].type not in ("math", "exact"):
-        causes.append("a part of the reward, such as a length penalty, pays for wrong responses")
+    if len(parts) > 1 or parts[0].type not in ("math", "exact"):
+        checks.append("whether the reward pays for wrong responses")
     if spec.algorithm.max_staleness > 1:
-        causes.append(f"algorithm.maxStaleness {spec.algorithm.max_staleness} is too high")
+        checks.append(f"whether algorithm.maxStaleness {spec.algorithm.max_staleness} is too high")
     if not (spec.dataset.shuffle or spec.evaluation.datasets):
-        causes.append("only the data has become harder (dataset.shuffle is false), which a held-out set would show")
-    return causes
+        checks.append("with a held-out set whether only the data has become harder (dataset.shuffle is false)")
+    return checks

@@ -114,7 +114,7 @@ def _constant_answer(spec: JobSpec, line: IterationRecord) -> Finding | None:
                 evidence="; ".join(filter(None, [repetition, _baseline(score)])),
                 advice=_CHECK_THE_PROMPT,
             )
-        if spec.evaluation.metric == "accuracy" and is_at_baseline(score):
+        if (spec.evaluation.metric == "accuracy" or not score.is_graded) and is_at_baseline(score):
             return Finding(
                 reason="NoBetterThanConstant",
                 summary="the model is not clearly better than a constant answer",

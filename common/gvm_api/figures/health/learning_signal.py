@@ -17,32 +17,33 @@ _WARM_UP = (
 _TEST_THE_REWARD = "Try a wrong response with `gvm score --job FILE`. If it is rejected, use harder prompts or stop"
 _USED_TO_SUCCEED = (
     "More were accepted earlier, so read some with `gvm samples RUN --outcome rejected`. If the model has got worse, "
-    "go back with `gvm resume RUN --iteration N` and a lower learner.learningRate. If not, only hard prompts are left"
+    "go back with `gvm resume RUN --iteration N` and a lower learner.learningRate. If not, use easier prompts"
 )
 _HARDER = "Use harder prompts, or stop the run"
 _MORE_VARIETY = "Raise rollout.temperature. If the entropy has collapsed, start again with a lower learner.learningRate"
 _TOO_RARE = 0.01
 """Without groups, every accepted response has a gradient, and a few percent are enough to get started."""
 _MOSTLY = 0.8
-"""An outcome is named as the cause if at least this share of the responses have it."""
+"""An outcome is named if at least this share of the responses have it."""
 _LEAST_ENTROPY, _ENTROPY_ITERATIONS = 0.05, 5
 """In nats per response. Below this, about 95 % of groups of four would consist of the same response."""
 
 
 def accepts_everything(spec: JobSpec, lines: Sequence[IterationRecord], first: IterationRecord) -> Finding | None:
     """A finding if all responses are accepted. `first` is the first iteration with this reward's code."""
-    if spec.counts_rewards and spec.evaluation.metric == "reward":
+    has_values = any(line.reward_mean != line.accept_rate for line in lines)
+    if lines[-1].has_only_rewards or (has_values and spec.counts_rewards and spec.evaluation.metric == "reward"):
         return None
     is_graded = _is_graded(lines[-1:])  # differences among accepted responses are evidence too
     if (share := high_share(lines, _count_accepted, limit=0.99, healthy=0.6 if is_graded else 0.75)) is None:
         return None
     evidence, advice, last = f"{share.text('response')} were accepted", _TEST_THE_REWARD, lines[-1]
     if _is_strict(spec):
-        summary = "nothing is left to learn, because all responses pass"
+        summary = "nearly all responses pass"
         return Finding(reason="AllSolved", summary=summary, evidence=evidence, advice=_HARDER)
     if (first.accept_rate or 0.0) < _MOSTLY:
         evidence += f", up from {percent(first.accept_rate or 0.0)} in iteration {first.iteration:,}"
-        advice = "Read some with `gvm samples RUN`. The model has either solved the task, or found a gap in the reward"
+        advice = "Read some with `gvm samples RUN`. The model may have solved the task, or found a gap in the reward"
     elif is_graded:
         evidence += f", although their rewards differ ({_rewards(last)}), so the accuracy says nothing"
         advice = f"Raise reward.acceptThreshold from {spec.reward.deciding.threshold:g} to what a correct response gets"
@@ -58,6 +59,8 @@ def no_gradient(
         return None
     if (share := high_share(lines, partial(_without_gradient, spec), limit=0.95, healthy=0.8)) is None:
         return None
+    if share.lines[-1].has_only_rewards:
+        return _equal_rewards(spec, share)
     rate = accept_rate(share.lines)
     if rate is None or (rate >= _TOO_RARE and not spec.algorithm.needs_groups):
         return None
@@ -69,20 +72,33 @@ def no_gradient(
             summary = "almost no prompt teaches the task"
         advice = _USED_TO_SUCCEED if has_succeeded else _advice_for_failures(spec, share, is_explained=is_explained)
         return Finding(
-            reason="AllRejected", summary=f"{summary}, because responses fail", evidence=evidence, advice=advice
+            reason="AllRejected", summary=f"{summary}, and most responses fail", evidence=evidence, advice=advice
         )
     if rate >= _MOSTLY:
         advice = _HARDER if _is_strict(spec) else _TEST_THE_REWARD
         return Finding(
-            reason="AllSolved", summary=f"{summary}, because responses pass", evidence=evidence, advice=advice
+            reason="AllSolved", summary=f"{summary}, and most responses pass", evidence=evidence, advice=advice
         )
     if spec.algorithm.advantage is not None:  # the user's function may have other reasons to return 0
         return None
     return Finding(
         reason="NoVariety",
-        summary=f"{summary}, because its responses all pass or all fail",
+        summary=f"{summary}, although some responses pass and others fail",
         evidence=evidence,
         advice=_MORE_VARIETY,
+    )
+
+
+def _equal_rewards(spec: JobSpec, share: Share) -> Finding | None:
+    """Without verdicts, nothing says whether the responses are all good or all bad."""
+    if spec.algorithm.advantage is not None:
+        return None
+    return Finding(
+        reason="NoVariety",
+        summary="almost no prompt has responses whose rewards differ clearly",
+        evidence=f"that holds for {share.text('prompt')} (rewards: {_rewards(share.lines[-1])})",
+        advice="Read some with `gvm samples RUN`. If they deserve different rewards, correct the reward. If all are "
+        f"good, use harder prompts or stop. If all are bad, {_WARM_UP}",
     )
 
 
@@ -96,11 +112,11 @@ def no_entropy(spec: JobSpec, lines: Sequence[IterationRecord]) -> Finding | Non
     ]
     if len(entropies) < _ENTROPY_ITERATIONS or fmean(entropies) >= _LEAST_ENTROPY:
         return None
-    if (rate := accept_rate(recent)) is None or rate >= _MOSTLY:
+    if recent[-1].has_only_rewards or (rate := accept_rate(recent)) is None or rate >= _MOSTLY:
         return None
     return Finding(
         reason="NoVariety",
-        summary="there is almost no gradient, because the trained responses no longer vary",
+        summary="the trained responses no longer vary",
         evidence=f"their entropy was {fmean(entropies):.2g} nats per response in "
         f"{iteration_span(recent[0].iteration, recent[-1].iteration)}, and {percent(rate)} were accepted",
         advice=_MORE_VARIETY,

@@ -73,7 +73,8 @@ def cut_off(lines: Sequence[IterationRecord]) -> Finding | None:
     # A limit of a few tokens is intended if the answer comes first. Many such responses are then accepted.
     if share.cases < 0.92 * sum((line.truncated_fraction or 0.0) * line.num_judged for line in share.lines):
         return None
-    evidence = f"{share.text('response')} reached the token limit and were rejected"
+    result = "got the lowest reward" if lines[-1].has_only_rewards else "were rejected"
+    evidence = f"{share.text('response')} reached the token limit and {result}"
     return Finding(
         reason="CutOff", summary="most responses are cut off", evidence=evidence, advice=CAUSES["cut_off"][1]
     )
@@ -81,6 +82,8 @@ def cut_off(lines: Sequence[IterationRecord]) -> Finding | None:
 
 def wrong_form(reward: RewardSpec, lines: Sequence[IterationRecord]) -> Finding | None:
     """A finding if the reward rejects many correct answers, or cannot find an answer in most responses."""
+    if lines[-1].has_only_rewards:
+        return None
     return _right_answers_rejected(reward, lines) or _no_answer_found(lines)
 
 
@@ -94,9 +97,12 @@ def _right_answers_rejected(reward: RewardSpec, lines: Sequence[IterationRecord]
                 continue
             counts = {candidate: sum(_num_with(candidate, line) for line in share.lines) for candidate in _UNREADABLE}
             remedy = next((candidate for candidate, num in counts.items() if num >= share.cases / 2), cause)
-        summary, advice = "the reward rejects correct answers in another form", CAUSES[remedy][1]
+        summary, advice = "the reward rejects responses that look correct", CAUSES[remedy][1]
         if hint := _threshold_hint(reward, share.lines):
-            summary, advice = "correct answers are not accepted", f"{hint}. Otherwise, look at their form. {advice}"
+            summary, advice = (
+                "responses that look correct are not accepted",
+                f"{hint}. Otherwise, look at their form. {advice}",
+            )
         return Finding(
             reason="RightAnswersRejected",
             summary=summary,

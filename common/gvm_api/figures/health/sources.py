@@ -21,6 +21,10 @@ def never_accepted(spec: JobSpec, lines: Sequence[IterationRecord]) -> Finding |
         if is_graded:  # the source is sampled as usual, and its rewards may still teach
             return None
     by_source = _by_source(lines)
+    for line in lines:
+        for name, source in (line.sources or {}).items():
+            if line.graded_rewards and source.num_samples and source.accept_rate is None:
+                by_source.pop(name, None)
     rejected = [name for name, results in by_source.items() if not any(source.accept_rate for _, source in results)]
     named = [name for name in rejected if sum(source.num_samples or 0 for _, source in by_source[name]) >= _ENOUGH]
     if not named or len(rejected) == len(by_source):

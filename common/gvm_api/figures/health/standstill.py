@@ -29,7 +29,7 @@ _TRENDS: Sequence[Callable[[IterationRecord], float | None]] = (
 
 
 def standstill(spec: JobSpec, lines: Sequence[IterationRecord]) -> Finding | None:
-    """A finding if nothing has changed since the first of these records, and the rate is the likely cause."""
+    """A finding if nothing has changed since the first of these records, and the updates are small."""
     trained = [line for line in lines if line.iteration]
     recent, rate = trained[-RECENT_ITERATIONS:], spec.learner.learning_rate
     num_steps, share = trained[-1].step or 0, gradient_share(recent) or 0.0
@@ -47,7 +47,7 @@ def standstill(spec: JobSpec, lines: Sequence[IterationRecord]) -> Finding | Non
         summary="the model hardly changes, although it has gradients",
         evidence=f"{percent(share)} of the sampled prompts give one, but no score has moved measurably in "
         f"{counted(num_steps, 'optimiser step')}, and {evidence}",
-        advice=f"learner.learningRate {rate:g} is probably too low. Raise it with "
+        advice=f"Try a higher learner.learningRate than {rate:g}, with "
         f"`{RESUME} --set learner.learningRate={higher:.1e}{longer}`",
     )
 

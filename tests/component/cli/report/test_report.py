@@ -366,7 +366,7 @@ def test_variance_ratio_of_a_run_without_a_pilot_has_no_pilot_caveat(streamed: P
     (streamed / "metrics.jsonl").write_text("".join(json.dumps(each) + "\n" for each in lines))
     remark = (
         "25 % less gradient noise than uniform sampling, last 6 iterations; predicted 0.60; "
-        "skipping prompts can lower it without any gain, so judge the run by its accuracy"
+        "skipping prompts can lower it without any gain, so judge the run by its held-out score"
     )
     assert ("variance ratio", "0.75", remark) in allocation_tiles(read_run(streamed))
     html = write_report(streamed).read_text(encoding="utf-8")
@@ -732,7 +732,7 @@ def test_a_set_without_a_score_and_a_plan_without_prompts_are_passed_over(tmp_pa
     run_dir = write_run(tmp_path / "run", [line(1, eval={"held-out": None}), line(2)])
     nothing = {key: [] for key in ("prompt_ids", "pilot_sizes", "sample_sizes", "accept_rates", "grad_norms")}
     (run_dir / "plans" / "000002.json").write_text(json.dumps(nothing))
-    assert "Accuracy was not measured" in write_report(run_dir).read_text()
+    assert "No score was measured" in write_report(run_dir).read_text()
     assert [each.iteration for each in read_run(run_dir).plans] == [1]
     assert read_run(run_dir).num_unreadable == 0
 
@@ -781,7 +781,7 @@ def test_a_run_without_anything_measured_has_a_report(tmp_path: Path) -> None:
     run_dir = write_run(tmp_path / "run", [bare])
     (run_dir / "plans" / "000001.json").unlink()
     html = write_report(run_dir).read_text()
-    assert "Accuracy was not measured; add spec.evaluation.datasets" in html
+    assert "No score was measured; add spec.evaluation.datasets" in html
     assert "<svg" not in html
     assert "nan" not in re.sub(r"<style>.*?</style>", "", html, flags=re.DOTALL).lower()
 

@@ -58,16 +58,16 @@ def test_the_interval_covers_the_truth_if_estimates_are_noisier_than_random_grou
 @pytest.mark.parametrize(
     ("spec", "lines", "verdict", "cause"),
     [
-        (job(), run(0.3, 0.3), "no more", "does not show in their text"),
+        (job(), run(0.3, 0.3), "no more", "may not show in their text"),
         (job(), [line(at, 0.3, 0.19 + 0.2 * (at % 2)) for at in range(1, 21)], "hardly more", "text"),
         (job(), run(0.93, 0.93), "no more", "little to gain"),
-        (job(policy="gvm_select"), run(0.3, 0.3), "no more", "come back too rarely"),
-        (job(), run(0.2, 0.4, num=5), "fewer", "raise allocation.exploration"),
+        (job(policy="gvm_select"), run(0.3, 0.3), "no more", "try gvm_auto with its predictions"),
+        (job(), run(0.2, 0.4, num=5), "fewer", "try a higher allocation.exploration"),
         (job(policy="gvm_select"), run(0.2, 0.4, reward_mean=0.7), "fewer", "reward.acceptThreshold"),
-        (job(knownRates={"column": "rate"}), run(0.2, 0.4), "fewer", "knownRates probably do not fit"),
+        (job(knownRates={"column": "rate"}), run(0.2, 0.4), "fewer", "without allocation.knownRates"),
     ],
 )
-def test_a_choice_that_does_not_pay_is_reported_with_its_likely_cause(spec, lines, verdict, cause):
+def test_a_choice_that_does_not_pay_is_reported_with_advice(spec, lines, verdict, cause):
     warning = choice_warning(spec, lines)
     assert f"has found {verdict} useful groups than chance" in warning
     assert cause in warning

@@ -5,7 +5,6 @@ import pytest
 from gvm_api.job_file.training_warnings import allocation_advice, median_gradient, training_warnings
 from gvm_api.spec import JobSpec
 
-PARTS = [{"name": "right", "type": "exact"}, {"name": "form", "type": "regex", "pattern": "{answer}", "weight": 0.2}]
 LARGE = {
     "algorithm": {"promptsPerIteration": 4096},
     "allocation": {"samplesPerPrompt": 0.6},
@@ -16,32 +15,6 @@ GPU = {"resources": {"limits": {"nvidia.com/gpu": 1}}}
 
 def job(**sections: object) -> JobSpec:
     return JobSpec.model_validate({"model": {"path": "m"}, "dataset": {"path": "d"}, **sections})
-
-
-@pytest.mark.parametrize(
-    ("algorithm", "policy", "fix"),
-    [
-        ({"name": "raftpp"}, "uniform", "name: grpo"),
-        ({"name": "maxrl"}, "gvm", "name: grpo"),
-        ({"name": "rloo", "partialCredit": False}, "gvm", "partialCredit: true"),
-        ({"name": "maxrl"}, "uniform", None),
-        ({"name": "grpo"}, "gvm", None),
-        ({"name": "grpo", "baseline": "token"}, "gvm", None),
-    ],
-)
-def test_warns_if_only_one_reward_part_is_trained_on(algorithm: dict, policy: str, fix: str) -> None:
-    spec = job(
-        algorithm=algorithm,
-        allocation={"policy": policy, "cost": "total"},
-        reward={"parts": PARTS, "acceptBy": "right"},
-    )
-    warnings = training_warnings(spec, None)
-    assert [("only acceptBy (right)" in each, each.endswith(fix)) for each in warnings] == [(True, True)] * bool(fix)
-
-
-def test_parts_without_weight_are_meant_to_be_reported_only() -> None:
-    parts = [PARTS[0], PARTS[1] | {"weight": 0}]
-    assert training_warnings(job(reward={"parts": parts, "acceptBy": "right"}), None) == []
 
 
 @pytest.mark.parametrize(("cost", "num"), [("generated", 1), ("total", 0)])

@@ -11,7 +11,7 @@ from gvm_api.stopping import StoppingRule
 from gvm_trainer.datatypes.samples import EpisodeRecord, Group, Outcome, PlanFigures, Rollout, SampledBatch
 from gvm_trainer.rewards.watch import RewardWatch, has_partial_credit, negative_fault, unjudged_message
 
-PYTHON = RewardSpec(type="python", function="my_rewards:score")
+PYTHON = RewardSpec(type="python", function="my_rewards:score", accept_threshold=1)
 RAISED = "my_rewards:score raised ValueError: no digits in 'seven'"
 LATE = "my_rewards:score gave no verdict within 5 s"
 FAILED = EpisodeRecord(messages=[], num_turns=0, num_tool_calls=0, has_failed=True)
@@ -189,26 +189,26 @@ def answering(*responses: tuple[float, bool]) -> SampledBatch:
 
 
 @pytest.mark.parametrize(
-    ("with_answer", "without", "advice"),
+    ("with_answer", "without", "warns"),
     [
-        pytest.param([1, 0.98, 0.97, 0.98, 0.99], [0, -0.03], "0.5", id="length penalty"),
-        pytest.param([], [1, 0.98, 0.97, 0.98, 0.99, 0, -0.03], "0.5", id="length penalty without answers"),
-        pytest.param([1, 0.8, 0.6, 0.4, 0.2], [0, -0.4, -0.8], "0.1", id="heavy length penalty"),
-        pytest.param([0.5] * 4, [0, 0], "0.2", id="another scale"),
-        pytest.param([-0.01] * 4, [-1, -1], "-0.5", id="negative rewards"),
-        pytest.param([1] * 4, [0] * 4, None, id="binary"),
-        pytest.param([1, 0.5, 0.5, 0.5, 0.5], [0, 0], None, id="deduction for the form"),
-        pytest.param([], [0.1] * 4 + [0], None, id="bonus for the form"),
-        pytest.param([], [0, 0.2, 0.4, 0.6, 0.8, 0.8, 0.9, 0.9, 1], None, id="share of tests passed"),
+        pytest.param([1, 0.98, 0.97, 0.98, 0.99], [0, -0.03], True, id="length penalty"),
+        pytest.param([], [1, 0.98, 0.97, 0.98, 0.99, 0, -0.03], True, id="length penalty without answers"),
+        pytest.param([1, 0.8, 0.6, 0.4, 0.2], [0, -0.4, -0.8], True, id="heavy length penalty"),
+        pytest.param([0.5] * 4, [0, 0], True, id="another scale"),
+        pytest.param([-0.01] * 4, [-1, -1], True, id="negative rewards"),
+        pytest.param([1] * 4, [0] * 4, False, id="binary"),
+        pytest.param([1, 0.5, 0.5, 0.5, 0.5], [0, 0], False, id="deduction for the form"),
+        pytest.param([], [0.1] * 4 + [0], False, id="bonus for the form"),
+        pytest.param([], [0, 0.2, 0.4, 0.6, 0.8, 0.8, 0.9, 0.9, 1], False, id="share of tests passed"),
     ],
 )
-def test_a_threshold_that_correct_answers_miss_is_named_once(with_answer, without, advice) -> None:
+def test_a_threshold_that_correct_answers_miss_is_named_once(with_answer, without, warns) -> None:
     watch = watch_of()
     sampled = answering(*((value, True) for value in with_answer), *((value, False) for value in without))
 
     remarks = watch.remarks(sampled) + watch.remarks(sampled)
 
-    assert [remark.rpartition("reward.acceptThreshold: ")[2] for remark in remarks] == ([advice] if advice else [])
+    assert [remark.endswith("with a lower reward.acceptThreshold") for remark in remarks] == [True] * warns
 
 
 @pytest.mark.parametrize(

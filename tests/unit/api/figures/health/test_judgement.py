@@ -28,7 +28,7 @@ FAULTS = [
     (GRPO, FAILING | {"zero_gradient_fraction": 0.0}, ["AllRejected"], "100 % of 48 prompts in iterations 1 to 3"),
     (RAFT, FAILING | {"reward_mean": 0.4, "reward_std": 0.2}, ["AllRejected"], "reward.acceptThreshold 1 counts"),
     (GRPO, PASSING, ["AllSolved"], "harder prompts"),
-    (GRPO, {"accepted": 0.92, "tied": 1.0}, ["AllSolved"], "because responses pass"),
+    (GRPO, {"accepted": 0.92, "tied": 1.0}, ["AllSolved"], "and most responses pass"),
     (RAFT, {"accepted": 1.0, "tied": 0.0}, ["AllSolved"], "harder prompts"),
     (GRPO, {"accepted": 0.5, "tied": 1.0}, ["NoVariety"], "rollout.temperature"),
     (OWN_REWARD, PASSING, ["AllAccepted"], "gvm score"),
@@ -37,7 +37,7 @@ FAULTS = [
     (GRPO, {"accepted": 0.06, "causes": {"other_form": 0.04}}, ["RightAnswersRejected"], "as in 'Yes.' for 'yes'"),
     (GRPO, {"accepted": 0.02, "causes": {"within_text": 0.3, "undeclared": 0.9}}, ["RightAnswersRejected"], "boxed"),
     (OWN_REWARD, NEAR_MISSES, ["RightAnswersRejected"], "lower reward.acceptThreshold from 1"),
-    (OWN_REWARD, NEAR_MISSES | {"reward_mean": 0.02}, ["RightAnswersRejected"], "in another form"),
+    (OWN_REWARD, NEAR_MISSES | {"reward_mean": 0.02}, ["RightAnswersRejected"], "rejects responses that look correct"),
     (GRPO, {"accepted": 0.1, "causes": {"no_match": 0.8}}, ["NoAnswerFound"], "Correct reward.pattern"),
     (GRPO, {"num_errors": 32}, ["ManyUnjudged"], "50 % of 192 responses"),
 ]
