@@ -823,26 +823,19 @@ spec:
                     default: 16
                   learningRate:
                     type: number
-                    description: Constant learning rate of these steps. An adapter needs at least ten times the default.
+                    description: 'Constant learning rate of these steps. Unset: 2e-5, or 2e-4 with model.lora.'
                     minimum: 0
                     exclusiveMinimum: true
-                    default: 2.0e-05
                 required:
                 - steps
               algorithm:
                 type: object
                 description: The update rule, and how long to train.
                 default:
-                  name: raftpp
-                  baseline: group
                   maxIterations: 100
-                  promptsPerIteration: 1024
-                  updatesPerIteration: 4
                   weights: prompt_mean
                   maskTruncated: false
                   loss: clip
-                  clipLow: 0.2
-                  clipHigh: 0.2
                   dualClip: 3.0
                   cispoCap: 5.0
                   klCoefficient: 0.0
@@ -850,13 +843,12 @@ spec:
                     maxAge: 32
                   oldLogprobs: rollout
                   importanceCap: 2.0
-                  maxStaleness: 0
                   seed: 0
                 properties:
                   name:
                     type: string
-                    description: "raft: maximise the likelihood of accepted responses. raftpp: the same with importance weights and clipping. The others also learn from rejected responses and differ in\
-                      \ what they maximise for a prompt with acceptance rate p: rloo and dr_grpo p, maxrl log p (its first n \u2212 1 terms), grpo something between p and 2 arcsin \u221Ap."
+                    description: "Unset: grpo. raft: maximise the likelihood of accepted responses. raftpp: the same with importance weights and clipping. The others also learn from rejected responses and\
+                      \ differ in what they maximise for a prompt with acceptance rate p: rloo and dr_grpo p, maxrl log p (its first n \u2212 1 terms), grpo between p and 2 arcsin \u221Ap."
                     enum:
                     - raft
                     - raftpp
@@ -864,17 +856,16 @@ spec:
                     - dr_grpo
                     - rloo
                     - maxrl
-                    default: raftpp
                   baseline:
                     type: string
                     description: 'What grpo, dr_grpo and rloo subtract from a reward. group: the mean reward of the prompt''s samples, so a prompt needs several, and teaches nothing if they are all alike.
                       weighted, which we recommend for short responses: the reward as predicted from earlier iterations and the prompt''s other samples, with accepted and rejected responses weighted by
-                      their measured gradient norms. token: the reward as predicted at every token, from the policy''s probabilities. The last two also work with one sample per prompt.'
+                      their measured gradient norms. token: the reward as predicted at every token, from the policy''s probabilities. The last two also work with one sample per prompt. Unset: weighted with
+                      policy gvm_auto, if rollout.maxResponseTokens is at most 512 and the job''s other settings allow it; otherwise group.'
                     enum:
                     - group
                     - weighted
                     - token
-                    default: group
                   partialCredit:
                     type: boolean
                     description: 'Whether grpo, dr_grpo and rloo with baseline group learn from the values of rewards under policies that stop by results, such as gvm. false: they only learn from which
@@ -884,18 +875,22 @@ spec:
                     description: Number of iterations. Each one samples responses, updates the model and sends the new weights to the servers.
                     minimum: 1
                     default: 100
+                  samplesPerIteration:
+                    type: integer
+                    description: 'The batch: responses that are sampled in each iteration. Unset: 128 without GPUs and 512 with them, or what promptsPerIteration and allocation.samplesPerPrompt give, if
+                      one of them is set.'
+                    minimum: 1
+                    maximum: 16777216
                   promptsPerIteration:
                     type: integer
-                    description: Prompts considered in each iteration. With gvm_auto, gvm_select and gvm, most of them get no sample, so this can be several times the number of samples. The default fits
-                      itself to a smaller data set, with a warning, and raises a default samplesPerPrompt to keep the batch as far as possible.
+                    description: 'Prompts considered in each iteration, of which gvm_auto samples one in eight. Unset: as many as samplesPerIteration needs, or 1024 if the budget is only given per prompt;
+                      or all, if the data has fewer.'
                     minimum: 1
                     maximum: 131072
-                    default: 1024
                   updatesPerIteration:
                     type: integer
-                    description: Optimiser steps per iteration. The iteration's prompts are divided among them.
+                    description: 'Optimiser steps per iteration. The iteration''s prompts are divided among them. Unset: 2 on GPUs and 4 on CPUs, or fewer for a small batch.'
                     minimum: 1
-                    default: 4
                   weights:
                     type: string
                     description: 'prompt_mean: every prompt has the same weight in the loss, and all tokens are divided by maxResponseTokens, as in Dr. GRPO; this is the objective whose variance the allocation
@@ -914,8 +909,7 @@ spec:
                   loss:
                     type: string
                     description: 'How the importance ratio is limited. clip: for each token, as in PPO; raft has no ratio. gspo: for each response, whose ratio is the geometric mean over its tokens; it
-                      needs oldLogprobs learner and far narrower bounds, such as clipLow 0.0003 and clipHigh 0.0004. cispo: the ratio is a weight of at most cispoCap, so no token loses its gradient. Or
-                      your own loss, as `package.module:function`.'
+                      needs oldLogprobs learner, and has far narrower bounds. cispo: the ratio is a weight of at most cispoCap, so no token loses its gradient. Or your own loss, as `package.module:function`.'
                     maxLength: 253
                     default: clip
                   advantage:
@@ -973,17 +967,15 @@ spec:
                     minimum: 0
                   clipLow:
                     type: number
-                    description: "Importance ratios below 1 \u2212 clipLow are clipped."
+                    description: "Importance ratios below 1 \u2212 clipLow are clipped. Unset: 0.2, or 0.0003 with loss gspo."
                     maximum: 1
                     minimum: 0
                     exclusiveMinimum: true
-                    default: 0.2
                   clipHigh:
                     type: number
-                    description: Importance ratios above 1 + clipHigh are clipped.
+                    description: 'Importance ratios above 1 + clipHigh are clipped. Unset: 0.2, or 0.0004 with loss gspo.'
                     minimum: 0
                     exclusiveMinimum: true
-                    default: 0.2
                   dualClip:
                     type: number
                     description: Limit on the loss of responses with a negative advantage, as a multiple of that advantage (dual-clip PPO). Not used by raft and raftpp.
@@ -1042,11 +1034,10 @@ spec:
                   maxStaleness:
                     type: integer
                     description: 'How many iterations the policy that drew the samples may be behind when training on them begins. 0: sampling and training take turns. 1: the servers draw the next iteration''s
-                      samples while the learner trains, and importance weights correct for the older policy. Use it if servers and learner have separate GPUs. With a larger value k, the servers get new
-                      weights only every k iterations and at evaluations and checkpoints, which saves time if weight syncs are slow; weightSync.backend nccl skips none. Values above 0 need allocation.schedule
-                      sequential.'
+                      samples while the learner trains, and importance weights correct for the older policy. With a larger value k, the servers get new weights only every k iterations and at evaluations
+                      and checkpoints, which saves time if weight syncs are slow; weightSync.backend nccl skips none. Values above 0 need allocation.schedule sequential. Unset: 1 if servers and learner
+                      have separate GPUs, else 0.'
                     minimum: 0
-                    default: 0
                   seed:
                     type: integer
                     description: Seed for prompt order, sampling and initialisation.
@@ -1054,47 +1045,45 @@ spec:
                     maximum: 4294967295
                     default: 0
                 x-kubernetes-validations:
-                - rule: '!(double(self.promptsPerIteration) < double(self.updatesPerIteration))'
+                - rule: '!(has(self.promptsPerIteration)&&double((has(self.promptsPerIteration)?self.promptsPerIteration:1024)) < double((has(self.updatesPerIteration)?self.updatesPerIteration:1)))'
                   message: updatesPerIteration exceeds promptsPerIteration; lower it, so that every update gets at least one prompt
                 - rule: '!(0.0 < double(self.importanceCap)&&double(self.importanceCap) < 1.0)'
                   message: importanceCap below 1 would reduce the weight of every token; set it to 1 or more, or to 0 to turn it off
-                - rule: '!(0.0 < double(self.maxStaleness)&&!(0.0 < double(self.importanceCap))&&(self.name in [''raft'']||self.oldLogprobs in [''learner'']))'
+                - rule: '!(0.0 < double((has(self.maxStaleness)?self.maxStaleness:0))&&!(0.0 < double(self.importanceCap))&&((has(self.name)&&self.name in [''raft''])||self.oldLogprobs in [''learner'']))'
                   message: 'maxStaleness above 0 trains on samples from an older policy, which nothing corrects for with importanceCap 0 and name raft or oldLogprobs learner; set importanceCap: 2'
                 - rule: '!(!(self.loss in [''clip'',''gspo'',''cispo''])&&!(self.loss.matches("^[\\p{L}\\p{N}_.]+:[\\p{L}\\p{N}_]+$")))'
                   message: loss is not a function's name; write clip, gspo, cispo or package.module:function
                 - rule: '!(has(self.advantage)&&!(self.advantage.matches("^[\\p{L}\\p{N}_.]+:[\\p{L}\\p{N}_]+$")))'
                   message: advantage is not a function's name; write package.module:function
-                - rule: '!(self.loss in [''gspo'',''cispo'']&&self.name in [''raft''])'
+                - rule: '!(self.loss in [''gspo'',''cispo'']&&(has(self.name)&&self.name in [''raft'']))'
                   message: 'loss gspo or cispo limits an importance ratio, but name raft has none; set name: raftpp, or remove loss'
                 - rule: '!(self.loss in [''gspo'']&&self.oldLogprobs in [''rollout''])'
                   message: 'loss gspo does not work with oldLogprobs rollout, because the difference between server and learner would fill its narrow bounds; set oldLogprobs: learner'
-                - rule: '!(!(self.baseline in [''group''])&&!(self.name in [''grpo'',''dr_grpo'',''rloo'']))'
+                - rule: '!(!((!has(self.baseline)||self.baseline in [''group'']))&&!((!has(self.name)||self.name in [''grpo'',''dr_grpo'',''rloo''])))'
                   message: 'baseline weighted or token is for grpo, dr_grpo, rloo, not for name raft, raftpp or maxrl; set name: grpo, or remove baseline'
-                - rule: '!(!(self.baseline in [''group''])&&!(self.weights in [''prompt_mean'']))'
+                - rule: '!(!((!has(self.baseline)||self.baseline in [''group'']))&&!(self.weights in [''prompt_mean'']))'
                   message: 'baseline weighted or token is biased with weights sequence_mean or token_mean, because a baseline does not cancel out if a response''s weight depends on its length; set weights:
                     prompt_mean, or baseline: group'
-                - rule: '!(!(self.baseline in [''group''])&&self.loss in [''gspo''])'
+                - rule: '!(!((!has(self.baseline)||self.baseline in [''group'']))&&self.loss in [''gspo''])'
                   message: 'baseline weighted or token is biased with loss gspo, because a baseline does not cancel out if a response''s weight depends on its length; set loss: clip, or baseline: group'
-                - rule: '!(!(self.baseline in [''group''])&&self.maskTruncated)'
+                - rule: '!(!((!has(self.baseline)||self.baseline in [''group'']))&&self.maskTruncated)'
                   message: 'baseline weighted or token is biased with maskTruncated true, because a baseline does not cancel out if a response''s weight depends on its length; set maskTruncated: false,
                     or baseline: group'
                 - rule: '!(!(has(self.teacher))&&has(self.rewardWeight)&&!(self.rewardWeight in [1.0]))'
                   message: rewardWeight needs a teacher; add teacher, or remove it
-                - rule: '!(has(self.teacher)&&self.name in [''raft'',''raftpp'']&&!(has(self.rewardWeight)&&self.rewardWeight in [0.0]))'
+                - rule: '!(has(self.teacher)&&(has(self.name)&&self.name in [''raft'',''raftpp''])&&!(has(self.rewardWeight)&&self.rewardWeight in [0.0]))'
                   message: 'teacher scores all responses, but name raft or raftpp only trains on accepted ones; set name: grpo, or rewardWeight: 0'
-                - rule: '!(has(self.teacher)&&!(self.baseline in [''group'']))'
+                - rule: '!(has(self.teacher)&&!((!has(self.baseline)||self.baseline in [''group''])))'
                   message: teacher does not work with baseline weighted or token; remove baseline
                 - rule: '!(has(self.teacher)&&has(self.replay.responsesPerIteration)&&0.0 < double(self.replay.responsesPerIteration))'
                   message: teacher scores the policy's new responses, but replay.responsesPerIteration is above 0; remove that
-                - rule: '!(has(self.advantage)&&(self.name in [''raft'',''raftpp'']||!(self.baseline in [''group''])))'
+                - rule: '!(has(self.advantage)&&((has(self.name)&&self.name in [''raft'',''raftpp''])||!((!has(self.baseline)||self.baseline in [''group'']))))'
                   message: 'advantage compares all samples of a prompt, which raft, raftpp and fitted baselines do not; set name: grpo, and remove baseline'
               allocation:
                 type: object
                 description: How the sampling budget is divided among the prompts.
                 default:
-                  policy: gvm
                   schedule: sequential
-                  cost: generated
                   groupSize: 8
                   exploration: 0.1
                   pilotSamples: 4
@@ -1114,19 +1103,17 @@ spec:
                     parameters: embeddings
                     smoothing: 0.5
                     source: lagged
-                  measureVariance: true
                   parity: none
                 properties:
                   policy:
                     type: string
-                    description: "gvm_auto, which is recommended: choose the prompts that are worth most, by their own results and those of similar prompts, and sample each a few times. It has the recommended\
-                      \ defaults, and scales the loss as TRL does. gvm_select: choose prompts by their own results only. gvm: sample in rounds, for as long as one more response is worth its cost. uniform:\
-                      \ the same number for every prompt, the baseline. gvm_paper: the allocation of arXiv 2505.02391, n \u221D G/\u221A(p + \u03B1/p^(\u03B2\u22121)); needs schedule two_stage. Also built\
-                      \ in, from other papers: first_accept, dapo_filter, greso, cures, bernoulli, knapsack and pilot_commit. The name of a policy installed in the allocator's container image works too\
-                      \ (entry point group gvm.policies)."
+                    description: "Unset: gvm_auto, or uniform with a teacher. gvm_auto: choose the prompts that are worth most, by their own results and those of similar prompts, and sample each a few times.\
+                      \ It scales the loss as TRL does. gvm_select: choose prompts by their own results only. gvm: sample in rounds, for as long as one more response is worth its cost. uniform: the same\
+                      \ number for every prompt, the baseline. gvm_paper: the allocation of arXiv 2505.02391, n \u221D G/\u221A(p + \u03B1/p^(\u03B2\u22121)); needs schedule two_stage. Also built in, from\
+                      \ other papers: first_accept, dapo_filter, greso, cures, bernoulli, knapsack and pilot_commit. The name of a policy installed in the allocator's container image works too (entry point\
+                      \ group gvm.policies)."
                     pattern: ^[A-Za-z][A-Za-z0-9_.-]*$
                     maxLength: 63
-                    default: gvm
                   schedule:
                     type: string
                     description: 'sequential: one stream of samples, in which each prompt stops as soon as its results so far say so. two_stage: a pilot, then a plan, then the remaining samples, as in the
@@ -1137,8 +1124,9 @@ spec:
                     default: sequential
                   samplesPerPrompt:
                     type: number
-                    description: 'Average number of samples per considered prompt. Unset: with policy gvm_auto, enough for one prompt in eight, which is 0.5 with GRPO''s groups of 4 and 0.125 with RAFT;
-                      0.25 with gvm_select, 0.5 with gvm, otherwise 8. uniform and gvm_paper need a whole number, which includes the pilot.'
+                    description: "Average number of samples per considered prompt. Unset: algorithm.samplesPerIteration \xF7 promptsPerIteration if both are set. Otherwise, with policy gvm_auto, enough\
+                      \ for one prompt in eight, which is 0.5 with groups of 4 and 0.125 without; 0.25 with gvm_select, 0.5 with gvm, and 8 with others. uniform and gvm_paper need a whole number, which\
+                      \ includes the pilot."
                     maximum: 4096
                     minimum: 0
                     exclusiveMinimum: true
@@ -1150,13 +1138,12 @@ spec:
                     exclusiveMinimum: true
                   cost:
                     type: string
-                    description: 'What policies gvm_select and gvm economise. generated: only the tokens of responses. total: also prefill and training, at `prices`. Samples then share a prefill if that
+                    description: 'What policies gvm_select and gvm economise. generated, their default: only responses. total: also prefill and training, at `prices`. Samples then share a prefill if that
                       pays, responses are only replayed while that pays (unless algorithm.replay.responsesPerIteration is set), and gvm''s predictor reads only as many prompts as pay for it. The budget
                       still counts samples or generated tokens. It has no effect on GRPO with gvm_select and no replay. gvm_auto always uses total.'
                     enum:
                     - generated
                     - total
-                    default: generated
                   prices:
                     type: object
                     description: 'What tokens cost, for `cost: total` and for the cost that every run reports. Unset: calculated from the model''s size and the job, for an H100 if it requests GPUs and otherwise
@@ -1339,9 +1326,8 @@ spec:
                         default: 0.5
                   measureVariance:
                     type: boolean
-                    description: Measure the variance of the gradient, and what it would be if all prompts got the same number of samples. Policy gvm allocates by it. With gvm_select it only provides metrics,
-                      and turning it off shortens the updates. With two_stage, turning it off saves GPU memory on the learner. gvm_auto never measures it.
-                    default: true
+                    description: 'Measure the variance of the gradient, and what it would be if all prompts got the same number of samples. Policy gvm allocates by it. With gvm_select it only provides metrics,
+                      and turning it off shortens the updates. With two_stage, turning it off saves GPU memory on the learner. Unset: true. gvm_auto never measures it.'
                   parity:
                     type: string
                     description: 'reference: reproduce the plans of the paper''s code exactly (no prior, no minimum, its rounding). For comparisons only.'
@@ -1350,39 +1336,40 @@ spec:
                     - reference
                     default: none
                 x-kubernetes-validations:
-                - rule: '!(!(has(self.tokensPerPrompt))&&!(self.parity in [''reference''])&&double(self.maxSamples) < (has(self.samplesPerPrompt)?self.samplesPerPrompt:self.policy in [''gvm_auto'',''gvm'']?0.5:self.policy
-                    in [''gvm_select'']?0.25:8.0))'
+                - rule: '!(!(has(self.tokensPerPrompt))&&!(self.parity in [''reference''])&&double(self.maxSamples) < (has(self.samplesPerPrompt)?self.samplesPerPrompt:(!has(self.policy)||self.policy in
+                    [''gvm_auto'',''gvm''])?0.5:(has(self.policy)&&self.policy in [''gvm_select''])?0.25:8.0))'
                   message: samplesPerPrompt exceeds maxSamples; raise maxSamples
-                - rule: '!(has(self.tokensPerPrompt)&&self.policy in [''gvm_auto'',''gvm_select'',''gvm_paper'',''uniform'',''cures'',''bernoulli'',''knapsack''])'
+                - rule: '!(has(self.tokensPerPrompt)&&has(self.policy)&&(!has(self.policy)||self.policy in [''gvm_auto'',''gvm_select'',''gvm_paper'',''uniform'',''cures'',''bernoulli'',''knapsack'']))'
                   message: 'tokensPerPrompt does not work with policy gvm_auto, gvm_select, gvm_paper, uniform, cures, bernoulli, knapsack, which counts samples; remove it, or set policy: gvm'
-                - rule: '!((has(self.samplesPerPrompt)?self.samplesPerPrompt:self.policy in [''gvm_auto'',''gvm'']?0.5:self.policy in [''gvm_select'']?0.25:8.0)!=double(int((has(self.samplesPerPrompt)?self.samplesPerPrompt:self.policy
-                    in [''gvm_auto'',''gvm'']?0.5:self.policy in [''gvm_select'']?0.25:8.0)))&&self.policy in [''gvm_paper'',''uniform''])'
+                - rule: '!((has(self.samplesPerPrompt)?self.samplesPerPrompt:(!has(self.policy)||self.policy in [''gvm_auto'',''gvm''])?0.5:(has(self.policy)&&self.policy in [''gvm_select''])?0.25:8.0)!=double(int((has(self.samplesPerPrompt)?self.samplesPerPrompt:(!has(self.policy)||self.policy
+                    in [''gvm_auto'',''gvm''])?0.5:(has(self.policy)&&self.policy in [''gvm_select''])?0.25:8.0)))&&(has(self.policy)&&self.policy in [''gvm_paper'',''uniform'']))'
                   message: 'samplesPerPrompt is not a whole number, which policy gvm_paper or uniform needs; round it, or set policy: gvm_auto'
-                - rule: '!(self.schedule in [''two_stage'']&&!(self.policy in [''gvm_paper'',''uniform'']))'
+                - rule: '!(self.schedule in [''two_stage'']&&!((has(self.policy)&&self.policy in [''gvm_paper'',''uniform''])))'
                   message: 'policy other than gvm_paper or uniform does not support schedule two_stage; set schedule: sequential, or policy: gvm_paper'
-                - rule: '!(self.schedule in [''sequential'']&&self.policy in [''gvm_paper''])'
+                - rule: '!(self.schedule in [''sequential'']&&(has(self.policy)&&self.policy in [''gvm_paper'']))'
                   message: 'policy gvm_paper does not support schedule sequential; set schedule: two_stage'
-                - rule: '!(has(self.knownRates)&&!(self.policy in [''gvm_auto'',''gvm_select'']))'
+                - rule: '!(has(self.knownRates)&&!((!has(self.policy)||self.policy in [''gvm_auto'',''gvm_select''])))'
                   message: 'knownRates does not work with policy other than gvm_auto or gvm_select; set policy: gvm_auto'
-                - rule: '!((self.policy in [''gvm_auto'',''gvm_select'']||self.policy in [''gvm_paper'']&&!(self.parity in [''reference'']))&&double(self.maxSamples) < double(self.minSamples))'
+                - rule: '!(((!has(self.policy)||self.policy in [''gvm_auto'',''gvm_select''])||(has(self.policy)&&self.policy in [''gvm_paper''])&&!(self.parity in [''reference'']))&&double(self.maxSamples)
+                    < double(self.minSamples))'
                   message: maxSamples is less than minSamples; raise it
-                - rule: '!(self.policy in [''dapo_filter'',''greso'',''cures'',''bernoulli'',''knapsack'',''pilot_commit'']&&double(self.maxSamples) < double(self.groupSize))'
+                - rule: '!((has(self.policy)&&self.policy in [''dapo_filter'',''greso'',''cures'',''bernoulli'',''knapsack'',''pilot_commit''])&&double(self.maxSamples) < double(self.groupSize))'
                   message: groupSize exceeds maxSamples; lower it, or raise maxSamples
-                - rule: '!(self.policy in [''dapo_filter'',''greso'',''pilot_commit'']&&!(has(self.tokensPerPrompt))&&double(self.groupSize) < (has(self.samplesPerPrompt)?self.samplesPerPrompt:self.policy
-                    in [''gvm_auto'',''gvm'']?0.5:self.policy in [''gvm_select'']?0.25:8.0))'
+                - rule: '!((has(self.policy)&&self.policy in [''dapo_filter'',''greso'',''pilot_commit''])&&!(has(self.tokensPerPrompt))&&double(self.groupSize) < (has(self.samplesPerPrompt)?self.samplesPerPrompt:(!has(self.policy)||self.policy
+                    in [''gvm_auto'',''gvm''])?0.5:(has(self.policy)&&self.policy in [''gvm_select''])?0.25:8.0))'
                   message: groupSize is the most that policy dapo_filter, greso or pilot_commit samples from one prompt, but less than samplesPerPrompt; raise groupSize, or lower samplesPerPrompt
-                - rule: '!(self.policy in [''pilot_commit'']&&!(1.0 < double(self.pilotSamples)&&double(self.pilotSamples) < double(self.groupSize)))'
+                - rule: '!((has(self.policy)&&self.policy in [''pilot_commit''])&&!(1.0 < double(self.pilotSamples)&&double(self.pilotSamples) < double(self.groupSize)))'
                   message: pilotSamples does not work with policy pilot_commit and groupSize as it is; set it to at least 2, and less than groupSize
-                - rule: '!(self.policy in [''gvm_paper'']&&!(self.parity in [''reference''])&&(has(self.samplesPerPrompt)?self.samplesPerPrompt:self.policy in [''gvm_auto'',''gvm'']?0.5:self.policy in [''gvm_select'']?0.25:8.0)
-                    < double(self.pilotSamples) + double(self.minSamples))'
+                - rule: '!((has(self.policy)&&self.policy in [''gvm_paper''])&&!(self.parity in [''reference''])&&(has(self.samplesPerPrompt)?self.samplesPerPrompt:(!has(self.policy)||self.policy in [''gvm_auto'',''gvm''])?0.5:(has(self.policy)&&self.policy
+                    in [''gvm_select''])?0.25:8.0) < double(self.pilotSamples) + double(self.minSamples))'
                   message: pilotSamples and minSamples exceed samplesPerPrompt, which includes both; lower them or raise samplesPerPrompt
-                - rule: '!(self.policy in [''gvm_paper'']&&!(self.parity in [''reference''])&&(has(self.samplesPerPrompt)?self.samplesPerPrompt:self.policy in [''gvm_auto'',''gvm'']?0.5:self.policy in [''gvm_select'']?0.25:8.0)
-                    < double(self.revisitPilotSamples) + double(self.minSamples))'
+                - rule: '!((has(self.policy)&&self.policy in [''gvm_paper''])&&!(self.parity in [''reference''])&&(has(self.samplesPerPrompt)?self.samplesPerPrompt:(!has(self.policy)||self.policy in [''gvm_auto'',''gvm''])?0.5:(has(self.policy)&&self.policy
+                    in [''gvm_select''])?0.25:8.0) < double(self.revisitPilotSamples) + double(self.minSamples))'
                   message: revisitPilotSamples and minSamples exceed samplesPerPrompt, which includes both; lower them or raise samplesPerPrompt
-                - rule: '!(self.policy in [''gvm_paper'']&&!(self.parity in [''reference''])&&0.0 < double(self.pilotSamples) + double(self.revisitPilotSamples)&&self.pilotReuse in [''pooled'']&&self.gradNorm.source
+                - rule: '!((has(self.policy)&&self.policy in [''gvm_paper''])&&!(self.parity in [''reference''])&&0.0 < double(self.pilotSamples) + double(self.revisitPilotSamples)&&self.pilotReuse in [''pooled'']&&self.gradNorm.source
                     in [''current''])'
                   message: 'pilotReuse pooled is biased with gradNorm.source current (n depends on the pooled gradients); set gradNorm.source: lagged or pilotReuse: fixed'
-                - rule: '!(self.policy in [''gvm_paper'']&&!(self.parity in [''reference''])&&0.0 < double(self.pilotSamples) + double(self.revisitPilotSamples)&&self.pilotReuse in [''fixed'']&&self.minSamples
+                - rule: '!((has(self.policy)&&self.policy in [''gvm_paper''])&&!(self.parity in [''reference''])&&0.0 < double(self.pilotSamples) + double(self.revisitPilotSamples)&&self.pilotReuse in [''fixed'']&&self.minSamples
                     in [0])'
                   message: 'pilotReuse fixed needs minSamples of at least 1, not 0; set minSamples: 1'
               rollout:
@@ -1744,17 +1731,12 @@ spec:
                   replicas: 1
                   processesPerNode: 1
                   zeroStage: 2
-                  learningRate: 1.0e-06
-                  warmupSteps: 0
                   learningRateSchedule: constant
                   weightDecay: 0.01
                   adamBetas:
                   - 0.9
                   - 0.999
-                  adamEpsilon: 1.0e-08
                   maxGradNorm: 1.0
-                  microBatchTokens: 16384
-                  gradientCheckpointing: false
                   offload: none
                   deepspeed: {}
                   sharedMemory: 8Gi
@@ -2008,19 +1990,17 @@ spec:
                     default: 2
                   learningRate:
                     type: number
-                    description: AdamW learning rate after the warm-up. The default suits all weights; an adapter needs about 3e-5.
+                    description: 'AdamW learning rate after the warm-up. Unset: 1e-6 on GPUs, or 3e-5 with model.lora; on CPUs, 1e-5 and 1e-4.'
                     minimum: 0
                     exclusiveMinimum: true
-                    default: 1.0e-06
                   stopOnCollapse:
                     type: boolean
                     description: 'End the job if its model collapses, and always keep a checkpoint to go back to. With an evaluation set, a fall of the reward only counts once an evaluation confirms it.
                       The job then succeeds, and its model is the best good one; if there is none, it is Stalled. Unset: it only warns.'
                   warmupSteps:
                     type: integer
-                    description: Optimiser steps over which the learning rate rises linearly.
+                    description: 'Optimiser steps over which the learning rate rises linearly. Unset: 10 on GPUs, and 0 on CPUs.'
                     minimum: 0
-                    default: 0
                   learningRateSchedule:
                     type: string
                     description: How the learning rate changes after the warm-up. With linear and cosine it falls to 0 at the end of the run, so it rises again if you resume with a higher algorithm.maxIterations.
@@ -2050,12 +2030,11 @@ spec:
                     x-kubernetes-list-type: atomic
                   adamEpsilon:
                     type: number
-                    description: "AdamW's \u03B5. A weight whose gradient is g makes g / (g + \u03B5) of its step, so with large models, many prompts or long responses the default slows training down. Use\
-                      \ 1e-15 there."
+                    description: "AdamW's \u03B5. A weight whose gradient is g makes g / (g + \u03B5) of its step, so with large models, many prompts or long responses the usual 1e-8 slows training down.\
+                      \ Unset: 1e-15 on GPUs, and 1e-8 on CPUs."
                     maximum: 0.001
                     minimum: 0
                     exclusiveMinimum: true
-                    default: 1.0e-08
                   maxGradNorm:
                     type: number
                     description: L2 norm to which gradients are clipped.
@@ -2064,13 +2043,11 @@ spec:
                     default: 1.0
                   microBatchTokens:
                     type: integer
-                    description: Tokens that one process handles at a time. Lower it if the learner runs out of GPU memory.
+                    description: 'Tokens that one process handles at a time. Lower it if the learner runs out of GPU memory. Unset: 16384, or the longest sequence if that is more.'
                     minimum: 1
-                    default: 16384
                   gradientCheckpointing:
                     type: boolean
-                    description: Recompute activations in the backward pass. Saves GPU memory, costs time.
-                    default: false
+                    description: 'Recompute activations in the backward pass. Saves GPU memory, costs time. Unset: true on GPUs.'
                   offloadActivations:
                     type: boolean
                     description: 'Keep each layer''s input in host memory until the backward pass. Allows longer sequences, costs time. Needs gradientCheckpointing. Default: false.'
@@ -2794,66 +2771,74 @@ spec:
               message: algorithm.teacher does not work with images; remove it, or imageField and the fields for it
             - rule: '!(has(self.algorithm.teacher)&&has(self.algorithm.teacher.url)&&!(self.rollout.temperature in [1.0]))'
               message: algorithm.teacher.url scores at temperature 1, but rollout.temperature is different; set it to 1, or use teacher.path
-            - rule: '!((has(self.reward.scope)&&self.reward.scope==''group''||self.reward.parts.exists(part,has(part.scope)&&part.scope==''group''))&&!(self.allocation.policy in [''gvm_auto'',''gvm_select'',''uniform'',''dapo_filter'',''greso'']))'
+            - rule: '!(has(self.algorithm.samplesPerIteration)&&has(self.allocation.tokensPerPrompt))'
+              message: algorithm.samplesPerIteration is a second budget beside allocation.tokensPerPrompt; remove one of them
+            - rule: '!(has(self.algorithm.samplesPerIteration)&&has(self.algorithm.promptsPerIteration)&&has(self.allocation.samplesPerPrompt)&&((double((has(self.algorithm.promptsPerIteration)?self.algorithm.promptsPerIteration:1024)))
+                * (double(self.allocation.samplesPerPrompt)) + 0.5 < double(self.algorithm.samplesPerIteration)||double(self.algorithm.samplesPerIteration) + 1.0 < (double((has(self.algorithm.promptsPerIteration)?self.algorithm.promptsPerIteration:1024)))
+                * (double(self.allocation.samplesPerPrompt))))'
+              message: "algorithm.samplesPerIteration is not promptsPerIteration \xD7 allocation.samplesPerPrompt; make it a multiple of samplesPerPrompt, and leave promptsPerIteration unset"
+            - rule: '!((has(self.reward.scope)&&self.reward.scope==''group''||self.reward.parts.exists(part,has(part.scope)&&part.scope==''group''))&&!((!has(self.allocation.policy)||self.allocation.policy
+                in [''gvm_auto'',''gvm_select'',''uniform'',''dapo_filter'',''greso''])))'
               message: 'allocation.policy gvm (or similar) may sample a prompt only once or in rounds, but a reward with scope group needs whole groups; set policy: gvm_auto or uniform'
             - rule: '!((has(self.reward.scope)&&self.reward.scope==''group''||self.reward.parts.exists(part,has(part.scope)&&part.scope==''group''))&&self.allocation.schedule in [''two_stage''])'
               message: 'allocation.schedule two_stage samples a prompt in two rounds, but a reward with scope group needs whole groups; set schedule: sequential'
-            - rule: '!((has(self.reward.scope)&&self.reward.scope==''group''||self.reward.parts.exists(part,has(part.scope)&&part.scope==''group''))&&self.allocation.policy in [''gvm_paper'',''uniform'']&&has(self.allocation.samplesPerPrompt)&&self.allocation.samplesPerPrompt
-                in [1.0])'
+            - rule: '!((has(self.reward.scope)&&self.reward.scope==''group''||self.reward.parts.exists(part,has(part.scope)&&part.scope==''group''))&&(has(self.allocation.policy)&&self.allocation.policy
+                in [''gvm_paper'',''uniform''])&&has(self.allocation.samplesPerPrompt)&&self.allocation.samplesPerPrompt in [1.0])'
               message: 'allocation.samplesPerPrompt 1 leaves a reward with scope group nothing to compare a sample with; set samplesPerPrompt: 2 or more'
-            - rule: '!((has(self.reward.scope)&&self.reward.scope==''group''||self.reward.parts.exists(part,has(part.scope)&&part.scope==''group''))&&self.allocation.policy in [''gvm_auto'',''gvm_select'']&&(self.allocation.maxSamples
-                in [1]||(self.algorithm.name in [''raft'',''raftpp'']||!(self.algorithm.baseline in [''group'']))&&double(self.allocation.minSamples) < 2.0&&!(has(self.allocation.samplesPerPrompt)&&1.0
-                < double(self.allocation.samplesPerPrompt))))'
-              message: 'allocation.policy gvm_auto or gvm_select draws one sample per prompt in this job, which leaves a reward with scope group nothing to compare; remove algorithm.baseline if it is set,
+            - rule: '!((has(self.reward.scope)&&self.reward.scope==''group''||self.reward.parts.exists(part,has(part.scope)&&part.scope==''group''))&&(!has(self.allocation.policy)||self.allocation.policy
+                in [''gvm_auto'',''gvm_select''])&&(self.allocation.maxSamples in [1]||((has(self.algorithm.name)&&self.algorithm.name in [''raft'',''raftpp''])||!((!has(self.algorithm.baseline)||self.algorithm.baseline
+                in [''group''])))&&double(self.allocation.minSamples) < 2.0&&!(has(self.allocation.samplesPerPrompt)&&1.0 < double(self.allocation.samplesPerPrompt))))'
+              message: 'allocation.policy gvm_auto or gvm_select draws one sample per prompt in this job, which leaves a reward with scope group nothing to compare; set algorithm.baseline: group with grpo,
                 or set allocation.minSamples: 4, with maxSamples at least as high'
-            - rule: '!(has(self.algorithm.teacher)&&(!(self.allocation.policy in [''uniform''])||self.allocation.schedule in [''two_stage'']))'
+            - rule: '!(has(self.algorithm.teacher)&&(has(self.allocation.policy)&&!((has(self.allocation.policy)&&self.allocation.policy in [''uniform'']))||self.allocation.schedule in [''two_stage'']))'
               message: 'algorithm.teacher does not work with allocation.policy other than uniform and schedule two_stage, which choose prompts for the reward; set allocation: {policy: uniform, samplesPerPrompt:
                 8}'
-            - rule: '!(has(self.algorithm.advantage)&&(!(self.allocation.policy in [''gvm_auto'',''gvm_select'',''uniform'',''dapo_filter'',''greso'',''cures'',''bernoulli'',''knapsack''])||self.allocation.schedule
+            - rule: '!(has(self.algorithm.advantage)&&(!((!has(self.allocation.policy)||self.allocation.policy in [''gvm_auto'',''gvm_select'',''uniform'',''dapo_filter'',''greso'',''cures'',''bernoulli'',''knapsack'']))||self.allocation.schedule
                 in [''two_stage'']))'
               message: 'algorithm.advantage is biased with allocation.policy gvm (or similar) and schedule two_stage, under which a prompt''s results decide its number of samples; set policy: gvm_auto or
                 uniform, with schedule: sequential'
             - rule: '!(self.allocation.parity in [''reference'']&&self.allocation.pilotSamples in [0])'
               message: 'allocation.parity reference needs a pilot; set allocation.pilotSamples: 8'
-            - rule: '!(self.allocation.policy in [''gvm'']&&!(((self.algorithm.name in [''raft'',''raftpp'']||!(self.algorithm.baseline in [''group'']))||has(self.algorithm.rewardWeight)&&self.algorithm.rewardWeight
-                in [0.0]))&&double(self.allocation.maxSamples) < 4.0)||(self.allocation.policy==''gvm''&&self.algorithm.name in [''raft'',''raftpp'',''grpo'']&&(!has(self.allocation.samplesPerPrompt)||self.allocation.samplesPerPrompt==double(int(self.allocation.samplesPerPrompt)))&&!has(self.model.responseTemplate)&&!has(self.model.processorKwargs)&&!has(self.model.lora)&&self.algorithm.baseline==''group''&&!has(self.algorithm.partialCredit)&&self.algorithm.maskTruncated==false&&self.algorithm.loss==''clip''&&!has(self.algorithm.advantage)&&!has(self.algorithm.teacher)&&!has(self.algorithm.rewardWeight)&&self.algorithm.cispoCap==5.0&&!has(self.algorithm.maskMismatchAbove)&&self.algorithm.replay.maxAge==32&&self.algorithm.importanceCap==2.0&&self.algorithm.maxStaleness==0&&self.allocation.schedule==''sequential''&&!has(self.allocation.tokensPerPrompt)&&self.allocation.cost==''generated''&&!has(self.allocation.prices)&&self.allocation.groupSize==8&&self.allocation.exploration==0.1&&!has(self.allocation.knownRates)&&!has(self.allocation.discountPer)&&self.allocation.memory==2.0&&self.allocation.prior.source==''predicted'')'
+            - rule: '!((has(self.allocation.policy)&&self.allocation.policy in [''gvm''])&&!((((has(self.algorithm.name)&&self.algorithm.name in [''raft'',''raftpp''])||!((!has(self.algorithm.baseline)||self.algorithm.baseline
+                in [''group''])))||has(self.algorithm.rewardWeight)&&self.algorithm.rewardWeight in [0.0]))&&double(self.allocation.maxSamples) < 4.0)||((has(self.allocation.policy)?self.allocation.policy:''gvm_auto'')==''gvm''&&(!has(self.algorithm.name)||self.algorithm.name
+                in [''raft'',''raftpp'',''grpo''])&&(!has(self.allocation.samplesPerPrompt)||self.allocation.samplesPerPrompt==double(int(self.allocation.samplesPerPrompt)))&&!has(self.model.responseTemplate)&&!has(self.model.processorKwargs)&&!has(self.model.lora)&&!has(self.algorithm.partialCredit)&&self.algorithm.maskTruncated==false&&self.algorithm.loss==''clip''&&!has(self.algorithm.advantage)&&!has(self.algorithm.teacher)&&!has(self.algorithm.rewardWeight)&&self.algorithm.cispoCap==5.0&&!has(self.algorithm.maskMismatchAbove)&&self.algorithm.replay.maxAge==32&&self.algorithm.importanceCap==2.0&&self.allocation.schedule==''sequential''&&!has(self.allocation.tokensPerPrompt)&&!has(self.allocation.prices)&&self.allocation.groupSize==8&&self.allocation.exploration==0.1&&!has(self.allocation.knownRates)&&!has(self.allocation.discountPer)&&self.allocation.memory==2.0&&self.allocation.prior.source==''predicted'')'
               message: 'allocation.maxSamples is too low: this algorithm compares samples of the same prompt and starts with 4; raise it to 4 or more'
-            - rule: '!(self.allocation.policy in [''gvm_auto'',''gvm_select'']&&!(((self.algorithm.name in [''raft'',''raftpp'']||!(self.algorithm.baseline in [''group'']))||has(self.algorithm.rewardWeight)&&self.algorithm.rewardWeight
-                in [0.0]))&&self.allocation.maxSamples in [1])'
+            - rule: '!((!has(self.allocation.policy)||self.allocation.policy in [''gvm_auto'',''gvm_select''])&&has(self.algorithm.baseline)&&!((((has(self.algorithm.name)&&self.algorithm.name in [''raft'',''raftpp''])||!((!has(self.algorithm.baseline)||self.algorithm.baseline
+                in [''group''])))||has(self.algorithm.rewardWeight)&&self.algorithm.rewardWeight in [0.0]))&&self.allocation.maxSamples in [1])'
               message: allocation.maxSamples 1 leaves this algorithm nothing to compare a sample with; raise it to 4
-            - rule: '!(self.allocation.policy in [''first_accept'']&&!(self.algorithm.name in [''raft'',''raftpp'']))'
+            - rule: '!((has(self.allocation.policy)&&self.allocation.policy in [''first_accept''])&&has(self.algorithm.name)&&!((has(self.algorithm.name)&&self.algorithm.name in [''raft'',''raftpp''])))'
               message: 'allocation.policy first_accept does not work with this algorithm: after a first round with equal results, all further samples would have weight 0; set allocation.policy: gvm_auto,
                 or algorithm.name: raftpp'
-            - rule: '!(self.allocation.policy in [''cures'',''bernoulli'',''knapsack'']&&self.algorithm.name in [''raft'',''raftpp''])'
+            - rule: '!((has(self.allocation.policy)&&self.allocation.policy in [''cures'',''bernoulli'',''knapsack''])&&has(self.algorithm.name)&&(has(self.algorithm.name)&&self.algorithm.name in [''raft'',''raftpp'']))'
               message: 'allocation.policy cures or bernoulli or knapsack does not work with this algorithm: it is designed for algorithms that compare accepted with rejected samples; set allocation.policy:
                 gvm_auto, or algorithm.name: grpo'
-            - rule: '!(self.algorithm.weights in [''token_mean'']&&!(self.allocation.policy in [''gvm_auto'',''gvm_select'',''uniform'',''dapo_filter'',''greso'',''cures'',''bernoulli'',''knapsack''])&&!(self.allocation.schedule
-                in [''two_stage'']))||(self.allocation.policy==''gvm''&&self.algorithm.name in [''raft'',''raftpp'',''grpo'']&&(!has(self.allocation.samplesPerPrompt)||self.allocation.samplesPerPrompt==double(int(self.allocation.samplesPerPrompt)))&&!has(self.model.responseTemplate)&&!has(self.model.processorKwargs)&&!has(self.model.lora)&&self.algorithm.baseline==''group''&&!has(self.algorithm.partialCredit)&&self.algorithm.maskTruncated==false&&self.algorithm.loss==''clip''&&!has(self.algorithm.advantage)&&!has(self.algorithm.teacher)&&!has(self.algorithm.rewardWeight)&&self.algorithm.cispoCap==5.0&&!has(self.algorithm.maskMismatchAbove)&&self.algorithm.replay.maxAge==32&&self.algorithm.importanceCap==2.0&&self.algorithm.maxStaleness==0&&self.allocation.schedule==''sequential''&&!has(self.allocation.tokensPerPrompt)&&self.allocation.cost==''generated''&&!has(self.allocation.prices)&&self.allocation.groupSize==8&&self.allocation.exploration==0.1&&!has(self.allocation.knownRates)&&!has(self.allocation.discountPer)&&self.allocation.memory==2.0&&self.allocation.prior.source==''predicted'')'
+            - rule: '!(self.algorithm.weights in [''token_mean'']&&!((!has(self.allocation.policy)||self.allocation.policy in [''gvm_auto'',''gvm_select'',''uniform'',''dapo_filter'',''greso'',''cures'',''bernoulli'',''knapsack'']))&&!(self.allocation.schedule
+                in [''two_stage'']))||((has(self.allocation.policy)?self.allocation.policy:''gvm_auto'')==''gvm''&&(!has(self.algorithm.name)||self.algorithm.name in [''raft'',''raftpp'',''grpo''])&&(!has(self.allocation.samplesPerPrompt)||self.allocation.samplesPerPrompt==double(int(self.allocation.samplesPerPrompt)))&&!has(self.model.responseTemplate)&&!has(self.model.processorKwargs)&&!has(self.model.lora)&&!has(self.algorithm.partialCredit)&&self.algorithm.maskTruncated==false&&self.algorithm.loss==''clip''&&!has(self.algorithm.advantage)&&!has(self.algorithm.teacher)&&!has(self.algorithm.rewardWeight)&&self.algorithm.cispoCap==5.0&&!has(self.algorithm.maskMismatchAbove)&&self.algorithm.replay.maxAge==32&&self.algorithm.importanceCap==2.0&&self.allocation.schedule==''sequential''&&!has(self.allocation.tokensPerPrompt)&&!has(self.allocation.prices)&&self.allocation.groupSize==8&&self.allocation.exploration==0.1&&!has(self.allocation.knownRates)&&!has(self.allocation.discountPer)&&self.allocation.memory==2.0&&self.allocation.prior.source==''predicted'')'
               message: 'algorithm.weights token_mean is biased under policy gvm (or similar), whose sample sizes can depend on the results; set weights: prompt_mean, or allocation.policy: uniform'
-            - rule: '!(self.allocation.policy in [''gvm_paper'',''uniform'']&&has(self.allocation.samplesPerPrompt)&&self.allocation.samplesPerPrompt in [1.0]&&!(((self.algorithm.name in [''raft'',''raftpp'']||!(self.algorithm.baseline
-                in [''group'']))||has(self.algorithm.rewardWeight)&&self.algorithm.rewardWeight in [0.0]))&&!(has(self.algorithm.advantage))&&!(has(self.algorithm.teacher)))'
+            - rule: '!((has(self.allocation.policy)&&self.allocation.policy in [''gvm_paper'',''uniform''])&&has(self.allocation.samplesPerPrompt)&&self.allocation.samplesPerPrompt in [1.0]&&!((((has(self.algorithm.name)&&self.algorithm.name
+                in [''raft'',''raftpp''])||!((!has(self.algorithm.baseline)||self.algorithm.baseline in [''group''])))||has(self.algorithm.rewardWeight)&&self.algorithm.rewardWeight in [0.0]))&&!(has(self.algorithm.advantage))&&!(has(self.algorithm.teacher)))'
               message: 'allocation.samplesPerPrompt 1 leaves this algorithm nothing to compare a sample with, so nothing would be learned; set samplesPerPrompt: 2 or more, algorithm.baseline: weighted,
                 or algorithm.name: raftpp'
-            - rule: '!(self.allocation.policy in [''gvm_paper'',''uniform'']&&has(self.allocation.samplesPerPrompt)&&self.allocation.samplesPerPrompt in [1.0]&&!(((self.algorithm.name in [''raft'',''raftpp'']||!(self.algorithm.baseline
-                in [''group'']))||has(self.algorithm.rewardWeight)&&self.algorithm.rewardWeight in [0.0]))&&!(has(self.algorithm.advantage))&&has(self.algorithm.teacher))'
+            - rule: '!((has(self.allocation.policy)&&self.allocation.policy in [''gvm_paper'',''uniform''])&&has(self.allocation.samplesPerPrompt)&&self.allocation.samplesPerPrompt in [1.0]&&!((((has(self.algorithm.name)&&self.algorithm.name
+                in [''raft'',''raftpp''])||!((!has(self.algorithm.baseline)||self.algorithm.baseline in [''group''])))||has(self.algorithm.rewardWeight)&&self.algorithm.rewardWeight in [0.0]))&&!(has(self.algorithm.advantage))&&has(self.algorithm.teacher))'
               message: 'allocation.samplesPerPrompt 1 leaves this algorithm nothing to compare a sample with, so only the teacher would count; set samplesPerPrompt: 2 or more, or algorithm.rewardWeight:
                 0'
-            - rule: '!(0.0 < double(self.algorithm.maxStaleness)&&self.allocation.schedule in [''two_stage''])'
+            - rule: '!(0.0 < double((has(self.algorithm.maxStaleness)?self.algorithm.maxStaleness:0))&&self.allocation.schedule in [''two_stage''])'
               message: 'algorithm.maxStaleness above 0 draws samples while the learner trains, but allocation.schedule two_stage needs the learner''s gradient norms between its stages; set maxStaleness:
                 0, or schedule: sequential with a policy that supports it'
             - rule: '!(self.allocation.pilotReuse in [''fixed'']&&self.algorithm.weights in [''token_mean''])'
               message: 'allocation.pilotReuse fixed does not work with algorithm.weights token_mean; set weights: prompt_mean or pilotReuse: discard'
-            - rule: '!(self.allocation.pilotReuse in [''fixed'']&&self.allocation.policy in [''gvm_paper'']&&!((self.algorithm.name in [''raft'',''raftpp'']||self.allocation.parity in [''reference'']))&&double(self.allocation.minSamples)
-                < 2.0)'
+            - rule: '!(self.allocation.pilotReuse in [''fixed'']&&(has(self.allocation.policy)&&self.allocation.policy in [''gvm_paper''])&&!(((has(self.algorithm.name)&&self.algorithm.name in [''raft'',''raftpp''])||self.allocation.parity
+                in [''reference'']))&&double(self.allocation.minSamples) < 2.0)'
               message: 'allocation.minSamples is too low for pilotReuse fixed, because this algorithm compares the samples of each stage; set minSamples: 2'
-            - rule: '!(!(self.algorithm.baseline in [''group''])&&self.allocation.schedule in [''two_stage''])'
+            - rule: '!(!((!has(self.algorithm.baseline)||self.algorithm.baseline in [''group'']))&&self.allocation.schedule in [''two_stage''])'
               message: 'algorithm.baseline weighted or token is biased with allocation.schedule two_stage, where the pilot''s own results decide its estimates and sizes; set schedule: sequential with policy
                 gvm_auto or uniform, or baseline: group'
-            - rule: '!(!(self.algorithm.baseline in [''group''])&&self.allocation.policy in [''dapo_filter''])'
+            - rule: '!(!((!has(self.algorithm.baseline)||self.algorithm.baseline in [''group'']))&&(has(self.allocation.policy)&&self.allocation.policy in [''dapo_filter'']))'
               message: 'algorithm.baseline weighted or token is biased with allocation.policy dapo_filter, which drops samples because of their results; set policy: gvm_auto or uniform, or baseline: group'
             - rule: '!(self.allocation.gradNorm.parameters in [''adapter'']&&!(has(self.model.lora)))'
               message: 'allocation.gradNorm.parameters adapter needs model.lora; add lora: {}, or set parameters: embeddings'
-            - rule: '!(double(self.learner.microBatchTokens) < double(self.dataset.maxPromptTokens) + double(self.rollout.maxResponseTokens))'
+            - rule: '!(has(self.learner.microBatchTokens)&&double((has(self.learner.microBatchTokens)?self.learner.microBatchTokens:16384)) < double(self.dataset.maxPromptTokens) + double(self.rollout.maxResponseTokens))'
               message: learner.microBatchTokens is less than the longest sequence (dataset.maxPromptTokens + rollout.maxResponseTokens = N); raise it to N
             - rule: '!(self.weightSync.backend in [''nccl'']&&double(self.rollout.resources.limits.filter(k,(k.endsWith(''.com/gpu'')||k.startsWith(''nvidia.com/mig-'')||k in [''nvidia.com/gpu.shared'',''gpu.intel.com/i915'',''gpu.intel.com/xe'',''habana.ai/gaudi'',''volcano.sh/vgpu-number''])&&string(self.rollout.resources.limits[k]).matches(''^[0-9]+$'')).map(k,int(self.rollout.resources.limits[k])).sum()
                 + size(self.rollout.resources.claims)) < 1.0)'
@@ -2865,7 +2850,7 @@ spec:
                 + size(self.learner.resources.claims))&&(double(self.learner.resources.limits.filter(k,(k.endsWith(''.com/gpu'')||k.startsWith(''nvidia.com/mig-'')||k in [''nvidia.com/gpu.shared'',''gpu.intel.com/i915'',''gpu.intel.com/xe'',''habana.ai/gaudi'',''volcano.sh/vgpu-number''])&&string(self.learner.resources.limits[k]).matches(''^[0-9]+$'')).map(k,int(self.learner.resources.limits[k])).sum()
                 + size(self.learner.resources.claims)))!=(double(self.learner.processesPerNode)))'
               message: 'learner.processesPerNode does not match the GPUs in learner.resources; run one process per GPU: set processesPerNode: their number'
-            - rule: '!(has(self.learner.offloadActivations)&&self.learner.offloadActivations&&!(self.learner.gradientCheckpointing))'
+            - rule: '!(has(self.learner.offloadActivations)&&self.learner.offloadActivations&&has(self.learner.gradientCheckpointing)&&!((has(self.learner.gradientCheckpointing)?self.learner.gradientCheckpointing:false)))'
               message: 'learner.offloadActivations true needs learner.gradientCheckpointing, whose saved inputs it moves; set gradientCheckpointing: true'
             - rule: '!(self.learner.offload in [''all'']&&!(self.learner.zeroStage in [3]))'
               message: 'learner.offload all needs learner.zeroStage 3, not a lower one; set zeroStage: 3 or offload: optimizer'
@@ -2877,7 +2862,7 @@ spec:
                 \ to match, or colocate: false"
             - rule: '!(self.rollout.colocate&&!(self.learner.zeroStage in [1,2]))'
               message: 'rollout.colocate works only with learner.zeroStage 1 or 2, not 0 or 3, because DeepSpeed must move the learner''s memory; set zeroStage: 2, or colocate: false'
-            - rule: '!(self.rollout.colocate&&(self.weightSync.backend in [''nccl'']||0.0 < double(self.algorithm.maxStaleness)))'
+            - rule: '!(self.rollout.colocate&&(self.weightSync.backend in [''nccl'']||0.0 < double((has(self.algorithm.maxStaleness)?self.algorithm.maxStaleness:0))))'
               message: 'rollout.colocate lets only servers or learner use the GPUs at a time, but weightSync.backend nccl and algorithm.maxStaleness need both; set backend: http and maxStaleness: 0, or
                 colocate: false'
             - rule: '!(has(self.model.lora)&&self.model.lora.serving in [''adapter'']&&self.weightSync.backend in [''nccl''])'
@@ -2888,7 +2873,8 @@ spec:
               message: 'model.lora.serving adapter does not work with model.dtype float32 on GPUs, because vLLM has no kernels for it; set dtype: bfloat16, or serving: merged'
             - rule: '!(has(self.storage.mirror)&&self.learner.env.exists(e,e.name in [''AWS_SECRET_ACCESS_KEY'',''AWS_SESSION_TOKEN'',''AWS_TOKEN'',''AWS_CONTAINER_AUTHORIZATION_TOKEN'',''GOOGLE_SERVICE_ACCOUNT_KEY'',''GOOGLE_BEARER_TOKEN'',''AZURE_STORAGE_ACCOUNT_KEY'',''AZURE_STORAGE_ACCESS_KEY'',''AZURE_STORAGE_MASTER_KEY'',''AZURE_STORAGE_SAS_KEY'',''AZURE_STORAGE_SAS_TOKEN'',''AZURE_STORAGE_TOKEN'',''AZURE_CLIENT_SECRET'',''AZURE_STORAGE_CLIENT_SECRET'',''AZURE_STORAGE_CONNECTION_STRING'']&&has(e.value)&&e.value!=''''))'
               message: learner.env gives the value of a store's key, which would be recorded and uploaded with the job; use valueFrom or envFrom with a Secret, and export it for `gvm run`
-            - rule: '!(self.allocation.parity in [''reference'']&&!(self.allocation.policy in [''gvm_paper'']))||(self.allocation.policy==''gvm''&&self.algorithm.name in [''raft'',''raftpp'',''grpo'']&&(!has(self.allocation.samplesPerPrompt)||self.allocation.samplesPerPrompt==double(int(self.allocation.samplesPerPrompt)))&&!has(self.model.responseTemplate)&&!has(self.model.processorKwargs)&&!has(self.model.lora)&&self.algorithm.baseline==''group''&&!has(self.algorithm.partialCredit)&&self.algorithm.maskTruncated==false&&self.algorithm.loss==''clip''&&!has(self.algorithm.advantage)&&!has(self.algorithm.teacher)&&!has(self.algorithm.rewardWeight)&&self.algorithm.cispoCap==5.0&&!has(self.algorithm.maskMismatchAbove)&&self.algorithm.replay.maxAge==32&&self.algorithm.importanceCap==2.0&&self.algorithm.maxStaleness==0&&self.allocation.schedule==''sequential''&&!has(self.allocation.tokensPerPrompt)&&self.allocation.cost==''generated''&&!has(self.allocation.prices)&&self.allocation.groupSize==8&&self.allocation.exploration==0.1&&!has(self.allocation.knownRates)&&!has(self.allocation.discountPer)&&self.allocation.memory==2.0&&self.allocation.prior.source==''predicted'')'
+            - rule: '!(self.allocation.parity in [''reference'']&&!((has(self.allocation.policy)&&self.allocation.policy in [''gvm_paper''])))||((has(self.allocation.policy)?self.allocation.policy:''gvm_auto'')==''gvm''&&(!has(self.algorithm.name)||self.algorithm.name
+                in [''raft'',''raftpp'',''grpo''])&&(!has(self.allocation.samplesPerPrompt)||self.allocation.samplesPerPrompt==double(int(self.allocation.samplesPerPrompt)))&&!has(self.model.responseTemplate)&&!has(self.model.processorKwargs)&&!has(self.model.lora)&&!has(self.algorithm.partialCredit)&&self.algorithm.maskTruncated==false&&self.algorithm.loss==''clip''&&!has(self.algorithm.advantage)&&!has(self.algorithm.teacher)&&!has(self.algorithm.rewardWeight)&&self.algorithm.cispoCap==5.0&&!has(self.algorithm.maskMismatchAbove)&&self.algorithm.replay.maxAge==32&&self.algorithm.importanceCap==2.0&&self.allocation.schedule==''sequential''&&!has(self.allocation.tokensPerPrompt)&&!has(self.allocation.prices)&&self.allocation.groupSize==8&&self.allocation.exploration==0.1&&!has(self.allocation.knownRates)&&!has(self.allocation.discountPer)&&self.allocation.memory==2.0&&self.allocation.prior.source==''predicted'')'
               message: 'allocation.parity reference needs policy gvm_paper, not another one; set policy: gvm_paper'
           status:
             type: object
@@ -3297,25 +3283,25 @@ spec:
         - rule: size(self.metadata.name)<=36&&self.metadata.name.matches('^[a-z]([-a-z0-9]*[a-z0-9])?$')
           message: metadata.name is not valid; use at most 36 lower-case letters, digits and '-', starting with a letter
         - rule: '!has(oldSelf.status.startTime)||(has(self.spec.environment)==has(oldSelf.spec.environment))'
-          message: spec.environment cannot be changed after the job has started; change it back or use another name. A forced apply deletes unretained checkpoints
+          message: spec.environment cannot be changed after the job has started; change it back or use another name
         - rule: '!has(oldSelf.status.startTime)||(has(self.spec.algorithm.teacher)==has(oldSelf.spec.algorithm.teacher))'
-          message: spec.algorithm.teacher cannot be changed after the job has started; change it back or use another name. A forced apply deletes unretained checkpoints
+          message: spec.algorithm.teacher cannot be changed after the job has started; change it back or use another name
         - rule: '!has(oldSelf.status.startTime)||(self.spec.model==oldSelf.spec.model)'
-          message: spec.model cannot be changed after the job has started; change it back or use another name. A forced apply deletes unretained checkpoints
+          message: spec.model cannot be changed after the job has started; change it back or use another name
         - rule: '!has(oldSelf.status.startTime)||(self.spec.dataset==oldSelf.spec.dataset)'
-          message: spec.dataset cannot be changed after the job has started; change it back or use another name. A forced apply deletes unretained checkpoints
+          message: spec.dataset cannot be changed after the job has started; change it back or use another name
         - rule: '!has(oldSelf.status.startTime)||(self.spec.reward.type==oldSelf.spec.reward.type)'
-          message: spec.reward.type cannot be changed after the job has started; change it back or use another name. A forced apply deletes unretained checkpoints
+          message: spec.reward.type cannot be changed after the job has started; change it back or use another name
         - rule: '!has(oldSelf.status.startTime)||(has(self.spec.reward.pattern)==has(oldSelf.spec.reward.pattern)&&(!has(self.spec.reward.pattern)||self.spec.reward.pattern==oldSelf.spec.reward.pattern))'
-          message: spec.reward.pattern cannot be changed after the job has started; change it back or use another name. A forced apply deletes unretained checkpoints
+          message: spec.reward.pattern cannot be changed after the job has started; change it back or use another name
         - rule: '!has(oldSelf.status.startTime)||(has(self.spec.reward.__function__)==has(oldSelf.spec.reward.__function__)&&(!has(self.spec.reward.__function__)||self.spec.reward.__function__==oldSelf.spec.reward.__function__))'
-          message: spec.reward.function cannot be changed after the job has started; change it back or use another name. A forced apply deletes unretained checkpoints
+          message: spec.reward.function cannot be changed after the job has started; change it back or use another name
         - rule: '!has(oldSelf.status.startTime)||(has(self.spec.reward.signature)==has(oldSelf.spec.reward.signature)&&(!has(self.spec.reward.signature)||self.spec.reward.signature==oldSelf.spec.reward.signature))'
-          message: spec.reward.signature cannot be changed after the job has started; change it back or use another name. A forced apply deletes unretained checkpoints
+          message: spec.reward.signature cannot be changed after the job has started; change it back or use another name
         - rule: '!has(oldSelf.status.startTime)||(has(self.spec.reward.scope)==has(oldSelf.spec.reward.scope)&&(!has(self.spec.reward.scope)||self.spec.reward.scope==oldSelf.spec.reward.scope))'
-          message: spec.reward.scope cannot be changed after the job has started; change it back or use another name. A forced apply deletes unretained checkpoints
+          message: spec.reward.scope cannot be changed after the job has started; change it back or use another name
         - rule: '!has(oldSelf.status.startTime)||(has(self.spec.reward.arguments)==has(oldSelf.spec.reward.arguments)&&(!has(self.spec.reward.arguments)||self.spec.reward.arguments==oldSelf.spec.reward.arguments))'
-          message: spec.reward.arguments cannot be changed after the job has started; change it back or use another name. A forced apply deletes unretained checkpoints
+          message: spec.reward.arguments cannot be changed after the job has started; change it back or use another name
         - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||has(self.spec.reward.url)==has(oldSelf.spec.reward.url)&&(!has(self.spec.reward.url)||self.spec.reward.url==oldSelf.spec.reward.url))'
           message: 'spec.reward.url cannot be changed while the job runs; set suspend: true first'
         - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||has(self.spec.reward.headers)==has(oldSelf.spec.reward.headers)&&(!has(self.spec.reward.headers)||self.spec.reward.headers==oldSelf.spec.reward.headers))'
@@ -3323,23 +3309,23 @@ spec:
         - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||self.spec.reward.retries==oldSelf.spec.reward.retries)'
           message: 'spec.reward.retries cannot be changed while the job runs; set suspend: true first'
         - rule: '!has(oldSelf.status.startTime)||(has(self.spec.reward.includeThinking)==has(oldSelf.spec.reward.includeThinking)&&(!has(self.spec.reward.includeThinking)||self.spec.reward.includeThinking==oldSelf.spec.reward.includeThinking))'
-          message: spec.reward.includeThinking cannot be changed after the job has started; change it back or use another name. A forced apply deletes unretained checkpoints
+          message: spec.reward.includeThinking cannot be changed after the job has started; change it back or use another name
         - rule: '!has(oldSelf.status.startTime)||(has(self.spec.reward.requireOrder)==has(oldSelf.spec.reward.requireOrder)&&(!has(self.spec.reward.requireOrder)||self.spec.reward.requireOrder==oldSelf.spec.reward.requireOrder))'
-          message: spec.reward.requireOrder cannot be changed after the job has started; change it back or use another name. A forced apply deletes unretained checkpoints
+          message: spec.reward.requireOrder cannot be changed after the job has started; change it back or use another name
         - rule: '!has(oldSelf.status.startTime)||(has(self.spec.reward.ignore)==has(oldSelf.spec.reward.ignore)&&(!has(self.spec.reward.ignore)||self.spec.reward.ignore==oldSelf.spec.reward.ignore))'
-          message: spec.reward.ignore cannot be changed after the job has started; change it back or use another name. A forced apply deletes unretained checkpoints
+          message: spec.reward.ignore cannot be changed after the job has started; change it back or use another name
         - rule: '!has(oldSelf.status.startTime)||(self.spec.reward.parts.all(a,oldSelf.spec.reward.parts.all(b,a.name!=b.name||has(a.type)==has(b.type)&&(!has(a.type)||a.type==b.type))))'
-          message: spec.reward.parts[].type cannot be changed after the job has started; change it back or use another name. A forced apply deletes unretained checkpoints
+          message: spec.reward.parts[].type cannot be changed after the job has started; change it back or use another name
         - rule: '!has(oldSelf.status.startTime)||(self.spec.reward.parts.all(a,oldSelf.spec.reward.parts.all(b,a.name!=b.name||has(a.pattern)==has(b.pattern)&&(!has(a.pattern)||a.pattern==b.pattern))))'
-          message: spec.reward.parts[].pattern cannot be changed after the job has started; change it back or use another name. A forced apply deletes unretained checkpoints
+          message: spec.reward.parts[].pattern cannot be changed after the job has started; change it back or use another name
         - rule: '!has(oldSelf.status.startTime)||(self.spec.reward.parts.all(a,oldSelf.spec.reward.parts.all(b,a.name!=b.name||has(a.__function__)==has(b.__function__)&&(!has(a.__function__)||a.__function__==b.__function__))))'
-          message: spec.reward.parts[].function cannot be changed after the job has started; change it back or use another name. A forced apply deletes unretained checkpoints
+          message: spec.reward.parts[].function cannot be changed after the job has started; change it back or use another name
         - rule: '!has(oldSelf.status.startTime)||(self.spec.reward.parts.all(a,oldSelf.spec.reward.parts.all(b,a.name!=b.name||has(a.signature)==has(b.signature)&&(!has(a.signature)||a.signature==b.signature))))'
-          message: spec.reward.parts[].signature cannot be changed after the job has started; change it back or use another name. A forced apply deletes unretained checkpoints
+          message: spec.reward.parts[].signature cannot be changed after the job has started; change it back or use another name
         - rule: '!has(oldSelf.status.startTime)||(self.spec.reward.parts.all(a,oldSelf.spec.reward.parts.all(b,a.name!=b.name||has(a.scope)==has(b.scope)&&(!has(a.scope)||a.scope==b.scope))))'
-          message: spec.reward.parts[].scope cannot be changed after the job has started; change it back or use another name. A forced apply deletes unretained checkpoints
+          message: spec.reward.parts[].scope cannot be changed after the job has started; change it back or use another name
         - rule: '!has(oldSelf.status.startTime)||(self.spec.reward.parts.all(a,oldSelf.spec.reward.parts.all(b,a.name!=b.name||has(a.arguments)==has(b.arguments)&&(!has(a.arguments)||a.arguments==b.arguments))))'
-          message: spec.reward.parts[].arguments cannot be changed after the job has started; change it back or use another name. A forced apply deletes unretained checkpoints
+          message: spec.reward.parts[].arguments cannot be changed after the job has started; change it back or use another name
         - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||self.spec.reward.parts.all(a,oldSelf.spec.reward.parts.all(b,a.name!=b.name||has(a.url)==has(b.url)&&(!has(a.url)||a.url==b.url))))'
           message: 'spec.reward.parts[].url cannot be changed while the job runs; set suspend: true first'
         - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||self.spec.reward.parts.all(a,oldSelf.spec.reward.parts.all(b,a.name!=b.name||has(a.headers)==has(b.headers)&&(!has(a.headers)||a.headers==b.headers))))'
@@ -3347,31 +3333,31 @@ spec:
         - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||self.spec.reward.parts.all(a,oldSelf.spec.reward.parts.all(b,a.name!=b.name||has(a.retries)==has(b.retries)&&(!has(a.retries)||a.retries==b.retries))))'
           message: 'spec.reward.parts[].retries cannot be changed while the job runs; set suspend: true first'
         - rule: '!has(oldSelf.status.startTime)||(self.spec.reward.parts.all(a,oldSelf.spec.reward.parts.all(b,a.name!=b.name||has(a.includeThinking)==has(b.includeThinking)&&(!has(a.includeThinking)||a.includeThinking==b.includeThinking))))'
-          message: spec.reward.parts[].includeThinking cannot be changed after the job has started; change it back or use another name. A forced apply deletes unretained checkpoints
+          message: spec.reward.parts[].includeThinking cannot be changed after the job has started; change it back or use another name
         - rule: '!has(oldSelf.status.startTime)||(self.spec.reward.parts.all(a,oldSelf.spec.reward.parts.all(b,a.name!=b.name||has(a.requireOrder)==has(b.requireOrder)&&(!has(a.requireOrder)||a.requireOrder==b.requireOrder))))'
-          message: spec.reward.parts[].requireOrder cannot be changed after the job has started; change it back or use another name. A forced apply deletes unretained checkpoints
+          message: spec.reward.parts[].requireOrder cannot be changed after the job has started; change it back or use another name
         - rule: '!has(oldSelf.status.startTime)||(self.spec.reward.parts.all(a,oldSelf.spec.reward.parts.all(b,a.name!=b.name||has(a.ignore)==has(b.ignore)&&(!has(a.ignore)||a.ignore==b.ignore))))'
-          message: spec.reward.parts[].ignore cannot be changed after the job has started; change it back or use another name. A forced apply deletes unretained checkpoints
+          message: spec.reward.parts[].ignore cannot be changed after the job has started; change it back or use another name
         - rule: '!has(oldSelf.status.startTime)||(self.spec.reward.parts.map(e,e.name)==oldSelf.spec.reward.parts.map(e,e.name))'
-          message: spec.reward.parts[].name cannot be changed after the job has started; change it back or use another name. A forced apply deletes unretained checkpoints
+          message: spec.reward.parts[].name cannot be changed after the job has started; change it back or use another name
         - rule: '!has(oldSelf.status.startTime)||(self.spec.reward.parts.all(a,oldSelf.spec.reward.parts.all(b,a.name!=b.name||has(a.weight)==has(b.weight)&&(!has(a.weight)||a.weight==b.weight))))'
-          message: spec.reward.parts[].weight cannot be changed after the job has started; change it back or use another name. A forced apply deletes unretained checkpoints
+          message: spec.reward.parts[].weight cannot be changed after the job has started; change it back or use another name
         - rule: '!has(oldSelf.status.startTime)||(self.spec.reward.parts.all(a,oldSelf.spec.reward.parts.all(b,a.name!=b.name||has(a.acceptThreshold)==has(b.acceptThreshold)&&(!has(a.acceptThreshold)||a.acceptThreshold==b.acceptThreshold))))'
-          message: spec.reward.parts[].acceptThreshold cannot be changed after the job has started; change it back or use another name. A forced apply deletes unretained checkpoints
+          message: spec.reward.parts[].acceptThreshold cannot be changed after the job has started; change it back or use another name
         - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||self.spec.reward.parts.all(a,oldSelf.spec.reward.parts.all(b,a.name!=b.name||has(a.timeoutSeconds)==has(b.timeoutSeconds)&&(!has(a.timeoutSeconds)||a.timeoutSeconds==b.timeoutSeconds))))'
           message: 'spec.reward.parts[].timeoutSeconds cannot be changed while the job runs; set suspend: true first'
         - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||self.spec.reward.parts.all(a,oldSelf.spec.reward.parts.all(b,a.name!=b.name||has(a.concurrency)==has(b.concurrency)&&(!has(a.concurrency)||a.concurrency==b.concurrency))))'
           message: 'spec.reward.parts[].concurrency cannot be changed while the job runs; set suspend: true first'
         - rule: '!has(oldSelf.status.startTime)||(has(self.spec.reward.acceptBy)==has(oldSelf.spec.reward.acceptBy)&&(!has(self.spec.reward.acceptBy)||self.spec.reward.acceptBy==oldSelf.spec.reward.acceptBy))'
-          message: spec.reward.acceptBy cannot be changed after the job has started; change it back or use another name. A forced apply deletes unretained checkpoints
+          message: spec.reward.acceptBy cannot be changed after the job has started; change it back or use another name
         - rule: '!has(oldSelf.status.startTime)||(self.spec.reward.skipSpecialTokens==oldSelf.spec.reward.skipSpecialTokens)'
-          message: spec.reward.skipSpecialTokens cannot be changed after the job has started; change it back or use another name. A forced apply deletes unretained checkpoints
+          message: spec.reward.skipSpecialTokens cannot be changed after the job has started; change it back or use another name
         - rule: '!has(oldSelf.status.startTime)||(self.spec.reward.requireFinished==oldSelf.spec.reward.requireFinished)'
-          message: spec.reward.requireFinished cannot be changed after the job has started; change it back or use another name. A forced apply deletes unretained checkpoints
+          message: spec.reward.requireFinished cannot be changed after the job has started; change it back or use another name
         - rule: '!has(oldSelf.status.startTime)||(has(self.spec.reward.failureReward)==has(oldSelf.spec.reward.failureReward)&&(!has(self.spec.reward.failureReward)||self.spec.reward.failureReward==oldSelf.spec.reward.failureReward))'
-          message: spec.reward.failureReward cannot be changed after the job has started; change it back or use another name. A forced apply deletes unretained checkpoints
+          message: spec.reward.failureReward cannot be changed after the job has started; change it back or use another name
         - rule: '!has(oldSelf.status.startTime)||(self.spec.reward.acceptThreshold==oldSelf.spec.reward.acceptThreshold)'
-          message: spec.reward.acceptThreshold cannot be changed after the job has started; change it back or use another name. A forced apply deletes unretained checkpoints
+          message: spec.reward.acceptThreshold cannot be changed after the job has started; change it back or use another name
         - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||self.spec.reward.timeoutSeconds==oldSelf.spec.reward.timeoutSeconds)'
           message: 'spec.reward.timeoutSeconds cannot be changed while the job runs; set suspend: true first'
         - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||self.spec.reward.workers==oldSelf.spec.reward.workers)'
@@ -3383,84 +3369,85 @@ spec:
         - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||has(self.spec.code)==has(oldSelf.spec.code)&&(!has(self.spec.code)||self.spec.code==oldSelf.spec.code))'
           message: 'spec.code cannot be changed while the job runs; set suspend: true first'
         - rule: '!has(oldSelf.status.startTime)||(!has(self.spec.environment)||!has(oldSelf.spec.environment)||self.spec.environment.tools==oldSelf.spec.environment.tools)'
-          message: spec.environment.tools cannot be changed after the job has started; change it back or use another name. A forced apply deletes unretained checkpoints
+          message: spec.environment.tools cannot be changed after the job has started; change it back or use another name
         - rule: '!has(oldSelf.status.startTime)||(!has(self.spec.environment)||!has(oldSelf.spec.environment)||has(self.spec.environment.class)==has(oldSelf.spec.environment.class)&&(!has(self.spec.environment.class)||self.spec.environment.class==oldSelf.spec.environment.class))'
-          message: spec.environment.class cannot be changed after the job has started; change it back or use another name. A forced apply deletes unretained checkpoints
+          message: spec.environment.class cannot be changed after the job has started; change it back or use another name
         - rule: '!has(oldSelf.status.startTime)||(!has(self.spec.environment)||!has(oldSelf.spec.environment)||has(self.spec.environment.agent)==has(oldSelf.spec.environment.agent)&&(!has(self.spec.environment.agent)||self.spec.environment.agent==oldSelf.spec.environment.agent))'
-          message: spec.environment.agent cannot be changed after the job has started; change it back or use another name. A forced apply deletes unretained checkpoints
+          message: spec.environment.agent cannot be changed after the job has started; change it back or use another name
         - rule: '!has(oldSelf.status.startTime)||(!has(self.spec.environment)||!has(oldSelf.spec.environment)||self.spec.environment.maxTurns==oldSelf.spec.environment.maxTurns)'
-          message: spec.environment.maxTurns cannot be changed after the job has started; change it back or use another name. A forced apply deletes unretained checkpoints
+          message: spec.environment.maxTurns cannot be changed after the job has started; change it back or use another name
         - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||!has(self.spec.environment)||!has(oldSelf.spec.environment)||self.spec.environment.stepTimeoutSeconds==oldSelf.spec.environment.stepTimeoutSeconds)'
           message: 'spec.environment.stepTimeoutSeconds cannot be changed while the job runs; set suspend: true first'
         - rule: '!has(oldSelf.status.startTime)||(!has(self.spec.environment)||!has(oldSelf.spec.environment)||self.spec.environment.maxToolResultTokens==oldSelf.spec.environment.maxToolResultTokens)'
-          message: spec.environment.maxToolResultTokens cannot be changed after the job has started; change it back or use another name. A forced apply deletes unretained checkpoints
+          message: spec.environment.maxToolResultTokens cannot be changed after the job has started; change it back or use another name
         - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||!has(self.spec.environment)||!has(oldSelf.spec.environment)||has(self.spec.environment.concurrency)==has(oldSelf.spec.environment.concurrency)&&(!has(self.spec.environment.concurrency)||self.spec.environment.concurrency==oldSelf.spec.environment.concurrency))'
           message: 'spec.environment.concurrency cannot be changed while the job runs; set suspend: true first'
         - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||!has(self.spec.environment)||!has(oldSelf.spec.environment)||self.spec.environment.workerMemoryGib==oldSelf.spec.environment.workerMemoryGib)'
           message: 'spec.environment.workerMemoryGib cannot be changed while the job runs; set suspend: true first'
         - rule: '!has(oldSelf.status.startTime)||(has(self.spec.sft)==has(oldSelf.spec.sft)&&(!has(self.spec.sft)||self.spec.sft==oldSelf.spec.sft))'
-          message: spec.sft cannot be changed after the job has started; change it back or use another name. A forced apply deletes unretained checkpoints
-        - rule: '!has(oldSelf.status.startTime)||(self.spec.algorithm.name==oldSelf.spec.algorithm.name)'
-          message: spec.algorithm.name cannot be changed after the job has started; change it back or use another name. A forced apply deletes unretained checkpoints
-        - rule: '!has(oldSelf.status.startTime)||(self.spec.algorithm.baseline==oldSelf.spec.algorithm.baseline)'
-          message: spec.algorithm.baseline cannot be changed after the job has started; change it back or use another name. A forced apply deletes unretained checkpoints
+          message: spec.sft cannot be changed after the job has started; change it back or use another name
+        - rule: '!has(oldSelf.status.startTime)||(!has(self.spec.algorithm.name)||!has(oldSelf.spec.algorithm.name)||self.spec.algorithm.name==oldSelf.spec.algorithm.name)'
+          message: spec.algorithm.name cannot be changed after the job has started; change it back or use another name
+        - rule: '!has(oldSelf.status.startTime)||(!has(self.spec.algorithm.baseline)||!has(oldSelf.spec.algorithm.baseline)||self.spec.algorithm.baseline==oldSelf.spec.algorithm.baseline)'
+          message: spec.algorithm.baseline cannot be changed after the job has started; change it back or use another name
         - rule: '!has(oldSelf.status.startTime)||(has(self.spec.algorithm.partialCredit)==has(oldSelf.spec.algorithm.partialCredit)&&(!has(self.spec.algorithm.partialCredit)||self.spec.algorithm.partialCredit==oldSelf.spec.algorithm.partialCredit))'
-          message: spec.algorithm.partialCredit cannot be changed after the job has started; change it back or use another name. A forced apply deletes unretained checkpoints
+          message: spec.algorithm.partialCredit cannot be changed after the job has started; change it back or use another name
         - rule: '!has(oldSelf.status.startTime)||(self.spec.algorithm.maxIterations==oldSelf.spec.algorithm.maxIterations)'
-          message: 'spec.algorithm.maxIterations cannot be changed after the job has started; change it back or use another name. A forced apply deletes unretained checkpoints. To train further, use gvm
-            resume, or first apply only storage.claimRetentionPolicy: Retain, then create the job again. To start anew, delete the job and its claim'
-        - rule: '!has(oldSelf.status.startTime)||(self.spec.algorithm.promptsPerIteration==oldSelf.spec.algorithm.promptsPerIteration)'
-          message: spec.algorithm.promptsPerIteration cannot be changed after the job has started; change it back or use another name. A forced apply deletes unretained checkpoints
-        - rule: '!has(oldSelf.status.startTime)||(self.spec.algorithm.updatesPerIteration==oldSelf.spec.algorithm.updatesPerIteration)'
-          message: spec.algorithm.updatesPerIteration cannot be changed after the job has started; change it back or use another name. A forced apply deletes unretained checkpoints
+          message: spec.algorithm.maxIterations cannot be changed after the job has started; change it back or use another name. To train further, use gvm resume. To start anew, delete the job and its claim
+        - rule: '!has(oldSelf.status.startTime)||(!has(self.spec.algorithm.samplesPerIteration)||!has(oldSelf.spec.algorithm.samplesPerIteration)||self.spec.algorithm.samplesPerIteration==oldSelf.spec.algorithm.samplesPerIteration)'
+          message: spec.algorithm.samplesPerIteration cannot be changed after the job has started; change it back or use another name
+        - rule: '!has(oldSelf.status.startTime)||(!has(self.spec.algorithm.promptsPerIteration)||!has(oldSelf.spec.algorithm.promptsPerIteration)||self.spec.algorithm.promptsPerIteration==oldSelf.spec.algorithm.promptsPerIteration)'
+          message: spec.algorithm.promptsPerIteration cannot be changed after the job has started; change it back or use another name
+        - rule: '!has(oldSelf.status.startTime)||(!has(self.spec.algorithm.updatesPerIteration)||!has(oldSelf.spec.algorithm.updatesPerIteration)||self.spec.algorithm.updatesPerIteration==oldSelf.spec.algorithm.updatesPerIteration)'
+          message: spec.algorithm.updatesPerIteration cannot be changed after the job has started; change it back or use another name
         - rule: '!has(oldSelf.status.startTime)||(self.spec.algorithm.weights==oldSelf.spec.algorithm.weights)'
-          message: spec.algorithm.weights cannot be changed after the job has started; change it back or use another name. A forced apply deletes unretained checkpoints
+          message: spec.algorithm.weights cannot be changed after the job has started; change it back or use another name
         - rule: '!has(oldSelf.status.startTime)||(self.spec.algorithm.maskTruncated==oldSelf.spec.algorithm.maskTruncated)'
-          message: spec.algorithm.maskTruncated cannot be changed after the job has started; change it back or use another name. A forced apply deletes unretained checkpoints
+          message: spec.algorithm.maskTruncated cannot be changed after the job has started; change it back or use another name
         - rule: '!has(oldSelf.status.startTime)||(self.spec.algorithm.loss==oldSelf.spec.algorithm.loss)'
-          message: spec.algorithm.loss cannot be changed after the job has started; change it back or use another name. A forced apply deletes unretained checkpoints
+          message: spec.algorithm.loss cannot be changed after the job has started; change it back or use another name
         - rule: '!has(oldSelf.status.startTime)||(has(self.spec.algorithm.advantage)==has(oldSelf.spec.algorithm.advantage)&&(!has(self.spec.algorithm.advantage)||self.spec.algorithm.advantage==oldSelf.spec.algorithm.advantage))'
-          message: spec.algorithm.advantage cannot be changed after the job has started; change it back or use another name. A forced apply deletes unretained checkpoints
+          message: spec.algorithm.advantage cannot be changed after the job has started; change it back or use another name
         - rule: '!has(oldSelf.status.startTime)||(!has(self.spec.algorithm.teacher)||!has(oldSelf.spec.algorithm.teacher)||has(self.spec.algorithm.teacher.path)==has(oldSelf.spec.algorithm.teacher.path)&&(!has(self.spec.algorithm.teacher.path)||self.spec.algorithm.teacher.path==oldSelf.spec.algorithm.teacher.path))'
-          message: spec.algorithm.teacher.path cannot be changed after the job has started; change it back or use another name. A forced apply deletes unretained checkpoints
+          message: spec.algorithm.teacher.path cannot be changed after the job has started; change it back or use another name
         - rule: '!has(oldSelf.status.startTime)||(!has(self.spec.algorithm.teacher)||!has(oldSelf.spec.algorithm.teacher)||has(self.spec.algorithm.teacher.revision)==has(oldSelf.spec.algorithm.teacher.revision)&&(!has(self.spec.algorithm.teacher.revision)||self.spec.algorithm.teacher.revision==oldSelf.spec.algorithm.teacher.revision))'
-          message: spec.algorithm.teacher.revision cannot be changed after the job has started; change it back or use another name. A forced apply deletes unretained checkpoints
+          message: spec.algorithm.teacher.revision cannot be changed after the job has started; change it back or use another name
         - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||!has(self.spec.algorithm.teacher)||!has(oldSelf.spec.algorithm.teacher)||has(self.spec.algorithm.teacher.url)==has(oldSelf.spec.algorithm.teacher.url)&&(!has(self.spec.algorithm.teacher.url)||self.spec.algorithm.teacher.url==oldSelf.spec.algorithm.teacher.url))'
           message: 'spec.algorithm.teacher.url cannot be changed while the job runs; set suspend: true first'
         - rule: '!has(oldSelf.status.startTime)||(!has(self.spec.algorithm.teacher)||!has(oldSelf.spec.algorithm.teacher)||has(self.spec.algorithm.teacher.model)==has(oldSelf.spec.algorithm.teacher.model)&&(!has(self.spec.algorithm.teacher.model)||self.spec.algorithm.teacher.model==oldSelf.spec.algorithm.teacher.model))'
-          message: spec.algorithm.teacher.model cannot be changed after the job has started; change it back or use another name. A forced apply deletes unretained checkpoints
+          message: spec.algorithm.teacher.model cannot be changed after the job has started; change it back or use another name
         - rule: '!has(oldSelf.status.startTime)||(!has(self.spec.algorithm.teacher)||!has(oldSelf.spec.algorithm.teacher)||self.spec.algorithm.teacher.weight==oldSelf.spec.algorithm.teacher.weight)'
-          message: spec.algorithm.teacher.weight cannot be changed after the job has started; change it back or use another name. A forced apply deletes unretained checkpoints
+          message: spec.algorithm.teacher.weight cannot be changed after the job has started; change it back or use another name
         - rule: '!has(oldSelf.status.startTime)||(!has(self.spec.algorithm.teacher)||!has(oldSelf.spec.algorithm.teacher)||self.spec.algorithm.teacher.clip==oldSelf.spec.algorithm.teacher.clip)'
-          message: spec.algorithm.teacher.clip cannot be changed after the job has started; change it back or use another name. A forced apply deletes unretained checkpoints
+          message: spec.algorithm.teacher.clip cannot be changed after the job has started; change it back or use another name
         - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||!has(self.spec.algorithm.teacher)||!has(oldSelf.spec.algorithm.teacher)||has(self.spec.algorithm.teacher.sizeRatio)==has(oldSelf.spec.algorithm.teacher.sizeRatio)&&(!has(self.spec.algorithm.teacher.sizeRatio)||self.spec.algorithm.teacher.sizeRatio==oldSelf.spec.algorithm.teacher.sizeRatio))'
           message: 'spec.algorithm.teacher.sizeRatio cannot be changed while the job runs; set suspend: true first'
         - rule: '!has(oldSelf.status.startTime)||(has(self.spec.algorithm.rewardWeight)==has(oldSelf.spec.algorithm.rewardWeight)&&(!has(self.spec.algorithm.rewardWeight)||self.spec.algorithm.rewardWeight==oldSelf.spec.algorithm.rewardWeight))'
-          message: spec.algorithm.rewardWeight cannot be changed after the job has started; change it back or use another name. A forced apply deletes unretained checkpoints
-        - rule: '!has(oldSelf.status.startTime)||(self.spec.algorithm.clipLow==oldSelf.spec.algorithm.clipLow)'
-          message: spec.algorithm.clipLow cannot be changed after the job has started; change it back or use another name. A forced apply deletes unretained checkpoints
-        - rule: '!has(oldSelf.status.startTime)||(self.spec.algorithm.clipHigh==oldSelf.spec.algorithm.clipHigh)'
-          message: spec.algorithm.clipHigh cannot be changed after the job has started; change it back or use another name. A forced apply deletes unretained checkpoints
+          message: spec.algorithm.rewardWeight cannot be changed after the job has started; change it back or use another name
+        - rule: '!has(oldSelf.status.startTime)||(!has(self.spec.algorithm.clipLow)||!has(oldSelf.spec.algorithm.clipLow)||self.spec.algorithm.clipLow==oldSelf.spec.algorithm.clipLow)'
+          message: spec.algorithm.clipLow cannot be changed after the job has started; change it back or use another name
+        - rule: '!has(oldSelf.status.startTime)||(!has(self.spec.algorithm.clipHigh)||!has(oldSelf.spec.algorithm.clipHigh)||self.spec.algorithm.clipHigh==oldSelf.spec.algorithm.clipHigh)'
+          message: spec.algorithm.clipHigh cannot be changed after the job has started; change it back or use another name
         - rule: '!has(oldSelf.status.startTime)||(self.spec.algorithm.dualClip==oldSelf.spec.algorithm.dualClip)'
-          message: spec.algorithm.dualClip cannot be changed after the job has started; change it back or use another name. A forced apply deletes unretained checkpoints
+          message: spec.algorithm.dualClip cannot be changed after the job has started; change it back or use another name
         - rule: '!has(oldSelf.status.startTime)||(self.spec.algorithm.cispoCap==oldSelf.spec.algorithm.cispoCap)'
-          message: spec.algorithm.cispoCap cannot be changed after the job has started; change it back or use another name. A forced apply deletes unretained checkpoints
+          message: spec.algorithm.cispoCap cannot be changed after the job has started; change it back or use another name
         - rule: '!has(oldSelf.status.startTime)||(has(self.spec.algorithm.maskMismatchAbove)==has(oldSelf.spec.algorithm.maskMismatchAbove)&&(!has(self.spec.algorithm.maskMismatchAbove)||self.spec.algorithm.maskMismatchAbove==oldSelf.spec.algorithm.maskMismatchAbove))'
-          message: spec.algorithm.maskMismatchAbove cannot be changed after the job has started; change it back or use another name. A forced apply deletes unretained checkpoints
+          message: spec.algorithm.maskMismatchAbove cannot be changed after the job has started; change it back or use another name
         - rule: '!has(oldSelf.status.startTime)||(self.spec.algorithm.klCoefficient==oldSelf.spec.algorithm.klCoefficient)'
-          message: spec.algorithm.klCoefficient cannot be changed after the job has started; change it back or use another name. A forced apply deletes unretained checkpoints
+          message: spec.algorithm.klCoefficient cannot be changed after the job has started; change it back or use another name
         - rule: '!has(oldSelf.status.startTime)||(self.spec.algorithm.replay==oldSelf.spec.algorithm.replay)'
-          message: spec.algorithm.replay cannot be changed after the job has started; change it back or use another name. A forced apply deletes unretained checkpoints
+          message: spec.algorithm.replay cannot be changed after the job has started; change it back or use another name
         - rule: '!has(oldSelf.status.startTime)||(self.spec.algorithm.oldLogprobs==oldSelf.spec.algorithm.oldLogprobs)'
-          message: spec.algorithm.oldLogprobs cannot be changed after the job has started; change it back or use another name. A forced apply deletes unretained checkpoints
+          message: spec.algorithm.oldLogprobs cannot be changed after the job has started; change it back or use another name
         - rule: '!has(oldSelf.status.startTime)||(self.spec.algorithm.importanceCap==oldSelf.spec.algorithm.importanceCap)'
-          message: spec.algorithm.importanceCap cannot be changed after the job has started; change it back or use another name. A forced apply deletes unretained checkpoints
-        - rule: '!has(oldSelf.status.startTime)||(self.spec.algorithm.maxStaleness==oldSelf.spec.algorithm.maxStaleness)'
-          message: spec.algorithm.maxStaleness cannot be changed after the job has started; change it back or use another name. A forced apply deletes unretained checkpoints
+          message: spec.algorithm.importanceCap cannot be changed after the job has started; change it back or use another name
+        - rule: '!has(oldSelf.status.startTime)||(!has(self.spec.algorithm.maxStaleness)||!has(oldSelf.spec.algorithm.maxStaleness)||self.spec.algorithm.maxStaleness==oldSelf.spec.algorithm.maxStaleness)'
+          message: spec.algorithm.maxStaleness cannot be changed after the job has started; change it back or use another name
         - rule: '!has(oldSelf.status.startTime)||(self.spec.algorithm.seed==oldSelf.spec.algorithm.seed)'
-          message: spec.algorithm.seed cannot be changed after the job has started; change it back or use another name. A forced apply deletes unretained checkpoints
+          message: spec.algorithm.seed cannot be changed after the job has started; change it back or use another name
         - rule: '!has(oldSelf.status.startTime)||(self.spec.allocation==oldSelf.spec.allocation)'
-          message: spec.allocation cannot be changed after the job has started; change it back or use another name. A forced apply deletes unretained checkpoints
+          message: spec.allocation cannot be changed after the job has started; change it back or use another name
         - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||has(self.spec.rollout.image)==has(oldSelf.spec.rollout.image)&&(!has(self.spec.rollout.image)||self.spec.rollout.image==oldSelf.spec.rollout.image))'
           message: 'spec.rollout.image cannot be changed while the job runs; set suspend: true first'
         - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||has(self.spec.rollout.imagePullPolicy)==has(oldSelf.spec.rollout.imagePullPolicy)&&(!has(self.spec.rollout.imagePullPolicy)||self.spec.rollout.imagePullPolicy==oldSelf.spec.rollout.imagePullPolicy))'
@@ -3494,18 +3481,17 @@ spec:
         - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||self.spec.rollout.podTemplate==oldSelf.spec.rollout.podTemplate)'
           message: 'spec.rollout.podTemplate cannot be changed while the job runs; set suspend: true first'
         - rule: '!has(oldSelf.status.startTime)||(self.spec.rollout.colocate==oldSelf.spec.rollout.colocate)'
-          message: 'spec.rollout.colocate cannot be changed after the job has started; change it back or use another name. A forced apply deletes unretained checkpoints. To train further, use gvm resume,
-            or first apply only storage.claimRetentionPolicy: Retain, then create the job again. To start anew, delete the job and its claim'
+          message: spec.rollout.colocate cannot be changed after the job has started; change it back or use another name. To train further, use gvm resume. To start anew, delete the job and its claim
         - rule: '!has(oldSelf.status.startTime)||(self.spec.rollout.maxResponseTokens==oldSelf.spec.rollout.maxResponseTokens)'
-          message: spec.rollout.maxResponseTokens cannot be changed after the job has started; change it back or use another name. A forced apply deletes unretained checkpoints
+          message: spec.rollout.maxResponseTokens cannot be changed after the job has started; change it back or use another name
         - rule: '!has(oldSelf.status.startTime)||(self.spec.rollout.temperature==oldSelf.spec.rollout.temperature)'
-          message: spec.rollout.temperature cannot be changed after the job has started; change it back or use another name. A forced apply deletes unretained checkpoints
+          message: spec.rollout.temperature cannot be changed after the job has started; change it back or use another name
         - rule: '!has(oldSelf.status.startTime)||(self.spec.rollout.topP==oldSelf.spec.rollout.topP)'
-          message: spec.rollout.topP cannot be changed after the job has started; change it back or use another name. A forced apply deletes unretained checkpoints
+          message: spec.rollout.topP cannot be changed after the job has started; change it back or use another name
         - rule: '!has(oldSelf.status.startTime)||(self.spec.rollout.stop==oldSelf.spec.rollout.stop)'
-          message: spec.rollout.stop cannot be changed after the job has started; change it back or use another name. A forced apply deletes unretained checkpoints
+          message: spec.rollout.stop cannot be changed after the job has started; change it back or use another name
         - rule: '!has(oldSelf.status.startTime)||(self.spec.rollout.stopTokenIds==oldSelf.spec.rollout.stopTokenIds)'
-          message: spec.rollout.stopTokenIds cannot be changed after the job has started; change it back or use another name. A forced apply deletes unretained checkpoints
+          message: spec.rollout.stopTokenIds cannot be changed after the job has started; change it back or use another name
         - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||self.spec.rollout.concurrency==oldSelf.spec.rollout.concurrency)'
           message: 'spec.rollout.concurrency cannot be changed while the job runs; set suspend: true first'
         - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||self.spec.rollout.requestTimeoutSeconds==oldSelf.spec.rollout.requestTimeoutSeconds)'
@@ -3554,26 +3540,25 @@ spec:
           message: 'spec.learner.processesPerNode cannot be changed while the job runs; set suspend: true first'
         - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||self.spec.learner.zeroStage==oldSelf.spec.learner.zeroStage)'
           message: 'spec.learner.zeroStage cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status.startTime)||(self.spec.learner.learningRate==oldSelf.spec.learner.learningRate)'
-          message: spec.learner.learningRate cannot be changed after the job has started; change it back or use another name. A forced apply deletes unretained checkpoints
+        - rule: '!has(oldSelf.status.startTime)||(!has(self.spec.learner.learningRate)||!has(oldSelf.spec.learner.learningRate)||self.spec.learner.learningRate==oldSelf.spec.learner.learningRate)'
+          message: spec.learner.learningRate cannot be changed after the job has started; change it back or use another name
         - rule: '!has(oldSelf.status.startTime)||(has(self.spec.learner.stopOnCollapse)==has(oldSelf.spec.learner.stopOnCollapse)&&(!has(self.spec.learner.stopOnCollapse)||self.spec.learner.stopOnCollapse==oldSelf.spec.learner.stopOnCollapse))'
-          message: 'spec.learner.stopOnCollapse cannot be changed after the job has started; change it back or use another name. A forced apply deletes unretained checkpoints. To train further, use gvm
-            resume, or first apply only storage.claimRetentionPolicy: Retain, then create the job again. To start anew, delete the job and its claim'
-        - rule: '!has(oldSelf.status.startTime)||(self.spec.learner.warmupSteps==oldSelf.spec.learner.warmupSteps)'
-          message: spec.learner.warmupSteps cannot be changed after the job has started; change it back or use another name. A forced apply deletes unretained checkpoints
+          message: spec.learner.stopOnCollapse cannot be changed after the job has started; change it back or use another name. To train further, use gvm resume. To start anew, delete the job and its claim
+        - rule: '!has(oldSelf.status.startTime)||(!has(self.spec.learner.warmupSteps)||!has(oldSelf.spec.learner.warmupSteps)||self.spec.learner.warmupSteps==oldSelf.spec.learner.warmupSteps)'
+          message: spec.learner.warmupSteps cannot be changed after the job has started; change it back or use another name
         - rule: '!has(oldSelf.status.startTime)||(self.spec.learner.learningRateSchedule==oldSelf.spec.learner.learningRateSchedule)'
-          message: spec.learner.learningRateSchedule cannot be changed after the job has started; change it back or use another name. A forced apply deletes unretained checkpoints
+          message: spec.learner.learningRateSchedule cannot be changed after the job has started; change it back or use another name
         - rule: '!has(oldSelf.status.startTime)||(self.spec.learner.weightDecay==oldSelf.spec.learner.weightDecay)'
-          message: spec.learner.weightDecay cannot be changed after the job has started; change it back or use another name. A forced apply deletes unretained checkpoints
+          message: spec.learner.weightDecay cannot be changed after the job has started; change it back or use another name
         - rule: '!has(oldSelf.status.startTime)||(self.spec.learner.adamBetas==oldSelf.spec.learner.adamBetas)'
-          message: spec.learner.adamBetas cannot be changed after the job has started; change it back or use another name. A forced apply deletes unretained checkpoints
-        - rule: '!has(oldSelf.status.startTime)||(self.spec.learner.adamEpsilon==oldSelf.spec.learner.adamEpsilon)'
-          message: spec.learner.adamEpsilon cannot be changed after the job has started; change it back or use another name. A forced apply deletes unretained checkpoints
+          message: spec.learner.adamBetas cannot be changed after the job has started; change it back or use another name
+        - rule: '!has(oldSelf.status.startTime)||(!has(self.spec.learner.adamEpsilon)||!has(oldSelf.spec.learner.adamEpsilon)||self.spec.learner.adamEpsilon==oldSelf.spec.learner.adamEpsilon)'
+          message: spec.learner.adamEpsilon cannot be changed after the job has started; change it back or use another name
         - rule: '!has(oldSelf.status.startTime)||(self.spec.learner.maxGradNorm==oldSelf.spec.learner.maxGradNorm)'
-          message: spec.learner.maxGradNorm cannot be changed after the job has started; change it back or use another name. A forced apply deletes unretained checkpoints
-        - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||self.spec.learner.microBatchTokens==oldSelf.spec.learner.microBatchTokens)'
+          message: spec.learner.maxGradNorm cannot be changed after the job has started; change it back or use another name
+        - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||!has(self.spec.learner.microBatchTokens)||!has(oldSelf.spec.learner.microBatchTokens)||self.spec.learner.microBatchTokens==oldSelf.spec.learner.microBatchTokens)'
           message: 'spec.learner.microBatchTokens cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||self.spec.learner.gradientCheckpointing==oldSelf.spec.learner.gradientCheckpointing)'
+        - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||!has(self.spec.learner.gradientCheckpointing)||!has(oldSelf.spec.learner.gradientCheckpointing)||self.spec.learner.gradientCheckpointing==oldSelf.spec.learner.gradientCheckpointing)'
           message: 'spec.learner.gradientCheckpointing cannot be changed while the job runs; set suspend: true first'
         - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||has(self.spec.learner.offloadActivations)==has(oldSelf.spec.learner.offloadActivations)&&(!has(self.spec.learner.offloadActivations)||self.spec.learner.offloadActivations==oldSelf.spec.learner.offloadActivations))'
           message: 'spec.learner.offloadActivations cannot be changed while the job runs; set suspend: true first'
@@ -3582,7 +3567,7 @@ spec:
         - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||self.spec.learner.offload==oldSelf.spec.learner.offload)'
           message: 'spec.learner.offload cannot be changed while the job runs; set suspend: true first'
         - rule: '!has(oldSelf.status.startTime)||(self.spec.learner.deepspeed==oldSelf.spec.learner.deepspeed)'
-          message: spec.learner.deepspeed cannot be changed after the job has started; change it back or use another name. A forced apply deletes unretained checkpoints
+          message: spec.learner.deepspeed cannot be changed after the job has started; change it back or use another name
         - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||self.spec.learner.sharedMemory==oldSelf.spec.learner.sharedMemory)'
           message: 'spec.learner.sharedMemory cannot be changed while the job runs; set suspend: true first'
         - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||self.spec.learner.collectiveTimeoutSeconds==oldSelf.spec.learner.collectiveTimeoutSeconds)'
@@ -3634,42 +3619,34 @@ spec:
         - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||has(self.spec.weightSync.parityTolerance)==has(oldSelf.spec.weightSync.parityTolerance)&&(!has(self.spec.weightSync.parityTolerance)||self.spec.weightSync.parityTolerance==oldSelf.spec.weightSync.parityTolerance))'
           message: 'spec.weightSync.parityTolerance cannot be changed while the job runs; set suspend: true first'
         - rule: '!has(oldSelf.status.startTime)||(self.spec.evaluation==oldSelf.spec.evaluation)'
-          message: 'spec.evaluation cannot be changed after the job has started; change it back or use another name. A forced apply deletes unretained checkpoints. To train further, use gvm resume, or first
-            apply only storage.claimRetentionPolicy: Retain, then create the job again. To start anew, delete the job and its claim'
+          message: spec.evaluation cannot be changed after the job has started; change it back or use another name. To train further, use gvm resume. To start anew, delete the job and its claim
         - rule: '!has(oldSelf.status.startTime)||(has(self.spec.storage.existingClaim)==has(oldSelf.spec.storage.existingClaim)&&(!has(self.spec.storage.existingClaim)||self.spec.storage.existingClaim==oldSelf.spec.storage.existingClaim))'
-          message: 'spec.storage.existingClaim cannot be changed after the job has started; change it back or use another name. A forced apply deletes unretained checkpoints. To train further, use gvm resume,
-            or first apply only storage.claimRetentionPolicy: Retain, then create the job again. To start anew, delete the job and its claim'
+          message: spec.storage.existingClaim cannot be changed after the job has started; change it back or use another name. To train further, use gvm resume. To start anew, delete the job and its claim
         - rule: '!has(oldSelf.status.startTime)||(self.spec.storage.size==oldSelf.spec.storage.size)'
-          message: 'spec.storage.size cannot be changed after the job has started; change it back or use another name. A forced apply deletes unretained checkpoints. To train further, use gvm resume, or
-            first apply only storage.claimRetentionPolicy: Retain, then create the job again. To start anew, delete the job and its claim'
+          message: spec.storage.size cannot be changed after the job has started; change it back or use another name. To train further, use gvm resume. To start anew, delete the job and its claim
         - rule: '!has(oldSelf.status.startTime)||(has(self.spec.storage.storageClassName)==has(oldSelf.spec.storage.storageClassName)&&(!has(self.spec.storage.storageClassName)||self.spec.storage.storageClassName==oldSelf.spec.storage.storageClassName))'
-          message: 'spec.storage.storageClassName cannot be changed after the job has started; change it back or use another name. A forced apply deletes unretained checkpoints. To train further, use gvm
-            resume, or first apply only storage.claimRetentionPolicy: Retain, then create the job again. To start anew, delete the job and its claim'
+          message: spec.storage.storageClassName cannot be changed after the job has started; change it back or use another name. To train further, use gvm resume. To start anew, delete the job and its
+            claim
         - rule: '!has(oldSelf.status.startTime)||((has(self.spec.storage.accessModes)?self.spec.storage.accessModes:[''ReadWriteMany''])==(has(oldSelf.spec.storage.accessModes)?oldSelf.spec.storage.accessModes:[''ReadWriteMany'']))'
-          message: 'spec.storage.accessModes cannot be changed after the job has started; change it back or use another name. A forced apply deletes unretained checkpoints. To train further, use gvm resume,
-            or first apply only storage.claimRetentionPolicy: Retain, then create the job again. To start anew, delete the job and its claim'
+          message: spec.storage.accessModes cannot be changed after the job has started; change it back or use another name. To train further, use gvm resume. To start anew, delete the job and its claim
         - rule: '!has(oldSelf.status.startTime)||(self.spec.storage.volume==oldSelf.spec.storage.volume)'
-          message: 'spec.storage.volume cannot be changed after the job has started; change it back or use another name. A forced apply deletes unretained checkpoints. To train further, use gvm resume,
-            or first apply only storage.claimRetentionPolicy: Retain, then create the job again. To start anew, delete the job and its claim'
+          message: spec.storage.volume cannot be changed after the job has started; change it back or use another name. To train further, use gvm resume. To start anew, delete the job and its claim
         - rule: '!has(oldSelf.status.startTime)||(self.spec.storage.checkpointEveryIterations==oldSelf.spec.storage.checkpointEveryIterations)'
-          message: 'spec.storage.checkpointEveryIterations cannot be changed after the job has started; change it back or use another name. A forced apply deletes unretained checkpoints. To train further,
-            use gvm resume, or first apply only storage.claimRetentionPolicy: Retain, then create the job again. To start anew, delete the job and its claim'
+          message: spec.storage.checkpointEveryIterations cannot be changed after the job has started; change it back or use another name. To train further, use gvm resume. To start anew, delete the job
+            and its claim
         - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||self.spec.storage.keepLast==oldSelf.spec.storage.keepLast)'
           message: 'spec.storage.keepLast cannot be changed while the job runs; set suspend: true first'
         - rule: '!has(oldSelf.status.startTime)||(self.spec.storage.keepBest==oldSelf.spec.storage.keepBest)'
-          message: 'spec.storage.keepBest cannot be changed after the job has started; change it back or use another name. A forced apply deletes unretained checkpoints. To train further, use gvm resume,
-            or first apply only storage.claimRetentionPolicy: Retain, then create the job again. To start anew, delete the job and its claim'
+          message: spec.storage.keepBest cannot be changed after the job has started; change it back or use another name. To train further, use gvm resume. To start anew, delete the job and its claim
         - rule: '!has(oldSelf.status.startTime)||(self.spec.storage.saveSamples==oldSelf.spec.storage.saveSamples)'
-          message: 'spec.storage.saveSamples cannot be changed after the job has started; change it back or use another name. A forced apply deletes unretained checkpoints. To train further, use gvm resume,
-            or first apply only storage.claimRetentionPolicy: Retain, then create the job again. To start anew, delete the job and its claim'
+          message: spec.storage.saveSamples cannot be changed after the job has started; change it back or use another name. To train further, use gvm resume. To start anew, delete the job and its claim
         - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||has(self.spec.storage.mirror)==has(oldSelf.spec.storage.mirror)&&(!has(self.spec.storage.mirror)||self.spec.storage.mirror==oldSelf.spec.storage.mirror))'
           message: 'spec.storage.mirror cannot be changed while the job runs; set suspend: true first'
         - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||has(self.spec.commonMetadata)==has(oldSelf.spec.commonMetadata)&&(!has(self.spec.commonMetadata)||self.spec.commonMetadata==oldSelf.spec.commonMetadata))'
           message: 'spec.commonMetadata cannot be changed while the job runs; set suspend: true first'
         - rule: '!has(oldSelf.status.startTime)||(has(self.spec.managedBy)==has(oldSelf.spec.managedBy)&&(!has(self.spec.managedBy)||self.spec.managedBy==oldSelf.spec.managedBy))'
-          message: 'spec.managedBy cannot be changed after the job has started; change it back or use another name. A forced apply deletes unretained checkpoints. To train further, use gvm resume, or first
-            apply only storage.claimRetentionPolicy: Retain, then create the job again. To start anew, delete the job and its claim'
+          message: spec.managedBy cannot be changed after the job has started; change it back or use another name. To train further, use gvm resume. To start anew, delete the job and its claim
         - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||!self.spec.rollout.colocate||self.spec.rollout.replicas==oldSelf.spec.rollout.replicas)'
           message: 'spec.rollout.replicas with colocate cannot be changed while the job runs; set suspend: true first'
         - rule: '!has(oldSelf.status.startTime)||(self.spec.evaluation.datasets.map(d,d.name)==oldSelf.spec.evaluation.datasets.map(d,d.name))'
-          message: spec.evaluation.datasets cannot be changed after the job has started; change it back or use another name. A forced apply deletes unretained checkpoints
+          message: spec.evaluation.datasets cannot be changed after the job has started; change it back or use another name

@@ -1,5 +1,7 @@
-"""Whether a job has anything to train in a directory that already has a run, for the commands and the learner."""
+"""Whether a job may continue the run in its directory and has anything to train, for commands and learner."""
 
+import json
+import shlex
 from collections.abc import Sequence
 
 from gvm_api import names
@@ -7,14 +9,16 @@ from gvm_api.errors import SpecError
 from gvm_api.figures.early_stop import stop_reason
 from gvm_api.figures.health.good_models import GoodModels
 from gvm_api.iteration import IterationRecord
-from gvm_api.job_file.changes import Change
-from gvm_api.job_file.recorded import with_recorded_defaults
+from gvm_api.job_file.changes import Change, differences
+from gvm_api.job_file.kept import check_fits, with_recorded_defaults
 from gvm_api.load import InvalidJobError, one_line
+from gvm_api.rewind import LEARNING_RATE, may_change_rate, run_arguments
 from gvm_api.run_directory import RunDirectory
 from gvm_api.run_history import History, changes_text, learning_changes
 from gvm_api.run_inputs import RunInputs
 from gvm_api.run_models import RunModels
 from gvm_api.spec import GVMTrainingJob, JobSpec
+from gvm_api.spec.affects import Affects
 
 STOP_AGAIN = "change it, or remove it with --set evaluation.stop=null"
 _STOP_ON_COLLAPSE = "spec.learner.stopOnCollapse"
@@ -72,6 +76,40 @@ def history_to_resume(job: GVMTrainingJob, run: RunDirectory) -> History:
     return History.read(run, recorded, until=max(run.find_checkpoints()))
 
 
+def check_settings(job: GVMTrainingJob, run: RunDirectory) -> None:
+    """Refuse a job that would continue the run with other settings for learning, as when it is created again.
+
+    Args:
+        job: as it would run, with the recorded values in its unset fields.
+        run: the directory, which may be empty.
+
+    Raises:
+        SpecError: the message names the differences, and the command for each way on.
+    """
+    if not run.find_checkpoints():
+        return
+    try:
+        started = run.read_job().spec
+    except InvalidJobError:  # the checkpoints have their own copies, which are compared when they are loaded
+        return
+    check_fits(job.spec, started)
+    changes = [change for change in differences(started, job.spec) if change.affects is Affects.LEARNING]
+    if not (changes := [each for each in changes if each.field != LEARNING_RATE or not may_change_rate(job)]):
+        return
+    resume = f"gvm resume {run_arguments(job, run)}"
+    ways = [f"to continue it as it was: {resume} {' '.join(_setting(each.field, each.before) for each in changes)}"]
+    if [change.field for change in changes] == [LEARNING_RATE]:
+        ways.append(f"to continue at the new rate: {resume} {_setting(LEARNING_RATE, changes[0].now)}")
+    ways.append(f"to start anew, {_ways_to_start_anew(job, run)}")
+    found = one_line(", ".join(f"{change.field} {change.values}" for change in changes), 300)
+    raise SpecError(changes[0].field, f"the job would continue a run that has {found}", "; ".join(ways))
+
+
+def _setting(field: str, value: object) -> str:
+    text = value if isinstance(value, str) else json.dumps(value)
+    return f"--set {shlex.quote(field.removeprefix('spec.') + '=' + text)}"
+
+
 def check_continuation(job: GVMTrainingJob, run: RunDirectory, inputs: RunInputs) -> None:
     """Refuse a job that would pass off the result of other settings as its own, because it has nothing left to train.
 
@@ -101,12 +139,9 @@ def check_continuation(job: GVMTrainingJob, run: RunDirectory, inputs: RunInputs
     if has_collapsed:
         raise end
     fix = f"to start anew, {_ways_to_start_anew(job, run)}"
-    if before.training == inputs.training and not any(c.field.startswith("spec.model.lora") for c in changes):
-        longer = "remove evaluation.stop" if has_stopped else f"raise algorithm.maxIterations above {iteration}"
-        fix += f"; to continue that run with the new settings, {longer}"
-        if not run.status.exists():  # in a cluster, where kubectl cannot change these fields of the failed job
-            setting = "evaluation.stop=null" if has_stopped else f"algorithm.maxIterations={2 * iteration}"
-            fix += f": gvm resume {job.metadata.name} -n {job.metadata.namespace} --set {setting}"
+    if before.training == inputs.training:
+        setting = "evaluation.stop=null" if has_stopped else f"algorithm.maxIterations={2 * iteration}"
+        fix += f"; to continue that run, use gvm resume {run_arguments(job, run)} --set {setting}"
     reason = f"{end.reason}, so nothing would be trained with what has changed ({one_line(differences, 300)})"
     raise SpecError(end.field, reason, fix)
 
@@ -130,8 +165,10 @@ def _edited_inputs(before: RunInputs, now: RunInputs) -> list[str]:
 def _ways_to_start_anew(job: GVMTrainingJob, run: RunDirectory) -> str:
     name, storage = job.metadata.name, job.spec.storage
     is_shared = storage.existing_claim or storage.volume
-    place = f"the folder {name} on its volume" if is_shared else f"its claim {names.run_claim(name)}"
-    ways = (
-        "use gvm run FILE --new" if run.status.exists() else f"give the job another name, or delete the job and {place}"
-    )
+    ways = f"give the job another name, or delete the job and the folder {name} on its volume"
+    if run.status.exists():
+        ways = "use gvm run FILE --new"
+    elif not is_shared:
+        objects = f"gvmjob/{name} pvc/{names.run_claim(name)} -n {job.metadata.namespace}"
+        ways = f"give the job another name, or delete it with its checkpoints: kubectl delete {objects}"
     return ways if storage.mirror is None else f"{ways}, and choose another storage.mirror.url"

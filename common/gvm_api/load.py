@@ -51,9 +51,10 @@ def parse_job(text: str, *, source: str, is_recorded: bool = False, skips_unknow
     if not is_recorded:
         return validate_job(manifest)
     try:
-        return validate_job(recorded.upgraded_job(manifest), is_recorded=True, skips_unknown=skips_unknown)
+        job = validate_job(recorded.upgraded_job(manifest), is_recorded=True, skips_unknown=skips_unknown)
     except InvalidJobError as error:  # whoever reads a run did not name its job file
         raise InvalidJobError([f"{source}: {problem}" for problem in error.problems]) from error
+    return recorded.with_derived_unset(job)
 
 
 def load_with_warnings(path: Path, overrides: Sequence[str] = ()) -> tuple[GVMTrainingJob, list[str]]:

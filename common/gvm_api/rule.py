@@ -13,6 +13,7 @@ from typing import Any
 from pydantic.alias_generators import to_snake
 
 from gvm_api.errors import SpecError
+from gvm_api.paths import is_stated
 
 _PLACEHOLDER = re.compile(r"(?P<space> ?)<(?P<path>[\w.]+)(?P<quoted>!r)?(\|(?P<general>[^>]+))?>")
 
@@ -52,7 +53,12 @@ class Expression:
 
 
 def _operand(operand: Expression | float) -> Expression:
-    return operand if isinstance(operand, Expression) else Expression(lambda _: operand, repr(float(operand)))
+    return operand if isinstance(operand, Expression) else constant(operand)
+
+
+def constant(number: float) -> Expression:
+    """A number."""
+    return Expression(lambda _: number, repr(float(number)))
 
 
 def value(path: str) -> Expression:
@@ -71,6 +77,11 @@ def has(path: str) -> Expression:
     """Whether an optional field is set."""
     field = value(path)
     return Expression(lambda part: field.evaluate(part) is not None, f"has({field.cel})")
+
+
+def stated(path: str) -> Expression:
+    """Whether the job gives a field whose default is derived, and may so far only be the one of its section."""
+    return Expression(lambda part: is_stated(part, path), f"has(self.{path})")
 
 
 def filled(path: str) -> Expression:

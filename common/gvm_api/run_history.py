@@ -15,6 +15,7 @@ from typing import Any, NamedTuple, Self
 
 from gvm_api.iteration import IterationRecord
 from gvm_api.job_file.changes import ON_RESUME, Change, as_in_job, differences
+from gvm_api.job_file.recorded import upgraded_job
 from gvm_api.load import InvalidJobError, load_job, one_line, validate_job
 from gvm_api.run_directory import RunDirectory
 from gvm_api.run_inputs import RunInputs
@@ -121,7 +122,7 @@ def _periods_in(folder: Path) -> list[Period]:
     try:
         return [
             Period(
-                validate_job(entry["job"], is_recorded=True, skips_unknown=True),
+                validate_job(upgraded_job(entry["job"]), is_recorded=True, skips_unknown=True),
                 int(entry["lastIteration"]),
                 entry["isExact"],
             )

@@ -6,6 +6,7 @@ Owns names, printed columns and everything around the schema. The validation rul
 from gvm_api import names
 from gvm_api.job_file.earlier_releases import DEADLINES
 from gvm_api.spec import API_VERSION, KIND, JobSpec
+from gvm_api.spec.defaults import DERIVED
 from gvm_api.status import FLAT_FIGURES, JobStatus
 from tools.crd.rules import rules
 from tools.crd.structural import Schema, at, structural, without_defaults
@@ -79,9 +80,18 @@ def schema() -> Schema:
     # Helm and Flux take a resource without a status for ready, but wait for one whose generation was not observed.
     at(job, "status")["default"] = {"observedGeneration": -1}
     _admit_earlier_releases(job)
+    _remove_derived_defaults(job)
     for path, path_rules in rules(job).items():
         at(job, path)["x-kubernetes-validations"] = [rule._asdict() for rule in path_rules]
     return job
+
+
+def _remove_derived_defaults(job: Schema) -> None:
+    """The operator derives them. What the API server fills in could not be told from a job's own choice."""
+    for path in DERIVED:
+        section, _, name = f"spec.{path}".rpartition(".")
+        at(job, f"spec.{path}").pop("default", None)
+        at(job, section).get("default", {}).pop(name, None)
 
 
 def _admit_earlier_releases(job: Schema) -> None:

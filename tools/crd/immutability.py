@@ -12,6 +12,7 @@ from gvm_api.base import section_of
 from gvm_api.job_file import changes
 from gvm_api.spec import JobSpec
 from gvm_api.spec.affects import Affects, declared_effect
+from gvm_api.spec.defaults import DERIVED
 from tools.crd.structural import Schema, at
 
 
@@ -82,6 +83,8 @@ def _equal(job: Schema, path: str, *parents: str) -> str:
     if path == "spec.storage.accessModes":  # the chart removes its default if there are jobDefaults.accessModes
         return " == ".join(f"(has({modes}) ? {modes} : ['ReadWriteMany'])" for modes in (new, old))
     same = f"{new} == {old}"
+    if path.removeprefix("spec.") in DERIVED:  # unset, it keeps its recorded value, which only the operator knows
+        return f"!has({new}) || !has({old}) || {same}"
     return f"has({new}) == has({old}) && (!has({new}) || {same})" if _is_optional(job, path) else same
 
 

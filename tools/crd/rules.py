@@ -1,14 +1,18 @@
 """The CEL with which the API server validates a job, generated from the rules of the models."""
 
+import ast
 import re
 from collections.abc import Iterator, Mapping
 from typing import Any
+
+from pydantic.alias_generators import to_snake
 
 from gvm_api import names
 from gvm_api.base import SpecPart, section_of
 from gvm_api.job_file.earlier_releases import ALGORITHMS_OF_0_1, LATER_FIELDS
 from gvm_api.rule import Rule
 from gvm_api.spec import JobSpec
+from gvm_api.spec.defaults import DERIVED
 from tools.crd import immutability
 from tools.crd.immutability import Validation
 from tools.crd.structural import Schema
@@ -26,10 +30,40 @@ def rules(job: Schema) -> dict[str, list[Validation]]:
             holds = f"{holds.replace('self.', f'self{section}.')} || ({_IS_GVM_OF_0_1})"
             error = error.at(f"{section}.{error.field}".lstrip("."))
         message = f"{error.field or path.rpartition('.')[2]} {error.reason}; {error.fix}"
-        by_path.setdefault(place, []).append(Validation(holds, message))
+        by_path.setdefault(place, []).append(Validation(_with_stand_ins(holds, place), message))
     return {
         path: [each._replace(rule=compact(each.rule)) for each in path_rules] for path, path_rules in by_path.items()
     }
+
+
+def _with_stand_ins(expression: str, place: str) -> str:
+    """While a derived field is unset, the API server checks a rule with the default that its section has.
+
+    A rule for which that value could refuse a valid job tests `has` first, and the operator checks it in full.
+    """
+    for path in DERIVED:
+        section, _, name = path.rpartition(".")
+        model = section_of(JobSpec.model_fields[to_snake(section)])
+        assert model is not None
+        default = model.model_fields[to_snake(name)].default
+        field = f"self{f'spec.{path}'.removeprefix(place)}"
+        if f"spec.{path}".startswith(f"{place}.") and isinstance(default, str | int | float):
+            expression = _with_stand_in(expression, field, default)
+    return expression
+
+
+def _with_stand_in(expression: str, field: str, default: object) -> str:
+    def replaced(use: re.Match[str]) -> str:
+        if not use["choices"]:
+            return f"(has({field}) ? {field} : {_literal(default)})"
+        is_chosen = default in ast.literal_eval(use["choices"])
+        return f"(!has({field}) || {use[0]})" if is_chosen else f"(has({field}) && {use[0]})"
+
+    return re.sub(rf"(?<!has\(){re.escape(field)}\b( in (?P<choices>\[[^]]*]))?", replaced, expression)
+
+
+def _literal(value: object) -> str:
+    return str(value).lower() if isinstance(value, bool) else repr(value)
 
 
 def compact(expression: str) -> str:
@@ -47,12 +81,14 @@ def declared_rules(model: type[SpecPart] = JobSpec, path: str = "spec") -> Itera
 
 def _are_defaults(place: str, defaults: Mapping[str, Any]) -> Iterator[str]:
     for name, default in defaults.items():
+        if name in DERIVED:  # the operator checks these, to save space
+            continue
         if isinstance(default, dict):
             yield from _are_defaults(f"{place}.{name}", default)
         elif default is None:
             yield f"!has({place}.{name})"
         else:
-            yield f"{place}.{name} == {str(default).lower() if isinstance(default, bool) else repr(default)}"
+            yield f"{place}.{name} == {_literal(default)}"
 
 
 _IS_GVM_OF_0_1 = " && ".join(

@@ -13,8 +13,10 @@ import torch.distributed as dist
 from transformers import PreTrainedTokenizerBase
 
 from gvm_api import env
+from gvm_api.continuation import check_settings
 from gvm_api.outages import Outage
 from gvm_api.run_conventions import RunConventions
+from gvm_api.run_directory import RunDirectory
 from gvm_api.spec import GVMTrainingJob, JobSpec
 from gvm_api.spec.teacher import blaming_the_teacher
 from gvm_api.trial import TRIAL
@@ -68,6 +70,7 @@ def _run() -> None:
     if os.environ.get(TRIAL) == "eval":
         job = _without_teacher(job)
     with as_invalid_input():
+        check_settings(job, RunDirectory(settings.run_dir))
         job = with_code(job)
         if job.spec.storage.mirror:  # takes its credentials away before a model's own code runs
             connect(job.spec.storage.mirror)

@@ -15,7 +15,7 @@ from gvm_api import yaml_format
 from gvm_api.errors import SpecError
 from gvm_api.iteration import IterationRecord
 from gvm_api.job_file.changes import ON_RESUME, Change, as_in_job, differences
-from gvm_api.job_file.recorded import with_recorded_defaults
+from gvm_api.job_file.kept import check_fits, with_recorded_defaults
 from gvm_api.load import InvalidJobError, one_line
 from gvm_api.run_directory import RunDirectory, replace_file
 from gvm_api.spec import GVMTrainingJob
@@ -63,7 +63,7 @@ def choose(base: Path, *, job: GVMTrainingJob, fresh: bool, is_named: bool = Fal
         remark = f" (to train it further with its own settings: gvm resume {newest} --set algorithm.maxIterations=N)"
         remark += f" (to resume {left}, which did not succeed, use --run-dir {left})" if left else ""
         return Choice(path=beside, resumes=False, why=f", next to {newest}, which succeeded{remark}")
-    if not _has_trained(newest) and (changed := changes(job, job_to_resume(newest))):
+    if not _has_trained(newest) and (changed := _changes_as_written(job, job_to_resume(newest))):
         lock(newest).close()
         fields = ", ".join(change.field for change in changed)
         why = f", next to {newest}, which had no iteration yet, because the job file changed ({one_line(fields, 200)})"
@@ -200,7 +200,17 @@ def check_same_job(
     ]
     if problems:
         raise InvalidJobError(problems)
-    return with_recorded_defaults(job, recorded)
+    continued = as_it_continues(job, run_dir)
+    try:
+        check_fits(continued.spec, recorded.spec)
+    except SpecError as error:
+        raise InvalidJobError([error]) from error
+    return continued
+
+
+def as_it_continues(job: GVMTrainingJob, run_dir: Path) -> GVMTrainingJob:
+    """The job with the run's recorded values in its unset fields. A run that has not trained yet keeps nothing."""
+    return with_recorded_defaults(job, job_to_resume(run_dir)) if _has_trained(run_dir) else job
 
 
 def job_to_resume(run_dir: Path) -> GVMTrainingJob:
@@ -214,11 +224,11 @@ def job_to_resume(run_dir: Path) -> GVMTrainingJob:
 
 def changes(job: GVMTrainingJob, recorded: GVMTrainingJob) -> list[Change]:
     """The changes with which the job would not continue the recorded run."""
-    return [
-        change
-        for change in differences(recorded.spec, with_recorded_defaults(job, recorded).spec)
-        if change.affects > ON_RESUME
-    ]
+    return _changes_as_written(with_recorded_defaults(job, recorded), recorded)
+
+
+def _changes_as_written(job: GVMTrainingJob, recorded: GVMTrainingJob) -> list[Change]:
+    return [change for change in differences(recorded.spec, job.spec) if change.affects > ON_RESUME]
 
 
 def job_file(run_dir: Path) -> Path:

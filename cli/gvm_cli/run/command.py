@@ -9,9 +9,10 @@ from gvm_api.continuation import length_obstacle
 from gvm_api.errors import SpecError
 from gvm_api.figures.early_stop import recorded_stop_message
 from gvm_api.figures.summary import unchanged_message
-from gvm_api.job_file.recorded import is_of_first_release
-from gvm_api.load import InvalidJobError
-from gvm_api.rewind import due_rewind
+from gvm_api.job_file.changes import Change, as_in_job
+from gvm_api.job_file.kept import kept_settings
+from gvm_api.load import InvalidJobError, one_line
+from gvm_api.rewind import asking_for_its_rate, due_rewind
 from gvm_api.run_conventions import CURRENT
 from gvm_api.run_directory import RunDirectory
 from gvm_api.run_inputs import conventions_of_run
@@ -113,6 +114,10 @@ def run_job(
     """
     if not chosen.resumes:
         refuse_unknown_keys(job)
+    else:
+        written, job = job, local_runs.as_it_continues(job, chosen.path)
+        if kept := kept_settings(written, job):  # the file's warnings are about what it would mean for a new run
+            warnings = [_kept_warning(kept, chosen.path)]
     files = RunDirectory(chosen.path)
     conventions = conventions_of_run(files) or CURRENT
     # A dry run would judge a run of an earlier release by prompts that it does not get.
@@ -139,8 +144,8 @@ def run_job(
                     job, files, is_asked_to_resume=is_asked_to_resume, may_change_rate=may_change_rate
                 )
             _check_checkpoints(job, chosen.path)
-            if is_of_first_release(job):  # the warnings are about what the file would mean for a new run
-                warnings = [_first_release_warning(job, chosen.path)]
+            if job.spec.learner.learning_rate != files.read_job().spec.learner.learning_rate:
+                job = asking_for_its_rate(job)
             warnings += _check_length(job, files)
         warn([*warnings, *(key.warning for key in unknown_keys(job)), *remarks])
         again = SAME_COMMAND if is_repeatable else plain_resume(files)
@@ -192,12 +197,9 @@ def _check_length(job: GVMTrainingJob, run: RunDirectory) -> list[str]:
     return schedule_warnings(job.spec, run.read_job().spec, iteration=max(checkpoints)) if checkpoints else []
 
 
-def _first_release_warning(job: GVMTrainingJob, run_dir: Path) -> str:
-    allocation = job.spec.allocation
-    return (
-        f"{run_dir} continues with the settings of release 0.1.0 that it recorded (policy: {allocation.policy}, "
-        f"schedule: two_stage, samplesPerPrompt: {allocation.samples_per_prompt:g}); a new run gets today's defaults"
-    )
+def _kept_warning(kept: list[Change], run_dir: Path) -> str:
+    values = ", ".join(f"{each.field.removeprefix('spec.')}: {as_in_job(each.before, quotes=False)}" for each in kept)
+    return f"{run_dir} keeps what it recorded for unset fields ({one_line(values)}); for a new run, use --new"
 
 
 def _execute(

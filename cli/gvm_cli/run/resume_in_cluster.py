@@ -19,7 +19,7 @@ from gvm_api.grace_period import stop_seconds
 from gvm_api.job_file.changes import Change
 from gvm_api.job_models import SCHEME
 from gvm_api.load import InvalidJobError, validate_job, with_overrides
-from gvm_api.rewind import LEARNING_RATE, Rewind
+from gvm_api.rewind import LEARNING_RATE, Rewind, rate_request
 from gvm_api.spec import KIND, GVMTrainingJob
 from gvm_api.status import TERMINAL, JobStatus
 from gvm_cli.checks.job_checks import warn
@@ -148,6 +148,8 @@ def _successor(
     job, status = validate_job(new), read_status(old)
     refuse_unknown_keys(job)
     has_new_rate = job.spec.learner.learning_rate != before.spec.learner.learning_rate
+    if any(override.partition("=")[0].removeprefix("spec.") == "learner.learningRate" for override in overrides):
+        new["metadata"] = new["metadata"] | {"annotations": (metadata.get("annotations") or {}) | rate_request(job)}
     if status.phase not in TERMINAL and not (may_stop or has_new_rate):
         fix = "set spec.suspend: false" if status.phase == "Suspended" else "wait until it has ended"
         raise InvalidJobError([f"{before.metadata.name}: is {status.phase}; {fix}"])

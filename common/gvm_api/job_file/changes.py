@@ -25,14 +25,8 @@ RESULTS = (Affects.LIMITS, Affects.SCORING, Affects.INPUTS, Affects.LEARNING)
 
 # Nearly every rule of the CRD has one of these messages, so each character counts towards its size limit.
 SUSPEND_FIRST = "cannot be changed while the job runs; set suspend: true first"
-START_ANEW = (
-    "cannot be changed after the job has started; change it back or use another name. A forced apply deletes "
-    "unretained checkpoints"
-)
-NEVER = (
-    f"{START_ANEW}. To train further, use gvm resume, or first apply only storage.claimRetentionPolicy: Retain, then "
-    "create the job again. To start anew, delete the job and its claim"
-)
+START_ANEW = "cannot be changed after the job has started; change it back or use another name"
+NEVER = f"{START_ANEW}. To train further, use gvm resume. To start anew, delete the job and its claim"
 
 
 @dataclass(frozen=True, slots=True)

@@ -137,7 +137,7 @@ def _two_stages(spec: Manifest) -> Iterator[str]:
         "allocation.maxSamples below 4": algorithm.get("name") == "grpo" and _number(allocation, "maxSamples", 64) < 4,
     }
     sign = next((sign for sign, is_present in signs.items() if is_present), None)
-    if sign is None or allocation.get("policy", "gvm") != "gvm" or spec.get("allocation", {}) not in (allocation, None):
+    if sign is None or allocation.get("policy") != "gvm" or spec.get("allocation", {}) not in (allocation, None):
         return
     changes = {"policy": "gvm_paper", "schedule": "two_stage"}
     if _has_groups_of_one(spec):

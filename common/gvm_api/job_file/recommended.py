@@ -6,20 +6,20 @@ docs/convergence.md has the evidence for them.
 from pydantic import ValidationError
 
 from gvm_api.spec import JobSpec
+from gvm_api.spec.defaults import ADAM_EPSILON as ADAM_EPSILON
+from gvm_api.spec.defaults import ADAPTER_LEARNING_RATE as ADAPTER_LEARNING_RATE
+from gvm_api.spec.defaults import BASELINE as BASELINE
+from gvm_api.spec.defaults import LEARNING_RATE as LEARNING_RATE
+from gvm_api.spec.defaults import POLICY as POLICY
+from gvm_api.spec.defaults import SHORT_RESPONSE_TOKENS as SHORT_RESPONSE_TOKENS
 from gvm_api.spec.policies import CHOSEN_SHARE as CHOSEN_SHARE
 from gvm_api.spec.policies import GROUP
 from gvm_api.spec.values import WITH_BASELINES
 
-POLICY, BASELINE = "gvm_auto", "weighted"
 MIN_VISITS = 2
 """With fewer visits per prompt, most choices of a policy without predictions are among unknown prompts."""
-ADAM_EPSILON = 1e-15
-LEARNING_RATE, ADAPTER_LEARNING_RATE = 1e-6, 3e-5
-"""For models of a billion parameters or more, with a warm-up. docs/tuning.md has the published sweeps."""
 TYPICAL_LENGTH_SHARE = 0.25
 """Assumed mean length of a response, as a share of `rollout.maxResponseTokens`."""
-SHORT_RESPONSE_TOKENS = 512
-"""Up to this mean length, we recommend `BASELINE`. For longer reasoning we have no evidence from training."""
 
 
 def baseline_advice(spec: JobSpec, response_tokens: int | None = None, *, as_option: bool = False) -> str:

@@ -1,6 +1,6 @@
 """Keeps a job's batch as large as possible if its data set has fewer prompts than an iteration considers. Pure.
 
-The API server and a run's record write defaults out, so a field counts as unset if it has its default value.
+Stored jobs have their defaults written out, so a field counts as unset if it has its default value.
 """
 
 import math
@@ -9,13 +9,14 @@ from collections.abc import Iterator
 from gvm_api.errors import SpecWarning
 from gvm_api.figures.wording import counted
 from gvm_api.rounds import usual_width
-from gvm_api.spec import AlgorithmSpec, JobSpec
+from gvm_api.spec import JobSpec
+from gvm_api.spec.defaults import USUAL_PROMPTS
 
 
 def fits_itself(spec: JobSpec, max_prompts: int) -> bool:
     """Whether the job leaves `promptsPerIteration` to a data set that only allows `max_prompts`."""
     algorithm = spec.algorithm
-    is_unset = algorithm.prompts_per_iteration == AlgorithmSpec.model_fields["prompts_per_iteration"].default
+    is_unset = algorithm.samples_per_iteration is not None or algorithm.prompts_per_iteration == USUAL_PROMPTS
     return is_unset and algorithm.updates_per_iteration <= max_prompts < algorithm.prompts_per_iteration
 
 
@@ -24,23 +25,23 @@ def fitted(spec: JobSpec, max_prompts: int) -> JobSpec:
     if not fits_itself(spec, max_prompts):
         return spec
     size = spec.allocation.samples_per_prompt
-    if size == spec.allocation.default_size(needs_groups=spec.algorithm.needs_groups):
+    has_batch = spec.algorithm.samples_per_iteration is not None and not spec.allocation.facts.needs_integer_budget
+    if has_batch or size == spec.allocation.default_size(needs_groups=spec.algorithm.needs_groups):
         size = _keeping_size(spec, max_prompts)
     return _resized(spec, max_prompts, size)
 
 
 def fitting_warnings(spec: JobSpec, max_prompts: int) -> list[str]:
-    """What `fitted` changes, if anything."""
+    """A warning if the data is too small for the batch."""
     if not fits_itself(spec, max_prompts):
         return []
     small = fitted(spec, max_prompts)
-    size = small.allocation.samples_per_prompt
-    raised = f" and samplesPerPrompt {size:g}" if size != spec.allocation.samples_per_prompt else ""
+    if _batch(small) == _batch(spec):
+        return []
     warning = SpecWarning(
-        "spec.algorithm.promptsPerIteration",
-        f"the data is too small for the default of {spec.algorithm.prompts_per_iteration}, so the job runs with "
-        f"{max_prompts}{raised}, {_batch_change(spec, small)}",
-        "set it and allocation.samplesPerPrompt to choose the batch yourself",
+        "spec.dataset",
+        f"has only {counted(max_prompts, 'prompt')} for an iteration, {_batch_change(spec, small)}",
+        "add data, or raise allocation.samplesPerPrompt for larger groups",
     )
     return [warning, *idle_updates(small)]
 
@@ -80,7 +81,7 @@ def _keeping_size(spec: JobSpec, num_prompts: int) -> float:
 
 
 def _resized(spec: JobSpec, num_prompts: int, size: float) -> JobSpec:
-    algorithm = spec.algorithm.model_copy(update={"prompts_per_iteration": num_prompts})
+    algorithm = spec.algorithm.model_copy(update={"prompts_per_iteration": num_prompts, "samples_per_iteration": None})
     allocation = spec.allocation.model_copy(update={"samples_per_prompt": size})
     return spec.model_copy(update={"algorithm": algorithm, "allocation": allocation})
 

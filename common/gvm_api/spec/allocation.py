@@ -56,13 +56,13 @@ class PricesSpec(SpecPart):
 
 
 class AllocationSpec(SpecPart):
-    """How the sampling budget is divided among the prompts. The budget is samplesPerPrompt × promptsPerIteration."""
+    """How an iteration's samples are divided among the prompts."""
 
     rules = ALLOCATION
 
-    policy: Learning[Annotated[str, Field(pattern=POLICY_NAME, max_length=63)]] = "gvm"
-    """gvm_auto, which is recommended: choose the prompts that are worth most, by their own results and those of similar
-    prompts, and sample each a few times. It has the recommended defaults, and scales the loss as TRL does. gvm_select:
+    policy: Learning[Annotated[str, Field(pattern=POLICY_NAME, max_length=63)]] = "gvm_auto"
+    """Unset: gvm_auto, or uniform with a teacher. gvm_auto: choose the prompts that are worth most, by their own
+    results and those of similar prompts, and sample each a few times. It scales the loss as TRL does. gvm_select:
     choose prompts by their own results only. gvm: sample in rounds, for as long as one more response is worth its cost.
     uniform: the same number for every prompt, the baseline. gvm_paper: the allocation of arXiv 2505.02391,
     n ∝ G/√(p + α/p^(β−1)); needs schedule two_stage. Also built in, from other papers: first_accept, dapo_filter,
@@ -76,9 +76,10 @@ class AllocationSpec(SpecPart):
     samples_per_prompt: Learning[Annotated[float, Field(gt=0, le=4096)]] = Field(
         default_factory=lambda earlier: facts_of(earlier.get("policy", "")).usual_size
     )
-    """Average number of samples per considered prompt. Unset: with policy gvm_auto, enough for one prompt in eight,
-    which is 0.5 with GRPO's groups of 4 and 0.125 with RAFT; 0.25 with gvm_select, 0.5 with gvm, otherwise 8. uniform
-    and gvm_paper need a whole number, which includes the pilot."""
+    """Average number of samples per considered prompt. Unset: algorithm.samplesPerIteration ÷ promptsPerIteration if
+    both are set. Otherwise, with policy gvm_auto, enough for one prompt in eight, which is 0.5 with groups of 4 and
+    0.125 without; 0.25 with gvm_select, 0.5 with gvm, and 8 with others. uniform and gvm_paper need a whole number,
+    which includes the pilot."""
 
     tokens_per_prompt: Learning[Annotated[float, Field(gt=0)] | None] = None
     """Budget as an average number of generated tokens per considered prompt, used instead of samplesPerPrompt. Prompts
@@ -86,7 +87,7 @@ class AllocationSpec(SpecPart):
     uniform, gvm_paper, cures, bernoulli and knapsack."""
 
     cost: Learning[Literal["generated", "total"]] = "generated"
-    """What policies gvm_select and gvm economise. generated: only the tokens of responses. total: also prefill and
+    """What policies gvm_select and gvm economise. generated, their default: only responses. total: also prefill and
     training, at `prices`. Samples then share a prefill if that pays, responses are only replayed while that pays
     (unless algorithm.replay.responsesPerIteration is set), and gvm's predictor reads only as many prompts as pay for
     it. The budget still counts samples or generated tokens. It has no effect on GRPO with gvm_select and no
@@ -156,7 +157,7 @@ class AllocationSpec(SpecPart):
     measure_variance: Learning[bool] = True
     """Measure the variance of the gradient, and what it would be if all prompts got the same number of samples. Policy
     gvm allocates by it. With gvm_select it only provides metrics, and turning it off shortens the updates. With
-    two_stage, turning it off saves GPU memory on the learner. gvm_auto never measures it."""
+    two_stage, turning it off saves GPU memory on the learner. Unset: true. gvm_auto never measures it."""
 
     parity: Learning[Literal["none", "reference"]] = "none"
     """reference: reproduce the plans of the paper's code exactly (no prior, no minimum, its rounding). For comparisons
@@ -165,7 +166,7 @@ class AllocationSpec(SpecPart):
     @field_validator("cost", "measure_variance")
     @classmethod
     def _as_the_policy_fixes_it(cls, value: object, info: ValidationInfo) -> object:
-        # The API server fills in the defaults of both fields, so a job's own choice could not be told from them.
+        # Stored jobs have both fields filled in, so their own choice cannot be told from a default.
         return facts_of(info.data.get("policy", "")).fixed_settings.get(str(info.field_name), value)
 
     @property

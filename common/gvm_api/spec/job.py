@@ -2,11 +2,12 @@
 
 from typing import Annotated, Any, Literal
 
-from pydantic import ConfigDict, Field, ValidationInfo, field_validator, model_validator
+from pydantic import ConfigDict, Field, field_validator, model_validator
 
 from gvm_api import names
-from gvm_api.base import UNSET, Contract, SpecPart
+from gvm_api.base import UNSET, Contract, SpecPart, rule
 from gvm_api.errors import SpecError
+from gvm_api.spec import defaults
 from gvm_api.spec.affects import Nothing, Pods, Setup
 from gvm_api.spec.allocation import AllocationSpec
 from gvm_api.spec.code import CodeSpec
@@ -94,15 +95,15 @@ class JobSpec(SpecPart):
     """The controller that runs this job. Unset: gvm.rlhflow.dev/gvm-operator, the GVM operator, which ignores jobs with
     any other value, such as kueue.x-k8s.io/multikueue. Cannot be changed later."""
 
-    @field_validator("allocation")
-    @classmethod
-    def _with_budget_for_the_algorithm(cls, allocation: AllocationSpec, info: ValidationInfo) -> AllocationSpec:
-        algorithm: AlgorithmSpec | None = info.data.get("algorithm")
-        is_set = "samples_per_prompt" in allocation.model_fields_set
-        if algorithm is None or is_set or not allocation.facts.sizes_by_algorithm:
-            return allocation
-        fields = dict(allocation, samples_per_prompt=allocation.default_size(needs_groups=algorithm.needs_groups))
-        return AllocationSpec.model_construct(set(allocation.model_fields_set), **fields)  # the size stays a default
+    def model_post_init(self, _context: Any, /) -> None:
+        """Derive the defaults, before any rule across sections is checked."""
+        self.__dict__.update(defaults.with_defaults(self))
+
+    @rule
+    def _keeps_its_rules(self) -> None:
+        # A section was checked before it had its derived values.
+        if conflict := next(defaults.conflicts(self), None):
+            raise conflict
 
     @property
     def has_images(self) -> bool:

@@ -145,7 +145,7 @@ class LearnerSpec(PodSpec):
     gradients in float32."""
 
     learning_rate: Learning[Annotated[float, Field(gt=0)]] = 1e-6
-    """AdamW learning rate after the warm-up. The default suits all weights; an adapter needs about 3e-5."""
+    """AdamW learning rate after the warm-up. Unset: 1e-6 on GPUs, or 3e-5 with model.lora; on CPUs, 1e-5 and 1e-4."""
 
     stop_on_collapse: Setup[bool | None] = UNSET
     """End the job if its model collapses, and always keep a checkpoint to go back to. With an evaluation set, a fall of
@@ -153,7 +153,7 @@ class LearnerSpec(PodSpec):
     there is none, it is Stalled. Unset: it only warns."""
 
     warmup_steps: Learning[Annotated[int, Field(ge=0)]] = 0
-    """Optimiser steps over which the learning rate rises linearly."""
+    """Optimiser steps over which the learning rate rises linearly. Unset: 10 on GPUs, and 0 on CPUs."""
 
     learning_rate_schedule: Learning[Literal["constant", "linear", "cosine"]] = "constant"
     """How the learning rate changes after the warm-up. With linear and cosine it falls to 0 at the end of the run, so
@@ -167,16 +167,17 @@ class LearnerSpec(PodSpec):
 
     adam_epsilon: Learning[Annotated[float, Field(gt=0, le=1e-3)]] = 1e-8
     """AdamW's ε. A weight whose gradient is g makes g / (g + ε) of its step, so with large models, many prompts or long
-    responses the default slows training down. Use 1e-15 there."""
+    responses the usual 1e-8 slows training down. Unset: 1e-15 on GPUs, and 1e-8 on CPUs."""
 
     max_grad_norm: Learning[Annotated[float, Field(gt=0)]] = 1.0
     """L2 norm to which gradients are clipped."""
 
     micro_batch_tokens: Pods[Positive] = 16384
-    """Tokens that one process handles at a time. Lower it if the learner runs out of GPU memory."""
+    """Tokens that one process handles at a time. Lower it if the learner runs out of GPU memory. Unset: 16384, or the
+    longest sequence if that is more."""
 
     gradient_checkpointing: Pods[bool] = False
-    """Recompute activations in the backward pass. Saves GPU memory, costs time."""
+    """Recompute activations in the backward pass. Saves GPU memory, costs time. Unset: true on GPUs."""
 
     offload_activations: Pods[bool | None] = UNSET
     """Keep each layer's input in host memory until the backward pass. Allows longer sequences, costs time. Needs

@@ -35,7 +35,7 @@ class SftSpec(SpecPart):
     """Examples per step, on all ranks together. learner.microBatchTokens limits the memory."""
 
     learning_rate: Learning[Annotated[float, Field(gt=0)]] = 2e-5
-    """Constant learning rate of these steps. An adapter needs at least ten times the default."""
+    """Constant learning rate of these steps. Unset: 2e-5, or 2e-4 with model.lora."""
 
     @property
     def columns(self) -> tuple[str, ...]:

@@ -44,17 +44,18 @@ class AlgorithmSpec(SpecPart):
 
     rules = ALGORITHM
 
-    name: Learning[AlgorithmName] = "raftpp"
-    """raft: maximise the likelihood of accepted responses. raftpp: the same with importance weights and clipping. The
-    others also learn from rejected responses and differ in what they maximise for a prompt with acceptance rate p: rloo
-    and dr_grpo p, maxrl log p (its first n − 1 terms), grpo something between p and 2 arcsin √p."""
+    name: Learning[AlgorithmName] = "grpo"
+    """Unset: grpo. raft: maximise the likelihood of accepted responses. raftpp: the same with importance weights and
+    clipping. The others also learn from rejected responses and differ in what they maximise for a prompt with
+    acceptance rate p: rloo and dr_grpo p, maxrl log p (its first n − 1 terms), grpo between p and 2 arcsin √p."""
 
     baseline: Learning[Literal["group", "weighted", "token"]] = "group"
     """What grpo, dr_grpo and rloo subtract from a reward. group: the mean reward of the prompt's samples, so a prompt
     needs several, and teaches nothing if they are all alike. weighted, which we recommend for short responses: the
     reward as predicted from earlier iterations and the prompt's other samples, with accepted and rejected responses
     weighted by their measured gradient norms. token: the reward as predicted at every token, from the policy's
-    probabilities. The last two also work with one sample per prompt."""
+    probabilities. The last two also work with one sample per prompt. Unset: weighted with policy gvm_auto, if
+    rollout.maxResponseTokens is at most 512 and the job's other settings allow it; otherwise group."""
 
     partial_credit: Learning[bool | None] = None
     """Whether grpo, dr_grpo and rloo with baseline group learn from the values of rewards under policies that stop by
@@ -64,13 +65,17 @@ class AlgorithmSpec(SpecPart):
     max_iterations: Setup[Positive] = 100
     """Number of iterations. Each one samples responses, updates the model and sends the new weights to the servers."""
 
-    prompts_per_iteration: Learning[Annotated[int, Field(ge=1, le=MAX_PROMPTS)]] = 1024
-    """Prompts considered in each iteration. With gvm_auto, gvm_select and gvm, most of them get no sample, so this
-    can be several times the number of samples. The default fits itself to a smaller data set, with a warning, and
-    raises a default samplesPerPrompt to keep the batch as far as possible."""
+    samples_per_iteration: Learning[Annotated[int, Field(ge=1, le=2**24)] | None] = UNSET
+    """The batch: responses that are sampled in each iteration. Unset: 128 without GPUs and 512 with them, or what
+    promptsPerIteration and allocation.samplesPerPrompt give, if one of them is set."""
 
-    updates_per_iteration: Learning[Positive] = 4
-    """Optimiser steps per iteration. The iteration's prompts are divided among them."""
+    prompts_per_iteration: Learning[Annotated[int, Field(ge=1, le=MAX_PROMPTS)]] = 1024
+    """Prompts considered in each iteration, of which gvm_auto samples one in eight. Unset: as many as
+    samplesPerIteration needs, or 1024 if the budget is only given per prompt; or all, if the data has fewer."""
+
+    updates_per_iteration: Learning[Positive] = 1
+    """Optimiser steps per iteration. The iteration's prompts are divided among them. Unset: 2 on GPUs and 4 on CPUs,
+    or fewer for a small batch."""
 
     weights: Learning[Weighting] = "prompt_mean"
     """prompt_mean: every prompt has the same weight in the loss, and all tokens are divided by maxResponseTokens, as in
@@ -85,9 +90,9 @@ class AlgorithmSpec(SpecPart):
 
     loss: Learning[Name] = "clip"
     """How the importance ratio is limited. clip: for each token, as in PPO; raft has no ratio. gspo: for each response,
-    whose ratio is the geometric mean over its tokens; it needs oldLogprobs learner and far narrower bounds, such as
-    clipLow 0.0003 and clipHigh 0.0004. cispo: the ratio is a weight of at most cispoCap, so no token loses its
-    gradient. Or your own loss, as `package.module:function`."""
+    whose ratio is the geometric mean over its tokens; it needs oldLogprobs learner, and has far narrower bounds.
+    cispo: the ratio is a weight of at most cispoCap, so no token loses its gradient. Or your own loss, as
+    `package.module:function`."""
 
     advantage: Learning[Name | None] = UNSET
     """Your own advantage, as `package.module:function`, in place of the one that `name` has."""
@@ -100,10 +105,10 @@ class AlgorithmSpec(SpecPart):
     and the training data needs no answers. Unset: 1."""
 
     clip_low: Learning[Fraction] = 0.2
-    """Importance ratios below 1 − clipLow are clipped."""
+    """Importance ratios below 1 − clipLow are clipped. Unset: 0.2, or 0.0003 with loss gspo."""
 
     clip_high: Learning[Annotated[float, Field(gt=0)]] = 0.2
-    """Importance ratios above 1 + clipHigh are clipped."""
+    """Importance ratios above 1 + clipHigh are clipped. Unset: 0.2, or 0.0004 with loss gspo."""
 
     dual_clip: Learning[Annotated[float, Field(gt=1)]] = 3.0
     """Limit on the loss of responses with a negative advantage, as a multiple of that advantage (dual-clip PPO). Not
@@ -135,9 +140,9 @@ class AlgorithmSpec(SpecPart):
     max_staleness: Learning[Annotated[int, Field(ge=0)]] = 0
     """How many iterations the policy that drew the samples may be behind when training on them begins. 0: sampling and
     training take turns. 1: the servers draw the next iteration's samples while the learner trains, and importance
-    weights correct for the older policy. Use it if servers and learner have separate GPUs. With a larger value k, the
-    servers get new weights only every k iterations and at evaluations and checkpoints, which saves time if weight syncs
-    are slow; weightSync.backend nccl skips none. Values above 0 need allocation.schedule sequential."""
+    weights correct for the older policy. With a larger value k, the servers get new weights only every k iterations and
+    at evaluations and checkpoints, which saves time if weight syncs are slow; weightSync.backend nccl skips none.
+    Values above 0 need allocation.schedule sequential. Unset: 1 if servers and learner have separate GPUs, else 0."""
 
     seed: Learning[Annotated[int, Field(ge=0, le=2**32 - 1)]] = 0
     """Seed for prompt order, sampling and initialisation."""

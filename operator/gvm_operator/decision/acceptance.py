@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from functools import lru_cache
 
 from gvm_api import names
-from gvm_api.job_file import changes, recorded
+from gvm_api.job_file import changes, kept
 from gvm_api.load import InvalidJobError, job_warnings, one_line, parse_job, validate_job
 from gvm_api.spec import OPERATOR, GVMTrainingJob
 from gvm_api.spec.affects import Affects
@@ -57,7 +57,7 @@ def accept(observed: Observed, default_access_modes: tuple[str, ...] = ()) -> Ac
     metadata = {key: value for key, value in observed.job["metadata"].items() if key != "managedFields"}
     manifest = {key: value for key, value in observed.job.items() if key != "status"} | {"metadata": metadata}
     try:
-        wanted = validate_job(manifest)
+        wanted = _validated(manifest, started)
         model_copy.refuse_own_model(wanted)
     except InvalidJobError as error:
         if started is not None:  # the user must still be able to stop it
@@ -77,7 +77,7 @@ def accept(observed: Observed, default_access_modes: tuple[str, ...] = ()) -> Ac
         return _accept_with_warnings(observed, wanted, manifest)
     if wanted.spec.storage.access_modes == ("ReadWriteMany",):  # also filled in once jobDefaults no longer have any
         wanted = with_access_modes(wanted, started.spec.storage.access_modes)
-    wanted = recorded.with_recorded_defaults(wanted, started)
+    wanted = kept.with_recorded_defaults(wanted, started)
     allowed = changes.WHILE_SUSPENDED if wanted.spec.suspend or not observed.pod_controllers else Affects.NOTHING
     worst = max(changes.differences(started.spec, wanted.spec), key=lambda change: change.affects, default=None)
     if worst is None or worst.affects <= allowed:
@@ -85,6 +85,16 @@ def accept(observed: Observed, default_access_modes: tuple[str, ...] = ()) -> Ac
     effective = wanted.model_copy(update={"spec": changes.with_live_changes(started.spec, wanted.spec)})
     refusal = changes.NEVER if worst.affects > changes.WHILE_SUSPENDED else changes.SUSPEND_FIRST
     return Acceptance(job=effective, reason=IMMUTABLE_FIELD, message=one_line(f"{worst.field}: {refusal}", 1000))
+
+
+def _validated(manifest: Manifest, started: GVMTrainingJob | None) -> GVMTrainingJob:
+    """The job. One that goes on as it has started is not held to rules or defaults that have come since."""
+    if started is not None:
+        wanted = validate_job(manifest, is_recorded=True)
+        continued = kept.with_recorded_defaults(model_copy.with_copies(wanted), started)
+        if all(change.affects is Affects.NOTHING for change in changes.differences(started.spec, continued.spec)):
+            return wanted
+    return validate_job(manifest)
 
 
 def with_placement_warnings(observed: Observed, acceptance: Acceptance, defaults: JobDefaults) -> Acceptance:

@@ -1,7 +1,7 @@
 """Identifies the run that wrote a checkpoint. Every resume checks its copies of job.yaml, inputs.json and run-id.
 
-A job may change most settings and continue its own run, e.g. when it is created again on its claim. It only takes a
-checkpoint of another run if nothing differs that changes what is learned.
+A job only takes a checkpoint of another run if nothing differs that changes what is learned. For its own run,
+`continuation.check_settings` has compared it with the settings that the run last accepted.
 """
 
 import re
@@ -11,9 +11,8 @@ from dataclasses import dataclass
 from pathlib import Path, PurePosixPath
 
 from gvm_api.job_file import changes
-from gvm_api.job_file.recorded import with_recorded_defaults
 from gvm_api.load import InvalidJobError, parse_job
-from gvm_api.rewind import LEARNING_RATE, annotation_of
+from gvm_api.rewind import LEARNING_RATE, may_change_rate
 from gvm_api.run_directory import replace_file
 from gvm_api.run_history import HISTORY
 from gvm_api.run_inputs import RunInputs
@@ -67,7 +66,7 @@ class Identity:
         """
         differences = self.differences(job, field=field, fix=fix)
         for name, difference in differences.items():
-            is_asked_for = name == LEARNING_RATE and annotation_of(job)  # the volume may be empty
+            is_asked_for = name == LEARNING_RATE and may_change_rate(job)  # the volume may be empty
             if name in _NEVER_CHANGES or not (self.is_same_run or is_asked_for):
                 raise InvalidInputError(
                     field,
@@ -95,7 +94,7 @@ class Identity:
             started = parse_job(self.job_text, source=f"{self.place}/{JOB}", is_recorded=True, skips_unknown=True)
         except InvalidJobError as error:
             raise InvalidInputError(field, error.problems[0], f"repair it, or {fix}") from error
-        changed = changes.differences(started.spec, with_recorded_defaults(job, started).spec)
+        changed = changes.differences(started.spec, job.spec)
         models = [change for change in changed if change.field in MODEL_PATHS]
         settings = {change.field: change.values for change in changed if change.affects is Affects.LEARNING}
         return self._model_differences(models) | settings  # prompts and known rates are compared when they are loaded

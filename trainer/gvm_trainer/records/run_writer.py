@@ -16,7 +16,7 @@ from gvm_api.continuation import history_to_resume
 from gvm_api.figures.evaluations import SetResults
 from gvm_api.finite_json import with_nulls
 from gvm_api.iteration import IterationRecord
-from gvm_api.job_file.recorded import is_of_first_release, with_recorded_defaults
+from gvm_api.job_file.kept import as_learner_continues
 from gvm_api.load import InvalidJobError, load_job
 from gvm_api.run_directory import RunDirectory
 from gvm_api.run_history import HISTORY, History
@@ -29,7 +29,7 @@ logger = logging.getLogger(__name__)
 
 
 def job_to_run(job_file: Path, run_dir: Path) -> GVMTrainingJob:
-    """The job in a file. If it continues a run of an earlier release, it has the settings that this run recorded."""
+    """The job in a file. If it continues a run, its unset fields have the values that this run recorded."""
     return _resumed_job(job_file, RunDirectory(run_dir)) or _load(job_file)
 
 
@@ -47,9 +47,9 @@ def _resumed_job(job_file: Path, run: RunDirectory) -> GVMTrainingJob | None:
     except InvalidJobError as error:
         logger.warning("the run continues with the job as it is now, because its record is unreadable: %s", error)
         return None
-    return (
-        with_recorded_defaults(_load(job_file), started, is_written_out=True) if is_of_first_release(started) else None
-    )
+    job = _load(job_file)
+    continued = as_learner_continues(job, started)
+    return None if continued == job else continued
 
 
 class Records:

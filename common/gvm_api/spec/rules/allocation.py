@@ -1,6 +1,6 @@
 """Rules for `allocation`, and for which algorithms work with which policy."""
 
-from gvm_api.rule import Expression, Rule, equals, has, number, value
+from gvm_api.rule import Expression, Rule, constant, equals, has, number, stated, value
 from gvm_api.spec.policies import BUILT_IN, INSTALLED, only_for, policies_with
 
 
@@ -32,7 +32,7 @@ ALLOCATION = (
         "raise maxSamples",
     ),
     Rule(
-        has("tokensPerPrompt") & equals("policy", *_COUNT_SAMPLES),
+        has("tokensPerPrompt") & stated("policy") & equals("policy", *_COUNT_SAMPLES),
         "tokensPerPrompt",
         f"<tokensPerPrompt> does not work with policy <policy|{', '.join(_COUNT_SAMPLES)}>, which counts samples",
         "remove it, or set policy: gvm",
@@ -145,7 +145,25 @@ _COMPARES_GROUPS = Expression(
     "|| self.reward.parts.exists(part, has(part.scope) && part.scope == 'group'))",
 )
 
+_HAS_BATCH = has("algorithm.samplesPerIteration")
+_BATCH = number("algorithm.samplesPerIteration")
+_PRODUCT = number("algorithm.promptsPerIteration") * number("allocation.samplesPerPrompt")
+_KNOWS_PRODUCT = _HAS_BATCH & has("algorithm.promptsPerIteration") & has("allocation.samplesPerPrompt")
+
 ACROSS_SECTIONS = (
+    Rule(
+        _HAS_BATCH & has("allocation.tokensPerPrompt"),
+        "algorithm.samplesPerIteration",
+        "<algorithm.samplesPerIteration> is a second budget beside allocation.tokensPerPrompt",
+        "remove one of them",
+    ),
+    Rule(
+        _KNOWS_PRODUCT & ((_PRODUCT + constant(0.5) < _BATCH) | (_BATCH + constant(1.0) < _PRODUCT)),
+        "algorithm.samplesPerIteration",
+        "<algorithm.samplesPerIteration> is not promptsPerIteration <algorithm.promptsPerIteration> × "
+        "allocation.samplesPerPrompt <allocation.samplesPerPrompt>",
+        "make it a multiple of samplesPerPrompt, and leave promptsPerIteration unset",
+    ),
     Rule(
         _COMPARES_GROUPS & ~equals("allocation.policy", *policies_with("has_one_width")),
         "allocation.policy",
@@ -170,10 +188,11 @@ ACROSS_SECTIONS = (
         "allocation.policy",
         "<allocation.policy|gvm_auto or gvm_select> draws one sample per prompt in this job, which leaves a reward "
         "with scope group nothing to compare",
-        "remove algorithm.baseline if it is set, or set allocation.minSamples: 4, with maxSamples at least as high",
+        "set algorithm.baseline: group with grpo, or set allocation.minSamples: 4, with maxSamples at least as high",
     ),
     Rule(
-        has("algorithm.teacher") & (~equals("allocation.policy", "uniform") | _TWO_STAGES),
+        has("algorithm.teacher")
+        & (stated("allocation.policy") & ~equals("allocation.policy", "uniform") | _TWO_STAGES),
         "algorithm.teacher",
         "does not work with allocation.policy <allocation.policy|other than uniform> and schedule "
         "<allocation.schedule|two_stage>, which choose prompts for the reward",
@@ -202,14 +221,17 @@ ACROSS_SECTIONS = (
         admits_first_release=True,
     ),
     Rule(
-        equals("allocation.policy", *_SELECTING) & _NEEDS_GROUPS & equals("allocation.maxSamples", 1),
+        equals("allocation.policy", *_SELECTING)
+        & has("algorithm.baseline")
+        & _NEEDS_GROUPS
+        & equals("allocation.maxSamples", 1),
         "allocation.maxSamples",
         "1 leaves <algorithm.name|this algorithm> nothing to compare a sample with",
         "raise it to 4",
     ),
     *(
         Rule(
-            equals("allocation.policy", *policies) & is_other,
+            equals("allocation.policy", *policies) & has("algorithm.name") & is_other,
             "allocation.policy",
             f"<allocation.policy|{' or '.join(policies)}> does not work with <algorithm.name|this algorithm>: "
             f"{BUILT_IN[policies[0]].why_not}",

@@ -125,7 +125,7 @@ _GIVEN_SECRET = Expression(
 
 ACROSS_SECTIONS = (
     Rule(
-        number("learner.microBatchTokens") < _LONGEST,
+        has("learner.microBatchTokens") & (number("learner.microBatchTokens") < _LONGEST),
         "learner.microBatchTokens",
         "<learner.microBatchTokens> is less than the longest sequence (dataset.maxPromptTokens + "
         "rollout.maxResponseTokens = <longest|N>)",
@@ -151,6 +151,7 @@ ACROSS_SECTIONS = (
     Rule(
         has("learner.offloadActivations")
         & value("learner.offloadActivations")
+        & has("learner.gradientCheckpointing")
         & ~value("learner.gradientCheckpointing"),
         "learner.offloadActivations",
         "true needs learner.gradientCheckpointing, whose saved inputs it moves",

@@ -10,7 +10,7 @@ _FITS_BASELINE = ~equals("baseline", "group")
 
 ALGORITHM = (
     Rule(
-        number("updatesPerIteration") > number("promptsPerIteration"),
+        has("promptsPerIteration") & (number("updatesPerIteration") > number("promptsPerIteration")),
         "updatesPerIteration",
         "<updatesPerIteration> exceeds promptsPerIteration <promptsPerIteration>",
         "lower it, so that every update gets at least one prompt",

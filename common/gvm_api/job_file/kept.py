@@ -1,0 +1,97 @@
+"""A job that continues a run keeps the recorded value of every field that it leaves unset. Pure."""
+
+from typing import Any
+
+from pydantic import BaseModel
+
+from gvm_api.errors import SpecError
+from gvm_api.job_file.changes import Change, differences
+from gvm_api.job_file.recorded import ADDED_AFTER_FIRST, is_of_first_release
+from gvm_api.paths import section_at, value_at, with_value
+from gvm_api.spec import GVMTrainingJob, JobSpec, defaults
+from gvm_api.spec.affects import Affects, declared_effect
+
+_OTHER_DEFAULTS = ("allocation.discount", "algorithm.old_logprobs")
+"""Fields that had another default in 0.1.0."""
+
+
+def with_recorded_defaults(
+    job: GVMTrainingJob, started: GVMTrainingJob, *, is_written_out: bool = False
+) -> GVMTrainingJob:
+    """`job` as it continues the run that recorded `started`: what it leaves to defaults stays as it was then.
+
+    Args:
+        job: the job as it is now.
+        started: the job that the run recorded.
+        is_written_out: whether `job` comes from a file with all defaults, which hides the fields that its author set.
+    """
+    spec = _keeping(job.spec, started.spec, "", None)
+    batch = started.spec.algorithm.prompts_per_iteration * started.spec.allocation.samples_per_prompt
+    if started.spec.algorithm.samples_per_iteration is None and spec.algorithm.samples_per_iteration == round(batch):
+        spec = with_value(spec, "algorithm.samplesPerIteration", None)  # the same batch in other words
+    kept = []
+    if is_of_first_release(started):
+        # The API server fills in the defaults of new fields, so in a cluster they only look as if they were set.
+        kept += [path for path in ADDED_AFTER_FIRST if _is_default(job.spec, path)]
+        kept += [path for path in _OTHER_DEFAULTS if is_written_out and _is_default(job.spec, path)]
+        if (job.spec.allocation.policy, started.spec.allocation.policy) == ("gvm", "gvm_paper"):
+            kept.append("allocation.policy")
+        earlier = started.spec.allocation
+        if started.spec.algorithm.family == "rloo" and earlier.pilot_reuse == "fixed" and earlier.min_samples < 2:
+            kept += ["allocation.min_samples", "allocation.pilot_reuse"]  # a job file gets other values for them now
+    for path in kept:
+        spec = with_value(spec, path, value_at(started.spec, path))
+    return job.model_copy(update={"spec": spec})
+
+
+def as_learner_continues(job: GVMTrainingJob, started: GVMTrainingJob) -> GVMTrainingJob:
+    """`with_recorded_defaults` for a learner. Its servers have already loaded the model as the job file has it."""
+    continued = with_recorded_defaults(job, started, is_written_out=True)
+    return continued.model_copy(update={"spec": continued.spec.model_copy(update={"model": job.spec.model})})
+
+
+def _keeping(part: Any, recorded: Any, path: str, inherited: Affects | None) -> Any:
+    """A section, or a list of named ones, with the recorded value in each field that it leaves unset."""
+    if isinstance(part, tuple) and isinstance(recorded, tuple) and all(hasattr(e, "name") for e in (*part, *recorded)):
+        by_name = {entry.name: entry for entry in recorded}
+        return tuple(_keeping(entry, by_name.get(entry.name), f"{path}[].", inherited) for entry in part)
+    if not isinstance(part, BaseModel) or type(part) is not type(recorded):
+        return part
+    kept = {}
+    for name, field in type(part).model_fields.items():
+        now, before = getattr(part, name), getattr(recorded, name)
+        if now == before:
+            continue
+        place, affects = f"{path}{field.alias}", inherited or declared_effect(field)
+        if isinstance(now, BaseModel):
+            kept[name] = _keeping(now, before, f"{place}.", affects)
+        elif name in part.model_fields_set:
+            kept[name] = _keeping(now, before, place, affects)
+        elif place in defaults.DERIVED or not (affects is Affects.NOTHING or _is_removed(now, before, affects)):
+            kept[name] = before
+    return part.model_copy(update=kept)
+
+
+def _is_removed(now: object, before: object, affects: Affects | None) -> bool:
+    """Whether a job says "none" by leaving something out: a section, or an entry such as a toleration or a mirror."""
+    return now in (None, (), {}) and (isinstance(before, BaseModel) or affects is None or affects <= Affects.SETUP)
+
+
+def kept_settings(job: GVMTrainingJob, continued: GVMTrainingJob) -> list[Change]:
+    """Where the job, as it continues its run, has other values (`before`) than a new run would have (`now`)."""
+    return [change for change in differences(continued.spec, job.spec) if change.before is not None]
+
+
+def check_fits(continued: JobSpec, started: JobSpec) -> None:
+    """Raise SpecError if a recorded value does not go with what the job has changed, as overlap with colocation."""
+    tolerated = {error.finding for error in defaults.conflicts(started)}
+    for error in defaults.conflicts(continued):
+        if error.finding not in tolerated:
+            reason = f"{error.reason} (unset fields keep the values that the run recorded)"
+            raise SpecError(f"spec.{error.field}", reason, error.fix)
+
+
+def _is_default(spec: JobSpec, path: str) -> bool:
+    part = section_at(spec, path)
+    default = type(part).model_fields[path.rpartition(".")[2]].get_default(call_default_factory=True)
+    return bool(value_at(spec, path) == default)

@@ -1,0 +1,150 @@
+"""The defaults that follow from the rest of a job, so that the smallest job is the one that we recommend. Pure.
+
+The API server fills in none of them, and a run records them when it starts: `job_file.recorded` keeps them from then
+on. docs/tuning.md lists them, and docs/convergence.md has the evidence for the method.
+"""
+
+import math
+from collections.abc import Callable, Iterator, Mapping
+from typing import TYPE_CHECKING, Any, Final
+
+from gvm_api.errors import SpecError
+from gvm_api.paths import is_stated, section_at, with_default
+from gvm_api.spec.policies import GROUP
+from gvm_api.spec.training import MAX_PROMPTS
+
+if TYPE_CHECKING:
+    from gvm_api.spec.job import JobSpec
+
+POLICY: Final = "gvm_auto"
+BASELINE: Final = "weighted"
+SHORT_RESPONSE_TOKENS: Final = 512
+"""Up to this length, we recommend `BASELINE`. For longer reasoning we have no evidence from training."""
+ADAM_EPSILON: Final = 1e-15
+"""Large models have gradients near the usual 1e-8, which would shorten their steps."""
+LEARNING_RATE: Final = 1e-6
+ADAPTER_LEARNING_RATE: Final = 3e-5
+"""For models of a billion parameters or more, with a warm-up. docs/tuning.md has the published sweeps."""
+USUAL_PROMPTS: Final = 1024
+"""`promptsPerIteration` of a job that only states a budget per prompt."""
+
+_MIN_SAMPLES_PER_UPDATE = 128
+_MAX_UPDATES_ON_GPUS = 2
+"""With more, overlap costs accuracy (benchmarks/results/policies.md)."""
+
+
+def _on_gpus(spec: "JobSpec") -> bool:
+    return spec.learner.resources.num_gpus > 0
+
+
+def _policy(spec: "JobSpec") -> str:
+    if spec.algorithm.teacher is not None:  # its signal does not depend on how often a prompt is solved
+        return "uniform"
+    return POLICY if spec.allocation.tokens_per_prompt is None else "gvm"  # only gvm counts tokens
+
+
+def _algorithm(spec: "JobSpec") -> str:
+    return "grpo" if "rloo" in spec.allocation.facts.families else "raftpp"
+
+
+def _baseline(spec: "JobSpec") -> str:
+    is_recommended = spec.allocation.policy == POLICY and spec.rollout.max_response_tokens <= SHORT_RESPONSE_TOKENS
+    return BASELINE if is_recommended and _allows(spec, "algorithm.baseline", BASELINE) else "group"
+
+
+def _samples_per_iteration(spec: "JobSpec") -> int | None:
+    budget = ("algorithm.promptsPerIteration", "allocation.samplesPerPrompt")
+    if spec.allocation.tokens_per_prompt is not None or any(is_stated(spec, path) for path in budget):
+        return None
+    return 512 if _on_gpus(spec) or spec.rollout.resources.num_gpus else 128
+
+
+def _samples_per_prompt(spec: "JobSpec") -> float:
+    algorithm, allocation = spec.algorithm, spec.allocation
+    num_samples, has_prompts = algorithm.samples_per_iteration, is_stated(spec, "algorithm.promptsPerIteration")
+    if num_samples is not None and has_prompts:
+        return num_samples / algorithm.prompts_per_iteration
+    needs_groups = algorithm.needs_groups
+    if has_prompts:  # they are the job's budget, which no derived method may shrink
+        is_single = algorithm.family == "raft" or is_stated(spec, "algorithm.baseline")
+        needs_groups |= not (is_single and is_stated(spec, "allocation.policy"))
+    return max(allocation.default_size(needs_groups=needs_groups), (num_samples or 0) / MAX_PROMPTS)
+
+
+def _prompts_per_iteration(spec: "JobSpec") -> int:
+    if (num_samples := spec.algorithm.samples_per_iteration) is None:
+        return USUAL_PROMPTS
+    return min(max(math.ceil(round(num_samples / spec.allocation.samples_per_prompt, 6)), 1), MAX_PROMPTS)
+
+
+def _updates(spec: "JobSpec") -> int:
+    algorithm = spec.algorithm
+    num_samples = algorithm.prompts_per_iteration * spec.allocation.samples_per_prompt
+    most = min(_MAX_UPDATES_ON_GPUS, num_samples // _MIN_SAMPLES_PER_UPDATE) if _on_gpus(spec) else 4
+    num_groups = num_samples // (GROUP if algorithm.needs_groups or algorithm.fits_baseline else 1)
+    return max(1, int(min(most, num_groups, algorithm.prompts_per_iteration)))
+
+
+def _staleness(spec: "JobSpec") -> int:
+    are_separate = _on_gpus(spec) and spec.rollout.resources.num_gpus > 0
+    return int(are_separate and _allows(spec, "algorithm.maxStaleness", 1))
+
+
+def _learning_rate(spec: "JobSpec") -> float:
+    # What a CPU can train is small, and gets few steps.
+    full, adapter = (LEARNING_RATE, ADAPTER_LEARNING_RATE) if _on_gpus(spec) else (1e-5, 1e-4)
+    return full if spec.model.lora is None else adapter
+
+
+DERIVED: Final[Mapping[str, Callable[["JobSpec"], Any]]] = {
+    "allocation.policy": _policy,
+    "allocation.cost": lambda spec: spec.allocation.facts.fixed_settings.get("cost", "generated"),
+    "allocation.measureVariance": lambda spec: spec.allocation.facts.fixed_settings.get("measure_variance", True),
+    "algorithm.name": _algorithm,
+    "algorithm.baseline": _baseline,
+    "algorithm.samplesPerIteration": _samples_per_iteration,
+    "allocation.samplesPerPrompt": _samples_per_prompt,
+    "algorithm.promptsPerIteration": _prompts_per_iteration,
+    "algorithm.updatesPerIteration": _updates,
+    "algorithm.maxStaleness": _staleness,
+    "algorithm.clipLow": lambda spec: 0.0003 if spec.algorithm.loss == "gspo" else 0.2,
+    "algorithm.clipHigh": lambda spec: 0.0004 if spec.algorithm.loss == "gspo" else 0.2,
+    "learner.learningRate": _learning_rate,
+    "learner.warmupSteps": lambda spec: 10 if _on_gpus(spec) else 0,
+    "learner.adamEpsilon": lambda spec: ADAM_EPSILON if _on_gpus(spec) else 1e-8,
+    "learner.gradientCheckpointing": lambda spec: _on_gpus(spec) or bool(spec.learner.offload_activations),
+    "learner.microBatchTokens": lambda spec: max(16384, spec.longest_sequence),
+    "sft.learningRate": lambda spec: 2e-5 if spec.model.lora is None else 2e-4,
+}
+"""The default of each such field, by its path below `spec`. A function may read the fields that come before its own.
+
+To change a field's default, add it here, and to `job_file.recorded.UNRECORDED` if earlier runs may have left it out.
+"""
+
+
+def with_defaults(spec: "JobSpec") -> "JobSpec":
+    """The spec with these defaults. Their fields still count as unset."""
+    for path in unset(spec):
+        spec = with_default(spec, path, DERIVED[path](spec))
+    return spec
+
+
+def unset(spec: "JobSpec") -> list[str]:
+    """The paths in `DERIVED` that the job leaves to their defaults. Those of a section that it lacks are left out."""
+    return [path for path in DERIVED if section_at(spec, path) is not None and not is_stated(spec, path)]
+
+
+def conflicts(spec: "JobSpec") -> Iterator[SpecError]:
+    """The rules that a spec breaks, of all those that read a derived field. Fields are relative to `spec`."""
+    for section, part in (("algorithm.", spec.algorithm), ("allocation.", spec.allocation), ("", spec)):
+        for rule in part.rules:
+            try:
+                rule.check(part)
+            except SpecError as error:
+                yield error.at(section + error.field)
+
+
+def _allows(spec: "JobSpec", path: str, value: object) -> bool:
+    """Whether the value breaks no rule that the job keeps otherwise."""
+    before = {error.finding for error in conflicts(spec)}
+    return all(error.finding in before for error in conflicts(with_default(spec, path, value)))
