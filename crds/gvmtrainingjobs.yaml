@@ -3012,7 +3012,7 @@ spec:
                     description: 'The model of that iteration in the run directory: checkpoints/best.'
                   model:
                     type: object
-                    description: 'The model that `gvm export` and job:// take: the best one, or else the latest. After a collapse under learner.stopOnCollapse, only good ones count.'
+                    description: 'What `gvm export`, `gvm download` and job:// take: the best good model, or without scores the latest.'
                     properties:
                       iteration:
                         type: integer
@@ -3027,7 +3027,7 @@ spec:
                     - iteration
                   hasNoGoodModel:
                     type: boolean
-                    description: True if learner.stopOnCollapse has met a collapse, and no checkpoint is from before it.
+                    description: True if every checkpoint has collapsed, or is clearly worse than the start.
                   acceptRate:
                     type: number
                     description: Share of the last iteration's samples that were accepted.
