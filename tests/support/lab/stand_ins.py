@@ -70,6 +70,8 @@ class Learner:
     device = torch.device("cpu")
     warnings = ()
     shares_prefixes = False
+    is_bfloat16 = False
+    num_parameters = (1, 1)
 
     def __init__(self, update: Callable[[], None], send: Callable[[], None], config: PretrainedConfig) -> None:
         self._update, self._send = update, send

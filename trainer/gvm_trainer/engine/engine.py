@@ -379,6 +379,12 @@ class Engine:
         return scores.logprobs
 
     @property
+    def num_parameters(self) -> tuple[int, int]:
+        """The total number of parameters, and the number that are trained."""
+        sizes = [(math.prod(whole_shape(p)), p.requires_grad) for p in self.policy.parameters()]
+        return sum(size for size, _ in sizes), sum(size for size, is_trained in sizes if is_trained)
+
+    @property
     def is_bfloat16(self) -> bool:
         """Whether the policy computes in bfloat16 instead of float32."""
         return resolved.dtype(self.spec.model, on_gpu=self.gang.device.type == "cuda") == "bfloat16"

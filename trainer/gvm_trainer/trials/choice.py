@@ -1,10 +1,12 @@
 """Chooses between training and the trial that the environment names."""
 
+import asyncio
 import os
 from importlib import import_module
 from typing import get_args
 
 from gvm_api.trial import TRIAL, Trial
+from gvm_trainer.checkpoints.room import Sizes, check_room
 from gvm_trainer.loop import TrainingLoop
 from gvm_trainer.process.termination import InvalidInputError
 
@@ -14,9 +16,13 @@ async def train_or_try(loop: TrainingLoop) -> None:
 
     Raises:
         InvalidInputError: there is no such trial, or the run directory belongs to a run that has trained.
+        StorageError: the volume cannot hold the run's checkpoints.
     """
     trial = os.environ.get(TRIAL)
     if not trial:
+        engine = loop.checkpointer.collective.engine
+        sizes = Sizes.of(loop.spec, *engine.num_parameters, is_bfloat16=engine.is_bfloat16)
+        await asyncio.to_thread(check_room, loop.spec, sizes, loop.checkpointer.run_dir)
         await loop.run()
         return
     if trial not in get_args(Trial) or loop.checkpointer.checkpoints.latest() is not None:

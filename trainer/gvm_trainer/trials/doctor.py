@@ -18,10 +18,10 @@ from gvm_api.run_directory import replace_file
 from gvm_api.spec import JobSpec
 from gvm_api.trial import Check
 from gvm_host.last_error import last_error
+from gvm_trainer.checkpoints.room import Sizes
 from gvm_trainer.datatypes.samples import SampledBatch, TrainingSample
 from gvm_trainer.disk.storage import FEWER_CHECKPOINTS, writing
 from gvm_trainer.engine.engine import Engine
-from gvm_trainer.engine.sharding import whole_shape
 from gvm_trainer.images.placement import TokensWithImages, placed_in
 from gvm_trainer.loop import TrainingLoop
 from gvm_trainer.prompts.prompt_set import remarks
@@ -81,17 +81,11 @@ def _fail_check_on_error(name: str, remedy: str) -> Iterator[None]:
 
 
 def _check_model(engine: Engine) -> Check:
-    total, trained = _num_parameters(engine)
+    total, trained = engine.num_parameters
     dtype = "bfloat16" if engine.is_bfloat16 else "float32"
     finding = f"{type(engine.policy.model).__name__} in {dtype}, {trained:,} of {total:,} parameters are trained"
     check = Check(name="model", found=finding)
     return check.warned("; ".join(engine.warnings)) if engine.warnings else check
-
-
-def _num_parameters(engine: Engine) -> tuple[int, int]:
-    """The total number of parameters, and the number that are trained."""
-    sizes = [(math.prod(whole_shape(p)), p.requires_grad) for p in engine.policy.parameters()]
-    return sum(size for size, _ in sizes), sum(size for size, is_trained in sizes if is_trained)
 
 
 def _check_data(loop: TrainingLoop) -> Check:
@@ -121,11 +115,8 @@ async def _server_facts(url: str) -> machines.ServerFacts:
 
 def needed_bytes(spec: JobSpec, engine: Engine) -> int:
     """Bytes of the checkpoints that can exist at once, each with a model and the optimiser, and of the final model."""
-    (total, trained), lora = _num_parameters(engine), spec.model.lora
-    value_bytes = 2 if engine.is_bfloat16 else 4
-    state = (12 + value_bytes * spec.saves_reference) * trained
-    model = value_bytes * (trained if lora is not None and lora.export == "adapter" else total)
-    return spec.max_checkpoints * (model + state) + model
+    sizes = Sizes.of(spec, *engine.num_parameters, is_bfloat16=engine.is_bfloat16)
+    return spec.max_checkpoints * sizes.checkpoint_bytes + sizes.model_bytes
 
 
 def volume(run_dir: Path, needed: int) -> Check:
