@@ -55,7 +55,7 @@ def unused_fields(spec: JobSpec, written: dict[str, Any]) -> list[str]:
 def _overruled_by_the_policy(spec: JobSpec, written: dict[str, Any]) -> Iterator[str]:
     policy = spec.allocation.policy
     for name, fixed in spec.allocation.facts.fixed_settings.items():
-        value = written["allocation"].get(to_camel(name))
+        value = (written.get("allocation") or {}).get(to_camel(name))
         if value not in (fixed, None):
             yield SpecWarning(
                 f"spec.allocation.{to_camel(name)}",

@@ -13,7 +13,7 @@ COLLAPSED, REWARD_FALLING = "Collapsed", "RewardFalling"
 _EARLY = 5
 """A rate with which the model does not outlast this many iterations is far too high."""
 _OF_PART, _OF_REWARD = 0.1, 0.02
-"""A part's gain is mentioned from these shares of its own size, and of the whole reward."""
+"""A part's gain is mentioned from these shares of its own size, and of that of all parts."""
 
 
 def collapse_finding(spec: JobSpec, lines: Sequence[IterationRecord], models: GoodModels) -> Finding | None:
@@ -60,13 +60,14 @@ def falling_reward(spec: JobSpec, models: GoodModels) -> Finding | None:
 
 def _risen_part(spec: JobSpec, before: IterationRecord, after: IterationRecord) -> str:
     """The part of the reward that has gained most since the collapse, as a clause. Empty if none has clearly."""
-    gains = []
+    means = {name: part.mean or 0.0 for name, part in (before.reward_parts or {}).items()}
+    gains, size = [], sum(abs(part.weight * means.get(part.name, 0.0)) for part in spec.reward.parts)
     for part in spec.reward.parts:
         old, new = ((line.reward_parts or {}).get(part.name, RewardPart()).mean for line in (before, after))
         if old is None or new is None:
             continue
         gain = part.weight * (new - old)
-        if gain > max(_OF_PART * abs(part.weight * old), _OF_REWARD * abs(before.reward_mean or 0.0)):
+        if gain > max(_OF_PART * abs(part.weight * old), _OF_REWARD * size):
             change = f"the reward's part {part.name} {'rose' if new > old else 'went'} from {old:.3g} to {new:.3g}"
             gains.append((gain, change))
     return max(gains)[1] if gains else ""

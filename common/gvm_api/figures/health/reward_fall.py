@@ -149,7 +149,7 @@ def training_curves(spec: JobSpec, lines: Sequence[IterationRecord]) -> list[Tra
         (line, line.accept_rate) for line in rewarded if line.accept_rate is not None and 0 <= line.accept_rate <= 1
     ]
     is_graded = any(not math.isclose(rate, line.reward_mean or 0.0) for line, rate in rates)
-    if is_graded and max(rate for _, rate in rates) >= RARELY_ACCEPTED:
+    if is_graded and not rewarded[-1].has_only_rewards and max(rate for _, rate in rates) >= RARELY_ACCEPTED:
         points = [_point(line, rate, math.sqrt(rate * (1 - rate))) for line, rate in rates]
         judged = [line for line, _ in rates]
         curves.append(TrainingCurve(spec=spec, name="acceptance rate", lines=judged, points=points, is_estimated=False))
