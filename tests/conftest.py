@@ -15,6 +15,7 @@ from typing import Any
 import pytest
 import warm_python
 from cpu_time import CpuTime
+from flaky_hub import data_hub, empty_hub
 from hypothesis import HealthCheck, settings
 from needed import HAS_PROMETHEUS, NO_PROMETHEUS
 from no_drawing import skip_rendering
@@ -25,7 +26,14 @@ from xdist.scheduler import LoadScopeScheduling
 
 from gvm_cli.run.ports import free_ports
 
-__all__ = ["pytest_configure", "pytest_runtest_makereport", "pytest_sessionfinish", "pytest_terminal_summary"]
+__all__ = [
+    "data_hub",
+    "empty_hub",
+    "pytest_configure",
+    "pytest_runtest_makereport",
+    "pytest_sessionfinish",
+    "pytest_terminal_summary",
+]
 
 pytest.register_assert_rewrite("advised_displays", "real_runs")
 

@@ -35,6 +35,10 @@ class RunConventions(Contract):
     baselines_follow_groups: bool = False
     """Since 0.12.0, gvm_auto chooses prompts for a fitted baseline as it does for groups. With GRPO, all sources of a
     mixture also count alike, whatever the scales of their rewards."""
+    parses_hub_files: bool = False
+    """Since 0.13.0, JSON and tables from the hub are read like local files, without guessing the types of columns."""
+    data_commits: dict[str, str] | None = UNSET
+    """Since 0.13.0, the commit of each data set from the hub, by its ID."""
 
 
 CURRENT = RunConventions(

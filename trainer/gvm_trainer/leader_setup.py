@@ -39,7 +39,7 @@ from gvm_trainer.environments.base import Environment
 from gvm_trainer.environments.choice import open_environment
 from gvm_trainer.peers import Peers
 from gvm_trainer.process.termination import InvalidInputError, as_invalid_input
-from gvm_trainer.prompts.prompt_set import PromptSet
+from gvm_trainer.prompts.prompt_set import PromptSet, by_source
 from gvm_trainer.prompts.row_record import RowRecord
 from gvm_trainer.records.inputs import complete_inputs, describe_inputs, with_recorded_overlap
 from gvm_trainer.records.prometheus import LearnerMetrics
@@ -222,7 +222,8 @@ class LeaderSetup:
     async def known_rates(self, reporter: Reporter) -> StoredRates | None:
         """The job's `allocation.knownRates`, or those with which the run began."""
         with as_invalid_input():
-            stored = await asyncio.to_thread(StoredRates.of, self.spec, self.checkpoints.latest())
+            sets = [source.problems for source in by_source(self.training)]
+            stored = await asyncio.to_thread(StoredRates.of, self.spec, self.checkpoints.latest(), sets)
         if stored is not None:
             logger.info("%s", stored.rates.summary)
             if stored.rates.warnings:

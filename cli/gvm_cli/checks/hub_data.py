@@ -1,14 +1,19 @@
 """The first rows and the size of a data set on the hub, without downloading all of it."""
 
+import itertools
 import logging
 import multiprocessing
 import time
-from typing import NamedTuple
+from collections.abc import Iterator
+from functools import partial
+from pathlib import Path
+from typing import Any, NamedTuple
 
 from gvm_api.spec import DataSpec
 from gvm_trainer.prompts.cells import Row
-from gvm_trainer.prompts.files.arrow import batch_rows
-from gvm_trainer.prompts.files.formats import one_line
+from gvm_trainer.prompts.files.arrow import batch_rows, with_label_names
+from gvm_trainer.prompts.files.formats import one_line, read_file
+from gvm_trainer.prompts.hub_rows import declared_labels, has_plain_text
 
 _DEADLINE_SECONDS = 60.0
 _MAX_CONFIGS = 20
@@ -45,17 +50,16 @@ def _stream(data: DataSpec, max_rows: int) -> HubPreview:
     stop_at = time.monotonic() + _DEADLINE_SECONDS / 2
     logging.disable(logging.WARNING)  # the hub's client logs every attempt
     try:
-        from datasets import load_dataset
+        from datasets import load_dataset_builder
 
-        dataset = load_dataset(data.path, name=data.config, split=data.split, streaming=True)
-        schema = dataset.features.arrow_schema if dataset.features else None
+        builder = load_dataset_builder(data.path, name=data.config)
         rows: list[Row] = []
         num_bytes = 0
-        for table in dataset.with_format("arrow").iter(_BATCH_ROWS):
-            rows += batch_rows(table.to_batches(), schema or table.schema)
-            num_bytes += table.nbytes
+        for batch, size in _batches(builder, data):
+            rows += batch
+            num_bytes += size
             if len(rows) >= max_rows or num_bytes > _MAX_BYTES or time.monotonic() > stop_at:
-                split = (dataset.info.splits or {}).get(data.split)
+                split = (builder.info.splits or {}).get(data.split)
                 return HubPreview(rows, split.num_examples or None if split else None)
     except Exception as error:  # noqa: BLE001 - there are many kinds, and not all of them can be pickled
         if type(error) is ValueError and (configs := _configs_to_choose_from(data)):
@@ -66,6 +70,24 @@ def _stream(data: DataSpec, max_rows: int) -> HubPreview:
     if not rows:
         raise ValueError("it has no rows")
     return HubPreview(rows, len(rows))
+
+
+def _batches(builder: Any, data: DataSpec) -> Iterator[tuple[list[Row], int]]:
+    """The split's rows as the learner reads them, a few at a time, and about how many bytes they have."""
+    from datasets.utils.file_utils import xopen
+
+    urls = builder.config.data_files.get(data.split, ())
+    if urls and has_plain_text(builder, map(Path, urls)):
+        labels, columns = declared_labels(builder), (data.prompt_field, data.answer_field)
+        for url in urls:
+            rows = read_file(Path(url), columns=columns, remote=partial(xopen, url, "rb"))
+            while batch := [with_label_names(row, labels) for row in itertools.islice(rows, _BATCH_ROWS)]:
+                yield batch, len(str(batch))
+        return
+    dataset = builder.as_streaming_dataset(data.split)
+    schema = dataset.features.arrow_schema if dataset.features else None
+    for table in dataset.with_format("arrow").iter(_BATCH_ROWS):
+        yield list(batch_rows(table.to_batches(), schema or table.schema)), table.nbytes
 
 
 def _configs_to_choose_from(data: DataSpec) -> list[str]:

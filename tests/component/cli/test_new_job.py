@@ -8,7 +8,7 @@ from typing import Any
 import pyarrow.parquet as pq
 import pytest
 import yaml
-from datasets import Dataset, load_dataset
+from datasets import Dataset, load_dataset_builder
 from page_jobs import ROOT, jobs_of_a_reader
 from typer.testing import CliRunner
 
@@ -445,7 +445,7 @@ def test_init_streams_the_start_of_hub_data(tmp_path: Path, monkeypatch: pytest.
     pq.write_table(shapes.append_column("solve_rate", [rates]), repository / "train.parquet")
     card = "---\ndataset_info:\n  splits:\n  - {name: train, num_examples: 500000}\n---\n"
     (repository / "README.md").write_text(card)
-    monkeypatch.setattr("datasets.load_dataset", lambda _, **options: load_dataset(str(repository), **options))
+    monkeypatch.setattr("datasets.load_dataset_builder", lambda _, name: load_dataset_builder(str(repository), name))
     monkeypatch.setattr("gvm_cli.init.data._MAX_HUB_ROWS", 100)
     code, said = init(tmp_path, "--model", "org/model", "--gpus", "2", "--dataset", "org/data")
     assert (code, "0.372 samples per prompt" in said) == (0, True), said

@@ -16,17 +16,17 @@ import httpx2
 import pytest
 from cluster_in_memory import new_job
 from flaky_hub import CUT, FlakyHub
-from huggingface_hub import constants, hf_api
 
 from gvm_api import env
+from gvm_api.hub_commits import recorded_commits
 from gvm_api.outages import Outage, OutageError
 from gvm_api.spec import DatasetSpec, ModelSpec
 from gvm_host.hub import patiently
 from gvm_host.model_source import hand_on, locate
 from gvm_trainer import launch
-from gvm_trainer.checkpoints.model_record import ModelRecord, recorded_commits
+from gvm_trainer.checkpoints.model_record import ModelRecord
 from gvm_trainer.process.termination import InvalidInputError, as_invalid_input
-from gvm_trainer.prompts.rows import _hub_rows
+from gvm_trainer.prompts.rows import open_rows
 from gvm_trainer.prompts.tokenizer import load_tokenizer
 from gvm_trainer.records import startup
 
@@ -35,19 +35,9 @@ MODEL = ModelSpec(path="org/model")
 
 
 @pytest.fixture
-def hub(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[FlakyHub]:
-    hub = FlakyHub()
-    hub.publish(POLICY)
-    monkeypatch.setattr(os, "environ", {**os.environ, "NO_PROXY": "127.0.0.1", "no_proxy": "127.0.0.1"})
-    monkeypatch.setattr(hf_api.api, "endpoint", hub.url)
-    monkeypatch.setattr(constants, "ENDPOINT", hub.url)
-    monkeypatch.setattr(constants, "HUGGINGFACE_CO_URL_TEMPLATE", hub.url + "/{repo_id}/resolve/{revision}/{filename}")
-    monkeypatch.setattr(constants, "HF_HUB_CACHE", str(tmp_path / "cache"))
-    monkeypatch.setattr(constants, "HF_HUB_OFFLINE", False)
-    monkeypatch.setattr(constants, "HF_HUB_DISABLE_IMPLICIT_TOKEN", True)
-    monkeypatch.setattr(time, "sleep", lambda _: None)
-    yield hub
-    hub.close()
+def hub(empty_hub: FlakyHub) -> FlakyHub:
+    empty_hub.publish(POLICY)
+    return empty_hub
 
 
 @pytest.mark.parametrize(
@@ -102,19 +92,17 @@ def test_each_file_that_arrives_renews_the_deadline(hub: FlakyHub, monkeypatch: 
     assert said == [True, False, True, False]
 
 
+@pytest.mark.usefixtures("data_hub")
 @pytest.mark.parametrize("what", ["model", "data set"])
 def test_a_rate_limit_is_waited_out_for_as_long_as_the_hub_says(hub: FlakyHub, monkeypatch, what) -> None:
     hub.faults["api"], hub.fault_headers, slept = 429, {"RateLimit": '"api";r=0;t=255'}, []
     monkeypatch.setattr(time, "sleep", slept.append)
-    monkeypatch.setattr("datasets.config.HF_ENDPOINT", hub.url)
-    monkeypatch.setattr("datasets.config.HF_HUB_OFFLINE", False)
-    monkeypatch.setattr("datasets.config.HF_UPDATE_DOWNLOAD_COUNTS", False)
     hub.faults["README.md"] = 429
     outage = Outage("the hub", deadline_seconds=600)
     with pytest.raises(OutageError, match="unavailable for 600 s"), as_invalid_input():  # noqa: PT012
         if what == "model":
             locate(MODEL, outage=outage)
-        patiently(lambda: list(_hub_rows(DatasetSpec(path="org/model"))), outage)
+        patiently(lambda: open_rows(DatasetSpec(path="org/model"), field="spec.dataset"), outage)
     assert slept.count(255) == 2
 
 
@@ -122,9 +110,12 @@ def test_a_dropped_connection_to_a_data_set_is_an_outage(hub: FlakyHub, monkeypa
     def drop(*_, **__):
         raise httpx2.RemoteProtocolError("Server disconnected without sending a response.")
 
-    monkeypatch.setattr("datasets.load_dataset", drop)
+    monkeypatch.setattr("datasets.load_dataset_builder", drop)
     with pytest.raises(OutageError, match="Server disconnected"):
-        patiently(lambda: list(_hub_rows(DatasetSpec(path="org/data"))), Outage("the hub", deadline_seconds=1))
+        patiently(
+            lambda: open_rows(DatasetSpec(path="org/model"), field="spec.dataset"),
+            Outage("the hub", deadline_seconds=1),
+        )
 
 
 class Allocator(BaseHTTPRequestHandler):

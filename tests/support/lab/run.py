@@ -35,6 +35,7 @@ from gvm_trainer.factory.engine import build_engine
 from gvm_trainer.leader import lead
 from gvm_trainer.peers import Peers, Wake
 from gvm_trainer.prompts.loading import load_prompts
+from gvm_trainer.prompts.rows import with_data_commits
 from gvm_trainer.prompts.template_date import with_date
 from gvm_trainer.prompts.tokenizer import load_tokenizer
 from gvm_trainer.records.prometheus import LearnerMetrics
@@ -124,10 +125,8 @@ def run_around(
     outage = Outage("the mirror", deadline_seconds=job.spec.run_policy.outage_seconds)
     conventions = find_conventions(job.spec, run_dir, lambda: nullcontext(outage))
     tokenizer = load_tokenizer(job.spec.model, conventions)
-    conventions = with_date(conventions, job.spec.model, tokenizer)
-    training, held_out = load_prompts(
-        job.spec, tokenizer, adapts_rows=conventions.adapts_rows, date=conventions.template_date
-    )
+    conventions = with_data_commits(with_date(conventions, job.spec.model, tokenizer), job.spec)
+    training, held_out = load_prompts(job.spec, tokenizer, conventions)
     with open_collective(gang, engine) as collective:
         peers = partial(_in_this_process, sampler, tokenizer)
         metrics = LearnerMetrics(job)

@@ -44,15 +44,19 @@ class KnownRates:
         return accepted, samples
 
 
-def load_known_rates(spec: JobSpec, on_progress: Progress = lambda _, __: None) -> KnownRates | None:
+def load_known_rates(
+    spec: JobSpec, on_progress: Progress = lambda _, __: None, *, sets: Sequence[Problems] = ()
+) -> KnownRates | None:
     """Read the job's known rates, if it has any. `on_progress` is that of `read_log`.
+
+    `sets` are the job's training sets, if they have been read.
 
     Raises:
         ValueError: the data set, a cell or the log is faulty, or no prompt has a rate. The message names the field.
     """
     if (rates_spec := spec.allocation.known_rates) is None:
         return None
-    sets = training_sets(spec)
+    sets = sets or training_sets(spec)
     keys = np.fromiter((key_of(problem.id) for problems in sets for problem in problems), np.uint64)
     field = f"{FIELD}.{'path' if rates_spec.column is None else 'column'}"
     doubts: list[str] = []

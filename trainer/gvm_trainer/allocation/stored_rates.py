@@ -1,6 +1,7 @@
 """Keeps `allocation.knownRates` in every checkpoint, so that a resumed run does not need their source."""
 
 import hashlib
+from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Self
@@ -11,6 +12,7 @@ from gvm_api.load import load_job
 from gvm_api.spec import JobSpec
 from gvm_trainer.allocation.known_rates import FIELD, KnownRates, load_known_rates
 from gvm_trainer.allocation.saved_arrays import load_arrays, save_arrays
+from gvm_trainer.prompts.problems import Problems
 
 _RATES = "known_rates.safetensors"
 _CHECKSUM = "known_rates.sha256"
@@ -25,7 +27,7 @@ class StoredRates:
     rates: KnownRates
 
     @classmethod
-    def of(cls, spec: JobSpec, checkpoint: Path | None) -> Self | None:
+    def of(cls, spec: JobSpec, checkpoint: Path | None, sets: Sequence[Problems] = ()) -> Self | None:
         """The rates of a run that begins, or resumes from this checkpoint. None if the job has none.
 
         Raises:
@@ -34,8 +36,8 @@ class StoredRates:
         if checkpoint is not None and _has_rates_for(spec, checkpoint):
             return cls(_read(checkpoint))
         if checkpoint is not None and (checkpoint / _CHECKSUM).exists() and spec.allocation.known_rates:
-            return cls(_reload_from_source(spec, (checkpoint / _CHECKSUM).read_text()))
-        if (rates := load_known_rates(spec)) is None:
+            return cls(_reload_from_source(spec, sets, (checkpoint / _CHECKSUM).read_text()))
+        if (rates := load_known_rates(spec, sets=sets)) is None:
             return None
         if checkpoint is None or ((checkpoint / _RATES).exists() and _checksum(rates) == _checksum(_read(checkpoint))):
             return cls(rates)
@@ -65,11 +67,11 @@ def _read(checkpoint: Path) -> KnownRates:
     return KnownRates(keys=arrays["keys"], results=arrays["results"], summary=summary, warnings=())
 
 
-def _reload_from_source(spec: JobSpec, checksum: str) -> KnownRates:
+def _reload_from_source(spec: JobSpec, sets: Sequence[Problems], checksum: str) -> KnownRates:
     """Reload an older run's rates. Its release may have parsed them differently, so only a missing source fails."""
     source = spec.allocation.known_rates
     try:
-        rates = load_known_rates(spec)
+        rates = load_known_rates(spec, sets=sets)
     except ValueError as error:
         if source is None or source.path is None or not Path(source.path).expanduser().exists():
             raise

@@ -6,11 +6,9 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Self
 
-from gvm_api.run_directory import RunDirectory
+from gvm_api.hub_commits import OF_POLICY
 from gvm_api.spec import ModelSpec
 from gvm_host.model_source import locate
-
-OF_POLICY, OF_TEACHER = "hub.json", "hub-teacher.json"
 
 
 @dataclass(frozen=True, slots=True)
@@ -44,13 +42,3 @@ class ModelRecord:
                 raise RuntimeError(
                     f"{repository} has changed since this run started; the learner restarts with its commit {commit}"
                 )
-
-
-def recorded_commits(run_dir: Path, file: str = OF_POLICY) -> dict[str, str]:
-    """The commits in the newest checkpoint that has readable ones, by hub ID."""
-    for checkpoint in reversed(RunDirectory(run_dir).find_checkpoints().values()):
-        try:
-            return dict(json.loads((checkpoint / file).read_text())["commits"])
-        except (OSError, ValueError, KeyError, TypeError):  # a damaged checkpoint is reported when it is loaded
-            continue
-    return {}

@@ -99,7 +99,7 @@ def _examples(
     request: Request, tokenizer: "PreTrainedTokenizerBase | None", say: Callable[[Finding], None]
 ) -> list[Example]:
     spec = request.spec
-    problems = read_problems(spec, is_wanted=is_here)
+    problems = read_problems(spec, request.conventions, is_wanted=is_here)
     sets = [*problems.training, *problems.evaluation.values()]
     chosen: list[list[tuple[Problem, Prompt]]] = []
     if tokenizer is None:
@@ -119,7 +119,7 @@ def _examples(
         from gvm_trainer.prompts.vocabulary import check_tokens
         from gvm_trainer.records.resumed_prompts import resumed_prompts
 
-        training, held_out = prompts_of(problems, tokenizer, date=request.conventions.template_date)
+        training, held_out = prompts_of(problems, tokenizer)
         # A set on the hub is not read here, and may hold out training prompts.
         is_complete = all(data.name in held_out for data in spec.evaluation.datasets if data.hold_out)
         if is_complete and request.resumed_run is not None:

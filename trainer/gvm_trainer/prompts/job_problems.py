@@ -8,6 +8,7 @@ from dataclasses import dataclass, replace
 from gvm_api.errors import SpecError, SpecWarning
 from gvm_api.figures.wording import counted
 from gvm_api.job_file.small_data import fits_itself, fitting_warnings, smaller_settings
+from gvm_api.run_conventions import CURRENT, RunConventions
 from gvm_api.spec import DatasetSpec, DataSpec, EvaluationDataset, JobSpec
 from gvm_api.spec.reward import RewardPart
 from gvm_trainer.prompts.held_out import HeldOutQuestions
@@ -23,6 +24,7 @@ class JobProblems:
     """The problems of a job: those to train on, and those of each evaluation set by its name."""
 
     spec: JobSpec
+    conventions: RunConventions
     training: Sequence[Problems]
     """One for each of `spec.dataset.sets`."""
     evaluation: Mapping[str, Problems]
@@ -79,7 +81,9 @@ def _parts_for(problems: Problems, spec: JobSpec) -> list[RewardPart]:
     return [part for part in spec.reward.resolved_parts if not problems.rewards or part.name in problems.rewards]
 
 
-def read_problems(spec: JobSpec, *, is_wanted: Callable[[DataSpec], bool] = lambda _: True) -> JobProblems:
+def read_problems(
+    spec: JobSpec, conventions: RunConventions = CURRENT, *, is_wanted: Callable[[DataSpec], bool] = lambda _: True
+) -> JobProblems:
     """Read the training set and the evaluation sets that are wanted, and check their columns.
 
     Raises:
@@ -87,7 +91,8 @@ def read_problems(spec: JobSpec, *, is_wanted: Callable[[DataSpec], bool] = lamb
     """
     is_optional = not spec.algorithm.trains_on_reward
     training = [
-        _read(spec, data, data, name, keeps_unanswered=is_optional) for name, data in training_by_field(spec).items()
+        _read(spec, conventions, data, data, name, keeps_unanswered=is_optional)
+        for name, data in training_by_field(spec).items()
     ]
     for problems, source in zip(training, spec.dataset.sources, strict=False):
         problems.source, problems.rewards = source.name, source.rewards
@@ -97,9 +102,9 @@ def read_problems(spec: JobSpec, *, is_wanted: Callable[[DataSpec], bool] = lamb
             continue
         field_name, at = f"spec.evaluation.datasets[{index}]", data.source_in(spec.dataset)
         if spec.dataset.sources and at is None:
-            problems = _read(spec, data, spec.dataset, field_name)
+            problems = _read(spec, conventions, data, spec.dataset, field_name)
         else:
-            problems = evaluation_problems(training[at or 0], data, field_name=field_name)
+            problems = evaluation_problems(training[at or 0], data, field_name=field_name, conventions=conventions)
         # Accuracy needs only the part that decides, and must not fall because another one fails.
         parts = tuple(data.rewards or problems.rewards or spec.reward.deciding_first)
         problems.rewards = parts if spec.evaluation.metric == "reward" else parts[:1]
@@ -117,14 +122,20 @@ def read_problems(spec: JobSpec, *, is_wanted: Callable[[DataSpec], bool] = lamb
             raise SpecError(
                 f"{problem_set.field_name}.answerField", "is empty, but the reward needs answers", "name their column"
             )
-    return JobProblems(spec=spec, training=training, evaluation=evaluation)
+    return JobProblems(spec=spec, conventions=conventions, training=training, evaluation=evaluation)
 
 
 def _read(
-    spec: JobSpec, data: DataSpec, dataset: DatasetSpec, field_name: str, *, keeps_unanswered: bool = False
+    spec: JobSpec,
+    conventions: RunConventions,
+    data: DataSpec,
+    dataset: DatasetSpec,
+    field_name: str,
+    *,
+    keeps_unanswered: bool = False,
 ) -> Problems:
     """The problems in `data`, for the template of `dataset`."""
-    rows = open_rows(data, field=field_name)
+    rows = open_rows(data, field=field_name, conventions=conventions)
     data = _with_optional_answers(data, rows) if keeps_unanswered else data
     rows.require_columns(data, field=field_name)
     placeholders = find_placeholders(dataset.model_copy(update={"answer_field": data.answer_field}), rows)
@@ -150,10 +161,12 @@ def sft_problems(training: Problems, rows: Rows, data: DataSpec) -> Problems:
     return _like_training(training, rows, _with_optional_answers(data, rows), SFT_DATASET)
 
 
-def evaluation_problems(training: Problems, data: EvaluationDataset, *, field_name: str) -> Problems:
+def evaluation_problems(
+    training: Problems, data: EvaluationDataset, *, field_name: str, conventions: RunConventions = CURRENT
+) -> Problems:
     """All problems of an evaluation set, for the template of the training set."""
     is_same = all(getattr(data, name) == getattr(training.data, name) for name in ("path", "config", "split", "limit"))
-    rows = training.rows if is_same else open_rows(data, field=field_name)
+    rows = training.rows if is_same else open_rows(data, field=field_name, conventions=conventions)
     return _like_training(training, rows, data, field_name)
 
 

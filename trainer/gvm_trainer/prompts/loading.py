@@ -16,6 +16,7 @@ import numpy as np
 from transformers import PreTrainedTokenizerBase
 
 from gvm_api.errors import SpecError, SpecWarning
+from gvm_api.run_conventions import CURRENT, RunConventions
 from gvm_api.spec import DatasetSpec, EvaluationDataset, JobSpec
 from gvm_host.model_source import locate
 from gvm_trainer.prompts.evaluation_input import evaluation_input
@@ -37,24 +38,29 @@ _BATCH = 256
 
 
 def load_prompts(
-    spec: JobSpec, tokenizer: PreTrainedTokenizerBase, *, adapts_rows: bool = True, date: datetime | None = None
+    spec: JobSpec,
+    tokenizer: PreTrainedTokenizerBase,
+    conventions: RunConventions = CURRENT,
+    *,
+    adapts_rows: bool | None = None,
+    date: datetime | None = None,
 ) -> tuple[PromptSet, dict[str, PromptSet]]:
     """The training prompts, and the evaluation prompts by name of their set, all rendered in the same way.
 
-    IDs are unique within a set, but not across sets. `adapts_rows` and `date` are as in `PromptRenderer`.
+    IDs are unique within a set, but not across sets.
 
     Raises:
         ValueError: a data set cannot be read or rendered, or is smaller than an iteration. The message names the spec's
             field and the fix.
     """
-    return prompts_of(read_problems(spec), tokenizer, adapts_rows=adapts_rows, date=date)
+    if adapts_rows is not None:
+        conventions = conventions.model_copy(update={"adapts_rows": adapts_rows, "template_date": date})
+    return prompts_of(read_problems(spec, conventions), tokenizer)
 
 
-def prompts_of(
-    problems: JobProblems, tokenizer: PreTrainedTokenizerBase, *, adapts_rows: bool = True, date: datetime | None = None
-) -> tuple[PromptSet, dict[str, PromptSet]]:
+def prompts_of(problems: JobProblems, tokenizer: PreTrainedTokenizerBase) -> tuple[PromptSet, dict[str, PromptSet]]:
     """`load_prompts` for data sets that have been read."""
-    spec = problems.spec
+    spec, adapts_rows, date = problems.spec, problems.conventions.adapts_rows, problems.conventions.template_date
     limit = spec.dataset.max_prompt_tokens
     images = _image_processor(spec, tokenizer) if spec.has_images else None
 

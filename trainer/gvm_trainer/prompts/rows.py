@@ -4,7 +4,7 @@ import itertools
 import logging
 import os
 import re
-from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, TypeVar
@@ -13,21 +13,22 @@ import numpy as np
 
 from gvm_api import env
 from gvm_api.errors import SpecError, SpecWarning
+from gvm_api.run_conventions import CURRENT, RunConventions
 from gvm_api.spec import DatasetSpec, DataSpec, JobSpec
 from gvm_host.model_folder import is_hub_id
 from gvm_host.user_code import is_in_code
 from gvm_trainer.prompts.cells import Message, Row, as_question, as_text, folded, value_of
-from gvm_trainer.prompts.files.arrow import batch_rows, label_name
+from gvm_trainer.prompts.files.arrow import with_label_names
 from gvm_trainer.prompts.files.folders import Split, find_split, format_file_names
 from gvm_trainer.prompts.files.formats import (
     FOR_TESTS,
     FORMATS,
     format_of,
     missing_shards,
-    one_line,
     read_file,
     reading_error,
 )
+from gvm_trainer.prompts.hub_rows import HubData, newest_commit
 from gvm_trainer.prompts.packed import PackedRows
 
 logger = logging.getLogger(__name__)
@@ -185,17 +186,22 @@ def read_rows(data: DataSpec, *, field: str) -> Rows:
 
 
 def open_rows(
-    data: DataSpec, *, field: str, columns: Collection[str] = (), on_progress: Callable[[int], None] = lambda _: None
+    data: DataSpec,
+    *,
+    field: str,
+    conventions: RunConventions = CURRENT,
+    columns: Collection[str] = (),
+    on_progress: Callable[[int], None] = lambda _: None,
 ) -> Rows:
     """Read the first `data.limit` rows of a data set.
 
     An existing path is read without network access, and a folder gives the rows of its split's files, each read as if
-    it were alone. Other paths are hub IDs, whose rows have the types that `datasets` gives them; if the hub cannot be
-    reached, it gives up after five retries (half a minute).
+    it were alone. Other paths are hub IDs, whose JSON and tables are read in the same way.
 
     Args:
         data: the data set, as in the spec.
         field: the spec's field that contains `data`, e.g. "spec.dataset", for messages.
+        conventions: those of the run, with the commits of its data sets.
         columns: names by which the header of a table is recognised. By default those in `data`.
         on_progress: gets the number of rows so far, every thousand rows.
 
@@ -206,11 +212,12 @@ def open_rows(
     path = Path(data.path).expanduser()
     if path.is_file():
         _check_file(path, data, field)
-    local = _LocalRows(path, data, columns or tuple(filter(None, (data.prompt_field, data.answer_field))))
     try:
-        rows = PackedRows(
-            _counting(itertools.islice(local if path.exists() else _hub_rows(data), data.limit), on_progress)
-        )
+        hub = None if path.exists() else open_hub(data, conventions)
+        local = _FileRows(data, hub, columns or tuple(filter(None, (data.prompt_field, data.answer_field))))
+        guesses_types = not conventions.parses_hub_files
+        all_rows = hub.rows(guesses_types=guesses_types) if hub and (guesses_types or not hub.is_text) else local
+        rows = PackedRows(_counting(itertools.islice(all_rows, data.limit), on_progress))
     except ValueError as error:
         raise SpecError.wrapping(error, field=f"{field}.path") from error
     if not rows:
@@ -219,10 +226,27 @@ def open_rows(
         source=data.path,
         columns=rows.columns,
         rows=rows,
-        files=local.files,
+        files=() if hub else local.files,
         left_out=local.left_out,
         doubts=local.doubts,
     )
+
+
+def open_hub(data: DataSpec, conventions: RunConventions) -> HubData:
+    """A data set on the hub, at the commit that the run has recorded, or else at the newest."""
+    return HubData(data, (conventions.data_commits or {}).get(data.path) or newest_commit(data))
+
+
+def with_data_commits(conventions: RunConventions, spec: JobSpec) -> RunConventions:
+    """The conventions with a commit for each of the job's data sets on the hub. Raises like `open_rows`."""
+    commits = dict(conventions.data_commits or {})
+    for field, data in by_field(spec).items():
+        if data.path not in commits and not Path(data.path).expanduser().exists() and not is_missing(data):
+            try:
+                commits[data.path] = newest_commit(data)
+            except ValueError as error:
+                raise SpecError.wrapping(error, field=f"{field}.path") from error
+    return conventions.model_copy(update={"data_commits": commits or None})
 
 
 def _counting(rows: Iterable[Row], on_progress: Callable[[int], None]) -> Iterator[Row]:
@@ -274,11 +298,11 @@ def _check_file(path: Path, data: DataSpec, field: str) -> None:
         )
 
 
-class _LocalRows:
-    """The rows of a file or a folder. While they are read, it notes which files they come from."""
+class _FileRows:
+    """The rows of a file, a folder or a download. While they are read, it notes which files they come from."""
 
-    def __init__(self, path: Path, data: DataSpec, columns: Collection[str]) -> None:
-        self._path, self._data, self._columns = path, data, columns
+    def __init__(self, data: DataSpec, hub: HubData | None, columns: Collection[str]) -> None:
+        self._path, self._data, self._hub, self._columns = Path(data.path).expanduser(), data, hub, columns
         self._num_rows = 0
         self.files: list[tuple[Path, int]] = []
         self.left_out: list[Path] = []
@@ -297,7 +321,7 @@ class _LocalRows:
                 for row in read_file(file, columns=self._columns, remark=self.doubts.append):
                     if skipped in part:
                         self._num_rows += 1
-                        yield _with_label_names(row, split.labels) if split.labels else row
+                        yield with_label_names(row, split.labels) if split.labels else row
                     skipped += 1
 
     def _part(self, text: str) -> tuple[Split, range]:
@@ -305,7 +329,10 @@ class _LocalRows:
             return Split(files=[self._path]), range(2**62)
         name, *bounds = match.groups() if (match := _PART_OF_SPLIT.fullmatch(text)) else (text,)
         try:
-            split = find_split(self._path, split=name, config=self._data.config, columns=self._columns)
+            if self._hub is None:
+                split = find_split(self._path, split=name, config=self._data.config, columns=self._columns)
+            else:
+                split = self._hub.split(name)
         except (OSError, ValueError) as error:
             raise reading_error(f"{self._data.path!r} cannot be read", error) from error
         if not any(bounds):
@@ -314,30 +341,3 @@ class _LocalRows:
         whole = 100 if "%" in text else total  # one percent sign applies to both bounds
         start, stop = (round(int(at.rstrip("%")) * total / max(whole, 1)) if at else None for at in bounds)
         return split, range(total)[start:stop]
-
-
-def _with_label_names(row: Row, labels: Mapping[str, Sequence[str]]) -> Row:
-    named = dict(row)
-    for column, names in labels.items():
-        value = row.get(column)
-        is_name = type(value) is str and value in names  # as in a file with a schema of its own
-        if not is_name and re.fullmatch(r"-?\d{1,9}", str(value)):
-            named[column] = label_name(names, int(str(value)))
-    return named
-
-
-def _hub_rows(data: DataSpec) -> Iterator[Row]:
-    # Imported here, because this takes seconds and local data does not need it.
-    from datasets import load_dataset
-
-    try:
-        dataset = load_dataset(data.path, name=data.config, split=data.split)
-    except Exception as error:  # includes errors of its HTTP library, and StopIteration for a file without rows
-        raise SpecError(
-            "",
-            f"{data.path!r} (config {data.config}, split {data.split}) does not exist here and cannot be loaded from "
-            f"the Hugging Face hub: {one_line(error.__cause__ or error)}",
-            "check path, config, split and, for a hub ID, HF_TOKEN and the network",
-        ) from error
-    tables = dataset.with_format("arrow").iter(batch_size=2**12)
-    yield from batch_rows((batch for table in tables for batch in table.to_batches()), dataset.features.arrow_schema)

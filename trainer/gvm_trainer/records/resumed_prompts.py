@@ -8,7 +8,6 @@ import json
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, replace
-from functools import partial
 
 import numpy as np
 from transformers import PreTrainedTokenizerBase
@@ -51,14 +50,11 @@ def resumed_prompts(
     if training.checksum != inputs.training:
         if record is None:
             raise other_prompts(spec, _first_other_question(run, training))
-        render = partial(
-            prompts_of, tokenizer=tokenizer, adapts_rows=training.adapts_rows, date=conventions.template_date
-        )
-        problems = _with_recorded_hold_outs(spec, inputs, training, held_out)
+        problems = _with_recorded_hold_outs(spec, conventions, inputs, training, held_out)
         if any(data.held_out for data in inputs.evaluation.values()):
-            training, _ = render(problems)
+            training, _ = prompts_of(problems, tokenizer)
         sources, removed = _Alignment(spec, record, unused_prompts(order)).of(training)
-        training, held_out = render(replace(problems, training=sources))
+        training, held_out = prompts_of(replace(problems, training=sources), tokenizer)
         warnings = [*training.warnings, _warning(spec, removed)]
         training = replace(training, answers=inputs.training, questions="", removed=removed, warnings=warnings)
     return _with_template_columns(spec, inputs, record, training), held_out
@@ -74,7 +70,11 @@ def _newest_state(run: RunDirectory) -> tuple[RunInputs, dict[str, object]] | No
 
 
 def _with_recorded_hold_outs(
-    spec: JobSpec, inputs: RunInputs, training: PromptSet, held_out: Mapping[str, PromptSet]
+    spec: JobSpec,
+    conventions: RunConventions,
+    inputs: RunInputs,
+    training: PromptSet,
+    held_out: Mapping[str, PromptSet],
 ) -> JobProblems:
     """The job's problems with the rows that the run held out. A new choice would depend on the number of rows."""
     evaluation, texts = {}, set[tuple[str, ...]]()
@@ -86,7 +86,7 @@ def _with_recorded_hold_outs(
         texts.update(problem.texts for problem in (problems if problems.chosen else ()))
         evaluation[name] = problems
     sources = [replace(source.problems, held_out=frozenset(texts)) for source in by_source(training)]
-    return JobProblems(spec=spec, training=sources, evaluation=evaluation)
+    return JobProblems(spec=spec, conventions=conventions, training=sources, evaluation=evaluation)
 
 
 @dataclass(frozen=True, slots=True)

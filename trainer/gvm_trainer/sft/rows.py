@@ -112,7 +112,7 @@ def worked_rows(
     sft = spec.sft
     assert sft is not None
     has_own_rows = sft.dataset is not None
-    sets, names = _open_sets(sft, training, on_progress)
+    sets, names = _open_sets(sft, training, conventions, on_progress)
     columns = [
         Columns(spec, source, *pair, believes_marks=conventions.believes_marks)
         for source, pair in enumerate(zip(sets, names, strict=True))
@@ -176,13 +176,16 @@ def rows_warning(rows: Sequence[str], fault: str, fix: str = "") -> list[SpecWar
     return [SpecWarning("spec.sft", f"{counted(len(rows), 'example')} {fault} ({', '.join(named)})", fix)]
 
 
-def _open_sets(sft: SftSpec, training: Sequence[Problems], on_progress: OnProgress) -> tuple[list[Problems], list[str]]:
+def _open_sets(
+    sft: SftSpec, training: Sequence[Problems], conventions: RunConventions, on_progress: OnProgress
+) -> tuple[list[Problems], list[str]]:
     """The data sets with the examples, and the `response_column` of each."""
     sets = list(training)
     if (data := sft.dataset) is not None:
         rows = open_rows(
             data,
             field=SFT_DATASET,
+            conventions=conventions,
             columns=(data.prompt_field, sft.response_field, *USUAL_CONVERSATIONS),
             on_progress=lambda num_rows: on_progress(f"reading the examples, row {num_rows:,}", None),
         )

@@ -312,14 +312,15 @@ def test_images_reach_other_ranks_a_resumed_replay_and_the_records(load, tmp_pat
         prompt.images[0].pixels()
 
 
-def test_a_hub_data_set_has_its_images_in_a_column_of_pillow_images(load, monkeypatch) -> None:
+def test_a_hub_data_set_has_its_images_in_a_column_of_pillow_images(load, data_hub, tmp_path) -> None:
     import datasets
 
     rows = {"prompt": ["How many?"] * 2, "answer": ["1", "2"], "images": [[picture(0), picture(1)], []]}
     made = datasets.Dataset.from_dict(rows).cast_column("images", datasets.List(datasets.Image()))
-    monkeypatch.setattr(datasets, "load_dataset", lambda *_, **__: made)
+    made.to_parquet(tmp_path / "repository/train.parquet")
+    data_hub.publish(tmp_path / "repository")
 
-    two, none = load([], path="org/shapes").prompts
+    two, none = load([], path="org/model").prompts
 
     assert np.array_equal([image.pixels() for image in two.images], [picture(0), picture(1)])
     assert not none.images

@@ -52,7 +52,7 @@ def loaded(file: Path, rows: list[dict[str, Any]], template: str = QWEN, **datas
         "algorithm": {"promptsPerIteration": 1, "updatesPerIteration": 1},
     }
     conventions = conventions_of_run(RunDirectory(file.parent)) or CURRENT
-    return load_prompts(JobSpec.model_validate(spec), tokenizer, adapts_rows=conventions.adapts_rows)[0]
+    return load_prompts(JobSpec.model_validate(spec), tokenizer, conventions)[0]
 
 
 @pytest.fixture

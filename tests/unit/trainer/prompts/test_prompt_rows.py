@@ -311,7 +311,7 @@ def test_floats_keep_their_shortest_form_at_any_depth(tmp_path: Path, value: Any
     assert cell(tmp_path / "a.parquet", "a.b", as_answer) == answer
 
 
-def test_class_labels_are_their_names_from_any_source(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_class_labels_are_their_names_from_any_source(tmp_path: Path) -> None:
     import datasets
 
     label = datasets.ClassLabel(names=["no", "yes"])
@@ -319,8 +319,7 @@ def test_class_labels_are_their_names_from_any_source(tmp_path: Path, monkeypatc
     saved = datasets.Dataset.from_dict({"answer": [1, -1], "more": [{"all": [0, 1]}] * 2}, features)
     saved.save_to_disk(tmp_path / "saved")
     saved.to_parquet(tmp_path / "a.parquet")
-    monkeypatch.setattr(datasets, "load_dataset", lambda *_, **__: saved)
-    for path in (tmp_path / "saved", tmp_path / "a.parquet", "org/name"):
+    for path in (tmp_path / "saved", tmp_path / "a.parquet"):
         rows = read_rows(DataSpec(path=str(path)), field="spec.dataset").rows
         assert list(rows) == [{"answer": answer, "more": {"all": ["no", "yes"]}} for answer in ("yes", None)]
 

@@ -1,6 +1,7 @@
 """Reads Parquet and Arrow. At any depth, a float keeps its shortest digits, and a class label becomes its name."""
 
 import json
+import re
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from functools import partial
 from typing import Any
@@ -54,6 +55,17 @@ def batch_rows(batches: Iterable[pa.RecordBatch], schema: pa.Schema) -> Iterator
 def label_name(names: Sequence[str], label: int) -> str | None:
     """The name of a class label. `datasets` writes -1 for a row without one."""
     return names[label] if 0 <= label < len(names) else None
+
+
+def with_label_names(row: Row, labels: Mapping[str, Sequence[str]]) -> Row:
+    """A row of a text file with the names of the class labels that a card declares, by column."""
+    named = dict(row)
+    for column, names in labels.items():
+        value = row.get(column)
+        is_name = type(value) is str and value in names  # as in a file with a schema of its own
+        if not is_name and re.fullmatch(r"-?\d{1,9}", str(value)):
+            named[column] = label_name(names, int(str(value)))
+    return named
 
 
 def _converter(kind: pa.DataType, feature: Any) -> Convert | None:

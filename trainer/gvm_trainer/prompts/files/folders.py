@@ -55,7 +55,7 @@ def find_split(folder: Path, *, split: str, config: str | None, columns: Collect
         if not splits:
             others = f", only {format_file_names(present, folder)}" if present else ""
             raise ValueError(f"it has no files that end with {', '.join(FORMATS)}{others}")
-        files = _same_format_files(_files_of_split(splits, split), columns)
+        files = _same_format_files(files_of_split(splits, split), columns)
     return Split(files=files, left_out=sorted(set(present) - set(files)), labels=card.labels(config))
 
 
@@ -75,7 +75,8 @@ def _files_below(folder: Path) -> list[Path]:
     return sorted(paths, key=str)
 
 
-def _files_of_split(splits: Mapping[str, list[Path]], split: str) -> list[Path]:
+def files_of_split(splits: Mapping[str, list[Path]], split: str) -> list[Path]:
+    """The files of one of these splits. Raises ValueError if it has none."""
     if not splits.get(split):
         names = ", ".join(name for name, files in splits.items() if files)
         why = f", only {names}; set split, or give a file" if names else ": no file has its pattern"
@@ -87,7 +88,7 @@ def _saved_files(folder: Path, split: str) -> list[Path]:
     try:
         if not (folder / "state.json").is_file():
             names = json.loads((folder / "dataset_dict.json").read_bytes())["splits"]
-            (folder,) = _files_of_split({name: [folder / Path(name).name] for name in names}, split)
+            (folder,) = files_of_split({name: [folder / Path(name).name] for name in names}, split)
         shards = json.loads((folder / "state.json").read_bytes())["_data_files"]
         return [folder / Path(shard["filename"]).name for shard in shards]
     except (KeyError, TypeError) as error:

@@ -12,7 +12,7 @@ from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from functools import partial
 from pathlib import Path, PurePath
-from typing import Any
+from typing import IO, Any
 
 import pyarrow as pa
 
@@ -37,7 +37,7 @@ Remark = Callable[[str], None]
 """Receives a warning about data that can be read, but is probably not what its author meant."""
 
 _SHARD = re.compile(r"(.*?)(\d{1,9})[-_]of[-_](\d{1,9})(?!\d)")
-_COMPRESSIONS: Mapping[str, Callable[[Path], Any]] = {
+_COMPRESSIONS: Mapping[str, Callable[[Any], Any]] = {
     ".gz": gzip.open,
     ".bz2": bz2.open,
     ".xz": lzma.open,
@@ -58,8 +58,12 @@ def stem_of(path: Path) -> Path:
     return (path.with_suffix("") if path.suffix.lower() in _COMPRESSIONS else path).with_suffix("")
 
 
-def read_file(path: Path, *, columns: Collection[str], remark: Remark = lambda _: None) -> Iterator[Row]:
+def read_file(
+    path: Path, *, columns: Collection[str], remark: Remark = lambda _: None, remote: Opener | None = None
+) -> Iterator[Row]:
     """The rows of a data file. The header of a table is recognised by the `columns` that are expected.
+
+    A file that is not on this machine is opened by `remote`, and `path` only has its name.
 
     Raises:
         ValueError: the file cannot be read. The message names it, and the line if it has lines.
@@ -67,10 +71,11 @@ def read_file(path: Path, *, columns: Collection[str], remark: Remark = lambda _
     remark = partial(_remark_on_file, path, remark)
     try:
         if path.suffix.lower() == ".zip":
-            yield from _read_archive(path, columns, remark)
+            yield from _read_archive(remote() if remote else path, columns, remark)
+        elif unpack := _COMPRESSIONS.get(path.suffix.lower()):
+            yield from _read(lambda: unpack(remote() if remote else path), format_of(path), columns, remark)
         else:
-            opener = _COMPRESSIONS.get(path.suffix.lower(), partial(Path.open, mode="rb"))
-            yield from _read(partial(opener, path), format_of(path), columns, remark)
+            yield from _read(remote or partial(path.open, "rb"), format_of(path), columns, remark)
     except _DAMAGED as error:
         raise reading_error(f"{str(path)!r} cannot be read", error) from error
 
@@ -102,7 +107,7 @@ def missing_shards(files: Iterable[PurePath]) -> Iterator[str]:
             yield f"{total - len(numbers)} of the {total} shards {name.name} {verb} missing{which}; fetch all of them"
 
 
-def _read_archive(path: Path, columns: Collection[str], remark: Remark) -> Iterator[Row]:
+def _read_archive(path: Path | IO[bytes], columns: Collection[str], remark: Remark) -> Iterator[Row]:
     with zipfile.ZipFile(path) as archive:
         names = {PurePath(name): name for name in archive.namelist() if not name.endswith("/")}
         for member in _data_members(names, remark):
