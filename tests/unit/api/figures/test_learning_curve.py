@@ -38,3 +38,11 @@ def test_a_job_that_is_ranked_by_its_reward_has_an_accuracy_only_while_the_two_a
         curve.add(IterationRecord(iteration=iteration, eval=scores), num_gpus=0)
         assert curve.metric == metric
     assert [point.score for point in curve.points()] == [0.25, 0.6]
+
+
+def test_a_curve_begins_again_when_its_set_changes():
+    curve = LearningCurve("accuracy")
+    for iteration, rows in enumerate("aabb"):
+        score = {"accuracy": 0.5, "fingerprint": rows}
+        curve.add(IterationRecord(iteration=iteration, eval={"heldout": score}), num_gpus=0)
+    assert [point.iteration for point in curve.points()] == [2, 3]

@@ -1,11 +1,13 @@
 """Preparing prompts ahead changes neither which ones are drawn nor when an error shows."""
 
 import asyncio
+from fractions import Fraction
 
 import pytest
 from drawn_samples import named
 
 from gvm_trainer.prompts.lazy_prompts import JoinedPrompts
+from gvm_trainer.prompts.mixture import MixtureOrder
 from gvm_trainer.prompts.order import PromptOrder
 from gvm_trainer.prompts.upcoming import UpcomingPrompts
 
@@ -16,7 +18,13 @@ def new_order(seed=0):
     return PromptOrder(num_prompts=len(PROMPTS), seed=seed)
 
 
-def test_prepared_prompts_are_those_of_the_order_which_stays_as_it_is():
+def new_mixture():
+    orders = [PromptOrder(num_prompts=size, seed=0) for size in (300, 400)]
+    return MixtureOrder(orders, [Fraction(1, 2)] * 2, [0, 0])
+
+
+@pytest.mark.parametrize("new_order", [new_order, new_mixture])
+def test_prepared_prompts_are_those_of_the_order_which_stays_as_it_is(new_order):
     anticipated = []
 
     async def iterate():

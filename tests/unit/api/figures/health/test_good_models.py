@@ -160,6 +160,15 @@ def test_the_training_reward_cannot_vouch_for_a_model_that_has_evaluated_badly()
     assert GoodModels(guarded(), lines).collapse.last_good == 5
 
 
+def test_the_last_model_that_evaluated_well_is_kept_although_training_calls_a_better_one_good():
+    spec = guarded(reward=PARTS, evaluation=HELD_OUT | {"metric": "reward"}, storage={"keepLast": 1})
+    lines = trading([0.7] * 8 + [0.1])
+    lines[4] = trading([0.7] * 4 + [0.59])[4]
+    lines[6] = lines[6].model_copy(update={"eval": None})
+    kept = GoodModels(spec, lines[:8]).to_keep([2, 4, 6, 7], {7})
+    assert GoodModels(spec, lines).default(kept).iteration == 2
+
+
 def unjudged(lines, share, *iterations):
     """The records, with this share of the responses of these evaluations not judged."""
     for at in iterations:
