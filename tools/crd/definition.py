@@ -17,12 +17,12 @@ COLUMNS = (
     ("Phase", "string", ".status.phase", 0),
     ("Iteration", "string", ".status.progress.summary", 0),
     ("Accuracy", "number", ".status.progress.accuracy", 0),
+    ("Reward", "number", ".status.progress.evalReward.mean", 0),
     ("Accept", "number", ".status.progress.acceptRate", 0),
     ("Rollout", "string", '.status.roles[?(@.name=="rollout")].summary', 0),
     ("Learner", "string", '.status.roles[?(@.name=="learner")].summary', 0),
     ("Age", "date", ".metadata.creationTimestamp", 0),
     ("Restarts", "integer", ".status.restarts", 1),
-    ("Reward", "number", ".status.progress.evalReward.mean", 1),
     ("Message", "string", ".status.message", 1),
 )
 """Name, type, path and priority; those of priority 1 are shown by `kubectl get -o wide`."""

@@ -18,6 +18,7 @@ UNRECORDED: Mapping[str, object] = {
     "algorithm.baseline": "group",
     "algorithm.maxStaleness": 0,
     "allocation.cost": "generated",
+    "evaluation.metric": "accuracy",
     "learner.warmupSteps": 0,
     "learner.adamEpsilon": 1e-8,
 }

@@ -96,6 +96,20 @@ def _learning_rate(spec: "JobSpec") -> float:
     return full if spec.model.lora is None else adapter
 
 
+def _threshold(spec: "JobSpec") -> float | None:
+    """Nothing but the job can say which values of a user's reward are those of a correct response."""
+    return 1.0 if all(part.is_built_in for part in spec.reward.resolved_parts) else None
+
+
+def _metric(spec: "JobSpec") -> str:
+    reward, sets, stop = spec.reward, spec.evaluation.datasets, spec.evaluation.stop
+    if stop is not None and (stop.at_accuracy, stop.at_reward) != (None, None):
+        return "reward" if stop.at_accuracy is None else "accuracy"
+    deciding = (reward.parts_for(sets[0], spec.dataset) if sets else reward.deciding_first)[0]
+    is_own = any(part.name == deciding and not part.is_built_in for part in reward.resolved_parts)
+    return "reward" if is_own and (spec.counts_rewards or not spec.algorithm.trains_on_reward) else "accuracy"
+
+
 DERIVED: Final[Mapping[str, Callable[["JobSpec"], Any]]] = {
     "allocation.policy": _policy,
     "allocation.cost": lambda spec: spec.allocation.facts.fixed_settings.get("cost", "generated"),
@@ -114,6 +128,8 @@ DERIVED: Final[Mapping[str, Callable[["JobSpec"], Any]]] = {
     "learner.adamEpsilon": lambda spec: ADAM_EPSILON if _on_gpus(spec) else 1e-8,
     "learner.gradientCheckpointing": lambda spec: _on_gpus(spec) or bool(spec.learner.offload_activations),
     "learner.microBatchTokens": lambda spec: max(16384, spec.longest_sequence),
+    "reward.acceptThreshold": _threshold,
+    "evaluation.metric": _metric,
     "sft.learningRate": lambda spec: 2e-5 if spec.model.lora is None else 2e-4,
 }
 """The default of each such field, by its path below `spec`. A function may read the fields that come before its own.

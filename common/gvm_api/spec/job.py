@@ -197,7 +197,8 @@ class JobSpec(SpecPart):
             return False
         if algorithm.fits_baseline or not self.stops_by_verdicts:
             return True
-        is_wanted = bool(self.reward.parts) if algorithm.partial_credit is None else algorithm.partial_credit
+        has_values = bool(self.reward.parts) or not self.reward.deciding.defines_correct
+        is_wanted = has_values if algorithm.partial_credit is None else algorithm.partial_credit
         return is_wanted and algorithm.name in WITH_BASELINES
 
     @property

@@ -60,7 +60,7 @@ class AlgorithmSpec(SpecPart):
     partial_credit: Learning[bool | None] = None
     """Whether grpo, dr_grpo and rloo with baseline group learn from the values of rewards under policies that stop by
     results, such as gvm. false: they only learn from which responses were accepted. Unset: true with reward.parts,
-    otherwise false. With other policies or baselines the values always count."""
+    or with your own reward and no acceptThreshold. Otherwise the values always count."""
 
     max_iterations: Setup[Positive] = 100
     """Number of iterations. Each one samples responses, updates the model and sends the new weights to the servers."""

@@ -151,6 +151,9 @@ def _check_reward(loop: TrainingLoop, batch: SampledBatch) -> Check:
         return Check(name="reward", found="not asked, because the rows have no answers and only the teacher counts")
     unjudged = [r for r in batch.rollouts if r.outcome in ("timeout", "error")]
     finding = f"{sum(r.is_accepted for r in batch.rollouts)} of {len(batch.rollouts)} accepted"
+    if any(r.outcome == "scored" for r in loop.reward_watch.reported(batch).rollouts):
+        rewards = [r.reward for r in batch.rollouts if r.reward is not None]
+        finding = f"{len(rewards)} of {len(batch.rollouts)} scored, from {min(rewards):g} to {max(rewards):g}"
     check = Check(name="reward", found=f"{finding}, {len(unjudged)} not judged" if unjudged else finding)
     if fault := loop.reward_watch.fault(batch):
         return check.failed(fault)

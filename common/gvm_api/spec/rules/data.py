@@ -2,7 +2,7 @@
 
 from typing import Any
 
-from gvm_api.rule import Expression, Rule, equals, filled, has, matches, number, value
+from gvm_api.rule import Expression, Rule, equals, filled, has, matches, number, stated, value
 from gvm_api.spec.values import first_duplicate
 
 
@@ -75,11 +75,13 @@ STOP = (
     ),
 )
 
-_BY_REWARD = has("metric") & equals("metric", "reward")
+_BY_REWARD = stated("metric") & equals("metric", "reward")
+_BY_ACCURACY = stated("metric") & equals("metric", "accuracy")
 EVALUATION = (
-    Rule(has("stop") & ~filled("datasets"), "stop", "needs an accuracy", "add a set to datasets"),
+    Rule(has("stop") & ~filled("datasets"), "stop", "needs a score", "add a set to datasets"),
     Rule(
-        has("stop") & (_BY_REWARD & has("stop.atAccuracy") | ~_BY_REWARD & has("stop.atReward")),
+        has("stop")
+        & (_BY_REWARD & has("stop.atAccuracy") | (_BY_ACCURACY | has("stop.atAccuracy")) & has("stop.atReward")),
         "stop",
         "has a target for another metric",
         "use atAccuracy with metric: accuracy, and atReward with metric: reward",
