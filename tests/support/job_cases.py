@@ -30,7 +30,7 @@ def job_with(changes: Changes, base: dict[str, Any] = MINIMAL) -> dict[str, Any]
         target = manifest
         for parent in parents:
             target = target.setdefault(parent, {})
-        target[last] = value
+        target[last] = copy.deepcopy(value)
     return manifest
 
 
@@ -45,6 +45,8 @@ COLOCATED = {
     "spec/learner/resources/limits": {"nvidia.com/gpu": 2, "cpu": 32},
 }
 PAPER = {"policy": "gvm_paper", "schedule": "two_stage"}
+RAFTPP = {"spec/algorithm/name": "raftpp"}
+GVM = {"spec/allocation/policy": "gvm"}
 FITTED = {"name": "grpo", "baseline": "token"}
 GSPO = {"loss": "gspo", "oldLogprobs": "learner"}
 UNIFORM = {"spec/allocation": {"policy": "uniform", "samplesPerPrompt": 1}}
@@ -155,7 +157,7 @@ BAD: list[tuple[Changes, str, str]] = [
         for judge, words in _BAD_JUDGES
     ),
     *(
-        ({"spec/reward": reward, "spec/allocation": allocation}, "spec", words)
+        (RAFTPP | {"spec/reward": reward, "spec/allocation": allocation}, "spec", words)
         for reward in (RANKED, {"parts": [RANKED | {"name": "a"}]})
         for allocation, words in (
             ({"policy": "gvm"}, "may sample a prompt only once or in rounds"),
@@ -176,7 +178,7 @@ BAD: list[tuple[Changes, str, str]] = [
         "updatesPerIteration exceeds",
     ),
     ({"spec/algorithm": {"name": "raft", "loss": "cispo"}}, "spec.algorithm", "but name raft has none"),
-    ({"spec/algorithm": TAUGHT}, "spec", "algorithm.teacher does not work with "),
+    (GVM | {"spec/algorithm": TAUGHT}, "spec", "algorithm.teacher does not work with "),
     (UNIFORM | {"spec/algorithm": TAUGHT | {"teacher": {}}}, "spec.algorithm.teacher", "path or url is needed"),
     (
         UNIFORM | {"spec/algorithm": TAUGHT | {"teacher": {"url": "http://me:key@teacher"}}},
@@ -188,7 +190,7 @@ BAD: list[tuple[Changes, str, str]] = [
         "spec",
         "algorithm.teacher.url scores at temperature 1",
     ),
-    (UNIFORM | {"spec/algorithm/teacher/path": "t"}, "spec.algorithm", "set name: grpo, or rewardWeight: 0"),
+    (UNIFORM | RAFTPP | {"spec/algorithm/teacher/path": "t"}, "spec.algorithm", "set name: grpo, or rewardWeight: 0"),
     (UNIFORM | {"spec/algorithm": TAUGHT | FITTED}, "spec.algorithm", "remove baseline"),
     (UNIFORM | {"spec/algorithm": TAUGHT | {"replay": {"responsesPerIteration": 4}}}, "spec.algorithm", "replay"),
     (UNIFORM | {"spec/algorithm": {"name": "grpo", "teacher": {"path": "t"}}}, "spec", "nothing to compare a sample"),
@@ -201,15 +203,28 @@ BAD: list[tuple[Changes, str, str]] = [
     ({"spec/algorithm/rewardWeight": 0}, "spec.algorithm", "needs a teacher; add teacher"),
     ({"spec/algorithm/loss": "cispo2"}, "spec.algorithm", "write clip, gspo, cispo or package.module:function"),
     (UNIFORM | {"spec/algorithm": {"name": "rloo", "advantage": "a.py"}}, "spec.algorithm", "is not a function's name"),
-    (UNIFORM | {"spec/algorithm/advantage": "own:f"}, "spec.algorithm", "advantage compares all samples of a prompt"),
-    ({"spec/algorithm": {"name": "grpo", "advantage": "own:f"}}, "spec", "algorithm.advantage is biased "),
+    (
+        UNIFORM | RAFTPP | {"spec/algorithm/advantage": "own:f"},
+        "spec.algorithm",
+        "advantage compares all samples of a prompt",
+    ),
+    (GVM | {"spec/algorithm": {"name": "grpo", "advantage": "own:f"}}, "spec", "algorithm.advantage is biased "),
     ({"spec/algorithm/loss": "gspo"}, "spec.algorithm", "set oldLogprobs: learner"),
-    ({"spec/algorithm/baseline": "token"}, "spec.algorithm", "is for grpo, dr_grpo, rloo"),
+    (RAFTPP | {"spec/algorithm/baseline": "token"}, "spec.algorithm", "is for grpo, dr_grpo, rloo"),
     ({"spec/algorithm": FITTED | {"weights": "sequence_mean"}}, "spec.algorithm", "set weights: prompt_mean"),
     ({"spec/algorithm": FITTED | {"maskTruncated": True}}, "spec.algorithm", "is biased with maskTruncated"),
     ({"spec/algorithm": FITTED | GSPO}, "spec.algorithm", "is biased with loss gspo"),
     ({"spec/algorithm": FITTED, "spec/allocation": PAPER}, "spec", "is biased with allocation.schedule two_stage"),
     ({"spec/algorithm": FITTED, "spec/allocation/policy": "dapo_filter"}, "spec", "which drops samples"),
+    ({"spec/algorithm/samplesPerIteration": 64, "spec/allocation/tokensPerPrompt": 100}, "spec", "is a second budget"),
+    (
+        {
+            "spec/algorithm": {"samplesPerIteration": 64, "promptsPerIteration": 8},
+            "spec/allocation/samplesPerPrompt": 4,
+        },
+        "spec",
+        "is not promptsPerIteration",
+    ),
     ({"spec/algorithm/importanceCap": 0.5}, "spec.algorithm", "importanceCap below 1"),
     (
         {"spec/algorithm": {"maxStaleness": 1, "importanceCap": 0, "oldLogprobs": "learner"}},
@@ -237,7 +252,7 @@ BAD: list[tuple[Changes, str, str]] = [
         "allocation.samplesPerPrompt 1 leaves",
     ),
     (
-        {"spec/algorithm/name": "rloo", "spec/allocation": {"samplesPerPrompt": 1, "maxSamples": 3}},
+        {"spec/algorithm/name": "rloo", "spec/allocation": {"policy": "gvm", "samplesPerPrompt": 1, "maxSamples": 3}},
         "spec",
         "allocation.maxSamples is too low",
     ),
@@ -247,7 +262,7 @@ BAD: list[tuple[Changes, str, str]] = [
         "does not work with this algorithm: after",
     ),
     (
-        {"spec/allocation/policy": "cures"},
+        RAFTPP | {"spec/allocation/policy": "cures"},
         "spec",
         "does not work with this algorithm: it is designed",
     ),
@@ -256,7 +271,7 @@ BAD: list[tuple[Changes, str, str]] = [
         "spec",
         "does not work with this algorithm: it is designed",
     ),
-    ({"spec/allocation/policy": "knapsack"}, "spec", "algorithm.name: grpo"),
+    (RAFTPP | {"spec/allocation/policy": "knapsack"}, "spec", "algorithm.name: grpo"),
     (
         {"spec/allocation/policy": "pilot_commit", "spec/algorithm/weights": "token_mean"},
         "spec",
@@ -294,7 +309,7 @@ BAD: list[tuple[Changes, str, str]] = [
         "tokensPerPrompt",
     ),
     (
-        {"spec/allocation/samplesPerPrompt": 0.5, "spec/algorithm/weights": "token_mean"},
+        GVM | {"spec/allocation/samplesPerPrompt": 0.5, "spec/algorithm/weights": "token_mean"},
         "spec",
         "algorithm.weights token_mean is biased",
     ),
@@ -354,7 +369,11 @@ BAD: list[tuple[Changes, str, str]] = [
         for field in ("systemPrompt", "promptTemplate")
     ),
     ({"spec/rollout/topP": 0.95}, "spec.rollout", "topP other than 1"),
-    ({"spec/learner/offloadActivations": True}, "spec", "needs learner.gradientCheckpointing"),
+    (
+        {"spec/learner": {"offloadActivations": True, "gradientCheckpointing": False}},
+        "spec",
+        "needs learner.gradientCheckpointing",
+    ),
     ({"spec/learner/offload": "all"}, "spec", "offload all needs learner.zeroStage 3"),
     ({"spec/learner/resources/limits": {"nvidia.com/gpu": "8"}}, "spec", "processesPerNode does not match"),
     (
@@ -376,14 +395,14 @@ BAD: list[tuple[Changes, str, str]] = [
     ({"spec/environment": {"agent": "own:Agent", "class": "own:Tools"}}, "spec.environment", "calls its own tools"),
     ({"spec/environment": {"agent": "own:Agent", "tools": ["own:add"]}}, "spec.environment", "calls its own tools"),
     ({"spec/allocation/knownRates": {}}, "spec.allocation.knownRates", "exactly one of column and path"),
-    ({"spec/allocation/knownRates": {"column": "rate"}}, "spec.allocation", "set policy: gvm_auto"),
+    (GVM | {"spec/allocation/knownRates": {"column": "rate"}}, "spec.allocation", "set policy: gvm_auto"),
     (
         {"spec/allocation": {"policy": "gvm_select", "minSamples": 4, "maxSamples": 2}},
         "spec.allocation",
         "is less than minSamples",
     ),
     (
-        {"spec/allocation": {"policy": "gvm_select", "maxSamples": 1}, "spec/algorithm/name": "grpo"},
+        {"spec/allocation": {"policy": "gvm_select", "maxSamples": 1}, "spec/algorithm/baseline": "group"},
         "spec",
         "nothing to compare a sample with",
     ),
@@ -434,18 +453,27 @@ OF_0_1: list[tuple[Changes, Changes]] = [
     ({"spec/runPolicy/suspend": True}, {"spec/suspend": True}),
     ({"spec/runPolicy/suspend": False}, {}),
     ({"spec/runPolicy/suspend": False, "spec/suspend": True}, {"spec/suspend": True}),
-    ({"spec/allocation/parity": "reference"}, {"spec/allocation": PAPER | {"parity": "reference"}}),
-    ({"spec/algorithm/weights": "token_mean"}, {"spec/allocation": PAPER, "spec/algorithm/weights": "token_mean"}),
+    (GVM | {"spec/allocation/parity": "reference"}, {"spec/allocation": PAPER | {"parity": "reference"}}),
     (
-        {"spec/algorithm/name": "grpo", "spec/allocation/pilotReuse": "fixed"},
+        GVM | {"spec/algorithm/weights": "token_mean"},
+        {"spec/allocation": PAPER, "spec/algorithm/weights": "token_mean"},
+    ),
+    (
+        GVM | {"spec/algorithm/name": "grpo", "spec/allocation/pilotReuse": "fixed"},
         {"spec/algorithm/name": "grpo", "spec/allocation": PAPER | {"pilotReuse": "fixed", "minSamples": 2}},
     ),
     (
-        {"spec/algorithm/name": "grpo", "spec/allocation": {"pilotReuse": "fixed", "samplesPerPrompt": 5}},
+        {
+            "spec/algorithm/name": "grpo",
+            "spec/allocation": {"policy": "gvm", "pilotReuse": "fixed", "samplesPerPrompt": 5},
+        },
         {"spec/algorithm/name": "grpo", "spec/allocation": PAPER | {"samplesPerPrompt": 5}},
     ),
     (
-        {"spec/algorithm/name": "grpo", "spec/allocation": {"samplesPerPrompt": 3, "pilotSamples": 0, "maxSamples": 3}},
+        {
+            "spec/algorithm/name": "grpo",
+            "spec/allocation": {"policy": "gvm", "samplesPerPrompt": 3, "pilotSamples": 0, "maxSamples": 3},
+        },
         {
             "spec/algorithm/name": "grpo",
             "spec/allocation": PAPER | {"samplesPerPrompt": 3, "pilotSamples": 0, "maxSamples": 3},
@@ -498,7 +526,7 @@ GOOD_CHANGES: list[Changes] = [
     {"spec/allocation": {"policy": "cures", "samplesPerPrompt": 16}, "spec/algorithm/name": "maxrl"},
     {"spec/allocation": {"policy": "bernoulli", "groupSize": 4}, "spec/algorithm/name": "dr_grpo"},
     {"spec/allocation": {"policy": "my_policy", "samplesPerPrompt": 0.5}, "spec/algorithm/name": "grpo"},
-    {"spec/allocation": {"policy": "uniform", "samplesPerPrompt": 1}},
+    RAFTPP | UNIFORM,
     {"spec/algorithm": {"maxStaleness": 1, "oldLogprobs": "learner", "name": "raft"}},
     {"spec/algorithm": {"maxStaleness": 1, "importanceCap": 0}},
     {"spec/algorithm/maxStaleness": 4},
@@ -545,6 +573,24 @@ STARTED = {"phase": "Running", "startTime": "2026-01-01T00:00:00Z"}
 RUNNING = job_with(
     {
         "status": STARTED,
+        # The API server can only compare a field with a derived default if the job states it.
+        "spec/algorithm": {
+            "name": "raftpp",
+            "baseline": "group",
+            "samplesPerIteration": 128,
+            "promptsPerIteration": 256,
+            "updatesPerIteration": 4,
+            "maxStaleness": 0,
+            "clipLow": 0.2,
+            "clipHigh": 0.2,
+        },
+        "spec/learner": {
+            "learningRate": 1e-6,
+            "warmupSteps": 0,
+            "adamEpsilon": 1e-8,
+            "microBatchTokens": 16384,
+            "gradientCheckpointing": False,
+        },
         "spec/reward/parts": [{"name": "a"}],
         "spec/evaluation/datasets": [{"name": "a", "path": "x"}, {"name": "b", "path": "x"}],
     }

@@ -19,6 +19,7 @@ ELSEWHERE = {
     *(f"allocation.knownRates.{name}" for name in ("column", "path", "samples")),
     *(f"algorithm.teacher.{name}" for name in ("path", "revision", "url", "model", "weight", "clip", "sizeRatio")),
     "algorithm.advantage",
+    "algorithm.samplesPerIteration",
     "code.volume",
     "dataset.sources",
     *("dataset.imageField", "dataset.imageHosts", "dataset.maxImagePixels", "model.processorKwargs"),

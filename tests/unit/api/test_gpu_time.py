@@ -33,7 +33,7 @@ def test_the_mean_position_and_the_longest_response_are_those_of_drawn_lengths(s
 def test_decoding_takes_as_long_as_on_a_simulated_server(num_samples, scale, limit):
     """It admits sequences as others end. A step takes a fixed time, plus a time for each sequence and cached token."""
     parts = {
-        "algorithm": {"promptsPerIteration": num_samples},
+        "algorithm": {"name": "raftpp", "promptsPerIteration": num_samples},
         "allocation": {"policy": "uniform", "samplesPerPrompt": 1},
         "rollout": {"replicas": 1, "maxResponseTokens": limit},
         "learner": {"microBatchTokens": 16_384},

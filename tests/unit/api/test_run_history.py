@@ -119,7 +119,7 @@ def mixture(weight):
 @pytest.mark.parametrize(
     ("changes", "said"),
     [
-        ({RATE: 0.2, LENGTH: 3}, "is 3, and the existing run has done 4, .* another name, .* its claim"),
+        ({RATE: 0.2, LENGTH: 3}, "is 3, and the existing run has done 4, .* another name, .* kubectl delete .* pvc/"),
         (mixture(2), r"dataset.sources.a.weight 1.0 → 2.0"),
         ({RATE: 0.2, "spec/storage/existingClaim": "all"}, r"delete the job and the folder \S+ on its volume"),
         ({RATE: 0.2, "spec/storage/mirror": {"url": "s3://a/b"}}, "another storage.mirror.url"),

@@ -12,6 +12,7 @@ from tools.crd.structural import structural
 
 from gvm_api import yaml_format
 from gvm_api.spec import JobSpec, SftSpec
+from gvm_api.spec.defaults import DERIVED
 
 ROOT = Path(__file__).parents[3]
 FILE = ROOT / "crds/gvmtrainingjobs.yaml"
@@ -130,11 +131,16 @@ def test_defaults_match_the_models_and_status_defaults_only_mark_a_new_job() -> 
     }
 
 
-def test_every_default_of_the_models_is_filled_in_because_programs_read_them_from_a_job() -> None:
+def test_every_default_of_the_models_is_filled_in_unless_it_is_derived() -> None:
     def defaults(spec):
         return {path: node["default"] for path, node in nodes(spec, "spec") if "default" in node}
 
-    assert defaults(schema()["properties"]["spec"]) == defaults(structural(JobSpec.model_json_schema()))
+    expected = defaults(structural(JobSpec.model_json_schema()))
+    for path in DERIVED:
+        section, name = path.split(".")
+        expected.pop(f"spec.{path}", None)
+        expected.get(f"spec.{section}", {}).pop(name, None)
+    assert defaults(schema()["properties"]["spec"]) == expected
 
 
 def test_bounds_and_int_or_string_values_use_kubernetes_syntax() -> None:

@@ -29,6 +29,7 @@ BEFORE = job_with(
         "spec/algorithm": {"name": "grpo", "teacher": {"url": "http://teacher:8000"}},
         "spec/allocation": {"policy": "uniform", "samplesPerPrompt": 8},
         "spec/rollout/colocate": True,
+        "spec/learner/learningRate": 1e-5,
     }
 )
 

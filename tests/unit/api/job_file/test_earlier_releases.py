@@ -9,7 +9,7 @@ import json
 from pathlib import Path
 
 import pytest
-from job_cases import OF_0_1, PAPER, job_with
+from job_cases import GVM, OF_0_1, PAPER, RAFTPP, job_with
 
 from gvm_api import yaml_format
 from gvm_api.load import InvalidJobError, job_warnings, load_with_warnings, validate_job
@@ -43,11 +43,12 @@ def test_example_is_read_as_in_0_2_and_warns_once_if_it_implies_two_stages(path,
 
 
 def test_jobs_valid_in_0_1_are_accepted_unless_unsupported():
+    """With the method that was the default then, as an API server has filled it in."""
     lines = (FOLDER / "accepted.jsonl").read_text().splitlines()
     refused = []
     for line in lines:
         try:
-            warnings_of({f"spec/{path}": value for path, value in json.loads(line).items()})
+            warnings_of(RAFTPP | GVM | {f"spec/{path}": value for path, value in json.loads(line).items()})
         except InvalidJobError as error:
             refused += [problem.partition(":")[0] for problem in error.problems]
     assert len(lines) > 350
@@ -67,7 +68,7 @@ def test_an_old_spelling_is_the_same_job_as_the_new_one_and_gets_one_warning(old
 
 
 def test_the_warning_names_the_new_spelling():
-    (warning,) = warnings_of({"spec/algorithm/name": "grpo", "spec/allocation/pilotReuse": "fixed"})
+    (warning,) = warnings_of(GVM | {"spec/algorithm/name": "grpo", "spec/allocation/pilotReuse": "fixed"})
     assert warning.endswith("in spec.allocation write policy: gvm_paper, schedule: two_stage, minSamples: 2")
 
 
@@ -76,14 +77,20 @@ def test_the_warning_names_the_new_spelling():
 )
 def test_a_job_with_later_fields_is_never_turned_into_two_stages(later):
     with pytest.raises(InvalidJobError, match="token_mean is biased"):
-        warnings_of({"spec/algorithm/weights": "token_mean"} | {f"spec/{path}": value for path, value in later.items()})
+        warnings_of(
+            GVM | {"spec/algorithm/weights": "token_mean"} | {f"spec/{path}": value for path, value in later.items()}
+        )
 
 
 def test_api_server_defaults_do_not_count_as_newer_fields():
-    stored = validate_job(job_with({"metadata/uid": "1"})).model_dump(mode="json", exclude_none=True)
+    stored = validate_job(job_with(GVM | {"metadata/uid": "1", "spec/algorithm/promptsPerIteration": 1024})).model_dump(
+        mode="json", exclude_none=True
+    )
     del stored["spec"]["allocation"]["samplesPerPrompt"]
     stored["spec"]["algorithm"]["weights"] = "token_mean"
-    wanted = job_with({"spec/allocation": PAPER, "spec/algorithm/weights": "token_mean"})
+    wanted = job_with(
+        {"spec/allocation": PAPER, "spec/algorithm": {"weights": "token_mean", "promptsPerIteration": 1024}}
+    )
     assert validate_job(stored).spec == validate_job(wanted).spec
 
 

@@ -11,7 +11,7 @@ from gvm_api.job_file.training_warnings import allocation_advice
 from gvm_api.load import validate_job
 from gvm_trainer.prompts.file_checks import check_files
 
-AUTO = {"spec/algorithm/name": "grpo", "spec/allocation/policy": "gvm_auto"}
+AUTO = {"spec/algorithm/name": "grpo", "spec/allocation/policy": "gvm_auto", "spec/evaluation/datasets": []}
 UNIFORM = {"spec/algorithm/name": "grpo", "spec/allocation/policy": "uniform"}
 
 
@@ -32,13 +32,17 @@ def with_rows(folder, num_rows):
 @pytest.mark.parametrize(
     ("changes", "num_rows", "expected"),
     [
-        (AUTO, 5000, (1024, 0.5)),
-        (AUTO, 256, (256, 2)),
+        (AUTO, 5000, (256, 0.5)),
+        (AUTO, 64, (64, 2)),
+        (AUTO | {"spec/algorithm/samplesPerIteration": 512}, 256, (256, 2)),
+        (AUTO | {"spec/allocation/samplesPerPrompt": 0.5}, 256, (256, 2)),
         (AUTO, 12, (12, 4)),
         (AUTO | {"spec/algorithm/name": "raftpp"}, 512, (512, 0.25)),
         (AUTO | {"spec/allocation/samplesPerPrompt": 1}, 256, (256, 1)),
         (AUTO | {"spec/algorithm/promptsPerIteration": 512}, 256, (512, 0.5)),
-        (UNIFORM, 100, (100, 8)),
+        (UNIFORM, 100, (16, 8)),
+        (UNIFORM, 10, (10, 8)),
+        (UNIFORM | {"spec/allocation/samplesPerPrompt": 8}, 100, (100, 8)),
     ],
 )
 def test_unset_fields_fit_the_data_also_if_their_defaults_are_written_out(changes, num_rows, expected) -> None:
@@ -48,13 +52,12 @@ def test_unset_fields_fit_the_data_also_if_their_defaults_are_written_out(change
     assert budget(fitted(spec, num_rows)) == budget(fitted(written_out, num_rows)) == expected
 
 
-@pytest.mark.parametrize(
-    ("num_rows", "outcome"), [(300, "keeps the batch of 512 samples"), (12, "from 512 samples to 48 samples")]
-)
-def test_a_job_that_fits_itself_says_what_becomes_of_its_batch(num_rows, outcome, tmp_path) -> None:
-    (warning,) = check_files(spec_of(AUTO | with_rows(tmp_path, num_rows)))
+def test_a_job_that_fits_itself_only_warns_if_its_batch_shrinks(tmp_path) -> None:
+    assert check_files(spec_of(AUTO | with_rows(tmp_path, 100))) == []
 
-    assert outcome in warning
+    (warning,) = check_files(spec_of(AUTO | with_rows(tmp_path, 12)))
+
+    assert "from 128 samples to 48 samples" in warning
 
 
 @pytest.mark.parametrize(("num_rows", "num_samples"), [(50, 128), (12, 48), (2, 8)])
@@ -72,7 +75,10 @@ def test_the_advice_keeps_as_much_of_the_batch_as_groups_of_four_allow(num_rows,
 
 
 def test_fewer_groups_than_updates_get_a_warning() -> None:
-    (warning,) = idle_updates(spec_of(AUTO | {"spec/algorithm/promptsPerIteration": 12}))
+    small = AUTO | {"spec/algorithm/promptsPerIteration": 12}
+    assert list(idle_updates(spec_of(small))) == []
+
+    (warning,) = idle_updates(spec_of(small | {"spec/algorithm/updatesPerIteration": 4}))
 
     assert "is 4, but an iteration only draws about 6 samples (12 prompts × 0.5) in 2 groups" in warning
 

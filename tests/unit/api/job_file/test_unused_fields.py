@@ -3,7 +3,7 @@
 import re
 
 import pytest
-from job_cases import GOOD, ON_GPUS, PAPER, job_with
+from job_cases import GOOD, GVM, ON_GPUS, PAPER, RAFTPP, job_with
 
 from gvm_api.load import job_warnings, load_with_warnings, validate_job
 
@@ -70,7 +70,7 @@ CASES = [
 
 
 def named(changes):
-    manifest = job_with({f"spec/{path}": value for path, value in changes.items()})
+    manifest = job_with(RAFTPP | GVM | {f"spec/{path}": value for path, value in changes.items()})
     return named_in(job_warnings(validate_job(manifest), manifest))
 
 
