@@ -35,6 +35,9 @@ spec:
     - name: Accuracy
       type: number
       jsonPath: .status.progress.accuracy
+    - name: Reward
+      type: number
+      jsonPath: .status.progress.evalReward.mean
     - name: Accept
       type: number
       jsonPath: .status.progress.acceptRate
@@ -50,10 +53,6 @@ spec:
     - name: Restarts
       type: integer
       jsonPath: .status.restarts
-      priority: 1
-    - name: Reward
-      type: number
-      jsonPath: .status.progress.evalReward.mean
       priority: 1
     - name: Message
       type: string
@@ -357,7 +356,6 @@ spec:
                   parts: []
                   skipSpecialTokens: true
                   requireFinished: false
-                  acceptThreshold: 1.0
                   timeoutSeconds: 5.0
                   workers: 2
                   workerMemoryGib: 4.0
@@ -396,7 +394,7 @@ spec:
                   scope:
                     type: string
                     description: 'What one call of `function` gets. group: all responses to a prompt, in lists as in TRL, so that it can compare them; timeoutSeconds and concurrency then count groups. Unset:
-                      one response, and `gvm validate` warns if the function compares responses.'
+                      one response, and a function that is found to compare responses is refused.'
                     enum:
                     - response
                     - group
@@ -483,7 +481,7 @@ spec:
                         scope:
                           type: string
                           description: 'What one call of `function` gets. group: all responses to a prompt, in lists as in TRL, so that it can compare them; timeoutSeconds and concurrency then count groups.
-                            Unset: one response, and `gvm validate` warns if the function compares responses.'
+                            Unset: one response, and a function that is found to compare responses is refused.'
                           enum:
                           - response
                           - group
@@ -602,9 +600,8 @@ spec:
                     maximum: 1000000.0
                   acceptThreshold:
                     type: number
-                    description: Responses with at least this reward count as accepted; with `parts`, the reward of `acceptBy` counts, before its weight. The budget is divided by acceptance rates, and raft
-                      and raftpp train only on accepted responses.
-                    default: 1.0
+                    description: 'The lowest reward of a correct response; with `parts`, that of `acceptBy`, before its weight. Unset: 1 is correct, as long as all rewards are 0 or 1. Otherwise there is
+                      no accuracy, and raft, raftpp and passAt refuse.'
                   timeoutSeconds:
                     type: number
                     description: Seconds allowed for judging one response, or for one request to a service. After that the response counts as a timeout, not as a wrong answer, unless failureReward is set.
@@ -869,7 +866,7 @@ spec:
                   partialCredit:
                     type: boolean
                     description: 'Whether grpo, dr_grpo and rloo with baseline group learn from the values of rewards under policies that stop by results, such as gvm. false: they only learn from which
-                      responses were accepted. Unset: true with reward.parts, otherwise false. With other policies or baselines the values always count.'
+                      responses were accepted. Unset: true with reward.parts, or with your own reward and no acceptThreshold. Otherwise the values always count.'
                   maxIterations:
                     type: integer
                     description: Number of iterations. Each one samples responses, updates the model and sends the new weights to the servers.
@@ -2552,8 +2549,8 @@ spec:
                       message: stop needs atAccuracy, atReward or patience; add one of them
                 x-kubernetes-validations:
                 - rule: '!(has(self.stop)&&!(has(self.datasets)&&size(self.datasets) > 0))'
-                  message: stop needs an accuracy; add a set to datasets
-                - rule: '!(has(self.stop)&&(has(self.metric)&&self.metric in [''reward'']&&has(self.stop.atAccuracy)||!(has(self.metric)&&self.metric in [''reward''])&&has(self.stop.atReward)))'
+                  message: stop needs a score; add a set to datasets
+                - rule: '!(has(self.stop)&&(has(self.metric)&&self.metric in [''reward'']&&has(self.stop.atAccuracy)||(has(self.metric)&&self.metric in [''accuracy'']||has(self.stop.atAccuracy))&&has(self.stop.atReward)))'
                   message: 'stop has a target for another metric; use atAccuracy with metric: accuracy, and atReward with metric: reward'
               storage:
                 type: object
@@ -3211,6 +3208,13 @@ spec:
               checkpoints:
                 type: string
                 description: 'Where to find the checkpoints: the volume and the directory on it.'
+              claimRetention:
+                type: string
+                description: 'What deleting the job does to its claim. RetainedByUpgrade: it stays, as earlier releases filled in Delete.'
+                enum:
+                - Retain
+                - Delete
+                - RetainedByUpgrade
               message:
                 type: string
                 description: What the job is doing or waiting for, in one line.
@@ -3356,7 +3360,7 @@ spec:
           message: spec.reward.requireFinished cannot be changed after the job has started; change it back or use another name
         - rule: '!has(oldSelf.status.startTime)||(has(self.spec.reward.failureReward)==has(oldSelf.spec.reward.failureReward)&&(!has(self.spec.reward.failureReward)||self.spec.reward.failureReward==oldSelf.spec.reward.failureReward))'
           message: spec.reward.failureReward cannot be changed after the job has started; change it back or use another name
-        - rule: '!has(oldSelf.status.startTime)||(self.spec.reward.acceptThreshold==oldSelf.spec.reward.acceptThreshold)'
+        - rule: '!has(oldSelf.status.startTime)||(!has(self.spec.reward.acceptThreshold)||!has(oldSelf.spec.reward.acceptThreshold)||self.spec.reward.acceptThreshold==oldSelf.spec.reward.acceptThreshold)'
           message: spec.reward.acceptThreshold cannot be changed after the job has started; change it back or use another name
         - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||self.spec.reward.timeoutSeconds==oldSelf.spec.reward.timeoutSeconds)'
           message: 'spec.reward.timeoutSeconds cannot be changed while the job runs; set suspend: true first'

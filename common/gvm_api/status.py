@@ -293,6 +293,8 @@ class QueueStatus(Contract):
     """A maximum execution time that an earlier release ignored."""
 
 
+ClaimRetention = Literal["Retain", "Delete", "RetainedByUpgrade"]
+
 FLAT_FIGURES = ("iteration", "maxIterations", "step", "accuracy", "acceptRate", "samplesPerSecond", "varianceReduction")
 """Fields of `progress` that release 0.1.0 had at the top of the status, next to one field for each role."""
 
@@ -366,6 +368,9 @@ class JobStatus(Contract):
 
     checkpoints: str = ""
     """Where to find the checkpoints: the volume and the directory on it."""
+
+    claim_retention: ClaimRetention | None = UNSET
+    """What deleting the job does to its claim. RetainedByUpgrade: it stays, as earlier releases filled in Delete."""
 
     message: str = ""
     """What the job is doing or waiting for, in one line."""

@@ -152,7 +152,8 @@ class FakeCluster:
             if subresource:
                 change = {subresource: change[subresource]}
             else:
-                self._log("patch", kind, name)
+                is_handover = change.keys() == {"metadata"} and change["metadata"].keys() == {"ownerReferences"}
+                self._log("hand over" if is_handover else "patch", kind, name)
             self._change(manifest, _plain(change))
             return copy.deepcopy(manifest)
 
@@ -319,6 +320,9 @@ class FakeCluster:
 
     def _run_job(self, job: Manifest) -> None:
         if is_finished(job):
+            ended = datetime.fromisoformat(job["status"]["conditions"][-1].get("lastTransitionTime") or stamp(self.now))
+            if (self.now - ended).total_seconds() >= job["spec"].get("ttlSecondsAfterFinished", 10**9):
+                self._remove(job)
             return
         size, pods = job["spec"]["completions"], self._owned(job)
         deadline = timedelta(seconds=job["spec"].get("activeDeadlineSeconds", 10**9))

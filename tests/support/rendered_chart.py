@@ -97,6 +97,7 @@ RIGHTS = {
     ("", "events"): "create get list patch",
     ("apps", "deployments"): "get list watch create patch delete",
     ("batch", "jobs"): "get list watch create patch delete",
+    ("batch", "jobs/finalizers"): "update",
     ("networking.k8s.io", "networkpolicies"): "get list watch create patch delete",
     ("policy", "poddisruptionbudgets"): "get list watch create patch delete",
 }

@@ -22,18 +22,16 @@ from gvm_cli.terminal import printable
 from gvm_cli.trials.running import Outcome
 from gvm_operator.children.site import RUN_DIR
 from gvm_operator.clients.cluster import ClusterError
-from gvm_operator.decision import claims
+from gvm_operator.decision import dead_ends
 from gvm_operator.decision.conditions import ROLLOUT_READY
 
 _OPERATOR_SECONDS = 60.0
 _BLOCKED = {
-    **dict.fromkeys(("ImagePullBackOff", "ErrImageNeverPull", "InvalidImageName"), ""),
-    **dict.fromkeys(("CreateContainerConfigError", "CrashLoopBackOff"), ""),
+    **dead_ends.LASTING,
+    **dict.fromkeys(("ImagePullBackOff", "CreateContainerConfigError", "CrashLoopBackOff"), ""),
     **dict.fromkeys(("InvalidSpec", "OperatorNamespace", "InvalidQueue"), ""),
-    **dict.fromkeys(("FailedCreate", "Refused"), "violates PodSecurity|must specify|denied|usage per|is invalid"),
     "FailedMount": "not found|non-existent",
     "Unschedulable": r'persistentvolumeclaim "[^"]+" not found',
-    claims.UNSUPPORTED: "",
 }
 """Reasons of conditions, and patterns of their messages, for which a job waits until somebody steps in."""
 

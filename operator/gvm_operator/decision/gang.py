@@ -54,6 +54,8 @@ def gang(observed: Observed, job: GVMTrainingJob) -> Gang:
     """Read the gang's state from its Jobs, and from the status if they were deleted."""
     attempt = observed.attempt
     current, failure = observed.learner_jobs.get(attempt), failure_of(observed, attempt)
+    if observed.has_succeeded_unseen:
+        return Gang(state="complete", attempt=attempt)
     if current is None:
         return _when_free(observed, attempt) if failure is None else _after_failure(observed, job, failure, {})
     if done := condition_of(current, "Complete"):

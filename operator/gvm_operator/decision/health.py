@@ -3,18 +3,20 @@
 They follow kstatus, https://github.com/kubernetes-sigs/cli-utils/tree/master/pkg/kstatus.
 """
 
-from gvm_api.status import TERMINAL, JobStatus
-from gvm_operator.decision import conditions, source_models
+from gvm_api import names
+from gvm_api.status import TERMINAL, Condition, JobStatus
+from gvm_operator.decision import conditions, dead_ends, source_models
 from gvm_operator.decision.conditions import Verdict
 from gvm_operator.decision.observed import Observed
 from gvm_operator.decision.reasons import SILENT
+from gvm_operator.decision.verdicts import FINISHED, SERVERS_UNREACHABLE
 
 NO_GOOD_MODEL = "NoGoodModel"
 
 
 def with_health(observed: Observed, status: JobStatus) -> JobStatus:
     """The status with the three conditions that follow from the rest of it."""
-    holds, reason, message = _health(status)
+    holds, reason, message = _health(observed, status)
     # kstatus waits as long as Ready is False, and a job that is suspended as the user asked will not get further.
     kinds = conditions.HEALTH if holds else (conditions.RECONCILING, conditions.STALLED)
     verdicts = [
@@ -27,7 +29,7 @@ def with_health(observed: Observed, status: JobStatus) -> JobStatus:
     return status.model_copy(update={"conditions": (*others, *sorted(health, key=lambda condition: condition.type))})
 
 
-def _health(status: JobStatus) -> tuple[str, str, str]:
+def _health(observed: Observed, status: JobStatus) -> tuple[str, str, str]:
     """The health condition that is true, if any, with its reason and message."""
     accepted = conditions.find(status.conditions, conditions.ACCEPTED)
     suspended = conditions.find(status.conditions, conditions.SUSPENDED)
@@ -44,9 +46,21 @@ def _health(status: JobStatus) -> tuple[str, str, str]:
     copies = conditions.find(status.conditions, conditions.MODELS_COPIED)
     if status.phase not in TERMINAL and copies is not None and copies.reason in source_models.DEAD_ENDS:
         return conditions.STALLED, copies.reason, copies.message
-    learner = conditions.find(status.conditions, conditions.LEARNER_RUNNING)
-    if learner is not None and learner.reason == SILENT:
-        return conditions.RECONCILING, SILENT, learner.message
+    if status.phase not in TERMINAL and (dead_end := dead_ends.find(observed, status.conditions)):
+        return conditions.STALLED, dead_end.reason, dead_end.message
+    if status.phase == "Running" and (standstill := _standstill(status)):
+        return conditions.RECONCILING, standstill.reason, standstill.message
     if status.phase in ("Running", "Succeeded"):
         return conditions.READY, status.phase, "the job trains" if status.phase == "Running" else status.message
     return conditions.RECONCILING, status.phase, status.message
+
+
+def _standstill(status: JobStatus) -> Condition | None:
+    """Why a job that is running does not train: its learner is silent, or none of its servers works."""
+    learner = conditions.find(status.conditions, conditions.LEARNER_RUNNING)
+    servers = conditions.find(status.conditions, conditions.ROLLOUT_READY)
+    if learner is None or servers is None or learner.reason == FINISHED:
+        return None
+    if learner.reason == SILENT:
+        return learner
+    return servers if servers.reason == SERVERS_UNREACHABLE or not status.role(names.ROLLOUT).ready else None

@@ -156,8 +156,14 @@ class Observed:
             if (last := _last_report(pod)) is not None:
                 return last
         uids = [pod["metadata"]["uid"] for pod in self.pods_of(names.LEARNER, attempt=attempt)]
-        is_current = self.progress is None or self.progress.is_of(*uids)
+        is_current = self.progress is None or self.progress.is_of(*uids) or self.has_succeeded_unseen
         return self.progress if is_current else Progress(phase="Starting")
+
+    @property
+    def has_succeeded_unseen(self) -> bool:
+        """Whether the learner has finished while no operator was there, so that Kubernetes has removed its Job."""
+        has_succeeded = self.progress is not None and self.progress.phase == "Succeeded"
+        return has_succeeded and self.status.phase == "Running" and self.attempt not in self.learner_jobs
 
 
 def _last_report(pod: Manifest) -> Progress | None:

@@ -1,6 +1,7 @@
 """Why pods are not running, in Kubernetes' own terms: waiting and terminated reasons, scheduling, eviction. Pure."""
 
 import re
+import signal
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from datetime import datetime, timedelta
@@ -10,7 +11,7 @@ from gvm_api import env
 from gvm_api.load import one_line
 from gvm_host import gpus
 from gvm_host.last_error import last_error
-from gvm_host.root_cause import is_consequence, is_error, root_cause
+from gvm_host.root_cause import is_consequence, is_error, last_line, root_cause
 from gvm_operator.decision.observed import condition_of, is_active, is_out_of_reach, node_of, phase_of, time_of
 
 Manifest = dict[str, Any]
@@ -20,6 +21,8 @@ _ABOUT_PREEMPTION = re.compile(r"\. (no new claims to deallocate|preemption: |no
 _TRANSIENT_REASONS = ("ContainerCreating", "PodInitializing")
 _REASON_ALIASES = {"ErrImagePull": "ImagePullBackOff"}  # the kubelet alternates between the two
 _LAST_ERROR_LIMIT = 800
+_LOG_LINE = re.compile(r"\b(DEBUG|INFO)\b.*\n")
+_KILLED = 128 + signal.SIGKILL
 _BINDING = timedelta(seconds=30)
 RESTARTS = "the learner restarts from the last checkpoint"
 REMOVED = "DisruptionTarget"
@@ -57,9 +60,11 @@ def claim_due(pod: Manifest) -> datetime | None:
     return born + _BINDING if born and "unbound immediate PersistentVolumeClaims" in scheduler_message(pod) else None
 
 
-def cpu_build(servers: Sequence[Manifest]) -> Trouble | None:
-    """The trouble of a server that has GPUs but a vLLM for CPUs, which no restart can fix."""
+def unusable_image(servers: Sequence[Manifest]) -> Trouble | None:
+    """The trouble of a server whose image has an invalid name, or a vLLM for CPUs although the server has GPUs."""
     for pod in servers:
+        if (problem := _pod_trouble(pod)) is not None and problem.reason == "InvalidImageName":
+            return problem
         for container in _containers(pod):
             end = (container.get("state") or {}).get("terminated") or (container.get("lastState") or {}).get(
                 "terminated"
@@ -231,7 +236,12 @@ def _end(end: Manifest) -> str:
     message = str(end.get("message") or "").partition(env.SAVED_PROGRESS)[0]
     words = last_error(message, _LAST_ERROR_LIMIT)
     if is_consequence(words) or not is_error(words):
-        words = root_cause(message, limit=_LAST_ERROR_LIMIT) or words
+        # Without a final message the kubelet passes on the end of the log, which says nothing about a kill.
+        is_log = bool(_LOG_LINE.search(message))
+        last_words = "" if code == _KILLED else last_line(message)
+        words = root_cause(message, limit=_LAST_ERROR_LIMIT) or (last_words if is_log else words)
+    if code == _KILLED and reason == "Error":
+        words = words or "killed by SIGKILL"
     return f"{reason}, exit code {code}" + (f": {words}" if words else "")
 
 

@@ -21,6 +21,7 @@ from gvm_operator.decision import (
     nodes,
     retention,
     running,
+    server_release,
     source_models,
     stopping,
 )
@@ -71,8 +72,9 @@ def desired(observed: Observed, *, operator: Operator, token: str) -> ReconcileR
     if job is not None and job.spec.suspend and not status.allocator_image:  # `gvm upload` asks for it in this way
         status = job_status.with_images(status, job, operator.images)
     retaining = retention.owner_update(observed, job, operator) if job is not None else []
+    releasing = server_release.actions(observed, job, decision.actions) if job is not None else []
     removals, next_removal = nodes.removals(observed, operator.lost_node_seconds)
-    actions = (*retaining, *adoption.adoptions(observed), *removals, *decision.actions)
+    actions = (*retaining, *adoption.adoptions(observed), *removals, *releasing, *decision.actions)
     return replace(decision, actions=actions, status=status).due_by(next_removal)
 
 

@@ -9,7 +9,17 @@ from gvm_api.spec import GVMTrainingJob
 from gvm_api.status import JobStatus
 from gvm_operator.children import manifests
 from gvm_operator.children.site import Site
-from gvm_operator.decision import adoption, child_changes, ending, failures, job_status, nodes, source_models, stopping
+from gvm_operator.decision import (
+    adoption,
+    child_changes,
+    dead_ends,
+    ending,
+    failures,
+    job_status,
+    nodes,
+    source_models,
+    stopping,
+)
 from gvm_operator.decision.acceptance import Acceptance
 from gvm_operator.decision.actions import Create, deletions
 from gvm_operator.decision.configuration import Operator
@@ -18,7 +28,7 @@ from gvm_operator.decision.gang import Gang, gang
 from gvm_operator.decision.observed import Manifest, Observed
 from gvm_operator.decision.queueing import admission
 from gvm_operator.decision.queueing.request import Request
-from gvm_operator.decision.reasons import claim_due, cpu_build
+from gvm_operator.decision.reasons import claim_due, unusable_image
 from gvm_operator.decision.result import SETTLE, ReconcileResult, earliest
 
 _FINAL_PROGRESS = timedelta(seconds=30)
@@ -49,7 +59,7 @@ def decide(
         return ending.end(observed, job, deadline.reason, deadline.message)
     if job.spec.suspend:
         return stopping.suspend(observed, acceptance)
-    if wrong_image := cpu_build(observed.pods_of(names.ROLLOUT)):  # the other pods would hold GPUs for nothing
+    if wrong_image := unusable_image(observed.pods_of(names.ROLLOUT)):  # all pods would hold GPUs for nothing
         return ending.end(observed, job, "InvalidInput", wrong_image.message)
     site = operator.site(job, observed, learner.attempt)
     copying = _copy_models(observed, acceptance, operator.job_defaults.applied_to(job), site, operator)
@@ -63,7 +73,7 @@ def decide(
     if request is not None:
         wanted = admission.with_placement(observed, wanted, request)
     wanted = nodes.avoid_failed_nodes(wanted, job, status, observed.access_modes)
-    wanted = nodes.scaled_to_zero(wanted, *learner.stopped_roles)
+    wanted = nodes.scaled_to_zero(wanted, *learner.stopped_roles, *dead_ends.stopped_roles(observed, status.conditions))
     if nodes.lost_pods(observed, names.ALLOCATOR):  # Kubernetes would replace it while it may still write
         wanted = nodes.scaled_to_zero(wanted, names.ALLOCATOR)
     duplicates = adoption.duplicates(observed, may_delete_pods=operator.lost_node_seconds > 0)

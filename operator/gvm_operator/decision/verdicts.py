@@ -41,6 +41,8 @@ from gvm_operator.decision.reasons import (
 
 FINISHED = "Finished"
 """Reason why a learner is not running: its processes have ended successfully, and its last report is being read."""
+SERVERS_UNREACHABLE = "ServersUnreachable"
+"""Reason why the servers are not ready: the learner waits, because none of them answers."""
 
 
 def accepted_verdict(acceptance: Acceptance) -> Verdict:
@@ -117,7 +119,7 @@ def unreachable_verdict(observed: Observed, learner: Gang) -> Verdict | None:
     target = f"pod {named[0]['metadata']['name']} ({waiting.target})" if named else waiting.target
     message = one_line(f"{waiting.who} has been waiting for {target} since {since}: {waiting.cause}")
     kind = conditions.ROLLOUT_READY
-    return Verdict(type=kind, status=False, reason="ServersUnreachable", message=message, is_trouble=True)
+    return Verdict(type=kind, status=False, reason=SERVERS_UNREACHABLE, message=message, is_trouble=True)
 
 
 def learner_verdict(observed: Observed, job: GVMTrainingJob, learner: Gang, roles: dict[str, RoleStatus]) -> Verdict:

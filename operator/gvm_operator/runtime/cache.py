@@ -20,7 +20,7 @@ _ObjectKey = tuple[str, str]
 
 _SPEC_KEPT = {
     "Deployment": ("replicas",),
-    "Job": ("completions", "suspend", "activeDeadlineSeconds"),
+    "Job": ("completions", "suspend", "activeDeadlineSeconds", "ttlSecondsAfterFinished"),
     "PersistentVolumeClaim": ("accessModes", "resources", "storageClassName"),
     "Pod": ("nodeName",),
     "Workload": ("priorityClassRef", "priority", "queueName", "active", "maximumExecutionTimeSeconds"),
@@ -54,7 +54,9 @@ class Cache:
         """The job's objects, including pods, but without those of an earlier job with the same name."""
         job = self._jobs.get(key)
         uid = job["metadata"]["uid"] if job else ""
-        return [child for child in self._children.get(key, {}).values() if _belongs(child, uid)]
+        labelled = self._children.get(key, {}).values()
+        learners = [child["metadata"]["uid"] for child in labelled if child["kind"] == "Job" and _belongs(child, {uid})]
+        return [child for child in labelled if _belongs(child, {uid, *learners})]  # a learner's Job owns the servers
 
     def store(self, manifest: Manifest) -> JobKey | None:
         """Store an existing object. Returns its job, or None if it has none or if something newer is known."""
@@ -138,13 +140,13 @@ def _object_key(manifest: Manifest) -> _ObjectKey:
     return manifest["kind"], manifest["metadata"]["name"]
 
 
-def _belongs(child: Manifest, uid: str) -> bool:
+def _belongs(child: Manifest, owner_uids: Collection[str]) -> bool:
     owners = child["metadata"].get("ownerReferences") or []
     if child["kind"] == "Pod":  # owned by a ReplicaSet or a Job
         return True
     if not owners:  # a claim that outlives its job, or an object to adopt
         return child["kind"] == "PersistentVolumeClaim" or _is_generated(child)
-    return any(owner.get("uid") == uid for owner in owners)
+    return any(owner.get("uid") in owner_uids for owner in owners)
 
 
 def _is_generated(child: Manifest) -> bool:

@@ -11,6 +11,7 @@ from gvm_operator.children.manifests import WORKLOADS
 from gvm_operator.clients.cluster import Cluster, ClusterError
 from gvm_operator.decision.actions import Action, Adopt, Create, Delete, DeleteJob, Patch, Refusal, describe
 from gvm_operator.decision.adoption import owner_reference
+from gvm_operator.decision.observed import job_uid_in
 
 logger = logging.getLogger(__name__)
 
@@ -53,7 +54,9 @@ class Executor:
                 if (seen := self._perform(action)) is not None:
                     done.seen.append(seen)
             except ClusterError as error:
-                lacks_dependency |= (bool(created_kind) and created_kind not in WORKLOADS) or _is_job_file(action)
+                is_for_good = error.code in (400, 422)
+                lacks_dependency |= bool(created_kind) and (created_kind not in WORKLOADS or is_for_good)
+                lacks_dependency |= _is_job_file(action)
                 done.refusals.append(Refusal(action=action, message=f"{describe(action)}: {error}"))
                 if not 400 <= error.code < 500 or error.code == 429:
                     done.error = error
@@ -120,7 +123,7 @@ class Executor:
                 raise
             return None  # it belonged to an earlier job, and has just been deleted
         owners = existing["metadata"].get("ownerReferences") or []
-        if any(owner.get("uid") == self._job["metadata"]["uid"] for owner in owners):
+        if self._job["metadata"]["uid"] in (*(owner.get("uid") for owner in owners), job_uid_in(existing)):
             return existing
         if kind == "PersistentVolumeClaim" and not owners:  # an earlier job left it to be kept
             return existing

@@ -151,3 +151,17 @@ def test_a_termination_message_is_found_by_its_beginning(make_pod) -> None:
     assert termination_message([ended("Traceback: InvalidInput: x")], "InvalidInput: ") is None
     assert termination_message([ended("InvalidInput: x", code=0)], "InvalidInput: ") is None
     assert termination_message([make_pod()], "InvalidInput: ") is None
+
+
+@pytest.mark.parametrize(
+    ("exit_code", "last", "expected"),
+    [
+        (137, "", "killed by SIGKILL"),
+        (1, "no such file\n", "no such file"),
+        (137, "OSError: full\n", "OSError: full"),
+    ],
+)
+def test_the_routine_lines_of_a_log_stay_out_of_the_message(make_pod, exit_code: int, last: str, expected: str) -> None:
+    log = "ner.loop: iteration 3\n" + "2026-03-02 12:00:00,000 INFO gvm_trainer.loop: iteration 4\n" * 30 + last
+    pod = make_pod(terminated={"exitCode": exit_code, "reason": "Error", "message": log})
+    assert trouble([pod]).message == f"pod a-learner-x: Error, exit code {exit_code}: {expected}"

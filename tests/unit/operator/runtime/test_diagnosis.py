@@ -21,10 +21,14 @@ def operator(cluster):
     return DiagnosingOperator(cluster)
 
 
+def num_servers(cluster):
+    return cluster.get("Deployment", "default", "a-rollout")["spec"]["replicas"]
+
+
 def wait_for_claim(cluster, operator, make_job, reason, cause):
     cluster.stuck["learner"] = {"phase": "Pending"}
     cluster.stuck["rollout"] = {"phase": "Pending", "conditions": [{"type": "PodScheduled", "status": "False"}]}
-    start(cluster, operator, make_job, until="Starting")
+    start(cluster, operator, make_job, until="Starting", storage={"accessModes": ["ReadWriteMany"]})
     claim, (pod,) = cluster.objects["PersistentVolumeClaim", "default", "a-run"], cluster.pods("learner")
     template = cluster.get("Job", "default", "a-learner-0")["spec"]["template"]
     change = {"metadata": {"creationTimestamp": stamp(cluster.now)}, "spec": template["spec"]}
@@ -56,8 +60,10 @@ def test_a_claim_without_a_volume_shows_cause_and_remedy(cluster, operator, make
     assert cluster.condition("LearnerRunning")["reason"] == ("StorageUnsupported" if lasts else reason)
     assert f"a-run (ReadWriteMany) has no volume: {cause}" in message
     assert remedy in message
+    assert (cluster.condition("Stalled")["status"], num_servers(cluster)) == (("True", 0) if lasts else ("False", 1))
     cluster.set_status(claim, {"phase": "Bound"})
     operator.run(0)
+    assert num_servers(cluster) == 1
     assert cluster.condition("LearnerRunning")["reason"] == "Starting"
 
 

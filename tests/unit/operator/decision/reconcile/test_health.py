@@ -1,6 +1,8 @@
 """Ready, Reconciling and Stalled, by which Helm and Flux judge a job."""
 
-from job_lives import DONE, fail_gang, start
+from job_lives import DONE, WORKING, fail_gang, start
+
+from gvm_api.progress import Waiting
 
 
 def health(cluster):
@@ -46,3 +48,22 @@ def test_nobody_waits_for_a_job_that_is_suspended_as_asked(cluster, operator, ma
     assert health(cluster) == (["Reconciling"], "False")
     operator.run(3)
     assert health(cluster) == ([], None)
+
+
+def test_a_job_whose_only_server_is_frozen_is_not_ready_until_it_answers(cluster, operator, make_job):
+    start(cluster, operator, make_job)
+    waiting = Waiting(who="sampling", target="http://10.0.0.1:8000", cause="no tokens for 90 s", since=0.0)
+    operator.progress = WORKING.model_copy(update={"waiting": waiting})
+    operator.run(1)
+    assert (health(cluster), cluster.condition("Ready")["reason"]) == ((["Reconciling"], "False"), "ServersUnreachable")
+    operator.progress = WORKING
+    operator.run(1)
+    assert health(cluster) == (["Ready"], "True")
+
+
+def test_a_job_is_ready_as_long_as_one_server_is(cluster, operator, make_job, make_pod):
+    start(cluster, operator, make_job, rollout={"replicas": 2})
+    for pod, is_ready in zip(cluster.pods("rollout"), ("True", "False"), strict=True):
+        cluster.set_status(pod, make_pod("rollout", waiting={"reason": "CrashLoopBackOff"})["status"])
+        operator.refresh().look()
+        assert cluster.condition("Ready")["status"] == is_ready

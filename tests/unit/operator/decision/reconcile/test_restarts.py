@@ -100,7 +100,7 @@ def test_a_restart_waits_for_the_last_pod_of_the_gang_before(cluster, operator, 
     cluster.wait(60)
     assert "deletionTimestamp" in second["metadata"], "on its way, and slow"
     decision = operator.refresh().look()
-    assert decision.actions == ()
+    assert cluster.names("Job") == ["a-learner-0"]
     assert decision.requeue_at == cluster.now + timedelta(seconds=2)
     cluster.step()
     assert told(operator.refresh().look()) == ["Create Job a-learner-1"]
@@ -143,7 +143,7 @@ def test_a_running_job_of_the_gang_that_somebody_deleted_starts_again_when_its_p
     start(cluster, operator, make_job)
     cluster.delete("Job", "default", "a-learner-0")
     decision = operator.refresh().look()
-    assert decision.actions == ()
+    assert told(decision) == ["Create Deployment a-rollout"], "its Job owned the servers"
     assert cluster.condition("LearnerRunning")["reason"] == "Stopping"
     assert decision.requeue_at == cluster.now + timedelta(seconds=2)
     cluster.step()

@@ -75,7 +75,7 @@ def test_completion_waits_up_to_30_seconds_for_the_final_report(cluster, operato
     ended = cluster.now
     decision = operator.refresh().look()
     assert decision.status.phase == "Running"
-    assert decision.actions == ()
+    assert cluster.names("Deployment") == ["a-allocator", "a-rollout"]
     assert decision.requeue_at == ended + timedelta(seconds=2)
     cluster.wait(28)
     assert operator.refresh().look().status.phase == "Running"
