@@ -1,5 +1,6 @@
 """The one rule that recognises keys, tokens and passwords: by the name of their setting, or by their form. Pure."""
 
+import json
 import re
 from collections.abc import Callable
 from typing import Any
@@ -66,6 +67,11 @@ def keys_in(value: Any) -> list[str]:
 
     _Search(value, note).replaced(value, "")
     return found
+
+
+def has_hidden_key(value: Any) -> bool:
+    """Whether a key has been hidden in JSON. The word alone in a sentence does not count."""
+    return any(form in json.dumps(value) for form in (f'"{HIDDEN}"', f"={HIDDEN}", f"?{HIDDEN}", f"{HIDDEN}@"))
 
 
 class _Search:

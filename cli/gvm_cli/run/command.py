@@ -9,20 +9,21 @@ from gvm_api.continuation import length_obstacle
 from gvm_api.errors import SpecError
 from gvm_api.figures.early_stop import recorded_stop_message
 from gvm_api.figures.summary import unchanged_message
-from gvm_api.job_file.changes import Change, as_in_job
+from gvm_api.job_file.changes import Change, as_in_job, settings
 from gvm_api.job_file.kept import kept_settings
+from gvm_api.keys import HIDDEN, has_hidden_key
 from gvm_api.load import InvalidJobError, one_line
 from gvm_api.rewind import asking_for_its_rate, due_rewind
 from gvm_api.run_conventions import CURRENT
 from gvm_api.run_directory import RunDirectory
 from gvm_api.run_inputs import conventions_of_run
 from gvm_api.spec import GVMTrainingJob
-from gvm_api.spec.mirror import MirrorSpec
 from gvm_cli.checks.job_checks import Static, check_job, warn
 from gvm_cli.checks.packages import exit_unless_installed
 from gvm_cli.job_argument import JobFile, Overrides, read_here
 from gvm_cli.records import local_runs
 from gvm_cli.report.command import write_report
+from gvm_cli.run import mirror_guard
 from gvm_cli.run.display import Display
 from gvm_cli.run.going_back import check_request, plain_resume, recording_request
 from gvm_cli.run.gpus import visible_gpus
@@ -80,15 +81,12 @@ def run(
         chosen = local_runs.choose_to_resume(base, job=job, is_named=run_dir is not None)
     else:
         chosen = local_runs.choose(base, job=job, fresh=new, is_named=run_dir is not None)
-    if new and job.spec.storage.mirror is not None:
-        warnings.append(
-            "spec.storage.mirror.url: if it holds a run, that one continues in spite of --new; use a new url"
-        )
     run_job(
         job,
         chosen,
         warnings,
         is_asked_to_resume=resume,
+        is_new=new,
         is_repeatable=not new,
         static=static,
         quiet=quiet,
@@ -103,6 +101,7 @@ def run_job(
     *,
     is_asked_to_resume: bool,
     may_change_rate: bool = False,
+    is_new: bool = False,
     is_repeatable: bool = True,
     static: bool = False,
     quiet: bool = False,
@@ -110,7 +109,7 @@ def run_job(
 ) -> None:
     """Check the job, and run it in the chosen directory. `warnings` are those about its file.
 
-    `is_repeatable` is False if the same command would not continue the run after an interruption.
+    `is_new` is `--new`. `is_repeatable` is False if the same command would not continue the run after an interruption.
     """
     if not chosen.resumes:
         refuse_unknown_keys(job)
@@ -118,6 +117,7 @@ def run_job(
         written, job = job, local_runs.as_it_continues(job, chosen.path)
         if kept := kept_settings(written, job):  # the file's warnings are about what it would mean for a new run
             warnings = [_kept_warning(kept, chosen.path)]
+    _refuse_hidden_keys(job)
     files = RunDirectory(chosen.path)
     conventions = conventions_of_run(files) or CURRENT
     # A dry run would judge a run of an earlier release by prompts that it does not get.
@@ -135,7 +135,9 @@ def run_job(
     )
     exit_unless_installed(job.spec, has_gpus=bool(visible_gpus()))
     if not chosen.resumes:
-        _check_mirror(job, beside=chosen.path)
+        mirror_guard.check_not_shared(job, beside=chosen.path)
+    if is_new:
+        mirror_guard.check_has_no_run(job)
     with local_runs.lock(chosen.path):
         if chosen.resumes:
             with exit_on_problems():
@@ -153,25 +155,11 @@ def run_job(
             _execute(job, chosen, again=again, quiet=quiet, as_json=as_json, printed_warnings=remarks)
 
 
-def _check_mirror(job: GVMTrainingJob, *, beside: Path) -> None:
-    """Refuse a new run that would restore an earlier one from their common mirror, and then write over its copy."""
-    if (mirror := job.spec.storage.mirror) is None or not beside.parent.is_dir():
-        return
-    for earlier in sorted(beside.parent.iterdir()):
-        earlier_mirror = _mirror_of(RunDirectory(earlier))
-        if earlier_mirror and (earlier_mirror.url.rstrip("/"), earlier_mirror.endpoint) == (
-            mirror.url.rstrip("/"),
-            mirror.endpoint,
-        ):
-            fault = f"{mirror.url!r} holds the run in {earlier}, which a new run would continue"
-            raise InvalidJobError([SpecError("spec.storage.mirror.url", fault, "give the new run its own url")])
-
-
-def _mirror_of(run: RunDirectory) -> MirrorSpec | None:
-    try:
-        return run.read_job().spec.storage.mirror if run.find_checkpoints() else None
-    except (InvalidJobError, OSError):  # not a run
-        return None
+def _refuse_hidden_keys(job: GVMTrainingJob) -> None:
+    """Refuse the job of a report, a checkpoint or a mirror while it lacks its keys."""
+    fault, fix = f"has {HIDDEN} in place of a key", "put the key there, or use --set"
+    if fields := [field for field, _, value in settings(job.spec) if has_hidden_key(value)]:
+        raise InvalidJobError([SpecError(f"spec.{field}", fault, fix) for field in fields])
 
 
 def _check_checkpoints(job: GVMTrainingJob, run_dir: Path) -> None:

@@ -137,9 +137,12 @@ class Bucket:
 
 @cache
 def connect(spec: MirrorSpec) -> Bucket:
-    """Take the stores' credentials out of the environment, where a user's code would find them. Sends no request.
+    """The bucket of `open_bucket`, and the same one at later calls. Call it before the user's code is imported."""
+    return open_bucket(spec)
 
-    Call it before that code is imported. Later calls return the same bucket.
+
+def open_bucket(spec: MirrorSpec) -> Bucket:
+    """Take the stores' credentials out of the environment, where a user's code would find them. Sends no request.
 
     Raises:
         ValueError: the settings or the credentials are incomplete.
