@@ -5,7 +5,6 @@ GVM_TEST_MLFLOW to its `mlflow` command.
 """
 
 import contextlib
-import logging
 import os
 import signal
 import subprocess
@@ -61,14 +60,14 @@ def answers(port):
     return False
 
 
-def test_a_run_waits_for_its_server_and_a_resumed_learner_continues_it(tmp_path, monkeypatch, caplog):
+def test_a_run_waits_for_its_server_and_a_resumed_learner_continues_it(tmp_path, monkeypatch):
     (port,) = free_ports(1)
     monkeypatch.setattr(os, "environ", {**os.environ, "MLFLOW_TRACKING_URI": f"http://me:s3cret@127.0.0.1:{port}"})
-    with caplog.at_level(logging.WARNING, logger="gvm_trainer"):
-        trackers = open_trackers(job(), tmp_path)
-        trackers.log(line(1))
-    assert "MLflow failed" in caplog.text
-    assert "s3cret" not in "".join(r.message for r in caplog.records if r.name.startswith("gvm_trainer"))
+    troubles = []
+    trackers = open_trackers(job(), tmp_path, on_trouble=troubles.append)
+    trackers.log(line(1))
+    assert troubles[0].startswith("mlflow fails")
+    assert "s3cret" not in troubles[0]
 
     with served(tmp_path, port):
         from mlflow import MlflowClient
@@ -103,3 +102,5 @@ def test_a_run_waits_for_its_server_and_a_resumed_learner_continues_it(tmp_path,
         client.delete_experiment(run.info.experiment_id)
         with pytest.raises(ValueError, match=r"spec\.learner\.reportTo: mlflow cannot start .*deleted"):
             open_trackers(job(), tmp_path)
+        open_trackers(job(), tmp_path, first_iteration=5, on_trouble=troubles.append).close()
+        assert "deleted" in troubles[-1]

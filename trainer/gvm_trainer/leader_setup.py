@@ -158,7 +158,12 @@ class LeaderSetup:
         """Open the trackers and the mirror. Returns the reporter with the run's prices and its mirror."""
         spec, run_dir, engine = self.spec, self.settings.run_dir, self.collective.engine
         with as_invalid_input():
-            trackers = open_trackers(self.job, run_dir, first_iteration=self.checkpoints.next_iteration)
+            trackers = open_trackers(
+                self.job,
+                run_dir,
+                first_iteration=self.checkpoints.next_iteration,
+                on_trouble=partial(self._troubles.__setitem__, "Tracking"),
+            )
         self.stack.callback(trackers.close)
         mirror = uploader_of(spec, run_dir, self.checkpoints, self._troubles)
         if mirror is not None:

@@ -32,6 +32,7 @@ _PARTS = {
     conditions.ENVIRONMENT_WORKING: ("EnvironmentFailing", "Working", "tools and agents work"),
     conditions.TEACHER_SCORING: ("TeacherFailing", "Scoring", "the teacher's server works"),
     conditions.MIRRORED: ("UploadFailed", "Uploaded", "the last upload succeeded"),
+    conditions.TRACKING: ("TrackerFailing", "Tracking", "the trackers work"),
 }
 """The reason if a part has trouble, and the reason and message if it has none."""
 
@@ -109,7 +110,7 @@ def _is_final(progress: JobProgress, report: Progress | None) -> bool:
 
 
 def verdicts(status: JobStatus, report: Progress | None) -> list[Verdict]:
-    """The conditions of reward, environment and mirror, and the last warning. Each exists once it is reported."""
+    """The conditions of the run's parts, and the last warning. Each exists once it is reported."""
     if report is None:
         return []
     by_type = {kind: part(kind, message) for kind, message in report.troubles.items() if kind in _PARTS}

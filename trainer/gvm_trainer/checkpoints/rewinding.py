@@ -30,6 +30,8 @@ _COPIED = ("job.yaml", "metrics.jsonl", "inputs.json", HISTORY)
 """Records that the run goes on with. With their copies, the commands can read abandoned/ID as a run."""
 _NUMBERED = re.compile(r"(?:plans/|samples/|previews/|evaluations/|checkpoints/iteration-)([0-9]+)")
 _OF_THE_END = re.compile(r"checkpoints/final(/|$)|latest_samples\.json|report\.html")
+_OF_TRACKERS = re.compile(r"tensorboard(/|$)|(wandb|mlflow)-id$")
+"""Without these, each tracker starts a new run, and keeps the abandoned one as it is."""
 
 
 async def check(rewind: Rewind, run: RunDirectory, bucket: Bucket | None) -> None:
@@ -108,7 +110,7 @@ def _unfinished_folder(rewind: Rewind, run: RunDirectory) -> Path:
 def _is_abandoned(path: str, rewind: Rewind) -> bool:
     if numbered := _NUMBERED.match(path):
         return int(numbered[1]) > rewind.iteration
-    return _OF_THE_END.match(path) is not None
+    return bool(_OF_THE_END.match(path) or _OF_TRACKERS.match(path))
 
 
 def _move_on_volume(rewind: Rewind, run: RunDirectory) -> None:

@@ -1,24 +1,16 @@
-"""A run in MLflow, which a resumed learner continues. MLflow's own variables choose the server and the experiment.
-
-Values are sent by a thread, so a slow server never delays training. While the server is down they are kept, and sent
-with those of a later iteration.
-"""
+"""A run in MLflow, which a resumed learner continues. MLflow's own variables choose the server and the experiment."""
 
 import logging
 import os
 import re
-import threading
-import time
-from collections import deque
 from collections.abc import Mapping
 from http import HTTPStatus
 from pathlib import Path
 from typing import Any
 
 from gvm_api.errors import SpecError
-from gvm_api.load import one_line
-from gvm_host.redaction import without_passwords
 from gvm_trainer.disk.storage import replace_text
+from gvm_trainer.records.tracker_feed import Entry, error_text
 
 logger = logging.getLogger(__name__)
 
@@ -30,13 +22,11 @@ _DEFAULTS = {
     "MLFLOW_HTTP_REQUEST_TIMEOUT": "15",
 }
 _EXPERIMENT = "gvm"
-_MAX_QUEUED = 10_000
-"""Most iterations that are queued for the server. Beyond that the oldest are dropped."""
 _LONGEST_NAME, _LONGEST_VALUE = 250, 6000
 
 
 class MlflowRun:
-    """A `Tracker` that logs to MLflow.
+    """A `TrackerRun` in MLflow.
 
     Args:
         name: the run's name.
@@ -45,7 +35,8 @@ class MlflowRun:
 
     Raises:
         ImportError: MLflow is not installed.
-        ValueError: no server is set, or it rejects the credentials.
+        SpecError: no server is set, or it rejects the credentials.
+        MlflowException: the server fails.
     """
 
     def __init__(self, name: str, settings: Mapping[str, Any], id_file: Path) -> None:
@@ -63,60 +54,24 @@ class MlflowRun:
         except MlflowException as error:
             raise _refusal_error(error) from None  # the error may contain a password
         self._name, self._settings, self._id_file = name, settings, id_file
-        self._run_id = ""
-        self._is_down = self._is_closing = False
-        self._waiting: deque[tuple[Mapping[str, float], int, float]] = deque(maxlen=_MAX_QUEUED)
+        self._run_id, self.is_new = "", False
         try:
             self._open()
         except MlflowException as error:
             if _status(error) in (HTTPStatus.UNAUTHORIZED, HTTPStatus.FORBIDDEN, HTTPStatus.BAD_REQUEST):
                 raise _refusal_error(error) from None
-            self._note_failure(error)
-        self._wakeup = threading.Event()
-        self._thread = threading.Thread(target=self._keep_sending, name="mlflow", daemon=True)
-        self._thread.start()
+            raise
 
-    def log(self, figures: Mapping[str, float], iteration: int) -> None:
-        """Queue one iteration's values."""
-        self._waiting.append((figures, iteration, time.time()))
-        self._wakeup.set()
+    def finish(self, *, has_succeeded: bool) -> None:
+        """End the run."""
+        self._client.set_terminated(self._run_id, "FINISHED" if has_succeeded else "FAILED")
 
-    def close(self, *, has_succeeded: bool) -> None:
-        """Send what is left, and end the run."""
-        self._is_closing = True
-        self._wakeup.set()
-        self._thread.join()  # `Trackers.close` has the deadline
-        if not self._send(status="FINISHED" if has_succeeded else "FAILED") and self._waiting:
-            logger.warning("MLflow lacks the last %d iterations; metrics.jsonl has them", len(self._waiting))
-
-    def _keep_sending(self) -> None:
-        while self._wakeup.wait():
-            self._wakeup.clear()
-            if self._is_closing:
-                return
-            self._send()
-
-    def _send(self, *, status: str = "") -> bool:
-        """Send the queued values and the final status, if any. Returns whether everything arrived."""
-        try:
-            if not self._run_id:
-                self._open()
-            while self._waiting:
-                self._send_one(*self._waiting[0])
-                self._waiting.popleft()
-            if status:
-                self._client.set_terminated(self._run_id, status)
-        except Exception as error:  # noqa: BLE001  # third-party clients raise all kinds of exceptions
-            self._note_failure(error)
-            return False
-        self._is_down = False
-        return True
-
-    def _send_one(self, figures: Mapping[str, float], step: int, moment: float) -> None:
+    def send(self, entry: Entry) -> None:
         """Values that the server rejects for good are dropped, or they would hold up all later ones."""
         from mlflow.entities import Metric
         from mlflow.exceptions import MlflowException
 
+        figures, step, moment = entry
         metrics = [Metric(_name(key), value, int(1000 * moment), step) for key, value in figures.items()]
         try:
             self._client.log_batch(self._run_id, metrics=metrics, synchronous=True)
@@ -124,7 +79,7 @@ class MlflowRun:
             if _status(error) not in (HTTPStatus.BAD_REQUEST, HTTPStatus.NOT_FOUND):
                 raise
             if self._earlier_run() is not None:
-                logger.warning("MLflow rejects the values of iteration %d (%s)", step, _error_text(error))
+                logger.warning("MLflow rejects the values of iteration %d (%s)", step, error_text(error))
                 return
             self._open()  # somebody has deleted the run
             self._client.log_batch(self._run_id, metrics=metrics, synchronous=True)
@@ -133,6 +88,7 @@ class MlflowRun:
         from mlflow.entities import Param
 
         run = self._earlier_run()
+        self.is_new = run is None
         if run is None:
             run = self._client.create_run(self._experiment(), run_name=self._name)
             replace_text(self._id_file, run.info.run_id)
@@ -171,11 +127,6 @@ class MlflowRun:
                 raise
             return str(experiment.experiment_id)  # another job of a sweep was faster
 
-    def _note_failure(self, error: Exception) -> None:
-        if not self._is_down:
-            logger.warning("MLflow failed (%s); training continues, and its values are sent later", _error_text(error))
-        self._is_down = True
-
 
 def _status(error: Any) -> int:
     """The HTTP status of an MlflowException."""
@@ -185,13 +136,9 @@ def _status(error: Any) -> int:
 def _refusal_error(error: Exception) -> ValueError:
     return SpecError(
         "spec.learner.reportTo",
-        f"mlflow cannot start ({_error_text(error)})",
+        f"mlflow cannot start ({error_text(error)})",
         "check the MLFLOW_ variables in spec.learner.env",
     )
-
-
-def _error_text(error: Exception) -> str:
-    return one_line(without_passwords(str(error)))
 
 
 def _name(key: str) -> str:

@@ -1,23 +1,27 @@
 """TensorBoard, Weights & Biases and MLflow, if `learner.reportTo` asks for them.
 
-A tracker that cannot be set up is an error in the job. One that fails later is abandoned with a warning, because a run
-is worth more than its plots.
+Wrong settings of a tracker are an error at a run's first start. Later no tracker ends the run, because a run is worth
+more than its plots. Going back moves the trackers' files away, so that each starts a new run.
 """
 
 import logging
 import threading
+import time
 import uuid
 from collections.abc import Callable, Iterator, Mapping, Sequence
+from functools import partial
 from pathlib import Path
 from typing import Any, Protocol
 
 from gvm_api.errors import SpecError
 from gvm_api.iteration import IterationRecord
+from gvm_api.rewind import annotation_of
 from gvm_api.run_directory import RunDirectory
 from gvm_api.spec import GVMTrainingJob
 from gvm_host.redaction import without_secrets
 from gvm_trainer.disk.storage import replace_text
 from gvm_trainer.records.mlflow_run import MlflowRun
+from gvm_trainer.records.tracker_feed import Entry, Feed, TrackerRun, error_text
 
 logger = logging.getLogger(__name__)
 
@@ -29,7 +33,7 @@ _PRIVATE = ("env", "envFrom", "podTemplate", "volumes", "imagePullSecrets")
 
 
 class Tracker(Protocol):
-    """One tracking service."""
+    """One tracking service. Its methods raise nothing."""
 
     def log(self, figures: Mapping[str, float], iteration: int) -> None:
         """Write one iteration's values."""
@@ -49,51 +53,55 @@ class Trackers:
         """The outcome that `close` reports to the trackers."""
 
     def log(self, line: IterationRecord) -> None:
-        """Pass a record on. A tracker that fails is not used again."""
+        """Pass a record on."""
         figures = flat_figures(line)
-        for sink in list(self._sinks):
-            try:
-                sink.log(figures, line.iteration)
-            except Exception:  # third-party clients raise all kinds of exceptions
-                logger.warning("%s failed; training continues without it", type(sink).__name__, exc_info=True)
-                self._sinks.remove(sink)
+        for sink in self._sinks:
+            sink.log(figures, line.iteration)
 
     def close(self) -> None:
         """Flush all trackers. This takes at most a minute, because an upload that hangs must not hold GPUs."""
-        thread = threading.Thread(target=self._close_all, name="trackers", daemon=True)
-        thread.start()
-        thread.join(_CLOSE_SECONDS)
-        if thread.is_alive():
+        deadline, outcome = time.monotonic() + _CLOSE_SECONDS, {"has_succeeded": self.has_succeeded}
+        threads = [threading.Thread(target=sink.close, kwargs=outcome, daemon=True) for sink in self._sinks]
+        for thread in threads:
+            thread.start()
+        for thread in threads:
+            thread.join(deadline - time.monotonic())
+        if any(thread.is_alive() for thread in threads):
             logger.warning(
                 "the trackers in learner.reportTo did not finish within %g s and were abandoned", _CLOSE_SECONDS
             )
 
-    def _close_all(self) -> None:
-        for sink in self._sinks:
-            try:
-                sink.close(has_succeeded=self.has_succeeded)
-            except Exception:  # as above
-                logger.warning("%s did not close cleanly", type(sink).__name__, exc_info=True)
 
+def open_trackers(
+    job: GVMTrainingJob, run_dir: Path, *, first_iteration: int = 0, on_trouble: Callable[[str], None] = lambda _: None
+) -> Trackers:
+    """Open the trackers that the job names.
 
-def open_trackers(job: GVMTrainingJob, run_dir: Path, *, first_iteration: int = 0) -> Trackers:
-    """Open the trackers that the job names. `first_iteration` is the next one that they will receive.
+    Args:
+        first_iteration: the next one that they will receive; 0 if the run has no checkpoint.
+        on_trouble: called from any thread with what is wrong with them, or with an empty string.
 
     Raises:
-        ValueError: a tracker is not installed or not configured.
+        SpecError: the run has only just begun, and a tracker is not installed or not configured.
     """
-    make: dict[str, Callable[[], Tracker]] = {
-        "tensorboard": lambda: TensorBoard(job, run_dir, first_iteration),
-        "wandb": lambda: WeightsAndBiases(job, run_dir),
-        "mlflow": lambda: _mlflow(job, run_dir),
+    runs: dict[str, Callable[[], TrackerRun]] = {
+        "tensorboard": partial(TensorBoard, job, run_dir, first_iteration),
+        "wandb": partial(WeightsAndBiases, job, run_dir, uuid.uuid4().hex),
+        "mlflow": partial(_mlflow, job, run_dir),
     }
-    sinks: list[Tracker] = []
-    for name in job.spec.learner.report_to:
-        try:
-            sinks.append(make[name]())
-        except (_UnreachableError, OSError) as error:  # a full disk is not an error in the job
-            logger.warning("learner.reportTo: %s cannot be opened (%s); training continues without it", name, error)
-    return Trackers(sinks)
+    troubles = dict.fromkeys(job.spec.learner.report_to, "")
+
+    def note(name: str, trouble: str) -> None:
+        troubles[name] = trouble
+        on_trouble("; ".join(filter(None, troubles.values())))
+
+    def earlier() -> list[Entry]:
+        lines = RunDirectory(run_dir).read_metrics().records if first_iteration else []
+        kept = (line for line in lines if line.iteration < first_iteration)
+        return [Entry(flat_figures(line), line.iteration, line.time or time.time()) for line in kept]
+
+    feed = partial(Feed, earlier=earlier, may_refuse=not (first_iteration or annotation_of(job)))
+    return Trackers([feed(name, runs[name], on_trouble=partial(note, name)) for name in troubles])
 
 
 def _missing_package_error(package: str) -> ValueError:
@@ -112,40 +120,37 @@ class TensorBoard:
             from torch.utils.tensorboard import SummaryWriter
         except ImportError as error:
             raise _missing_package_error("tensorboard") from error
-        self._writer = SummaryWriter(
-            RunDirectory(run_dir).tensorboard,
-            flush_secs=10,
-            purge_step=first_iteration or None,  # replaces the values of repeated iterations
-        )
+        folder = RunDirectory(run_dir).tensorboard
+        self.is_new = not any(folder.glob("*"))
+        # The purge replaces the values of repeated iterations.
+        self._writer = SummaryWriter(folder, flush_secs=10, purge_step=first_iteration)
         self._writer.add_text("job", f"{job.metadata.namespace}/{job.metadata.name}", 0)
 
-    def log(self, figures: Mapping[str, float], iteration: int) -> None:
+    def send(self, entry: Entry) -> None:
         """Write one scalar per value."""
-        for name, value in figures.items():
-            self._writer.add_scalar(name, value, iteration)
+        for name, value in entry.figures.items():
+            self._writer.add_scalar(name, value, entry.iteration, entry.time)
 
-    def close(self, *, has_succeeded: bool) -> None:  # noqa: ARG002 (event files have no result)
+    def finish(self, *, has_succeeded: bool) -> None:  # noqa: ARG002 (event files have no result)
         """Flush."""
         self._writer.close()
-
-
-class _UnreachableError(Exception):
-    """The tracker's service does not respond, which is no reason to reject the run."""
 
 
 class WeightsAndBiases:
     """A W&B run that a resumed learner continues. W&B's own variables (WANDB_API_KEY, …) are set in learner.env."""
 
-    def __init__(self, job: GVMTrainingJob, run_dir: Path) -> None:
+    def __init__(self, job: GVMTrainingJob, run_dir: Path, new_id: str) -> None:
         try:
             import wandb
         except ImportError as error:
             raise _missing_package_error("wandb") from error
+        id_file = run_dir / "wandb-id"
+        self.is_new = not id_file.exists()
         settings = wandb.Settings(init_timeout=_WANDB_INIT_SECONDS, console="off", silent=True)
         try:
             self._run = wandb.init(
                 dir=run_dir,
-                id=_run_id(run_dir / "wandb-id"),
+                id=new_id if self.is_new else id_file.read_text().strip(),
                 resume="allow",
                 name=job.metadata.name,
                 config=public_settings(job),
@@ -154,23 +159,23 @@ class WeightsAndBiases:
         except (wandb.errors.UsageError, wandb.errors.AuthenticationError) as error:
             raise SpecError(
                 "spec.learner.reportTo",
-                f"wandb cannot start ({error})",
+                f"wandb cannot start ({error_text(error)})",
                 "put WANDB_API_KEY into spec.learner.env, or WANDB_MODE: offline",
-            ) from error
-        except Exception as error:  # as above, and network errors
-            raise _UnreachableError(f"W&B does not answer: {error}") from error
+            ) from None  # the error may contain the key
+        if self.is_new:
+            replace_text(id_file, new_id)
         self._run.define_metric("*", step_metric=_STEP)
 
-    def log(self, figures: Mapping[str, float], iteration: int) -> None:
+    def send(self, entry: Entry) -> None:
         """Write one entry per iteration. W&B's steps must increase, although a resumed run repeats some iterations."""
-        self._run.log({**figures, _STEP: iteration})
+        self._run.log({**entry.figures, _STEP: entry.iteration})
 
-    def close(self, *, has_succeeded: bool) -> None:
+    def finish(self, *, has_succeeded: bool) -> None:
         """Finish the run."""
         self._run.finish(exit_code=0 if has_succeeded else 1)
 
 
-def _mlflow(job: GVMTrainingJob, run_dir: Path) -> Tracker:
+def _mlflow(job: GVMTrainingJob, run_dir: Path) -> TrackerRun:
     try:
         return MlflowRun(job.metadata.name, dict(_leaves(public_settings(job), ".")), run_dir / "mlflow-id")
     except ImportError as error:
@@ -206,9 +211,3 @@ def public_settings(job: GVMTrainingJob) -> dict[str, Any]:
         section: {key: value for key, value in part.items() if key not in _PRIVATE} if isinstance(part, dict) else part
         for section, part in spec.items()
     }
-
-
-def _run_id(path: Path) -> str:
-    if not path.exists():
-        replace_text(path, uuid.uuid4().hex)
-    return path.read_text().strip()

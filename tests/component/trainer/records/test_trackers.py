@@ -1,12 +1,12 @@
 """Experiment trackers: their own readers can read what we write, and a failing tracker does not stop the run."""
 
-import logging
+import asyncio
 import os
+import queue
 import re
 import subprocess
 import sys
-import time
-from collections.abc import Mapping
+import threading
 from pathlib import Path
 from typing import Any
 
@@ -18,7 +18,11 @@ from featured_records import featured
 from tensorboard.backend.event_processing.event_accumulator import EventAccumulator
 
 from gvm_api.iteration import IterationRecord
+from gvm_api.outages import Outage
+from gvm_api.rewind import Rewind
+from gvm_api.run_directory import RunDirectory
 from gvm_api.spec import GVMTrainingJob
+from gvm_trainer.checkpoints import rewinding
 from gvm_trainer.records import trackers
 from gvm_trainer.records.trackers import Trackers, flat_figures, open_trackers, public_settings
 
@@ -42,20 +46,16 @@ def job(*report_to: str) -> GVMTrainingJob:
     return GVMTrainingJob.model_validate(new_job("math", learner=learner))
 
 
-class Sink:
-    def __init__(self, *, fails: bool = False, close_seconds: float = 0.0) -> None:
-        self.fails, self.close_seconds = fails, close_seconds
-        self.logged: list[tuple[int, float]] = []
-        self.is_closed = False
-
-    def log(self, figures: Mapping[str, float], iteration: int) -> None:
-        if self.fails:
-            raise ConnectionError("no route")
-        self.logged.append((iteration, figures["train/loss"]))
+class HangingSink:
+    def __init__(self) -> None:
+        self.may_close, self.is_closed = threading.Event(), False
 
     def close(self, *, has_succeeded: bool) -> None:
-        time.sleep(self.close_seconds)
-        self.is_closed = True
+        self.is_closed = self.may_close.wait(60)
+
+
+def losses(folder: Path) -> list[tuple[int, float]]:
+    return [(event.step, event.value) for event in EventAccumulator(str(folder)).Reload().Scalars("train/loss")]
 
 
 def test_a_line_becomes_numbers_in_groups_and_what_was_not_measured_is_left_out() -> None:
@@ -95,11 +95,60 @@ def test_a_resumed_run_replaces_what_tensorboard_had_of_later_iterations(tmp_pat
     ]
 
 
-def test_a_tracker_that_cannot_be_opened_only_warns(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
+def test_a_tracker_that_was_down_at_the_start_is_tried_again_and_gets_all_values(tmp_path: Path) -> None:
     (tmp_path / "tensorboard").write_text("a file where a folder should be")
-    with caplog.at_level(logging.WARNING):
-        open_trackers(job("tensorboard"), tmp_path).close()
-    assert "tensorboard cannot be opened" in caplog.text
+    troubles: queue.Queue[str] = queue.Queue()
+    sinks = open_trackers(job("tensorboard"), tmp_path, on_trouble=troubles.put)
+    sinks.log(IterationRecord(**LINE | {"iteration": 1}))
+    for _ in range(2):
+        assert troubles.get(timeout=60).startswith("tensorboard fails, so its values are kept and it is tried again")
+
+    (tmp_path / "tensorboard").unlink()
+    sinks.log(IterationRecord(**LINE))
+
+    assert troubles.get(timeout=60) == ""
+    sinks.close()
+    assert losses(tmp_path / "tensorboard") == [(1, -0.5), (2, -0.5)]
+
+
+def test_going_back_starts_a_new_run_in_each_tracker_with_the_iterations_that_stay(tmp_path: Path) -> None:
+    run, rewind = RunDirectory(tmp_path), Rewind(id="back", iteration=1)
+    lines = [IterationRecord(**LINE | {"iteration": iteration}) for iteration in (1, 2, 3)]
+    run.checkpoints.mkdir()
+    run.metrics.write_text("".join(f"{line.to_json()}\n" for line in lines))
+    for name in ("wandb-id", "mlflow-id"):
+        (tmp_path / name).write_text("abandoned")
+    sinks = open_trackers(job("tensorboard"), tmp_path)
+    for line in lines:
+        sinks.log(line)
+    sinks.close()
+
+    rewinding.begin(rewind.added_to(job("tensorboard")), rewind, run)
+    asyncio.run(rewinding.finish(rewind, run, None, Outage("the mirror", deadline_seconds=0)))
+    sinks = open_trackers(job("tensorboard"), tmp_path, first_iteration=2)
+    sinks.log(IterationRecord(**LINE | {"loss": 1.0}))
+    sinks.close()
+
+    assert losses(run.tensorboard) == [(1, -0.5), (2, 1.0)]
+    assert losses(run.abandoned / "back/tensorboard") == [(1, -0.5), (2, -0.5), (3, -0.5)]
+    assert sorted(path.name for path in tmp_path.rglob("*-id")) == ["mlflow-id", "wandb-id"]
+    assert not list(tmp_path.glob("*-id"))
+
+
+def test_a_tracker_that_refuses_ends_no_run_that_has_a_checkpoint_and_the_others_go_on(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+) -> None:
+    monkeypatch.delenv("MLFLOW_TRACKING_URI", raising=False)
+    monkeypatch.setitem(sys.modules, "wandb", None)  # importing it fails
+    troubles: list[str] = []
+    sinks = open_trackers(
+        job("mlflow", "wandb", "tensorboard"), tmp_path, first_iteration=2, on_trouble=troubles.append
+    )
+    sinks.log(IterationRecord(**LINE))
+    sinks.close()
+    assert re.fullmatch("mlflow fails.*has no server.*; wandb fails.*is not installed.*", troubles[-1])
+    assert "mlflow lacks 1 iteration;" in caplog.text
+    assert losses(tmp_path / "tensorboard") == [(2, -0.5)]
 
 
 def test_weights_and_biases_writes_a_run_without_a_network_and_a_resumed_learner_goes_on_with_it(
@@ -141,23 +190,13 @@ def test_weights_and_biases_without_a_key_is_refused_with_the_fix(tmp_path: Path
     assert re.search(r"spec\.learner\.reportTo: wandb cannot start .* put WANDB_API_KEY into", done.stdout), done.stderr
 
 
-def test_a_sink_that_fails_is_given_up_and_the_others_go_on(caplog: pytest.LogCaptureFixture) -> None:
-    broken, whole = Sink(fails=True), Sink()
-    sinks = Trackers([broken, whole])
-    with caplog.at_level(logging.WARNING):
-        sinks.log(IterationRecord(**LINE | {"iteration": 1}))
-        sinks.log(IterationRecord(**LINE))
-    assert whole.logged == [(1, -0.5), (2, -0.5)]
-    assert [r.message for r in caplog.records] == ["Sink failed; training continues without it"]
-    sinks.close()
-    assert whole.is_closed
-
-
-def test_closing_a_slow_sink_times_out(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(trackers, "_CLOSE_SECONDS", 0.1)
-    slow = Sink(close_seconds=0.5)
-    Trackers([slow]).close()
-    assert not slow.is_closed
+def test_closing_a_slow_sink_times_out_and_does_not_hold_up_the_others(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(trackers, "_CLOSE_SECONDS", 0.5)
+    slow, quick = HangingSink(), HangingSink()
+    quick.may_close.set()
+    Trackers([slow, quick]).close()
+    assert (slow.is_closed, quick.is_closed) == (False, True)
+    slow.may_close.set()
 
 
 def test_public_settings_omit_secrets() -> None:
