@@ -1,33 +1,23 @@
-"""Hides credentials in a job's settings and in messages, before they go into a report or to a tracker. Pure."""
+"""A job's settings for a report or a tracker, which people pass on. Pure."""
 
 import re
 from typing import Any
 
-_SECRET = re.compile(r"(token|password|secret|credential|api[-_]?key|authorization)s?$", re.IGNORECASE)
-_USER = re.compile(r"(?<=://)[^/\s]*@")
+from gvm_api.keys import HIDDEN, without_keys
+
 _QUERY = re.compile(r"^(\w+://[^\s?]*\?)\S+$")
-_HIDDEN = "(hidden)"
 
 
 def without_secrets(value: Any) -> Any:
-    """JSON without the values of environment variables and of keys named like secrets, and without those in URLs."""
-    if isinstance(value, str):
-        return _QUERY.sub(rf"\1{_HIDDEN}", without_passwords(value))
-    if isinstance(value, list):
-        return [without_secrets(item) for item in value]
+    """JSON without its keys, and as a precaution without the values of any variables and the queries of any URLs."""
+    return _without_private_parts(without_keys(value))
+
+
+def _without_private_parts(value: Any, name: str = "") -> Any:
     if isinstance(value, dict):
-        return {key: _redact(key, item) for key, item in value.items()}
-    return value
-
-
-def without_passwords(text: str) -> str:
-    """The text without the user and password of its URLs."""
-    return _USER.sub(f"{_HIDDEN}@", text)
-
-
-def _redact(key: str, value: Any) -> Any:
-    if key == "env" and isinstance(value, list):
-        return [{**entry, "value": _HIDDEN} if "value" in entry else entry for entry in value]
-    if isinstance(value, str) and _SECRET.search(key):
-        return _HIDDEN
-    return without_secrets(value)
+        if name == "env" and "name" in value and "value" in value:
+            return value | {"value": HIDDEN}
+        return {field: _without_private_parts(item, field) for field, item in value.items()}
+    if isinstance(value, list):
+        return [_without_private_parts(item, name) for item in value]
+    return _QUERY.sub(rf"\1{HIDDEN}", value) if isinstance(value, str) else value

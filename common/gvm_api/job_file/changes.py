@@ -9,6 +9,7 @@ from typing import Any, TypeVar
 from pydantic import BaseModel
 from pydantic_core import to_jsonable_python
 
+from gvm_api.keys import without_keys
 from gvm_api.load import one_line
 from gvm_api.spec import JobSpec, RolloutSpec
 from gvm_api.spec.affects import Affects, declared_effect
@@ -31,7 +32,7 @@ NEVER = f"{START_ANEW}. To train further, use gvm resume. To start anew, delete 
 
 @dataclass(frozen=True, slots=True)
 class Change:
-    """A field in which two jobs differ. Its values are as in JSON, and None if it is unset."""
+    """A field in which two jobs differ. Its values are as in JSON, without keys, and None if it is unset."""
 
     field: str
     """The field's path, e.g. spec.reward.parts.judge.url. Entries of a list are identified by their names."""
@@ -64,7 +65,10 @@ def _differences(path: str, affects: Affects | None, before: Any, now: Any) -> I
     if {type(before), type(now)} == {dict, NoneType}:
         old, new = old or {}, new or {}
     if old is None or new is None:
-        yield Change(path, affects or Affects.LEARNING, to_jsonable_python(before), to_jsonable_python(now))
+        values = [to_jsonable_python(before), to_jsonable_python(now)]
+        shown, affects = [without_keys(value, path) for value in values], affects or Affects.LEARNING
+        is_key = shown[0] == shown[1] and shown != values  # another key, or a hidden one, makes no other run
+        yield Change(path, min(affects, ON_RESUME) if is_key else affects, *shown)
         return
     for key in old | new:
         yield from _differences(f"{path}.{key}", _affects(now, key, affects), old.get(key), new.get(key))

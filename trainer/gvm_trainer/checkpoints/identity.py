@@ -6,7 +6,6 @@ A job only takes a checkpoint of another run if nothing differs that changes wha
 
 import re
 import secrets
-import shutil
 from dataclasses import dataclass
 from pathlib import Path, PurePosixPath
 
@@ -27,6 +26,7 @@ from gvm_trainer.checkpoints.inputs import (
     replaced_models,
     same_models,
 )
+from gvm_trainer.checkpoints.public_job import public_content
 from gvm_trainer.process.termination import InvalidInputError, as_invalid_input
 
 JOB, RUN_ID = "job.yaml", "run-id"
@@ -114,14 +114,14 @@ class Identity:
 
 
 def record_identity(run_dir: Path, checkpoint: Path) -> None:
-    """Copy the run's job, history, inputs and ID into a checkpoint that is being written."""
+    """Copy the run's job, history, inputs and ID into a checkpoint that is being written, without the job's keys."""
     if not (run_dir / JOB).exists():
         return
     if not run_id(run_dir):
         replace_file(run_dir / RUN_ID, secrets.token_hex(16))
     for name in (JOB, HISTORY, RunInputs.FILE, RUN_ID):
         if (run_dir / name).exists():
-            shutil.copyfile(run_dir / name, checkpoint / name)
+            (checkpoint / name).write_bytes(public_content(run_dir / name))
 
 
 def check_identity(job: GVMTrainingJob, inputs: RunInputs, run_dir: Path, checkpoint: Path) -> str:

@@ -19,6 +19,7 @@ from gvm_trainer.checkpoints import Checkpoints
 from gvm_trainer.checkpoints.mirror import layout
 from gvm_trainer.checkpoints.mirror.bucket import Bucket, MirrorError
 from gvm_trainer.checkpoints.mirror.fetching import Fetch
+from gvm_trainer.checkpoints.public_job import public_content
 from gvm_trainer.disk.checksums import SUMS, sums_text
 from gvm_trainer.disk.storage import replace_text
 from gvm_trainer.process.tasks import in_background
@@ -218,7 +219,7 @@ class Uploader:
             if path.suffix == ".parquet":
                 await self._bucket.upload(key, path)
             else:  # it may grow meanwhile
-                await self._bucket.write(key, await asyncio.to_thread(path.read_bytes))
+                await self._bucket.write(key, await asyncio.to_thread(public_content, path))
             self._record_sent(key, version)
 
     async def _send_folder(self, folder: Path) -> None:
