@@ -27,7 +27,7 @@ import torch
 from benchmarks import rehearsal
 from benchmarks.devices import Device, add_device
 from benchmarks.servers import ONE_GPU, SHARED_GPU
-from tests.support.job_files import Settings, set_fields
+from tests.support.job_files import Settings, set_fields, with_fixed_defaults
 from tests.support.real_shapes import write_policy
 
 from gvm_api.spec import API_VERSION, KIND
@@ -188,7 +188,7 @@ def manifest(model: Path | str, device: Device, *, is_trained: bool) -> dict[str
         spec["dataset"]["promptTemplate"] = "{prompt} Put your final answer within \\boxed{}."
     if device == "cuda":
         set_fields(spec, {"rollout.resources": ONE_GPU, "rollout.engineArgs": SHARED_GPU, "learner.resources": ONE_GPU})
-    return {"apiVersion": API_VERSION, "kind": KIND, "metadata": {"name": "gpu"}, "spec": spec}
+    return {"apiVersion": API_VERSION, "kind": KIND, "metadata": {"name": "gpu"}, "spec": with_fixed_defaults(spec)}
 
 
 def device_name(device: str) -> str:

@@ -119,7 +119,8 @@ def job(case: Case, policy: Path) -> JobSpec:
     return JobSpec.model_validate(
         {
             "model": {"path": str(policy), "dtype": case.dtype, "lora": {} if case.norms == "adapter" else None},
-            "allocation": two_stage if case.norms else {},
+            "allocation": two_stage if case.norms else {"policy": "gvm"},
+            "algorithm": {"name": "raftpp", "promptsPerIteration": 1024},
             "dataset": {"path": "none", "maxPromptTokens": PROMPT_TOKENS},
             "rollout": {"maxResponseTokens": case.micro_batch_tokens // NUM_SEQUENCES - PROMPT_TOKENS},
             "learner": {

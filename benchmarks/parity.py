@@ -68,7 +68,12 @@ class _FaultySync(FilesystemWeightSync):
 
 def _job(model: str) -> GVMTrainingJob:
     manifest = read_job(_ROOT / "examples/reverse.yaml")
-    settings = {"model.path": model, "model.dtype": "bfloat16", "algorithm.name": "raft", "evaluation": {}}
+    settings = {
+        "model.path": model,
+        "model.dtype": "bfloat16",
+        "algorithm.name": "raft",
+        "evaluation": {"datasets": []},
+    }
     paths = {"dataset.path": str(_ROOT / manifest["spec"]["dataset"]["path"]), "weightSync.backend": "filesystem"}
     set_fields(manifest["spec"], settings | paths)
     return GVMTrainingJob.model_validate(manifest)

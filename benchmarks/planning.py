@@ -117,7 +117,12 @@ def _uncovered(whole: Interval, parts: Sequence[Interval]) -> float:
 def _job_for_stand_ins(file: Path, folder: Path, num_iterations: int) -> Path:
     job = read_job(file)
     sizes = {"algorithm.maxIterations": num_iterations, "learner.processesPerNode": 1, "rollout.replicas": 1}
-    without = {"evaluation": {}, "rollout.resources": {}, "learner.resources": {}, "rollout.colocate": False}
+    without = {
+        "evaluation": {"datasets": []},
+        "rollout.resources": {},
+        "learner.resources": {},
+        "rollout.colocate": False,
+    }
     set_fields(
         job["spec"], sizes | without | {"reward": {"type": "regex", "pattern": stand_ins.ACCEPTED, "workers": 1}}
     )

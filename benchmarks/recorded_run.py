@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 import numpy as np
-from tests.support.job_files import Settings, read_job
+from tests.support.job_files import Settings, read_job, with_fixed_defaults
 
 from gvm_allocator.allocation.arrays import FloatArray
 from gvm_api.load import validate_job
@@ -79,7 +79,7 @@ def main() -> None:
     print(f"| {' | '.join(titles)} |\n|{'---|' * len(titles)}")
     for name in (name for name in ROWS if any(text in name for text in options.only)):
         row, job = ROWS[name], read_job(_EXAMPLE)
-        job["spec"] |= row.settings
+        job["spec"] = with_fixed_defaults(job["spec"] | row.settings)
         jobs = [SimulatedJob(label=name, spec=validate_job(job).spec)]
         gains = simulate_jobs(jobs, rates, seeds=range(options.seeds), pool=row.pool, known=row.known).gains[name]
         cells = [f"{gain.mean:.2f} ± {gain.deviation or 0:.2f}" for gain in gains.values()]

@@ -98,6 +98,7 @@ def _measure(side: str, model: str, num_examples: int, num_tokens: int) -> dict[
                 "dataset": {"path": str(folder / "train.jsonl")},
                 "rollout": {"maxResponseTokens": round(1.25 * num_tokens)},
                 "algorithm": {"promptsPerIteration": 1, "updatesPerIteration": 1},
+                "evaluation": {"datasets": []},
                 "sft": {"dataset": {"path": str(file)}, "steps": num_examples, "batchSize": 1},
             }
         )

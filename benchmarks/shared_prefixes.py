@@ -28,7 +28,7 @@ def measure(options: argparse.Namespace, *, shares: bool) -> tuple[float, float,
         {
             "model": {"path": options.model},
             "dataset": {"path": "unused", "maxPromptTokens": options.prompt},
-            "algorithm": {"name": "grpo"},
+            "algorithm": {"name": "grpo", "promptsPerIteration": 1024},
             "allocation": {"policy": "gvm_select", "measureVariance": False},
             "rollout": {"maxResponseTokens": options.response},
             "learner": {"microBatchTokens": options.group_size * (options.prompt + options.response)},

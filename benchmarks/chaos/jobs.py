@@ -70,7 +70,7 @@ _SCHEDULES: dict[str, Spec] = {
     },
     # As in the GPU examples: GRPO with gvm_auto and predicted rates, and the servers sample while the learner trains.
     "gvm_auto": {
-        "algorithm": {"name": "grpo", "promptsPerIteration": 96, "maxStaleness": 1},
+        "algorithm": {"name": "grpo", "baseline": "group", "promptsPerIteration": 96, "maxStaleness": 1},
         "allocation": {"policy": "gvm_auto"},
         "learner": {"zeroStage": 0},
     },

@@ -12,12 +12,16 @@ from collections.abc import Sequence
 from pathlib import Path
 from statistics import median
 
+from tests.support.job_files import with_fixed_defaults
+
 from gvm_api.figures.health.collapse import COLLAPSED
 from gvm_api.figures.health.judgement import findings
 from gvm_api.iteration import IterationRecord
 from gvm_api.spec import JobSpec
 
-_SPEC = JobSpec.model_validate({"model": {"path": "m"}, "dataset": {"path": "d"}, "allocation": {"policy": "uniform"}})
+_SPEC = JobSpec.model_validate(
+    with_fixed_defaults({"model": {"path": "m"}, "dataset": {"path": "d"}, "allocation": {"policy": "uniform"}})
+)
 
 
 def first_alarm(lines: Sequence[IterationRecord]) -> int | None:

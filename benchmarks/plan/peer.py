@@ -2,6 +2,7 @@
 
 from dataclasses import replace
 
+from tests.support.job_files import with_fixed_defaults
 from tests.support.public_configs import CONFIGS
 
 from gvm_api import yaml_format
@@ -55,4 +56,4 @@ def _on_all_gpus(num_gpus: int, num_samples: int, settings: list[str]) -> GVMTra
         },
     }
     header = {"apiVersion": "gvm.rlhflow.dev/v1alpha1", "kind": "GVMTrainingJob", "metadata": {"name": "peer"}}
-    return validate_job(apply_overrides({**header, "spec": spec}, settings))
+    return validate_job(apply_overrides({**header, "spec": with_fixed_defaults(spec)}, settings))

@@ -10,6 +10,7 @@ from dataclasses import dataclass
 from functools import cached_property
 from pathlib import Path
 
+from tests.support.job_files import with_fixed_defaults
 from tests.support.public_configs import CONFIGS
 
 from gvm_api.cost import Prices
@@ -116,7 +117,7 @@ class Record:
             "storage": {"accessModes": ["ReadWriteMany"]},
         }
         header = {"apiVersion": "gvm.rlhflow.dev/v1alpha1", "kind": "GVMTrainingJob", "metadata": {"name": "record"}}
-        return validate_job({**header, "spec": spec}).spec
+        return validate_job({**header, "spec": with_fixed_defaults(spec)}).spec
 
 
 def read_records() -> list[Record]:

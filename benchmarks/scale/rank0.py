@@ -108,7 +108,7 @@ def write_job(folder: Path, model: str, num_prompts: int) -> Path:
         "allocation": {"policy": "uniform", "samplesPerPrompt": 8, "measureVariance": False},
         "rollout.maxResponseTokens": instant_servers.MOST_TOKENS,
         "learner.microBatchTokens": 2 * instant_servers.MOST_TOKENS,
-        "evaluation": {},
+        "evaluation": {"datasets": []},
     }
     set_fields(job["spec"], changes)
     (folder / "job.yaml").write_text(yaml_format.dump(job))

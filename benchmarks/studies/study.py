@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, Literal, NamedTuple
 
-from tests.support.job_files import Settings, set_fields
+from tests.support.job_files import Settings, set_fields, with_fixed_defaults
 
 from gvm_api.spec import API_VERSION, KIND
 
@@ -116,7 +116,7 @@ class Study:
         elif trial.iterations > usual:  # curves are flat by then
             settings["evaluation.everyIterations"] = max(usual // 2, 1)
         set_fields(spec, settings)
-        text = json.dumps(spec)
+        text = json.dumps(with_fixed_defaults(spec))
         for name, value in {"$TASK": folder / self.task, "$SPLIT": trial.split, "$SEED": trial.seed}.items():
             text = text.replace(name, json.dumps(str(value))[1:-1])
         return {"apiVersion": API_VERSION, "kind": KIND, "metadata": {"name": self.name}, "spec": json.loads(text)}

@@ -54,6 +54,11 @@ def _check_known(prompt_id: str, accepted: float, samples: float) -> None:
         )
 
 
+def _with_policy(allocation: Any) -> Any:
+    """A client's loop is written for its policy, so this default does not follow that of jobs."""
+    return {"policy": "gvm"} | allocation if isinstance(allocation, dict) else allocation
+
+
 def _with_parity_of_first_release(allocation: Any) -> Any:
     """Release 0.1.0 had `parity: reference` with policy gvm, which is gvm_paper now."""
     is_reference = isinstance(allocation, dict) and allocation.get("parity") == "reference"
@@ -65,8 +70,8 @@ def _with_parity_of_first_release(allocation: Any) -> Any:
 class RegisterJob(Contract):
     """A job's allocation policy and budget."""
 
-    allocation: Annotated[AllocationSpec, BeforeValidator(_with_parity_of_first_release)]
-    """The policy and its settings."""
+    allocation: Annotated[AllocationSpec, BeforeValidator(_with_parity_of_first_release), BeforeValidator(_with_policy)]
+    """The policy and its settings. Unlike in a job file, an unset policy is gvm."""
 
     family: Family | None = None
     """How the samples will be used, as in `RulesRequest`. Later requests need not repeat the family. A policy that does

@@ -174,7 +174,7 @@ EPISODES = {
     "allocation": {"policy": "gvm_auto", "samplesPerPrompt": 1},
     "rollout.maxResponseTokens": 112,
     "learner.learningRate": 1e-5,
-    "evaluation": {},
+    "evaluation": {"datasets": []},
     "storage.keepLast": 2,
 }
 

@@ -60,7 +60,7 @@ def folder(tmp_path_factory):
         "dataset": {"path": "sums.jsonl", "maxPromptTokens": 32},
         "algorithm": {"name": "grpo", "maxIterations": 1, "promptsPerIteration": 40, "updatesPerIteration": 1},
         "allocation": {"policy": "uniform", "samplesPerPrompt": 2},
-        "evaluation": {},
+        "evaluation": {"datasets": []},
     }
     for name, changes in CASES.items():
         job = read_job(RAFT_JOB)

@@ -15,7 +15,7 @@ from gvm_api.run_directory import RunDirectory
 from gvm_trainer.weight_sync.parity import ParityCheck
 
 RUN = RunDirectory(Path("runs/sums"))
-JOB = {"algorithm.maxIterations": 5, "storage.checkpointEveryIterations": 1, "evaluation": {}}
+JOB = {"algorithm.maxIterations": 5, "storage.checkpointEveryIterations": 1, "evaluation": {"datasets": []}}
 
 
 @pytest.fixture

@@ -138,7 +138,11 @@ BAD: list[tuple[Changes, str, str]] = [
     ({"spec/evaluation": {"datasets": [_SET | {"passAt": [2]}]}}, "spec.evaluation.datasets[]", "passAt"),
     ({"spec/evaluation": {"stop": {"patience": 1}}}, "spec.evaluation", "stop needs"),
     ({"spec/evaluation": {"datasets": [_SET], "stop": {}}}, "spec.evaluation.stop", "or patience"),
-    ({"spec/evaluation": {"datasets": [_SET], "stop": {"atReward": 0}}}, "spec.evaluation", "another metric"),
+    (
+        {"spec/evaluation": {"datasets": [_SET], "metric": "accuracy", "stop": {"atReward": 0}}},
+        "spec.evaluation",
+        "another metric",
+    ),
     (
         {"spec/evaluation": {"datasets": [_SET], "metric": "reward", "stop": {"atAccuracy": 1}}},
         "spec.evaluation",

@@ -14,6 +14,33 @@ Settings = dict[str, Any]
 RAFT_JOB = Path(__file__).with_name("raft_job.yaml")
 """The arithmetic task with RAFT++, replay and policy gvm, from which many tests and benchmarks derive their jobs."""
 
+_MEASURED_WITH: dict[str, dict[str, Any]] = {
+    "algorithm": {
+        "name": "raftpp",
+        "baseline": "group",
+        "promptsPerIteration": 1024,
+        "updatesPerIteration": 4,
+        "maxStaleness": 0,
+    },
+    "allocation": {"policy": "gvm"},
+    "learner": {
+        "learningRate": 1e-6,
+        "warmupSteps": 0,
+        "adamEpsilon": 1e-8,
+        "gradientCheckpointing": False,
+        "microBatchTokens": 16384,
+        "stopOnCollapse": False,
+    },
+    "reward": {"acceptThreshold": 1.0},
+    "evaluation": {"datasets": [], "metric": "accuracy"},
+}
+
+
+def with_fixed_defaults(spec: dict[str, Any]) -> dict[str, Any]:
+    """A spec that states the defaults of 0.12.0, with which hashes and published figures were measured."""
+    fixed = copy.deepcopy(_MEASURED_WITH) | ({"sft": {"learningRate": 2e-5}} if spec.get("sft") else {})
+    return spec | {name: fields | spec.get(name, {}) for name, fields in fixed.items()}
+
 
 def read_job(file: Path) -> dict[str, Any]:
     """A job file as `gvm` reads it, but without validation or defaults."""

@@ -34,7 +34,7 @@ def tokenizer_with(template: str = "qwen2_5", special: Sequence[str] = ("<|im_st
 
 def spec_with(environment: dict[str, Any], **sections: Any) -> JobSpec:
     usual = {"model": {"path": "policy"}, "dataset": {"path": "train.jsonl", "maxPromptTokens": 4096}}
-    return JobSpec.model_validate(usual | {"environment": environment} | sections)
+    return JobSpec.model_validate(usual | {"environment": environment, "evaluation": {"datasets": []}} | sections)
 
 
 def prompt_of(tokenizer: Any, question: str = "Go.", **row: Any) -> Prompt:

@@ -46,6 +46,7 @@ def spec_of(rows, changes=None):
         "spec/sft": {"dataset": {"path": "sft.jsonl"}, "steps": 20, "batchSize": 1},
         "spec/algorithm": {"promptsPerIteration": 1, "updatesPerIteration": 1},
         "spec/reward/type": "exact",
+        "spec/evaluation/datasets": [],
     }
     return validate_job(job_with(job | (changes or {}))).spec
 

@@ -51,6 +51,8 @@ def all_but_seed(run: Run) -> Settings:
 def _settings(run: Run) -> Iterator[tuple[str, Affects, object]]:
     """Each run has its own copy of another job's model, so its name and its weights are compared instead."""
     for key, affects, value in changes.settings(run.job.spec):
+        if key == "algorithm.samplesPerIteration":  # it only restates promptsPerIteration × samplesPerPrompt
+            continue
         source = JobModel.copied_to(value) if f"spec.{key}" in MODEL_PATHS else None
         model = run.inputs.models.get(f"spec.{key}") if run.inputs else None
         weights = f" ({(model.adapter or model.weights)[:6]})" if model else ""

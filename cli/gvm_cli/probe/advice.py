@@ -7,6 +7,7 @@ from gvm_api.job_file.recommended import MIN_VISITS, POLICY
 from gvm_api.job_file.small_data import fitted
 from gvm_api.job_file.training_warnings import allocation_advice
 from gvm_api.load import InvalidJobError, validate_job
+from gvm_api.paths import is_stated
 from gvm_api.spec import GVMTrainingJob, JobSpec
 from gvm_api.spec.training import MAX_PROMPTS
 from gvm_api.trial import Forecast, Interval, Probe
@@ -56,6 +57,7 @@ def advise(job: GVMTrainingJob, probe: Probe) -> Advice:
     }
     further: dict[tuple[str, str, str | float | None], bool] = {
         ("algorithm", "weights", "prompt_mean"): policy == "gvm" and algorithm.weights == "token_mean",
+        ("algorithm", "samplesPerIteration", None): is_stated(job.spec, "algorithm.samplesPerIteration"),
         ("allocation", "cost", "total"): policy == "gvm",
         ("allocation", "schedule", "sequential"): allocation.schedule != "sequential",
         ("allocation", "parity", "none"): allocation.parity != "none",

@@ -16,6 +16,8 @@ from gvm_api.job_file import changes
 from gvm_api.spec import GVMTrainingJob, JobSpec
 
 ANNOTATION = "gvm.rlhflow.dev/baseline"
+_BATCH = "spec.algorithm.samplesPerIteration"
+"""It only restates promptsPerIteration × samplesPerPrompt, which are compared."""
 
 
 class Point(BaseModel):
@@ -78,7 +80,7 @@ def _digest(name: str) -> str:
 def differences(first: JobSpec, second: JobSpec) -> list[str]:
     """The fields in which two jobs differ, except those that do not matter for a comparison at equal tokens."""
     is_stretched = first.learner.learning_rate_schedule != "constant"  # over the run's length
-    exceptions = {"spec.algorithm.seed": False, "spec.algorithm.maxIterations": is_stretched}
+    exceptions = {"spec.algorithm.seed": False, "spec.algorithm.maxIterations": is_stretched, _BATCH: False}
     return sorted(
         change.field.removeprefix("spec.")
         for change in changes.differences(first, second)

@@ -15,6 +15,7 @@ from gvm_allocator.allocation.policies import check_policy
 from gvm_api import yaml_format
 from gvm_api.base import SpecPart
 from gvm_api.load import InvalidJobError, validate_job
+from gvm_api.paths import value_at
 from gvm_api.spec import API_VERSION, KIND, AlgorithmSpec, AllocationSpec, GVMTrainingJob, JobSpec
 from gvm_api.spec.policies import policies_with
 
@@ -24,10 +25,13 @@ _SECTIONS: Mapping[str, type[SpecPart]] = {"algorithm": AlgorithmSpec, "allocati
 _EFFECTIVE = ("name", "promptsPerIteration", "updatesPerIteration", "maxIterations", "seed")
 """Fields of `algorithm` that a simulation uses, or checks others by."""
 _DEFAULTS: Mapping[str, Fields] = {
-    "algorithm": {"maxIterations": 20, "updatesPerIteration": 1},  # a simulation makes a single step
-    "allocation": {"samplesPerPrompt": 1, "maxSamples": 8},
+    # A simulation makes a single step.
+    "algorithm": {"name": "raftpp", "promptsPerIteration": 1024, "maxIterations": 20, "updatesPerIteration": 1},
+    "allocation": {"policy": "gvm", "samplesPerPrompt": 1, "maxSamples": 8},
 }
 """Defaults of a simulation without a job file, where they differ from the spec's."""
+_SHARED = ("algorithm.name", "algorithm.promptsPerIteration", "allocation.policy", "allocation.samplesPerPrompt")
+"""Their defaults depend on each other, but all policies are compared with the job's algorithm and budget."""
 _POOLED_INSTEAD = (
     "a pilot with a fixed weight cannot be simulated, so this is pilotReuse pooled with gradNorm.source lagged, which "
     "also trains on the pilot."
@@ -52,8 +56,10 @@ def base_manifest(job: GVMTrainingJob | None, options: Mapping[str, Any]) -> Fie
     spec: Fields = {"model": {"path": "simulated"}, "dataset": {"path": "simulated"}, **deepcopy(dict(_DEFAULTS))}
     if job is not None:
         spec = job.spec.model_dump(mode="json", by_alias=True, exclude_unset=True)
-        # Its default depends on the policy, but all policies have the same budget.
-        spec.setdefault("allocation", {}).setdefault("samplesPerPrompt", job.spec.allocation.samples_per_prompt)
+        spec.get("algorithm", {}).pop("samplesPerIteration", None)
+        for path in _SHARED:
+            section, name = path.split(".")
+            spec.setdefault(section, {})[name] = value_at(job.spec, path)
     manifest = {"apiVersion": API_VERSION, "kind": KIND, "metadata": {"name": "simulated"}, "spec": spec}
     for name, value in options.items():
         _set_field(manifest, name, value, of="--" + name)
@@ -99,7 +105,7 @@ def uniform_job(manifest: Fields) -> list[SimulatedJob]:
 
 def policy_name(manifest: Fields) -> str:
     """The name of the policy in the manifest."""
-    return str(manifest["spec"].get("allocation", {}).get("policy", AllocationSpec().policy))
+    return str(manifest["spec"]["allocation"]["policy"])
 
 
 def _job(manifest: Fields, text: str) -> SimulatedJob:
@@ -203,8 +209,7 @@ def _in_whole_samples(manifest: Fields) -> Fields | None:
     """
     allocation, algorithm = (manifest["spec"].get(section, {}) for section in ("allocation", "algorithm"))
     size, pilot = allocation.get("samplesPerPrompt"), allocation.get("pilotSamples", AllocationSpec().pilot_samples)
-    width = algorithm.get("promptsPerIteration", AlgorithmSpec().prompts_per_iteration)
-    is_raft = algorithm.get("name", AlgorithmSpec().name) in ("raft", "raftpp")
+    width, is_raft = algorithm["promptsPerIteration"], algorithm["name"] in ("raft", "raftpp")
     fewest = 1 if is_raft or algorithm.get("baseline", "group") != "group" else 2
     if allocation.get("policy") == "gvm_paper" and isinstance(pilot, int):
         fewest = max(fewest, 2 * pilot)
@@ -218,8 +223,7 @@ def _in_whole_samples(manifest: Fields) -> Fields | None:
 
 
 def _budget_remarks(text: str, spec: JobSpec, asked: Fields) -> list[str]:
-    width = asked["spec"].get("algorithm", {}).get("promptsPerIteration", AlgorithmSpec().prompts_per_iteration)
-    if spec.algorithm.prompts_per_iteration == width:
+    if spec.algorithm.prompts_per_iteration == asked["spec"]["algorithm"]["promptsPerIteration"]:
         return []
     return [
         f"{text}: spends the same budget as whole samples, {spec.allocation.samples_per_prompt:g} on each of "

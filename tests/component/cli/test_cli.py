@@ -19,6 +19,7 @@ import yaml
 from cluster_in_memory import new_job
 from tests.support.job_files import RAFT_JOB
 from typer.testing import CliRunner
+from validate_output import without_defaults
 
 from gvm_api import yaml_format
 from gvm_cli.main import COMMANDS, app
@@ -157,7 +158,7 @@ def wait_until(is_so: Callable[[], bool]) -> None:
 
 def test_validate_says_ok_and_names_the_job() -> None:
     result = CliRunner().invoke(app, ["validate", str(EXAMPLE)])
-    assert (result.exit_code, result.stdout) == (0, f"{EXAMPLE}: OK (arithmetic)\n")
+    assert (result.exit_code, without_defaults(result.stdout)) == (0, f"{EXAMPLE}: OK (arithmetic)\n")
 
 
 @pytest.mark.slow

@@ -6,6 +6,7 @@ from typing import Any
 import pytest
 from kubernetes.utils import parse_quantity
 from typer.testing import CliRunner
+from validate_output import without_defaults
 
 from gvm_allocator.allocation.rounds.policy import first_size
 from gvm_api import yaml_format
@@ -55,7 +56,7 @@ def test_example_list_is_complete_and_job_names_are_unique() -> None:
 def test_an_example_begins_with_what_it_shows_and_passes_gvm_validate(path: Path) -> None:
     assert path.read_text().startswith("# ")
     result = CliRunner().invoke(app, ["validate", str(path)])
-    assert (result.exit_code, result.stdout) == (0, f"{path}: OK ({load_job(path).metadata.name})\n")
+    assert (result.exit_code, without_defaults(result.stdout)) == (0, f"{path}: OK ({load_job(path).metadata.name})\n")
     remarks = [line for line in result.stderr.splitlines() if not line.startswith("gvm: advice: ")]
     is_recommended = path.parent.name == "examples" and load_job(path).spec.learner.resources.num_gpus
     assert not (is_recommended and "advice" in result.stderr)

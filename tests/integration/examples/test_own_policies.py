@@ -16,6 +16,7 @@ import pytest
 import yaml
 from tests.support.job_files import RAFT_JOB
 from typer.testing import CliRunner
+from validate_output import without_defaults
 
 from gvm_allocator.allocation.policies import Block, Decision, Policy, check_policy, get_policy
 from gvm_allocator.allocation.policies.checking import decide
@@ -107,7 +108,7 @@ def test_the_example_s_job_is_valid_once_it_is_installed(install: Install, tmp_p
     assert "policy 'least_seen' is neither built in nor installed here" in before.stderr
     example(install)
     after = CliRunner().invoke(command_line, ["validate", str(file)])
-    assert (after.exit_code, after.stdout) == (0, f"{file}: OK (arithmetic)\n")
+    assert (after.exit_code, without_defaults(after.stdout)) == (0, f"{file}: OK (arithmetic)\n")
 
 
 @pytest.mark.parametrize("command", ["validate", "run"])
@@ -251,7 +252,7 @@ def block(family_of_it: str = "raft") -> Block:
     m = 3
     return Block(
         prompt_ids=("a", "b", "c"),
-        allocation=AllocationSpec(max_samples=8, samples_per_prompt=2),
+        allocation=AllocationSpec(policy="gvm", max_samples=8, samples_per_prompt=2),
         family=family_of_it,  # type: ignore[arg-type]
         asked=6.0,
         budget=6.0,

@@ -89,7 +89,8 @@ def job(**sections):
     from gvm_api.spec import JobSpec
 
     algorithm = {"promptsPerIteration": 1, "updatesPerIteration": 1}
-    return JobSpec.model_validate({"model": {"path": "policy"}, "algorithm": algorithm} | sections)
+    usual = {"model": {"path": "policy"}, "algorithm": algorithm, "evaluation": {"datasets": []}}
+    return JobSpec.model_validate(usual | sections)
 
 
 @cache

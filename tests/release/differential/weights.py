@@ -17,7 +17,7 @@ from contextlib import redirect_stdout
 from pathlib import Path
 from typing import Any
 
-from tests.support.job_files import RAFT_JOB, Settings, read_job, set_fields
+from tests.support.job_files import RAFT_JOB, Settings, read_job, set_fields, with_fixed_defaults
 
 from gvm_api import yaml_format
 from gvm_api.load import load_job
@@ -29,7 +29,7 @@ _SMALL: Settings = {
     "dataset.limit": 192,
     "reward.workers": 1,
     "algorithm": {"promptsPerIteration": 128, "updatesPerIteration": 2, "replay": {"responsesPerIteration": 0}},
-    "evaluation": {},
+    "evaluation": {"datasets": []},
 }
 _SELECT: Settings = {
     "algorithm.name": "grpo",
@@ -131,6 +131,7 @@ def _hashes(name: str, folder: Path) -> dict[str, str]:
     job, job_file, run_dir = read_job(RAFT_JOB), folder / "job.yaml", folder / "run"
     set_fields(job["spec"], _SMALL)
     set_fields(job["spec"], JOBS[name])
+    job["spec"] = with_fixed_defaults(job["spec"])
     if "knownRates" in job["spec"]["allocation"]:
         job["spec"]["dataset"]["path"] = str(_with_rates(Path(job["spec"]["dataset"]["path"]), folder))
     for num_iterations in (ITERATIONS // 2, ITERATIONS) if name in _RESUMED else (ITERATIONS,):

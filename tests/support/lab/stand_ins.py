@@ -51,7 +51,7 @@ def write_job(folder: Path, *, policy: str = "gvm", checkpoint_every: int = 2, *
     spec["reward"] = {"type": "regex", "pattern": ACCEPTED, "workers": 1}
     spec["algorithm"] |= {"promptsPerIteration": 16, "updatesPerIteration": UPDATES} | algorithm
     spec["allocation"] |= {"policy": policy, "samplesPerPrompt": 1}
-    spec["evaluation"] = {}
+    spec["evaluation"] = {"datasets": []}
     spec["storage"] = {"checkpointEveryIterations": checkpoint_every}
     file = folder / "job.yaml"
     file.write_text(yaml.safe_dump(job))

@@ -27,7 +27,7 @@ SOLVING = {
     "allocation": {"policy": "uniform", "samplesPerPrompt": 1, "measureVariance": False},
     "rollout.maxResponseTokens": 44,
     "learner.stopOnCollapse": True,
-    "evaluation": {},
+    "evaluation": {"datasets": []},
 }
 """The settings for a model that solves most sums, and so has something to lose."""
 _POLICY = ARITHMETIC / "policy"

@@ -137,7 +137,9 @@ def test_variance_meter_matches_the_actual_error_of_raft_blocks(noise: float, me
     shown, had = np.zeros(3), np.zeros(2)
     for seed in range(4):
         world, posterior = World(num_prompts=2000, noise=noise, seed=seed), Posterior()
-        spec = AllocationSpec(samples_per_prompt=mean_size, max_samples=16, prior=FIXED_PRIOR, memory=1000.0)
+        spec = AllocationSpec(
+            policy="gvm", samples_per_prompt=mean_size, max_samples=16, prior=FIXED_PRIOR, memory=1000.0
+        )
         budget = mean_size * 2000
         for iteration in (1, 2, 3):
             _, before, _, _ = block(world, posterior, spec, "raft", budget=budget, iteration=iteration)
@@ -167,7 +169,7 @@ def test_variance_meter_matches_the_actual_error_of_a_leave_one_out_block(noise:
 
 
 def test_block_without_gradient_pairs_has_no_realised_variance() -> None:
-    posterior, spec = Posterior(), AllocationSpec()
+    posterior, spec = Posterior(), AllocationSpec(policy="gvm")
     outcome = PromptOutcome(id="a", num_samples=1, num_accepted=1)
     posterior.observe(
         ObserveRequest(iteration=1, key="main", stage="main", policy_version=0, outcomes=(outcome,)), spec
@@ -190,7 +192,7 @@ def test_block_without_gradient_pairs_has_no_realised_variance() -> None:
 
 def test_prompts_that_were_left_out_count_with_their_whole_gradient() -> None:
     world, posterior = World(num_prompts=2000, noise=0.2, seed=9), Posterior()
-    spec = AllocationSpec(samples_per_prompt=1.0, max_samples=8, prior=FIXED_PRIOR)
+    spec = AllocationSpec(policy="gvm", samples_per_prompt=1.0, max_samples=8, prior=FIXED_PRIOR)
     rules, answer, error, _ = block(world, posterior, spec, "raft", budget=500.0, iteration=1)
     assert sum(first == 0 for first in rules.first_rounds) > 1000
     assert answer.realised_variance * 2000 * SQUARE == pytest.approx(error, rel=0.08)
@@ -198,7 +200,7 @@ def test_prompts_that_were_left_out_count_with_their_whole_gradient() -> None:
 
 def test_moments_of_an_older_policy_count_less() -> None:
     world, posterior = World(num_prompts=300, noise=0.2, seed=9), Posterior()
-    spec = AllocationSpec(samples_per_prompt=4.0, prior=FIXED_PRIOR, discount=0.5)
+    spec = AllocationSpec(policy="gvm", samples_per_prompt=4.0, prior=FIXED_PRIOR, discount=0.5)
     block(world, posterior, spec, "raft", budget=1200.0, iteration=1)
     now, _ = posterior.pair_sums(None, spec, policy_version=0)
     later, _ = posterior.pair_sums(None, spec, policy_version=3)

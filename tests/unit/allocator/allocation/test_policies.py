@@ -100,7 +100,7 @@ def seen(num: int = 300) -> Posterior:
     for version in (1, 2):
         posterior.observe(
             observed({f"p{i}": (4, int(generator.binomial(4, p[i]))) for i in range(num) if i % 6}, version=version),
-            AllocationSpec(),
+            AllocationSpec(policy="gvm"),
         )
     return posterior
 
@@ -311,7 +311,7 @@ def test_greso_adapts_its_probabilities_to_the_latest_visits() -> None:
 
 
 def test_streak_counts_consecutive_visits_with_uniform_verdicts() -> None:
-    posterior, spec = Posterior(), AllocationSpec()
+    posterior, spec = Posterior(), AllocationSpec(policy="gvm")
     runs = {"solved": [(4, 4), (4, 4), (2, 2)], "turned": [(4, 4), (4, 0)], "mixed": [(4, 4), (4, 1)], "once": [(4, 0)]}
     for version in range(3):
         now = {name: visits[version] for name, visits in runs.items() if version < len(visits)}
@@ -322,7 +322,7 @@ def test_streak_counts_consecutive_visits_with_uniform_verdicts() -> None:
 
 
 def test_late_observation_counts_towards_the_same_visit() -> None:
-    posterior, spec = Posterior(), AllocationSpec()
+    posterior, spec = Posterior(), AllocationSpec(policy="gvm")
     posterior.observe(observed({"p": (2, 2)}, version=0), spec)
     posterior.observe(observed({"p": (2, 2)}, version=1), spec)
     assert posterior.num_alike(["p"]).tolist() == [2]

@@ -24,7 +24,7 @@ from gvm_api.wire import (
 )
 
 NOTHING = LedgerTotals(num_pilot=0, num_main=0, num_accepted=0, num_unjudged=0, num_tokens=0)
-SPEC = AllocationSpec(samples_per_prompt=0.5, max_samples=8)
+SPEC = AllocationSpec(policy="gvm", samples_per_prompt=0.5, max_samples=8)
 
 
 def request(num: int = 400, *, budget: float = 200.0, iteration: int = 1, **changes: object) -> RulesRequest:
@@ -88,7 +88,7 @@ def test_an_expected_rate_is_ignored_once_there_are_results_or_if_the_prior_is_f
     posterior = Posterior()
     posterior.observe(seen({f"p{i}": (2, 1) for i in range(400)}), SPEC)
     assert rules_after(posterior, expected_rate=0.1) == rules_after(posterior)
-    fixed = AllocationSpec(samples_per_prompt=0.5, max_samples=8, prior=PriorSpec(source="fixed"))
+    fixed = AllocationSpec(policy="gvm", samples_per_prompt=0.5, max_samples=8, prior=PriorSpec(source="fixed"))
     assert rules_after(Posterior(), fixed, expected_rate=0.1) == rules_after(Posterior(), fixed)
 
 
@@ -130,7 +130,7 @@ def test_rules_predict_a_smaller_error_than_uniform_sampling() -> None:
 
 
 def test_a_budget_in_tokens_draws_less_of_what_is_long() -> None:
-    spec = AllocationSpec(tokens_per_prompt=20.0, max_samples=8)
+    spec = AllocationSpec(policy="gvm", tokens_per_prompt=20.0, max_samples=8)
     posterior = Posterior()
     posterior.observe(seen({f"p{i}": (2, 1) for i in range(200)}, tokens=10), spec)
     posterior.observe(seen({f"p{i}": (2, 1) for i in range(200, 400)}, tokens=100), spec)
@@ -141,7 +141,7 @@ def test_a_budget_in_tokens_draws_less_of_what_is_long() -> None:
 
 
 def test_first_block_under_a_token_budget_uses_the_given_response_length() -> None:
-    spec = AllocationSpec(tokens_per_prompt=20.0, max_samples=8)
+    spec = AllocationSpec(policy="gvm", tokens_per_prompt=20.0, max_samples=8)
     rules = rules_after(Posterior(), spec, budget=8_000.0, response_tokens=40.0)
     assert sum(rules.expected_sizes) == pytest.approx(200, rel=0.05)
 
@@ -149,7 +149,7 @@ def test_first_block_under_a_token_budget_uses_the_given_response_length() -> No
 @pytest.mark.parametrize(("budget", "first_round"), [(30.0, 1), (160.0, 4)])
 def test_rounds_are_as_large_as_the_samples_that_a_budget_in_tokens_stands_for(budget: float, first_round: int) -> None:
     """At 40 tokens a response, 30 tokens for each prompt are 3/4 of a sample, and 160 are four."""
-    spec = AllocationSpec(tokens_per_prompt=budget, max_samples=8)
+    spec = AllocationSpec(policy="gvm", tokens_per_prompt=budget, max_samples=8)
     rules = rules_after(Posterior(), spec, budget=400 * budget, response_tokens=40.0)
     assert set(rules.first_rounds) - {0} == {first_round}
 
@@ -199,18 +199,22 @@ def test_a_run_of_blocks_spends_its_budget_to_a_percent(seed: int) -> None:
 
 
 def test_unspendable_budget_names_the_limiting_setting() -> None:
-    rules = rules_after(Posterior(), AllocationSpec(samples_per_prompt=2.0, max_samples=2), num=10, budget=50.0)
+    rules = rules_after(
+        Posterior(), AllocationSpec(policy="gvm", samples_per_prompt=2.0, max_samples=2), num=10, budget=50.0
+    )
     assert "10 prompts with up to 2 samples are expected to spend 20 samples of a budget of 50" in rules.bound
     assert rules.bound.endswith("lower samplesPerPrompt or raise maxSamples")
 
 
 def test_a_budget_beyond_first_accepted_responses_is_spent_on_more_of_them() -> None:
     """8 samples per prompt. Until the first accepted response they draw about two each."""
-    rules = rules_after(Posterior(), AllocationSpec(samples_per_prompt=8), budget=3200.0)
+    rules = rules_after(Posterior(), AllocationSpec(policy="gvm", samples_per_prompt=8), budget=3200.0)
     assert rules.bound == ""
     assert sum(rules.expected_sizes) == pytest.approx(3200, rel=0.02)
     assert max(map(len, rules.limits)) > 1
-    tight = rules_after(Posterior(), AllocationSpec(samples_per_prompt=0.75, measure_variance=False), budget=300.0)
+    tight = rules_after(
+        Posterior(), AllocationSpec(policy="gvm", samples_per_prompt=0.75, measure_variance=False), budget=300.0
+    )
     assert max(map(len, tight.limits)) == 1
 
 
@@ -242,7 +246,7 @@ def half_solved(num: int = 400) -> Posterior:
     return posterior
 
 
-SURE = AllocationSpec(samples_per_prompt=0.5, max_samples=8, discount=1.0, memory=1000.0)
+SURE = AllocationSpec(policy="gvm", samples_per_prompt=0.5, max_samples=8, discount=1.0, memory=1000.0)
 
 
 def test_samples_are_priced_for_the_measured_noise() -> None:
@@ -283,7 +287,7 @@ def test_some_prompts_draw_a_second_accepted_response_until_enough_pairs_are_mea
 
 def test_small_budget_draws_single_samples_and_occasional_pairs() -> None:
     """A prompt that fails is not asked again: there are enough others. The second samples are there to be compared."""
-    spec = AllocationSpec(max_samples=8)
+    spec = AllocationSpec(policy="gvm", max_samples=8)
     rules = rules_after(Posterior(), spec, num=4000, budget=2000.0)
     assert sum(rules.expected_sizes) == pytest.approx(2000, rel=0.05)
     assert set(rules.limits) == {()}
@@ -318,7 +322,7 @@ def most_drawn(rule: StoppingRule) -> int:
 
 @pytest.mark.parametrize("family", ["raft", "rloo"])
 def test_max_samples_of_a_rule_is_reachable(family: str) -> None:
-    spec, posterior = AllocationSpec(samples_per_prompt=4, max_samples=16), Posterior()
+    spec, posterior = AllocationSpec(policy="gvm", samples_per_prompt=4, max_samples=16), Posterior()
     posterior.observe(seen({f"p{i}": (8, i % 9) for i in range(400)}), spec)
     posterior.observe_gradients(pairs(400, noise=0.5), spec)
     rules = rules_after(posterior, spec, budget=3200.0, family=family)
@@ -381,7 +385,7 @@ def test_prompts_that_cannot_be_judged_soon_get_few_samples() -> None:
     """A tenth of the prompts, for example because the reward cannot read their reference answers."""
     posterior, spec, generator = (
         Posterior(),
-        AllocationSpec(samples_per_prompt=2, max_samples=8),
+        AllocationSpec(policy="gvm", samples_per_prompt=2, max_samples=8),
         np.random.default_rng(0),
     )
     rates = generator.beta(4.0, 0.5, size=200)

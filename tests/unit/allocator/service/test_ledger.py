@@ -91,17 +91,17 @@ def test_impossible_outcomes_are_refused(fields: dict[str, object], message: str
         PromptOutcome.model_validate({"id": "a", "num_samples": 8, **fields})
 
 
-TOKENS = AllocationSpec(tokens_per_prompt=30.0)
+TOKENS = AllocationSpec(policy="gvm", tokens_per_prompt=30.0)
 TWO_STAGE = AllocationSpec(policy="gvm_paper", schedule="two_stage")
 
 
 @pytest.mark.parametrize(
     ("before", "after", "budget"),
     [
-        (AllocationSpec(), AllocationSpec(samples_per_prompt=2), 512.0),
-        (AllocationSpec(), TOKENS, 9000.0),
-        (TOKENS, AllocationSpec(), 300.0),
-        (TWO_STAGE, AllocationSpec(), 300.0),
+        (AllocationSpec(policy="gvm"), AllocationSpec(policy="gvm", samples_per_prompt=2), 512.0),
+        (AllocationSpec(policy="gvm"), TOKENS, 9000.0),
+        (TOKENS, AllocationSpec(policy="gvm"), 300.0),
+        (TWO_STAGE, AllocationSpec(policy="gvm"), 300.0),
     ],
 )
 def test_changing_the_budget_unit_resets_the_balance_and_pacing(

@@ -262,7 +262,7 @@ def test_a_forgotten_job_can_be_registered_and_counted_anew(real_app: FastAPI) -
 
 def test_stopping_rules_from_the_real_allocator(real_app: FastAPI) -> None:
     async def ask(client: AllocatorClient) -> None:
-        await client.register(AllocationSpec(samples_per_prompt=1.0, max_samples=8), "raft")
+        await client.register(AllocationSpec(policy="gvm", samples_per_prompt=1.0, max_samples=8), "raft")
         request = wire.RulesRequest(
             iteration=1, key="rules", policy_version=0, prompt_ids=tuple("abcdefgh"), budget=8.0, seed=1
         )
@@ -310,7 +310,7 @@ def test_a_plan_that_cannot_be_made_says_why(real_app: FastAPI) -> None:
 def test_a_wrong_token_is_refused_at_once(tmp_path: Path) -> None:
     store = Store(tmp_path / "allocator.db")
     with pytest.raises(AllocatorError, match=r"refused, 401: .*bearer token"):
-        with_client(create_app(store, "another"), lambda client: client.register(AllocationSpec(), "raft"))
+        with_client(create_app(store, "another"), lambda client: client.register(AllocationSpec(policy="gvm"), "raft"))
     store.close()
 
 

@@ -14,7 +14,7 @@ from gvm_api.spec import AllocationSpec, PriorSpec
 from gvm_api.wire import ObserveRequest, PromptOutcome
 
 FloatArray = npt.NDArray[np.float64]
-SPEC = AllocationSpec(discount=1.0)
+SPEC = AllocationSpec(policy="gvm", discount=1.0)
 
 
 def visits(judged: FloatArray, accepted: FloatArray) -> Visits:
@@ -129,9 +129,11 @@ def test_prior_falls_back_to_the_population_when_predictions_are_missing_or_disa
     observe(unpredicted, 0, judged, accepted, None)
     assert believe(posterior, ()).prior == "population"
     assert believe(unpredicted, (0.5,)).prior == "population"
-    source = AllocationSpec(prior=PriorSpec(source="population"))
+    source = AllocationSpec(policy="gvm", prior=PriorSpec(source="population"))
     assert believe(posterior, (0.5,), source).prior == "population"
-    fixed = believe(posterior, (0.5,), AllocationSpec(prior=PriorSpec(source="fixed", accepted=1, rejected=3)))
+    fixed = believe(
+        posterior, (0.5,), AllocationSpec(policy="gvm", prior=PriorSpec(source="fixed", accepted=1, rejected=3))
+    )
     assert (fixed.prior, fixed.prior_strength, fixed.a.tolist()) == ("fixed", 4.0, [1.0])
     assert believe(Posterior(), (0.5,)).prior == "fixed", "nothing was observed at all"
 
@@ -150,7 +152,7 @@ def test_recent_predictions_outweigh_old_ones() -> None:
 def test_prompts_that_fail_and_are_sampled_again_do_not_make_predictions_look_too_low() -> None:
     """One sample a visit, and a prompt rests as soon as one is accepted: every prompt's last visit is a success."""
     random, posterior = np.random.default_rng(8), Posterior()
-    spec = AllocationSpec(discount=1.0, memory=1e9)
+    spec = AllocationSpec(policy="gvm", discount=1.0, memory=1e9)
     predicted = random.uniform(0.05, 0.95, 3000)
     p = random.beta(8.0 * predicted, 8.0 * (1.0 - predicted))
     left = np.arange(3000)
@@ -172,7 +174,7 @@ def test_prompts_that_fail_and_are_sampled_again_do_not_make_predictions_look_to
 def test_prompts_that_fail_and_are_sampled_again_do_not_make_the_population_look_too_easy() -> None:
     """As above, without predictions: the population is Beta(1, 1), and nearly all newest visits are successes."""
     random, posterior = np.random.default_rng(9), Posterior()
-    spec = AllocationSpec(discount=1.0, memory=1e9, prior=PriorSpec(source="population"))
+    spec = AllocationSpec(policy="gvm", discount=1.0, memory=1e9, prior=PriorSpec(source="population"))
     p, left = random.random(3000), np.arange(3000)
     for version in range(6):
         is_accepted = random.random(left.size) < p[left]
@@ -192,7 +194,7 @@ def test_prompts_that_fail_and_are_sampled_again_do_not_make_the_population_look
 
 def test_a_visit_is_recorded_with_what_was_known_before_it_and_one_without_a_verdict_is_not() -> None:
     posterior = Posterior()
-    spec = AllocationSpec(discount=0.5, memory=1e9)
+    spec = AllocationSpec(policy="gvm", discount=0.5, memory=1e9)
     seen = PromptOutcome(id="a", num_samples=4, num_accepted=2)
     told = PromptOutcome(id="a", num_samples=3, num_accepted=1, num_unjudged=1, predicted_rate=0.25)
     unjudged = PromptOutcome(id="b", num_samples=1, num_accepted=0, num_unjudged=1, predicted_rate=0.5)

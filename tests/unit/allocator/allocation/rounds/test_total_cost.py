@@ -21,7 +21,7 @@ SURE = np.array([1e7])
 
 
 def allocator_with(**allocation):
-    return InMemoryAllocator(AllocationSpec(**allocation))
+    return InMemoryAllocator(AllocationSpec(**{"policy": "gvm"} | allocation))
 
 
 def asking(budget=M / 4, **fields):
@@ -159,7 +159,7 @@ def test_a_small_source_that_is_not_worth_the_price_gets_an_equal_part_of_the_ex
 
 def test_sources_survive_the_database_and_a_snapshot(tmp_path) -> None:
     jobs, sources = Jobs(Store(tmp_path / "allocator.db")), ("easy", "long") * (M // 2)
-    jobs.register("j", AllocationSpec(measure_variance=False))
+    jobs.register("j", AllocationSpec(policy="gvm", measure_variance=False))
     jobs.observe("j", OF_THREE_SOURCES)
     jobs.restore("other", jobs.snapshot("j"))  # a restored job is read from the database
     assert jobs.rules("other", asking(sources=sources))[0] == rules_of(mixture(), sources=sources)

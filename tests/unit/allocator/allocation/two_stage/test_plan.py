@@ -328,7 +328,7 @@ def test_pooled_pilot_samples_count_towards_what_a_prompt_needs() -> None:
 
 
 def test_pooled_sizes_must_be_one_for_each_prompt() -> None:
-    allocation = AllocationSpec(**PAPER)
+    allocation = AllocationSpec(**{"policy": "gvm"} | PAPER)
     request = PlanRequest(
         iteration=0, key="main", policy_version=0, prompt_ids=("hard", "easy"), budget=16, pooled_sizes=(4,)
     )
