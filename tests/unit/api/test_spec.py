@@ -40,12 +40,12 @@ def problems_of(manifest: dict[str, Any]) -> list[str]:
 
 def test_a_minimal_job_takes_the_documented_defaults() -> None:
     spec = validate_job(MINIMAL).spec
-    assert spec.algorithm.name == "raftpp"
+    assert spec.algorithm.name == "grpo"
     assert spec.algorithm.weights == "prompt_mean"
-    assert (spec.allocation.policy, spec.allocation.samples_per_prompt) == ("gvm", 0.5)
+    assert (spec.allocation.policy, spec.allocation.samples_per_prompt) == ("gvm_auto", 0.5)
     assert spec.allocation.pilot_samples == 4
     assert (spec.allocation.alpha, spec.allocation.beta) == (1e-3, 2.0)
-    assert spec.learner.learning_rate == 1e-6
+    assert spec.learner.learning_rate == 1e-5
     assert (spec.dataset.max_prompt_tokens, spec.rollout.max_response_tokens) == (1024, 3072)
     assert spec.learner.micro_batch_tokens >= 1024 + 3072
     assert spec.run_policy.backoff_limit == 3
@@ -151,8 +151,8 @@ BAD_VALUES: list[tuple[str, Any, str, tuple[str, ...]]] = [
     ("spec/allocation", {"groupSize": 1}, "spec.allocation.groupSize", ("1", "greater than or equal to 2")),
     ("spec/allocation/policy", "my policy", "spec.allocation.policy", ("'my policy'", "match")),
     (
-        "spec/allocation/policy",
-        "bernoulli",
+        "spec",
+        MINIMAL["spec"] | {"algorithm": {"name": "raftpp"}, "allocation": {"policy": "bernoulli"}},
         "spec.allocation.policy",
         ("bernoulli does not work with raftpp: it is designed", "policy: gvm_auto, or algorithm.name: grpo"),
     ),
@@ -304,7 +304,12 @@ BAD_VALUES: list[tuple[str, Any, str, tuple[str, ...]]] = [
     ("spec/learner/adamBetas", [0.9, 1.0], "spec.learner.adamBetas[1]", ("1.0", "less than 1")),
     ("spec/learner/adamBetas", [0.9], "spec.learner.adamBetas[1]", ("is missing",)),
     ("spec/learner/zeroStage", 4, "spec.learner.zeroStage", ("4", "0, 1, 2 or 3")),
-    ("spec/learner/offloadActivations", True, "spec.learner.offloadActivations", ("set gradientCheckpointing: true",)),
+    (
+        "spec/learner",
+        {"offloadActivations": True, "gradientCheckpointing": False},
+        "spec.learner.offloadActivations",
+        ("set gradientCheckpointing: true",),
+    ),
     ("spec/learner/offload", "all", "spec.learner.offload", ("all needs learner.zeroStage 3, not 2", "offload: opt")),
     ("spec/learner/microBatchTokens", 4095, "spec.learner.microBatchTokens", ("4095", "raise it to 4096")),
     ("spec/learner/sharedMemory", "8 Gi", "spec.learner.sharedMemory", ("'8 Gi' is not a quantity", "16Gi")),
@@ -466,7 +471,7 @@ POSSIBLE = [
 
 @pytest.mark.parametrize(("name", "allocation"), POSSIBLE, ids=[name for name, _ in POSSIBLE])
 def test_a_possible_combination_is_accepted(name: str, allocation: dict[str, Any]) -> None:
-    validate_job(job_with(("spec/allocation", allocation)))
+    validate_job(job_with(("spec/allocation", {"policy": "gvm"} | allocation), ("spec/algorithm/name", "raftpp")))
 
 
 CROSSED = [
@@ -516,6 +521,7 @@ PILOT_REUSE = [
 def test_pilot_reuse_auto_is_always_a_sound_choice(
     allocation: dict[str, Any], algorithm: dict[str, Any], expected: str
 ) -> None:
+    allocation, algorithm = {"policy": "gvm"} | allocation, {"name": "raftpp"} | algorithm
     spec = validate_job(job_with(("spec/allocation", allocation), ("spec/algorithm", algorithm))).spec
     assert spec.pilot_reuse == expected
 

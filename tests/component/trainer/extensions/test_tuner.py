@@ -35,8 +35,17 @@ RESPONSES = {
 
 
 def job(**allocation):
-    allocation = {"cost": "total", "samplesPerPrompt": 0.25, "measureVariance": False, "maxSamples": 1} | allocation
-    parts = {"algorithm": {"promptsPerIteration": NUM_CONSIDERED}, "rollout": {"engineArgs": {"block-size": 8}}}
+    allocation = {
+        "policy": "gvm",
+        "cost": "total",
+        "samplesPerPrompt": 0.25,
+        "measureVariance": False,
+        "maxSamples": 1,
+    } | allocation
+    parts = {
+        "algorithm": {"name": "raftpp", "promptsPerIteration": NUM_CONSIDERED},
+        "rollout": {"engineArgs": {"block-size": 8}},
+    }
     return JobSpec.model_validate({"model": {"path": "m"}, "dataset": {"path": "d"}, "allocation": allocation, **parts})
 
 

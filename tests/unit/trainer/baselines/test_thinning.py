@@ -50,7 +50,7 @@ def test_the_expected_norm_follows_that_of_the_gradient_of_the_logits() -> None:
 
 def estimator(baseline: str, prices: Prices = DEAR_TRAINING, cost: str = "total") -> Estimator:
     spec = {"model": {"path": "m"}, "dataset": {"path": "d"}, "rollout": {"maxResponseTokens": 1}}
-    spec |= {"algorithm": {"name": "rloo", "baseline": baseline}, "allocation": {"cost": cost}}
+    spec |= {"algorithm": {"name": "rloo", "baseline": baseline}, "allocation": {"policy": "gvm", "cost": cost}}
     return build_estimator(JobSpec.model_validate(spec), prices=prices)
 
 

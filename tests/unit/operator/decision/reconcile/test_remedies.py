@@ -63,17 +63,12 @@ def label(cluster, queue):
     cluster.patch(*JOB, {"metadata": {"labels": {QUEUE: queue}}})
 
 
-@pytest.mark.parametrize(
-    "advice", ["change it back", "delete the job and its claim", "Retain, then create the job again"]
-)
+@pytest.mark.parametrize("advice", ["change it back", "delete the job and its claim"])
 def test_a_field_that_never_changes(cluster, operator, advice):
     start(cluster, operator, new_job)
     uid = cluster.get(*CLAIM)["metadata"]["uid"]
     cluster.edit("learner", learningRate=0.25)
     says(operator, advice)
-    if "Retain" in advice:
-        cluster.edit("storage", **RETAIN)
-        operator.run(1)
     if "back" in advice:
         cluster.edit("learner", learningRate=None)
     else:

@@ -45,7 +45,7 @@ def test_training_settings_stay_immutable_while_the_job_is_suspended(cluster, op
     cluster.edit("learner", learningRate=0.5)
     operator.run(3)
     assert cluster.condition("Accepted")["message"].startswith("spec.learner.learningRate: cannot be changed after")
-    assert "claimRetentionPolicy: Retain" in cluster.condition("Accepted")["message"]
+    assert "To train further, use gvm resume" in cluster.condition("Accepted")["message"]
 
 
 @pytest.mark.parametrize("phase", ["Running", "Suspended", "Failed"])
