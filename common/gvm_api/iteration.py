@@ -132,7 +132,7 @@ class EvaluationScore(Figures):
     """Like `cut_off_fraction`, but only counts the samples that were not accepted."""
 
     num_penalised: int | None = None
-    """Samples that got `reward.failureReward`. They count as judged and rejected. Left out if there are none."""
+    """Samples that broke the reward or the environment. They count as rejected. Left out if there are none."""
 
     num_unjudged: int | None = None
     """Samples that could not be judged, for any reason."""
@@ -390,7 +390,7 @@ class Sampled(Figures):
     """The most frequent reason why samples could not be judged; null if all were judged."""
 
     num_penalised: int | None = None
-    """Samples that got `reward.failureReward`. They count as judged and rejected. Left out if there are none."""
+    """Samples that broke the reward or the environment. They count as rejected. Left out if there are none."""
 
     tokens_prompt: int | None = None
     """Tokens of all prompts of the iteration. Each prompt counts once."""
@@ -702,8 +702,7 @@ class IterationRecord(Synced, RetryCounts, Updated, Replayed, RandomGroups, Plan
     differ in it is no collapse. Null before release 0.11.0."""
 
     last_good_iteration: int | None = None
-    """The newest iteration whose model has proved to be about as good as the run's best. Only with
-    `learner.stopOnCollapse`."""
+    """The newest iteration whose model has proved to be about as good as the run's best."""
 
     last_good_checkpoint: int | None = None
     """Only while the model has collapsed: the newest checkpoint from before that, or null if none was kept."""

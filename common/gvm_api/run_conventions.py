@@ -37,6 +37,9 @@ class RunConventions(Contract):
     mixture also count alike, whatever the scales of their rewards."""
     parses_hub_files: bool = False
     """Since 0.13.0, JSON and tables from the hub are read like local files, without guessing the types of columns."""
+    penalises_failures: bool = False
+    """Since 0.13.0, a response that breaks the reward or the environment counts as wrong, if and only if another
+    response to its prompt works."""
     data_commits: dict[str, str] | None = UNSET
     """Since 0.13.0, the commit of each data set from the hub, by its ID."""
 

@@ -520,7 +520,7 @@ spec:
         description: >-
           The accuracy of {{ $labels.namespace }}/{{ $labels.job }} on {{ $labels.set }} is {{ $value | humanizePercentage }} (points)
           below its best value of three days. Look at KL, entropy and response length in the training dashboard. The best
-          checkpoint is kept unless storage.keepBest is false.
+          checkpoint is kept.
     - alert: GVMJobDiverging
       # A model may be sure of its answers if it solves its prompts, or has kept what it has learned. The reward is
       # that of all prompts where the run estimates it, because the chosen ones are harder.

@@ -98,7 +98,7 @@ def test_a_collapse_ends_the_run_and_the_printed_command_continues_from_the_last
 def test_a_run_that_collapses_at_once_has_no_model_to_export_and_can_start_again():
     project.write_project(Path(), SOLVING | {"learner.learningRate": 0.1})
     ruined = gvm("run", "job.yaml")
-    assert "gvm export" not in ruined.stdout
+    assert (ruined.code, "has no good model" in ruined.stderr, "gvm export" in ruined.stdout) == (1, True, False)
     with pytest.raises(NoSuchModelError, match="has no good model"):
         RunModels.read(RUN).choose()
     assert final_report(RUN.path).has_no_good_model
@@ -177,6 +177,35 @@ def test_a_late_collapse_a_refusal_and_a_kill_lose_neither_the_best_model_nor_pr
 
     machine.take([machine.run, machine.ruin, machine.ask_wrongly, go_back_with_a_kill])
     assert machine.counts["learners killed"]
+
+
+def test_neither_an_outage_of_the_judge_nor_going_on_after_a_collapse_loses_the_best_model(tmp_path):
+    machine = CollapseMachine(1, tmp_path)
+
+    def lose_judge_for_most_rows():
+        machine.lose_judge(num_rows=18)
+
+    machine.take([machine.run, lose_judge_for_most_rows, machine.ruin, machine.go_on])
+    assert machine.counts["scores without their judge"]
+
+
+def test_a_response_that_breaks_the_reward_counts_as_wrong(monkeypatch):
+    monkeypatch.syspath_prepend(Path.cwd())
+    Path("own.py").write_text("def score(completion, answer):\n    return int(completion[-1:]) == int(answer)\n")
+    project.write_project(Path(), {"reward": {"type": "python", "function": "own:score", "workers": 1}})
+    succeeds("run", "job.yaml", "--set=algorithm.maxIterations=1")
+    line = RUN.read_metrics().records[-1]
+    assert (line.num_judged, line.num_penalised > 0) == (line.num_samples, True)
+
+
+@pytest.mark.parametrize("baseline", ["group", pytest.param("weighted", marks=pytest.mark.slow)])
+def test_a_run_that_cannot_learn_fails_with_the_cause_and_leaves_no_model(baseline):
+    settings = {"algorithm.maxIterations": 9, "algorithm.baseline": baseline, "reward.pattern": "never"}
+    project.write_project(Path(), settings)
+    failed = gvm("run", "job.yaml")
+    assert (failed.code, RUN.read_metrics().records[-1].iteration) == (2, 5)
+    assert "none of 180 responses was accepted" in failed.stderr
+    assert "has no good model" in gvm("export", RUN.path, "out").stderr
 
 
 @pytest.mark.slow

@@ -107,6 +107,7 @@ class LeaderSetup:
             deadline_seconds=self.spec.run_policy.outage_seconds,
             troubles=self._troubles,
             confirms_failures=self.spec.reward.failure_reward is not None,
+            proves_failures=self.conventions.penalises_failures,
         )
 
     async def prepare_run(self, held_out: dict[str, PromptSet]) -> RunData:

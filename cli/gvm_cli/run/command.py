@@ -17,6 +17,7 @@ from gvm_api.rewind import asking_for_its_rate, due_rewind
 from gvm_api.run_conventions import CURRENT
 from gvm_api.run_directory import RunDirectory
 from gvm_api.run_inputs import conventions_of_run
+from gvm_api.run_models import RunModels
 from gvm_api.spec import GVMTrainingJob
 from gvm_cli.checks.job_checks import Static, check_job, warn
 from gvm_cli.checks.packages import exit_unless_installed
@@ -239,6 +240,9 @@ def _execute(
         console.print(stopped, soft_wrap=False)
     if command := resume_command(files, job.spec, lines):  # the table would break it into several lines
         console.print(f"to continue at another learning rate:\n  {command}", soft_wrap=True)
+    if lack := RunModels(files, job.spec).lack_of_good_model:
+        typer.echo(f"gvm: {printable(lack)}", err=True)
+        raise typer.Exit(1)
 
 
 def _write_report(run_dir: Path) -> str:

@@ -103,7 +103,7 @@ def remarks(line: IterationRecord, earlier: Iterable[IterationRecord] = ()) -> l
     if unjudged_share([line]) and not unjudged_share(earlier):
         warnings.append(f"the reward leaves out what was not judged: {unjudged_advice([line])}")
     if line.num_penalised:
-        warnings.append(f"{counted(line.num_penalised, 'sample')} failed or timed out, and got reward.failureReward")
+        warnings.append(f"{counted(line.num_penalised, 'sample')} failed or timed out, and count as wrong")
     return [*sft, *_evaluations(line), *limits, *(_overview(line) if is_due else ()), *decisions, *warnings]
 
 

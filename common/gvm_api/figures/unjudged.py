@@ -20,15 +20,15 @@ def reward_caveat(lines: Sequence[IterationRecord]) -> str:
     return f"leaves out {'up to ' if len(set(shares)) > 1 else ''}{percent(max(shares))} that were not judged"
 
 
-def never_penalised(*, is_timeout: bool, is_episode: bool = False, wrong: float | None = None) -> str:
+def failure_advice(*, is_timeout: bool, is_episode: bool = False, wrong: float | None = None) -> str:
     """The consequence and the remedy, to follow a message about responses that were not judged."""
     fix = "catch the error"
     if is_timeout:
         field = "environment.stepTimeoutSeconds" if is_episode else "reward.timeoutSeconds"
         fix = f"give your code a time limit of its own and raise {field} above it"
     return (
-        "such responses are never penalised, so the model does not learn to avoid them; if they are at fault, "
-        f"{fix}, or set reward.failureReward; {failure_value(wrong)}"
+        "such responses only count as wrong if others to their prompt can be judged, and are otherwise not trained "
+        f"on; if they are at fault, {fix}; {failure_value(wrong)}"
     )
 
 
@@ -38,8 +38,8 @@ def failure_value(wrong: float | None) -> str:
 
 
 def unjudged_advice(lines: Sequence[IterationRecord]) -> str:
-    """`never_penalised` for the more frequent cause in these iterations."""
-    return never_penalised(
+    """`failure_advice` for the more frequent cause in these iterations."""
+    return failure_advice(
         is_timeout=sum(line.num_timeouts or 0 for line in lines) > sum(line.num_errors or 0 for line in lines),
         is_episode=any((line.unjudged_message or "").startswith("environment: ") for line in lines),
     )

@@ -122,11 +122,8 @@ class JobSpec(SpecPart):
 
     @property
     def max_checkpoints(self) -> int:
-        """Checkpoints that exist at once: the kept ones, and one more while the newest is written."""
-        num_best = 1 if self.sft is None else 2
-        if self.learner.stop_on_collapse:  # which keeps the best too, and the last good one
-            return self.storage.keep_last + num_best + 2
-        return self.storage.keep_last + self.storage.keep_best * num_best + 1
+        """Checkpoints that exist at once: the last ones, the best, another good one, one being written, and sft's."""
+        return self.storage.keep_last + 3 + (self.sft is not None)
 
     def evaluates_after(self, iteration: int) -> bool:
         """Whether the evaluation sets, if there are any, are due after this iteration."""

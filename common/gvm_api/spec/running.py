@@ -74,7 +74,7 @@ class StorageSpec(SpecPart):
     """Number of recent checkpoints to keep."""
 
     keep_best: Setup[bool] = True
-    """Also keep the checkpoint with the highest evaluation.metric on the first evaluation set, and that of sft."""
+    """Link the best model as checkpoints/best. Every run keeps its best good checkpoint, and that of sft."""
 
     save_samples: Setup[bool] = True
     """Keep every sample of every iteration, for `gvm samples` and reports."""

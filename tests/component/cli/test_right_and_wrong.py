@@ -80,7 +80,6 @@ def test_validate_names_a_threshold_that_accepts_a_wrong_answer():
     [
         ("raising", ["failureReward=0"], "makes the reward fail gets 0, and a wrong answer -1"),
         pytest.param("raising", [], "no more than a wrong answer gets, which is -1", marks=pytest.mark.slow),
-        pytest.param("raising", ["requireFinished=true"], "that is cut off", marks=pytest.mark.slow),
         pytest.param("raising", ["requireFinished=true", "failureReward=-1"], "", marks=pytest.mark.slow),
         ("lenient", [], "without an answer"),
     ],

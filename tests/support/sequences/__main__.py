@@ -2,7 +2,7 @@
 
 python -m tests.support.sequences --sequences 200
 
-With --collapses, the steps are those of a guarded run with a mirror: ruin, kill, edit, go back and lose the volume.
+With --collapses, the steps are those of a run with a mirror: ruin, go on, kill, edit, go back, lose judge or volume.
 """
 
 import argparse

@@ -1,4 +1,4 @@
-"""The state machine for collapses: a guarded run with a mirror is trained, ruined, killed, edited and taken back.
+"""For collapses: a run with a mirror is trained, ruined, killed, cut off from its judge, and taken back.
 
 Which models are sound is known from the learning rates that they were trained with, and not from the run's verdict.
 """
@@ -13,7 +13,7 @@ from collections import Counter
 from collections.abc import Callable, Sequence
 from pathlib import Path
 
-from tests.support.sequences import project
+from tests.support.sequences import judge, project
 from tests.support.sequences.commands import AT_START, EVALUATION_TEMPERATURE, Outcome, Weights, gvm
 
 from gvm_api.run_directory import RunDirectory
@@ -21,6 +21,7 @@ from gvm_api.run_models import NoSuchModelError, RunModels
 
 _RUN, _MIRROR, _DATA = RunDirectory(Path("runs/sums")), RunDirectory(Path("mirror")), Path("sums.jsonl")
 _RUINOUS, _INTERRUPTED = 0.1, 130
+_HELD_OUT, _GUARDED = project.ARITHMETIC / "eval.jsonl", "--set=learner.stopOnCollapse=true"
 
 
 class CollapseMachine:
@@ -32,10 +33,12 @@ class CollapseMachine:
         self._is_ruined = False
         self.steps: list[str] = []
         self.counts = Counter[str]()
-        held_out = {"name": "heldout", "path": str(project.ARITHMETIC / "eval.jsonl"), "limit": 24}
+        held_out = {"name": "heldout", "path": str(_HELD_OUT), "limit": 24}
         storage = {"keepLast": 1, "keepBest": seed % 2 == 1, "checkpointEveryIterations": self._random.randint(1, 2)}
         settings = {
             "dataset.path": str(_DATA),
+            "reward": {"type": "python", "function": f"{judge.__name__}:correct", "workers": 1, "timeoutSeconds": 60},
+            "runPolicy.outageDeadlineSeconds": 1,
             "algorithm.seed": seed,
             "algorithm.maxIterations": 3,
             "learner.learningRate": 1e-5,
@@ -49,6 +52,7 @@ class CollapseMachine:
     def play(self, num_steps: int) -> None:
         """Start a run, and take further steps at random."""
         steps = [self.extend, self.ruin, self.ruin, self.go_back, self.go_back, self.ask_wrongly, self.lose_volume]
+        steps += [self.go_on, self.lose_judge, self.lose_judge]
         self.take([self.run, *self._random.choices(steps, k=num_steps - 1)])
 
     def take(self, steps: Sequence[Callable[[], None]]) -> None:
@@ -67,7 +71,7 @@ class CollapseMachine:
     def extend(self) -> None:
         """Train further, which a collapse forbids."""
         if self._is_ruined:
-            self._is_refused("has collapsed", self._longer(2))
+            self._is_refused("has collapsed", self._longer(2), _GUARDED)
         else:
             self._complete("resume", _RUN.path, self._longer(2))
 
@@ -75,9 +79,36 @@ class CollapseMachine:
         """Train further at a rate that destroys the model in one update."""
         if not self._is_ruined:
             last = self._newest
-            self._complete("resume", _RUN.path, self._longer(8), f"--set=learner.learningRate={_RUINOUS}")
+            self._complete("resume", _RUN.path, self._longer(8), _GUARDED, f"--set=learner.learningRate={_RUINOUS}")
             self._is_ruined = True
             assert self._newest < last + 8, "the collapse has not ended the run"
+
+    def go_on(self) -> None:
+        """Train further, whether or not the model has collapsed."""
+        self._complete("resume", _RUN.path, self._longer(3), "--set=learner.stopOnCollapse=false")
+
+    def lose_judge(self, num_rows: int | None = None) -> None:
+        """Train further and restart, while the judge fails for so many held-out rows. 0 stands for all prompts."""
+        if self._is_ruined:
+            return
+        num_rows = self._random.choice([0, 18]) if num_rows is None else num_rows
+        prompts = [json.loads(row)["prompt"] for row in _HELD_OUT.read_text().splitlines()[:num_rows]]
+        judge.OUTAGE.write_text(json.dumps(prompts))
+        end = self._newest + 3
+        command = ("resume", _RUN.path, self._longer(3), _GUARDED)
+        for _ in range(2):
+            if (outcome := self._noting(gvm(*command))).code == 0:
+                break
+            assert (outcome.code, "has been unavailable" in outcome.stderr) == (1, True), outcome.stderr
+            self.counts["outages that ended a learner"] += 1
+        judge.OUTAGE.unlink()
+        if outcome.code:
+            self._complete(*command)
+        lines = _RUN.read_metrics().records
+        figures = [*lines, *(score for line in lines for score in line.scores.values())]
+        assert not any(each.num_penalised for each in figures), "an outage has made a response wrong"
+        assert self._newest == end, "an outage has ended the run"
+        self.counts["scores without their judge"] += any(score.num_unjudged for score in lines[-1].scores.values())
 
     def go_back(self, kill_at: int | None = None) -> None:
         """Go back to a sound checkpoint, or to the beginning."""
@@ -140,7 +171,8 @@ class CollapseMachine:
 
     def _check_default(self) -> None:
         sound, lines = self._sound_iterations(), _RUN.read_metrics().records
-        scored = [(line.scores["heldout"].accuracy, line.iteration) for line in lines if line.scores]
+        scores = {line.iteration: line.scores["heldout"] for line in lines if line.scores}
+        scored = [(score.accuracy, at) for at, score in scores.items() if not score.num_unjudged]
         _, best = max(pair for pair in scored if pair[1] in sound)
         for folder in (_RUN, _MIRROR):
             try:

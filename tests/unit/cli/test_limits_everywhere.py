@@ -115,9 +115,7 @@ def test_only_what_was_measured_and_matters_is_said(before, after, limits):
 def test_a_reward_that_raises_for_wrong_responses_is_not_said_to_accept_everything(num_errors):
     (finding,) = findings(SPEC, iterations(8, accepted=1.0, tied=1.0, num_errors=num_errors))
     assert finding.reason == "ManyUnjudged"
-    assert all(
-        words in finding.advice for words in ("never penalised", "no more than a wrong answer", "reward.failureReward")
-    )
+    assert all(words in finding.advice for words in ("not trained on", "no more than a wrong answer"))
 
 
 def test_the_training_reward_says_what_it_leaves_out(tmp_path):

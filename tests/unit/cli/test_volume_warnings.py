@@ -24,7 +24,7 @@ def test_the_checkpoint_of_sft_counts_and_the_advised_size_is_enough(tmp_path):
     job = {
         "spec/model": {"path": str(tmp_path), "dtype": "bfloat16"},
         "spec/evaluation/datasets": [{"name": "test", "path": "test.jsonl"}],
-        "spec/storage": {"size": "460Gi", "keepLast": 2, "keepBest": True},
+        "spec/storage": {"size": "560Gi", "keepLast": 2, "keepBest": True},
     }
 
     def warnings(changes):
@@ -33,6 +33,6 @@ def test_the_checkpoint_of_sft_counts_and_the_advised_size_is_enough(tmp_path):
     with_sft = {"spec/sft": {"steps": 1}}
     assert warnings({}) == []
     (warning,) = warnings(with_sft)
-    assert "460Gi is too small for 5 checkpoints of 106.6 GB" in warning
+    assert "560Gi is too small for 6 checkpoints of 106.6 GB" in warning
     assert warnings(with_sft | {"spec/storage/size": re.search(r"raise it to (\w+)", warning)[1]}) == []
     assert warnings(with_sft | {"spec/storage": {"existingClaim": "mine"}}) == []

@@ -43,7 +43,7 @@ def _write_group(group: Group) -> dict[str, Any]:
 def _write_rollout(rollout: Rollout) -> dict[str, Any]:
     assert rollout.score is None, "rollouts are scored by the iteration that trains on them"
     entries = _entries(rollout)
-    del entries["server"]
+    del entries["server"], entries["is_at_fault"]
     if rollout.frame == NO_FRAME:
         del entries["frame"]
     if rollout.episode is None:

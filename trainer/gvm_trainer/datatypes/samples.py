@@ -122,7 +122,9 @@ class Rollout:
     outcome: Outcome | None = None
     """None until the reward has been asked."""
     message: str = ""
-    """Why the rollout could not be judged, or got `reward.failureReward`, in one line."""
+    """Why the rollout could not be judged, or was penalised, in one line."""
+    is_at_fault: bool = False
+    """Whether it was proved to break the reward or the environment, and still waits for `with_penalties`. Not saved."""
     score: SequenceScore | None = None
     """None until the learner has scored the rollout, or if no score is needed."""
     episode: EpisodeRecord | None = None
@@ -153,7 +155,7 @@ class Rollout:
 
     @property
     def is_penalised(self) -> bool:
-        """Whether it has `reward.failureReward`."""
+        """Whether it counts as wrong because it broke the reward or the environment."""
         return self.is_judged and bool(self.message)
 
     @property

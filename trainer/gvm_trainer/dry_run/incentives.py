@@ -58,7 +58,8 @@ class Incentives:
             for attempt, own in self._totals(kind):
                 paid = own
                 if kind == "cut off" and self.reward.require_finished:
-                    paid = cut_off_reward(self.reward.failure_reward if own is None else own)
+                    paid = self.reward.failure_reward if own is None else own  # by default that of a wrong answer
+                    paid = None if paid is None else cut_off_reward(paid)
                 if paid is None or not (wrongs := self._rewards("wrong", attempt.example)):
                     continue
                 wrong, best = min(wrongs), max(wrongs + self._rewards("in the form", attempt.example))

@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from importlib.util import find_spec
 
-from gvm_api.figures.unjudged import never_penalised
+from gvm_api.figures.unjudged import failure_advice
 from gvm_api.job_file.reward_use import undefined_correctness
 from gvm_api.rounds import usual_width
 from gvm_api.spec import JobSpec, RewardSpec
@@ -263,7 +263,7 @@ def _failure_findings(reward: RewardSpec, field: str, judged: Judged, wrong: flo
             return
     if failed:
         attempt, verdict = failed[0]
-        result = f"a run cannot train on them: {never_penalised(is_timeout=verdict.outcome == 'timeout', wrong=wrong)}"
+        result = f"in a run, {failure_advice(is_timeout=verdict.outcome == 'timeout', wrong=wrong)}"
         if reward.failure_reward is not None:
             if any(verdict.outcome == "accepted" for _, verdict in judged):
                 return

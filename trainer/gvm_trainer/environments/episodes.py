@@ -70,8 +70,8 @@ class Episodes:
 
     async def attempt(self, prompt: Prompt, generate: Generate, *, seed: int) -> tuple[Rollout, Ending | None]:
         """See `Attempts.attempt`."""
-        play = partial(self._play, prompt, seed)
-        played = await (play(generate) if self.repeater is None else self.repeater.play(play, generate))
+        play = partial(self._play, prompt)
+        played = await (play(seed, generate) if self.repeater is None else self.repeater.play(play, seed, generate))
         rollout, result = played.recorder.rollout(self.text), played.result
         self.warn(played.recorder.events)
         if isinstance(result, Ending):
@@ -79,6 +79,8 @@ class Episodes:
         message, penalty = f"environment: {line(str(result))}", self.spec.reward.failure_reward
         if penalty is not None and played.is_policy_at_fault:
             return with_verdict(rollout, Verdict(reward=penalty, outcome="rejected", message=message)), None
+        if played.is_policy_at_fault and all(error.is_proved for error in played.calls.values() if error):
+            return with_verdict(rollout, Verdict(reward=None, outcome="error", message=message, is_at_fault=True)), None
         is_timeout = isinstance(result, CallError) and result.is_timeout
         failed = replace(
             rollout,
@@ -89,7 +91,8 @@ class Episodes:
         return failed, None
 
     async def _play(self, prompt: Prompt, seed: int, generate: Generate) -> _PlayedEpisode:
-        recorder = Recorder(self.spec, self.chat, prompt, generate, seed)
+        penalises = self.repeater is not None and self.repeater.confirms_failures
+        recorder = Recorder(self.spec, self.chat, prompt, generate, seed, penalises_failures=penalises)
         try:
             async with self.workers.acquire() as worker:
                 reward, state = await self.runner.play(worker, recorder)

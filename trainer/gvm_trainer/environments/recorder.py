@@ -45,7 +45,16 @@ class Recorder:
     `generate.max_tokens` more.
     """
 
-    def __init__(self, spec: JobSpec, chat: ChatFormat, prompt: Prompt, generate: Generate, seed: int) -> None:
+    def __init__(
+        self,
+        spec: JobSpec,
+        chat: ChatFormat,
+        prompt: Prompt,
+        generate: Generate,
+        seed: int,
+        *,
+        penalises_failures: bool = False,
+    ) -> None:
         assert spec.environment is not None
         self.prompt, self.seed = prompt, seed
         self.chat, self._generate, self._filter = chat, generate, ResultFilter(spec, chat, prompt)
@@ -70,7 +79,7 @@ class Recorder:
         self.events = Events()
         self.tool_seconds = 0.0
         self.tool_errors: list[str] = []
-        self._penalises_failures = spec.reward.failure_reward is not None
+        self._penalises_failures = penalises_failures
         self.calls: dict[str, CallError | None] = {}
         """By the name of a tool or agent: its first failure that an outage may have caused, or None if it worked."""
 

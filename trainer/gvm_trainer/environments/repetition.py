@@ -2,6 +2,7 @@
 
 import asyncio
 from collections.abc import Awaitable, Callable, Mapping
+from copy import copy
 from functools import partial
 from typing import Generic, Protocol, TypeVar
 
@@ -31,9 +32,16 @@ class Repeater:
     def __init__(self, services: Services, *, concurrency: int) -> None:
         self._services, self._concurrency, self._places = services, concurrency, asyncio.Semaphore(concurrency)
         self._by_name: dict[str, Service] = {}
+        self._controls: dict[str, tuple[int, _KeptTurns]] = {}
+        """By the name of a tool: the seed and the turns of the last episode in which it has worked."""
 
-    async def play(self, play: Callable[[Generate], Awaitable[E]], generate: Generate) -> E:
-        """An episode in which nothing has failed because of an outage.
+    @property
+    def confirms_failures(self) -> bool:
+        """See `Services`."""
+        return self._services.confirms_failures
+
+    async def play(self, play: Callable[[int, Generate], Awaitable[E]], seed: int, generate: Generate) -> E:
+        """An episode in which nothing has failed because of an outage. `play` plays one prompt with a seed.
 
         Raises:
             OutageError: an outage has lasted until the deadline.
@@ -41,17 +49,21 @@ class Repeater:
         async with self._places:
             for service in list(self._by_name.values()):
                 await service.until_available()
-            episode, examined = _Episode(play, generate), set[str]()
+            episode, examined = _Episode(partial(play, seed), generate), set[str]()
             try:
                 played = await episode.play()
                 while name := next((name for name, e in played.calls.items() if e and name not in examined), None):
                     examined.add(name)
                     played = await self._repeat(episode, name, played.calls[name])
+                    error = played.calls.get(name)
+                    if self._services.proves_failures and error and error.is_due_to_response:
+                        error.note_control(has_worked=await self._works_for_prompt(play, name))
             finally:
                 episode.turns.close()
         for name, error in played.calls.items():
             if error is None:
                 self._service(name).worked(partial(episode.play_with, name))
+                self._controls[name] = seed, episode.turns
         return played
 
     async def close(self) -> None:
@@ -63,6 +75,15 @@ class Repeater:
             return await self._service(name).call(partial(episode.play_with, name), retries=1, failure=failure)
         except CallError:  # the episode itself is at fault, and counts as it is
             return episode.latest
+
+    async def _works_for_prompt(self, play: Callable[[int, Generate], Awaitable[E]], name: str) -> bool:
+        """Whether the tool works if the prompt gets another episode's turns, for as long as there are any."""
+        if name not in self._controls:
+            return False
+        seed, turns = self._controls[name]
+        control = copy(turns)
+        control.has_run_out = False
+        return not (await play(seed, control)).calls.get(name) or control.has_run_out
 
     def _service(self, name: str) -> Service:
         if name not in self._by_name:
@@ -95,12 +116,14 @@ class _KeptTurns:
         self._generate: Generate | None = generate
         self.max_tokens = generate.max_tokens
         self._by_seed: dict[int, tuple[int, Completion]] = {}
+        self.has_run_out = False
 
     async def __call__(self, token_ids: ModelInput, seed: int, max_tokens: int | None = None) -> Completion:
         request, kept = hash((token_ids, max_tokens)), self._by_seed.get(seed)
         if kept is not None and (kept[0] == request or self._generate is None):
             return kept[1]
         if self._generate is None:
+            self.has_run_out = True
             raise CallError("asked for a turn that the episode did not have before")
         completion = await self._generate(token_ids, seed, max_tokens)
         self._by_seed[seed] = (request, completion)

@@ -40,6 +40,7 @@ def with_verdict(rollout: Rollout, verdict: Verdict) -> Rollout:
         reward=verdict.reward,
         outcome=verdict.outcome,
         message=verdict.message,
+        is_at_fault=verdict.is_at_fault,
         reward_parts=verdict.parts,
         reward_metrics=verdict.metrics,
     )

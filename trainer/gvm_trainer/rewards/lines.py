@@ -10,7 +10,7 @@ from concurrent.futures import Future
 from functools import partial
 from typing import Any
 
-from gvm_api.figures.unjudged import never_penalised
+from gvm_api.figures.unjudged import failure_advice
 from gvm_api.figures.wording import counted
 from gvm_api.limits import parse_json
 from gvm_api.spec import DatasetSpec, RewardSpec
@@ -75,7 +75,7 @@ def score_lines(
     for remark in filter(None, [*verifier.warnings, *_remarks(judged, verifier.spec), unknown_words]):
         warn(remark)
     if failed := [verdict for _, verdict in results if verdict.reward is None and verifier.spec.failure_reward is None]:
-        advice = never_penalised(is_timeout=failed[0].outcome == "timeout")
+        advice = failure_advice(is_timeout=failed[0].outcome == "timeout")
         warn(f"{len(failed):,} of {counted(len(results), 'response')} could not be judged; in a run, {advice}")
 
 

@@ -2,7 +2,10 @@
 
 import asyncio
 import os
+from collections import deque
 from collections.abc import Collection, Sequence
+from contextlib import suppress
+from dataclasses import replace
 from functools import partial
 from typing import Any
 from urllib.parse import urlsplit
@@ -25,6 +28,8 @@ from gvm_trainer.workers.worker import LostError, Worker
 _CONCURRENCY = 512
 _GRACE_SECONDS = 30.0
 """Extra time in which a request to a service can report its own timeout."""
+_NUM_CONTROLS = 256
+"""The newest judged responses that are kept, to try in the place of one that fails."""
 
 
 class Part:
@@ -42,6 +47,7 @@ class Part:
         self.warnings: list[str] = []
         self._pending_warnings: dict[Occasion, str] = {}
         self._pool = None
+        self._judged: deque[Response] = deque(maxlen=_NUM_CONTROLS)
         self.takes_lists = False
         concurrency = spec.concurrency or max(_CONCURRENCY, reward.workers)
         self._service = Service(concurrency=concurrency, is_remote=spec.type == "http")
@@ -113,7 +119,7 @@ class Part:
         try:
             results = await self._call(*responses)
         except CallError as error:
-            error.is_isolated &= len(responses) == 1  # any one of a group may be the cause
+            error.is_isolated &= len(responses) == 1 and not self._proves_failures  # any one may be the cause
             return [error] * len(responses)
         return [
             CallError(credentials.redacted(result, credentials.secrets()))
@@ -132,9 +138,49 @@ class Part:
                 return as_score(context.ending.reward)
             if self.spec.is_built_in:
                 context = Context(question=context.question, frame=Frame(context.frame.opened, context.frame.stop))
-            return self._limited(Score(*await self._call(completion, answer, context)))
+            return self._limited(Score(*await self._judge(Response(completion, answer, context))))
         except CallError as error:
             return error
+
+    @property
+    def _proves_failures(self) -> bool:
+        return self._services is not None and self._services.proves_failures
+
+    async def _judge(self, response: Response) -> Any:
+        """`_call`. A failure only counts against the response if it recurs after a control has worked."""
+        try:
+            result = await self._call(*response)
+        except CallError as error:
+            if not (self._proves_failures and error.is_due_to_response):
+                raise
+            if not await self._works_for_prompt(response):
+                error.note_control(has_worked=False)
+                raise
+            try:
+                result = await self._call_once(response)
+            except CallError as again:
+                again.note_control(has_worked=True)
+                raise
+        self._judged.append(response)
+        return result
+
+    async def _works_for_prompt(self, failed: Response) -> bool:
+        """Whether the prompt can be judged with a response that has been judged before, at best one to that prompt."""
+        others = [other for other in reversed(self._judged) if other.completion != failed.completion]
+        if not others:
+            return False
+        text, answer, own = next((o for o in others if o.context.question == failed.context.question), others[0])
+        context = replace(failed.context, token_ids=own.token_ids, ending=own.ending, frame=own.frame)
+        # Some rewards raise for every wrong answer, so the second control gives the right one.
+        for control in dict.fromkeys([text, text.replace(str(answer), str(failed.answer)) if answer != "" else text]):
+            with suppress(CallError):
+                await self._call_once(Response(control, failed.answer, context))
+                return True
+        return False
+
+    async def _call_once(self, response: Response) -> Any:
+        assert self._pool is not None
+        return await self._pool.call(*response, seconds=self._seconds)
 
     async def _call(self, *arguments: Any) -> Any:
         assert self._pool is not None

@@ -46,6 +46,8 @@ class Verdict:
     metrics: Mapping[str, float] = field(default_factory=dict)
     """Further numbers that functions and services reported."""
     cause: Cause | None = field(default=None, compare=False, repr=False)
+    is_at_fault: bool = field(default=False, compare=False, repr=False)
+    """See `Rollout.is_at_fault`."""
 
     def __post_init__(self) -> None:
         assert (self.reward is None) == (self.outcome in ("timeout", "error", None)), "a judged sample has a reward"
@@ -241,7 +243,8 @@ class Verifier:
             verdict = partial(verdict, message=f"{part.label} {error}", cause=error.cause)
             if self.spec.failure_reward is not None and all(error.is_due_to_response for _, error in failed):
                 return verdict(reward=self.spec.failure_reward, outcome="rejected")
-            return verdict(reward=None, outcome="timeout" if error.is_timeout else "error")
+            is_at_fault = all(error.is_proved for _, error in failed)
+            return verdict(reward=None, outcome="timeout" if error.is_timeout else "error", is_at_fault=is_at_fault)
         deciding = parts[0].spec
         if deciding.name not in values:
             message = f"{parts[0].label} returned None, so nothing decides"

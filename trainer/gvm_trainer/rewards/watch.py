@@ -233,9 +233,8 @@ class RewardWatch:
         else:
             message = f"reward: {unjudged_message(unjudged)}"
             fix = ". ".join([self._suggest_fix(rollouts), *self._warnings()])
-        if self._reward.failure_reward is None and not is_hopeless:
-            fix += ". If the responses are at fault, catch the error, or set reward.failureReward; "
-            fix += failure_value(wrong_reward(rollouts))
+        if not is_hopeless:
+            fix += f". If the responses are at fault, catch the error, and {failure_value(wrong_reward(rollouts))}"
         return (
             f"spec.{message}; {num_unjudged} of {len(rollouts)} samples of iteration {iteration} could not be "
             f"judged{since}, and cannot be trained on: {fix}"

@@ -21,6 +21,7 @@ from gvm_trainer.environments.base import Environment
 from gvm_trainer.environments.groups import Groups
 from gvm_trainer.images.placement import ModelInput
 from gvm_trainer.process.tasks import gather_or_cancel
+from gvm_trainer.rewards.penalties import with_penalties
 from gvm_trainer.rollouts.client import RolloutClient, SampleStream
 from gvm_trainer.rollouts.messages import Completion, SampleRequest, SamplingParams
 
@@ -82,10 +83,8 @@ async def sample_by_rules(
                 if rule.first_round
             )
         )
-    return [
-        group.with_rollouts(next(drawn)) if rule.first_round else group
-        for group, rule in zip(groups, rules, strict=True)
-    ]
+    by_rule = zip(groups, rules, strict=True)
+    return with_penalties([group.with_rollouts(next(drawn)) if rule.first_round else group for group, rule in by_rule])
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)

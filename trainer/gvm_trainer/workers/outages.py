@@ -111,6 +111,7 @@ class Service:
             if finding == "no_outage" and self._confirms_failures and not can_tell:
                 with suppress(TimeoutError):  # the failure then stays unconfirmed
                     await asyncio.wait_for(self._first_success.wait(), _FIRST_SUCCESS_SECONDS)
+                self._first_success.set()  # if all calls fail, only the first ones wait
             elif finding == "no_outage" and may_pass:
                 await asyncio.sleep(backoff_seconds(num_failures))
             failure = None

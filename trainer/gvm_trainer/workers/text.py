@@ -41,6 +41,13 @@ class CallError(Exception):
         """Set if a network or a server was the cause, so that another attempt may succeed."""
         self.is_isolated = False
         """Whether other calls are known to have worked meanwhile. `Service.call` finds that out."""
+        self.is_proved = False
+        """Whether the call is also known to work for the same prompt with another response."""
+
+    def note_control(self, *, has_worked: bool) -> None:
+        """Note whether another response to the same prompt has worked. A judge may be down for some prompts only."""
+        self.is_isolated = has_worked
+        self.is_proved = self.is_due_to_response
 
     @property
     def is_due_to_response(self) -> bool:

@@ -105,7 +105,7 @@ def test_an_episode_that_makes_its_tool_hang_or_crash_gets_the_failure_reward(tm
 
     async def run():
         async with AsyncExitStack() as stack:
-            services = Services(tmp_path, deadline_seconds=120, troubles={}, confirms_failures=True)
+            services = Services(tmp_path, deadline_seconds=120, troubles={}, proves_failures=True)
             text = ResponseText(tokenizer, spec.reward)
             environment = (await open_environment(stack, spec, tokenizer, text, Accepting(), services)).environment
 
@@ -119,5 +119,28 @@ def test_an_episode_that_makes_its_tool_hang_or_crash_gets_the_failure_reward(tm
             assert await play("42") == (1, "accepted", True)
             assert await play("os._exit(1)") == await play("__import__('time').sleep(999)") == (-1, "rejected", True)
             assert await play("42", on_reset="1 / 0") == (None, "error", False)
+
+    asyncio.run(run())
+
+
+def test_an_episode_is_only_at_fault_if_its_prompt_works_with_other_turns(tmp_path):
+    spec = spec_with({"class": "users_tools:Counter", "concurrency": 2}, reward={"type": "environment"})
+    tokenizer = tokenizer_with()
+
+    async def run():
+        async with AsyncExitStack() as stack:
+            services = Services(tmp_path, deadline_seconds=120, troubles={}, proves_failures=True)
+            text = ResponseText(tokenizer, spec.reward)
+            environment = (await open_environment(stack, spec, tokenizer, text, Accepting(), services)).environment
+
+            async def play(step, on_reward):
+                scripted = Scripted(tokenizer, [call("add", step=step), "Done."])
+                prompt = prompt_of(tokenizer, tools=TOOLS, on_reward=on_reward)
+                rollout = await environment.rollout(prompt, scripted, seed=step)
+                return rollout.outcome, rollout.is_at_fault
+
+            assert await play(1, "1 / self.count") == ("accepted", False)
+            assert await play(0, "1 / self.count") == ("error", True)
+            assert await play(2, "1 / 0") == ("error", False)
 
     asyncio.run(run())

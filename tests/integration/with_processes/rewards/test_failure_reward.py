@@ -1,4 +1,4 @@
-"""`reward.failureReward` goes to responses that make the reward fail, and never to those that meet an outage."""
+"""Responses that make the reward fail are penalised, and those that meet an outage never are."""
 
 from pathlib import Path
 
@@ -34,7 +34,7 @@ def _in_a_folder(tmp_path, monkeypatch):
 
 def verifier_of(troubles, **fields):
     spec = RewardSpec.model_validate({"failureReward": -1, "workers": 1, "timeoutSeconds": 60} | fields)
-    return Verifier(spec, services=Services(Path(), deadline_seconds=120, troubles=troubles, confirms_failures=True))
+    return Verifier(spec, services=Services(Path(), deadline_seconds=120, troubles=troubles, proves_failures=True))
 
 
 def results(verifier, *texts):
@@ -70,3 +70,19 @@ def test_a_service_penalises_what_it_cannot_process_but_not_what_it_is_too_busy_
         assert results(verifier, "say 1") == [ACCEPTED]
         assert results(verifier, "status 422", "status 500", "hang up once") == [PENALISED, PENALISED, ACCEPTED]
         assert results(verifier, "status 503", "hang up") == [UNJUDGED] * 2
+
+
+def test_a_judge_that_is_down_for_some_prompts_makes_no_response_wrong_after_a_restart():
+    with verifier_of({}, **FUNCTION) as verifier:
+        assert results(verifier, "pass") == [ACCEPTED]
+    Path("down").touch()
+    with verifier_of({}, **FUNCTION) as restarted:
+        assert restarted.submit("'works'", "up").result(60).outcome == "accepted"
+        assert results(restarted, "pass", "1 + 1") == [UNJUDGED] * 2
+
+
+def test_without_a_failure_reward_only_a_proved_failure_is_marked_for_a_penalty():
+    with verifier_of({}, **FUNCTION, failureReward=None) as verifier:
+        assert verifier.submit("assert answer == 'up'", "up").result(60).outcome == "accepted"
+        pairs = [("1 / 0", "up"), ("assert answer == 'wrong'", "other"), ("raise ConnectionResetError", "up")]
+        assert [verdict.is_at_fault for verdict in score_texts(verifier, pairs)] == [True, True, False]

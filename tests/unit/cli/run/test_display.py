@@ -197,7 +197,7 @@ def test_a_line_has_the_columns_that_fit_the_terminal_or_a_log_and_its_warnings_
     to = Console(file=out, width=width, force_terminal=terminal, color_system=None)
     Display(console=to, run_dir=tmp_path).show(JobStatus(progress=JobProgress(max_iterations=20)), None)
     first, warning, advice = out.getvalue().splitlines()
-    assert advice.endswith("or set reward.failureReward; give them no more than a wrong answer gets")
+    assert advice.endswith("above it; give them no more than a wrong answer gets")
     assert summary_line(IterationRecord(**line(1)), 20).startswith(first)
     assert first.endswith(end)
     assert warning == "  warning: 1.0 % of the samples were not judged: reward math took longer than 5 s"
