@@ -1,6 +1,6 @@
 """Errors about a job's settings. Programs read their attributes; the text is only for people."""
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from typing import Self
 
 NO_OPERATOR = "the cluster has no GVMTrainingJobs; install the operator (docs/install.md)"
@@ -49,6 +49,17 @@ class SpecWarning(str):
         warning = super().__new__(cls, error)
         warning.error = error
         return warning
+
+
+class ProvedFault(SpecWarning):
+    """Proof of a wrong result or a wasted run. A new run is refused, and one that has started only gets the warning."""
+
+    __slots__ = ()
+
+
+def refusals(warnings: Iterable[str]) -> list[SpecError]:
+    """Those warnings for which a new run is refused, as errors."""
+    return [warning.error for warning in warnings if isinstance(warning, ProvedFault)]
 
 
 def as_error(problem: Exception | str) -> SpecError:

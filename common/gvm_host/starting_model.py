@@ -1,6 +1,5 @@
 """Checks from a folder's files that the learner and the servers will both load the model that it means."""
 
-import json
 from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import Any
@@ -57,13 +56,6 @@ def _belongs_to(adapter: Path, model: Path) -> bool:
 
 def server_differences(spec: JobSpec, configuration: Mapping[str, Any], folder: str) -> Iterator[str]:
     """Warnings about what vLLM computes differently from the learner, for the model with this config.json."""
-    overrides = {name: value for name, value in spec.rollout.engine_args.items() if name.startswith("hf-overrides")}
-    if "rope_" in json.dumps(overrides):
-        yield SpecWarning(
-            "spec.rollout.engineArgs.hf-overrides",
-            "its RoPE settings only reach the servers, and not the learner or the trained model",
-            "put them into the config.json of a copy of the model",
-        )
     text = configuration.get("text_config")
     text = text if isinstance(text, dict) else configuration
     rope, limit = text.get("rope_scaling") or text.get("rope_parameters"), text.get("max_position_embeddings")

@@ -19,7 +19,7 @@ def cache_only_between_chunks() -> None:
 
     def verify_without_caching(config: Any) -> None:
         if config.cache_config.enable_prefix_caching and not config.scheduler_config.enable_chunked_prefill:
-            logger.warning("prefix caching is off, because this model's states need chunked prefill to be cached")
+            logger.info("prefix caching is off, because this model's states need chunked prefill to be cached")
             config.cache_config.enable_prefix_caching = False
         verify(config)
 

@@ -9,12 +9,10 @@ from typing import Annotated
 
 import typer
 
-from gvm_api.errors import SpecError, SpecWarning, as_error
-from gvm_api.job_file.reward_use import ignored_parts
+from gvm_api.errors import ProvedFault, SpecError, SpecWarning, as_error, refusals
+from gvm_api.job_file.proved_faults import proved_faults
 from gvm_api.job_file.training_warnings import training_warnings
-from gvm_api.job_models import JobModel
 from gvm_api.load import InvalidJobError, one_line
-from gvm_api.model_size import ModelSize
 from gvm_api.run_conventions import CURRENT, RunConventions
 from gvm_api.spec import GVMTrainingJob, JobSpec
 from gvm_api.spec.teacher import TEACHER, blaming_the_teacher
@@ -73,7 +71,7 @@ def check_job(
         static: whether to leave out the dry run, as the variable GVM_STATIC_CHECKS does too.
         calls_services: whether the dry run asks the rewards of type http.
         trains: false for an evaluation, which needs neither the teacher nor the user's loss and advantage.
-        resumes: whether it continues a run from a checkpoint.
+        resumes: whether it continues a run from a checkpoint, so that a `ProvedFault` is only a warning.
         resumed_run: the directory of a run that must be able to continue with the training prompts.
         conventions: those of the run that it resumes or evaluates.
 
@@ -104,16 +102,15 @@ def check_job(
     make(
         partial(_model, conventions=conventions),
         *([partial(_teacher, conventions=conventions)] if trains else []),
-        _server_length,
         _chat_template,
         _data,
         _code,
-        partial(_acceptance, starts_run=trains and not resumes),
-        _training_warnings,
+        _environment,
         _one_node_warnings,
         queue_warnings,
     )
-    if not (is_static(static) or problems):
+    warnings += [*proved_faults(job.spec, trains=trains), *(training_warnings(job.spec) if trains else ())]
+    if not (is_static(static) or problems or (refusals(warnings) and not resumes)):
         request = Request(
             spec=job.spec,
             runs_here=runs_here,
@@ -127,6 +124,8 @@ def check_job(
         make(partial(_dry_run, request=request))
     elif _data not in failed:
         make(_rows)
+    if not resumes:
+        problems += refusals(warnings)
     if problems:
         raise InvalidJobError(list({str(problem): problem for problem in problems}.values()))
     return warnings
@@ -148,7 +147,8 @@ def _dry_run(job: GVMTrainingJob, *, runs_here: bool, request: Request) -> Itera
     problems = []
     for finding in dry_run(job, request):
         if finding.kind == "warning":
-            yield SpecWarning(finding.field, finding.text, finding.fix)
+            kind = ProvedFault if finding.is_proved and request.trains else SpecWarning
+            yield kind(finding.field, finding.text, finding.fix)
         elif finding.kind == "problem":
             problems.append(SpecError(*map(printable, (finding.field, finding.text, finding.fix))))
         elif finding.kind != "step" and not runs_here:  # a run is about to do all of it
@@ -164,18 +164,12 @@ def warn(warnings: Iterable[str]) -> None:
         typer.echo(f"gvm: warning: {printable(warning)}", err=True)
 
 
-def _absent_model_warning(field: str, path: str) -> str:
-    if "://" not in path or JobModel.named_by(path):
-        return cluster_only_warning(field, path)
-    return f"{field} {path!r} is a URL that the learner cannot load; give a hub ID, a folder in its pod, or job://NAME"
-
-
 def _model(job: GVMTrainingJob, *, runs_here: bool, conventions: RunConventions) -> Iterator[str]:
     model = job.spec.model
     if not runs_here and (problem := ambiguous_model(job.spec)):
         yield str(problem)
     if not runs_here and not is_hub_id(model.path) and not Path(model.path).exists():
-        yield _absent_model_warning("spec.model.path", model.path)
+        yield cluster_only_warning("spec.model.path", model.path)
         return
     check_folder(model.path)
     if conventions.checks_starting_models:
@@ -206,7 +200,7 @@ def _teacher(job: GVMTrainingJob, *, runs_here: bool, conventions: RunConvention
     if (model := job.spec.teacher_model) is None:
         return
     if not runs_here and not is_hub_id(model.path) and not Path(model.path).exists():
-        yield _absent_model_warning(f"{TEACHER}.path", model.path)
+        yield cluster_only_warning(f"{TEACHER}.path", model.path)
         return
     with blaming_the_teacher():
         check_folder(model.path)
@@ -221,16 +215,6 @@ def _teacher(job: GVMTrainingJob, *, runs_here: bool, conventions: RunConvention
                 yield unless_other_image(error.at(f"{TEACHER}.path"), job.spec, ["learner"], runs_here=runs_here)
         if not is_hub_id(model.path):
             check_model_files(model.path)
-
-
-def _server_length(job: GVMTrainingJob, *, runs_here: bool) -> Iterator[str]:  # noqa: ARG001 (like the other checks)
-    limit, longest_prompt = job.spec.rollout.engine_args.get("max-model-len"), job.spec.dataset.max_prompt_tokens
-    if str(limit).isdecimal() and int(str(limit)) <= longest_prompt:
-        yield SpecWarning(
-            "spec.rollout.engineArgs.max-model-len",
-            f"a prompt of {limit} tokens or more ends the run, and dataset.maxPromptTokens allows {longest_prompt}",
-            "lower that, or remove max-model-len",
-        )
 
 
 def _chat_template(job: GVMTrainingJob, *, runs_here: bool) -> Iterator[str]:  # noqa: ARG001 (like the other checks)
@@ -303,40 +287,14 @@ def _code(job: GVMTrainingJob, *, runs_here: bool) -> Iterator[str]:
                 yield SpecWarning(field, reason, f"write {job.spec.code.path.rstrip('/')}/{inside}")
 
 
-def _acceptance(job: GVMTrainingJob, *, runs_here: bool, starts_run: bool) -> Iterator[str]:  # noqa: ARG001 (as all)
-    """Rewards that can accept nothing or reject nothing, and parts that a new run would ignore."""
-    spec, reward = job.spec, job.spec.reward
-    if starts_run and (error := ignored_parts(spec)):
-        raise error
-    if spec.environment is None and any(part.type == "environment" for part in reward.resolved_parts):
+def _environment(job: GVMTrainingJob, *, runs_here: bool) -> Iterator[str]:  # noqa: ARG001 (like the other checks)
+    if job.spec.environment is None and any(part.type == "environment" for part in job.spec.reward.resolved_parts):
         raise SpecError("spec.reward", "type environment needs spec.environment", "add a class or an agent there")
-    deciding = {(source.rewards or reward.deciding_first)[0] for source in spec.dataset.sources}
-    deciding = deciding or {reward.deciding.name}
-    for index, part in enumerate(reward.resolved_parts):
-        if part.name not in deciding or not part.is_built_in or 0 < part.threshold <= 1:
-            continue
-        has_threshold = reward.parts and reward.parts[index].accept_threshold is not None
-        warning = SpecWarning(
-            f"spec.reward{f'.parts[{index}]' if has_threshold else ''}.acceptThreshold",
-            f"is {part.threshold:g}, but type {part.type} gives 0 or 1, so {'no' if part.threshold > 1 else 'every'} "
-            "response would be accepted",
-            "remove it",
-        )
-        if part.threshold > 1 and len(deciding) == 1 and not spec.counts_rewards:
-            raise warning.error
-        yield warning
+    return iter(())
 
 
 def _lacks_code(job: GVMTrainingJob) -> bool:
     return job.spec.code is not None and not Path(job.spec.code.path).expanduser().is_dir()
-
-
-def _training_warnings(job: GVMTrainingJob, *, runs_here: bool) -> Iterator[str]:  # noqa: ARG001 (like the other checks)
-    try:
-        configuration = configuration_here(job.spec.model)
-    except ValueError:  # `_model` says why
-        configuration = None
-    yield from training_warnings(job.spec, ModelSize.of(configuration).num_parameters if configuration else None)
 
 
 def _one_node_warnings(job: GVMTrainingJob, *, runs_here: bool) -> Iterator[str]:

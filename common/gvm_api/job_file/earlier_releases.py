@@ -48,10 +48,12 @@ LATER_FIELDS: dict[str, Any] = {
 
 
 def translate_manifest(manifest: Manifest) -> tuple[Manifest, list[str]]:
-    """The job in today's spelling, and a warning for each change, which names that spelling."""
+    """The job in today's spelling, and a warning for each change that affects how it trains."""
     manifest = copy.deepcopy(manifest)
     spec = _section(manifest, "spec")
-    warnings = [*_run_policy(spec), *_access_modes(spec), *_ignored_options(spec)]
+    _translate_run_policy(spec)
+    _translate_access_modes(spec)
+    warnings = list(_ignored_options(spec))
     if _may_be_of_0_1(manifest):
         warnings += _two_stages(spec)
     return manifest, warnings
@@ -84,35 +86,24 @@ def _may_be_of_0_1(manifest: Manifest) -> bool:
     )
 
 
-def _run_policy(spec: Manifest) -> Iterator[str]:
+def _translate_run_policy(spec: Manifest) -> None:
     policy = _section(spec, "runPolicy")
-    if isinstance(policy.get("suspend"), bool):
-        if policy.pop("suspend"):
-            spec["suspend"] = True
-        yield SpecWarning(
-            "spec.runPolicy.suspend", "has moved", "write spec.suspend (the job is suspended while either is true)"
-        )
+    if isinstance(policy.get("suspend"), bool) and policy.pop("suspend"):
+        spec["suspend"] = True
     for name in DEADLINES:
-        if isinstance(policy.get(name), int) and policy[name] > MAX_SECONDS:
-            policy[name] = MAX_SECONDS
-            yield SpecWarning(
-                f"spec.runPolicy.{name}", f"is read as {MAX_SECONDS}, about 30 years", "write that, or less"
-            )
+        if isinstance(policy.get(name), int):
+            policy[name] = min(policy[name], MAX_SECONDS)
 
 
-def _access_modes(spec: Manifest) -> Iterator[str]:
+def _translate_access_modes(spec: Manifest) -> None:
+    """Several of the job's pods mount the volume, which ReadWriteOncePod would forbid."""
     storage = _section(spec, "storage")
     modes = storage.get("accessModes")
     if not isinstance(modes, list) or not all(isinstance(mode, str) for mode in modes):
         return
     if "ReadWriteOncePod" in modes or len(modes) == 3:
-        shared = list(dict.fromkeys("ReadWriteOnce" if mode == "ReadWriteOncePod" else mode for mode in modes))
-        storage["accessModes"] = shared
-        yield SpecWarning(
-            "spec.storage.accessModes",
-            f"is read as [{', '.join(shared)}], because several of the job's pods mount the volume",
-            "write that",
-        )
+        shared = ("ReadWriteOnce" if mode == "ReadWriteOncePod" else mode for mode in modes)
+        storage["accessModes"] = list(dict.fromkeys(shared))
 
 
 def _ignored_options(spec: Manifest) -> Iterator[str]:

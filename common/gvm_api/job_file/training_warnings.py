@@ -1,49 +1,42 @@
-"""Finds valid settings with which a job would train differently from what its author probably expects."""
+"""Finds unusual settings, of which only the job's author can know whether they are meant. Pure."""
 
-import math
 from collections.abc import Iterator
 
 from gvm_api.errors import SpecWarning
+from gvm_api.job_file.proved_faults import RUINOUS_RATE, learning_rates
 from gvm_api.job_file.recommended import (
-    ADAM_EPSILON,
     CHOSEN_SHARE,
     POLICY,
-    TYPICAL_LENGTH_SHARE,
     is_rate_too_low,
     max_grad_norm,
     usual_learning_rate,
 )
 from gvm_api.job_file.small_data import idle_updates
+from gvm_api.paths import is_stated
 from gvm_api.rounds import GROUP, selection_uses_prices, usual_width
 from gvm_api.spec import JobSpec
 from gvm_api.spec.training import MAX_PROMPTS
 
-_MEDIAN_ENTRY = 7.6
-"""Median entry of the gradient of n sampled tokens' log-probabilities, times √(parameters / n). Measured on
-SmolLM2-135M; larger models are assumed to spread the same norm over more weights."""
-
-_GPU_SIZED = 1_500_000_000
-"""Parameters that are assumed if a job has GPUs, and its model's size is unknown."""
-
 _HIGHEST_RATE = 1e-2
 """Adam moves each weight by about the rate in every step, and a typical weight is not much larger than this."""
 
-_WIDE_FOR_GSPO = 0.1
 _TIGHT_CLIP = 0.1
 """Recipes for TRL have a `max_grad_norm` of at least this."""
 
 
-def training_warnings(spec: JobSpec, num_parameters: int | None) -> list[str]:
-    """The warnings for a job whose model has `num_parameters`, or None if that is unknown."""
-    checks = (_groups_of_one, _wide_bounds, _tight_clip, _baseline_cost_warnings, _unpriced_teacher)
-    return [
-        *(warning for check in checks for warning in check(spec)),
-        *_unworkable_rates(spec),
-        *_long_warmup(spec),
-        *_large_epsilon(spec, num_parameters),
-        *_engine_options(spec),
-        *idle_updates(spec),
-    ]
+def training_warnings(spec: JobSpec) -> list[str]:
+    """The warnings that follow from the job alone, so that `gvm validate` and the operator give the same ones."""
+    checks = (
+        _groups_of_one,
+        _tight_clip,
+        _unpriced_teacher,
+        _extreme_rates,
+        _long_warmup,
+        _uncorrected_cache,
+        _server_length,
+        idle_updates,
+    )
+    return [warning for check in checks for warning in check(spec)]
 
 
 def allocation_advice(spec: JobSpec, max_prompts: int = MAX_PROMPTS) -> str:
@@ -75,22 +68,19 @@ def allocation_advice(spec: JobSpec, max_prompts: int = MAX_PROMPTS) -> str:
     return f"the recommended settings are {fields}; gvm simulate --log compares them on a recorded run"
 
 
-def _unworkable_rates(spec: JobSpec) -> Iterator[str]:
+def _extreme_rates(spec: JobSpec) -> Iterator[str]:
     rate, usual = spec.learner.learning_rate, f"try {usual_learning_rate(spec):.1e}"
     if is_rate_too_low(spec):
         trained = "all weights" if spec.model.lora is None else "an adapter (model.lora)"
         yield SpecWarning("spec.learner.learningRate", f"{rate:g} is too low for {trained} to learn much", usual)
-    rates = {"learner": rate, "sft": spec.sft.learning_rate if spec.sft else None}
-    for section, value in rates.items():
-        if value is not None and value >= _HIGHEST_RATE:
-            with_minus = f"{value:.1e}".replace("e+", "e-")
-            fix = f"did you mean {with_minus}?" if value >= 1000 else usual
-            yield SpecWarning(f"spec.{section}.learningRate", f"{value:g} would destroy the model in a few steps", fix)
+    for field, value in learning_rates(spec).items():
+        if _HIGHEST_RATE <= value < RUINOUS_RATE:
+            yield SpecWarning(field, f"{value:g} would destroy most models in a few steps", usual)
 
 
 def _long_warmup(spec: JobSpec) -> Iterator[str]:
     warmup, num_steps = spec.learner.warmup_steps, spec.algorithm.max_iterations * spec.algorithm.updates_per_iteration
-    if warmup > num_steps:
+    if warmup > num_steps and is_stated(spec, "learner.warmupSteps"):
         yield SpecWarning(
             "spec.learner.warmupSteps",
             f"{warmup} exceeds the run's {num_steps} optimiser steps, so it never reaches learningRate",
@@ -108,17 +98,6 @@ def _groups_of_one(spec: JobSpec) -> Iterator[str]:
                 "1 leaves the reward with scope group nothing to compare, so it gets lists of one response",
                 "raise it, with a temperature above 0, or name only parts without that scope in this set's rewards",
             )
-
-
-def _wide_bounds(spec: JobSpec) -> Iterator[str]:
-    algorithm = spec.algorithm
-    if algorithm.loss == "gspo" and algorithm.clip_high >= _WIDE_FOR_GSPO:
-        yield SpecWarning(
-            "spec.algorithm.clipHigh",
-            f"{algorithm.clip_high:g} will hardly ever clip with loss gspo, whose ratio is a mean over a response's "
-            "tokens",
-            "its paper has clipLow: 0.0003 and clipHigh: 0.0004",
-        )
 
 
 def _tight_clip(spec: JobSpec) -> Iterator[str]:
@@ -139,15 +118,6 @@ def _tight_clip(spec: JobSpec) -> Iterator[str]:
         )
 
 
-def _baseline_cost_warnings(spec: JobSpec) -> Iterator[str]:
-    if spec.algorithm.fits_baseline and spec.allocation.cost != "total":
-        yield SpecWarning(
-            "spec.algorithm.baseline",
-            f"{spec.algorithm.baseline} trains on every response, which can cost more than groups do",
-            "set allocation.cost: total to train on only as many as pay",
-        )
-
-
 def _unpriced_teacher(spec: JobSpec) -> Iterator[str]:
     teacher = spec.algorithm.teacher
     if teacher is not None and teacher.url is not None and teacher.size_ratio is None:
@@ -158,15 +128,18 @@ def _unpriced_teacher(spec: JobSpec) -> Iterator[str]:
         )
 
 
-def _engine_options(spec: JobSpec) -> Iterator[str]:
-    args, algorithm = spec.rollout.engine_args, spec.algorithm
-    if name := next((name for name in args if name.startswith(("speculative-config", "spec-"))), ""):
+def _server_length(spec: JobSpec) -> Iterator[str]:
+    limit, longest_prompt = spec.rollout.engine_args.get("max-model-len"), spec.dataset.max_prompt_tokens
+    if str(limit).isdecimal() and int(str(limit)) <= longest_prompt:
         yield SpecWarning(
-            f"spec.rollout.engineArgs.{name}",
-            "with speculative decoding a sample may depend on its batch as well as its seed, and then a resumed run "
-            "ends with other weights",
-            "remove it if you need the same ones",
+            "spec.rollout.engineArgs.max-model-len",
+            f"a prompt of {limit} tokens or more ends the run, and dataset.maxPromptTokens allows {longest_prompt}",
+            "lower that, or remove max-model-len",
         )
+
+
+def _uncorrected_cache(spec: JobSpec) -> Iterator[str]:
+    args, algorithm = spec.rollout.engine_args, spec.algorithm
     ratio_corrects = algorithm.name != "raft" and algorithm.old_logprobs == "rollout"
     if str(args.get("kv-cache-dtype")).startswith("fp8") and not (ratio_corrects or algorithm.importance_cap):
         yield SpecWarning(
@@ -174,32 +147,3 @@ def _engine_options(spec: JobSpec) -> Iterator[str]:
             "an FP8 cache changes the probabilities from which servers sample, and nothing corrects for that",
             "set algorithm.importanceCap: 2",
         )
-
-
-def _large_epsilon(spec: JobSpec, num_parameters: int | None) -> Iterator[str]:
-    if num_parameters is None and not spec.learner.resources.num_gpus:
-        return
-    entry, epsilon = median_gradient(spec, num_parameters or _GPU_SIZED), spec.learner.adam_epsilon
-    if entry < 10 * epsilon:
-        yield SpecWarning(
-            "spec.learner.adamEpsilon",
-            f"{epsilon:g} is close to this job's gradients, which are estimated at {entry:.0e} for a typical weight, "
-            f"so it would make only {entry / (entry + epsilon):.0%} of its step",
-            f"set adamEpsilon: {ADAM_EPSILON:.1e}",
-        )
-
-
-def median_gradient(spec: JobSpec, num_parameters: int) -> float:
-    """A rough estimate of the median entry of an update's gradient, with responses of a quarter of their limit."""
-    algorithm, allocation, limit = spec.algorithm, spec.allocation, spec.rollout.max_response_tokens
-    num_prompts, length = (
-        algorithm.prompts_per_iteration / algorithm.updates_per_iteration,
-        limit * TYPICAL_LENGTH_SHARE,
-    )
-    size = allocation.tokens_per_prompt / length if allocation.tokens_per_prompt else allocation.samples_per_prompt
-    if allocation.facts.has_trl_scale:  # a mean over the sampled tokens
-        return _MEDIAN_ENTRY / math.sqrt(num_prompts * size * length * num_parameters)
-    # Independent terms add up as a root. Several samples of a prompt are averaged, and fewer than one leave it out.
-    noise = math.sqrt(num_prompts * length * min(size, 1 / size))
-    divisor = num_prompts * (limit if algorithm.weighting == "prompt_mean" else length)
-    return _MEDIAN_ENTRY * noise / divisor / math.sqrt(num_parameters)

@@ -11,7 +11,10 @@ from dataclasses import dataclass
 from functools import lru_cache
 
 from gvm_api import names
+from gvm_api.errors import refusals
 from gvm_api.job_file import changes, kept
+from gvm_api.job_file.proved_faults import proved_faults
+from gvm_api.job_file.training_warnings import training_warnings
 from gvm_api.load import InvalidJobError, job_warnings, one_line, parse_job, validate_job
 from gvm_api.spec import OPERATOR, GVMTrainingJob
 from gvm_api.spec.affects import Affects
@@ -30,6 +33,7 @@ INVALID_JOB_DEFAULTS = "InvalidJobDefaults"
 INVALID_QUEUE = "InvalidQueue"
 LOST_FIELDS = "LostFields"
 OPERATOR_NAMESPACE = "OperatorNamespace"
+_MAX_WARNINGS_LENGTH = 4000
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -72,6 +76,8 @@ def accept(observed: Observed, default_access_modes: tuple[str, ...] = ()) -> Ac
         return Acceptance(job=started, reason=INVALID_SPEC, message=message)
     if started is None and not observed.status.start_time and (dropped := _dropped_in_lists(manifest)):
         return Acceptance(job=None, reason=INVALID_SPEC, message=one_line("; ".join(dropped), 1000))
+    if not _may_have_a_run(observed, wanted) and (faults := refusals(proved_faults(wanted.spec))):
+        return Acceptance(job=None, reason=INVALID_SPEC, message=one_line("; ".join(map(str, faults)), 1000))
     if started is None:
         wanted = with_default_access_modes(wanted, kept_claim.access_modes(observed, wanted) or default_access_modes)
         return _accept_with_warnings(observed, wanted, manifest)
@@ -125,6 +131,16 @@ def _refused_keys(observed: Observed, wanted: GVMTrainingJob, started: GVMTraini
     return [] if resumes or observed.status.start_time else keys
 
 
+def _may_have_a_run(observed: Observed, job: GVMTrainingJob) -> bool:
+    """Whether the job has started, or has storage with which it may continue the run of an earlier job."""
+    name, storage = job.metadata.name, job.spec.storage
+    children = (
+        observed.child("ConfigMap", names.config(name)),
+        observed.child("PersistentVolumeClaim", names.run_claim(name)),
+    )
+    return any((observed.status.start_time, *children, storage.existing_claim, storage.volume, storage.mirror))
+
+
 def _dropped_in_lists(manifest: Manifest) -> list[str]:
     """Dropped keys such as reward.parts[0].url. Before the start, nothing else shows that a rollback has lost one.
 
@@ -142,12 +158,12 @@ def _accept_with_warnings(observed: Observed, job: GVMTrainingJob, manifest: Man
     warnings = [dropped_keys.describe(key) for key in dropped_keys.dropped_keys(manifest)]
     warnings += [*kept_claim.unapplied_settings(observed, job), *(key.warning for key in unknown_keys(job))]
     warnings += job_warnings(job, manifest, written=dropped_keys.last_applied(manifest).get("spec"))
-    return _accepted(job, warnings)
+    return _accepted(job, [*proved_faults(job.spec), *warnings, *training_warnings(job.spec)])
 
 
 def _accepted(job: GVMTrainingJob, warnings: list[str]) -> Acceptance:
     text = ". ".join(warnings).replace("?. ", "? ")  # a warning may end with "did you mean ...?"
-    message = one_line(f"{VALID}, but {text}", 1000) if warnings else VALID
+    message = one_line(f"{VALID}, but {text}", _MAX_WARNINGS_LENGTH) if warnings else VALID
     return Acceptance(job=job, message=message, warnings=tuple(warnings))
 
 

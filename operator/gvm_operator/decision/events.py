@@ -1,6 +1,7 @@
 """Events for every transition, as shown by `kubectl describe`. Pure."""
 
 import hashlib
+import textwrap
 from collections.abc import Iterator
 from dataclasses import dataclass
 from datetime import datetime
@@ -41,7 +42,8 @@ def transitions(before: JobStatus, after: JobStatus) -> Iterator[Event]:
         if old is None or is_new_warning or (old.status, old.reason) != (condition.status, condition.reason):
             yield from _condition_events(condition)
         if _has_warnings(condition) and (old is None or old.message != condition.message):
-            yield Event(type="Warning", reason="SpecWarning", message=condition.message)
+            for part in textwrap.wrap(condition.message, _MAX_MESSAGE, break_on_hyphens=False):
+                yield Event(type="Warning", reason="SpecWarning", message=part)
     if after.restarts > before.restarts:
         yield Event(
             type="Normal",

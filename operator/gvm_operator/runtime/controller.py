@@ -393,5 +393,5 @@ def _has_allocator(observed: Observed) -> bool:
 
 def _restart(subject: str, event: str) -> None:
     """End this process, which Kubernetes starts again: what is watched is only looked up at the start."""
-    logger.warning("%s %s now; restarting to change the watches", subject, event)
+    logger.info("%s %s now; restarting to change the watches", subject, event)
     signal.raise_signal(signal.SIGTERM)

@@ -220,9 +220,8 @@ def test_an_adapter_may_have_its_models_configuration_but_not_its_weights(tmp_pa
     assert "has both a model and an adapter" in validate(tmp_path)
 
 
-def test_rope_that_differs_between_learner_and_servers_gets_a_warning(tmp_path: Path) -> None:
+def test_dynamic_rope_beyond_its_length_gets_a_warning(tmp_path: Path) -> None:
     rope = {"rope_parameters": {"rope_type": "dynamic", "factor": 2.0, "rope_theta": 1e4}}
-    assert "only reach the servers" in validate(POLICY, engineArgs={"hf-overrides": json.dumps(rope)})
     shutil.copytree(POLICY, tmp_path, dirs_exist_ok=True)
     edit(tmp_path / "config.json", **rope, max_position_embeddings=64)
     assert validate(tmp_path) == ""

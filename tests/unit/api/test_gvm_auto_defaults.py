@@ -41,7 +41,7 @@ def test_one_prompt_in_eight_is_sampled_unless_the_job_says_otherwise(algorithm,
 @pytest.mark.parametrize("name", ["grpo", "raftpp"])
 def test_the_shortest_job_gets_no_warning_or_advice(name):
     spec = job({"name": name})
-    assert unused_fields(spec, written({"name": name})) == training_warnings(spec, 7_000_000_000) == []
+    assert unused_fields(spec, written({"name": name})) == training_warnings(spec) == []
     assert allocation_advice(spec) == ""
 
 
@@ -74,5 +74,5 @@ def test_a_field_that_the_policy_fixes_is_named(allocation):
     ],
 )
 def test_a_clip_that_was_meant_for_the_smaller_loss_is_named(algorithm, allocation, limit, is_named):
-    warnings = training_warnings(job(algorithm, {"maxGradNorm": limit}, **allocation), None)
+    warnings = training_warnings(job(algorithm, {"maxGradNorm": limit}, **allocation))
     assert any("times as tightly" in warning for warning in warnings) == is_named

@@ -46,7 +46,7 @@ def test_a_reward_part_that_is_not_here_is_named():
     [
         ({"spec/reward": {"type": "environment"}}, 2, "type environment needs spec.environment"),
         ({"spec/reward": {"acceptThreshold": 2}}, 2, "is 2, but type math gives 0 or 1, so no response"),
-        ({"spec/reward": {"acceptThreshold": 0}}, 0, "so every response would be accepted"),
+        ({"spec/reward": {"acceptThreshold": 0}}, 2, "so every response would be accepted"),
         ({"spec/reward": {"parts": [{"name": "a", "weight": 2, "acceptThreshold": 2}]}}, 2, "parts[0].acceptThreshold"),
         (
             {
@@ -62,12 +62,6 @@ def test_a_reward_part_that_is_not_here_is_named():
 def test_a_reward_that_accepts_nothing_is_refused_unless_its_values_are_trained_on(changes, code, says):
     result = validate({"spec/algorithm": {"name": "raftpp"}} | changes)
     assert (result.exit_code, says in result.stderr) == (code, True), result.output
-
-
-def test_an_epsilon_close_to_the_gradients_of_a_large_model_gets_a_warning():
-    on_gpu = {"spec/learner/resources": {"limits": {"nvidia.com/gpu": 1}}}
-    assert "spec.learner.adamEpsilon: 1e-06" in validate(on_gpu | {"spec/learner/adamEpsilon": 1e-6}).stderr
-    assert "adamEpsilon" not in validate(on_gpu | {"spec/learner/adamEpsilon": 1e-15}).stderr
 
 
 @pytest.mark.parametrize(("mode", "warns"), [("ReadWriteOnce", True), ("ReadWriteMany", False)])

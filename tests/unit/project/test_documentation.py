@@ -3,7 +3,6 @@
 `make docs` checks links.
 """
 
-import json
 import re
 from pathlib import Path
 from typing import Any
@@ -16,7 +15,6 @@ from tools.command_reference import reference
 from gvm_api.job_file.training_warnings import allocation_advice, training_warnings
 from gvm_api.job_file.unused_fields import unused_fields
 from gvm_api.load import load_with_warnings, validate_job
-from gvm_api.model_size import ModelSize
 from gvm_cli.checks.job_advice import efficiency_advice
 from gvm_cli.main import COMMANDS, load
 
@@ -38,7 +36,7 @@ def test_a_snippet_changes_the_job_that_the_page_has_built_so_far() -> None:
     _, job = jobs_of_a_reader("".join(f"```yaml\n{snippet}\n```\n" for snippet in snippets))
     assert job["spec"]["algorithm"] == {"name": "grpo", "weights": "token_mean"}
     assert job["spec"]["reward"] == {"workers": 1}
-    assert "maxGradNorm" in "".join(training_warnings(validate_job(job).spec, 7_000_000_000))
+    assert "maxGradNorm" in "".join(training_warnings(validate_job(job).spec))
 
 
 @pytest.mark.parametrize("job", SHOWN)
@@ -48,13 +46,12 @@ def test_a_job_that_a_page_shows_is_valid_and_sets_nothing_without_effect(job: d
 
 @pytest.mark.parametrize("job", [job for job in SHOWN if not job.id.startswith("CHANGELOG")])
 def test_a_job_that_a_page_shows_draws_no_advice_or_training_warning(job: dict[str, Any], monkeypatch) -> None:
-    """Baselines keep another trainer's settings. The page on speculation explains the warning about it."""
+    """Baselines keep another trainer's settings."""
     spec = validate_job(job).spec
     monkeypatch.chdir(ROOT)
     has_data = Path(spec.dataset.path).is_file()  # gvm validate then advises by the number of its rows
     advice = "".join(efficiency_advice(spec, asks_hub=False)) if has_data else allocation_advice(spec)
-    warnings = [text for text in training_warnings(spec, 7_000_000_000) if ".speculative-config: " not in text]
-    assert spec.allocation.policy == "uniform" or (advice, warnings) == ("", [])
+    assert spec.allocation.policy == "uniform" or (advice, training_warnings(spec)) == ("", [])
 
 
 @pytest.mark.parametrize(
@@ -65,12 +62,7 @@ def test_a_job_that_a_page_shows_draws_no_advice_or_training_warning(job: dict[s
 def test_an_example_draws_no_advice_or_training_warning(path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.chdir(ROOT)
     spec = load_with_warnings(path)[0].spec
-    if (config := Path(spec.model.path, "config.json")).exists():
-        num_parameters = ModelSize.of(json.loads(config.read_text())).num_parameters
-    else:
-        size = re.search(r"([\d.]+)([MB])", spec.model.path)
-        num_parameters = size and round(float(size[1]) * {"M": 1e6, "B": 1e9}[size[2]])
-    assert [*efficiency_advice(spec, asks_hub=False), *training_warnings(spec, num_parameters)] == []
+    assert [*efficiency_advice(spec, asks_hub=False), *training_warnings(spec)] == []
 
 
 def num_settings(value: Any) -> int:

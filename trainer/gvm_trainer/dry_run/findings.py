@@ -5,7 +5,7 @@ from typing import Literal, NamedTuple
 
 from pydantic import BaseModel
 
-from gvm_api.errors import as_error
+from gvm_api.errors import ProvedFault, as_error
 from gvm_api.grace_period import GRACE_KEY
 from gvm_api.run_conventions import CURRENT, RunConventions
 from gvm_api.spec import JobSpec
@@ -44,12 +44,17 @@ class Finding(NamedTuple):
     field: str = ""
     """With `text` and `fix`, the parts of a SpecError or a SpecWarning."""
     fix: str = ""
+    is_proved: bool = False
+    """Whether a warning is a ProvedFault."""
 
     @classmethod
     def of(cls, message: ValueError | str) -> "Finding":
         """A problem for an error, and a warning for a text."""
         error = as_error(message)
-        return cls("warning" if isinstance(message, str) else "problem", error.reason, field=error.field, fix=error.fix)
+        finding = cls("problem", error.reason, field=error.field, fix=error.fix)
+        if isinstance(message, str):
+            return finding._replace(kind="warning", is_proved=isinstance(message, ProvedFault))
+        return finding
 
 
 STEP_SECONDS = 60.0

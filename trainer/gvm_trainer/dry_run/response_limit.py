@@ -4,7 +4,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, NamedTuple
 
-from gvm_api.errors import SpecWarning
+from gvm_api.errors import ProvedFault, SpecWarning
 from gvm_api.spec import JobSpec
 from gvm_api.spec.reward import RewardPart
 from gvm_trainer.dry_run.task import Task
@@ -52,12 +52,19 @@ class ResponseLimit:
                 needed[problem.number] = fewest
         if needed:
             tried = " tried" if problems.images else ""
-            yield SpecWarning(
+            is_hopeless = len(needed) == num_rows and evaluation_set is None and self._learns_from_one_reward()
+            yield (ProvedFault if is_hopeless else SpecWarning)(
                 limit.field,
                 f"{limit.tokens:,} is too few for the answer in {len(needed):,} of {num_rows:,} rows{tried}, first "
                 f"{problems.rows.where(next(iter(needed)))}, so the reward {part.type} accepts no response to them",
                 f"raise it to at least {max(needed.values())}, which the longest answer needs, or remove these rows",
             )
+
+    def _learns_from_one_reward(self) -> bool:
+        """Whether one data set and one part of the reward are all that the job trains on."""
+        spec = self.spec
+        has_others = spec.sft or spec.algorithm.teacher or spec.environment
+        return not has_others and len(spec.dataset.sets) == len(spec.reward.resolved_parts) == 1
 
     def _limit(self, evaluation_set: str | None) -> _Limit:
         for at, data in enumerate(self.spec.evaluation.datasets):

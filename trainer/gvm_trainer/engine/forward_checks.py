@@ -38,8 +38,6 @@ class ForwardChecks:
             if module.takes_rows and any(self._of_all_ranks(carries_state(module, self.gang.device, self.dtype))):
                 module.pad_sequences()
                 padded.append(module)
-                name = type(module.model).__name__
-                self.warnings.append(f"the learner pads sequences, because {name} carries a state from one to the next")
         return padded
 
     def check_logits(self) -> None:

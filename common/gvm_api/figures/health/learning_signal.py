@@ -11,9 +11,7 @@ from gvm_api.figures.wording import iteration_span, percent
 from gvm_api.iteration import IterationRecord
 from gvm_api.spec import JobSpec
 
-_WARM_UP = (
-    """train on worked examples first, with spec.sft: see "The model never succeeds" in docs/troubleshooting.md"""
-)
+_WARM_UP = "train on worked examples first, with spec.sft (docs/sft.md)"
 _TEST_THE_REWARD = "Try a wrong response with `gvm score --job FILE`. If it is rejected, use harder prompts or stop"
 _USED_TO_SUCCEED = (
     "More were accepted earlier, so read some with `gvm samples RUN --outcome rejected`. If the model has got worse, "

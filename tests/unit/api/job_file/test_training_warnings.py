@@ -2,39 +2,14 @@
 
 import pytest
 
-from gvm_api.job_file.training_warnings import allocation_advice, median_gradient, training_warnings
+from gvm_api.job_file.training_warnings import allocation_advice, training_warnings
 from gvm_api.spec import JobSpec
 
-LARGE = {
-    "algorithm": {"promptsPerIteration": 4096},
-    "allocation": {"samplesPerPrompt": 0.6},
-    "rollout": {"maxResponseTokens": 3072},
-}
 GPU = {"resources": {"limits": {"nvidia.com/gpu": 1}}}
 
 
 def job(**sections: object) -> JobSpec:
     return JobSpec.model_validate({"model": {"path": "m"}, "dataset": {"path": "d"}, **sections})
-
-
-@pytest.mark.parametrize(("cost", "num"), [("generated", 1), ("total", 0)])
-def test_fitted_baseline_warns_unless_cost_is_total(cost: str, num: int) -> None:
-    spec = job(algorithm={"name": "grpo", "baseline": "weighted"}, allocation={"cost": cost})
-    assert ["set allocation.cost: total" in each for each in training_warnings(spec, None)] == [True] * num
-
-
-def test_gspo_with_token_level_clip_bounds_warns_with_the_paper_values() -> None:
-    gspo = {"loss": "gspo", "oldLogprobs": "learner"}
-    assert "clipHigh: 0.0004" in training_warnings(job(algorithm=gspo), None)[0]
-    assert training_warnings(job(algorithm=gspo | {"clipLow": 3e-4, "clipHigh": 4e-4}), None) == []
-
-
-def test_the_default_epsilon_is_too_large_for_a_job_of_the_papers_size_only() -> None:
-    assert median_gradient(job(**LARGE), 1_540_000_000) == pytest.approx(4e-8, rel=0.1)
-    assert "set adamEpsilon: 1.0e-15" in training_warnings(job(**LARGE), 1_540_000_000)[0]
-    assert len(training_warnings(job(**LARGE, learner=GPU), None)) == 1
-    assert training_warnings(job(**LARGE, learner={"adamEpsilon": 1e-15}), 1_540_000_000) == []
-    assert training_warnings(job(**LARGE), 800_000) == training_warnings(job(**LARGE), None) == []
 
 
 @pytest.mark.parametrize(
@@ -67,9 +42,6 @@ def test_the_total_cost_is_not_advised_for_groups_without_replay() -> None:
 @pytest.mark.parametrize(
     ("args", "algorithm", "said"),
     [
-        ({"speculative-config": '{"method": "ngram"}'}, {}, "resumed run ends with other weights"),
-        ({"spec-method": "ngram", "spec-tokens": 4}, {}, "resumed run ends with other weights"),
-        ({"specialize-active-lora": True}, {}, None),
         ({"kv-cache-dtype": "fp8"}, {"name": "raft"}, None),
         ({"kv-cache-dtype": "fp8"}, {"importanceCap": 0}, None),
         ({"kv-cache-dtype": "fp8"}, {"importanceCap": 0, "name": "raft"}, "set algorithm.importanceCap: 2"),
@@ -77,5 +49,5 @@ def test_the_total_cost_is_not_advised_for_groups_without_replay() -> None:
     ],
 )
 def test_options_of_the_servers_that_change_the_samples_are_warned_of(args: dict, algorithm: dict, said: str) -> None:
-    warnings = training_warnings(job(rollout={"engineArgs": args}, algorithm=algorithm), None)
+    warnings = training_warnings(job(rollout={"engineArgs": args}, algorithm=algorithm))
     assert [said in each for each in warnings] == [True] * bool(said)

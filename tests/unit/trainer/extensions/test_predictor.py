@@ -1,6 +1,5 @@
 """The predictor of acceptance rates on simulated populations whose truth is known."""
 
-import logging
 from pathlib import Path
 
 import numpy as np
@@ -170,7 +169,7 @@ def test_checkpoint_without_a_predictor_resets_it_and_a_damaged_one_is_refused(t
 
 
 @pytest.mark.parametrize("value", [np.nan, np.inf, -np.inf])
-def test_non_finite_features_reset_the_predictor_and_warn_once(value: float, caplog: pytest.LogCaptureFixture) -> None:
+def test_non_finite_features_reset_the_predictor_and_are_named(value: float) -> None:
     population, predictor = Population(7), Predictor()
     population.teach(predictor, 3)
     broken = population.block()[0]
@@ -179,11 +178,7 @@ def test_non_finite_features_reset_the_predictor_and_warn_once(value: float, cap
         assert predictor.predict(broken) is None
         predictor.observe(broken, np.ones(512), np.ones(512))
     assert predictor.predict(population.block()[0]) is None, "what it knew was of another policy"
-    warnings = [r.getMessage() for r in caplog.records if r.levelno == logging.WARNING]
-    assert warnings == [
-        "acceptance rates are not predicted until the predictor has been trained again: "
-        "the policy's hidden states are not all numbers"
-    ]
+    assert predictor.fault == "the policy's hidden states are not all numbers"
     population.teach(predictor, 5)
     predicted, rates, accepted = population.predicted(predictor)
     assert log_loss(predicted, accepted) < log_loss(rates, accepted) + 0.05

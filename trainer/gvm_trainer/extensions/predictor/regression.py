@@ -7,7 +7,6 @@ Uses only NumPy and no random numbers, so that a resumed run repeats its predict
 carry the posterior's precision matrix from one batch to the next.
 """
 
-import logging
 from dataclasses import astuple, dataclass, replace
 from pathlib import Path
 
@@ -16,8 +15,6 @@ import numpy.typing as npt
 
 from gvm_trainer.allocation.saved_arrays import FloatArray, load_arrays, save_arrays
 from gvm_trainer.estimator.logistic import most_likely, sigmoid
-
-logger = logging.getLogger(__name__)
 
 FORGETTING = 0.9
 """Weight of earlier results after each iteration, because features and rates change with the policy."""
@@ -67,7 +64,6 @@ class Predictor:
     def __init__(self, name: str = "predictor", *, spread: float = _SPREAD) -> None:
         self._file, self._spread = f"{name}.safetensors", spread
         self._learnt: _FittedState | None = None
-        self._has_warned = False
         self.fault = ""
         """Why the last call of `observe` forgot everything. Empty if it did not."""
 
@@ -136,9 +132,6 @@ class Predictor:
 
     def _start_again(self, why: str) -> None:
         self._learnt, self.fault = None, why
-        if not self._has_warned:
-            logger.warning("acceptance rates are not predicted until the predictor has been trained again: %s", why)
-        self._has_warned = True
 
 
 def _initial_state(features: FloatArray, spread_of_odds: float) -> _FittedState:
