@@ -67,7 +67,7 @@ def test_validate_accepts_every_job_that_init_writes(folder, kinds, machine):
     assert [line for line in (written.output + validated.output).splitlines() if "policy" in line] == []
     spec = load_job(folder / "job.yaml").spec
     too_few_groups = list(idle_updates(spec)) if spec.algorithm.prompts_per_iteration < 8 else []
-    assert training_warnings(spec, 7_000_000_000) == too_few_groups
+    assert training_warnings(spec) == too_few_groups
 
 
 @pytest.mark.parametrize(("length", "is_evaluated"), [(60, True), (100, False)])

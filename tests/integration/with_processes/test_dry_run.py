@@ -106,6 +106,15 @@ def test_a_prompt_is_shown_as_its_tokens_spell_it_and_what_is_lost_is_named():
     assert "columns of rows.csv that the model does not see: hint\n" in result.stderr
 
 
+def test_a_response_limit_that_fits_no_answer_is_refused():
+    shutil.copytree(ROOT / "examples/arithmetic/policy", "model")
+    Path("rows.csv").write_text("prompt,label\n1+1=,123456\n3+3=,12345\n")
+    dataset = {"path": "rows.csv", "answerField": "label", "maxPromptTokens": 32}
+    result = gvm("validate", model={"path": "model"}, dataset=dataset, rollout={"maxResponseTokens": 4})
+    assert result.exit_code == 2, result.output
+    assert "spec.rollout.maxResponseTokens: 4 is too few for the answer in 2 of 2 rows" in result.stderr
+
+
 def test_answers_beyond_the_response_limit_are_counted_and_never_shown_as_accepted():
     shutil.copytree(ROOT / "examples/arithmetic/policy", "model")
     Path("rows.csv").write_text("prompt,label\n1+1=,123456\n2+2=,1234\n3+3=,12345\n")

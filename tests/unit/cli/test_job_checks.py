@@ -107,11 +107,11 @@ def test_a_model_that_is_elsewhere_only_stops_a_run_on_this_machine():
 
 @pytest.mark.usefixtures("model")
 def test_warnings_go_to_standard_error_and_the_job_is_still_ok():
-    result = validate({"spec/runPolicy/suspend": False, "spec/algorithm/dualClip": 2})
+    result = validate({"spec/learner/deepspeed/scheduler": {}, "spec/algorithm/cispoCap": 2})
     assert (result.exit_code, result.stdout) == (0, "job.yaml: OK (arithmetic)\n")
     assert [line.split(": ")[:3] for line in result.stderr.splitlines()] == [
-        ["gvm", "warning", "spec.runPolicy.suspend"],
-        ["gvm", "warning", "spec.algorithm.dualClip"],
+        ["gvm", "warning", "spec.learner.deepspeed.scheduler"],
+        ["gvm", "warning", "spec.algorithm.cispoCap"],
     ]
 
 

@@ -25,7 +25,7 @@ TWO_PARTS = {"parts": [{"name": "right"}, {"name": "same", "type": "exact", "wei
 UNUSUAL = {
     "is too low for all weights": {"spec/learner/learningRate": 1e-9},
     "exceeds the run's": {"spec/learner/warmupSteps": 10**6},
-    "times as tightly": {"spec/learner/maxGradNorm": 0.01},
+    "times as tightly": {"spec/learner/maxGradNorm": 0.01, "spec/algorithm/weights": "token_mean"},
     "or more ends the run": {"spec/rollout/engineArgs/max-model-len": 64},
     "nothing corrects for that": {
         "spec/rollout/engineArgs/kv-cache-dtype": "fp8",
@@ -33,6 +33,8 @@ UNUSUAL = {
         "spec/algorithm/oldLogprobs": "learner",
     },
     "no response would be accepted": {"spec/reward/acceptThreshold": 2},
+    "as if it were as small": {"spec/algorithm/teacher": {"url": "http://teacher:8000"}},
+    "remove it, and use": {"spec/learner/deepspeed/scheduler": {}},
     "has no effect with loss": {"spec/algorithm/cispoCap": 3},
 }
 FAULTS = {

@@ -41,7 +41,6 @@ class Image:
     source: bytes | Path = field(compare=False, repr=False)
     name: str = field(default="", compare=False)
     """Its path or URL as the row has it. Empty if it has none."""
-    is_scaled: bool = field(default=False, compare=False)
 
     @classmethod
     def of(cls, source: bytes | Path, *, max_pixels: int, name: str = "") -> Self:
@@ -73,11 +72,11 @@ class Image:
             raise ValueError("has 32-bit or signed pixels, whose range is unknown; save it with 8 or 16 bits")
         scale = min(1.0, math.sqrt(max_pixels / (width * height)))
         size = (max(1, int(width * scale)), max(1, int(height * scale)))
-        return cls(hashlib.sha256(data).hexdigest(), size, source, name, is_scaled=scale < 1)
+        return cls(hashlib.sha256(data).hexdigest(), size, source, name)
 
     def __reduce__(self) -> tuple[Any, ...]:
         """Pickle the content instead of the path, because another rank's node may not have the file."""
-        return type(self), (self.digest, self.size, self._data(), self.name, self.is_scaled)
+        return type(self), (self.digest, self.size, self._data(), self.name)
 
     def pixels(self) -> PIL.Image.Image:
         """The image as the model gets it. What is transparent becomes white, and an animation its first frame."""

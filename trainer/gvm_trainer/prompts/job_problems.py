@@ -5,7 +5,7 @@ from collections import defaultdict
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 
-from gvm_api.errors import SpecError, SpecWarning
+from gvm_api.errors import ProvedFault, SpecError, SpecWarning
 from gvm_api.figures.wording import counted
 from gvm_api.job_file.small_data import fits_itself, fitting_warnings, smaller_settings
 from gvm_api.run_conventions import CURRENT, RunConventions
@@ -44,10 +44,14 @@ class JobProblems:
                 *problems.remarks(),
             ]
             known_files |= {file.resolve() for file in problems.rows.left_out}
-            built_in = [part.type for part in _parts_for(problems, self.spec) if part.is_built_in]
+            parts = _parts_for(problems, self.spec)
+            built_in = [part.type for part in parts if part.is_built_in]
             if problems.first_object and built_in:
+                judges_none = problems.has_only_objects and all(
+                    part.is_built_in and part.needs_answer for part in parts
+                )
                 warnings.append(
-                    SpecWarning(
+                    (ProvedFault if judges_none else SpecWarning)(
                         f"{problems.field_name}.answerField",
                         f"the reward {built_in[0]} cannot judge an answer that is an object, as in "
                         f"{problems.rows.where(problems.first_object)}",

@@ -106,6 +106,7 @@ class Problems:
     num_held_out: int = field(default=0, init=False)
     first_object: int = field(default=0, init=False)
     """The first row whose answer is an object, or a list with one. 0: none."""
+    has_only_objects: bool = field(default=True, init=False)
     first_header: int = field(default=0, init=False)
     """The first row that repeats the header, as in tables that were joined. 0: none."""
 
@@ -156,6 +157,7 @@ class Problems:
                 self.first_damage = problem.number, command
         if not isinstance(problem.question, str) and problem.question[-1]["role"] == "assistant":
             self.first_prefill = self.first_prefill or problem.number
+        self.has_only_objects &= isinstance(problem.answer, dict)
         if not isinstance(problem.answer, str):
             if not self.first_object and _has_object(problem.answer):
                 self.first_object = problem.number

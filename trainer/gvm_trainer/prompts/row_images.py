@@ -42,8 +42,6 @@ class RowImages:
     prompt_field: str
     image_field: str
     """Empty if only the questions have images."""
-    first_scaled: int = field(default=0, init=False)
-    """The first row with an image above `maxImagePixels`. 0: none."""
     without_image: set[int] = field(default_factory=set, init=False)
     """Rows whose cell in `image_field` is empty, or has an empty entry."""
     _checked: dict[tuple[int, int], Image] = field(default_factory=dict, init=False)
@@ -99,13 +97,6 @@ class RowImages:
                 f"{self.rows.where(min(self.without_image))}",
                 "they are used without it, so remove those that need it",
             )
-        if self.first_scaled:
-            yield SpecWarning(
-                f"{field_name}.path",
-                f"images of more than {self.dataset.image_pixels:,} pixels are scaled down, first in "
-                f"{self.rows.where(self.first_scaled)}",
-                "spec.dataset.maxImagePixels sets this limit",
-            )
 
     def _image(self, number: int, at: int, column: str, value: Any) -> Image:
         source, folders = source_in(value), self._folders(number)
@@ -127,8 +118,6 @@ class RowImages:
         if isinstance(image.source, Path) and not Path(relative := source.strip().replace("\\", "/")).is_absolute():
             for folder in (base for base in tried if (base / relative).absolute() == image.source):
                 self._bases.setdefault(folders[0], folder)
-        if image.is_scaled:
-            self.first_scaled = min(self.first_scaled or number, number)
         return image
 
     def _upcoming_urls(self, first: int) -> Iterator[str]:

@@ -254,11 +254,10 @@ def test_settings_that_do_not_fit_the_processor_are_refused(load, model, setting
         load([{"images": INLINE}], sections={"model": {"path": str(model), "processorKwargs": settings}})
 
 
-def test_a_large_image_is_scaled_down_with_a_warning(load) -> None:
+def test_a_large_image_is_scaled_down(load) -> None:
     prompts = load([{"images": None}, {"images": "pictures/a.png"}], maxImagePixels=48 * 32)
 
     assert prompts.prompts[1].images[0].pixels().size == (48, 32)
-    assert any("1,536 pixels are scaled down" in each and "row 2" in each for each in prompts.warnings)
 
 
 def test_a_url_is_only_fetched_from_hosts_that_the_job_allows(load, tmp_path) -> None:

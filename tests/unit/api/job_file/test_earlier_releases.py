@@ -56,14 +56,15 @@ def test_jobs_valid_in_0_1_are_accepted_unless_unsupported():
 
 
 @pytest.mark.parametrize(("old", "new"), OF_0_1, ids=[str(old) for old, _ in OF_0_1])
-def test_an_old_spelling_is_the_same_job_as_the_new_one_and_gets_one_warning(old, new):
+def test_an_old_spelling_is_the_same_job_as_the_new_one_and_is_named_if_it_affects_training(old, new):
     manifest = job_with(old)
     before = copy.deepcopy(manifest)
     assert validate_job(manifest) == validate_job(job_with(new))
     assert manifest == before
-    (warning,) = warnings_of(old)
-    assert warning.startswith("spec.")
-    assert " write " in warning or "; remove it" in warning
+    affects_training = not any(path.startswith(("spec/runPolicy", "spec/storage")) for path in old)
+    assert [" write " in warning or "; remove it" in warning for warning in warnings_of(old)] == [
+        True
+    ] * affects_training
     assert warnings_of(new) == []
 
 

@@ -9,6 +9,7 @@ import pytest
 from tokenizers import Regex, Tokenizer, models, normalizers, pre_tokenizers, processors
 from transformers import PreTrainedTokenizerFast
 
+from gvm_api.errors import refusals
 from gvm_api.spec import DatasetSpec, JobSpec
 from gvm_trainer.prompts.file_checks import check_files
 from gvm_trainer.prompts.loading import load_prompts, overlap
@@ -483,6 +484,14 @@ def test_a_prompt_has_its_row_and_source(tokenizer: PreTrainedTokenizerFast, tmp
     assert (training.prompts[0].answer, training.prompts[0].row) == (row["answer"], row)
     assert (training.prompts[0].source, evaluation["held-out"].prompts[0].source) == ("", "held-out")
     assert "the reward math cannot judge an answer that is an object" in remarks(training, {})[0]
+
+
+def test_objects_as_answers_are_refused_only_if_the_reward_can_judge_no_row(tmp_path: Path) -> None:
+    with_object = {**ROW, "answer": {"target": 10}}
+    (error,) = refusals(check_files(job(tmp_path, with_object)))
+    assert (error.field, "answer.NAME" in error.fix) == ("spec.dataset.answerField", True)
+    (warning,) = check_files(job(tmp_path, with_object, {**ROW, "prompt": "2+2="}))
+    assert ("cannot judge an answer" in warning, refusals([warning])) == (True, [])
 
 
 def test_a_few_empty_answers_are_left_out_and_counted(tokenizer: PreTrainedTokenizerFast, tmp_path: Path) -> None:
