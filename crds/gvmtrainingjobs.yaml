@@ -195,8 +195,8 @@ spec:
                     default: prompt
                   answerField:
                     type: string
-                    description: 'Column with the correct answer, which is passed to the reward. `a.b` is the entry b of the objects in column a, such as reward_model.ground_truth, and `a.items` reads a
-                      text such as ["4", "four"] as a list. Rows with an empty answer are left out. "": the rows have no answers, and the reward needs none.'
+                    description: 'Column with the correct answer. `a.b` is the entry b of the objects in column a. `a.items` reads a text such as ["4", "four"] as an array, and `a.alternatives` also "4,
+                      four". Rows with an empty answer are left out. "": the rows have no answers, and the reward needs none.'
                     maxLength: 253
                     default: answer
                   idField:
@@ -426,18 +426,19 @@ spec:
                       python and http see reasoning, and so does a `pattern` that contains one of the tags.'
                   requireOrder:
                     type: boolean
-                    description: 'For the type math: whether the items of a list, such as `1, 2, 3`, must be in the answer''s order. If so, an answer that is an array is one list, and not a choice of correct
-                      answers. Unset: no, with a warning about lists.'
+                    description: 'math, exact. true: an array or a list such as `1, 2` needs all its items in order. false: any item of an array is correct, and math takes a list in any order. Unset: likewise,
+                      but many such answers are refused.'
                   ignore:
                     type: array
-                    description: 'Differences from the answer that do not count. exact: `case`, and `fullStop` at the end. math: the `case` of an answer that is a single letter, such as that of a choice.
-                      Unset: none.'
-                    maxItems: 2
+                    description: 'Differences from the answer that do not count. exact: `case`, and `fullStop` at the end. math: the `case` of a single letter. Both: `order`, with which an array or a list
+                      needs all its items. Unset: none.'
+                    maxItems: 3
                     items:
                       type: string
                       enum:
                       - case
                       - fullStop
+                      - order
                     x-kubernetes-list-type: atomic
                   parts:
                     type: array
@@ -513,18 +514,19 @@ spec:
                             types python and http see reasoning, and so does a `pattern` that contains one of the tags.'
                         requireOrder:
                           type: boolean
-                          description: 'For the type math: whether the items of a list, such as `1, 2, 3`, must be in the answer''s order. If so, an answer that is an array is one list, and not a choice
-                            of correct answers. Unset: no, with a warning about lists.'
+                          description: 'math, exact. true: an array or a list such as `1, 2` needs all its items in order. false: any item of an array is correct, and math takes a list in any order. Unset:
+                            likewise, but many such answers are refused.'
                         ignore:
                           type: array
-                          description: 'Differences from the answer that do not count. exact: `case`, and `fullStop` at the end. math: the `case` of an answer that is a single letter, such as that of a
-                            choice. Unset: none.'
-                          maxItems: 2
+                          description: 'Differences from the answer that do not count. exact: `case`, and `fullStop` at the end. math: the `case` of a single letter. Both: `order`, with which an array or
+                            a list needs all its items. Unset: none.'
+                          maxItems: 3
                           items:
                             type: string
                             enum:
                             - case
                             - fullStop
+                            - order
                           x-kubernetes-list-type: atomic
                         name:
                           type: string
@@ -771,8 +773,8 @@ spec:
                         default: prompt
                       answerField:
                         type: string
-                        description: 'Column with the correct answer, which is passed to the reward. `a.b` is the entry b of the objects in column a, such as reward_model.ground_truth, and `a.items` reads
-                          a text such as ["4", "four"] as a list. Rows with an empty answer are left out. "": the rows have no answers, and the reward needs none.'
+                        description: 'Column with the correct answer. `a.b` is the entry b of the objects in column a. `a.items` reads a text such as ["4", "four"] as an array, and `a.alternatives` also
+                          "4, four". Rows with an empty answer are left out. "": the rows have no answers, and the reward needs none.'
                         maxLength: 253
                         default: answer
                       idField:
@@ -2439,8 +2441,8 @@ spec:
                           maxLength: 253
                         answerField:
                           type: string
-                          description: 'Column with the correct answer, which is passed to the reward. `a.b` is the entry b of the objects in column a, such as reward_model.ground_truth, and `a.items` reads
-                            a text such as ["4", "four"] as a list. Rows with an empty answer are left out. "": the rows have no answers, and the reward needs none.'
+                          description: 'Column with the correct answer. `a.b` is the entry b of the objects in column a. `a.items` reads a text such as ["4", "four"] as an array, and `a.alternatives` also
+                            "4, four". Rows with an empty answer are left out. "": the rows have no answers, and the reward needs none.'
                           maxLength: 253
                         idField:
                           type: string
@@ -2624,7 +2626,7 @@ spec:
                     default: 2
                   keepBest:
                     type: boolean
-                    description: Also keep the checkpoint with the highest evaluation.metric on the first evaluation set, and that of sft.
+                    description: Link the best model as checkpoints/best. Every run keeps its best good checkpoint, and that of sft.
                     default: true
                   saveSamples:
                     type: boolean
@@ -2773,7 +2775,7 @@ spec:
             - rule: '!(has(self.algorithm.samplesPerIteration)&&has(self.algorithm.promptsPerIteration)&&has(self.allocation.samplesPerPrompt)&&((double((has(self.algorithm.promptsPerIteration)?self.algorithm.promptsPerIteration:1024)))
                 * (double(self.allocation.samplesPerPrompt)) + 0.5 < double(self.algorithm.samplesPerIteration)||double(self.algorithm.samplesPerIteration) + 1.0 < (double((has(self.algorithm.promptsPerIteration)?self.algorithm.promptsPerIteration:1024)))
                 * (double(self.allocation.samplesPerPrompt))))'
-              message: "algorithm.samplesPerIteration is not promptsPerIteration \xD7 allocation.samplesPerPrompt; make it a multiple of samplesPerPrompt, and leave promptsPerIteration unset"
+              message: "algorithm.samplesPerIteration is not promptsPerIteration \xD7 allocation.samplesPerPrompt; set a multiple of samplesPerPrompt, and leave promptsPerIteration unset"
             - rule: '!((has(self.reward.scope)&&self.reward.scope==''group''||self.reward.parts.exists(part,has(part.scope)&&part.scope==''group''))&&!((!has(self.allocation.policy)||self.allocation.policy
                 in [''gvm_auto'',''gvm_select'',''uniform'',''dapo_filter'',''greso''])))'
               message: 'allocation.policy gvm (or similar) may sample a prompt only once or in rounds, but a reward with scope group needs whole groups; set policy: gvm_auto or uniform'

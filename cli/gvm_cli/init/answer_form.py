@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from gvm_trainer.dry_run.task.answer_kinds import recurring_labels
 from gvm_trainer.dry_run.task.form_requests import names_the_answer
 from gvm_trainer.dry_run.task.forms import BARE, BOX, Form, pattern_for
-from gvm_trainer.dry_run.task.kind_warnings import as_array
+from gvm_trainer.dry_run.task.parts import is_array
 from gvm_trainer.dry_run.task.sample import TaskRow
 from gvm_trainer.rewards.math.answers import readings
 
@@ -75,5 +75,5 @@ def _is_open(rows: Sequence[TaskRow]) -> bool:
 
 
 def _listed_labels(rows: Sequence[TaskRow]) -> str:
-    labels = [] if any(map(as_array, rows)) else recurring_labels([row.final for row in rows])
+    labels = [] if any(map(is_array, rows)) else recurring_labels([row.final for row in rows])
     return ("; " if "," in "".join(labels) else ", ").join(labels)

@@ -5,15 +5,16 @@ from collections import Counter
 from collections.abc import Callable, Sequence
 from dataclasses import replace
 
+from gvm_api.figures.wording import quoted
 from gvm_api.spec.reward import Difference
 from gvm_cli.init.answer_form import IN_A_BOX, as_fallback, exact_form, math_form, requested_forms, with_choice_texts
 from gvm_cli.init.correction import correct_reward_plan
-from gvm_cli.init.plan import DataPlan, RewardPlan
+from gvm_cli.init.plan import ANSWER_PARTS, DataPlan, RewardPlan
 from gvm_trainer.dry_run.task.answer_kinds import AnswerKind
 from gvm_trainer.dry_run.task.form_requests import recurring_sentence
 from gvm_trainer.dry_run.task.forms import BARE
 from gvm_trainer.dry_run.task.sample import Task, TaskRow
-from gvm_trainer.prompts.cells import ITEMS
+from gvm_trainer.prompts.cells import ALTERNATIVES, ITEMS
 from gvm_trainer.rewards.built_in import references
 from gvm_trainer.rewards.exact import comparable, expected_texts
 from gvm_trainer.rewards.math.answers import single_letter
@@ -27,7 +28,8 @@ _TASKS_ABOUT: dict[Difference, re.Pattern[str]] = {
     ),
     "fullStop": re.compile(r"(?i)punctuat"),
 }
-_NAMES: dict[Difference, str] = {"case": "letter case", "fullStop": "a final full stop"}
+_NAMES: dict[Difference, str] = {"case": "letter case", "fullStop": "a final full stop", "order": "order"}
+_ALL_PARTS = "If the answer has several parts, give all of them, separated by commas."
 _OTHERWISE = "For another reward, give --reward math, exact or module:function, or the URL of a service."
 
 
@@ -38,10 +40,14 @@ def built_in_reward(option: str, data: DataPlan, can_be_told: Callable[[str], bo
         ValueError: the answers justify no built-in reward, or it would misjudge most rows.
     """
     rows = data.task.rows if data.task else []
-    reward_type, why = (option, "") if option else _justified_type(rows, data.answer.removesuffix(ITEMS))
+    reward_type, why = (
+        (option, "") if option else _justified_type(rows, data.answer.removesuffix(ITEMS).removesuffix(ALTERNATIVES))
+    )
     pattern, instruction = math_form(rows) if reward_type == "math" else exact_form(rows, is_told=not option)
     instruction, ignore = with_choice_texts(instruction, rows), _harmless_differences(reward_type, rows)
-    notes = []
+    notes = [f"If an answer has several parts, {ANSWER_PARTS[data.parts]}."] if data.parts else []
+    if data.parts in ("all", "ordered") and can_be_told(_ALL_PARTS):
+        instruction = f"{instruction} {_ALL_PARTS}".strip()
     if instruction and not can_be_told(instruction):
         are_numbers = instruction == IN_A_BOX and all(re.fullmatch(r"-?\d+(\.\d+)?", row.final) for row in rows)
         pattern, instruction = _LAST_NUMBER if are_numbers else pattern, ""
@@ -56,7 +62,12 @@ def built_in_reward(option: str, data: DataPlan, can_be_told: Callable[[str], bo
     if unread or (instruction and data.task and data.task.unclear_request):
         instruction = as_fallback(instruction)
     plan = RewardPlan(
-        type=reward_type, pattern=pattern, instruction=instruction, ignore=ignore, unread_sentence=unread, note=why
+        type=reward_type,
+        pattern=pattern,
+        instruction=instruction,
+        ignore=[*ignore, "order"] if data.parts == "all" else ignore,
+        require_order={"ordered": True, "alternatives": False}.get(data.parts),
+        note=why,
     )
     if data.task and not option:
         plan = correct_reward_plan(plan, data.task)
@@ -64,13 +75,14 @@ def built_in_reward(option: str, data: DataPlan, can_be_told: Callable[[str], bo
         notes.append(f'The model is told: "{instruction}"')
     elif plan.type == "exact" and not plan.pattern:
         notes.append("The whole response must be the answer.")
+    if unread:
+        notes.append(f"If {quoted(unread, 160)} asks for a form of the answer, set reward.pattern.")
     if plan.ignore:
         notes.append(f"The reward ignores {' and '.join(_NAMES[difference] for difference in plan.ignore)}.")
     notes.insert(0, f"The reward is {plan.type}{plan.note}.")
-    are_objects = bool(rows) and all(isinstance(row.problem.answer, dict) for row in rows)
     if not option:
         notes.append(_OTHERWISE)
-    return replace(plan, accepts=not are_objects, note=" ".join(notes))
+    return replace(plan, note=" ".join(notes))
 
 
 def _unread_sentence(task: Task) -> str:

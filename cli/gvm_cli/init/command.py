@@ -9,21 +9,23 @@ from typing import Annotated
 
 import typer
 
-from gvm_api.errors import SpecWarning
 from gvm_api.load import InvalidJobError, parse_job
 from gvm_cli.checks.job_checks import warn
 from gvm_cli.files import replace_file
 from gvm_cli.init.machine import choose_machine
 from gvm_cli.init.model import read_model
-from gvm_cli.init.plan import DEFAULT_DATASET, DataPlan, RewardPlan
+from gvm_cli.init.plan import DEFAULT_DATASET, DataOptions, DataPlan, RewardPlan
+from gvm_cli.init.question import with_replies
 from gvm_cli.init.recipe import Recipe
 from gvm_cli.init.sizing import sized_job
 from gvm_cli.plan.gpus import DEFAULT_GPU, GPUS
 from gvm_cli.terminal import printable
-from gvm_host.model_folder import is_adapter, is_hub_id
+from gvm_cli.validate import validate
+from gvm_host.model_folder import is_adapter
 
 
 def init(
+    context: typer.Context,
     file: Annotated[Path, typer.Argument(help="Path of the new job file.")] = Path("job.yaml"),
     model: Annotated[
         str, typer.Option(prompt="Model (hub ID or folder)", help="A causal language model: a hub ID or a folder.")
@@ -58,6 +60,16 @@ def init(
     ] = "",
     prompt_field: Annotated[str, typer.Option(help="Column with the question. Default: detected.")] = "",
     answer_field: Annotated[str, typer.Option(help="Column with the answer. Default: detected.")] = "",
+    prompt_template: Annotated[
+        str,
+        typer.Option(
+            help=r"The prompt: {prompt} is the question, {NAME} another column, and \n a line break. Default: detected."
+        ),
+    ] = "",
+    answer_parts: Annotated[
+        str,
+        typer.Option(help="If answers have several parts: alternatives, all (in any order), or ordered."),
+    ] = "",
     reward: Annotated[
         str,
         typer.Option(
@@ -68,18 +80,18 @@ def init(
 ) -> None:
     """Create a job file for your model, data and GPUs.
 
-    Asks for the settings that are not given as options. On GPUs it writes the layout
-    that fits with the fewest GPU hours, as gvm plan estimates them. It shows one prompt
-    as the model will read it, and what the reward gives made-up responses. All other
-    fields have defaults, described in the job reference and by kubectl explain gvmjob.spec.
+    Asks for the settings that are not given as options, and about columns that have
+    several readings. Without a terminal, it prints the commands to choose from. On GPUs
+    it writes the layout that fits with the fewest GPU hours, as gvm plan estimates them.
+    Then it checks the job as gvm validate does. All other fields have defaults, described
+    in the job reference and by kubectl explain gvmjob.spec.
 
     Example: gvm init --model Qwen/Qwen2.5-Math-1.5B --dataset train.jsonl --gpus 8 --gpu H100
     """
     if file.exists() and not force:
         raise InvalidJobError([f"{file} already exists; choose another name, or use --force to replace it"])
     # Imported here, so that the command's help does not have to wait for pyarrow.
-    from gvm_cli.init.check import check_new_job
-    from gvm_cli.init.data import plan_data
+    from gvm_cli.init.data import plan_data, read_data
     from gvm_cli.init.reward import check_baseline, check_option, choose_algorithm, choose_reward
     from gvm_cli.init.token_counts import with_token_counts
     from gvm_cli.init.tokenizer import can_take_instruction, read_tokenizer, takes_system_prompt
@@ -87,23 +99,29 @@ def init(
     try:
         if not dataset:
             raise ValueError("--dataset is empty; give a file, a directory or a hub ID")
-        check_option(reward)
+        check_option(reward, answer_parts)
         check_baseline(baseline, algorithm)
         machine, policy = choose_machine(gpus, gpu, host_memory), read_model(model)
         policy.verdict()  # refuses a model before its data are read
-        plan = plan_data(
-            dataset,
-            dataset_config,
-            question=prompt_field,
-            answer=answer_field,
-            needs_answer=":" not in reward,
+        options = DataOptions(
+            prompt_field=prompt_field,
+            answer_field=answer_field,
+            prompt_template=prompt_template,
+            answer_parts=answer_parts,
+        )
+        planning = partial(
+            plan_data,
+            *read_data(dataset, dataset_config, options),
+            is_compared=":" not in reward,
             most_held_out=500 if gpus else 64,
             reads_images=policy.may_read_images,
         )
+        plan = with_replies(planning, options, _typed_command(context))
         tokenizer = read_tokenizer(policy)
         chosen = choose_reward(reward, plan, partial(can_take_instruction, tokenizer, plan.task))
         if chosen.instruction and not takes_system_prompt(tokenizer, plan.task, chosen.instruction):
-            plan = replace(plan, template=f"{plan.template} {chosen.instruction}")
+            gap = " " if plan.template.endswith("{prompt}") else "\n\n"  # a row may lack the template's last line
+            plan = replace(plan, template=plan.template + gap + chosen.instruction)
             chosen = replace(chosen, instruction="")
         recipe = Recipe(
             model=policy,
@@ -116,23 +134,38 @@ def init(
         )
         plan = with_token_counts(recipe, tokenizer)
         text, sizes = sized_job(replace(recipe, data=plan), machine)
-        spec = parse_job(text, source="the new job").spec
-        model_warnings = policy.check_job(spec)
-        findings = list(check_new_job(spec, plan.task, chosen, tokenizer)) if plan.task else []
+        job = parse_job(text, source="the new job")
+        policy.check_job(job.spec)
         replace_file(file, text)
     except ValueError as error:
         raise InvalidJobError([str(error)]) from error
     _print_choices(file, plan, chosen, sizes)
-    if is_adapter(model) and spec.model.lora is None:
+    if is_adapter(model) and job.spec.model.lora is None:
         typer.echo("The adapter in --model is merged, and all weights are trained. Add --lora to train it further.")
-    for finding in findings:
-        if finding.kind == "shown":
-            typer.echo(printable(finding.text))
-    warn(model_warnings)
-    if not (is_hub_id(model) or Path(model).exists()):
-        warn([SpecWarning("--model", f"{model!r} does not exist here", "correct it, unless only the cluster has it")])
-    warn(SpecWarning(finding.field, finding.text, finding.fix) for finding in findings if finding.kind == "warning")
+    _validate(file)
     _print_next_steps(file, model, dataset)
+
+
+def _typed_command(context: typer.Context) -> list[str]:
+    """The words of this command, with the settings that were asked for."""
+    words = ["gvm", "init"]
+    for parameter in context.command.params:
+        value, option = context.params.get(parameter.name or ""), parameter.opts[0]
+        if value and not option.startswith("--"):
+            words.append(str(value))
+        elif value is True:
+            words.append(option)
+        elif value or parameter.name == "gpus":
+            words += [option, str(value)]
+    return words
+
+
+def _validate(file: Path) -> None:
+    """A problem does not undo the job, because its fix is in the file, or in files that only the cluster has."""
+    try:
+        validate(file)
+    except InvalidJobError as error:
+        warn(f"gvm validate refuses this job until you correct {problem}" for problem in error.errors)
 
 
 def _print_choices(file: Path, plan: DataPlan, reward: RewardPlan, sizes: Sequence[str]) -> None:
@@ -145,7 +178,7 @@ def _print_choices(file: Path, plan: DataPlan, reward: RewardPlan, sizes: Sequen
 
 def _print_next_steps(file: Path, model: str, dataset: str) -> None:
     name = printable(shlex.quote(str(file)))
-    typer.echo(f"Try it with gvm validate {name}, then run gvm run {name} or kubectl apply -f {name}")
+    typer.echo(f"Run gvm run {name} or kubectl apply -f {name}; after an edit, check it with gvm validate {name}")
     if local := [path for path in (model, dataset) if Path(path).exists()]:
         fix = "set spec.code and run gvm upload (docs/tutorials/cluster.md)"
         typer.echo(printable(f"A cluster's pods cannot read {' and '.join(local)} from this machine; first {fix}"))

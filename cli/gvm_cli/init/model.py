@@ -6,12 +6,11 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
-from gvm_api.errors import SpecError, SpecWarning
+from gvm_api.errors import SpecError
 from gvm_api.spec import DatasetSpec, JobSpec, ModelSpec
 from gvm_cli.checks.model_configuration import DamagedFileError, read_chat_template, read_configuration, without_adapter
 from gvm_cli.checks.model_support import check_job_model
 from gvm_cli.plan.model_shape import ModelShape, model_shape
-from gvm_host.model_folder import check_model_files
 from gvm_host.model_verdict import Verdict, verdict_on
 
 _THINKING_NAME = re.compile(r"(?<![a-z])(think(ing)?|reasoning|r1|qwq|magistral|gpt-oss)(?![a-z\d])", re.IGNORECASE)
@@ -44,23 +43,14 @@ class Model:
         except SpecError as error:
             raise error.at("--model") from error
 
-    def check_job(self, spec: JobSpec) -> list[str]:
-        """The warnings of `gvm validate` about the model of a new job. Raises ValueError if that would refuse it."""
-        if self.problem:
-            return []
+    def check_job(self, spec: JobSpec) -> None:
+        """Raise ValueError if `gvm validate` would refuse this model, and no field of the job can change that."""
         try:
-            warnings = list(check_job_model(spec, self.config, runs_here=False))
+            list(check_job_model(spec, self.config, runs_here=False) if self.config else ())
         except SpecError as error:
             is_sketch = "model_type" not in self.config  # such as a file with only the number of positions
             if not (self._needs_trust or is_sketch):
                 raise error.at("--model") from error
-            warnings = [SpecWarning(error.field, error.reason, error.fix)]
-        try:
-            if Path(self.path).is_dir():
-                check_model_files(self.path)
-        except SpecError as error:  # a config.json is enough to size a job for a model that is somewhere else
-            warnings.append(SpecWarning("--model", error.reason, "before you run the job, " + error.fix))
-        return warnings
 
     @property
     def _needs_trust(self) -> bool:

@@ -15,12 +15,27 @@ Fields = dict[str, Any]
 
 DEFAULT_DATASET = "open-r1/Big-Math-RL-Verified-Processed"
 
-QUESTIONS = ("problem", "prompt", "question", "instruction", "input", "query", "messages")
+QUESTIONS = ("prompt", "problem", "question", "instruction", "input", "query", "messages")
 ANSWERS = (
     *("answer", "final_answer", "expected_answer", "ground_truth", "answerkey", "answers"),
     *("correct_answer", "target", "label", "correct", "solution", "output"),
 )
 """Usual names of the columns, in lower case. The first that has values is taken."""
+ANSWER_PARTS = {
+    "alternatives": "any one part is correct",
+    "all": "a response needs all parts, in any order",
+    "ordered": "a response needs all parts, in their order",
+}
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class DataOptions:
+    """The options that say how to read the rows. Those that are not given are empty."""
+
+    prompt_field: str = ""
+    answer_field: str = ""
+    prompt_template: str = ""
+    answer_parts: str = ""
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -29,8 +44,10 @@ class DataPlan:
 
     path: str
     config: str = ""
-    question: str
-    answer: str
+    question: str = ""
+    answer: str = ""
+    parts: str = ""
+    """One of ANSWER_PARTS. Empty if the answers have none."""
     rates: str = ""
     images: str = ""
     """The columns with known acceptance rates and with images, if there are any."""
@@ -65,11 +82,9 @@ class RewardPlan:
     url: str = ""
     pattern: str = ""
     ignore: Sequence[Difference] = ()
-    require_order: bool = False
+    require_order: bool | None = None
     instruction: str = ""
     """Tells the model how to answer."""
-    unread_sentence: str = ""
-    """A sentence of most rows that might ask for another form than the instruction, which the reward would reject."""
     note: str
     """Tells the user what was chosen, and why."""
 

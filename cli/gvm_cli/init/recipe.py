@@ -59,7 +59,7 @@ def recipe_fields(recipe: Recipe, num_gpus: int) -> Fields:
         "reward.url": reward.url or None,
         "reward.pattern": reward.pattern or None,
         "reward.ignore": list(reward.ignore) or None,
-        "reward.requireOrder": reward.require_order or None,
+        "reward.requireOrder": reward.require_order,
         "rollout.replicas": 1,
         "rollout.maxResponseTokens": response_tokens,
         "learner.learningRate": lora_rate if recipe.lora else rate,

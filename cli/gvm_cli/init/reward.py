@@ -7,7 +7,7 @@ from gvm_api.job_file.recommended import BASELINE
 from gvm_api.spec import RewardSpec
 from gvm_api.spec.rules.rewards import IS_ADDRESS
 from gvm_cli.init.built_in_reward import built_in_reward
-from gvm_cli.init.plan import DataPlan, RewardPlan
+from gvm_cli.init.plan import ANSWER_PARTS, DataPlan, RewardPlan
 
 _VALUE = (
     "The best model is the one with the highest mean reward. If the reward has other values than 0 and 1, an accuracy "
@@ -15,8 +15,12 @@ _VALUE = (
 )
 
 
-def check_option(option: str) -> None:
-    """Raise ValueError unless `--reward` is empty, a built-in reward, the name of a function, or an address."""
+def check_option(option: str, parts: str) -> None:
+    """Raise ValueError unless `--reward` is empty, built in, a function or an address, and `--answer-parts` fits it."""
+    if parts and parts not in ANSWER_PARTS:
+        raise ValueError(f"--answer-parts: {parts!r} is not known; write one of {', '.join(ANSWER_PARTS)}")
+    if parts and ":" in option:
+        raise ValueError("--answer-parts is for math and exact, and your own reward gets the whole answer; remove it")
     if option in ("", "math", "exact"):
         return
     if "://" in option:

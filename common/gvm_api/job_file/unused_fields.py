@@ -206,7 +206,8 @@ def _algorithm(spec: JobSpec) -> Iterator[_UnusedFields]:
     for section, judge in judges.items():
         yield _UnusedFields(section, "retries" if judge.type != "http" else "", "unless it is next to type http")
         yield _UnusedFields(section, "signature" if judge.type != "python" else "", "unless it is next to type python")
-        yield _UnusedFields(section, "requireOrder" if judge.type != "math" else "", "unless it is next to type math")
+        is_ordered = judge.type in ("exact", "math")
+        yield _UnusedFields(section, "" if is_ordered else "requireOrder", "unless it is next to type exact or math")
         is_compared = judge.type in ("exact", "math") and not (judge is spec.reward and spec.reward.parts)
         yield _UnusedFields(section, "" if is_compared else "ignore", "unless it is next to type exact or math")
     if not spec.replays:

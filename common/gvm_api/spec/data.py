@@ -31,9 +31,9 @@ class DataSpec(SpecPart):
     """Column with the question: either text or a list of chat messages, which CSV files contain as JSON."""
 
     answer_field: Learning[Name] = "answer"
-    """Column with the correct answer, which is passed to the reward. `a.b` is the entry b of the objects in column a,
-    such as reward_model.ground_truth, and `a.items` reads a text such as ["4", "four"] as a list. Rows with an empty
-    answer are left out. "": the rows have no answers, and the reward needs none."""
+    """Column with the correct answer. `a.b` is the entry b of the objects in column a. `a.items` reads a text such as
+    ["4", "four"] as an array, and `a.alternatives` also "4, four". Rows with an empty answer are left out. "": the rows
+    have no answers, and the reward needs none."""
 
     id_field: Learning[Name | None] = None
     """Column with a unique ID for each row. Set it if rows may be added or reordered between runs. Unset: rows are

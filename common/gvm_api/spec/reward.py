@@ -20,7 +20,7 @@ Label = Annotated[str, Field(min_length=1, max_length=40, pattern=r"^[a-z0-9]([a
 Seconds = Annotated[float, Field(gt=0)]
 Concurrency = Annotated[int, Field(ge=1, le=4096)]
 Signature = Literal["plain", "trl", "trl_chat", "verl"]
-Difference = Literal["case", "fullStop"]
+Difference = Literal["case", "fullStop", "order"]
 
 
 def reaches(value: float, threshold: float) -> bool:
@@ -87,12 +87,12 @@ class Judge(SpecPart):
     that contains one of the tags."""
 
     require_order: Learning[bool | None] = UNSET
-    """For the type math: whether the items of a list, such as `1, 2, 3`, must be in the answer's order. If so, an
-    answer that is an array is one list, and not a choice of correct answers. Unset: no, with a warning about lists."""
+    """math, exact. true: an array or a list such as `1, 2` needs all its items in order. false: any item of an array is
+    correct, and math takes a list in any order. Unset: likewise, but many such answers are refused."""
 
-    ignore: Learning[Annotated[tuple[Difference, ...], Field(max_length=2)] | None] = UNSET
-    """Differences from the answer that do not count. exact: `case`, and `fullStop` at the end. math: the `case` of an
-    answer that is a single letter, such as that of a choice. Unset: none."""
+    ignore: Learning[Annotated[tuple[Difference, ...], Field(max_length=3)] | None] = UNSET
+    """Differences from the answer that do not count. exact: `case`, and `fullStop` at the end. math: the `case` of a
+    single letter. Both: `order`, with which an array or a list needs all its items. Unset: none."""
 
     @property
     def is_built_in(self) -> bool:
@@ -104,8 +104,15 @@ class Judge(SpecPart):
         """Whether it is known to need a row's answer."""
         return self.type in ("math", "exact") or (self.type == "regex" and "{answer}" in (self.pattern or ""))
 
+    @property
+    def needs_all_parts(self) -> bool:
+        """Whether an answer that is an array is one list, and not a choice of correct answers."""
+        return bool(self.require_order) or "order" in (self.ignore or ())
+
     @rule
     def _is_usable(self) -> None:
+        if self.require_order and "order" in (self.ignore or ()):
+            raise SpecError("ignore", "has order, which contradicts requireOrder: true", "remove one of them")
         if self.type not in ("python", "http") and self.arguments:
             raise SpecError("arguments", f"are not used by type {self.type}", "remove them")
         if (pattern := self.pattern) is None:

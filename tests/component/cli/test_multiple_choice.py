@@ -2,6 +2,7 @@
 
 import json
 import re
+import shlex
 from pathlib import Path
 
 import pytest
@@ -9,7 +10,6 @@ from typer.testing import CliRunner
 
 from gvm_api.load import load_job
 from gvm_api.spec import JobSpec
-from gvm_cli.init import choices
 from gvm_cli.main import app
 from gvm_trainer.dry_run.task import Task, task_warnings
 from gvm_trainer.dry_run.task.answers import right_response
@@ -45,6 +45,14 @@ def init(*options, stdin=None):
     return result.output
 
 
+def offered_commands(*options):
+    """The options that init's question adds, for each of its replies."""
+    words = ["init", "--model", "org/model", "--gpus", "0", "--dataset", "rows.jsonl", *options]
+    result = CliRunner().invoke(app, words)
+    assert (result.exit_code, Path("job.yaml").exists()) == (2, False), result.output
+    return [shlex.split(line)[-2:] for line in result.stderr.splitlines() if line.startswith("  gvm init")]
+
+
 def rewarded_choices():
     """The choices whose label in the prompt is accepted, in any row."""
     spec = load_job(Path("job.yaml")).spec
@@ -65,8 +73,6 @@ def rewarded_choices():
         ("option1 option2 option3", "ABC"),
         ("A B C", [1, 2, 3]),
         ("opa opb opc", [0.0, 1.0, 2.0]),
-        ("answerA answerB answerC", "123"),
-        ("sol1 sol2 sol3", [0, 1, 2]),
         ("ending0 ending1 ending2", ["(a)", "(b)", "(c)"]),
         ("option_a option_b option_c", ["option_a", "option_b", "option_c"]),
         ("choices", "ABC"),
@@ -74,14 +80,27 @@ def rewarded_choices():
         ("choices", ["A. swallow", "B. swallow", "C. swallow"]),
         ("option1 option2 option3", ["(A) swallow", "(B) swallow", "(C) swallow"]),
         ("options", [1, 2, 3]),
-        ("answers", [0, 1, 2]),
-        ("animals", [0, 1, 2]),
-        ("tier_1 tier_2 tier_3", "ABC"),
     ],
 )
 def test_choices_are_labelled_as_the_answers_count_them(columns, answers, options):
     write_rows(columns, answers)
     assert "answerField" not in init(*options)
+    assert rewarded_choices() == {"swallow"}
+
+
+@pytest.mark.parametrize(
+    ("columns", "answers"),
+    [
+        ("answerA answerB answerC", "123"),
+        ("sol1 sol2 sol3", [0, 1, 2]),
+        ("answers", [0, 1, 2]),
+        ("animals", [0, 1, 2]),
+        ("tier_1 tier_2 tier_3", "ABC"),
+    ],
+)
+def test_choices_without_a_conventional_name_need_one_reply(columns, answers):
+    write_rows(columns, answers)
+    init(*offered_commands()[-1])
     assert rewarded_choices() == {"swallow"}
 
 
@@ -91,29 +110,23 @@ def test_choices_that_the_question_mentions_still_get_their_labels():
     assert rewarded_choices() == {"swallow"}
 
 
-@pytest.mark.parametrize(("answers", "form"), [(["AC", "B", "BC"], "XY"), (["A, B, C", "B", "A, C"], "X, Y")])
-def test_several_correct_choices_get_letters_and_a_form(answers, form):
+@pytest.mark.parametrize(
+    ("answers", "request_"),
+    [(["AC", "B", "BC"], "in alphabetical order and in the form XY."), (["A, B, C", "B", "A, C"], "correct choices.")],
+)
+def test_several_correct_choices_get_letters_and_a_form(answers, request_):
     write_rows("choices", answers)
     assert "answerField" not in init()
     template = load_job(Path("job.yaml")).spec.dataset.prompt_template
     assert "{choices:A}" in template
-    assert template.endswith(f"all correct choices, in alphabetical order and in the form {form}.")
+    assert template.endswith(request_)
 
 
-def test_further_answers_are_not_taken_for_choices():
-    spellings = [{"answer1": f"bird {at}", "answer2": f"the bird {at}", "label": f"bird {at}"} for at in range(12)]
-    write([{"question": f"Who sits on branch {at}?", **cells} for at, cells in enumerate(spellings)])
-    init()
-    assert load_job(Path("job.yaml")).spec.dataset.prompt_template == "{prompt}"
-
-
-def test_an_ambiguous_counting_is_asked_about_and_a_script_gets_a_warning(monkeypatch):
+def test_an_ambiguous_counting_is_a_question():
     write_rows("choices", [1, 2, None])
-    assert (
-        "can mean 'mole' (counted from 0) or 'swallow' (counted from 1). The job takes it as counted from 0" in init()
-    )
-    monkeypatch.setattr(choices, "_has_terminal", lambda: True)
-    assert "Reply with 0 or 1." in init("--force", stdin="2\n1\n")
+    without, from_0, from_1 = offered_commands()
+    assert (without[1], "{choices:0}" in from_0[1]) == ("{prompt}", True)
+    init(*from_1)
     assert rewarded_choices() == {"swallow"}
 
 
@@ -181,12 +194,9 @@ def with_gaps(number, trees, at):
 
 
 QUIZZES = {
-    "position": lambda _, trees, at: {"answers": trees, "correct_answer_id": at},
-    "any name": lambda _, trees, at: {"answers": trees, "k": at + 1},
-    "text": lambda _, trees, at: {"answers": trees, "correct_answer": trees[at]},
-    "a level fits too": lambda n, trees, at: {"answers": trees, "level": n // 5, "gold": at},
-    "no usual name": lambda _, trees, at: {"baeume": trees, "richtig": "ABCD"[at]},
-    "list as text": lambda _, trees, at: {"answers": json.dumps(trees), "key": at},
+    "list as text": lambda _, trees, at: {"options": json.dumps(trees), "answer": at},
+    "letter and text": lambda _, trees, at: {"options": trees, "answer": trees[at], "label": "ABCD"[at]},
+    "a level fits too": lambda n, trees, at: {"options": trees, "level": n // 5, "label": at},
     "gaps": with_gaps,
     "nested": lambda _, trees, at: {"item": {"choices": trees}, "answer": at},
     "in the question": lambda n, trees, at: {
@@ -199,62 +209,19 @@ QUIZZES = {
 
 
 @pytest.mark.parametrize("shape", QUIZZES)
-def test_the_values_show_which_column_has_the_choices_and_which_the_answer(shape):
+def test_conventional_choices_need_no_option_in_any_shape(shape):
     correct = quiz(QUIZZES[shape])
     assert "answerField" not in init()
     assert accepted_trees() == correct
     assert "{question}" not in load_job(Path("job.yaml")).spec.dataset.prompt_template
 
 
-@pytest.mark.parametrize(
-    "cells",
-    [
-        lambda _, trees, __: {"answers": trees, "best": trees[0]},
-        lambda _, trees, at: {"answers": trees[:2], "hops": at % 2},
-        lambda n, trees, at: {"answers": trees, "x": at, "y": n // 5},
-        lambda _, trees, at: {"answers": trees, "marks": [int(place == at) for place in range(4)]},
-    ],
-)
-def test_init_refuses_lists_that_may_be_choices_until_the_column_is_named(cells):
-    quiz(cells)
-    result = CliRunner().invoke(app, ["init", "--model=org/model", "--gpus=0", "--dataset=rows.jsonl"])
-    assert (result.exit_code, "--answer-field is required here" in result.output) == (2, True)
-    init("--answer-field=answers")
-
-
-@pytest.mark.parametrize(
-    "cells",
-    [
-        lambda n, trees, at: {"answers": [f"the {trees[0]}", trees[0]][:: n % 2 or -1], "main": trees[0], "x": at % 2},
-        lambda _, trees, at: {"answers": trees[: at + 1], "num_answers": at + 1, "first": trees[0]},
-        lambda _, trees, __: {"answers": trees, "version": 1},
-        lambda n, trees, at: {"answers": trees[: 2 + n % 3], "level": at % 2},
-    ],
-)
-def test_alternative_answers_stay_alternatives(cells):
-    quiz(cells)
-    assert "are choices" not in init()
-    data = load_job(Path("job.yaml")).spec.dataset
-    assert (data.answer_field, data.prompt_template) == ("answers", "{prompt}")
-
-
-def test_a_job_that_accepts_every_choice_gets_a_warning():
-    quiz(QUIZZES["position"])
-    assert "set answerField: correct_answer_id, and add {answers:0}" in init("--answer-field=answers")
-
-
-@pytest.mark.parametrize(
-    ("question", "is_needed"),
-    [
-        ("According to the passage, which tree is on plot {}?", True),
-        ("Which tree did she plant?", True),
-        ("Which tree grows on plot {}?", False),
-        ("Passage: plot {} is wet. Which tree suits the passage?", False),
-    ],
-)
-def test_an_unused_text_is_a_warning_if_the_questions_depend_on_it(question, is_needed):
-    quiz(lambda n, trees, at: {"blurb": STORY.format(n, trees[at]), "options": trees, "answer": at}, question)
-    assert ("does not see the column 'blurb'" in init()) == is_needed
+@pytest.mark.parametrize("first", [0, 1])
+def test_a_list_called_answers_has_the_choices_once_the_real_answer_is_named(first):
+    correct = quiz(lambda _, trees, at: {"answers": trees, "k": at + first})
+    assert offered_commands()[0][0] == "--answer-parts"
+    init("--answer-field=k")
+    assert accepted_trees() == correct
 
 
 def test_a_named_question_keeps_its_context():

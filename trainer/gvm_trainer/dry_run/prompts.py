@@ -14,6 +14,7 @@ from gvm_trainer.dry_run.response_limit import ResponseLimit
 from gvm_trainer.dry_run.task import Task, task_remarks, task_warnings
 from gvm_trainer.dry_run.task.answers import right_response, wrong_response
 from gvm_trainer.dry_run.task.layouts import Layout, asked_layouts
+from gvm_trainer.dry_run.task.parts import unstated_parts
 from gvm_trainer.dry_run.tokenizer import num_embeddings
 from gvm_trainer.prompts.file_checks import check_files, check_problems, is_here
 from gvm_trainer.prompts.job_problems import JobProblems, read_problems
@@ -147,6 +148,8 @@ def _examples(
             task.problems.rows is not problem_set.rows for problem_set in problems.training
         ):
             warnings += task_warnings(task, reward_parts, has_environment=spec.environment is not None)
+            for message in unstated_parts(task, reward_parts, is_new=request.trains and not request.resumes):
+                say(Finding.of(message))
         if tokenizer is not None:
             warnings += itertools.islice(lost_text(task.problems, pairs, tokenizer), 1)
             evaluation_set = [*(None for _ in problems.training), *problems.evaluation][at]

@@ -29,6 +29,10 @@ IMAGE_MARK = "\ue002\ue003"
 """Stands for an image in a text. Its characters are from the private use area."""
 ITEMS = ".items"
 """After a column's name, it reads the column's texts as lists."""
+ALTERNATIVES = ".alternatives"
+"""Like `ITEMS`, but it also splits a text such as "4, four"."""
+_BETWEEN_ALTERNATIVES = re.compile(r"(?:;| or |(?<!\d),|,(?!\d{3}\b))(?![^()[\]{}]*[)\]}])")
+"""Not in 1,000 and not in brackets."""
 TEXT_PARTS = ("text", "input_text", "output_text")
 """The types of the parts of a message that are plain text."""
 _IMAGE_KEYS = ("image", "image_url")
@@ -76,6 +80,10 @@ def value_of(row: Row, column: str) -> Any:
         return row[column]
     if column.endswith(ITEMS) and not isinstance(cell := value_of(row, column.removesuffix(ITEMS)), dict | None):
         return as_listed(cell)
+    if column.endswith(ALTERNATIVES):
+        cell = as_listed(value_of(row, column.removesuffix(ALTERNATIVES)))
+        if not isinstance(cell, dict | None):
+            return [item.strip() for item in _BETWEEN_ALTERNATIVES.split(cell)] if isinstance(cell, str) else cell
     name, _, entry = column.partition(".")
     inner = value_of(row, name) if entry else None
     if entry == "text" and isinstance(inner, list) and all(isinstance(item, dict) and entry in item for item in inner):

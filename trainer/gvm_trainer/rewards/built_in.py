@@ -47,3 +47,10 @@ def references(answer: Any) -> list[str]:
             return [str(answer).removesuffix(".0")]
         case _:
             return [answer] if answer and answer.strip() else []
+
+
+def as_one_list(answer: Any) -> Any:
+    """An array as one text with commas. Any other answer as it is."""
+    if not isinstance(answer, list | tuple):
+        return answer
+    return ", ".join(text for item in answer for text in references(as_one_list(item))[:1])

@@ -1,11 +1,13 @@
 """The `exact` reward: the final answer equals the expected one as text, so "1/2" and "0.5" differ."""
 
+import re
 import unicodedata
 from collections.abc import Collection
 from dataclasses import dataclass
+from typing import Any
 
 from gvm_api.spec.reward import Difference
-from gvm_trainer.rewards.built_in import BuiltInReward
+from gvm_trainer.rewards.built_in import BuiltInReward, as_one_list
 from gvm_trainer.rewards.math.answers import after_hashes, inside_tags
 from gvm_trainer.rewards.pattern import AnswerPattern
 
@@ -22,12 +24,24 @@ class ExactReward(BuiltInReward):
 
     pattern: AnswerPattern | None = None
     ignore: Collection[Difference] = ()
+    needs_all_parts: bool = False
+    """Whether an answer is one list, whose items are compared without the separators, brackets and quotes."""
+
+    def __call__(self, completion: str, answer: Any) -> float:
+        """Score one completion."""
+        return super().__call__(completion, as_one_list(answer) if self.needs_all_parts else answer)
 
     def accepts(self, text: str, reference: str) -> bool:
         """Whether the text gives this answer."""
         extracted = text if self.pattern is None else self.pattern.find(text)
-        expected = {comparable(answer, self.ignore) for answer in expected_texts(reference)}
-        return extracted is not None and comparable(as_text(extracted), self.ignore) in expected
+        return extracted is not None and self._items(as_text(extracted)) in map(self._items, expected_texts(reference))
+
+    def _items(self, text: str) -> list[str]:
+        if not self.needs_all_parts:
+            return [comparable(text, self.ignore)]
+        parts = re.split(r"[,;\n]+", comparable(text, self.ignore).strip("[]\n"))
+        items = [comparable(part.strip(" \"'"), self.ignore) for part in parts]
+        return sorted(items) if "order" in self.ignore else items
 
 
 def comparable(text: str, ignore: Collection[Difference]) -> str:

@@ -83,15 +83,18 @@ def build_reward(spec: Judge, field: str = "reward") -> Callable[..., object]:
         ValueError: a pattern or function cannot be used. The message names field, value and fix.
     """
     pattern = AnswerPattern(spec.pattern) if spec.pattern is not None and spec.type in ("math", "exact") else None
-    include_thinking = thinking.is_included(spec)
+    include_thinking, ignore = thinking.is_included(spec), spec.ignore or ()
     match spec.type:
         case "math":
-            ignores_case = "case" in (spec.ignore or ())
             return MathReward(
-                pattern, bool(spec.require_order), ignores_case=ignores_case, include_thinking=include_thinking
+                pattern,
+                bool(spec.require_order),
+                ignores_case="case" in ignore,
+                ignores_order="order" in ignore,
+                include_thinking=include_thinking,
             )
         case "exact":
-            return ExactReward(pattern, spec.ignore or (), include_thinking=include_thinking)
+            return ExactReward(pattern, ignore, spec.needs_all_parts, include_thinking=include_thinking)
         case "regex":
             return RegexReward(spec.pattern, include_thinking=include_thinking)
         case "python":

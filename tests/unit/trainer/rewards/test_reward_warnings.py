@@ -7,6 +7,7 @@ import pytest
 from gvm_api.spec import JobSpec
 from gvm_trainer.dry_run.task import Task
 from gvm_trainer.dry_run.task.answers import reward_warnings
+from gvm_trainer.dry_run.task.parts import unstated_parts
 from gvm_trainer.prompts.job_problems import read_problems
 
 MATH = {"type": "math"}
@@ -96,3 +97,29 @@ def test_unknown_tags_around_the_answer_get_a_warning_unless_the_prompt_asks_for
     (warning,) = warnings({"type": "exact"}, "What is it?", "<SOLUTION>8</SOLUTION>")
     assert "is inside <SOLUTION> tags" in warning
     assert warnings({"type": "exact"}, "What is it? Reply in <SOLUTION> tags.", "<SOLUTION>8</SOLUTION>") == []
+
+
+@pytest.mark.parametrize(
+    ("reward", "answer", "num_rows", "is_new", "kinds"),
+    [
+        (MATH, "2, 5, 9", 3, True, [ValueError]),
+        (MATH, "2,5", 3, True, [ValueError]),
+        (MATH, [2, 3, 5], 3, True, [ValueError]),
+        ({"type": "exact"}, ["B", "C"], 3, True, [ValueError]),
+        (MATH, "2, 5, 9", 3, False, [str]),
+        (MATH, [2, 3, 5], 1, True, [str]),
+        (MATH, "2, 5, 9", 1, True, []),
+        (MATH, "(2, 5)", 9, True, []),
+        (MATH, ["2", "2"], 9, True, []),
+        ({"type": "exact"}, "Lima, Peru", 9, True, []),
+        (MATH | {"requireOrder": False}, [2, 3, 5], 9, True, []),
+        (MATH | {"ignore": ["order"]}, [2, 3, 5], 9, True, []),
+    ],
+)
+def test_a_new_job_must_say_how_to_read_many_lists(tmp_path, reward, answer, num_rows, is_new, kinds):
+    rows = [{"prompt": f"Entry {at}?", "answer": answer if at < num_rows else at} for at in range(10)]
+    (file := tmp_path / "rows.jsonl").write_text("\n".join(map(json.dumps, rows)))
+    spec = JobSpec.model_validate({"model": {"path": "policy"}, "dataset": {"path": str(file)}, "reward": reward})
+    found = list(unstated_parts(Task(read_problems(spec).training[0]), [spec.reward.deciding], is_new=is_new))
+    assert [str if isinstance(each, str) else ValueError for each in found] == kinds
+    assert all("reward.requireOrder" in str(each) for each in found)

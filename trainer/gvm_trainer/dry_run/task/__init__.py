@@ -1,4 +1,4 @@
-"""The check that `gvm init` and `gvm validate` share: whether prompts, answers and reward fit one another."""
+"""The part of a dry run that checks whether prompts, answers and reward fit one another."""
 
 from collections.abc import Iterator, Sequence
 
@@ -6,10 +6,8 @@ from gvm_api.figures.wording import counted, quoted
 from gvm_api.spec.reward import RewardPart
 from gvm_trainer.dry_run.task.answers import reward_warnings
 from gvm_trainer.dry_run.task.form_requests import recurring_sentence, requested_form
-from gvm_trainer.dry_run.task.kind_warnings import alternatives_remarks
 from gvm_trainer.dry_run.task.questions import conflict_warnings, form_warnings, instruction_warnings, label_warnings
 from gvm_trainer.dry_run.task.sample import Task
-from gvm_trainer.dry_run.task.unused_columns import choice_warnings, passage_warnings
 
 __all__ = ["Task", "task_remarks", "task_warnings"]
 
@@ -20,9 +18,6 @@ def task_warnings(task: Task, parts: Sequence[RewardPart], *, has_environment: b
     compared = [part for part in parts if part.needs_answer]
     if not has_environment:  # which may give the model what its prompt lacks
         yield from conflict_warnings(task)
-        yield from passage_warnings(task)
-    if compared:
-        yield from choice_warnings(task)
     yield from label_warnings(task, compared, has_environment=has_environment)
     # The user's own pattern may be made for a form that is not recognised here.
     if any(part.pattern is None for part in compared) or (compared and any(row.form for row in task.rows)):
@@ -42,7 +37,6 @@ def task_remarks(task: Task, parts: Sequence[RewardPart]) -> Iterator[str]:
         yield f"{repeats.num_rows:,} rows of {source} have only {different}{conflicts}"
     if not any(part.needs_answer for part in parts):
         return
-    yield from alternatives_remarks(task, parts)
     written = task.written
     if not any(row.form for row in task.rows):
         yield f"cannot tell which form of the answer the prompts of {source} ask for, if any"

@@ -8,7 +8,6 @@ from enum import StrEnum
 from importlib.util import find_spec
 from typing import Any
 
-from gvm_trainer.prompts.cells import as_listed
 from gvm_trainer.rewards.built_in import references
 from gvm_trainer.rewards.math import is_mathematics
 from gvm_trainer.rewards.math.answers import expected_answer
@@ -32,7 +31,6 @@ _SPOKEN_WORD = re.compile(
     r"[\u3040-\u9fff]{2}|[\u0e00-\u109f\u1780-\u17ff]{5}|[^\s\u0e00-\u109f\u1780-\u17ff\u3040-\u9fff]+"
 )
 """A word, or about as much of a script that has no spaces, such as Chinese or Thai."""
-_ASKS_FOR_A_LIST = re.compile(r"""(?i)\b(?:list|array|json|sort|sorted)\b|\[["']""")
 _MOST_WORDS, _MOST_CHARACTERS, _MOST_READ = 12, 100, 4000
 _MOST_LABELS = 12
 _FEWEST_DECODED = 3
@@ -75,7 +73,7 @@ def answer_kind(answer: Any, prompt: str) -> AnswerKind:
         is_requested = "json" in prompt.lower() and all(key in prompt for key in keys) and len(text) <= _MOST_CHARACTERS
         return AnswerKind.PLAIN if is_requested or text in prompt else AnswerKind.OBJECT
     if re.match(r"""\[\s*["']""", text):
-        return AnswerKind.PLAIN if _ASKS_FOR_A_LIST.search(prompt) else AnswerKind.LIST
+        return AnswerKind.LIST
     if _CODE.search(text):
         return AnswerKind.CODE
     if is_mathematics(answer) or has_operation(text):
@@ -118,39 +116,12 @@ def recurring_labels(finals: Sequence[str]) -> list[str]:
     return labels if are_few and all(labels) and len(text) <= _MOST_LABELS * 30 and text.isprintable() else []
 
 
-def are_written_lists(answers: Sequence[Any]) -> bool:
-    """Whether most answers are lists in a text, such as ["45"]. A list of several numbers is mathematics."""
-    lists = [listed for answer in answers if isinstance(answer, str) and isinstance(listed := as_listed(answer), list)]
-    are_texts = (
-        all(isinstance(item, str if len(items) > 1 else str | int | float) for item in items) for items in lists
-    )
-    return 2 * sum(are_texts) > len(answers)
-
-
-def need_all_items(answers: Sequence[Any], prompts: Sequence[str]) -> bool:
-    """Whether most answers have several items that their prompts ask to list or to reorder, not to choose from."""
-    pairs = zip(map(as_listed, answers), prompts, strict=True)
-    asked = [
-        len(answer) > 1
-        for answer, prompt in pairs
-        if isinstance(answer, list) and (_ASKS_FOR_A_LIST.search(prompt) or _is_reordering(answer, prompt))
-    ]
-    return any(asked) and 2 * len(asked) > len(answers)
-
-
 def are_padded_digits(finals: Sequence[str]) -> bool:
     """Whether the answers are digits whose leading zeros count, unlike those of a contest that writes 25 as 025."""
     finals = list(map(ascii_digits, finals))
     padded = [final for final in finals if re.fullmatch(r"0\d+", final)]
     is_binary = all(set(final) <= {"0", "1"} for final in finals)
     return all(map(str.isdecimal, finals)) and any(is_binary or len(final) > len("025") for final in padded)
-
-
-def _is_reordering(items: Sequence[Any], prompt: str) -> bool:
-    """Whether a passage of the prompt has exactly the words of these items."""
-    wanted, words = sorted(_WORD.findall(" ".join(map(str, items)))), _WORD.findall(prompt[-_MOST_READ:])
-    starts = (at for at, word in enumerate(words) if word in wanted)
-    return len(set(map(str, items))) > 1 and any(sorted(words[at : at + len(wanted)]) == wanted for at in starts)
 
 
 def _is_short(text: str) -> bool:

@@ -9,11 +9,13 @@ from gvm_api.figures.wording import quoted
 from gvm_api.spec.reward import RewardPart
 from gvm_trainer.dry_run.task.copies import copies_of_question
 from gvm_trainer.dry_run.task.forms import BARE, BOX, HASHES, Form, pattern_for
-from gvm_trainer.dry_run.task.kind_warnings import CHANCE, as_array, kind_warnings, partial_list_fault
+from gvm_trainer.dry_run.task.kind_warnings import CHANCE, kind_warnings
+from gvm_trainer.dry_run.task.parts import is_array
 from gvm_trainer.dry_run.task.sample import Task, TaskRow
-from gvm_trainer.rewards.built_in import references
+from gvm_trainer.rewards.built_in import as_one_list, references
 from gvm_trainer.rewards.math.answers import expected_answer
 from gvm_trainer.rewards.math.calculus import has_operation
+from gvm_trainer.rewards.math.references import is_written_list
 from gvm_trainer.rewards.regex import PLACEHOLDER
 from gvm_trainer.rewards.worker import build_reward
 
@@ -34,7 +36,7 @@ def main_fault(part: RewardPart, task: Task) -> str:
     if task.problems.first_object:
         return ""
     faults = (warning.error.reason for rows, warning in _misjudged_rows(part, task) if 2 * len(rows) > len(task.rows))
-    return partial_list_fault(part, task.rows) or next(faults, "")
+    return next(faults, "")
 
 
 def _misjudged_rows(part: RewardPart, task: Task) -> Iterator[tuple[list[TaskRow], SpecWarning]]:
@@ -100,8 +102,8 @@ def judgeable_rows(part: RewardPart, rows: Sequence[TaskRow]) -> list[TaskRow]:
 def right_response(row: TaskRow, part: RewardPart) -> str:
     """The row's answer in the form that its prompt asks for, or else that the reward needs. Empty without either."""
     form = row.form or next(iter(accepted_forms(part) if part.is_built_in else ()), None)
-    is_whole = part.require_order and (array := as_array(row)) and "," not in "".join(references(array))
-    answer = ", ".join(references(row.problem.answer)) if is_whole else row.final
+    is_whole = part.needs_all_parts and is_array(row) and not is_written_list(row.problem.answer)
+    answer = as_one_list(row.problem.answer) if is_whole else row.final
     return form.around(answer) if form and row.final else ""
 
 
@@ -143,7 +145,7 @@ def _is_in_pattern(form: Form, part: RewardPart) -> bool:
 
 def _solutions(row: TaskRow, part: RewardPart, forms: Sequence[Form]) -> Iterator[str]:
     answers = references(row.problem.answer)
-    for reference in [*answers, ", ".join(answers)] if part.require_order else answers:
+    for reference in [*answers, as_one_list(answers)] if part.needs_all_parts else answers:
         final = expected_answer(reference)
         if part.pattern is not None:
             yield reference

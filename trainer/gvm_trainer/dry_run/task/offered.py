@@ -4,9 +4,8 @@ import re
 import string
 from collections.abc import Sequence
 
-from gvm_trainer.dry_run.task.choice_columns import find_choices
-from gvm_trainer.dry_run.task.choices import NEARLY_ALL, as_label, labels_in, offered_labels
-from gvm_trainer.dry_run.task.sample import Task, TaskRow
+from gvm_trainer.dry_run.task.labels import NEARLY_ALL, as_label, labels_in, offered_labels
+from gvm_trainer.dry_run.task.sample import TaskRow
 
 _MOST_LETTERS = 10
 
@@ -23,7 +22,7 @@ def with_other_labels(rows: Sequence[TaskRow]) -> list[TaskRow]:
     return [row for row in unoffered if row.final not in explained]
 
 
-def without_labels(task: Task, rows: Sequence[TaskRow]) -> list[TaskRow]:
+def without_labels(rows: Sequence[TaskRow]) -> list[TaskRow]:
     """The rows whose answers refer to choices that the prompt does not show, or does not label."""
     labelled = [row for row in rows if labels_in(row.final)]
     if not rows or len(labelled) < NEARLY_ALL * len(rows):
@@ -38,9 +37,13 @@ def without_labels(task: Task, rows: Sequence[TaskRow]) -> list[TaskRow]:
         return []
     if len(labels) > 1 and string.ascii_uppercase[:_MOST_LETTERS].startswith("".join(labels)):
         return [] if all(_mentions(row, row.final) for row in bare) else bare
-    data = task.problems.data
-    candidates = find_choices(task.problems.rows, question=data.prompt_field, answer=data.answer_field)
-    return bare if any(choices.needs_labels for choices in candidates) else []
+    return bare if all(map(_may_be_a_position, bare)) else []
+
+
+def _may_be_a_position(row: TaskRow) -> bool:
+    """Whether the answer is no item of a list that the template shows, but a number that could count its items."""
+    lists = [lines for value in row.problem.values if len(lines := value.split("\n")) > 1]
+    return row.final.isdigit() and any(int(row.final) <= len(lines) and row.final not in lines for lines in lists)
 
 
 def _may_count(label: str, num_choices: int) -> bool:

@@ -7,8 +7,8 @@ from collections.abc import Iterator, Sequence
 from gvm_api.errors import SpecWarning
 from gvm_api.figures.wording import counted, quoted
 from gvm_api.spec.reward import RewardPart
-from gvm_trainer.dry_run.task.choices import as_label, labels_in, offered_labels
 from gvm_trainer.dry_run.task.kind_warnings import CHANCE
+from gvm_trainer.dry_run.task.labels import as_label, labels_in, offered_labels
 from gvm_trainer.dry_run.task.offered import with_other_labels, without_labels
 from gvm_trainer.dry_run.task.sample import Task, TaskRow
 from gvm_trainer.prompts.cells import folded
@@ -81,7 +81,7 @@ def label_warnings(task: Task, compared: Sequence[RewardPart], *, has_environmen
         yield SpecWarning(field, f"{reason} ({quoted(unmatched[0].final, 60)})", fix)
     elif has_environment:
         return
-    elif bare := without_labels(task, rows):
+    elif bare := without_labels(rows):
         reason = f"the answer is a label that the prompt does not offer {task.where(bare)}"
         yield SpecWarning(field, f"{reason} ({quoted(bare[0].final, 60)})", f"show and {relabel}")
     elif is_compared and len(rows) >= _FEWEST_ROWS:

@@ -24,15 +24,16 @@ def is_mathematics(answer: Any) -> bool:
 
 def decimal_comma_example(answers: Iterable[Any]) -> str:
     """An answer such as 2,5, if nearly all answers that `math` reads as lists look like that. Otherwise empty."""
-    lists = [expected_answer(references(answer)[0]).strip() for answer in answers if _is_written_list(answer)]
+    lists = [expected_answer(references(answer)[0]).strip() for answer in answers if is_written_list(answer)]
     decimals = list(filter(_DECIMAL_COMMA.fullmatch, lists))
     return decimals[0] if len(decimals) > 0.9 * len(lists) else ""
 
 
 def reference_remarks(answers: Iterable[Any], reward: Judge) -> list[str]:
     """Warnings about answers that are lists, which `math` may not read as they are meant. It reads the first 2,000."""
-    answers = list(islice(answers, 2000)) if reward.type == "math" and reward.require_order is None else []
-    written = [answer for answer in answers if _is_written_list(answer)]
+    is_unstated = reward.type == "math" and reward.require_order is None and not reward.needs_all_parts
+    answers = list(islice(answers, 2000)) if is_unstated else []
+    written = [answer for answer in answers if is_written_list(answer)]
     listed = "lists, and math accepts their items in any order", "if the order matters"
     if decimal_comma_example(written):
         listed = (
@@ -51,7 +52,8 @@ def reference_remarks(answers: Iterable[Any], reward: Judge) -> list[str]:
     ]
 
 
-def _is_written_list(answer: Any) -> bool:
+def is_written_list(answer: Any) -> bool:
+    """Whether an answer has several values without brackets around them, as "9, 2" does."""
     return any(node and node.kind == "list" for node in _parse_references(answer))
 
 

@@ -7,12 +7,13 @@ from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from gvm_trainer.rewards import thinking
-from gvm_trainer.rewards.built_in import BuiltInReward, references
+from gvm_trainer.rewards.built_in import BuiltInReward, as_one_list, references
 from gvm_trainer.rewards.math import markdown, statements
 from gvm_trainer.rewards.math.answers import expected_answer, readings, single_letter
 from gvm_trainer.rewards.math.calculus import closed_form
 from gvm_trainer.rewards.math.counted_nouns import Question, without_counted_noun
 from gvm_trainer.rewards.math.digits import ascii_digits
+from gvm_trainer.rewards.math.references import is_written_list
 
 if TYPE_CHECKING:
     from gvm_trainer.rewards.pattern import AnswerPattern
@@ -29,16 +30,22 @@ class MathReward(BuiltInReward):
     question: Question = ""
     ignores_case: bool = False
     """Whether case is ignored in an answer that is a single letter. In a formula, R and r stay different."""
+    ignores_order: bool = False
+    """Whether an array is one list in any order."""
 
     def asked(self, question: Question) -> "MathReward":
         """The reward for responses to this question, which may name what they count."""
         return replace(self, question=question)
 
     def __call__(self, completion: str, answer: Any) -> float:
-        """Score one completion. If the order counts, an array of single values is one list, not alternatives."""
-        is_list = self.require_order and isinstance(answer, list | tuple) and "," not in "".join(references(answer))
-        items = [references(item)[0] for item in answer if references(item)] if is_list else []
-        return super().__call__(completion, ", ".join(items) or answer)
+        """Score one completion. If the job says whether order counts, an array is one list, unless it has lists."""
+        if not (isinstance(answer, list | tuple) and (self.require_order or self.ignores_order)):
+            return super().__call__(completion, answer)
+        items, score = references(answer), super().__call__
+        if all("," in item for item in items) and is_written_list(items):
+            return score(completion, answer)
+        is_one_value = self.ignores_order and bool(items) and all(score(completion, item) for item in items)  # 0.5, 1/2
+        return float(is_one_value or score(completion, as_one_list(answer)))
 
     @staticmethod
     def load() -> Callable[..., bool]:

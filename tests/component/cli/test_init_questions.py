@@ -1,0 +1,203 @@
+"""`gvm init` acts alone on data with one reading. About any other it asks, and each reply gives its job."""
+
+import json
+import shlex
+from pathlib import Path
+
+import pytest
+from typer.testing import CliRunner
+
+from gvm_api.load import load_job
+from gvm_cli.main import app
+from gvm_trainer.dry_run.task import Task
+from gvm_trainer.prompts.job_problems import read_problems
+from gvm_trainer.rewards.worker import build_reward
+
+WORDS = ["fjord", "grove", "delta", "marsh", "ridge"]
+
+
+@pytest.fixture(autouse=True)
+def _in_a_folder(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setattr("huggingface_hub.constants.HF_HUB_OFFLINE", True)
+
+
+def write(make_row, name="rows.jsonl"):
+    Path(name).write_text("".join(json.dumps(make_row(at)) + "\n" for at in range(20)))
+
+
+def init(*options, stdin=None):
+    words = ["init", "--model=org/model", "--gpus=0", "--dataset=rows.jsonl", *options]
+    return CliRunner().invoke(app, words, input=stdin)
+
+
+def commands():
+    """What init's question offers to run, by the reply."""
+    result = init()
+    assert (result.exit_code, Path("job.yaml").exists()) == (2, False), result.output
+    lines = [shlex.split(line) for line in result.stderr.splitlines() if line.startswith("  gvm init")]
+    return {words[-1]: words[1:] for words in lines}
+
+
+def written(result):
+    assert result.exit_code == 0, result.output
+    return load_job(Path("job.yaml")).spec
+
+
+def prompts(spec):
+    return [row.messages[-1]["content"] for row in Task(read_problems(spec).training[0]).rows]
+
+
+def accepted(spec, responses):
+    """Those that are correct in the first row."""
+    answer, reward = read_problems(spec).training[0].at(1).answer, build_reward(spec.reward.deciding)
+    form = r"\boxed{@}" if spec.reward.type == "math" else "@"
+    return [text for text in responses if reward(form.replace("@", text), answer)]
+
+
+def jar(at, **columns):
+    return {"question": f"A jar has {at + 9} beads, and loses some. How many?", "answer": at % 3 + 1, **columns}
+
+
+def log(at):
+    return f"The log for week {at} notes heavy rain. The keeper chose {WORDS[at % 5]} as its code word."
+
+
+def code_word(at, **columns):
+    return {"question": f"What was the code word in week {at}?", "answer": WORDS[at % 5], **columns}
+
+
+@pytest.mark.parametrize(
+    "make_row",
+    [
+        lambda at: jar(at, solution=f"We take the beads out one by one, and count. That leaves {at % 3 + 1}."),
+        lambda at: jar(at, subject="Counting & Probability", level=at % 3 + 1, author=f"Ida Berg {at}"),
+        lambda at: jar(at, url=f"https://example.org/a/long/path/to/the/problem/{at}", id=f"{at:040x}"),
+        lambda at: jar(at, numbers=[at + 9], problem=jar(at)["question"], context=None),
+        lambda at: jar(at, label=at % 3 + 1),
+    ],
+)
+def test_solutions_categories_and_copies_are_left_out_without_a_question(make_row):
+    write(make_row)
+    assert prompts(written(init())) == [jar(at)["question"] for at in range(20)]
+
+
+@pytest.mark.parametrize(
+    ("column", "make_row"),
+    [
+        ("steps", lambda at: jar(at, steps=["Start.", "Take away.", f"That leaves {at % 3 + 1}."])),
+        ("tags", lambda at: jar(at, tags=["jars", "beads", "sums"])),
+        ("pred_1", lambda at: jar(at, pred_1=4, pred_2=at, pred_3=1)),
+        ("abstract", lambda at: code_word(at, abstract=log(at))),
+        ("meta.notes", lambda at: code_word(at, meta={"notes": [log(at)], "year": 2020})),
+        ("code", lambda at: jar(at, code=f"x = {at}\nprint(x)")),
+        ("hint", lambda at: code_word(at, hint=log(at) if at == 7 else None)),
+        ("word", lambda at: {"question": "Reverse the word.", "word": f"ab{at}", "answer": f"{at}ba"}),
+    ],
+)
+def test_any_other_list_or_long_text_is_a_question_that_the_printed_commands_settle(column, make_row):
+    write(make_row)
+    assert f"\n  {column}: " in init().stderr, "a row's value is shown"
+    (without, first), *_, (with_it, last) = commands().items()
+    assert (without, f"{{{column}" in with_it, first[-2]) == ("{prompt}", True, "--prompt-template")
+    assert written(CliRunner().invoke(app, first)).dataset.prompt_template == "{prompt}"
+    assert f"{{{column}" in written(CliRunner().invoke(app, [*last, "--force"])).dataset.prompt_template
+
+
+def test_a_terminal_gets_the_question_and_may_type_a_template(monkeypatch):
+    monkeypatch.setattr("gvm_cli.init.question._has_terminal", lambda: True)
+    write(lambda at: code_word(at, abstract=log(at)))
+    question = code_word(0)["question"]
+    assert prompts(written(init(stdin="9\n2\n")))[0] == f"{log(0)}\n\n{question}"
+    typed = written(init("--force", stdin="{question}\\nLog: {abstract} \\neq\n"))
+    assert prompts(typed)[0] == f"{question}\nLog: {log(0)} \\neq"
+
+
+def test_a_question_that_offers_its_choices_gets_no_second_set():
+    question = "Which is {}? (A) 16 (B) 15"
+    write(lambda at: {"question": question.format(at), "answer": "AB"[at % 2], "options": ["Right.", "No."]})
+    assert next(iter(commands())) == "{prompt}"
+
+
+def test_a_column_with_a_name_for_answers_is_never_offered_for_the_prompt():
+    write(lambda at: jar(at, solution="Take the beads out one by one, and count those that are left."))
+    assert list(commands()) == ["{prompt}"]
+
+
+def test_two_columns_that_may_have_the_answers_are_a_question():
+    write(lambda at: code_word(at, label=at % 2))
+    assert written(CliRunner().invoke(app, commands()["label"])).dataset.answer_field == "label"
+
+
+def test_a_template_is_enough_for_rows_without_a_usual_question():
+    write(lambda at: {"premises": [log(at), "It rains."], "conclusion": f"Week {at} was dry.", "label": at % 2 == 0})
+    spec = written(CliRunner().invoke(app, commands()[r"{premises}\n\n{conclusion}"]))
+    assert prompts(spec)[0] == f"{log(0)}\nIt rains.\n\nWeek 0 was dry."
+
+
+@pytest.mark.parametrize("options", [(), (r"--prompt-template={context}\n{question}",)])
+def test_a_context_that_some_rows_lack_stays_in_the_others(options):
+    write(lambda at: code_word(at, context=log(at) if at else ""))
+    first, second, *_ = prompts(written(init(*options)))
+    assert (first, second) == (code_word(0)["question"], f"{log(1)}\n{code_word(1)['question']}")
+
+
+@pytest.mark.parametrize(
+    "parts",
+    [lambda at: [at + 9, 2], lambda at: [f"Osl{'o' * (at + 1)}", "Lima"], lambda at: [f"({at}, 2)", "(3, 4)"]],
+    ids=["numbers", "words", "points"],
+)
+@pytest.mark.parametrize("spell", [list, json.dumps, lambda items: ", ".join(map(str, items))])
+@pytest.mark.parametrize("reply", ["alternatives", "all", "ordered"])
+def test_each_reading_of_several_parts_works(parts, spell, reply):
+    write(lambda at: {"question": f"Entry {at}?", "answer": spell(parts(at)), "difficulty": at % 2 + 1})
+    first, second = map(str, parts(0))
+    spec = written(CliRunner().invoke(app, commands()[reply]))
+    both, reversed_ = f"{first}, {second}", f"{second}, {first}"
+    right = {"alternatives": [first, second], "all": [both, reversed_], "ordered": [both]}[reply]
+    assert accepted(spec, [first, second, both, reversed_, f"{first}, 77", "77"]) == right
+    assert spec.dataset.prompt_template == "{prompt}"
+
+
+@pytest.mark.parametrize("spell", [list, json.dumps, ", ".join])
+def test_several_labels_of_choices_are_all_required_in_any_order(spell):
+    write(
+        lambda at: {"question": f"{at}?", "options": [9, 10, 16], "answer": spell(["B", "C"] if at % 3 < 2 else ["A"])}
+    )
+    assert accepted(written(init()), ["B", "B, C", "C, B", "A, B, C"]) == ["B, C", "C, B"]
+
+
+def test_labels_that_rank_the_choices_are_a_question():
+    write(lambda at: {"question": f"Sort {at}.", "options": [9, 10, 16], "answer": list("CAB" if at % 2 else "ABC")})
+    assert list(commands()) == ["alternatives", "all", "ordered"]
+
+
+@pytest.mark.parametrize("roots", ["2, 3", [2, 3]])
+def test_a_few_lists_in_ordinary_mathematics_need_no_question(roots):
+    write(lambda at: {"question": f"Solve equation {at}.", "answer": at + 50 if at % 10 else roots})
+    assert accepted(written(init()), ["2", "2, 3", "3, 2"]) == ["2, 3", "3, 2"]
+
+
+@pytest.mark.parametrize("placeholder", [-1, 0, "?"])
+def test_a_split_of_placeholders_is_not_evaluated_on(placeholder):
+    Path("parity").mkdir()
+    write(lambda at: {"question": f"What is {at} mod 2?", "answer": at % 2}, "parity/train.jsonl")
+    write(lambda at: {"question": f"What is {at + 50} mod 2?", "answer": placeholder}, "parity/test.jsonl")
+    result = init("--dataset=parity")
+    assert [data.split for data in written(result).evaluation.datasets] == ["train"]
+    assert f"The split test is not evaluated on, because all its answers are '{placeholder}'." in result.stdout
+
+
+@pytest.mark.parametrize(
+    ("options", "fault"),
+    [
+        (["--answer-parts=any"], "write one of alternatives, all, ordered"),
+        (["--answer-parts=all", "--reward=own:f"], "--answer-parts is for math and exact"),
+        (["--prompt-template={prompt} {answer}"], "reveals the answer"),
+        (["--prompt-template={abstrct} {prompt}"], "write {abstract}"),
+    ],
+)
+def test_a_faulty_reply_is_named_and_writes_nothing(options, fault):
+    write(lambda at: code_word(at, abstract=log(at)))
+    result = init(*options)
+    assert (result.exit_code, fault in result.stderr, Path("job.yaml").exists()) == (2, True, False), result.output
