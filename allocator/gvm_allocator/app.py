@@ -25,6 +25,7 @@ from gvm_allocator.service.ledger import ConflictError
 from gvm_allocator.service.metrics import Metrics
 from gvm_allocator.service.request_times import RequestTimes
 from gvm_allocator.service.store import FullError, Store
+from gvm_api import hub_commits
 from gvm_api.base import Contract
 from gvm_api.load import describe_problem
 from gvm_api.progress import NOT_REGISTERED, REASON_HEADER, Progress
@@ -88,6 +89,7 @@ def create_app(
     app.add_middleware(RequestTimes, record=metrics.count_request)  # outermost, to measure rejected requests too
     app.include_router(_job_routes(jobs, metrics, bearer))
     app.include_router(run_routes(jobs, None if run_dir is None else RunRecord(run_dir), bearer))
+    app.include_router(_for_servers(run_dir, bearer))
     app.include_router(_probes(jobs, metrics))
     app.include_router(_page())
     app.add_exception_handler(RequestValidationError, _invalid)
@@ -217,6 +219,18 @@ def _job_routes(jobs: Jobs, metrics: Metrics, bearer: Bearer) -> APIRouter:
         """Report the learner's progress."""
         jobs.report_progress(job, body)
         return body
+
+    return router
+
+
+def _for_servers(run_dir: Path | None, bearer: Bearer) -> APIRouter:
+    router = APIRouter()
+
+    @router.get(hub_commits.ROUTE)
+    def commits(request: Request) -> hub_commits.HubCommits:
+        """Read the commits at which the run took its model from the hub. A server asks before it downloads that."""
+        bearer.accessible_jobs((), request)
+        return hub_commits.HubCommits(commits=hub_commits.recorded_commits(run_dir) if run_dir else {})
 
     return router
 

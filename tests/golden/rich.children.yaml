@@ -16,6 +16,11 @@ data:
     metadata:
       name: math-7b
       namespace: research
+      annotations:
+        gvm.rlhflow.dev/derived: allocation.cost allocation.measureVariance algorithm.baseline
+          algorithm.samplesPerIteration algorithm.promptsPerIteration algorithm.updatesPerIteration
+          algorithm.maxStaleness algorithm.clipLow algorithm.clipHigh learner.learningRate
+          learner.warmupSteps learner.adamEpsilon learner.gradientCheckpointing learner.microBatchTokens
     spec:
       model:
         path: Qwen/Qwen2.5-Math-7B
@@ -53,7 +58,7 @@ data:
         baseline: group
         maxIterations: 200
         promptsPerIteration: 1024
-        updatesPerIteration: 4
+        updatesPerIteration: 2
         weights: prompt_mean
         maskTruncated: false
         loss: clip
@@ -218,16 +223,16 @@ data:
         processesPerNode: 8
         zeroStage: 3
         learningRate: 1.0e-06
-        warmupSteps: 0
+        warmupSteps: 10
         learningRateSchedule: constant
         weightDecay: 0.01
         adamBetas:
         - 0.9
         - 0.999
-        adamEpsilon: 1.0e-08
+        adamEpsilon: 1.0e-15
         maxGradNorm: 1.0
         microBatchTokens: 16384
-        gradientCheckpointing: false
+        gradientCheckpointing: true
         offload: all
         deepspeed: {}
         sharedMemory: 64Gi
@@ -382,6 +387,13 @@ spec:
           app.kubernetes.io/name: gvm
           app.kubernetes.io/instance: math-7b
           app.kubernetes.io/component: learner
+          app.kubernetes.io/managed-by: gvm-operator
+          gvm.rlhflow.dev/job: math-7b
+    - podSelector:
+        matchLabels:
+          app.kubernetes.io/name: gvm
+          app.kubernetes.io/instance: math-7b
+          app.kubernetes.io/component: rollout
           app.kubernetes.io/managed-by: gvm-operator
           gvm.rlhflow.dev/job: math-7b
     - namespaceSelector:
@@ -719,6 +731,8 @@ spec:
           value: 127.0.0.1
         - name: GLOO_SOCKET_IFNAME
           value: lo
+        - name: GVM_ALLOCATOR_URL
+          value: http://math-7b-allocator.research.svc:8000
         - name: VLLM_USE_FLASHINFER_SAMPLER
           value: '0'
         - name: GVM_ALLOCATOR_TOKEN
@@ -879,7 +893,7 @@ spec:
               message += '; build it again on the current image'
               pathlib.Path(os.environ.get('GVM_TERMINATION_LOG', '/dev/termination-log')).write_text(message)
               sys.exit(message)
-          settings, policy = ['algorithm', 'algorithm.name', 'algorithm.seed', 'allocation', 'allocation.policy', 'allocation.schedule', 'dataset', 'dataset.path', 'dataset.promptTemplate', 'evaluation', 'evaluation.datasets', 'evaluation.datasets.maxResponseTokens', 'evaluation.datasets.name', 'evaluation.datasets.path', 'evaluation.datasets.split', 'model', 'model.path', 'model.revision', 'model.trustRemoteCode', 'rollout', 'rollout.engineArgs'], 'gvm_paper'
+          settings, policy = ['algorithm', 'algorithm.seed', 'algorithm.updatesPerIteration', 'allocation', 'allocation.policy', 'allocation.schedule', 'dataset', 'dataset.path', 'dataset.promptTemplate', 'evaluation', 'evaluation.datasets', 'evaluation.datasets.maxResponseTokens', 'evaluation.datasets.name', 'evaluation.datasets.path', 'evaluation.datasets.split', 'learner', 'learner.adamEpsilon', 'learner.warmupSteps', 'model', 'model.path', 'model.revision', 'model.trustRemoteCode', 'rollout', 'rollout.engineArgs'], 'gvm_paper'
           from gvm_api.spec import JobSpec
           def fields(kind):
               named = {field.alias: field.annotation for field in getattr(kind, 'model_fields', {}).values()}

@@ -39,6 +39,7 @@ from gvm_trainer.process.hardware import survey
 from gvm_trainer.process.termination import as_invalid_input, termination_message
 from gvm_trainer.prompts.loading import load_prompts
 from gvm_trainer.prompts.prompt_set import PromptSet
+from gvm_trainer.prompts.rows import with_data_commits
 from gvm_trainer.prompts.template_date import with_date
 from gvm_trainer.prompts.tokenizer import load_tokenizer
 from gvm_trainer.prompts.vocabulary import check_tokens
@@ -93,7 +94,9 @@ def _run() -> None:
     with as_invalid_input():
         tokenizer = load_tokenizer(job.spec.model, conventions)
         conventions = with_date(conventions, job.spec.model, tokenizer)
-        training, held_out = _load_prompts(job, tokenizer, settings, conventions) if gang.is_leader else (None, {})
+        training, held_out, conventions = (
+            _load_prompts(job, tokenizer, settings, conventions) if gang.is_leader else (None, {}, conventions)
+        )
         for warning in check_auxiliary_models(job.spec, tokenizer, conventions) if gang.is_leader else ():
             logger.warning("%s", warning)
         gang.wait_for_startup()
@@ -144,11 +147,13 @@ def _without_teacher(job: GVMTrainingJob) -> GVMTrainingJob:
 
 def _load_prompts(
     job: GVMTrainingJob, tokenizer: PreTrainedTokenizerBase, settings: env.LearnerEnv, conventions: RunConventions
-) -> tuple[PromptSet, dict[str, PromptSet]]:
-    """Load the training and held-out prompts, waiting out any outage of the hub."""
-    load = partial(
-        load_prompts, job.spec, tokenizer, adapts_rows=conventions.adapts_rows, date=conventions.template_date
-    )
+) -> tuple[PromptSet, dict[str, PromptSet], RunConventions]:
+    """Load the training and held-out prompts, waiting out any outage of the hub. Also records the data's commits."""
+
+    def load() -> tuple[PromptSet, dict[str, PromptSet], RunConventions]:
+        with_commits = with_data_commits(conventions, job.spec)
+        return *load_prompts(job.spec, tokenizer, with_commits), with_commits
+
     return load_with_progress(job, settings, partial(hub.patiently, load))
 
 

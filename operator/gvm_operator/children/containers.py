@@ -63,6 +63,7 @@ def rollout(job: GVMTrainingJob, site: Site) -> dict[str, Any]:
         **spec.rollout.engine_args,
     }
     variables = {"VLLM_SERVER_DEV_MODE": "1", "VLLM_NO_USAGE_STATS": "1", **_LISTEN, **_WORKERS_ON_LOOPBACK}
+    variables[env.ALLOCATOR_URL] = site.allocator_url
     variables |= _GPU_SERVER if on_gpu else _CPU_SERVER
     if spec.code is not None:  # also if they do not mount it, because an adapter may name a model there
         variables[env.CODE_PATH] = spec.code.path

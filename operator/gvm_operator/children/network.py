@@ -46,7 +46,7 @@ def policies(job: GVMTrainingJob, neighbours: Neighbours) -> list[Manifest]:
         to_rollout = [{"from": [learner, rollout]}, *to_rollout]
     return [
         _policy(job, names.ROLLOUT, to_rollout),
-        _policy(job, names.ALLOCATOR, [{"from": [learner, operator, *monitoring], "ports": _ports(PORT)}]),
+        _policy(job, names.ALLOCATOR, [{"from": [learner, rollout, operator, *monitoring], "ports": _ports(PORT)}]),
         _policy(job, names.LEARNER, [*to_learner, *to_scrape]),
     ]
 

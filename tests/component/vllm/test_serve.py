@@ -1,12 +1,23 @@
 """A server's startup checks and setup before it runs vLLM."""
 
 import json
+import os
+import socket
+import threading
+import urllib.error
+from contextlib import ExitStack, closing
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
+import uvicorn
 from cluster_in_memory import new_job
 
+from gvm_allocator.app import create_app
+from gvm_allocator.service.store import Store
+from gvm_api import env
 from gvm_api.spec import GVMTrainingJob
+from gvm_cli.run.ports import free_ports
 from gvm_host import gpus
 from gvm_operator.children import containers
 from gvm_operator.children.site import Images, cluster_site
@@ -43,3 +54,32 @@ def test_a_server_loads_the_model_of_an_adapter_with_room_for_its_rank(tmp_path:
     arguments = serve_arguments(["--model", str(tmp_path), *others, "--max-lora-rank", "16"])
 
     assert arguments == ["--model", POLICY, "--tokenizer", POLICY, "--max-lora-rank", "64", *others]
+
+
+def test_a_server_waits_for_the_allocator_and_loads_the_commit_of_the_run(empty_hub, tmp_path, monkeypatch) -> None:
+    first, newest = empty_hub.publish(Path(POLICY)), empty_hub.publish(Path(POLICY))
+    (port,), run_dir = free_ports(1), tmp_path / "run"
+    monkeypatch.setitem(os.environ, env.ALLOCATOR_URL, f"http://127.0.0.1:{port}")
+    monkeypatch.setitem(os.environ, env.ALLOCATOR_TOKEN, "token")
+
+    def loaded_commit() -> str:
+        return Path(serve_arguments(["--model", "org/model"])[1]).name
+
+    with closing(Store(tmp_path / "allocator.db")) as store, ExitStack() as stack:
+        app = create_app(store=store, token="token", run_dir=run_dir)
+        allocator = uvicorn.Server(uvicorn.Config(app, port=port, log_level="warning"))
+
+        def start_allocator(_seconds: float) -> None:
+            listener = stack.enter_context(socket.create_server(("127.0.0.1", port)))
+            (thread := threading.Thread(target=allocator.run, args=([listener],))).start()
+            stack.callback(thread.join)
+            stack.callback(setattr, allocator, "should_exit", True)
+
+        monkeypatch.setattr("gvm_host.hub.time", SimpleNamespace(sleep=start_allocator))
+        assert loaded_commit() == newest
+        (checkpoint := run_dir / "checkpoints/iteration-000001").mkdir(parents=True)
+        (checkpoint / "hub.json").write_text(json.dumps({"commits": {"org/model": first}}))
+        assert loaded_commit() == first
+        os.environ[env.ALLOCATOR_TOKEN] = "another"
+        with pytest.raises(urllib.error.HTTPError, match="401"):
+            loaded_commit()

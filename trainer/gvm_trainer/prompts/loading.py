@@ -8,7 +8,6 @@ from array import array
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
-from datetime import datetime
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -38,12 +37,7 @@ _BATCH = 256
 
 
 def load_prompts(
-    spec: JobSpec,
-    tokenizer: PreTrainedTokenizerBase,
-    conventions: RunConventions = CURRENT,
-    *,
-    adapts_rows: bool | None = None,
-    date: datetime | None = None,
+    spec: JobSpec, tokenizer: PreTrainedTokenizerBase, conventions: RunConventions = CURRENT
 ) -> tuple[PromptSet, dict[str, PromptSet]]:
     """The training prompts, and the evaluation prompts by name of their set, all rendered in the same way.
 
@@ -53,8 +47,6 @@ def load_prompts(
         ValueError: a data set cannot be read or rendered, or is smaller than an iteration. The message names the spec's
             field and the fix.
     """
-    if adapts_rows is not None:
-        conventions = conventions.model_copy(update={"adapts_rows": adapts_rows, "template_date": date})
     return prompts_of(read_problems(spec, conventions), tokenizer)
 
 

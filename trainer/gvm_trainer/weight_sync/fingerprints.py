@@ -105,7 +105,7 @@ class ExpectedWeights:
             if wrong := self._other_base_weights(worker["base"]):
                 return (
                     f"it has another base model, in which {len(wrong)} of {len(self.base)} weights differ, first "
-                    f"{wrong[0]} (if the model has changed on the hub, set model.revision to the learner's commit)"
+                    f"{wrong[0]} (if the model has changed on the hub, restart the servers)"
                 )
         compared = {each.name: each.agrees for each in self._compare(workers) if each.kind in self._comparable[copy]}
         if wrong := [name for name, agrees in compared.items() if not agrees]:

@@ -135,7 +135,7 @@ def test_only_the_learner_reaches_the_servers_whose_endpoints_can_replace_the_we
     relay = ({"rollout"}, {8001, TUNNEL})
     assert ingress(job, "rollout", alone) == [({"learner"}, {8000, TUNNEL}), relay]
     assert ingress(job, "rollout", watched) == [({"learner", "monitoring"}, {8000, TUNNEL}), relay]
-    assert ingress(job, "allocator", alone) == [({"learner", "gvm-system"}, {8000, TUNNEL})]
+    assert ingress(job, "allocator", alone) == [({"learner", "rollout", "gvm-system"}, {8000, TUNNEL})]
     assert ingress(job, "learner", alone) == [({"learner"}, None), ({"rollout"}, {8001, TUNNEL})]
     assert ingress(job, "learner", watched)[2:] == [({"monitoring"}, {8000, TUNNEL})]
 
