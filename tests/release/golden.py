@@ -37,6 +37,7 @@ from gvm_api import yaml_format
 
 ROOT = Path(__file__).parents[2]
 RELEASES = ROOT / "tests/golden/releases"
+VERSION = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]["version"]
 CHECKPOINT = "run/checkpoints/iteration-000004"
 """The run is interrupted after this one."""
 _IN_CHART = ("ClusterRole", "ClusterRoleBinding", "Deployment", "Role", "RoleBinding", "Secret", "Service")
@@ -45,31 +46,39 @@ _LIMIT_SECONDS = 600.0
 
 def main() -> None:
     """Write the archive."""
-    version = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]["version"]
-    archive = RELEASES / f"{version}.tar.gz"
+    archive = RELEASES / f"{VERSION}.tar.gz"
     with tempfile.TemporaryDirectory() as name:
         folder = Path(name)
         with contextlib.chdir(folder):  # so that the job's paths are relative
-            interrupt_run()
+            interrupt_run(_usual_job())
         (folder / "cluster.yaml").write_text(yaml_format.dump(*job_in_a_cluster()))
         (folder / "chart.yaml").write_text(yaml_format.dump(installation()))
-        archive.parent.mkdir(exist_ok=True)
-        with tarfile.open(archive, "w:gz") as packed:
-            for path in sorted(folder.iterdir()):
-                packed.add(path, arcname=path.name, filter=_anonymous)
+        pack(folder, archive)
     names = {*RELEASED_NAMES.read_text().splitlines(), *command_names(archive)}
     RELEASED_NAMES.write_text("".join(f"{name}\n" for name in sorted(names)))
+
+
+def pack(folder: Path, archive: Path) -> None:
+    """Write a folder's content as an archive."""
+    archive.parent.mkdir(exist_ok=True)
+    with tarfile.open(archive, "w:gz") as packed:
+        for path in sorted(folder.iterdir()):
+            packed.add(path, arcname=path.name, filter=_anonymous)
     print(f"{archive}: {archive.stat().st_size / 1024:.0f} KiB")
 
 
-def interrupt_run() -> None:
-    """Run a job in the working directory until it has a checkpoint and some iterations after it."""
+def _usual_job() -> dict[str, Any]:
     draft = write_job(Path(), "sequential", iterations=1000, on_vllm=False)
     job = yaml.safe_load(draft.read_text())
     draft.unlink()
     job["metadata"]["name"] = "golden"
     job["spec"]["learner"] |= {"processesPerNode": 1}
     job["spec"]["algorithm"] |= {"maxStaleness": 1}  # checkpoints then also contain samples that were drawn ahead
+    return job
+
+
+def interrupt_run(job: dict[str, Any]) -> None:
+    """Run a job in the working directory until it has a checkpoint and some iterations after it."""
     Path("job.yaml").write_text(yaml.safe_dump(job, sort_keys=False))
     command = [sys.executable, "-m", "gvm_cli.main", "run", "job.yaml", "--run-dir", "run"]
     process = subprocess.Popen(command, stdout=subprocess.DEVNULL)

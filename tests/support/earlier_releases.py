@@ -8,6 +8,8 @@ ARCHIVES = sorted(
     (ROOT / "tests/golden/releases").glob("*.tar.gz"), key=lambda path: [int(n) for n in path.name.split(".")[:3]]
 )
 """One per release, oldest first."""
+KINDS = sorted((ROOT / "tests/golden/releases/kinds").glob("*.tar.gz"))
+"""Runs of other kinds, as VERSION-KIND."""
 FIRST, NEWEST = ARCHIVES[0], ARCHIVES[-1]
 ADVICE = (
     "raise FORMAT in {module}, write a migration for files of earlier releases, and add a run directory of this one "
