@@ -14,10 +14,11 @@ from typing import Any
 
 import pytest
 import yaml
-from earlier_releases import ADVICE, ARCHIVES, FIRST, NEWEST, ROOT, release_of, unpack
+from earlier_releases import ADVICE, ARCHIVES, FIRST, KINDS, NEWEST, ROOT, release_of, unpack
 from safetensors import safe_open
 from warm_python import warm_python
 
+from gvm_api.paths import with_value
 from gvm_api.run_directory import RunDirectory
 from gvm_api.run_inputs import conventions_of_result
 from gvm_trainer.checkpoints import FORMAT
@@ -106,3 +107,23 @@ def test_a_run_of_an_earlier_release_is_resumed_and_finishes(
     if recorded is not None:
         advice = "a checkpoint's files changed: " + ADVICE.format(module="gvm_trainer.checkpoints")
         assert shape(run_dir / f"checkpoints/iteration-{done + 2:06}") == recorded, advice
+
+
+@pytest.mark.parametrize(
+    "archive",
+    [
+        pytest.param(kind, id=release_of(kind), marks=() if "defaults" in kind.name else pytest.mark.slow)
+        for kind in KINDS
+    ],
+)
+def test_a_run_of_another_kind_finishes_with_the_settings_that_it_recorded(archive: Path, tmp_path: Path) -> None:
+    left = unpack(archive, tmp_path / "left") / "run"
+    before, done, used = records(left), iterations_done(left), RunDirectory(left).read_job().spec
+
+    run_dir = resumed(archive, tmp_path / "resumed") / "run"
+
+    after, now = records(run_dir), RunDirectory(run_dir).read_job().spec
+    assert (after[:done], after[-1]["iteration"]) == (before[:done], done + 3)
+    assert now == with_value(used, "algorithm.maxIterations", done + 3)
+    assert {line["num_prompts"] for line in after[done + 1 :]} == {before[-1]["num_prompts"]}
+    assert json.loads((run_dir / "status.json").read_text())["phase"] == "Succeeded"

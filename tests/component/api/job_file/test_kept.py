@@ -1,0 +1,156 @@
+"""A field that a job leaves unset keeps the value that its run recorded, wherever the run continues.
+
+| the run continues | with an unchanged file | with other settings for learning |
+|---|---|---|
+| under `gvm run` | keeps its values | refused |
+| in a job that is created again on its claim | keeps its values | refused, with the commands |
+| through an upgrade of the operator | keeps its values, pods and job file | refused by the API server |
+"""
+
+import shlex
+from pathlib import Path
+
+import pytest
+from cluster_in_memory import FakeCluster, FakeOperator
+from earlier_releases import KINDS, release_of, unpack
+from job_cases import COLOCATED, ON_GPUS, job_with
+from job_lives import fail_gang, told
+
+from gvm_api import yaml_format
+from gvm_api.continuation import check_settings
+from gvm_api.errors import SpecError
+from gvm_api.job_file.kept import check_fits, with_recorded_defaults
+from gvm_api.load import InvalidJobError, load_job, load_with_warnings, parse_job, validate_job
+from gvm_api.paths import value_at
+from gvm_api.rewind import asking_for_its_rate
+from gvm_api.run_directory import RunDirectory
+from gvm_cli.records import local_runs
+from gvm_operator.children.manifests import job_file
+from gvm_trainer.records.run_writer import job_to_run
+
+RUN, JOB = RunDirectory(Path("run")), Path("job.yaml")
+EVERY_KIND = pytest.mark.parametrize("archive", KINDS, ids=release_of)
+(BARE,) = (archive for archive in KINDS if release_of(archive) == "0.12.0-defaults")
+
+
+def as_the_learner_runs(job):
+    Path("mounted.yaml").write_text(job_file(job))
+    return job_to_run(Path("mounted.yaml"), RUN.path)
+
+
+def continued(now, before):
+    return with_recorded_defaults(validate_job(job_with(now)), validate_job(job_with(before))).spec
+
+
+@EVERY_KIND
+def test_the_file_of_an_earlier_run_resumes_it_with_its_settings(archive, tmp_path, monkeypatch):
+    monkeypatch.chdir(unpack(archive, tmp_path))
+    recorded = RUN.read_job().spec
+    assert load_job(JOB).spec != recorded, "a new run would get other defaults"
+    assert local_runs.check_same_job(load_job(JOB), RUN.path).spec == recorded
+
+
+@EVERY_KIND
+def test_a_job_that_is_created_again_continues_with_the_run_s_settings(archive, tmp_path, monkeypatch, api_server):
+    monkeypatch.chdir(unpack(archive, tmp_path))
+    (written,) = yaml_format.load_all(JOB.read_text())
+    job = as_the_learner_runs(validate_job(api_server.defaulted(written)))
+    check_settings(job, RUN)
+    recorded = RUN.read_job().spec
+    for section in ("algorithm", "allocation", "dataset", "evaluation", "learner", "model", "reward"):
+        assert getattr(job.spec, section) == getattr(recorded, section)
+
+
+@EVERY_KIND
+def test_a_stored_job_keeps_its_settings_through_the_upgrade(archive, tmp_path):
+    cluster = FakeCluster()
+    cluster.hold(yaml_format.load_all((unpack(archive, tmp_path) / "cluster.yaml").read_text()))
+
+    def started():
+        text = cluster.get("ConfigMap", "default", "a-job")["data"]["job.yaml"]
+        return parse_job(text, source="a-job", is_recorded=True).spec
+
+    before, operator = started(), FakeOperator(cluster)
+    assert not [action for action in told(operator.refresh().look()) if not action.startswith("Patch")]
+    assert (cluster.status()["phase"], cluster.condition("Accepted")["status"]) == ("Running", "True")
+    fail_gang(cluster, operator)
+    cluster.wait(10)
+    operator.run(3)
+    assert cluster.names("Job") == ["a-learner-0", "a-learner-1"]
+    assert started().model_dump(exclude={"storage"}) == before.model_dump(exclude={"storage"})
+    assert (before.learner.learning_rate, before.learner.stop_on_collapse) == (1e-6, False)
+
+
+@pytest.mark.parametrize(
+    ("setting", "back"),
+    [
+        ("algorithm.name=grpo", "algorithm.name=raftpp"),
+        ("rollout.temperature=0.5", "rollout.temperature=1.0"),
+        ("dataset.systemPrompt=a b", "dataset.systemPrompt=null"),
+        ("learner.learningRate=0.001", "learner.learningRate=1e-06"),
+    ],
+)
+def test_other_settings_for_learning_are_refused_with_commands_that_work(setting, back, tmp_path, monkeypatch):
+    monkeypatch.chdir(unpack(BARE, tmp_path))
+    job, _ = load_with_warnings(JOB, [setting])
+    with pytest.raises(InvalidJobError, match="differs from"):
+        local_runs.check_same_job(job, RUN.path)
+
+    RUN.status.unlink()  # as in a cluster
+    with pytest.raises(SpecError) as refusal:
+        check_settings(as_the_learner_runs(job), RUN)
+    assert f"as it was: gvm resume golden -n default --set {shlex.quote(back)};" in refusal.value.fix
+    assert refusal.value.fix.endswith("kubectl delete gvmjob/golden pvc/golden-run -n default")
+    check_settings(as_the_learner_runs(load_with_warnings(JOB, [setting, back])[0]), RUN)
+
+
+def test_gvm_resume_may_change_the_rate_and_nothing_else(tmp_path, monkeypatch):
+    monkeypatch.chdir(unpack(BARE, tmp_path))
+    faster, _ = load_with_warnings(JOB, ["learner.learningRate=0.001"])
+    check_settings(as_the_learner_runs(asking_for_its_rate(faster)), RUN)
+    other, _ = load_with_warnings(JOB, ["learner.learningRate=0.001", "algorithm.seed=1"])
+    with pytest.raises(SpecError, match=r"has spec\.algorithm\.seed 0, not 1; "):
+        check_settings(as_the_learner_runs(asking_for_its_rate(other)), RUN)
+
+
+@pytest.mark.parametrize(
+    ("path", "value"),
+    [
+        ("rollout.temperature", 0.7),
+        ("dataset.systemPrompt", "Be brief."),
+        ("algorithm.maxIterations", 7),
+        ("algorithm.samplesPerIteration", 64),
+        ("storage.keepLast", 9),
+    ],
+)
+def test_every_unset_field_keeps_its_value(path, value):
+    assert value_at(continued({}, {f"spec/{path.replace('.', '/')}": value}), path) == value
+
+
+@pytest.mark.parametrize(
+    ("path", "value", "expected"),
+    [
+        ("suspend", True, False),
+        ("model.lora", {}, None),
+        ("learner.nodeSelector", {"pool": "a"}, {}),
+        ("storage.mirror", {"url": "s3://a/b"}, None),
+    ],
+)
+def test_a_section_or_a_placement_can_be_removed(path, value, expected):
+    assert value_at(continued({}, {f"spec/{path.replace('.', '/')}": value}), path) == expected
+
+
+def test_the_same_batch_may_be_written_in_samples():
+    before = {"spec/algorithm/promptsPerIteration": 486, "spec/allocation/samplesPerPrompt": 0.263}
+    assert continued({"spec/algorithm/samplesPerIteration": 128}, before) == validate_job(job_with(before)).spec
+
+
+def test_a_recorded_value_that_no_longer_fits_the_job_is_named():
+    with pytest.raises(SpecError, match=r"spec\.rollout\.colocate: .*maxStaleness .*that the run recorded"):
+        check_fits(continued(COLOCATED, ON_GPUS), validate_job(job_with(ON_GPUS)).spec)
+
+
+def test_a_run_that_has_not_trained_keeps_nothing(tmp_path):
+    mistaken, mended = (validate_job(job_with(changes)) for changes in ({"spec/dataset/promptField": "qestion"}, {}))
+    local_runs.write_job(tmp_path / "run", mistaken)
+    assert not local_runs.choose(tmp_path / "run", job=mended, fresh=False).resumes
