@@ -165,6 +165,7 @@ release-compare: $(READY) ## run every earlier release beside this checkout, on 
 
 release-golden: $(READY) ## record what this release leaves behind, for the upgrade tests of later ones
 	PYTHONPATH=$(CURDIR):$(CURDIR)/tests/support $(BIN)/python tests/release/golden.py
+	PYTHONPATH=$(CURDIR):$(CURDIR)/tests/support $(BIN)/python tests/release/golden_kinds.py
 
 lock: $(READY) ## write the pins of requirements/*.txt
 	PATH=$(CURDIR)/$(BIN):$$PATH $(BIN)/python requirements/lock.py

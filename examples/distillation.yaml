@@ -18,7 +18,7 @@ spec:
   algorithm:
     teacher:
       path: examples/arithmetic/stronger_policy  # or url: http://teacher:8000, for a vLLM server
-    rewardWeight: 0                        # to learn from both: 1, with name: grpo and samplesPerPrompt: 8
+    rewardWeight: 0                        # to learn from both: 1, with samplesPerPrompt: 8
     maxIterations: 10
     promptsPerIteration: 128
     updatesPerIteration: 4

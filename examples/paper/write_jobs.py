@@ -38,6 +38,7 @@ spec:
     maxIterations: 90                       # ten rounds of nine steps
 {settings}
     klCoefficient: 0.001
+    maxStaleness: 0                         # as in the paper: no overlap, and no warm-up
   allocation:
 {allocation}
   rollout:
@@ -50,6 +51,7 @@ spec:
     processesPerNode: 4                     # one per GPU
 {zero}
     learningRate: 1.0e-6
+    warmupSteps: 0
     adamEpsilon: 1.0e-15                    # the authors' code has 1e-8, which would slow down the arms unequally
     weightDecay: 0.01
 {clipping}    gradientCheckpointing: true

@@ -10,12 +10,7 @@ RECOMMENDED = {
     "apiVersion": "gvm.rlhflow.dev/v1alpha1",
     "kind": "GVMTrainingJob",
     "metadata": {"name": "shown"},
-    "spec": {
-        "model": {"path": "policy"},
-        "dataset": {"path": "train.jsonl"},
-        "algorithm": {"name": "grpo"},
-        "allocation": {"policy": "gvm_auto"},
-    },
+    "spec": {"model": {"path": "policy"}, "dataset": {"path": "train.jsonl"}},
 }
 _STEP = re.compile(r"```yaml\n(.*?)```|cp (examples/\S+\.yaml) job\.yaml", re.DOTALL)
 _REPLACED = re.compile(r"^  (\w+):.*# replaces the whole section$", re.MULTILINE)

@@ -24,6 +24,7 @@ spec:
     promptsPerIteration: 1024
     updatesPerIteration: 4                  # mini-batches of a quarter of the prompts
     klCoefficient: 0.001
+    maxStaleness: 0                         # as in the paper: no overlap, and no warm-up
   allocation:
     policy: gvm_paper
     schedule: two_stage
@@ -43,6 +44,7 @@ spec:
     processesPerNode: 4                     # one per GPU
     zeroStage: 2
     learningRate: 1.0e-6
+    warmupSteps: 0
     adamEpsilon: 1.0e-15                    # the authors' code has 1e-8, which would slow down the arms unequally
     weightDecay: 0.01
     maxGradNorm: 0.25                       # corresponds to 1 in TRL and verl

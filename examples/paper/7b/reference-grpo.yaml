@@ -27,6 +27,7 @@ spec:
     oldLogprobs: learner                    # recomputed before the updates
     importanceCap: 0
     klCoefficient: 0.001
+    maxStaleness: 0                         # as in the paper: no overlap, and no warm-up
   allocation:
     policy: gvm_paper
     schedule: two_stage
@@ -45,6 +46,7 @@ spec:
     processesPerNode: 4                     # one per GPU
     zeroStage: 3                            # a quarter of parameters, gradients and optimiser per GPU
     learningRate: 1.0e-6
+    warmupSteps: 0
     adamEpsilon: 1.0e-15                    # the authors' code has 1e-8, which would slow down the arms unequally
     weightDecay: 0.01
     gradientCheckpointing: true

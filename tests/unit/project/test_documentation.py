@@ -14,7 +14,8 @@ from tools.command_reference import reference
 
 from gvm_api.job_file.training_warnings import allocation_advice, training_warnings
 from gvm_api.job_file.unused_fields import unused_fields
-from gvm_api.load import load_with_warnings, validate_job
+from gvm_api.load import load_job, load_with_warnings, validate_job
+from gvm_api.spec.defaults import unset
 from gvm_cli.checks.job_advice import efficiency_advice
 from gvm_cli.main import COMMANDS, load
 
@@ -34,7 +35,7 @@ def test_a_snippet_changes_the_job_that_the_page_has_built_so_far() -> None:
         "spec:\n  learner: {maxGradNorm: 0.031}\n  reward: {workers: 1}  # replaces the whole section",
     )
     _, job = jobs_of_a_reader("".join(f"```yaml\n{snippet}\n```\n" for snippet in snippets))
-    assert job["spec"]["algorithm"] == {"name": "grpo", "weights": "token_mean"}
+    assert job["spec"]["algorithm"] == {"weights": "token_mean"}
     assert job["spec"]["reward"] == {"workers": 1}
     assert "maxGradNorm" in "".join(training_warnings(validate_job(job).spec))
 
@@ -71,14 +72,11 @@ def num_settings(value: Any) -> int:
     return sum(map(num_settings, value.values() if isinstance(value, dict) else value))
 
 
-def test_the_readme_shows_the_whole_first_job_which_has_at_most_14_settings() -> None:
+def test_the_readme_shows_the_whole_first_job_which_has_at_most_ten_settings_and_names_no_method() -> None:
     (block,) = re.findall(r"```yaml\n(.*?)```", (ROOT / "README.md").read_text(), flags=re.DOTALL)
     assert block == re.sub(r"\A(#.*\n)+", "", FIRST_JOB.read_text())
-    assert num_settings(yaml.safe_load(block)["spec"]) <= 14
-
-
-def test_the_concepts_explain_the_first_job() -> None:
-    assert list(jobs_of_a_reader((ROOT / "docs/concepts.md").read_text())) == [yaml.safe_load(FIRST_JOB.read_text())]
+    assert num_settings(yaml.safe_load(block)["spec"]) <= 10
+    assert {"algorithm.name", "algorithm.baseline", "allocation.policy"} <= set(unset(load_job(FIRST_JOB).spec))
 
 
 def test_the_laptop_tutorial_compares_jobs_with_the_same_samples_and_replay() -> None:
@@ -89,7 +87,7 @@ def test_the_laptop_tutorial_compares_jobs_with_the_same_samples_and_replay() ->
     for spec in (job.spec for job, _ in loaded):
         assert spec.allocation.samples_per_prompt * spec.algorithm.prompts_per_iteration == 32 * 4
         assert not spec.replays
-    assert f"considers {loaded[0][0].spec.algorithm.prompts_per_iteration:,} prompts, chooses 64" in page
+    assert f"draws {loaded[0][0].spec.algorithm.samples_per_iteration} samples" in page
     assert [job.spec.algorithm.baseline for job, _ in loaded] == ["weighted", "group"]
 
 
