@@ -58,7 +58,8 @@ def test_the_example_is_admitted_and_defaulted(namespace: str) -> None:
     applied = kubectl("apply", "-n", namespace, "-f", "-", stdin=example())
     assert applied.returncode == 0, applied.stderr
     job = json.loads(kubectl("get", JOBS, "arithmetic", "-n", namespace, "-o", "json").stdout)
-    assert job["spec"]["algorithm"]["clipLow"] == 0.2
+    assert job["spec"]["algorithm"]["dualClip"] == 3
+    assert "clipLow" not in job["spec"]["algorithm"], "the operator derives it"
     assert job["spec"]["runPolicy"]["backoffLimit"] == 3
     assert job["spec"]["runPolicy"]["cleanupPolicy"] == "Running"
     assert job["spec"]["allocation"]["prior"] == {"source": "predicted", "accepted": 1, "rejected": 1}

@@ -109,10 +109,10 @@ def check_jobs(scene: Scene, table: dict[str, str]) -> None:
     """The table of jobs; its queries by their letter."""
     namespace, everybody = scene.namespace, ("runs", "waits", "fails", "rests")
     assert scene.now(table["A"], "namespace", "job", "phase", "policy") == {
-        (namespace, "runs", "Running", "gvm"): 1,
-        (namespace, "waits", "Pending", "gvm"): 1,
-        (namespace, "fails", "Failed", "gvm"): 1,
-        (namespace, "rests", "Suspended", "gvm"): 1,
+        (namespace, "runs", "Running", "gvm_auto"): 1,
+        (namespace, "waits", "Pending", "gvm_auto"): 1,
+        (namespace, "fails", "Failed", "gvm_auto"): 1,
+        (namespace, "rests", "Suspended", "gvm_auto"): 1,
     }
     assert scene.now(table["B"], "job") == {(name,): 3 * (name == "runs") for name in everybody}
     assert scene.now(table["D"], "job") == {("runs",): 0.61}, "the others have no accuracy yet"

@@ -27,7 +27,7 @@ def readme(report: Manifest, folder: Path) -> None:
     with step("a changed job on its claim", report):
         job["spec"]["learner"]["learningRate"] = rate / 2
         final = run_and_delete(job, folder)
-        assert (final["phase"], f"its claim {NAME}-run" in final["message"]) == ("Failed", True), final
+        assert (final["phase"], f"pvc/{NAME}-run" in final["message"]) == ("Failed", True), final
     gvm("export", NAME, "model", folder=folder)
     card = (folder / "model/README.md").read_text()
     assert f"Learning rate: {rate:g}," in card, card

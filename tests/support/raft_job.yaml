@@ -16,6 +16,7 @@ spec:
     pattern: '#(\d+)$'
   algorithm:
     name: raftpp
+    baseline: group
     maxIterations: 20
     promptsPerIteration: 1024
     updatesPerIteration: 4

@@ -90,7 +90,7 @@ def truth(temperature: float = 1.0) -> Tensor:
 
 def job(**algorithm: object) -> JobSpec:
     spec = {"model": {"path": "m"}, "dataset": {"path": "d"}, "rollout": {"maxResponseTokens": 1}}
-    return JobSpec.model_validate(spec | {"algorithm": {"name": "rloo", **algorithm}})
+    return JobSpec.model_validate(spec | {"algorithm": {"name": "rloo", **algorithm}, "allocation": {"policy": "gvm"}})
 
 
 def rollout(at: int, index: int = 0, *, temperature: float = 1.0, prompt: str = "x") -> Rollout:
