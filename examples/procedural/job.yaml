@@ -18,7 +18,7 @@ spec:
     acceptBy: correct
     requireFinished: true
     parts:
-    - {name: correct, type: python, function: "tasks:compute_score"}
+    - {name: correct, type: python, function: "tasks:compute_score", acceptThreshold: 1}
     - name: length
       type: python
       function: trl.rewards:get_soft_overlong_punishment
@@ -44,6 +44,7 @@ spec:
     resources: {requests: {cpu: 100m, memory: 256Mi}, limits: {memory: 1Gi}}
   evaluation:
     everyIterations: 2
+    metric: accuracy
     stop: {patience: 2}
     datasets:
     - {name: sums, path: examples/procedural/chain_sum.jsonl, holdOut: 32, temperature: 1.0, samples: 4, passAt: [1, 4]}

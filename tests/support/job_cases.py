@@ -565,6 +565,7 @@ GOOD_CHANGES: list[Changes] = [
     {"spec/rollout/colocate": True},
     COLOCATED | {"spec/learner/offload": "optimizer"},
     {"spec/evaluation": {"datasets": [_SET], "metric": "reward", "stop": {"atReward": 0}}},
+    {"spec/evaluation": {"datasets": [_SET], "stop": {"atReward": 0}}},
     {"spec/allocation": PAPER | {"parity": "reference", "maxSamples": 4}},
     {"spec/algorithm/name": "grpo", "spec/allocation": {"policy": "uniform", "pilotReuse": "fixed"}},
     {"spec/model/lora": {}},

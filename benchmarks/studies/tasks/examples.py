@@ -54,8 +54,10 @@ def _tiny(example: str) -> Study:
 
 
 ARITHMETIC, SORTING, COUNTDOWN = map(_tiny, ("arithmetic", "sorting", "countdown"))
-_PARTIAL_CREDIT = {"type": "python", "function": "benchmarks.studies.partial_credit:reward"}
-PARTIAL_CREDIT = replace(ARITHMETIC, name="partial-credit", job=ARITHMETIC.job | {"reward": _PARTIAL_CREDIT})
+_PARTIAL_CREDIT = {"type": "python", "function": "benchmarks.studies.partial_credit:reward", "acceptThreshold": 1}
+PARTIAL_CREDIT = replace(
+    ARITHMETIC, name="partial-credit", job=ARITHMETIC.job | {"reward": _PARTIAL_CREDIT, "evaluation.metric": "accuracy"}
+)
 FIRST = Study(
     name="first",
     task="lists",

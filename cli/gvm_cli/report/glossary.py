@@ -41,7 +41,11 @@ _TERMS = (
         "How well acceptance rates were estimated before sampling, in nats per judged sample. Lower is better; a coin "
         "toss has 0.69.",
     ),
-    ("acceptance rate", "Probability that the reward accepts a response to a prompt as correct."),
+    (
+        "acceptance rate",
+        "Probability that the reward accepts a response to a prompt as correct. Where prompts are chosen by a graded "
+        "reward, estimates are of the share of responses with the higher rewards.",
+    ),
     (
         "KL to old policy",
         "How far the model had moved from the policy that drew the samples when it trained on them, in nats per token. "

@@ -56,7 +56,7 @@ def plan_plots(run: Run) -> list[Plot]:
         _draft(
             RELIABILITY,
             recent,
-            _reliability(recent),
+            None if run.lines[-1].has_only_rewards else _reliability(recent),
             "The bars are 95 % intervals over prompts, and the area of a dot is the number of samples.",
         ),
     )

@@ -50,9 +50,10 @@ def sample_card(row: Row) -> Card:
     outcome = row.get("outcome") or "not judged"
     reward = row.get("reward")
     length = "– tokens" if row.get("num_tokens") is None else counted(row["num_tokens"], "token")
+    numbers = _NUMBERS[:1] if outcome == "scored" else _NUMBERS
     facts = [
         length + (f" ({row['finish_reason']})" if row.get("finish_reason") else ""),
-        *(f"{name} {row[key]:.3g}" for name, key in _NUMBERS if row.get(key) is not None),
+        *(f"{name} {row[key]:.3g}" for name, key in numbers if row.get(key) is not None),
         *map(printable, scores_of(row)),
     ]
     return Card(

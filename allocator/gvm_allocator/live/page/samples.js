@@ -181,7 +181,7 @@ function detailOfSample(sample, facts) {
     ["length", isNumber(sample.num_tokens) ? counted(sample.num_tokens, "token") : DASH],
     ["ended by", sample.finish_reason ?? DASH],
     ["samples of this prompt", isNumber(sample.sample_size) ? `${count(sample.sample_size)}${average}` : DASH],
-    ["its estimated acceptance rate", percent(sample.accept_rate)],
+    ...(sample.outcome === "scored" ? [] : [["its estimated acceptance rate", percent(sample.accept_rate)]]),
     ["drawn after iteration", count(sample.policy_version)],
     ...(sample.source ? [["source", String(sample.source)]] : []),
     ...[sample.reward_parts, sample.reward_metrics]

@@ -91,7 +91,7 @@ function sizeHistogram(chart, state) {
 /** Believed against realised acceptance; a plan of two stages has seen the pilot, and shows none. */
 function reliability(chart, state) {
   const bins = state.plan?.reliability ?? [];
-  if (!bins.length) return null;
+  if (!bins.length || state.lines.at(-1)?.graded_rewards) return null;
   const numJudged = bins.reduce((sum, bin) => sum + bin.numJudged, 0);
   const share = { kind: "percent", range: [-0.02, 1.02] };
   return {

@@ -190,6 +190,14 @@ def test_a_fitted_baseline_also_chooses_by_the_spread_unless_an_earlier_release_
     assert share_with_a_gradient(CURRENT.model_copy(update={"baselines_follow_groups": False}))[1] == {True}
 
 
+@pytest.mark.parametrize("baseline", ["group", "weighted"])
+def test_a_graded_reward_that_never_reaches_1_chooses_the_prompts_and_gives_gradients(baseline):
+    batches, estimates = run(lambda rng, kind: 0.05 + 0.6 * partial_credit(rng, kind), baseline=baseline)
+    assert not any(rollout.is_accepted for batch in batches for rollout in batch.rollouts)
+    assert shares(batches[2:])[1:4].sum() > 0.8, "three of five kinds have rewards that differ"
+    assert estimates[-1].zero_gradient_fraction_uniform < 0.7
+
+
 def test_a_run_that_an_earlier_release_began_still_goes_by_the_threshold():
     batches, _ = run(partial_credit, conventions=EARLIER, num_iterations=3)
     assert {group.num_better for batch in batches for group in batch.groups} == {None}
