@@ -10,6 +10,7 @@ from gvm_api.figures.wording import counted
 from gvm_api.iteration import EvaluationScore, IterationRecord
 from gvm_api.run_directory import RunDirectory
 from gvm_api.spec import JobSpec
+from gvm_api.spec.reward import reaches
 from gvm_api.status import DefaultModel
 
 
@@ -24,7 +25,7 @@ def stop_reason(spec: JobSpec, lines: Sequence[IterationRecord]) -> str:
     metric, target = (
         ("mean reward", stop.at_reward) if evaluation.metric == "reward" else ("accuracy", stop.at_accuracy)
     )
-    if target is not None and best.value >= target:
+    if target is not None and reaches(best.value, target):
         return f"{metric} has reached {target:g}"
     # A tie is no improvement, or a plateau would never end the run.
     since = best.iterations[0]

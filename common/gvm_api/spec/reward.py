@@ -197,7 +197,7 @@ class RewardSpec(Judge):
     """The whole reward of a response that makes the reward or the environment fail or time out, twice, while they work
     for others. It counts as rejected. Outages never count. Unset: it is not judged, and so never penalised."""
 
-    accept_threshold: Learning[float | None] = 1.0
+    accept_threshold: Learning[float | None] = UNSET
     """The lowest reward of a correct response; with `parts`, that of `acceptBy`, before its weight. Unset: 1 is
     correct, as long as all rewards are 0 or 1. Otherwise there is no accuracy, and raft, raftpp and passAt refuse."""
 

@@ -11,7 +11,6 @@ from gvm_cli.checks.job_checks import STATIC_CHECKS
 from gvm_cli.main import app
 
 THINK = "Think in <think> </think> tags, and answer in <answer> </answer> tags."
-TALL = "Use this format:\n<reasoning>\n...\n</reasoning>\n<answer>\n...\n</answer>"
 BOX = r"Put the answer in \boxed{}."
 REWARDS = r"""
 import re
@@ -22,18 +21,11 @@ def right(text, answer):
 def with_form(completion, answer):
     return right(completion, answer) + bool(re.fullmatch(r"(?s)<think>.*</think>\s*<answer>.*</answer>", completion))
 
-def with_lines(completion, answer):
-    form = r"<reasoning>\n.*\n</reasoning>\n<answer>\n.*\n</answer>\n"
-    return 2 * right(completion, answer) + 1.5 * bool(re.fullmatch(form, completion))
-
-def with_brevity(completion, answer):
-    return 2 * right(completion, answer) + 1.5 * max(0, 1 - len(completion) / 64)
+def shortest(completions, **kwargs):
+    return [float(len(text) == min(map(len, completions))) for text in completions]
 
 def only_form(completion, answer):
     return "<answer>" in completion
-
-def only_secret(completion, answer):
-    return completion == answer + "!"
 
 def raising(completion, answer):
     return 1 if re.search(r"boxed.(.*).", completion)[1] == answer else -1
@@ -73,6 +65,22 @@ def test_validate_names_a_threshold_that_accepts_a_wrong_answer():
     init(THINK, "with_form")
     said = validate("acceptThreshold=1")
     assert ("1 makes wrong answers count as correct" in said, "1.5" in said) == (True, False)
+
+
+def test_a_bonus_for_the_form_makes_no_wrong_answer_correct():
+    spec, _ = init(THINK, "with_form")
+    assert (spec.reward.accept_threshold, spec.algorithm.name, spec.evaluation.metric) == (None, "grpo", "reward")
+    wrong = json.dumps({"answer": "37", "completion": "<think>So.</think> <answer>58</answer>"})
+    scored = CliRunner().invoke(app, ["score", "--job=job.yaml"], input=wrong)
+    assert json.loads(scored.stdout) == {"reward": 1, "outcome": "scored"}
+    refused = CliRunner().invoke(app, ["validate", "job.yaml", "--set=evaluation.metric=accuracy"])
+    assert (refused.exit_code, "is not set and a response got 2," in refused.stderr) == (2, True)
+
+
+def test_a_function_that_compares_responses_is_refused_without_a_scope():
+    init(BOX, "only_form")
+    refused = CliRunner().invoke(app, ["validate", "job.yaml", "--set=reward.function=own:shortest"])
+    assert (refused.exit_code, "set scope: group" in refused.stderr) == (2, True)
 
 
 @pytest.mark.parametrize(

@@ -523,3 +523,24 @@ def test_words_and_codes_are_not_mathematics() -> None:
 def test_unevaluated_sum_is_rejected(form: str) -> None:
     for given, reward in (("55", 1.0), (r"\sum_{k=1}^{10} k", 0.0)):
         assert MathReward()(rf"\boxed{{{form.replace('@', given)}}}", "55") == reward
+
+
+@pytest.mark.parametrize(
+    ("answer", "given", "expected"),
+    [
+        (0.1 * 3, "0.3", 1),
+        (0.1 * 3, r"\frac{3}{10}", 1),
+        (0.1 * 3, "0.30000000000000004", 1),
+        (0.1 + 0.7, "0.8", 1),
+        (4.35 * 100, "435", 1),
+        (100 - 100.1, "-0.1", 1),
+        (1e-5 * 3, "0.00003", 1),
+        (0.1 * 3, "0.31", 0),
+        (0.1 * 3, "0.3000001", 0),
+        (0.3000001, "0.3", 0),
+        (2**0.5, "1.414213562", 0),
+        (1000000000000.01, "1000000000000", 0),
+    ],
+)
+def test_a_computed_reference_equals_its_short_value(answer: float, given: str, expected: int) -> None:
+    assert build_reward(RewardSpec().deciding)(rf"\boxed{{{given}}}", repr(answer)) == expected
