@@ -127,6 +127,7 @@ def test_reward_parts_turn_partial_credit_on_unless_the_job_says_otherwise() -> 
 )
 def test_replay_does_not_undo_partial_credit(algorithm: dict, stored: list[float]) -> None:
     spec = {"model": {"path": "m"}, "dataset": {"path": "d"}, "algorithm": {"name": "grpo", **algorithm}}
+    spec["allocation"] = {"policy": "gvm"}
     groups = [
         Group(
             prompt=replace(named(source), source=source),

@@ -41,7 +41,10 @@ def chosen(*, rate=0.1, prompt=60, response=50, p_duplicate=0.0, most=64, num_sa
         rejected_share=kept,
         prices=DEAR_TRAINING,
     )
-    parts = {"algorithm": {"updatesPerIteration": 4}, "allocation": {"maxSamples": most}}
+    parts = {
+        "algorithm": {"name": "raftpp", "promptsPerIteration": 1024, "updatesPerIteration": 4},
+        "allocation": {"policy": "gvm", "maxSamples": most},
+    }
     spec = {"model": {"path": "m"}, "dataset": {"path": "d"}, "rollout": {"engineArgs": engine or {}}, **parts}
     return choose_width(model.chosen(), JobSpec.model_validate(spec), p_duplicate=p_duplicate)
 

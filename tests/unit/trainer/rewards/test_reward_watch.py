@@ -30,6 +30,7 @@ def batch(iteration: int, rollouts: list[Rollout], rule: StoppingRule | None = N
 
 def watch_of(reward: RewardSpec = PYTHON, algorithm: str = "raftpp") -> RewardWatch:
     fields = {"model": {"path": "m"}, "dataset": {"path": "d"}, "reward": reward, "algorithm": {"name": algorithm}}
+    fields["allocation"] = {"policy": "gvm"}
     text = SimpleNamespace(removed_tokens=lambda *_, **__: ())
     return RewardWatch(JobSpec.model_validate(fields), text, needs_positive_rewards=algorithm == "maxrl")
 
