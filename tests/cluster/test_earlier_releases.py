@@ -13,11 +13,12 @@ def test_a_job_of_0_1_runs_in_two_stages_is_suspended_the_old_way_and_has_the_ol
     bench.kubectl("apply", "--dry-run=server", "-f", str(EXAMPLES / "grpo.yaml"), "-f", str(EXAMPLES / "spot.yaml"))
     old = {
         "algorithm": {"weights": "token_mean", "maxIterations": 7},
+        "allocation": {"policy": "gvm"},
         "storage": {"accessModes": ["ReadWriteOncePod"]},
         "runPolicy": {"suspend": False, "activeDeadlineSeconds": 10**12},
     }
     bench.apply("old", spec=old)
-    bench.apply("pilot", spec={"allocation": {"pilotSamples": 4}, "suspend": True})
+    bench.apply("pilot", spec={"allocation": {"policy": "gvm", "pilotSamples": 4}, "suspend": True})
     accepted = bench.until_condition("old", "Accepted", status="True")
     assert "write policy: gvm_paper, schedule: two_stage" in accepted["message"]
     assert "written for two stages" in bench.until_condition("pilot", "Accepted", status="True")["message"]

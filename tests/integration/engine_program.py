@@ -117,8 +117,8 @@ def spec(
         {
             "model": {"path": str(policy), "dtype": dtype, "lora": lora},
             "dataset": {"path": "unused", "maxPromptTokens": 8},
-            "algorithm": {"name": "grpo", "promptsPerIteration": 8, "klCoefficient": 20.0},
-            "allocation": {"gradNorm": {"parameters": "adapter" if lora and stage else "embeddings"}},
+            "algorithm": {"name": "grpo", "promptsPerIteration": 8, "updatesPerIteration": 4, "klCoefficient": 20.0},
+            "allocation": {"policy": "gvm", "gradNorm": {"parameters": "adapter" if lora and stage else "embeddings"}},
             "rollout": {"maxResponseTokens": 32},
             "learner": {
                 "zeroStage": stage,
@@ -208,7 +208,7 @@ def baseline_case(policy: Path, baseline: str, stage: int, gang: Gang) -> dict[s
     """Two updates with a fitted baseline, a mask, a temperature and a large ε. In the second, a rank has no sample."""
     plain = spec(policy, stage, 64, adamEpsilon=1e-3).model_dump(exclude_unset=True, by_alias=True)
     plain["algorithm"] = {"name": "grpo", "baseline": baseline, "maskMismatchAbove": 3.2}
-    plain["allocation"] = {"measureVariance": False}
+    plain["allocation"] = {"policy": "gvm", "measureVariance": False}
     plain["rollout"]["temperature"] = 0.7
     token_baseline = TokenBaseline(-0.5, 2.0, 0.1, tuple(np.random.default_rng(1).normal(size=10) * 0.3))
     given = [

@@ -25,8 +25,14 @@ def run(folder: Path, model: dict, *, name: str = "run", iterations: int = 2, le
         "model": model,
         "dataset": {"path": str(folder / "train.jsonl"), "maxPromptTokens": 64},
         "reward": {"type": "regex", "pattern": "[02468]$", "workers": 1},
-        "algorithm": {"maxIterations": iterations, "promptsPerIteration": 8, "updatesPerIteration": 1},
-        "allocation": {"samplesPerPrompt": 4},
+        "algorithm": {
+            "name": "raftpp",
+            "maxIterations": iterations,
+            "promptsPerIteration": 8,
+            "updatesPerIteration": 1,
+        },
+        "allocation": {"policy": "gvm", "samplesPerPrompt": 4},
+        "evaluation": {"datasets": []},
         "rollout": {"maxResponseTokens": 12, "concurrency": 16, "engineArgs": {"max-num-batched-tokens": 256}}
         | rollout,
         "learner": {"microBatchTokens": 1024, "learningRate": 3e-3} | (learner or {}),

@@ -89,7 +89,7 @@ def test_the_gradient_is_that_of_trl_however_many_prompts_are_skipped(algorithm,
         )
         groups += [Group(prompt=prompt, rollouts=rollouts), *[Group(prompt=replace(prompt, id="skipped"))] * 7]
     sections = {
-        "algorithm": {"name": "grpo", "updatesPerIteration": 1} | algorithm,
+        "algorithm": {"name": "grpo", "baseline": "group", "updatesPerIteration": 1} | algorithm,
         "allocation": {"policy": "gvm_auto"},
     }
     spec = JobSpec.model_validate({"model": {"path": "m"}, "dataset": {"path": "d"}} | sections)
@@ -171,6 +171,7 @@ EPISODES = {
     "environment": {"class": "examples.calculator.tools:Calculator", "maxTurns": 6, "concurrency": 1},
     "reward": {"type": "exact", "pattern": r"^#(\d+)$", "workers": 1},
     "algorithm.maxIterations": 3,
+    "algorithm.baseline": "group",
     "allocation": {"policy": "gvm_auto", "samplesPerPrompt": 1},
     "rollout.maxResponseTokens": 112,
     "learner.learningRate": 1e-5,

@@ -77,8 +77,14 @@ def write_job(folder: Path, name: str) -> Path:
         "model": {"path": str(folder / "policy"), "dtype": "float32"},
         "dataset": {"path": str(folder / "train.jsonl"), "maxPromptTokens": 64},
         "reward": {"type": "regex", "pattern": "[02468]$"},
-        "algorithm": {"maxIterations": 1, "promptsPerIteration": NUM_PROMPTS, "updatesPerIteration": 2},
-        "allocation": {"samplesPerPrompt": 2},
+        "algorithm": {
+            "name": "raftpp",
+            "maxIterations": 1,
+            "promptsPerIteration": NUM_PROMPTS,
+            "updatesPerIteration": 2,
+        },
+        "allocation": {"policy": "gvm", "samplesPerPrompt": 2},
+        "evaluation": {"datasets": []},
         "rollout": {
             "maxResponseTokens": 16,
             "concurrency": 16,

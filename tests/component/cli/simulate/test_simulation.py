@@ -45,7 +45,9 @@ STILL = Nature(learning_rate=0.0)
 
 
 def job(algorithm: dict[str, Any] | None = None, **allocation: Any) -> JobSpec:
-    return validate_job(new_job(algorithm=algorithm or {}, allocation=allocation)).spec
+    return validate_job(
+        new_job(algorithm={"name": "raftpp"} | (algorithm or {}), allocation={"policy": "gvm"} | allocation)
+    ).spec
 
 
 def gvm(num_prompts: int = 256, name: str = "raftpp", **allocation: Any) -> JobSpec:

@@ -299,8 +299,8 @@ def test_synthetic_prompts_are_disclosed_first_and_match_the_job_rows_and_length
     (tmp_path / "train.csv").write_text("prompt,answer\n" + "".join(f"{n}+1,{n + 1}\n" for n in range(40)))
     manifest = new_job(
         dataset={"path": str(tmp_path / "train.csv")},
-        algorithm={"promptsPerIteration": 36, "maxIterations": 2},
-        allocation={"samplesPerPrompt": 2},
+        algorithm={"name": "raftpp", "promptsPerIteration": 36, "maxIterations": 2},
+        allocation={"policy": "gvm", "samplesPerPrompt": 2},
         rollout={"maxResponseTokens": 32},
     )
     (tmp_path / "job.yaml").write_text(yaml_format.dump(manifest))
@@ -316,7 +316,7 @@ def test_synthetic_prompts_are_disclosed_first_and_match_the_job_rows_and_length
 
 
 def write_job(path: Path, algorithm: dict[str, Any], allocation: dict[str, Any]) -> JobSpec:
-    manifest = new_job(algorithm=algorithm, allocation=allocation)
+    manifest = new_job(algorithm={"name": "raftpp"} | algorithm, allocation={"policy": "gvm"} | allocation)
     path.write_text(yaml_format.dump(manifest))
     return validate_job(manifest).spec
 

@@ -92,6 +92,7 @@ def test_there_are_no_groups_if_the_servers_would_not_share_their_prefill(engine
 
 def recommended(**allocation):
     algorithm = {"name": "grpo", "baseline": "weighted", "promptsPerIteration": allocation.pop("prompts", 1024)}
+    algorithm["updatesPerIteration"] = 4
     paths = {"model": {"path": "m"}, "dataset": {"path": "d"}}
     return JobSpec.model_validate(paths | {"algorithm": algorithm, "allocation": {"policy": "gvm_auto", **allocation}})
 

@@ -13,6 +13,7 @@ from gvm_trainer.engine.model.model_check import check_model
 
 
 def spec(path: Path | str, **allocation: Any) -> JobSpec:
+    allocation = {"policy": "gvm"} | allocation
     return JobSpec.model_validate({"model": {"path": str(path)}, "dataset": {"path": "d"}, "allocation": allocation})
 
 
