@@ -68,7 +68,7 @@ def main() -> None:
 
 def _runnable(file: Path, device: Device, num_iterations: int) -> Path:
     """Init's job with fewer iterations, and for a CPU also with small ones and a reward that they can meet."""
-    job = read_job(file)
+    job = rehearsal.written_out(file)
     if device == "cpu":
         rehearsal.shrink(job["spec"], device)
     set_fields(job["spec"], {"algorithm.maxIterations": num_iterations})
@@ -81,6 +81,7 @@ def _plan(original: Path, trained: Path, lines: Sequence[IterationRecord], gpu: 
     spec, typical = read_job(trained)["spec"], lines[1:]
     prefilled = fmean((line.work.prefilled if line.work else 0) / (line.num_sampled or 1) for line in typical)
     settings: Settings = {
+        "algorithm.samplesPerIteration": "null",
         "algorithm.promptsPerIteration": spec["algorithm"]["promptsPerIteration"],
         "allocation.samplesPerPrompt": spec["allocation"]["samplesPerPrompt"],
     }

@@ -27,8 +27,11 @@ from tests.support.public_configs import CONFIGS
 from transformers import AutoModelForCausalLM
 from typer.testing import CliRunner
 
+from gvm_api.load import load_job
+from gvm_api.paths import value_at
 from gvm_api.rounds import GROUP
 from gvm_api.run_directory import RunDirectory
+from gvm_api.spec import defaults
 from gvm_cli.main import app
 from gvm_cli.records.local_runs import read_status
 
@@ -74,14 +77,23 @@ def small_job(name: str, device: Device, *, dataset: Path = DATASET, model: str 
         for empty in ("model.safetensors", "vocab.json"):
             Path(folder, empty).touch()
         _gvm("init", file := Path(folder, "job.yaml"), "--model", folder, "--dataset", dataset, *JOBS[name].split())
-        job = read_job(file)
+        job = written_out(file)
     job["metadata"]["name"], job["spec"]["model"]["path"] = name, model
     shrink(job["spec"], device)
     return job
 
 
+def written_out(file: Path) -> dict[str, Any]:
+    """A job file that states its derived defaults, so that it keeps them on other hardware and with other sizes."""
+    job, spec = read_job(file), load_job(file).spec
+    paths = [path for path in defaults.unset(spec) if path != "algorithm.samplesPerIteration"]
+    set_fields(job["spec"], {path: value_at(spec, path) for path in paths})
+    job["spec"]["algorithm"].pop("samplesPerIteration", None)
+    return job
+
+
 def shrink(spec: dict[str, Any], device: Device) -> None:
-    """Give a job of `gvm init` the sizes and the reward of a rehearsal."""
+    """Give a `written_out` job of `gvm init` the sizes and the reward of a rehearsal."""
     spec["reward"] = {"type": "regex", "pattern": "[a-m]$"}
     set_fields(spec, _sizes(spec, scale=1 if device == "cpu" else 6) | _hardware(spec, device))
     spec["evaluation"]["datasets"][0] |= {"holdOut": 1, "samples": 2, "passAt": [2]}
@@ -89,11 +101,11 @@ def shrink(spec: dict[str, Any], device: Device) -> None:
 
 def _sizes(spec: dict[str, Any], *, scale: int) -> Settings:
     per_prompt = spec["allocation"]["samplesPerPrompt"]
-    if "baseline" in spec["algorithm"]:  # it chooses among more prompts, as on a larger data set
+    if spec["algorithm"]["baseline"] != "group":  # it chooses among more prompts, as on a larger data set
         per_prompt = min(per_prompt, 0.5)
     return {
         "allocation.samplesPerPrompt": per_prompt,
-        "algorithm.maxIterations": 3 * scale + spec["algorithm"].get("maxStaleness", 0),  # which can delay a stop
+        "algorithm.maxIterations": 3 * scale + spec["algorithm"]["maxStaleness"],  # which can delay a stop
         "algorithm.promptsPerIteration": round(3 * scale * GROUP / per_prompt),
         "dataset.maxPromptTokens": 80,
         "rollout.maxResponseTokens": 4,

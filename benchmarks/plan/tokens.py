@@ -22,7 +22,7 @@ from gvm_trainer.factory.engine import build_engine
 
 _SHORT = (
     "algorithm={name: raftpp, maxIterations: 4, promptsPerIteration: 512, updatesPerIteration: 4}",
-    "evaluation=null",
+    "evaluation={datasets: []}",
 )
 _GRPO = ("algorithm.name=grpo", "algorithm.replay.responsesPerIteration=0")
 RECIPES = {

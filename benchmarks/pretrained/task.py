@@ -3,7 +3,7 @@
 from pathlib import Path
 from typing import Any
 
-from tests.support.job_files import Settings, read_job, set_fields, with_fixed_defaults
+from tests.support.job_files import Settings, read_job, set_fields
 from transformers import PreTrainedTokenizerBase
 
 from gvm_api import yaml_format
@@ -18,10 +18,10 @@ def write_job(file: Path, settings: Settings) -> Path:
     job: dict[str, Any] = read_job(ROOT / "examples/reverse.yaml")
     spec = job["spec"]
     spec["dataset"]["path"] = str(ROOT / spec["dataset"]["path"])
-    spec["evaluation"] = {"datasets": []}
+    spec["evaluation"], spec["algorithm"]["baseline"] = {"datasets": []}, "group"
     set_fields(spec, {"storage.checkpointEveryIterations": 10_000, "model.lora.export": "adapter"} | settings)
     file.parent.mkdir(parents=True, exist_ok=True)
-    file.write_text(yaml_format.dump(job | {"spec": with_fixed_defaults(spec)}))
+    file.write_text(yaml_format.dump(job))
     return file
 
 

@@ -171,7 +171,6 @@ EPISODES = {
     "environment": {"class": "examples.calculator.tools:Calculator", "maxTurns": 6, "concurrency": 1},
     "reward": {"type": "exact", "pattern": r"^#(\d+)$", "workers": 1},
     "algorithm.maxIterations": 3,
-    "algorithm.baseline": "group",
     "allocation": {"policy": "gvm_auto", "samplesPerPrompt": 1},
     "rollout.maxResponseTokens": 112,
     "learner.learningRate": 1e-5,

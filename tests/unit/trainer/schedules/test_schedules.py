@@ -177,8 +177,8 @@ def schedule_of(allocation: dict[str, Any], **algorithm: Any) -> tuple[Schedule,
         {
             "model": {"path": "policy"},
             "dataset": {"path": "train.jsonl"},
-            "algorithm": {"promptsPerIteration": 3, "updatesPerIteration": 1, **algorithm},
-            "allocation": allocation,
+            "algorithm": {"name": "raftpp", "promptsPerIteration": 3, "updatesPerIteration": 1, **algorithm},
+            "allocation": {"policy": "gvm"} | allocation,
         }
     )
     allocator, engine, listener = Allocator(), Engine(), Listener()
