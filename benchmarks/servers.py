@@ -36,6 +36,7 @@ def rollout_server(job: GVMTrainingJob, log: Path, device: Device = "cpu") -> It
     (port,) = free_ports(1)
     container = containers.rollout(job, cluster_site(job, Images()))
     variables = {entry["name"]: entry["value"] for entry in container["env"] if "value" in entry}
+    del variables[env.ALLOCATOR_URL]  # there is no run whose commits it could ask for
     variables |= {env.HOST: "127.0.0.1", env.PORT: str(port), "TMPDIR": str(log.parent)}  # vLLM leaves sockets there
     process = processes.start("rollout", container["command"], variables, log=log)
     url = f"http://127.0.0.1:{port}"

@@ -315,7 +315,7 @@ spec:
                     description: 'Whether the chat template gets the functions in a row''s column `tools`. Unset: yes, with a warning, because releases up to 0.4.0 ignored that column.'
                   maxPromptTokens:
                     type: integer
-                    description: Longest prompt, in tokens. Longer prompts are dropped, and the number dropped is reported. The default is that of the paper's code.
+                    description: 'Longest prompt, in tokens. Longer ones are dropped. Unset: 1024, and losing over 5 % is refused.'
                     minimum: 1
                     default: 1024
                   shuffle:
@@ -2414,18 +2414,16 @@ spec:
                     default: true
                   datasets:
                     type: array
-                    description: Held-out sets. The accuracy on the first one is shown as the job's accuracy, and that set decides which checkpoint is best. Split and columns have the same defaults as in
-                      spec.dataset.
+                    description: 'Held-out sets. The first gives the job''s accuracy, and decides which checkpoint is best. Unset: rows of the training set, or of each source. []: no evaluation.'
                     maxItems: 32
                     default: []
                     items:
                       type: object
-                      description: A held-out set. Its prompts are rendered like the training prompts.
+                      description: A set whose questions are not trained on. Its prompts are rendered like the training prompts.
                       properties:
                         path:
                           type: string
-                          description: A .jsonl, .json, .parquet, .csv or .tsv file, also compressed (.gz), a directory of such files or one that `datasets` saved, or the hub ID of a Hugging Face data set.
-                          minLength: 1
+                          description: 'A file, a directory or a hub ID. Unset: the training data with its columns, from which rows are held out unless there is a `split`.'
                           maxLength: 4096
                         config:
                           type: string
@@ -2433,7 +2431,7 @@ spec:
                           maxLength: 253
                         split:
                           type: string
-                          description: Split of a hub data set or a directory. Single files have only the split `train`.
+                          description: 'Split of a hub data set or a directory. Unset: validation or test; with holdOut on the training data, its split.'
                           maxLength: 253
                         promptField:
                           type: string
@@ -2482,8 +2480,7 @@ spec:
                           x-kubernetes-list-type: atomic
                         holdOut:
                           type: integer
-                          description: 'Number of rows to evaluate on, spread over the data set and the same in every run. No row with one of their questions is trained on, so `path` may be that of the
-                            training set. Unset: all rows, and training uses all of its own.'
+                          description: 'Number of rows to evaluate on, spread over the data set and the same in every run. Unset: all rows; without `path`, a tenth, up to 500 on GPUs and 64 on CPUs.'
                           minimum: 1
                         samples:
                           type: integer
@@ -2512,7 +2509,6 @@ spec:
                           description: 'Longest response, in tokens. Unset: rollout.maxResponseTokens.'
                           minimum: 1
                       required:
-                      - path
                       - name
                       x-kubernetes-validations:
                       - rule: '!(has(self.samples)&&1.0 < double(self.samples)&&!(has(self.temperature)&&0.0 < double(self.temperature)))'
@@ -2550,7 +2546,7 @@ spec:
                     - rule: '!(!(((has(self.atAccuracy)||has(self.atReward))||has(self.patience))))'
                       message: stop needs atAccuracy, atReward or patience; add one of them
                 x-kubernetes-validations:
-                - rule: '!(has(self.stop)&&!(has(self.datasets)&&size(self.datasets) > 0))'
+                - rule: '!(has(self.stop)&&has(self.datasets)&&!(has(self.datasets)&&size(self.datasets) > 0))'
                   message: stop needs a score; add a set to datasets
                 - rule: '!(has(self.stop)&&(has(self.metric)&&self.metric in [''reward'']&&has(self.stop.atAccuracy)||(has(self.metric)&&self.metric in [''accuracy'']||has(self.stop.atAccuracy))&&has(self.stop.atReward)))'
                   message: 'stop has a target for another metric; use atAccuracy with metric: accuracy, and atReward with metric: reward'
@@ -2747,16 +2743,16 @@ spec:
             x-kubernetes-validations:
             - rule: '!(self.dataset.sources.exists(s,has(s.rewards)&&!s.rewards.all(name,self.reward.parts.exists(entry,entry.name==name))))'
               message: dataset.sources.rewards is not one of reward.parts, or is repeated; write names from there
-            - rule: '!(self.evaluation.datasets.exists(s,has(s.rewards)&&!s.rewards.all(name,self.reward.parts.exists(entry,entry.name==name))))'
+            - rule: '!(has(self.evaluation.datasets)&&self.evaluation.datasets.exists(s,has(s.rewards)&&!s.rewards.all(name,self.reward.parts.exists(entry,entry.name==name))))'
               message: evaluation.datasets.rewards is not one of reward.parts, or is repeated; write names from there
-            - rule: '!(self.evaluation.datasets.exists(s,has(s.source)&&!self.dataset.sources.exists(entry,entry.name==s.source)))'
+            - rule: '!(has(self.evaluation.datasets)&&self.evaluation.datasets.exists(s,has(s.source)&&!self.dataset.sources.exists(entry,entry.name==s.source)))'
               message: evaluation.datasets.source is not one of dataset.sources; write names from there
             - rule: '!(has(self.evaluation.stop)&&!(self.storage.keepBest))'
               message: 'evaluation.stop names the best checkpoint, which is not kept; set storage.keepBest: true'
-            - rule: '!(has(self.environment)&&(has(self.dataset.imageField)&&self.dataset.imageField!=''''||self.dataset.sources.exists(s,has(s.imageField)&&s.imageField!='''')||self.evaluation.datasets.exists(d,has(d.imageField)&&d.imageField!='''')||has(self.dataset.maxImagePixels)||has(self.dataset.imageHosts)&&size(self.dataset.imageHosts)
+            - rule: '!(has(self.environment)&&(has(self.dataset.imageField)&&self.dataset.imageField!=''''||self.dataset.sources.exists(s,has(s.imageField)&&s.imageField!='''')||has(self.evaluation.datasets)&&self.evaluation.datasets.exists(d,has(d.imageField)&&d.imageField!='''')||has(self.dataset.maxImagePixels)||has(self.dataset.imageHosts)&&size(self.dataset.imageHosts)
                 > 0))'
               message: environment does not work with images; remove it, or imageField and the fields for it
-            - rule: '!(has(self.sft)&&(has(self.dataset.imageField)&&self.dataset.imageField!=''''||self.dataset.sources.exists(s,has(s.imageField)&&s.imageField!='''')||self.evaluation.datasets.exists(d,has(d.imageField)&&d.imageField!='''')||has(self.dataset.maxImagePixels)||has(self.dataset.imageHosts)&&size(self.dataset.imageHosts)
+            - rule: '!(has(self.sft)&&(has(self.dataset.imageField)&&self.dataset.imageField!=''''||self.dataset.sources.exists(s,has(s.imageField)&&s.imageField!='''')||has(self.evaluation.datasets)&&self.evaluation.datasets.exists(d,has(d.imageField)&&d.imageField!='''')||has(self.dataset.maxImagePixels)||has(self.dataset.imageHosts)&&size(self.dataset.imageHosts)
                 > 0))'
               message: sft does not work with images; remove it, or imageField and the fields for it
             - rule: '!(has(self.sft)&&has(self.sft.dataset)&&has(self.sft.dataset.imageField)&&size(self.sft.dataset.imageField) > 0)'
@@ -2765,7 +2761,7 @@ spec:
               message: sft learns single responses, so it does not work with environment; remove one of them
             - rule: '!(has(self.sft)&&has(self.sft.dataset)&&self.dataset.sources.exists(s,has(s.systemPrompt)||has(s.promptTemplate)||has(s.rewards)&&size(s.rewards) > 0))'
               message: sft.dataset does not work with dataset.sources that have their own templates or rewards; remove it, and give the sources a column of responses
-            - rule: '!(has(self.algorithm.teacher)&&(has(self.dataset.imageField)&&self.dataset.imageField!=''''||self.dataset.sources.exists(s,has(s.imageField)&&s.imageField!='''')||self.evaluation.datasets.exists(d,has(d.imageField)&&d.imageField!='''')||has(self.dataset.maxImagePixels)||has(self.dataset.imageHosts)&&size(self.dataset.imageHosts)
+            - rule: '!(has(self.algorithm.teacher)&&(has(self.dataset.imageField)&&self.dataset.imageField!=''''||self.dataset.sources.exists(s,has(s.imageField)&&s.imageField!='''')||has(self.evaluation.datasets)&&self.evaluation.datasets.exists(d,has(d.imageField)&&d.imageField!='''')||has(self.dataset.maxImagePixels)||has(self.dataset.imageHosts)&&size(self.dataset.imageHosts)
                 > 0))'
               message: algorithm.teacher does not work with images; remove it, or imageField and the fields for it
             - rule: '!(has(self.algorithm.teacher)&&has(self.algorithm.teacher.url)&&!(self.rollout.temperature in [1.0]))'

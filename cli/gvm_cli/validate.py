@@ -48,6 +48,7 @@ def validate(
 def _derived(spec: JobSpec) -> str:
     """The defaults that follow from the job, as it could write them. One line for each section."""
     written = spec.model_dump(mode="json", exclude_none=True)
+    written["evaluation"]["datasets"] = [{"name": data.name} for data in spec.evaluation.datasets]
     sections: dict[str, list[str]] = {}
     for section, name in (path.split(".") for path in defaults.unset(spec)):
         if name in written[section]:

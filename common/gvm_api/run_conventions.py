@@ -40,6 +40,10 @@ class RunConventions(Contract):
     penalises_failures: bool = False
     """Since 0.13.0, a response that breaks the reward or the environment counts as wrong, if and only if another
     response to its prompt works."""
+    has_data_defaults: bool = False
+    """Since 0.13.0, rows are held out by default, and the default prompt limit must not drop much of the data."""
+    leaves_out_evaluated: bool = False
+    """Since 0.13.0, the questions of every evaluation set are left out of training, not only those of `holdOut`."""
     data_commits: dict[str, str] | None = UNSET
     """Since 0.13.0, the commit of each data set from the hub, by its ID."""
 

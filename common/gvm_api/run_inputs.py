@@ -111,13 +111,17 @@ def conventions_of_result(model: Path) -> RunConventions:
 
 
 def conventions_of_model(path: str) -> RunConventions:
-    """`conventions_of_result` for a model that is known to come from a run, and otherwise the current ones."""
+    """`conventions_of_result` for a model that is known to come from a run, and otherwise the current ones.
+
+    They are for evaluating it. Nothing is trained then, so any rows may be asked, and an overlap is only reported.
+    """
     model = Path(path)
     is_result = (model / ModelOrigin.FILE).is_file() or any(
         folder.name == "checkpoints" and RunDirectory(folder.parent).job.is_file()
         for folder in model.absolute().parents[:2]
     )
-    return conventions_of_result(model) if is_result else CURRENT
+    conventions = conventions_of_result(model) if is_result else CURRENT
+    return conventions.model_copy(update={"leaves_out_evaluated": False})
 
 
 class PromptFrame(Contract):
@@ -197,6 +201,8 @@ class RunInputs(_File):
     """Checksum of the training prompts."""
     template_columns: dict[str, str] = Field(default_factory=dict)
     """Checksums of the tools and variables that their rows give the chat template. Empty before release 0.10.0."""
+    left_out: list[int] = Field(default_factory=list)
+    """Hashes of the training set's questions that the run keeps for evaluation. Empty before release 0.13.0."""
     sft: str | None = UNSET
     """Checksum of the questions and responses for `sft`, as they were when the run began."""
     frame: PromptFrame | None = UNSET

@@ -9,6 +9,7 @@ from transformers import PreTrainedTokenizerBase
 from gvm_api import env
 from gvm_api.cost import Prices
 from gvm_api.job_file.small_data import fitted
+from gvm_api.paths import with_value
 from gvm_api.run_conventions import RunConventions
 from gvm_api.run_inputs import RunInputs
 from gvm_api.spec import GVMTrainingJob
@@ -25,7 +26,7 @@ from gvm_trainer.loop import TrainingLoop
 from gvm_trainer.peers import Connect, Wake, connect_to_peers
 from gvm_trainer.process.termination import as_invalid_input
 from gvm_trainer.prompts.mixture import largest_draw
-from gvm_trainer.prompts.prompt_set import PromptSet
+from gvm_trainer.prompts.prompt_set import PromptSet, decided_sets
 from gvm_trainer.prompts.tokenizer import end_of_turn
 from gvm_trainer.prompts.upcoming import UpcomingPrompts
 from gvm_trainer.records.prometheus import LearnerMetrics
@@ -69,8 +70,10 @@ async def lead(
     connect: Connect = connect_to_peers,
 ) -> None:
     """Rank 0: connect to the servers and the allocator, and run the loop."""
+    sets = decided_sets(held_out)
+    job = with_value(job, "spec.evaluation.datasets", sets)
     spec = fitted(job.spec, largest_draw(job.spec, training.sizes))
-    records = Records(settings.run_dir, saves_samples=spec.storage.save_samples)  # creates the directory
+    records = Records(settings.run_dir, saves_samples=spec.storage.save_samples, sets=sets)  # creates the directory
     wake: Wake = None
     if spec.rollout.sleeps:
         turns = Turns(collective, settings.rollout_urls, timeout_seconds=spec.weight_sync.timeout_seconds)

@@ -11,9 +11,8 @@ def training_sizes(spec: JobSpec, *, asks_hub: bool) -> list[int | None]:
 
 def _num_held_out(spec: JobSpec, training: DataSpec) -> int:
     source = training.path, training.config, training.split
-    return sum(
-        data.hold_out or 0 for data in spec.evaluation.datasets if (data.path, data.config, data.split) == source
-    )
+    sets = [data.located(spec.dataset) for data in spec.evaluation.datasets]
+    return sum(data.hold_out or 0 for data in sets if (data.path, data.config, data.split or training.split) == source)
 
 
 def _num_rows(data: DataSpec, *, asks_hub: bool) -> int | None:

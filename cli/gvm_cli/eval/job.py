@@ -31,7 +31,7 @@ def with_sets(job: GVMTrainingJob, datasets: Sequence[str], fields: Mapping[str,
         InvalidJobError: there is no set, or the fields do not fit together.
     """
     manifest = _manifest(job)
-    job_sets = {data["name"]: data for data in manifest["spec"].get("evaluation", {}).get("datasets", ())}
+    job_sets = {data.name: _manifest(data) for data in job.spec.evaluation.datasets}
     chosen = {} if datasets else job_sets
     for dataset in dict.fromkeys(datasets):
         name = _free_name(dataset, taken=[*chosen, *job_sets]) if dataset not in job_sets else dataset
@@ -41,7 +41,7 @@ def with_sets(job: GVMTrainingJob, datasets: Sequence[str], fields: Mapping[str,
     changes = {name: value for name, value in fields.items() if value is not None}
     # A limit would change which rows holdOut chooses, so the learner applies it to the chosen ones.
     without_limit = {name: value for name, value in changes.items() if name != "limit"}
-    sets = [data | (without_limit if "holdOut" in data else changes) for data in chosen.values()]
+    sets = [data | (without_limit if _holds_out(data | changes) else changes) for data in chosen.values()]
     if "samples" in changes:
         sets = [data | {"passAt": [k for k in data.get("passAt", ()) if k <= data["samples"]]} for data in sets]
     manifest["spec"]["evaluation"] = {"datasets": sets, **_manifest(job.spec.evaluation, "metric")}
@@ -50,12 +50,16 @@ def with_sets(job: GVMTrainingJob, datasets: Sequence[str], fields: Mapping[str,
     return validate_job(manifest)
 
 
+def _holds_out(data: Manifest) -> bool:
+    return "holdOut" in data or not data.keys() & {"path", "split"}
+
+
 def _inherited_fields(job: GVMTrainingJob) -> Manifest:
     dataset, sets = job.spec.dataset, job.spec.evaluation.datasets
     if not sets:
         return {name: value for name, value in _manifest(dataset).items() if name in _COLUMNS}
     source = sets[0].source_in(dataset)
-    fields = {name: value for name, value in _manifest(sets[0]).items() if name not in _ROW_FIELDS}
+    fields = {name: value for name, value in _manifest(sets[0].located(dataset)).items() if name not in _ROW_FIELDS}
     return fields if source is None else fields | {"source": dataset.sources[source].name}
 
 

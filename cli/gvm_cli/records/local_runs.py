@@ -17,6 +17,7 @@ from gvm_api.iteration import IterationRecord
 from gvm_api.job_file.changes import ON_RESUME, Change, as_in_job, differences
 from gvm_api.job_file.kept import check_fits, with_recorded_defaults
 from gvm_api.load import InvalidJobError, one_line
+from gvm_api.paths import with_value
 from gvm_api.run_directory import RunDirectory, replace_file
 from gvm_api.spec import GVMTrainingJob
 from gvm_api.status import JobStatus
@@ -63,7 +64,7 @@ def choose(base: Path, *, job: GVMTrainingJob, fresh: bool, is_named: bool = Fal
         remark = f" (to train it further with its own settings: gvm resume {newest} --set algorithm.maxIterations=N)"
         remark += f" (to resume {left}, which did not succeed, use --run-dir {left})" if left else ""
         return Choice(path=beside, resumes=False, why=f", next to {newest}, which succeeded{remark}")
-    if not _has_trained(newest) and (changed := _changes_as_written(job, job_to_resume(newest))):
+    if not _has_trained(newest) and (changed := _changes_before_training(job, job_to_resume(newest))):
         lock(newest).close()
         fields = ", ".join(change.field for change in changed)
         why = f", next to {newest}, which had no iteration yet, because the job file changed ({one_line(fields, 200)})"
@@ -225,6 +226,12 @@ def job_to_resume(run_dir: Path) -> GVMTrainingJob:
 def changes(job: GVMTrainingJob, recorded: GVMTrainingJob) -> list[Change]:
     """The changes with which the job would not continue the recorded run."""
     return _changes_as_written(with_recorded_defaults(job, recorded), recorded)
+
+
+def _changes_before_training(job: GVMTrainingJob, recorded: GVMTrainingJob) -> list[Change]:
+    """No value is kept yet, but the record may already have what the data has decided about the evaluation sets."""
+    sets = with_recorded_defaults(job, recorded).spec.evaluation.datasets
+    return _changes_as_written(with_value(job, "spec.evaluation.datasets", sets), recorded)
 
 
 def _changes_as_written(job: GVMTrainingJob, recorded: GVMTrainingJob) -> list[Change]:

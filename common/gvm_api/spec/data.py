@@ -1,6 +1,6 @@
 """The prompts to train on and to evaluate with: `dataset` and `evaluation`."""
 
-from typing import Annotated, Literal, Self
+from typing import Annotated, Any, Literal, Self
 
 from pydantic import Field
 
@@ -12,6 +12,9 @@ from gvm_api.spec.values import Fraction, Location, Name, Positive, Template
 
 EvaluationMetric = Literal["accuracy", "reward"]
 PartNames = Annotated[tuple[Label, ...], Field(max_length=16)]
+_OPEN: Any = Field(default_factory=str, exclude_if=lambda text: not text)
+"""Default of a text that the data decides. It is not written out before that."""
+_FILES = (".jsonl", ".json", ".parquet", ".csv", ".tsv")
 
 
 class DataSpec(SpecPart):
@@ -123,8 +126,7 @@ class DatasetSpec(DataSpec):
     releases up to 0.4.0 ignored that column."""
 
     max_prompt_tokens: Learning[Positive] = 1024
-    """Longest prompt, in tokens. Longer prompts are dropped, and the number dropped is reported. The default is that of
-    the paper's code."""
+    """Longest prompt, in tokens. Longer ones are dropped. Unset: 1024, and losing over 5 % is refused."""
 
     shuffle: Learning[bool] = True
     """Draw prompts in random order, reshuffled every epoch. The order depends only on algorithm.seed."""
@@ -156,9 +158,17 @@ class DatasetSpec(DataSpec):
 
 
 class EvaluationDataset(DataSpec):
-    """A held-out set. Its prompts are rendered like the training prompts."""
+    """A set whose questions are not trained on. Its prompts are rendered like the training prompts."""
 
     rules = EVALUATION_DATASET
+
+    path: Inputs[Annotated[str, Field(max_length=4096)]] = _OPEN
+    """A file, a directory or a hub ID. Unset: the training data with its columns, from which rows are held out unless
+    there is a `split`."""
+
+    split: Learning[Annotated[str, Field(max_length=253)]] = _OPEN
+    """Split of a hub data set or a directory. Unset: validation or test; with holdOut on the training data, its
+    split."""
 
     name: Label
     """Name of the set in metrics and reports."""
@@ -172,9 +182,8 @@ class EvaluationDataset(DataSpec):
     asked unless evaluation.metric is reward. Unset: those of its source, or all, beginning with reward.acceptBy."""
 
     hold_out: Positive | None = None
-    """Number of rows to evaluate on, spread over the data set and the same in every run. No row with one of their
-    questions is trained on, so `path` may be that of the training set. Unset: all rows, and training uses all of its
-    own."""
+    """Number of rows to evaluate on, spread over the data set and the same in every run. Unset: all rows; without
+    `path`, a tenth, up to 500 on GPUs and 64 on CPUs."""
 
     samples: Positive = 1
     """Responses per prompt, by default 1; accuracy is the mean over them (avg@k). Needs a temperature above 0 if more
@@ -191,6 +200,25 @@ class EvaluationDataset(DataSpec):
 
     max_response_tokens: Positive | None = None
     """Longest response, in tokens. Unset: rollout.maxResponseTokens."""
+
+    def model_post_init(self, _context: Any, /) -> None:
+        """A single file has no split to choose."""
+        if not self.split and self.path.lower().removesuffix(".gz").endswith(_FILES):
+            self.__dict__["split"] = "train"
+
+    @property
+    def is_from_training(self) -> bool:
+        """Whether it names no rows of its own, and takes some from the training set."""
+        return not (self.path or self.split)
+
+    def located(self, dataset: DatasetSpec) -> Self:
+        """The set with the place and the columns of its training data, if it has no path."""
+        if self.path:
+            return self
+        names = ["path", "config", "prompt_field", "answer_field", "id_field", "image_field"]
+        names += ["split", "limit"] if self.is_from_training else []
+        training = dataset.sets[self.source_in(dataset) or 0]
+        return self.model_copy(update={name: getattr(training, name) for name in names})
 
     def source_in(self, dataset: DatasetSpec) -> int | None:
         """The index of this set's entry in `dataset.sources`, by name or else by path and config. None without one."""
@@ -232,8 +260,8 @@ class EvaluationSpec(SpecPart):
     score."""
 
     datasets: Scoring[Annotated[tuple[EvaluationDataset, ...], Field(max_length=32)]] = ()
-    """Held-out sets. The accuracy on the first one is shown as the job's accuracy, and that set decides which
-    checkpoint is best. Split and columns have the same defaults as in spec.dataset."""
+    """Held-out sets. The first gives the job's accuracy, and decides which checkpoint is best. Unset: rows of the
+    training set, or of each source. []: no evaluation."""
 
     metric: Scoring[EvaluationMetric] = Field(
         default_factory=lambda: "accuracy", exclude_if=lambda value: value == "accuracy"

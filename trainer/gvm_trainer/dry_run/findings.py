@@ -1,21 +1,25 @@
 """A dry run's request and its findings. Both are JSON, because a dry run is a separate process."""
 
 from pathlib import Path
-from typing import Literal, NamedTuple
+from typing import Any, Literal, NamedTuple
 
-from pydantic import BaseModel
+from pydantic import BaseModel, ValidatorFunctionWrapHandler, field_serializer, field_validator
 
 from gvm_api.errors import ProvedFault, as_error
 from gvm_api.grace_period import GRACE_KEY
+from gvm_api.paths import value_at, with_default
 from gvm_api.run_conventions import CURRENT, RunConventions
-from gvm_api.spec import JobSpec
+from gvm_api.spec import JobSpec, defaults
 from gvm_trainer.workers.text import UserCodeError
+
+_UNSET = "unset"
 
 
 class Request(BaseModel, frozen=True):
     """A job, and how much of it may be tried."""
 
     spec: JobSpec
+    """Fields with derived defaults stay unset on the way."""
     runs_here: bool
     """Whether the job will run on this machine. If not, what is missing here may exist where it runs."""
     has_code: bool
@@ -29,6 +33,19 @@ class Request(BaseModel, frozen=True):
     """The directory of a run that must be able to continue with the training prompts."""
     conventions: RunConventions = CURRENT
     """The conventions of the run that the job resumes or evaluates."""
+
+    @field_serializer("spec")
+    def _with_unset(self, spec: JobSpec) -> dict[str, Any]:
+        return {_UNSET: defaults.unset(spec), **spec.model_dump(mode="json")}
+
+    @field_validator("spec", mode="wrap")
+    @classmethod
+    def _unset_again(cls, written: Any, validate: ValidatorFunctionWrapHandler) -> JobSpec:
+        unset = written.pop(_UNSET, ()) if isinstance(written, dict) else ()
+        spec: JobSpec = validate(written)
+        for path in unset:
+            spec = with_default(spec, path, value_at(spec, path))
+        return spec
 
 
 class Finding(NamedTuple):

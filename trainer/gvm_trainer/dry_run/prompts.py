@@ -2,6 +2,7 @@
 
 import itertools
 from collections.abc import Callable, Iterator, Sequence
+from dataclasses import replace
 from typing import TYPE_CHECKING, NamedTuple
 
 from gvm_api.run_directory import RunDirectory
@@ -128,6 +129,8 @@ def _examples(
         if (num_vocab := num_embeddings(spec.model, tokenizer)) is not None:
             check_tokens([training, *held_out.values()], tokenizer, num_vocab=num_vocab)
         warnings = remarks(training, held_out)
+        problems = replace(problems, evaluation={name: problems.evaluation[name] for name in held_out})
+        sets = [*problems.training, *problems.evaluation.values()]
         parts = [part for prompt_set in (training, *held_out.values()) for part in by_source(prompt_set)]
         data_sets = [DataSet(part.problems, part.numbers, part) for part in parts]
         chosen = [[(part.problem_at(at), part[at]) for at in _evenly_spaced(range(len(part)))] for part in parts]
@@ -156,6 +159,8 @@ def _examples(
             warnings += ResponseLimit(spec, tokenizer).long_answers(task, reward_parts[0], evaluation_set)
     for warning in warnings:
         say(Finding.of(warning))
+    for fact in problems.facts():
+        say(Finding("shown", fact))
     if spec.environment is None:  # an episode's prompt also describes its tools
         first = examples[0]
         messages = tasks[0].row(first.problem).messages
@@ -178,7 +183,7 @@ def _examples(
 
 def _system_prompts(spec: JobSpec, problems: JobProblems) -> list[str | None]:
     """The system prompt of each training set, and then of each evaluation set that was read."""
-    sources = [data.source_in(spec.dataset) for data in spec.evaluation.datasets if data.name in problems.evaluation]
+    sources = [data.source_in(spec.dataset) for data in problems.sets if data.name in problems.evaluation]
     datasets = [*spec.dataset.sets, *(spec.dataset if at is None else spec.dataset.sets[at] for at in sources)]
     return [dataset.system_prompt for dataset in datasets]
 

@@ -121,7 +121,7 @@ def _explained(data: DataSpec) -> Iterator[None]:
     except Exception as error:  # includes errors of its HTTP library, and StopIteration for a file without rows
         raise SpecError(
             "",
-            f"{data.path!r} (config {data.config}, split {data.split}) does not exist here and cannot be loaded from "
-            f"the Hugging Face hub: {one_line(error.__cause__ or error)}",
+            f"{data.path!r} (config {data.config}, split {data.split or None}) does not exist here and cannot be "
+            f"loaded from the Hugging Face hub: {one_line(error.__cause__ or error)}",
             "check path, config, split and, for a hub ID, HF_TOKEN and the network",
         ) from error

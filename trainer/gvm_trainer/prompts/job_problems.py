@@ -8,9 +8,11 @@ from dataclasses import dataclass, replace
 from gvm_api.errors import ProvedFault, SpecError, SpecWarning
 from gvm_api.figures.wording import counted
 from gvm_api.job_file.small_data import fits_itself, fitting_warnings, smaller_settings
+from gvm_api.paths import is_stated
 from gvm_api.run_conventions import CURRENT, RunConventions
 from gvm_api.spec import DatasetSpec, DataSpec, EvaluationDataset, JobSpec
 from gvm_api.spec.reward import RewardPart
+from gvm_trainer.prompts.evaluation_sets import default_split, evaluated_questions, rows_to_hold_out
 from gvm_trainer.prompts.held_out import HeldOutQuestions
 from gvm_trainer.prompts.mixture import largest_draw, shares
 from gvm_trainer.prompts.problems import Problems
@@ -28,6 +30,23 @@ class JobProblems:
     training: Sequence[Problems]
     """One for each of `spec.dataset.sets`."""
     evaluation: Mapping[str, Problems]
+    sets: Sequence[EvaluationDataset]
+    """The job's evaluation sets, with what the data has decided about those that were read."""
+    decisions: Sequence[str] = ()
+    """The same in words."""
+
+    def facts(self) -> list[str]:
+        """How the data is divided between training and evaluation, after all problems have been iterated."""
+        return [
+            *self.decisions,
+            *(
+                f"{counted(problems.num_held_out, 'row')} of {problems.rows.source} not trained on, because the "
+                "evaluation has the same questions"
+                for problems in self.training
+                if problems.num_held_out
+                > sum(len(each.chosen or ()) for each in self.evaluation.values() if each.rows is problems.rows)
+            ),
+        ]
 
     def remarks(self) -> list[str]:
         """What the user should know about files, rows and template, after all problems have been iterated."""
@@ -62,7 +81,7 @@ class JobProblems:
         return list(dict.fromkeys([*warnings, *self._held_out_in_training()]))
 
     def _held_out_in_training(self) -> Iterator[SpecWarning]:
-        """Exact copies are counted with the scores. Leaving the others out would change the prompts of a job."""
+        """Exact copies are left out. Whether these ask the same, only the user can tell."""
         questions = HeldOutQuestions(self.evaluation.items())
         for problems in self.training if questions else ():
             numbers: dict[str, dict[int, int]] = defaultdict(dict)
@@ -100,24 +119,15 @@ def read_problems(
     ]
     for problems, source in zip(training, spec.dataset.sources, strict=False):
         problems.source, problems.rewards = source.name, source.rewards
-    evaluation = {}
-    for index, data in enumerate(spec.evaluation.datasets):
-        if not is_wanted(data):
-            continue
-        field_name, at = f"spec.evaluation.datasets[{index}]", data.source_in(spec.dataset)
-        if spec.dataset.sources and at is None:
-            problems = _read(spec, conventions, data, spec.dataset, field_name)
-        else:
-            problems = evaluation_problems(training[at or 0], data, field_name=field_name, conventions=conventions)
-        # Accuracy needs only the part that decides, and must not fall because another one fails.
-        parts = tuple(data.rewards or problems.rewards or spec.reward.deciding_first)
-        problems.rewards = parts if spec.evaluation.metric == "reward" else parts[:1]
-        if data.hold_out is not None:
-            chosen = problems.spread(data.hold_out)
-            problems.chosen = sorted(chosen.values()) or None  # without any, iterating says why
-            for problem_set in training:
-                problem_set.held_out |= frozenset(chosen)
-        evaluation[data.name] = problems
+    sets, evaluation, decisions = [], {}, list[str]()
+    for index, written in enumerate(spec.evaluation.datasets):
+        data, field_name = written, f"spec.evaluation.datasets[{index}]"
+        if written.is_from_training or is_wanted(written.located(spec.dataset)):
+            if (decided := _decided(spec, conventions, training, written, field_name, decisions.append)) is None:
+                continue
+            data = decided
+            evaluation[data.name] = _evaluation_set(spec, conventions, training, data, field_name)
+        sets.append(data)
     for problem_set in (*training, *evaluation.values()):
         needs_answers = not problem_set.keeps_unanswered and any(
             part.needs_answer for part in _parts_for(problem_set, spec)
@@ -126,7 +136,63 @@ def read_problems(
             raise SpecError(
                 f"{problem_set.field_name}.answerField", "is empty, but the reward needs answers", "name their column"
             )
-    return JobProblems(spec=spec, conventions=conventions, training=training, evaluation=evaluation)
+    left_out = evaluated_questions(spec, evaluation.values()) if conventions.leaves_out_evaluated else frozenset()
+    held_out = frozenset(problem.texts for problems in evaluation.values() if problems.chosen for problem in problems)
+    for problems in training:
+        problems.held_out, problems.left_out = held_out, left_out
+    return JobProblems(
+        spec=spec, conventions=conventions, training=training, evaluation=evaluation, sets=sets, decisions=decisions
+    )
+
+
+def _decided(
+    spec: JobSpec,
+    conventions: RunConventions,
+    training: Sequence[Problems],
+    data: EvaluationDataset,
+    field_name: str,
+    say: Callable[[str], None],
+) -> EvaluationDataset | None:
+    """The set with its split, or with the number of rows to hold out. None for a default set that can have no rows."""
+    if data.path and not data.split:
+        split = default_split(spec, data, conventions, field=field_name)
+        say(f"the evaluation set {data.name} has the split {split} of {data.path}")
+        return data.model_copy(update={"split": split})
+    if not data.path and spec.dataset.sources and data.source_in(spec.dataset) is None:
+        raise SpecError(f"{field_name}.path", "is missing", "add it, or name the source whose data the set has")
+    if not data.is_from_training or data.hold_out is not None:
+        return data
+    is_default, at = not is_stated(spec, "evaluation.datasets"), data.source_in(spec.dataset) or 0
+    if is_default and not conventions.has_data_defaults:
+        return None
+    source = replace(training[at], keeps_unanswered=False)
+    can_be_judged = source.data.answer_field or not any(part.needs_answer for part in _parts_for(source, spec))
+    if can_be_judged and (num_rows := rows_to_hold_out(spec, at, source)):
+        say(f"the evaluation set {data.name} holds out {counted(num_rows, 'question')} of {source.rows.source}")
+        return data.model_copy(update={"hold_out": num_rows})
+    cause = f"{source.rows.source} has {'too few questions' if can_be_judged else 'no answers'} to hold any out"
+    if is_default and spec.evaluation.stop is None:
+        say(f"{cause}, so it is not evaluated")
+        return None
+    raise SpecError(field_name, cause, "give spec.evaluation.datasets a set with a path, or with holdOut")
+
+
+def _evaluation_set(
+    spec: JobSpec, conventions: RunConventions, training: Sequence[Problems], data: EvaluationDataset, field_name: str
+) -> Problems:
+    at, located = data.source_in(spec.dataset), data.located(spec.dataset)
+    if data.is_from_training:  # its answers may be optional
+        located = located.model_copy(update={"answer_field": training[at or 0].data.answer_field})
+    if spec.dataset.sources and at is None:
+        problems = _read(spec, conventions, located, spec.dataset, field_name)
+    else:
+        problems = evaluation_problems(training[at or 0], located, field_name=field_name, conventions=conventions)
+    # Accuracy needs only the part that decides, and must not fall because another one fails.
+    parts = tuple(data.rewards or problems.rewards or spec.reward.deciding_first)
+    problems.rewards = parts if spec.evaluation.metric == "reward" else parts[:1]
+    if data.hold_out is not None:
+        problems.chosen = sorted(problems.spread(data.hold_out).values()) or None  # without any, iterating says why
+    return problems
 
 
 def _read(
@@ -188,6 +254,7 @@ def _like_training(training: Problems, rows: Rows, data: DataSpec, field_name: s
         field_name=field_name,
         source="",
         held_out=frozenset(),
+        left_out=frozenset(),
         keeps_unanswered=False,
     )
 
@@ -212,6 +279,12 @@ def check_sizes(problems: JobProblems, sizes: Sequence[int], dropped: Sequence[i
     training, share, num_prompts, num_dropped = min(sources, key=lambda source: source[2] / source[1])
     if max_prompts >= wanted:
         return []
+    if not num_prompts and not all(each.chosen for each in problems.evaluation.values()):
+        raise SpecError(
+            "spec.evaluation.datasets",
+            f"they have every question of {training.data.path!r}, which leaves none to train on",
+            "evaluate on other questions, or set holdOut to the number of rows to take out of training",
+        )
     if not num_prompts:
         fix = "lower holdOut in spec.evaluation.datasets"
     elif num_prompts + num_dropped >= wanted * share:

@@ -15,6 +15,7 @@ import numpy as np
 from transformers import PreTrainedTokenizerBase
 
 from gvm_api.errors import SpecError, SpecWarning
+from gvm_api.paths import is_stated
 from gvm_api.run_conventions import CURRENT, RunConventions
 from gvm_api.spec import DatasetSpec, EvaluationDataset, JobSpec
 from gvm_host.model_source import locate
@@ -24,7 +25,8 @@ from gvm_trainer.prompts.job_problems import JobProblems, check_sizes, read_prob
 from gvm_trainer.prompts.lazy_prompts import JoinedPrompts, LazyPrompts
 from gvm_trainer.prompts.lengths import Lengths
 from gvm_trainer.prompts.problems import Problem, Problems
-from gvm_trainer.prompts.prompt_set import SMALLER_IMAGES, PromptSet, ids_and_answers
+from gvm_trainer.prompts.prompt_limit import check_any_fits, check_default_limit
+from gvm_trainer.prompts.prompt_set import PromptSet, ids_and_answers
 from gvm_trainer.prompts.rendering import PromptRenderer
 from gvm_trainer.prompts.rows import SFT_DATASET
 
@@ -69,13 +71,27 @@ def prompts_of(problems: JobProblems, tokenizer: PreTrainedTokenizerBase) -> tup
         _prompt_set(source_problems, renderer, limit=limit, source=source_problems.source)
         for source_problems, renderer in zip(problems.training, renderers, strict=True)
     ]
-    of_size = check_sizes(problems, [len(each.prompts) for each in sources], [each.num_dropped for each in sources])
     training, evaluation = _join_sources(sources) if spec.dataset.sources else sources[0], {}
-    for data in spec.evaluation.datasets:
+    for data in problems.sets:
         if (held_out := problems.evaluation.get(data.name)) is not None:
             at = data.source_in(spec.dataset) if spec.dataset.sources else 0
             renderer = renderer_of(spec.dataset, held_out) if at is None else renderers[at]
             evaluation[data.name] = evaluation_set(spec, data, held_out, renderer, training)
+    if problems.conventions.has_data_defaults and not is_stated(spec, "dataset.maxPromptTokens"):
+        # A few held-out rows may be long by chance.
+        apart = [
+            name
+            for name, each in problems.evaluation.items()
+            if all(each.rows is not source.rows for source in problems.training)
+        ]
+        check_default_limit(limit, [*sources, *map(evaluation.__getitem__, apart)])
+    if not is_stated(spec, "evaluation.datasets") and spec.evaluation.stop is None:
+        evaluation = {name: prompts for name, prompts in evaluation.items() if prompts.prompts}
+    for prompts in (*sources, *evaluation.values()):
+        check_any_fits(limit, prompts)
+    of_size = check_sizes(problems, [len(each.prompts) for each in sources], [each.num_dropped for each in sources])
+    for fact in problems.facts():
+        logger.info("%s", fact)
     omitted = (warning for prompt_set in (*sources, *evaluation.values()) for warning in prompt_set.warnings)
     warnings = (
         *of_size,
@@ -91,7 +107,12 @@ def evaluation_set(
 ) -> PromptSet:
     """The prompts of one evaluation set, with its record."""
     prompts = _prompt_set(problems, renderer, limit=spec.dataset.max_prompt_tokens, source=data.name)
-    return replace(prompts, record=evaluation_input(spec, data, problems), num_in_training=overlap(training, prompts))
+    return replace(
+        prompts,
+        settings=data,
+        record=evaluation_input(spec, data, problems),
+        num_in_training=overlap(training, prompts),
+    )
 
 
 def _image_processor(spec: JobSpec, tokenizer: PreTrainedTokenizerBase) -> "ImageProcessor":
@@ -166,16 +187,10 @@ def _prompt_set(problems: Problems, renderer: PromptRenderer, *, limit: int, sou
             "a new run also gives the chat template the column tools, and adapts developer messages and earlier calls "
             "to it",
         )
-    if num_dropped and not numbers:
-        raise SpecError(
-            "spec.dataset.maxPromptTokens",
-            f"{limit} is less than the shortest prompt of {problems.rows.source}",
-            f"raise it to {lengths.shortest + renderer.num_repeated} or more"
-            + ("" if problems.images is None else f", or {SMALLER_IMAGES}"),
-        )
     return PromptSet(
         prompts=LazyPrompts(problems, numbers, renderer, source=source),
         num_dropped=num_dropped,
+        shortest=lengths.shortest + renderer.num_repeated,
         num_unanswered=problems.num_unanswered,
         answers=answers.hexdigest(),
         questions=questions.hexdigest(),

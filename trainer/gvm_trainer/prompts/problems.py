@@ -38,6 +38,10 @@ def cell_checksum(cell: Any) -> int:
     return zlib.crc32(json.dumps(cell, sort_keys=True, default=str).encode())
 
 
+def _hash(text: str) -> int:
+    return int.from_bytes(hashlib.blake2b(text.encode(errors="surrogatepass"), digest_size=8).digest(), signed=True)
+
+
 class Problem(NamedTuple):
     r"""What a row contributes to its prompt.
 
@@ -64,8 +68,12 @@ class Problem(NamedTuple):
     @property
     def fingerprint(self) -> int:
         """`texts` as a signed 64-bit number. Runs record it, so it must never change."""
-        text = "\0".join(self.texts).encode(errors="surrogatepass")
-        return int.from_bytes(hashlib.blake2b(text, digest_size=8).digest(), signed=True)
+        return _hash("\0".join(self.texts))
+
+    @property
+    def gist(self) -> int:
+        """Like `fingerprint`, and recorded too, but letter case and the amount of white space do not count."""
+        return _hash("\0".join(" ".join(text.casefold().split()) for text in self.texts))
 
     @property
     def written(self) -> tuple[str, ...]:
@@ -99,11 +107,15 @@ class Problems:
     """Numbers of the rows to use. None: all."""
     held_out: frozenset[tuple[str, ...]] = frozenset()
     """Texts of the problems that are kept for evaluation."""
+    left_out: frozenset[int] = frozenset()
+    """`Problem.gist` of further questions to skip: those of evaluation sets, or in such a set, those of training."""
     first_numbers: Mapping[int, int] = field(default_factory=dict)
     """The numbers that rows had when the run began, by those that they have now. They remain the rows' IDs."""
     num_unanswered: int = field(default=0, init=False)
     first_unanswered: int = field(default=0, init=False)
     num_held_out: int = field(default=0, init=False)
+    skipped: set[int] = field(default_factory=set, init=False)
+    """The part of `left_out` that the rows have."""
     first_object: int = field(default=0, init=False)
     """The first row whose answer is an object, or a list with one. 0: none."""
     has_only_objects: bool = field(default=True, init=False)
@@ -136,6 +148,9 @@ class Problems:
             if problem is None:
                 self.num_unanswered += 1
                 self.first_unanswered = self.first_unanswered or number
+            elif self.left_out and (gist := problem.gist) in self.left_out:
+                self.num_held_out += 1
+                self.skipped.add(gist)
             elif problem.texts in self.held_out:
                 self.num_held_out += 1
             else:

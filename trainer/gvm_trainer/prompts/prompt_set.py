@@ -3,12 +3,13 @@
 import hashlib
 import json
 import logging
+import math
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
 from gvm_api.errors import SpecError
 from gvm_api.run_inputs import EvaluationInput
-from gvm_api.spec import JobSpec
+from gvm_api.spec import EvaluationDataset, JobSpec
 from gvm_trainer.datatypes.prompt import Prompt
 from gvm_trainer.prompts.lazy_prompts import LazyPrompts, source_parts
 from gvm_trainer.prompts.problems import Problem
@@ -28,6 +29,8 @@ class PromptSet:
 
     prompts: Sequence[Prompt]
     num_dropped: int
+    shortest: float = math.inf
+    """The fewest tokens among the prompts that had to be measured. See `Lengths.shortest`."""
     num_unanswered: int = 0
     """Rows that are left out because their answer is empty."""
     answers: str = ""
@@ -51,6 +54,8 @@ class PromptSet:
     warnings: Sequence[str] = ()
     with_images: Mapping[str, int] = field(default_factory=dict)
     """Index of each prompt that has images, by its ID."""
+    settings: EvaluationDataset | None = None
+    """An evaluation set as in the job, with what the data has decided. None for the training set."""
     record: EvaluationInput | None = None
     """Checksums of an evaluation set's rows and settings. None for the training set."""
     num_in_training: int = 0
@@ -65,6 +70,11 @@ class PromptSet:
     def sizes(self) -> list[int]:
         """Numbers of prompts in the sources, which follow one another in `prompts`."""
         return [len(part) for part in source_parts(self.prompts)]
+
+    @property
+    def left_out(self) -> set[int]:
+        """`Problem.gist` of the questions that the training set has, but keeps for evaluation."""
+        return {gist for source in by_source(self) for gist in source.problems.skipped}
 
     @property
     def checksum(self) -> str:
@@ -82,6 +92,11 @@ class PromptSet:
         if is_corrected:
             logger.warning("the run continues with the same questions, but some answers are now read differently")
         return is_corrected
+
+
+def decided_sets(held_out: Mapping[str, PromptSet]) -> tuple[EvaluationDataset, ...]:
+    """The `evaluation.datasets` with which the job runs."""
+    return tuple(prompts.settings for prompts in held_out.values() if prompts.settings)
 
 
 def other_prompts(spec: JobSpec, change: str = "") -> SpecError:

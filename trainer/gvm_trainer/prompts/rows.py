@@ -275,7 +275,9 @@ def is_missing(data: DataSpec) -> bool:
 
 def by_field(spec: JobSpec) -> dict[str, DataSpec]:
     """A job's data sets, those for training first, by the field that contains them."""
-    evaluation = {f"spec.evaluation.datasets[{index}]": data for index, data in enumerate(spec.evaluation.datasets)}
+    evaluation = {
+        f"spec.evaluation.datasets[{index}]": data for index, data in enumerate(spec.evaluation.datasets) if data.path
+    }
     sft = {SFT_DATASET: spec.sft.dataset} if spec.sft and spec.sft.dataset else {}
     return {**training_by_field(spec), **sft, **evaluation}
 
@@ -290,7 +292,7 @@ def training_by_field(spec: JobSpec) -> dict[str, DatasetSpec]:
 def _check_file(path: Path, data: DataSpec, field: str) -> None:
     if data.config is not None:
         raise SpecError(f"{field}.config", f"{data.config!r} does not apply to the file {path}", "remove it")
-    if data.split != "train":
+    if data.split not in ("train", ""):
         raise SpecError(f"{field}.split", f"{data.split!r} is not a split of the file {path}", "remove it")
     if format_of(path) is None:
         raise SpecError(

@@ -32,6 +32,7 @@ def describe_inputs(
         teacher=describe_model(spec.teacher_model) if spec.teacher_model else None,
         training=training.checksum,
         template_columns=dict(training.template_columns),
+        left_out=sorted(training.left_out),
         sft=sft,
         frame=None if spec.has_images or spec.environment else common_frame(training),
         evaluation={name: prompts.record for name, prompts in evaluation.items() if prompts.record},

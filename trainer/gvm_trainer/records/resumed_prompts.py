@@ -23,7 +23,7 @@ from gvm_trainer.prompts.job_problems import JobProblems
 from gvm_trainer.prompts.loading import prompts_of
 from gvm_trainer.prompts.mixture import largest_draw, unused_prompts
 from gvm_trainer.prompts.problems import Problems
-from gvm_trainer.prompts.prompt_set import PromptSet, by_source, other_prompts
+from gvm_trainer.prompts.prompt_set import PromptSet, by_source, decided_sets, other_prompts
 from gvm_trainer.prompts.row_record import CONTENT, IS_REMOVED, NUMBER, SOURCE, RowRecord, places
 from gvm_trainer.records.inputs import training_fingerprints
 
@@ -48,14 +48,16 @@ def resumed_prompts(
         return training, held_out
     record = RowRecord.read(run.training_rows, inputs.training)
     if training.checksum != inputs.training:
+        problems = _with_recorded_hold_outs(spec, conventions, inputs, training, held_out)
+        if conventions.leaves_out_evaluated or any(data.held_out for data in inputs.evaluation.values()):
+            training, held_out = prompts_of(problems, tokenizer)
+            training = replace(training, warnings=[*training.warnings, *_trained_questions(problems)])
+    if training.checksum != inputs.training:
         if record is None:
             raise other_prompts(spec, _first_other_question(run, training))
-        problems = _with_recorded_hold_outs(spec, conventions, inputs, training, held_out)
-        if any(data.held_out for data in inputs.evaluation.values()):
-            training, _ = prompts_of(problems, tokenizer)
         sources, removed = _Alignment(spec, record, unused_prompts(order)).of(training)
         training, held_out = prompts_of(replace(problems, training=sources), tokenizer)
-        warnings = [*training.warnings, _warning(spec, removed)]
+        warnings = [*training.warnings, *_trained_questions(problems), _warning(spec, removed)]
         training = replace(training, answers=inputs.training, questions="", removed=removed, warnings=warnings)
     return _with_template_columns(spec, inputs, record, training), held_out
 
@@ -76,17 +78,35 @@ def _with_recorded_hold_outs(
     training: PromptSet,
     held_out: Mapping[str, PromptSet],
 ) -> JobProblems:
-    """The job's problems with the rows that the run held out. A new choice would depend on the number of rows."""
-    evaluation, texts = {}, set[tuple[str, ...]]()
+    """The job's problems with the rows that the run held out. A new choice would depend on the number of rows.
+
+    A set that has since been given questions of the run's own prompts is evaluated without them.
+    """
+    evaluation, texts, left_out = {}, set[tuple[str, ...]](), frozenset(inputs.left_out)
+    trained = frozenset(training.left_out - left_out)
     for name, prompts in held_out.items():
         problems = by_source(prompts)[0].problems
         recorded = inputs.evaluation[name].held_out if name in inputs.evaluation else {}
         if len(recorded) == len(problems.chosen or ()) and (numbers := problems.find(recorded)):
             problems = replace(problems, chosen=list(numbers), first_numbers=numbers)
         texts.update(problem.texts for problem in (problems if problems.chosen else ()))
-        evaluation[name] = problems
-    sources = [replace(source.problems, held_out=frozenset(texts)) for source in by_source(training)]
-    return JobProblems(spec=spec, conventions=conventions, training=sources, evaluation=evaluation)
+        evaluation[name] = problems if problems.chosen else replace(problems, left_out=trained)
+    sources = [replace(source.problems, held_out=frozenset(texts), left_out=left_out) for source in by_source(training)]
+    return JobProblems(
+        spec=spec, conventions=conventions, training=sources, evaluation=evaluation, sets=decided_sets(held_out)
+    )
+
+
+def _trained_questions(problems: JobProblems) -> Iterator[SpecWarning]:
+    for each in problems.evaluation.values():
+        if num_trained := each.num_held_out:
+            field, reason = (
+                f"{each.field_name}.path",
+                f"the run trains on the questions of {counted(num_trained, 'row')}",
+            )
+            if num_trained + each.num_unanswered == len(each.rows.rows):
+                raise SpecError(field, f"{reason}, which are all of {each.rows.source}", "evaluate on other questions")
+            yield SpecWarning(field, f"{reason} of {each.rows.source}, which the evaluation leaves out")
 
 
 @dataclass(frozen=True, slots=True)

@@ -16,11 +16,13 @@ from gvm_api.continuation import history_to_resume
 from gvm_api.figures.evaluations import SetResults
 from gvm_api.finite_json import with_nulls
 from gvm_api.iteration import IterationRecord
+from gvm_api.job_file.changes import differences
 from gvm_api.job_file.kept import as_learner_continues
 from gvm_api.load import InvalidJobError, load_job
+from gvm_api.paths import with_value
 from gvm_api.run_directory import RunDirectory
 from gvm_api.run_history import HISTORY, History
-from gvm_api.spec import GVMTrainingJob
+from gvm_api.spec import EvaluationDataset, GVMTrainingJob
 from gvm_trainer.datatypes.samples import Group, PlanFigures
 from gvm_trainer.disk.storage import replace_text, writing
 from gvm_trainer.records.sample_rows import evaluation_preview, preview_rows, write_parquet
@@ -53,10 +55,12 @@ def _resumed_job(job_file: Path, run: RunDirectory) -> GVMTrainingJob | None:
 
 
 class Records:
-    """Writes the records of a run. Only the leader has one."""
+    """Writes the records of a run. Only the leader has one. `sets` are its evaluation sets, as the data decided."""
 
-    def __init__(self, run_dir: Path, *, saves_samples: bool) -> None:
-        self._run = RunDirectory(run_dir)
+    def __init__(
+        self, run_dir: Path, *, saves_samples: bool, sets: tuple[EvaluationDataset, ...] | None = None
+    ) -> None:
+        self._run, self._sets = RunDirectory(run_dir), sets
         self.metrics, self.plans, self.samples = self._run.metrics, self._run.plans, self._run.samples
         self.latest = self._run.latest_samples
         self.saves_samples = saves_samples
@@ -76,8 +80,11 @@ class Records:
     def keep_job(self, job_file: Path) -> None:
         """Record the job as it runs, see `job_to_run`. A resumed run does so once its checkpoint has been loaded."""
         recorded, resumed = self._run.job, _resumed_job(job_file, self._run)
-        if resumed is not None:
-            replace_text(recorded, yaml_format.dump(resumed.model_dump(mode="json", exclude_none=True)))
+        job = resumed or _load(job_file)
+        sets = job.spec.evaluation.datasets if self._sets is None else self._sets
+        if resumed is not None or differences(job.spec, with_value(job.spec, "evaluation.datasets", sets)):
+            job = with_value(job, "spec.evaluation.datasets", sets)
+            replace_text(recorded, yaml_format.dump(job.model_dump(mode="json", exclude_none=True)))
         elif not recorded.exists() or not recorded.samefile(job_file):
             replace_text(recorded, job_file.read_text(encoding="utf-8"))
 

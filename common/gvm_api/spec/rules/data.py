@@ -78,7 +78,7 @@ STOP = (
 _BY_REWARD = stated("metric") & equals("metric", "reward")
 _BY_ACCURACY = stated("metric") & equals("metric", "accuracy")
 EVALUATION = (
-    Rule(has("stop") & ~filled("datasets"), "stop", "needs a score", "add a set to datasets"),
+    Rule(has("stop") & stated("datasets") & ~filled("datasets"), "stop", "needs a score", "add a set to datasets"),
     Rule(
         has("stop")
         & (_BY_REWARD & has("stop.atAccuracy") | (_BY_ACCURACY | has("stop.atAccuracy")) & has("stop.atReward")),
@@ -108,8 +108,9 @@ def _names_exist(sets: str, field: str, targets: str, *, is_list: bool) -> Rule:
 
     is_known = f"self.{targets}.exists(entry, entry.name == {'name' if is_list else f's.{field}'})"
     cel = f"s.{field}.all(name, {is_known})" if is_list else is_known
+    guard = f"has(self.{sets}) && " if sets == "evaluation.datasets" else ""  # whose default is derived
     return Rule(
-        Expression(wrong, f"self.{sets}.exists(s, has(s.{field}) && !{cel})"),
+        Expression(wrong, f"{guard}self.{sets}.exists(s, has(s.{field}) && !{cel})"),
         f"{sets}<index>.{field}",
         f"<name!r> is not one of {targets}{', or is repeated' if is_list else ''}",
         "<fix|write names from there>",
@@ -127,7 +128,8 @@ _HAS_COLUMN = "has({0}.imageField) && {0}.imageField != ''"
 _HAS_IMAGES = Expression(
     lambda spec: spec.has_images,
     f"({_HAS_COLUMN.format('self.dataset')} || self.dataset.sources.exists(s, {_HAS_COLUMN.format('s')}) "
-    f"|| self.evaluation.datasets.exists(d, {_HAS_COLUMN.format('d')}) || has(self.dataset.maxImagePixels) "
+    f"|| has(self.evaluation.datasets) && self.evaluation.datasets.exists(d, {_HAS_COLUMN.format('d')}) "
+    "|| has(self.dataset.maxImagePixels) "
     f"|| {filled('dataset.imageHosts').cel})",
 )
 

@@ -21,6 +21,7 @@ _GAP = "[-._ 0-9=]"
 _IN_FOLDER_NAME = ("{}/.*", "{}" + _GAP + "[^/]*/.*", "[^/]*" + _GAP + "{}/.*", f"[^/]*{_GAP}{{}}{_GAP}[^/]*/.*")
 _IN_FILE_NAME = ("{}" + _GAP + "[^/]*", f"[^/]*{_GAP}{{}}{_GAP}[^/]*")
 _SHARD = re.compile(r"data/(\w[\w.]*)-\d{5}-of-\d{5}[^/]*")
+_NOT_SAVED = "its state.json or dataset_dict.json is not one that save_to_disk writes"
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -59,6 +60,17 @@ def find_split(folder: Path, *, split: str, config: str | None, columns: Collect
     return Split(files=files, left_out=sorted(set(present) - set(files)), labels=card.labels(config))
 
 
+def named_splits(folder: Path, *, config: str | None) -> list[str]:
+    """The splits that a folder's files or its card name. Empty if it just has rows. Raises like `find_split`."""
+    if (folder / "state.json").is_file():
+        return []
+    if (folder / "dataset_dict.json").is_file():
+        return list(_saved_splits(folder))
+    declared = read_card(folder).config(config)
+    files = _data_files(folder, _files_below(folder), declared)
+    return list(declared.patterns) or [name for name, found in _splits_by_name(files).items() if found]
+
+
 def format_file_names(files: Sequence[Path], folder: Path) -> str:
     """The names of files for a message."""
     names = [str(file.relative_to(folder)) for file in files[:20]]
@@ -87,22 +99,34 @@ def files_of_split(splits: Mapping[str, list[Path]], split: str) -> list[Path]:
 def _saved_files(folder: Path, split: str) -> list[Path]:
     try:
         if not (folder / "state.json").is_file():
-            names = json.loads((folder / "dataset_dict.json").read_bytes())["splits"]
-            (folder,) = files_of_split({name: [folder / Path(name).name] for name in names}, split)
+            (folder,) = files_of_split(_saved_splits(folder), split)
         shards = json.loads((folder / "state.json").read_bytes())["_data_files"]
         return [folder / Path(shard["filename"]).name for shard in shards]
     except (KeyError, TypeError) as error:
-        raise ValueError("its state.json or dataset_dict.json is not one that save_to_disk writes") from error
+        raise ValueError(_NOT_SAVED) from error
+
+
+def _saved_splits(folder: Path) -> Mapping[str, list[Path]]:
+    try:
+        names = json.loads((folder / "dataset_dict.json").read_bytes())["splits"]
+        return {name: [folder / Path(name).name] for name in names}
+    except (KeyError, TypeError) as error:
+        raise ValueError(_NOT_SAVED) from error
+
+
+def _data_files(folder: Path, present: Sequence[Path], config: Config) -> Mapping[str, Path]:
+    root = folder / config.data_dir
+    data = [file for file in present if format_of(file) and file.is_relative_to(root) and not file.is_dir()]
+    return {file.relative_to(root).as_posix(): file for file in data}
 
 
 def _declared_splits(folder: Path, present: Sequence[Path], config: Config) -> Mapping[str, list[Path]]:
-    root = folder / config.data_dir
-    data = [file for file in present if format_of(file) and file.is_relative_to(root) and not file.is_dir()]
-    files = {file.relative_to(root).as_posix(): file for file in data}
-    return {
+    files = _data_files(folder, present, config)
+    declared = {
         split: _unique(file for pattern in patterns for name, file in files.items() if _glob(pattern, name))
         for split, patterns in config.patterns.items()
-    } or _splits_by_name(files)
+    }
+    return declared or _splits_by_name(files) or ({"train": list(files.values())} if files else {})
 
 
 def _glob(pattern: str, name: str) -> bool:
@@ -131,7 +155,7 @@ def _splits_by_name(files: Mapping[str, Path]) -> Mapping[str, list[Path]]:
         }
         if any(splits.values()):
             return splits
-    return {"train": list(files.values())} if files else {}
+    return {}
 
 
 def _unique(files: Iterable[Path]) -> list[Path]:
