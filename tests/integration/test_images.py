@@ -19,7 +19,7 @@ pytestmark = [pytest.mark.slow, pytest.mark.servers]
 
 def job(folder: Path, kind: str, **changes: dict) -> Path:
     dtype = "bfloat16" if kind == "qwen3_5" else "float32"
-    rows = str(write_rows(folder))
+    rows = str(write_rows(folder, 10))
     spec = {
         "model": {"path": str(write_image_model(folder / "published", kind)), "dtype": dtype},
         "dataset": {"path": rows, "imageField": "images", "maxPromptTokens": 128},

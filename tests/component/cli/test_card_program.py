@@ -46,13 +46,14 @@ def start_run(folder: Path, rows: list[dict]):
     backend.normalizer = normalizers.Replace("25", "52")
     backend.save(str(model / "tokenizer.json"))
     (folder / "d.jsonl").write_text("".join(json.dumps(row | {"answer": "37"}) + "\n" for row in rows))
+    (folder / "e.jsonl").write_text('{"prompt": "1+1=", "answer": "2"}')
     spec = JobSpec.model_validate(
         {
             "model": {"path": str(model), "chatTemplate": TEMPLATE, "dtype": "float32"},
             "dataset": {"path": str(folder / "d.jsonl"), "systemPrompt": "0+", "promptTemplate": "#{prompt}"},
             "algorithm": {"promptsPerIteration": 1, "updatesPerIteration": 1},
             "rollout": {"maxResponseTokens": 12},
-            "evaluation": {"datasets": [{"name": "test", "path": str(folder / "d.jsonl")}]},
+            "evaluation": {"datasets": [{"name": "test", "path": str(folder / "e.jsonl")}]},
         }
     )
     training, _ = load_prompts(spec, load_tokenizer(spec.model))

@@ -10,6 +10,7 @@ from tokenizers import Regex, Tokenizer, models, normalizers, pre_tokenizers, pr
 from transformers import PreTrainedTokenizerFast
 
 from gvm_api.errors import refusals
+from gvm_api.run_conventions import CURRENT
 from gvm_api.spec import DatasetSpec, JobSpec
 from gvm_trainer.prompts.file_checks import check_files
 from gvm_trainer.prompts.loading import load_prompts, overlap
@@ -254,7 +255,7 @@ def test_a_data_set_smaller_than_an_iteration_is_refused_before_anything_is_load
         render(tokenizer, larger)
 
 
-def test_evaluation_prompts_are_rendered_as_training_prompts_and_overlaps_counted(
+def test_evaluation_prompts_are_rendered_as_training_prompts_and_left_out_of_training(
     tokenizer: PreTrainedTokenizerFast, tmp_path: Path
 ) -> None:
     spec = job(tmp_path, ROW, {**ROW, "id": "b", "prompt": "3+4="}, promptTemplate="{prompt}?", systemPrompt="Add.")
@@ -264,6 +265,8 @@ def test_evaluation_prompts_are_rendered_as_training_prompts_and_overlaps_counte
         {**spec.model_dump(), "evaluation": {"datasets": [{**evaluation, "answerField": "z"}]}}
     )
     train, evaluations = load_prompts(spec, tokenizer)
+    assert ([prompt.question for prompt in train.prompts], remarks(train, evaluations)) == (["3+4="], [])
+    train, evaluations = load_prompts(spec, tokenizer, CURRENT.model_copy(update={"leaves_out_evaluated": False}))
     assert text(tokenizer, evaluations["held-out"], 1) == "<s>[system]Add.[user]5+5=?[assistant]"
     assert overlap(train, evaluations["held-out"]) == 2
     assert overlap(evaluations["held-out"], train) == 1
@@ -480,7 +483,9 @@ def test_a_token_that_the_model_does_not_know_is_found_in_any_row(
 def test_a_prompt_has_its_row_and_source(tokenizer: PreTrainedTokenizerFast, tmp_path: Path) -> None:
     row = {**ROW, "answer": {"target": 10, "numbers": [2, 5]}, "level": 3}
     spec = job(tmp_path, row)
-    training, evaluation = load_prompts(with_evaluation(spec, spec.dataset.path), tokenizer)
+    training, evaluation = load_prompts(
+        with_evaluation(spec, write(tmp_path / "e.jsonl", [row | {"prompt": "1"}])), tokenizer
+    )
     assert (training.prompts[0].answer, training.prompts[0].row) == (row["answer"], row)
     assert (training.prompts[0].source, evaluation["held-out"].prompts[0].source) == ("", "held-out")
     assert "the reward math cannot judge an answer that is an object" in remarks(training, {})[0]
