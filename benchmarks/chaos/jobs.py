@@ -138,6 +138,8 @@ def _on_fast_servers(folder: Path) -> Spec:
         for b in range(10)
     ]
     prompts.write_text("".join(json.dumps(row) + "\n" for row in rows))
+    held_out = folder / "held-out.jsonl"
+    held_out.write_text("".join(json.dumps(row | {"prompt": f"1{row['prompt']}"}) + "\n" for row in rows))
     command = ["python", "-m", "benchmarks.chaos.server", str(policy)]
     return {
         "model": {"path": str(policy), "dtype": "float32"},
@@ -148,7 +150,7 @@ def _on_fast_servers(folder: Path) -> Spec:
             "engineArgs": {"block-size": 1},
             "podTemplate": {"spec": {"containers": [{"name": "vllm", "command": command}]}},
         },
-        "evaluation": _evaluation(prompts),
+        "evaluation": _evaluation(held_out),
     }
 
 
