@@ -35,7 +35,8 @@ def write_run(
     spec: dict[str, Any] = {
         "model": {"path": "base"},
         "dataset": {"path": "train.jsonl"},
-        "algorithm": {"seed": seed, "maxIterations": num_iterations},
+        "algorithm": {"name": "raftpp", "seed": seed, "maxIterations": num_iterations},
+        "learner": {"learningRate": 1e-6},
         "allocation": {"policy": policy, "samplesPerPrompt": 8},
     }
     for part, values in changes.items():

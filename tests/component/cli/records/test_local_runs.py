@@ -288,14 +288,14 @@ def test_a_run_resumes_without_the_scheduler_that_is_no_longer_accepted(tmp_path
 def test_a_resumed_job_may_change_nothing_else_and_each_change_is_named(tmp_path: Path) -> None:
     make_run(tmp_path / "a", "Suspended")
     other = job_with(
-        algorithm={"name": "grpo"}, learner={"deepspeed": {"fp16": {"enabled": True}}}, rollout={"maxResponseTokens": 9}
+        algorithm={"name": "rloo"}, learner={"deepspeed": {"fp16": {"enabled": True}}}, rollout={"maxResponseTokens": 9}
     )
     with pytest.raises(InvalidJobError) as raised:
         local_runs.check_same_job(other, tmp_path / "a")
     ways = f"change it back, continue with gvm resume {tmp_path / 'a'}, or start anew with gvm run FILE --new"
     fix = f"in {tmp_path / 'a'}, which would be resumed; {ways}"
     assert raised.value.problems == [
-        f"spec.algorithm.name: 'grpo' differs from 'raftpp' {fix}",
+        f"spec.algorithm.name: 'rloo' differs from 'grpo' {fix}",
         f"spec.learner.deepspeed.fp16.enabled: true differs from unset {fix}",
         f"spec.rollout.maxResponseTokens: 9 differs from 3072 {fix}",
     ]
@@ -304,7 +304,7 @@ def test_a_resumed_job_may_change_nothing_else_and_each_change_is_named(tmp_path
 def test_the_job_file_is_read_back_as_it_was(tmp_path: Path) -> None:
     job = job_with(learner={"learningRate": 1e-7}, model={"path": "m", "revision": "1234e5"})
     local_runs.write_job(tmp_path, job)
-    assert load_job(tmp_path / "job.yaml") == job.model_copy(
+    assert load_job(tmp_path / "job.yaml", is_recorded=True) == job.model_copy(
         update={"metadata": job.metadata.model_copy(update={"namespace": "default"})}
     )
     assert [p.name for p in tmp_path.iterdir()] == ["job.yaml"]
