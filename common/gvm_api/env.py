@@ -123,6 +123,11 @@ def learner_env() -> LearnerEnv:
     )
 
 
+def on_loopback(*, nccl: bool = True) -> dict[str, str]:
+    """Variables that keep Gloo, and optionally NCCL, from listening on the machine's address. Neither takes a token."""
+    return {"GLOO_SOCKET_IFNAME": "lo"} | ({"NCCL_SOCKET_IFNAME": "lo"} if nccl else {})
+
+
 def authorization() -> dict[str, str]:
     """The header with the job's token, for requests to its servers. Empty in a process that belongs to no job."""
     token = os.environ.get(ALLOCATOR_TOKEN)

@@ -11,8 +11,8 @@ from gvm_api.base import UNSET, Contract
 Phase = Literal["Pending", "Starting", "Running", "Suspended", "Succeeded", "Failed"]
 TERMINAL: frozenset[str] = frozenset({"Succeeded", "Failed"})
 
-LearnerCondition = Literal["RewardJudging", "EnvironmentWorking", "TeacherScoring", "Mirrored"]
-"""Conditions that the learner reports: of the reward, of tools and agents, of a teacher's server and of the mirror."""
+LearnerCondition = Literal["RewardJudging", "EnvironmentWorking", "TeacherScoring", "Mirrored", "Tracking"]
+"""Conditions that the learner reports: of the reward, tools and agents, a teacher's server, mirror and trackers."""
 
 
 class Condition(Contract):
@@ -20,8 +20,8 @@ class Condition(Contract):
 
     type: str
     """Accepted, ModelsCopied, Created, RolloutReady, AllocatorReady, LearnerRunning, LearnerWarning, Learning,
-    RewardJudging, EnvironmentWorking, TeacherScoring, Mirrored, Suspended, Complete or Failed. Ready, Reconciling and
-    Stalled summarise them."""
+    RewardJudging, EnvironmentWorking, TeacherScoring, Mirrored, Tracking, Suspended, Complete, Failed, Ready,
+    Reconciling or Stalled."""
 
     status: Literal["True", "False", "Unknown"]
     """Whether the condition holds."""

@@ -17,9 +17,9 @@ data:
       name: arithmetic
       namespace: default
       annotations:
-        gvm.rlhflow.dev/derived: allocation.cost allocation.measureVariance algorithm.baseline
-          algorithm.samplesPerIteration algorithm.maxStaleness algorithm.clipLow algorithm.clipHigh
-          learner.warmupSteps learner.adamEpsilon learner.gradientCheckpointing
+        gvm.rlhflow.dev/derived: allocation.cost allocation.measureVariance algorithm.samplesPerIteration
+          algorithm.maxStaleness algorithm.clipLow algorithm.clipHigh learner.warmupSteps
+          learner.adamEpsilon learner.gradientCheckpointing reward.acceptThreshold evaluation.metric
     spec:
       model:
         path: examples/arithmetic/policy
@@ -699,6 +699,8 @@ spec:
           value: 127.0.0.1
         - name: GLOO_SOCKET_IFNAME
           value: lo
+        - name: NCCL_SOCKET_IFNAME
+          value: lo
         - name: GVM_ALLOCATOR_URL
           value: http://arithmetic-allocator.default.svc:8000
         - name: VLLM_CPU_KVCACHE_SPACE
@@ -822,7 +824,7 @@ spec:
               message += '; build it again on the current image'
               pathlib.Path(os.environ.get('GVM_TERMINATION_LOG', '/dev/termination-log')).write_text(message)
               sys.exit(message)
-          settings, policy = ['algorithm', 'algorithm.name', 'algorithm.updatesPerIteration', 'allocation', 'allocation.maxSamples', 'allocation.policy', 'allocation.samplesPerPrompt', 'dataset', 'dataset.idField', 'dataset.maxPromptTokens', 'dataset.path', 'evaluation', 'evaluation.datasets', 'evaluation.datasets.idField', 'evaluation.datasets.name', 'evaluation.datasets.path', 'evaluation.datasets.samples', 'evaluation.datasets.temperature', 'learner', 'learner.learningRate', 'model', 'model.dtype', 'model.path', 'reward', 'reward.pattern', 'reward.type', 'rollout', 'rollout.maxResponseTokens'], 'gvm'
+          settings, policy = ['algorithm', 'algorithm.name', 'algorithm.updatesPerIteration', 'allocation', 'allocation.maxSamples', 'allocation.policy', 'allocation.samplesPerPrompt', 'dataset', 'dataset.idField', 'dataset.maxPromptTokens', 'dataset.path', 'evaluation', 'evaluation.datasets', 'evaluation.datasets.idField', 'evaluation.datasets.name', 'evaluation.datasets.path', 'evaluation.datasets.samples', 'evaluation.datasets.temperature', 'learner', 'learner.learningRate', 'model', 'model.dtype', 'model.path', 'reward', 'reward.acceptThreshold', 'reward.pattern', 'reward.type', 'rollout', 'rollout.maxResponseTokens'], 'gvm'
           from gvm_api.spec import JobSpec
           def fields(kind):
               named = {field.alias: field.annotation for field in getattr(kind, 'model_fields', {}).values()}

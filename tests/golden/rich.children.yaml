@@ -21,6 +21,7 @@ data:
           algorithm.samplesPerIteration algorithm.promptsPerIteration algorithm.updatesPerIteration
           algorithm.maxStaleness algorithm.clipLow algorithm.clipHigh learner.learningRate
           learner.warmupSteps learner.adamEpsilon learner.gradientCheckpointing learner.microBatchTokens
+          reward.acceptThreshold evaluation.metric
     spec:
       model:
         path: Qwen/Qwen2.5-Math-7B
@@ -893,7 +894,7 @@ spec:
               message += '; build it again on the current image'
               pathlib.Path(os.environ.get('GVM_TERMINATION_LOG', '/dev/termination-log')).write_text(message)
               sys.exit(message)
-          settings, policy = ['algorithm', 'algorithm.seed', 'algorithm.updatesPerIteration', 'allocation', 'allocation.policy', 'allocation.schedule', 'dataset', 'dataset.path', 'dataset.promptTemplate', 'evaluation', 'evaluation.datasets', 'evaluation.datasets.maxResponseTokens', 'evaluation.datasets.name', 'evaluation.datasets.path', 'evaluation.datasets.split', 'learner', 'learner.adamEpsilon', 'learner.warmupSteps', 'model', 'model.path', 'model.revision', 'model.trustRemoteCode', 'rollout', 'rollout.engineArgs'], 'gvm_paper'
+          settings, policy = ['algorithm', 'algorithm.seed', 'algorithm.updatesPerIteration', 'allocation', 'allocation.policy', 'allocation.schedule', 'dataset', 'dataset.path', 'dataset.promptTemplate', 'evaluation', 'evaluation.datasets', 'evaluation.datasets.maxResponseTokens', 'evaluation.datasets.name', 'evaluation.datasets.path', 'evaluation.datasets.split', 'learner', 'learner.adamEpsilon', 'learner.warmupSteps', 'model', 'model.path', 'model.revision', 'model.trustRemoteCode', 'reward', 'reward.acceptThreshold', 'rollout', 'rollout.engineArgs'], 'gvm_paper'
           from gvm_api.spec import JobSpec
           def fields(kind):
               named = {field.alias: field.annotation for field in getattr(kind, 'model_fields', {}).values()}

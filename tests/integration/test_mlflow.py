@@ -89,7 +89,7 @@ def test_a_run_waits_for_its_server_and_a_resumed_learner_continues_it(tmp_path,
         assert [(each.step, each.value) for each in history] == [(1, 0.25), (2, 0.5), (3, 0.75)]
         assert run.data.metrics["cost_total/training"] == 6000
         assert run.data.metrics["reward_metrics/a/_/b__c_/_/_"] == 1
-        assert run.data.params["algorithm.name"] == "raftpp"
+        assert run.data.params["algorithm.name"] == job().spec.algorithm.name
         assert "s3cret" not in str(run.data.params)
 
         trackers = open_trackers(job(), tmp_path)

@@ -75,10 +75,13 @@ def main() -> None:
             hand_on(*load_with_progress(job, settings, partial(_download, job.spec, settings.run_dir)))
     os.environ.setdefault("OMP_NUM_THREADS", str(_threads(job.spec.learner)))
     os.environ.setdefault("OMP_WAIT_POLICY", "PASSIVE")  # idle threads would spin, and take cores from the servers
+    has_one_node = job.spec.learner.replicas == 1
+    if has_one_node:
+        os.environ |= env.on_loopback(nccl=job.spec.weight_sync.backend != "nccl") | os.environ
     command = torchrun_command(
         job.spec.learner,
         node_rank=node_rank,
-        host=env.require(env.RENDEZVOUS_HOST),
+        host=env.LOOPBACK if has_one_node else env.require(env.RENDEZVOUS_HOST),
         port=int(env.require(env.RENDEZVOUS_PORT)),
         seconds=job.spec.run_policy.startup_deadline_seconds,
     )

@@ -2895,8 +2895,8 @@ spec:
                   properties:
                     type:
                       type: string
-                      description: Accepted, ModelsCopied, Created, RolloutReady, AllocatorReady, LearnerRunning, LearnerWarning, Learning, RewardJudging, EnvironmentWorking, TeacherScoring, Mirrored, Suspended,
-                        Complete or Failed. Ready, Reconciling and Stalled summarise them.
+                      description: Accepted, ModelsCopied, Created, RolloutReady, AllocatorReady, LearnerRunning, LearnerWarning, Learning, RewardJudging, EnvironmentWorking, TeacherScoring, Mirrored, Tracking,
+                        Suspended, Complete, Failed, Ready, Reconciling or Stalled.
                     status:
                       type: string
                       description: Whether the condition holds.

@@ -15,9 +15,6 @@ from gvm_cli.run import gpus, ports, processes
 from gvm_operator.children import manifests
 from gvm_operator.children.site import Site
 
-_ON_LOOPBACK = {"GLOO_SOCKET_IFNAME": "lo", "NCCL_SOCKET_IFNAME": "lo"}
-"""Both libraries would listen on the machine's own address."""
-
 
 class Layout:
     """Where and how each process of a job runs. Processes are named by role and index, such as rollout-0.
@@ -67,7 +64,7 @@ class Layout:
         """A container's `env`. References to the job's own Secret are resolved; others only exist in a cluster."""
         role, _, index = name.partition("-")
         address = {env.HOST: env.LOOPBACK, env.PORT: str(self.ports[name])} if name in self.ports else {}
-        variables = _ON_LOOPBACK | ({"JOB_COMPLETION_INDEX": index} if role == names.LEARNER else {})
+        variables = env.on_loopback() | ({"JOB_COMPLETION_INDEX": index} if role == names.LEARNER else {})
         if name in self._gpus:
             variables[local_gpus.VARIABLE] = self._gpus[name]
         for entry in container["env"]:

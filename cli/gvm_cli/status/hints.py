@@ -55,6 +55,7 @@ _HINTS = {
     "ProgressUnknown": "training is not affected; if the message gives no remedy, check that NetworkPolicies let the "
     "operator reach the allocator",
     "UploadFailed": "training goes on and uploads are repeated, but the job only succeeds after the last one",
+    "TrackerFailing": "training goes on, and the tracker is tried again after each iteration",
     "FailedMount": "create the ConfigMap, Secret or claim that the message names; the pod then starts by itself",
     "FailedAttachVolume": "a ReadWriteOnce volume is attached to one node at a time; if another job uses it, wait for "
     "its end or suspend it. Otherwise see " + _DESCRIBE,

@@ -62,7 +62,8 @@ def rollout(job: GVMTrainingJob, site: Site) -> dict[str, Any]:
         **_adapter_args(spec.model.lora),
         **spec.rollout.engine_args,
     }
-    variables = {"VLLM_SERVER_DEV_MODE": "1", "VLLM_NO_USAGE_STATS": "1", **_LISTEN, **_WORKERS_ON_LOOPBACK}
+    variables = {"VLLM_SERVER_DEV_MODE": "1", "VLLM_NO_USAGE_STATS": "1", **_LISTEN, "VLLM_HOST_IP": env.LOOPBACK}
+    variables |= env.on_loopback(nccl=spec.weight_sync.backend != "nccl")  # its workers share its pod
     variables[env.ALLOCATOR_URL] = site.allocator_url
     variables |= _GPU_SERVER if on_gpu else _CPU_SERVER
     if spec.code is not None:  # also if they do not mount it, because an adapter may name a model there
@@ -114,8 +115,6 @@ _SERVE = (
 )
 # All interfaces, because other pods connect from other machines. The local runner restricts it to the loopback.
 _LISTEN = {env.HOST: "0.0.0.0", env.PORT: str(PORT)}
-# A server's workers share its pod, and would listen for each other on the pod's address, without a token.
-_WORKERS_ON_LOOPBACK = {"VLLM_HOST_IP": env.LOOPBACK, "GLOO_SOCKET_IFNAME": "lo"}
 # The pod's UID, because an attempt has several pods if somebody deletes one, and their reports must not be mixed up.
 _LEARNER_ID = {"name": env.LEARNER_ID, "valueFrom": {"fieldRef": {"fieldPath": "metadata.uid"}}}
 # vLLM's warm-up would compile this sampler with nvcc. Requests with a seed, as all of ours are, never use it.

@@ -1,7 +1,6 @@
 """NetworkPolicies of a job: who may connect to which of its pods.
 
-vLLM's development endpoints can replace a server's weights, so only the job's learner may connect to it, and the
-monitoring namespace if one is set: metrics share the port with those endpoints, and a policy cannot distinguish paths.
+They add to the job's token, and are the only protection of torchrun's rendezvous and NCCL between pods.
 """
 
 from dataclasses import dataclass

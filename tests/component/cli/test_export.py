@@ -67,7 +67,8 @@ def test_the_run_of_every_release_is_exported(run: None) -> None:
 
 def test_best_model_is_the_default_and_its_card_has_caveats_and_no_secrets(run: None) -> None:
     secret = {"env": [{"name": "KEY", "value": "a-secret"}]}
-    record({0: 0.4, 3: 0.5, 4: 0.45}, learner=secret, dataset={"systemPrompt": "Use ``` for code."})
+    prompt = "Use ``` for code, and https://me:a-secret@search for facts."
+    record({0: 0.4, 3: 0.5, 4: 0.45}, learner=secret, dataset={"systemPrompt": prompt})
     assert export().stdout.startswith("wrote the best model of")
     assert torch.equal(logits("out"), logits("run/checkpoints/iteration-000003/model"))
     card = Path("out/README.md").read_text()

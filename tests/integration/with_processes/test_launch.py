@@ -26,7 +26,8 @@ spec:
 
 STAND_IN = """
 import json, os, sys
-print(json.dumps({"arguments": sys.argv[1:], "threads": os.environ["OMP_NUM_THREADS"], "process": os.getpid()}))
+print(json.dumps({"arguments": sys.argv[1:], "threads": os.environ["OMP_NUM_THREADS"], "process": os.getpid(),
+                  "interfaces": [os.environ.get(f"{name}_SOCKET_IFNAME") for name in ("GLOO", "NCCL")]}))
 """
 
 
@@ -55,17 +56,18 @@ def test_torchrun_waits_for_at_least_the_grace_period(grace: object, limit: int)
     assert f"--shutdown-timeout={limit}" in torchrun_command(learner, node_rank=0, host="job", port=1, seconds=1)
 
 
-def launch(tmp_path: Path, **environment: str) -> tuple[int, dict[str, Any]]:
+def launch(tmp_path: Path, job: str = JOB, **environment: str) -> tuple[int, dict[str, Any]]:
     """The launcher's process id, and what torchrun would have got."""
     stand_in = tmp_path / "torch" / "distributed"
     stand_in.mkdir(parents=True)
     for package in (stand_in.parent, stand_in):
-        (package / "__init__.py").touch()
-    (stand_in / "run.py").write_text(f"def main():\n{textwrap.indent(STAND_IN, '    ')}")
+        (package / "__init__.py").write_text("def TCPStore(*_, **__): ...")
+    parser = "import types\ndef parse_args(_): return types.SimpleNamespace(master_addr='', node_rank=0)\n"
+    (stand_in / "run.py").write_text(f"{parser}def main():\n{textwrap.indent(STAND_IN, '    ')}")
     (signals := stand_in / "elastic" / "multiprocessing").mkdir(parents=True)
     (signals / "api.py").write_text("class SignalException(Exception): ...")
     (tmp_path / "policy").mkdir()
-    (tmp_path / "job.yaml").write_text(JOB)
+    (tmp_path / "job.yaml").write_text(job)
     inherited = {k: v for k, v in os.environ.items() if k not in ("OMP_NUM_THREADS", "JOB_COMPLETION_INDEX")}
     settings = {
         "PYTHONPATH": os.pathsep.join([str(tmp_path), *filter(None, [os.environ.get("PYTHONPATH")])]),
@@ -98,6 +100,7 @@ def launch(tmp_path: Path, **environment: str) -> tuple[int, dict[str, Any]]:
 def test_the_launcher_becomes_torchrun_with_the_jobs_shape(tmp_path: Path) -> None:
     pid, started = launch(tmp_path, JOB_COMPLETION_INDEX="2")
     assert started["process"] == pid, "signals reach torchrun itself"
+    assert started["interfaces"] == [None, None], "other nodes must reach it"
     assert started["arguments"] == [
         "--nnodes=3",
         "--node-rank=2",
@@ -110,6 +113,13 @@ def test_the_launcher_becomes_torchrun_with_the_jobs_shape(tmp_path: Path) -> No
         "-m",
         "gvm_trainer",
     ]
+
+
+@pytest.mark.parametrize(("backend", "interfaces"), [("http", ["lo", "lo"]), ("nccl", ["lo", None])])
+def test_the_ranks_of_a_single_pod_meet_on_the_loopback(tmp_path: Path, backend: str, interfaces: list[str]) -> None:
+    _, started = launch(tmp_path, JOB.replace("replicas: 3", "replicas: 1") + f"  weightSync: {{backend: {backend}}}\n")
+    assert "--master-addr=127.0.0.1" in started["arguments"]
+    assert started["interfaces"] == interfaces
 
 
 @pytest.mark.parametrize("index", [{}, {"JOB_COMPLETION_INDEX": ""}], ids=["unset", "empty"])

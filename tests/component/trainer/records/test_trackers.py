@@ -202,8 +202,8 @@ def test_closing_a_slow_sink_times_out_and_does_not_hold_up_the_others(monkeypat
 def test_public_settings_omit_secrets() -> None:
     settings: dict[str, Any] = public_settings(job("wandb"))
     assert "s3cret" not in str(settings)
-    assert settings["algorithm"]["name"] == "raftpp"
-    assert settings["learner"]["learningRate"] == 1e-6
+    assert settings["algorithm"]["name"] == job().spec.algorithm.name
+    assert settings["learner"]["learningRate"] == job().spec.learner.learning_rate
 
 
 def test_no_sink_is_opened_by_default(tmp_path: Path) -> None:
