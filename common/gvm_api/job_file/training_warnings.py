@@ -9,7 +9,6 @@ from gvm_api.job_file.recommended import (
     POLICY,
     is_rate_too_low,
     max_grad_norm,
-    usual_learning_rate,
 )
 from gvm_api.job_file.small_data import idle_updates
 from gvm_api.paths import is_stated
@@ -69,13 +68,13 @@ def allocation_advice(spec: JobSpec, max_prompts: int = MAX_PROMPTS) -> str:
 
 
 def _extreme_rates(spec: JobSpec) -> Iterator[str]:
-    rate, usual = spec.learner.learning_rate, f"try {usual_learning_rate(spec):.1e}"
+    rate, fix = spec.learner.learning_rate, "remove it to get the default"
     if is_rate_too_low(spec):
         trained = "all weights" if spec.model.lora is None else "an adapter (model.lora)"
-        yield SpecWarning("spec.learner.learningRate", f"{rate:g} is too low for {trained} to learn much", usual)
+        yield SpecWarning("spec.learner.learningRate", f"{rate:g} is too low for {trained} to learn much", fix)
     for field, value in learning_rates(spec).items():
         if _HIGHEST_RATE <= value < RUINOUS_RATE:
-            yield SpecWarning(field, f"{value:g} would destroy most models in a few steps", usual)
+            yield SpecWarning(field, f"{value:g} would destroy most models in a few steps", fix)
 
 
 def _long_warmup(spec: JobSpec) -> Iterator[str]:

@@ -13,11 +13,8 @@ ADAPTER = "model.lora.rank=8"
 @pytest.mark.parametrize(
     ("settings", "code", "said"),
     [
-        (
-            [ADAPTER, "learner.learningRate=null"],
-            0,
-            "1e-06 is too low for an adapter (model.lora) to learn much; try 3",
-        ),
+        ([ADAPTER, "learner.learningRate=1e-6"], 0, "1e-06 is too low for an adapter (model.lora) to learn much"),
+        ([ADAPTER, "learner.learningRate=null"], 0, None),
         (["learner.learningRate=1e-8"], 0, "too low for all weights"),
         (["learner.learningRate=1e5"], 2, "did you mean 1.0e-05?"),
         (["learner.learningRate=0.1"], 0, "0.1 would destroy most models"),

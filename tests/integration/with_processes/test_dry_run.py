@@ -14,6 +14,7 @@ from local_runs import wait_for
 from safetensors.numpy import load_file, save_file
 from tokenizers import Tokenizer, decoders, models, pre_tokenizers
 from typer.testing import CliRunner
+from validate_output import without_defaults
 
 from gvm_api.load import load_job
 from gvm_cli.checks import dry_run
@@ -100,7 +101,7 @@ def test_a_prompt_is_shown_as_its_tokens_spell_it_and_what_is_lost_is_named():
     model = {"path": "model", "chatTemplate": "<|user|>{{ messages[-1].content[-3:] }}<|assistant|>"}
     dataset = {"path": "rows.csv", "answerField": "label", "maxPromptTokens": 32}
     result = gvm("validate", model=model, dataset=dataset, rollout={"maxResponseTokens": 32})
-    assert (result.exit_code, result.stdout) == (0, "job.yaml: OK (a)\n"), result.output
+    assert (result.exit_code, without_defaults(result.stdout)) == (0, "job.yaml: OK (a)\n"), result.output
     assert "rows.csv: row 1, as the model reads it (5 tokens):\n  | <|user|>+4=<|assistant|>\n" in result.stderr
     assert "row 1: the chat template cuts or changes the column 'prompt'" in result.stderr
     assert "columns of rows.csv that the model does not see: hint\n" in result.stderr
@@ -174,7 +175,7 @@ def test_a_teacher_with_other_tokens_and_a_faulty_advantage_are_refused():
 def test_each_part_judges_real_rows_and_an_error_on_a_made_up_response_is_only_a_warning():
     learner = {"env": [{"name": "JUDGE", "value": "0.5"}]}
     result = gvm("validate", reward=parts("correct", "strict", "elsewhere", "with_key"), learner=learner)
-    assert (result.exit_code, result.stdout) == (0, "job.yaml: OK (a)\n"), result.output
+    assert (result.exit_code, without_defaults(result.stdout)) == (0, "job.yaml: OK (a)\n"), result.output
     said = " ".join(result.stderr.split())
     assert '"7" correct 1, strict 1, with_key 0.5 "I do not know." correct 0, strict error, with_key 0.5' in said
     assert "parts[1]: strict (own:strict) raised ValueError" in said

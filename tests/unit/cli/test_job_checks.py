@@ -7,6 +7,7 @@ from pathlib import Path
 import pytest
 from job_cases import ROOT, job_with
 from typer.testing import CliRunner
+from validate_output import without_defaults
 
 from gvm_api.load import InvalidJobError, validate_job
 from gvm_cli.checks.job_checks import check_job
@@ -63,7 +64,7 @@ FAULTS = {
 
 @pytest.mark.parametrize("cause", FAULTS)
 def test_a_model_that_cannot_start_is_refused_with_the_cause(model, cause):
-    assert validate({}).output == "job.yaml: OK (arithmetic)\n"
+    assert without_defaults(validate({}).output) == "job.yaml: OK (arithmetic)\n"
     FAULTS[cause](model)
     result = validate({})
     assert (result.exit_code, result.stdout) == (2, "")
@@ -108,7 +109,7 @@ def test_a_model_that_is_elsewhere_only_stops_a_run_on_this_machine():
 @pytest.mark.usefixtures("model")
 def test_warnings_go_to_standard_error_and_the_job_is_still_ok():
     result = validate({"spec/learner/deepspeed/scheduler": {}, "spec/algorithm/cispoCap": 2})
-    assert (result.exit_code, result.stdout) == (0, "job.yaml: OK (arithmetic)\n")
+    assert (result.exit_code, without_defaults(result.stdout)) == (0, "job.yaml: OK (arithmetic)\n")
     assert [line.split(": ")[:3] for line in result.stderr.splitlines()] == [
         ["gvm", "warning", "spec.learner.deepspeed.scheduler"],
         ["gvm", "warning", "spec.algorithm.cispoCap"],

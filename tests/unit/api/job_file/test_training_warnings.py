@@ -15,7 +15,7 @@ def job(**sections: object) -> JobSpec:
 @pytest.mark.parametrize(
     ("name", "allocation", "advised"),
     [
-        ("raftpp", {}, "samplesPerPrompt: 0.125} and algorithm.promptsPerIteration: 4096,"),
+        ("raftpp", {"policy": "gvm", "samplesPerPrompt": 0.5}, "0.125} and algorithm.promptsPerIteration: 4096,"),
         ("grpo", {"samplesPerPrompt": 4}, "samplesPerPrompt: 0.5} and algorithm.promptsPerIteration: 8192,"),
         ("raftpp", {"policy": "gvm_select", "samplesPerPrompt": 0.125}, "gvm_auto, samplesPerPrompt: 0.125};"),
         ("grpo", {"policy": "gvm_select", "cost": "total", "samplesPerPrompt": 4}, "samplesPerPrompt: 0.5}"),

@@ -67,20 +67,20 @@ def label(cluster, queue):
 def test_a_field_that_never_changes(cluster, operator, advice):
     start(cluster, operator, new_job)
     uid = cluster.get(*CLAIM)["metadata"]["uid"]
-    cluster.edit("learner", learningRate=0.25)
+    cluster.edit("learner", learningRate=0.0025)
     says(operator, advice)
     if "back" in advice:
         cluster.edit("learner", learningRate=None)
     else:
         create_again(cluster, **cluster.job()["spec"])
     runs(operator)
-    is_applied = "learningRate: 0.25" in cluster.get("ConfigMap", "default", "a-job")["data"]["job.yaml"]
+    is_applied = "learningRate: 0.0025" in cluster.get("ConfigMap", "default", "a-job")["data"]["job.yaml"]
     assert (is_applied, cluster.get(*CLAIM)["metadata"]["uid"] == uid) == ("back" not in advice, "delete" not in advice)
 
 
 def test_another_name_starts_on_a_claim_of_its_own(cluster, operator):
     start(cluster, operator, new_job)
-    cluster.edit("learner", learningRate=0.25)
+    cluster.edit("learner", learningRate=0.0025)
     says(operator, "use another name")
     cluster.apply(new_job("b", **cluster.job()["spec"]))
     for _ in range(4):
