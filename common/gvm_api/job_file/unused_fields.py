@@ -17,7 +17,7 @@ from gvm_api.spec import BUILT_IN, JobSpec, PodSpec
 from gvm_api.spec.training import WITH_BASELINES
 
 _OF_TWO_STAGES = "pilotSamples revisitPilotSamples pilotReuse minSamples alpha beta gradNorm"
-_ALWAYS_WRITTEN = {"alpha", "beta", "discount", "gradNorm", "maxSamples", "measureVariance", "parity", "prior"}
+_ALWAYS_WRITTEN = {"alpha", "beta", "discount", "gradNorm", "maxSamples", "parity", "prior"}
 """If an allocation has all of these, its defaults were written out by the API server or by a run."""
 
 
