@@ -24,7 +24,7 @@ from gvm_host import hub
 from gvm_host.model_source import locate
 from gvm_host.starting_model import check_start
 from gvm_host.user_code import with_code
-from gvm_trainer.checkpoints.conventions import find_conventions
+from gvm_trainer.checkpoints.conventions import find_conventions, with_mirrored_settings
 from gvm_trainer.checkpoints.mirror.bucket import connect
 from gvm_trainer.checkpoints.mirror.layout import OWNER
 from gvm_trainer.checkpoints.shared_volume import check_shared
@@ -72,6 +72,7 @@ def _run() -> None:
         job = _without_teacher(job)
     with as_invalid_input():
         check_settings(job, RunDirectory(settings.run_dir))
+        job = with_mirrored_settings(job, settings.run_dir, partial(_mirror_outage, job, settings))
         job = with_code(job)
         if job.spec.storage.mirror:  # takes its credentials away before a model's own code runs
             connect(job.spec.storage.mirror)

@@ -6,14 +6,15 @@ from collections.abc import Callable
 from contextlib import AbstractContextManager
 from pathlib import Path
 
+from gvm_api.job_file.kept import as_learner_continues
 from gvm_api.outages import Outage
 from gvm_api.run_conventions import CURRENT, RunConventions
 from gvm_api.run_directory import RunDirectory
 from gvm_api.run_inputs import conventions_of_model, conventions_of_run
-from gvm_api.spec import JobSpec
+from gvm_api.spec import GVMTrainingJob, JobSpec
 from gvm_api.trial import TRIAL
 from gvm_trainer.checkpoints.mirror.bucket import connect
-from gvm_trainer.checkpoints.mirror.restoring import conventions_in_mirror
+from gvm_trainer.checkpoints.mirror.restoring import conventions_in_mirror, job_in_mirror
 
 
 def find_conventions(
@@ -31,6 +32,17 @@ def find_conventions(
         with mirror_outage() as outage:
             recorded = asyncio.run(conventions_in_mirror(connect(spec.storage.mirror), outage))
     return recorded or CURRENT
+
+
+def with_mirrored_settings(
+    job: GVMTrainingJob, run_dir: Path, mirror_outage: Callable[[], AbstractContextManager[Outage]]
+) -> GVMTrainingJob:
+    """The job as it continues a run that only its mirror has. Raises like `find_conventions`."""
+    if job.spec.storage.mirror is None or RunDirectory(run_dir).find_checkpoints():
+        return job
+    with mirror_outage() as outage:
+        started = asyncio.run(job_in_mirror(connect(job.spec.storage.mirror), outage))
+    return job if started is None else as_learner_continues(job, started)
 
 
 def date_warnings(conventions: RunConventions, run_dir: Path) -> list[str]:

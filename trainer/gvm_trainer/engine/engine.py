@@ -83,7 +83,7 @@ class Engine:
         if spec.allocation.measures_grad_norms:
             require_closed_form(policy, spec.allocation.grad_norm.parameters)
         self._loader.add_adapter(policy)
-        if spec.learner.gradient_checkpointing:
+        if spec.learner.gradient_checkpointing and policy.model.supports_gradient_checkpointing:
             offload = bool(spec.learner.offload_activations) and gang.device.type == "cuda"  # a CPU cannot pin memory
             policy.model.gradient_checkpointing_enable({"use_reentrant": False}, offload=offload)
         optimizer = build_optimizer(policy, spec.learner)

@@ -42,10 +42,13 @@ def _load(job_file: Path) -> GVMTrainingJob:
 
 def _resumed_job(job_file: Path, run: RunDirectory) -> GVMTrainingJob | None:
     """The job with the settings that its run recorded. None if the run directory adds nothing to the job file."""
-    if not run.find_checkpoints():
+    if not (checkpoints := run.find_checkpoints()):
         return None
+    copy = checkpoints[max(checkpoints)] / run.job.name
     try:
-        started = run.read_job()
+        # `gvm run` makes its job the record of a new directory, into which the mirror may then restore a run.
+        is_own_record = copy.exists() and run.job.exists() and run.job.samefile(job_file)
+        started = _load(copy) if is_own_record else run.read_job()
     except InvalidJobError as error:
         logger.warning("the run continues with the job as it is now, because its record is unreadable: %s", error)
         return None

@@ -8,6 +8,8 @@
 """
 
 import shlex
+import shutil
+from contextlib import nullcontext
 from pathlib import Path
 
 import pytest
@@ -21,11 +23,13 @@ from gvm_api.continuation import check_settings
 from gvm_api.errors import SpecError
 from gvm_api.job_file.kept import check_fits, with_recorded_defaults
 from gvm_api.load import InvalidJobError, load_job, load_with_warnings, parse_job, validate_job
+from gvm_api.outages import Outage
 from gvm_api.paths import value_at
 from gvm_api.rewind import asking_for_its_rate
 from gvm_api.run_directory import RunDirectory
 from gvm_cli.records import local_runs
 from gvm_operator.children.manifests import job_file
+from gvm_trainer.checkpoints.conventions import with_mirrored_settings
 from gvm_trainer.records.run_writer import job_to_run
 
 RUN, JOB = RunDirectory(Path("run")), Path("job.yaml")
@@ -59,6 +63,23 @@ def test_a_job_that_is_created_again_continues_with_the_run_s_settings(archive, 
     recorded = RUN.read_job().spec
     for section in ("algorithm", "allocation", "dataset", "evaluation", "learner", "model", "reward"):
         assert getattr(job.spec, section) == getattr(recorded, section)
+
+
+def test_a_run_that_only_its_mirror_has_keeps_its_settings(tmp_path, monkeypatch):
+    monkeypatch.chdir(unpack(BARE, tmp_path))
+    recorded, mirror = RUN.read_job().spec, RUN.path.rename("mirror").absolute()
+    job, _ = load_with_warnings(JOB, [f"storage.mirror.url={mirror.as_uri()}"])
+    local_runs.write_job(RUN.path, job)
+
+    restoring = with_mirrored_settings(job, RUN.path, lambda: nullcontext(Outage("the mirror", deadline_seconds=1)))
+    shutil.copytree(mirror / "checkpoints", RUN.checkpoints, symlinks=True)
+
+    for spec in (restoring.spec, job_to_run(RUN.job, RUN.path).spec):
+        assert (spec.algorithm, spec.allocation, spec.learner) == (
+            recorded.algorithm,
+            recorded.allocation,
+            recorded.learner,
+        )
 
 
 @EVERY_KIND

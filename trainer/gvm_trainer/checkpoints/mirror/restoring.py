@@ -3,11 +3,13 @@
 import asyncio
 import logging
 import secrets
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
+from typing import TypeVar
 
+from gvm_api.load import parse_job
 from gvm_api.outages import Outage, OutageError
 from gvm_api.run_conventions import RunConventions
 from gvm_api.run_directory import RunDirectory
@@ -23,6 +25,8 @@ from gvm_trainer.disk.storage import replace_text
 from gvm_trainer.process.termination import InvalidInputError
 
 logger = logging.getLogger(__name__)
+
+T = TypeVar("T")
 
 _REFUSAL = {"field": "spec.storage.mirror.url", "fix": "give each run its own url"}
 _PROBE = ".probe"
@@ -81,15 +85,29 @@ async def conventions_in_mirror(bucket: Bucket, outage: Outage) -> RunConvention
         InvalidInputError: the store refuses.
         OutageError: it fails until the deadline.
     """
+    return await _from_newest(bucket, outage, conventions_of_checkpoint, "loop.json", f"model/{ModelOrigin.FILE}")
+
+
+async def job_in_mirror(bucket: Bucket, outage: Outage) -> GVMTrainingJob | None:
+    """The job that wrote the mirror's newest checkpoint. Returns and raises like `conventions_in_mirror`."""
+
+    def parse(content: bytes) -> GVMTrainingJob:
+        return parse_job(content.decode(), source=JOB, is_recorded=True, skips_unknown=True)
+
+    return await _from_newest(bucket, outage, parse, JOB)
+
+
+async def _from_newest(bucket: Bucket, outage: Outage, parse: Callable[..., T], *files: str) -> T | None:
+    """Parse these files of the newest checkpoint in which the first is intact. Each of the others may be None."""
     while True:
         try:
             sizes = await bucket.sizes()
             for iteration in reversed(layout.complete_checkpoints(sizes)):
-                folder = f"checkpoints/iteration-{iteration:06}"
-                origin = await bucket.read(key) if (key := f"{folder}/model/{ModelOrigin.FILE}") in sizes else None
-                if (key := f"{folder}/loop.json") in sizes:
+                keys = [f"checkpoints/iteration-{iteration:06}/{file}" for file in files]
+                if keys[0] in sizes:
+                    contents = [await bucket.read(key) if key in sizes else None for key in keys]
                     with suppress(ValueError):  # `restore` reports the damage
-                        return conventions_of_checkpoint(await bucket.read(key), origin)
+                        return parse(*contents)
         except MirrorError as error:
             if error.is_lasting:
                 raise _no_access(error) from None
