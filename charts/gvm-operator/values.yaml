@@ -63,8 +63,7 @@ jobDefaults:
   volumeMounts: []
   # For the claims of the run directory and of gvm upload. Empty: the cluster's default.
   storageClassName: ""
-  # For the same claims, e.g. [ReadWriteOnce]. Empty: ReadWriteMany.
-  # With crds.enabled=false, render the CustomResourceDefinition with this value too.
+  # For the same claims, e.g. [ReadWriteMany]. Empty: ReadWriteOnce, unless a job needs ReadWriteMany.
   accessModes: []
 
 # Namespaces whose jobs the operator runs. They must exist. Empty: the release's own, unless rbac.clusterWide is set.

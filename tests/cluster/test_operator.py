@@ -64,8 +64,14 @@ def test_the_children_are_those_that_gvm_render_prints(bench, operator, wait) ->
         if child["kind"] == "Secret":
             continue
         stored = bench.cluster.get(child["kind"], bench.namespace, child["metadata"]["name"])
-        owner = stored["metadata"]["ownerReferences"][0]
-        assert (owner["kind"], owner["uid"], owner["controller"]) == ("GVMTrainingJob", given["metadata"]["uid"], True)
+        owners = [(each["uid"], each["controller"]) for each in stored["metadata"].get("ownerReferences", ())]
+        learner = bench.cluster.get("Job", bench.namespace, "a-learner-0")
+        if child["kind"] == "PersistentVolumeClaim":
+            assert owners == []
+        elif (child["kind"], child["metadata"]["name"]) == ("Deployment", "a-rollout"):
+            assert owners in ([(owner["metadata"]["uid"], True)] for owner in (given, learner))
+        else:
+            assert owners == [(given["metadata"]["uid"], True)]
         assert_within(child, stored, child["kind"])
 
 
@@ -323,7 +329,7 @@ def test_the_time_to_live_deletes_the_job_and_all_that_it_made(bench, operator, 
     bench.end_learner("a", exit_code=1, message="InvalidInput: no")
     bench.until_phase("a", "Failed")
     wait(lambda: not bench.exists("GVMTrainingJob", "a"))
-    wait(lambda: not bench.children("a"), what="nothing is left")
+    wait(lambda: bench.children("a") == ["PersistentVolumeClaim/a-run"], what="only the claim is left")
     wait(lambda: not bench.exists("Secret", "a-allocator-token"))
 
 
@@ -414,7 +420,7 @@ def test_a_job_deleted_in_any_phase_leaves_nothing(bench, operator, wait, reach:
     bench.apply("a")
     reach(bench, wait)
     bench.kubectl("delete", "gvmtrainingjobs.gvm.rlhflow.dev", "a", "--timeout=120s")
-    wait(lambda: not bench.children("a"), what="nothing is left")
+    wait(lambda: bench.children("a") == ["PersistentVolumeClaim/a-run"], what="only the claim is left")
     wait(lambda: not bench.exists("Secret", "a-allocator-token"))
     wait(lambda: not any('job="a"' in series for series in operator.metrics()), what="its metrics are gone")
 
@@ -465,11 +471,11 @@ def test_a_job_deleted_while_no_operator_runs_leaves_nothing(bench, operator, wa
     to_running(bench, wait)
     operator.kill()
     bench.kubectl("delete", "gvmtrainingjobs.gvm.rlhflow.dev", "a", "--timeout=120s")
-    wait(lambda: not bench.children("a"), what="nothing is left")
+    wait(lambda: bench.children("a") == ["PersistentVolumeClaim/a-run"], what="only the claim is left")
     operator.start()
 
 
-def test_a_job_made_anew_under_the_same_name_starts_from_nothing(bench, operator, wait) -> None:
+def test_a_job_made_anew_under_the_same_name_gets_pods_of_its_own(bench, operator, wait) -> None:
     bench.apply("a")
     to_failed(bench, wait)
     first = bench.job("a")["metadata"]["uid"]
@@ -478,10 +484,23 @@ def test_a_job_made_anew_under_the_same_name_starts_from_nothing(bench, operator
     assert bench.job("a")["metadata"]["uid"] != first
 
     def all_are_new() -> bool:
-        kinds = ("ConfigMap", "Deployment", "Job", "NetworkPolicy", "PersistentVolumeClaim", "Service")
+        kinds = ("ConfigMap", "Deployment", "Job", "NetworkPolicy", "Service")
         children = [item for kind in kinds for item in bench.cluster.list(kind).items]
         owners = {item["metadata"]["ownerReferences"][0]["uid"] for item in children}
+        owners -= {item["metadata"]["uid"] for item in children}  # the learner's Job owns the servers
         return bench.has_all_objects("a") and owners == {bench.job("a")["metadata"]["uid"]}
 
     wait(all_are_new, what="children of the new job")
     to_running(bench, wait)
+
+
+def test_without_an_operator_the_servers_go_when_the_learner_ends(bench, operator, wait) -> None:
+    bench.apply("a")
+    to_running(bench, wait)
+    wait(lambda: "ttlSecondsAfterFinished" in bench.cluster.get("Job", bench.namespace, "a-learner-0")["spec"])
+    operator.kill()
+    bench.kubectl("patch", "job", "a-learner-0", "-p", '{"spec": {"ttlSecondsAfterFinished": 0}}')  # to wait less
+    bench.end_learner("a", exit_code=0)
+    wait(lambda: "Deployment/a-rollout" not in bench.children("a"), what="the servers are gone")
+    assert "Deployment/a-allocator" in bench.children("a")
+    operator.start()

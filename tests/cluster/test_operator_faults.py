@@ -86,7 +86,7 @@ def test_two_concurrent_operators_restart_a_failed_learner_only_once(
     bench.patch("a", {"suspend": True})
     bench.until_phase("a", "Suspended")
     bench.kubectl("delete", "gvmtrainingjobs.gvm.rlhflow.dev", "a", "--timeout=120s")
-    wait(lambda: not bench.children("a"))
+    wait(lambda: bench.children("a") == ["PersistentVolumeClaim/a-run"])
 
 
 def test_operator_survives_deletion_of_a_namespace_with_jobs(bench, operator, wait) -> None:

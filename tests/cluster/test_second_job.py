@@ -3,50 +3,22 @@
 import json
 
 import pytest
-from rendered_chart import objects, the
 
 from gvm_api import env
-from gvm_api.spec import API_VERSION, KIND
 from gvm_cli.records import kubectl, reader_pod
 from gvm_cli.records.job_files import JobFiles
 
 pytestmark = pytest.mark.slow
 
 CLAIM = "PersistentVolumeClaim"
-JOB = {
-    "apiVersion": API_VERSION,
-    "kind": KIND,
-    "metadata": {"name": "new"},
-    "spec": {"model": {"path": "m"}, "dataset": {"path": "d"}},
-}
 
 
 def container(name, state):
     return [{"name": name, "image": "x", "imageID": "", "ready": False, "restartCount": 0, "state": state}]
 
 
-@pytest.fixture
-def install_definition(bench, wait):
-    """Applies the definition as the chart renders it for some jobDefaults."""
-
-    def filled_modes():
-        return bench.kubectl(
-            "create", "--dry-run=server", "-f", "-", "-o=jsonpath={.spec.storage.accessModes}", stdin=json.dumps(JOB)
-        )
-
-    def install(defaults):
-        definition = the("CustomResourceDefinition", objects({"jobDefaults": defaults}))
-        name = definition["metadata"]["name"]
-        bench.kubectl("apply", "-f", "-", stdin=json.dumps(definition | {"metadata": {"name": name}}))
-        wait(lambda: filled_modes() == ("" if defaults else '["ReadWriteMany"]'), what="the definition is served")
-
-    yield install
-    install({})
-
-
-def test_defaults_choose_access_modes_and_invalid_ones_only_hold_new_jobs(bench, start_operator, install_definition):
-    valid = '{"accessModes": ["ReadWriteOnce"]}'
-    install_definition(json.loads(valid))
+def test_defaults_choose_access_modes_and_invalid_ones_only_hold_new_jobs(bench, start_operator):
+    valid = '{"accessModes": ["ReadWriteOnce", "ReadWriteMany"]}'
     operator = start_operator(JOB_DEFAULTS=valid)
     bench.apply("a")
     bench.run_all("a")
@@ -63,17 +35,12 @@ def test_defaults_choose_access_modes_and_invalid_ones_only_hold_new_jobs(bench,
     start_operator(JOB_DEFAULTS=valid)
     bench.until_condition("b", "Accepted", status="True")
     modes = [bench.cluster.get(CLAIM, bench.namespace, f"{name}-run")["spec"]["accessModes"] for name in "ab"]
-    assert modes == [["ReadWriteOnce"], ["ReadWriteMany"]]
-    bench.patch("b", {"storage": {"accessModes": None}})  # as kubectl replace does to a job of an earlier release
+    assert modes == [["ReadWriteOnce", "ReadWriteMany"], ["ReadWriteMany"]]
     assert bench.is_refused("b", {"storage": {"accessModes": ["ReadWriteOnce"]}}, naming="use another name")
-
-    bench.apply("c")
-    bench.until_condition("c", "Accepted", status="True")
-    install_definition({})
-    bench.patch("c", {"suspend": True})
-    bench.until_phase("c", "Suspended")
-    assert bench.job("c")["spec"]["storage"]["accessModes"] == ["ReadWriteMany"]
-    assert bench.until_condition("c", "Accepted")["status"] == "True", "the returning default is no change to the job"
+    bench.patch("b", {"storage": {"accessModes": None}})  # as kubectl replace does to a job of an earlier release
+    bench.patch("b", {"suspend": True})
+    bench.until_phase("b", "Suspended")
+    assert bench.until_condition("b", "Accepted")["status"] == "True", "it keeps the modes with which it started"
 
 
 def test_the_status_says_where_a_run_resumes_and_what_its_claim_lacks(bench, operator, wait):

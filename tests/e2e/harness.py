@@ -32,7 +32,7 @@ def short_example() -> Manifest:
 
 def with_small_requests(job: Manifest) -> Manifest:
     """The job, changed so that several fit on a node with two cores, and none leaves its claim behind."""
-    job["spec"]["storage"].pop("claimRetentionPolicy", None)
+    job["spec"].setdefault("storage", {})["claimRetentionPolicy"] = "Delete"
     for role in ("rollout", "learner"):
         job["spec"][role]["resources"]["requests"]["cpu"] = "150m"
     return job

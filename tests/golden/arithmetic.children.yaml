@@ -20,6 +20,7 @@ data:
         gvm.rlhflow.dev/derived: allocation.cost allocation.measureVariance algorithm.samplesPerIteration
           algorithm.maxStaleness algorithm.clipLow algorithm.clipHigh learner.warmupSteps
           learner.adamEpsilon learner.gradientCheckpointing reward.acceptThreshold evaluation.metric
+          runPolicy.restartAfterSilenceSeconds
     spec:
       model:
         path: examples/arithmetic/policy
@@ -218,6 +219,7 @@ data:
       runPolicy:
         backoffLimit: 3
         startupDeadlineSeconds: 1800
+        restartAfterSilenceSeconds: 600
         cleanupPolicy: Running
       suspend: false
 ---
@@ -824,7 +826,7 @@ spec:
               message += '; build it again on the current image'
               pathlib.Path(os.environ.get('GVM_TERMINATION_LOG', '/dev/termination-log')).write_text(message)
               sys.exit(message)
-          settings, policy = ['algorithm', 'algorithm.name', 'algorithm.updatesPerIteration', 'allocation', 'allocation.maxSamples', 'allocation.policy', 'allocation.samplesPerPrompt', 'dataset', 'dataset.idField', 'dataset.maxPromptTokens', 'dataset.path', 'evaluation', 'evaluation.datasets', 'evaluation.datasets.idField', 'evaluation.datasets.name', 'evaluation.datasets.path', 'evaluation.datasets.samples', 'evaluation.datasets.temperature', 'learner', 'learner.learningRate', 'model', 'model.dtype', 'model.path', 'reward', 'reward.acceptThreshold', 'reward.pattern', 'reward.type', 'rollout', 'rollout.maxResponseTokens'], 'gvm'
+          settings, policy = ['algorithm', 'algorithm.name', 'algorithm.updatesPerIteration', 'allocation', 'allocation.maxSamples', 'allocation.policy', 'allocation.samplesPerPrompt', 'dataset', 'dataset.idField', 'dataset.maxPromptTokens', 'dataset.path', 'evaluation', 'evaluation.datasets', 'evaluation.datasets.idField', 'evaluation.datasets.name', 'evaluation.datasets.path', 'evaluation.datasets.samples', 'evaluation.datasets.split', 'evaluation.datasets.temperature', 'learner', 'learner.learningRate', 'model', 'model.dtype', 'model.path', 'reward', 'reward.acceptThreshold', 'reward.pattern', 'reward.type', 'rollout', 'rollout.maxResponseTokens'], 'gvm'
           from gvm_api.spec import JobSpec
           def fields(kind):
               named = {field.alias: field.annotation for field in getattr(kind, 'model_fields', {}).values()}

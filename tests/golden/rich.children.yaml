@@ -21,7 +21,7 @@ data:
           algorithm.samplesPerIteration algorithm.promptsPerIteration algorithm.updatesPerIteration
           algorithm.maxStaleness algorithm.clipLow algorithm.clipHigh learner.learningRate
           learner.warmupSteps learner.adamEpsilon learner.gradientCheckpointing learner.microBatchTokens
-          reward.acceptThreshold evaluation.metric
+          reward.acceptThreshold evaluation.metric storage.accessModes runPolicy.restartAfterSilenceSeconds
     spec:
       model:
         path: Qwen/Qwen2.5-Math-7B
@@ -282,7 +282,7 @@ data:
         size: 100Gi
         accessModes:
         - ReadWriteMany
-        claimRetentionPolicy: Delete
+        claimRetentionPolicy: Retain
         volume: {}
         checkpointEveryIterations: 5
         keepLast: 2
@@ -291,6 +291,7 @@ data:
       runPolicy:
         backoffLimit: 5
         startupDeadlineSeconds: 1800
+        restartAfterSilenceSeconds: 600
         cleanupPolicy: Running
       suspend: false
 ---

@@ -80,8 +80,6 @@ def _same(job: Schema, path: str) -> str:
 def _equal(job: Schema, path: str, *parents: str) -> str:
     name = path.rpartition(".")[2]
     new, old = (f"{parent}.{'__function__' if name == 'function' else name}" for parent in parents)
-    if path == "spec.storage.accessModes":  # the chart removes its default if there are jobDefaults.accessModes
-        return " == ".join(f"(has({modes}) ? {modes} : ['ReadWriteMany'])" for modes in (new, old))
     same = f"{new} == {old}"
     if path.removeprefix("spec.") in DERIVED:  # unset, it keeps its recorded value, which only the operator knows
         return f"!has({new}) || !has({old}) || {same}"

@@ -2555,9 +2555,7 @@ spec:
                 description: Where checkpoints, samples and metrics are kept.
                 default:
                   size: 100Gi
-                  accessModes:
-                  - ReadWriteMany
-                  claimRetentionPolicy: Delete
+                  claimRetentionPolicy: Retain
                   volume: {}
                   checkpointEveryIterations: 5
                   keepLast: 2
@@ -2570,8 +2568,8 @@ spec:
                     maxLength: 253
                   size:
                     type: string
-                    description: Size of the created claim. A checkpoint takes about 14 bytes per parameter, 106 GB for a 7B model, and with the defaults up to four exist at the same time. `gvm plan` calculates
-                      this.
+                    description: Size of the created claim. A checkpoint takes about 14 bytes per parameter, and with the defaults up to five exist at once. `gvm plan` calculates this, and the learner refuses
+                      a smaller volume.
                     pattern: ^\+?([0-9]+\.?[0-9]*|\.[0-9]+)([eE][-+]?[0-9]+|[KMGTPE]i|[numkMGTPE])?$
                     maxLength: 32
                     default: 100Gi
@@ -2581,12 +2579,10 @@ spec:
                     maxLength: 253
                   accessModes:
                     type: array
-                    description: Access modes of the claim. With ReadWriteOnce alone, allocator and learner run on the same node. Set it for an existing claim too. ReadWriteOncePod is read as ReadWriteOnce.
-                      The chart's jobDefaults can change the default.
+                    description: 'Access modes of the claim. Unset: the chart''s jobDefaults; else ReadWriteMany if the learner has several nodes or servers with GPUs mount it, or ReadWriteOnce. ReadWriteOncePod
+                      is read as ReadWriteOnce.'
                     minItems: 1
                     maxItems: 3
-                    default:
-                    - ReadWriteMany
                     items:
                       type: string
                       enum:
@@ -2596,12 +2592,11 @@ spec:
                     x-kubernetes-list-type: atomic
                   claimRetentionPolicy:
                     type: string
-                    description: 'What happens to the created claim when the job is deleted. Delete: it is deleted, with all checkpoints. Retain: it stays until you delete it. Can be set to Retain at any
-                      time, also after the job has ended.'
+                    description: 'Retain: the created claim outlives the job. Delete: it is deleted with the job, with all checkpoints. Once the claim exists, only a change to Retain has an effect.'
                     enum:
                     - Delete
                     - Retain
-                    default: Delete
+                    default: Retain
                   volume:
                     type: object
                     description: 'A volume to use instead of a claim, e.g. {hostPath: {path: /data}}. The pods must be able to share it.'
@@ -2688,13 +2683,12 @@ spec:
                     maximum: 1000000000
                   restartAfterSilenceSeconds:
                     type: integer
-                    description: 'Seconds without any report after which a frozen learner is restarted, which counts towards backoffLimit. A slow iteration or an outage is no silence, so 600 suits most
-                      jobs. Unset: it is only reported as Silent.'
+                    description: 'Seconds without any report after which a frozen learner is restarted, which counts towards backoffLimit. A slow iteration or an outage is no silence. Unset: 600.'
                     minimum: 120
                     maximum: 1000000000
                   ttlSecondsAfterFinished:
                     type: integer
-                    description: 'Seconds from the end of the job until it is deleted, along with its created claim unless claimRetentionPolicy is Retain. Unset: it is kept.'
+                    description: 'Seconds from the end of the job until it is deleted. Unset: it is kept.'
                     minimum: 0
                   cleanupPolicy:
                     type: string
@@ -3629,7 +3623,7 @@ spec:
         - rule: '!has(oldSelf.status.startTime)||(has(self.spec.storage.storageClassName)==has(oldSelf.spec.storage.storageClassName)&&(!has(self.spec.storage.storageClassName)||self.spec.storage.storageClassName==oldSelf.spec.storage.storageClassName))'
           message: spec.storage.storageClassName cannot be changed after the job has started; change it back or use another name. To train further, use gvm resume. To start anew, delete the job and its
             claim
-        - rule: '!has(oldSelf.status.startTime)||((has(self.spec.storage.accessModes)?self.spec.storage.accessModes:[''ReadWriteMany''])==(has(oldSelf.spec.storage.accessModes)?oldSelf.spec.storage.accessModes:[''ReadWriteMany'']))'
+        - rule: '!has(oldSelf.status.startTime)||(!has(self.spec.storage.accessModes)||!has(oldSelf.spec.storage.accessModes)||self.spec.storage.accessModes==oldSelf.spec.storage.accessModes)'
           message: spec.storage.accessModes cannot be changed after the job has started; change it back or use another name. To train further, use gvm resume. To start anew, delete the job and its claim
         - rule: '!has(oldSelf.status.startTime)||(self.spec.storage.volume==oldSelf.spec.storage.volume)'
           message: spec.storage.volume cannot be changed after the job has started; change it back or use another name. To train further, use gvm resume. To start anew, delete the job and its claim

@@ -4,12 +4,6 @@
 {{- if .Values.crds.keep }}
 {{- $_ := set $crd.metadata "annotations" (include "gvm-operator.keep" . | fromYaml) }}
 {{- end }}
-{{- if (.Values.jobDefaults).accessModes }}
-{{- /* Otherwise the API server fills in ReadWriteMany, and the operator cannot tell that from a job's own choice. */}}
-{{- $storage := (first $crd.spec.versions).schema.openAPIV3Schema.properties.spec.properties.storage }}
-{{- $_ := unset $storage.default "accessModes" }}
-{{- $_ := unset $storage.properties.accessModes "default" }}
-{{- end }}
 {{- if semverCompare "<1.25.0-0" .Capabilities.KubeVersion.Version }}
 {{- include "gvm-operator.removeRules" $crd.spec }}
 {{- end }}

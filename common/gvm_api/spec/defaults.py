@@ -9,6 +9,7 @@ from collections.abc import Callable, Iterator, Mapping
 from typing import TYPE_CHECKING, Any, Final
 
 from gvm_api.errors import SpecError
+from gvm_api.job_models import SCHEME
 from gvm_api.paths import is_stated, section_at, with_default
 from gvm_api.spec.policies import GROUP
 from gvm_api.spec.training import MAX_PROMPTS
@@ -110,6 +111,16 @@ def _metric(spec: "JobSpec") -> str:
     return "reward" if is_own and (spec.counts_rewards or not spec.algorithm.trains_on_reward) else "accuracy"
 
 
+def _access_modes(spec: "JobSpec") -> tuple[str, ...]:
+    """Every storage class has ReadWriteOnce, but it ties all pods that mount the claim to one node."""
+    servers, path, code = spec.rollout, spec.model.path, spec.code
+    is_uploaded = code is not None and bool(code.volume) and path.startswith(f"{code.path.rstrip('/')}/")
+    is_mounted = any(mount.get("name") == "run" for mount in servers.volume_mounts)
+    read_claim = is_uploaded or is_mounted or path.startswith(SCHEME) or spec.weight_sync.backend == "filesystem"
+    need_own_nodes = servers.resources.num_gpus > 0 and not servers.colocate
+    return ("ReadWriteMany",) if spec.learner.replicas > 1 or (read_claim and need_own_nodes) else ("ReadWriteOnce",)
+
+
 DERIVED: Final[Mapping[str, Callable[["JobSpec"], Any]]] = {
     "allocation.policy": _policy,
     "allocation.cost": lambda spec: spec.allocation.facts.fixed_settings.get("cost", "generated"),
@@ -131,6 +142,8 @@ DERIVED: Final[Mapping[str, Callable[["JobSpec"], Any]]] = {
     "reward.acceptThreshold": _threshold,
     "evaluation.metric": _metric,
     "sft.learningRate": lambda spec: 2e-5 if spec.model.lora is None else 2e-4,
+    "storage.accessModes": _access_modes,
+    "runPolicy.restartAfterSilenceSeconds": lambda _: 600,
 }
 """The default of each such field, by its path below `spec`. A function may read the fields that come before its own.
 

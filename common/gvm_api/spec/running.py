@@ -48,21 +48,21 @@ class StorageSpec(SpecPart):
     """An existing PersistentVolumeClaim to use. Unset: one is created for the job."""
 
     size: Setup[Quantity] = "100Gi"
-    """Size of the created claim. A checkpoint takes about 14 bytes per parameter, 106 GB for a 7B model, and with the
-    defaults up to four exist at the same time. `gvm plan` calculates this."""
+    """Size of the created claim. A checkpoint takes about 14 bytes per parameter, and with the defaults up to five
+    exist at once. `gvm plan` calculates this, and the learner refuses a smaller volume."""
 
     storage_class_name: Setup[Name | None] = None
     """Storage class of the created claim. Unset: the cluster's default."""
 
     access_modes: Setup[tuple[Literal["ReadWriteOnce", "ReadWriteMany"], ...]] = Field(
-        default=("ReadWriteMany",), min_length=1, max_length=2
+        default=("ReadWriteOnce",), min_length=1, max_length=2
     )
-    """Access modes of the claim. With ReadWriteOnce alone, allocator and learner run on the same node. Set it for an
-    existing claim too. ReadWriteOncePod is read as ReadWriteOnce. The chart's jobDefaults can change the default."""
+    """Access modes of the claim. Unset: the chart's jobDefaults; else ReadWriteMany if the learner has several nodes or
+    servers with GPUs mount it, or ReadWriteOnce. ReadWriteOncePod is read as ReadWriteOnce."""
 
-    claim_retention_policy: Nothing[Literal["Delete", "Retain"]] = "Delete"
-    """What happens to the created claim when the job is deleted. Delete: it is deleted, with all checkpoints. Retain:
-    it stays until you delete it. Can be set to Retain at any time, also after the job has ended."""
+    claim_retention_policy: Nothing[Literal["Delete", "Retain"]] = "Retain"
+    """Retain: the created claim outlives the job. Delete: it is deleted with the job, with all checkpoints. Once the
+    claim exists, only a change to Retain has an effect."""
 
     volume: Setup[dict[str, KubernetesObject]] = Field(default={}, max_length=1)
     """A volume to use instead of a claim, e.g. {hostPath: {path: /data}}. The pods must be able to share it."""
@@ -112,11 +112,10 @@ class RunPolicySpec(SpecPart):
 
     restart_after_silence_seconds: Annotated[int, Field(ge=SILENCE_SECONDS, le=MAX_SECONDS)] | None = UNSET
     """Seconds without any report after which a frozen learner is restarted, which counts towards backoffLimit. A slow
-    iteration or an outage is no silence, so 600 suits most jobs. Unset: it is only reported as Silent."""
+    iteration or an outage is no silence. Unset: 600."""
 
     ttl_seconds_after_finished: Annotated[int, Field(ge=0, le=MAX_SECONDS)] | None = None
-    """Seconds from the end of the job until it is deleted, along with its created claim unless claimRetentionPolicy is
-    Retain. Unset: it is kept."""
+    """Seconds from the end of the job until it is deleted. Unset: it is kept."""
 
     cleanup_policy: Literal["Running", "All", "None"] = "Running"
     """What to delete when the job ends. Running: everything still running. All: everything except the claim. None: only

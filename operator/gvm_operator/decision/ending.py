@@ -22,7 +22,7 @@ def after_the_end(observed: Observed, job: GVMTrainingJob | None) -> ReconcileRe
         return ReconcileResult(status=job_status.with_pod_counts(observed))
     expires_at = _expiry(observed, job)
     if expires_at is not None and expires_at <= observed.now:
-        if retention.is_pending(observed, job):
+        if retention.is_pending(observed):
             return ReconcileResult(status=observed.status, requeue_at=observed.now + SETTLE)
         return ReconcileResult(actions=(DeleteJob(uid=observed.job["metadata"]["uid"]),), status=observed.status)
     keeps_servers = job.spec.run_policy.cleanup_policy == "None"

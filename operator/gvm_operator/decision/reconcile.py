@@ -71,7 +71,8 @@ def desired(observed: Observed, *, operator: Operator, token: str) -> ReconcileR
     status = with_health(observed, decision.status)
     if job is not None and job.spec.suspend and not status.allocator_image:  # `gvm upload` asks for it in this way
         status = job_status.with_images(status, job, operator.images)
-    retaining = retention.owner_update(observed, job, operator) if job is not None else []
+    status = status.model_copy(update={"claim_retention": retention.in_effect(observed)})
+    retaining = retention.owner_update(observed, job, operator)
     releasing = server_release.actions(observed, job, decision.actions) if job is not None else []
     removals, next_removal = nodes.removals(observed, operator.lost_node_seconds)
     actions = (*retaining, *adoption.adoptions(observed), *removals, *releasing, *decision.actions)

@@ -31,6 +31,28 @@ def accepted(cluster):
     return cluster.condition("Accepted")["message"]
 
 
+FILES = {"backend": "filesystem"}
+
+
+@pytest.mark.parametrize(
+    ("spec", "default", "expected"),
+    [
+        ({}, (), ONCE),
+        ({"rollout": SERVERS | {"replicas": 4}, "learner": SERVERS}, (), ONCE),
+        ({"weightSync": FILES}, (), ONCE),
+        ({"weightSync": FILES, "rollout": SERVERS, "learner": SERVERS}, (), MANY),
+        ({"learner": TWO_NODES, "rollout": SERVERS}, (), MANY),
+        ({}, (MANY,), MANY),
+        ({"storage": {"accessModes": [ONCE]}}, (MANY,), ONCE),
+    ],
+)
+def test_a_claim_is_only_shared_between_nodes_if_the_job_needs_that(cluster, operator, spec, default, expected):
+    with_default(operator, access_modes=default)
+    start(cluster, operator, new_job, **spec)
+    assert cluster.get("PersistentVolumeClaim", "default", "a-run")["spec"]["accessModes"] == [expected]
+    assert ("one node" in accepted(cluster), cluster.condition("Accepted")["status"]) == (False, "True")
+
+
 def test_a_default_that_ties_gpu_pods_to_one_node_is_named_and_so_is_a_late_override(cluster, operator):
     with_default(operator, access_modes=(ONCE,))
     start(cluster, operator, new_job, until="Starting", learner=TWO_NODES, rollout=SERVERS)
@@ -90,7 +112,7 @@ def test_servers_are_free_if_the_uploaded_model_is_on_a_shared_claim(cluster, op
     assert tied(cluster) == ["allocator", "learner"]
 
 
-@pytest.mark.parametrize("changed", [{"node_selector": {"pool": "new"}}, {"access_modes": (ONCE,)}])
+@pytest.mark.parametrize("changed", [{"node_selector": {"pool": "new"}}, {"access_modes": (MANY,)}])
 def test_a_healthy_job_that_is_loading_is_not_told_to_restart_for_new_defaults(cluster, operator, changed):
     cluster.stuck["rollout"] = {"phase": "Running"}
     start(cluster, operator, new_job, until="Starting")

@@ -26,7 +26,7 @@ def test_new_job_creates_its_children_in_dependency_order(cluster, operator, mak
 
 
 def test_every_child_is_owned_by_the_job_and_goes_with_it(cluster, operator, make_job) -> None:
-    cluster.apply(make_job())
+    cluster.apply(make_job(storage={"claimRetentionPolicy": "Delete"}))
     uid = cluster.job()["metadata"]["uid"]
     for action in operator.refresh().look().actions:
         (owner,) = action.manifest["metadata"]["ownerReferences"]
@@ -46,11 +46,11 @@ def test_every_child_is_owned_by_the_job_and_goes_with_it(cluster, operator, mak
 def test_retained_claim_outlives_its_job_and_is_reused_by_the_next_of_the_same_name(
     cluster, operator, make_job
 ) -> None:
-    start(cluster, operator, make_job, storage={"claimRetentionPolicy": "Retain"})
+    start(cluster, operator, make_job)
     cluster.delete("GVMTrainingJob", "default", "a")
     cluster.step(2)
     assert [*cluster.objects] == [("PersistentVolumeClaim", "default", "a-run")]
-    cluster.apply(make_job(storage={"claimRetentionPolicy": "Retain"}))
+    cluster.apply(make_job())
     assert "Create PersistentVolumeClaim a-run" not in told(operator.refresh().look())
     assert cluster.names("Job") == ["a-learner-0"]
 

@@ -54,7 +54,7 @@ def test_a_finished_job_is_deleted_when_its_time_to_live_is_over(cluster, operat
     uid = cluster.job()["metadata"]["uid"]
     assert operator.refresh().look().actions == (DeleteJob(uid=uid),)
     cluster.step(2)
-    assert cluster.objects == {}
+    assert [*cluster.objects] == [("PersistentVolumeClaim", "default", "a-run")]
 
 
 def test_zero_ttl_deletes_the_job_as_soon_as_it_finishes(cluster, operator, make_job) -> None:

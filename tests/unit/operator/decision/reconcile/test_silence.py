@@ -1,4 +1,4 @@
-"""A learner that stops reporting: not ready, in the operator's metrics, and restarted if the job asks for it."""
+"""A learner that stops reporting: not ready, in the operator's metrics, and restarted after a while."""
 
 from dataclasses import replace
 from datetime import timedelta
@@ -24,7 +24,7 @@ def metric(operator):
 def test_a_silent_learner_is_not_ready_until_it_reports_again(cluster, operator, make_job):
     start(cluster, operator, make_job)
     freeze(cluster, operator)
-    cluster.wait(10**5)
+    cluster.wait(470)
     operator.run(2)
     ready = cluster.condition("Ready")
     assert (ready["status"], ready["reason"], metric(operator)) == ("False", "Silent", 1)
@@ -35,7 +35,7 @@ def test_a_silent_learner_is_not_ready_until_it_reports_again(cluster, operator,
 
 def test_a_learner_that_stays_silent_restarts_on_another_node_until_the_limit(cluster, operator, make_job):
     cluster.nodes = ["n1", "n2"]
-    start(cluster, operator, make_job, runPolicy={"restartAfterSilenceSeconds": 600, "backoffLimit": 1})
+    start(cluster, operator, make_job, runPolicy={"backoffLimit": 1})
     assert freeze(cluster, operator).requeue_at == cluster.now + timedelta(seconds=480)
     cluster.wait(479)
     assert operator.refresh().look().actions == ()
