@@ -74,6 +74,25 @@ def test_a_webhook_is_no_upgrade_and_never_keeps_the_allocator_from_following_th
     assert cluster.log.count("patch Deployment a-rollout") == is_upgraded
 
 
+def test_servers_without_the_token_stay_until_a_learner_that_sends_it_starts(
+    cluster, operator, make_operator, make_job
+) -> None:
+    def server() -> Any:
+        return cluster.get("Deployment", "default", "a-rollout")["spec"]["template"]["spec"]["containers"][0]
+
+    start(cluster, operator, make_job)
+    earlier = server() | {"env": [entry for entry in server()["env"] if entry["name"] != "GVM_ALLOCATOR_TOKEN"]}
+    cluster.patch("Deployment", "default", "a-rollout", {"spec": {"template": {"spec": {"containers": [earlier]}}}})
+    new = make_operator(cluster, images=Images(rollout="rollout:2", allocator="allocator:2", learner="learner:2"))
+    new.progress = operator.progress
+    new.run(3)
+    assert server() == earlier
+    fail_gang(cluster, new)
+    cluster.wait(10)
+    new.run(3)
+    assert "GVM_ALLOCATOR_TOKEN" in [entry["name"] for entry in server()["env"]]
+
+
 def images(cluster: Any) -> dict[str, str]:
     """The images of Deployments and Jobs by name."""
     workloads = [*cluster.list("Deployment").items, *cluster.list("Job").items]
