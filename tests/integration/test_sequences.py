@@ -57,6 +57,32 @@ def test_a_random_sequence_gives_the_named_model_and_held_out_rows_or_is_refused
     assert machine.counts["exports checked"]
 
 
+@pytest.fixture
+def publish(data_hub, tmp_path):
+    def push_and_lose_the_cache(file):
+        (folder := tmp_path / f"commit-{len(data_hub.commits)}").mkdir()
+        shutil.copy(file, folder / "train.jsonl")
+        data_hub.publish(folder)
+        shutil.rmtree(tmp_path / "cache", ignore_errors=True)
+
+    return push_and_lose_the_cache
+
+
+def test_a_run_is_restarted_and_evaluated_on_its_own_rows_after_a_push_to_the_hub(tmp_path, publish):
+    machine = Machine(1, tmp_path, publish)
+    machine.take([machine.run, machine.append_rows, machine.extend, machine.evaluate])
+    assert machine.counts["evaluations checked"]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("seed", range(3, 6))
+def test_a_random_sequence_does_not_notice_new_commits_of_its_data(seed, tmp_path, publish):
+    machine = Machine(seed, tmp_path, publish)
+    machine.play(6)
+    machine.take([machine.append_rows, machine.extend])
+    assert machine.counts["exports checked"]
+
+
 @pytest.mark.slow
 @pytest.mark.parametrize(
     ("function", "fault", "steps", "violation"),

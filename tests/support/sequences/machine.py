@@ -38,9 +38,12 @@ class Run:
 
 
 class Machine:
-    """One seeded sequence in an empty folder. A violation raises AssertionError."""
+    """One seeded sequence in an empty folder. A violation raises AssertionError.
 
-    def __init__(self, seed: int, root: Path) -> None:
+    With `publish`, the data is on the hub as org/model. It makes a commit of a file, which no run may notice later.
+    """
+
+    def __init__(self, seed: int, root: Path, publish: Callable[[Path], None] | None = None) -> None:
         self._random, self._root, self._folder = random.Random(seed), root, root / "project"
         self._lora = ("adapter", None, "merged")[seed % 3]
         self._base, self._num_rows = 0, project.NUM_ROWS
@@ -48,7 +51,11 @@ class Machine:
         self.steps: list[str] = []
         self.counts = Counter[str]()
         lora = {"model.lora": {"rank": 2, "alpha": 4, "export": self._lora}}
-        project.write_project(self._folder, lora if self._lora else {})
+        on_hub = {"dataset.path": "org/model", "evaluation.datasets": [project.HELD_OUT | {"path": "org/model"}]}
+        project.write_project(self._folder, (lora if self._lora else {}) | (on_hub if publish else {}))
+        self._publish = publish
+        if publish:
+            publish(self._folder / "sums.jsonl")
 
     def play(self, num_steps: int) -> None:
         """Start a run, and take further steps at random."""
@@ -88,7 +95,8 @@ class Machine:
         longer = [f"--set=algorithm.maxIterations={length}"] if run.has_finished else []
         saved = self._saved_files()
         outcome = self._from_outside("resume", *longer, kill_at=kill_at)
-        causes = {_OTHER_BASE: self._lora and run.base != self._base, _OTHER_ROWS: run.num_rows != self._num_rows}
+        has_other_rows = run.num_rows != self._num_rows and not self._publish
+        causes = {_OTHER_BASE: self._lora and run.base != self._base, _OTHER_ROWS: has_other_rows}
         if start and self._is_refused(outcome, causes):
             assert self._saved_files() == saved, "a refusal has changed the run"
             return
@@ -108,6 +116,8 @@ class Machine:
         """With more rows, holdOut would choose others."""
         first, self._num_rows = self._num_rows, self._num_rows + self._random.randint(1, 9)
         project.append_rows(self._folder / "sums.jsonl", range(first, self._num_rows))
+        if self._publish:
+            self._publish(self._folder / "sums.jsonl")
 
     def change_base(self) -> None:
         """Replace the weights under the same path. Doing it again restores them."""

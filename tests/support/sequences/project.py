@@ -18,6 +18,7 @@ from gvm_api import yaml_format
 from gvm_api.spec import API_VERSION, KIND
 
 NUM_ROWS, NUM_HELD_OUT = 18, 6
+HELD_OUT = {"name": "heldout", "path": "sums.jsonl", "holdOut": NUM_HELD_OUT, "temperature": EVALUATION_TEMPERATURE}
 ARITHMETIC = Path(__file__).parents[3] / "examples/arithmetic"
 SOLVING = {
     "model.path": str(ARITHMETIC / "stronger_policy"),
@@ -38,7 +39,6 @@ def write_project(folder: Path, settings: Mapping[str, Any]) -> None:
     """Write job.yaml with these changes, sums.jsonl and the model `base`."""
     write_model(folder / "base", seed=0)
     append_rows(folder / "sums.jsonl", range(NUM_ROWS))
-    held_out = {"name": "heldout", "path": "sums.jsonl", "holdOut": NUM_HELD_OUT, "temperature": EVALUATION_TEMPERATURE}
     spec = {
         "model": {"path": "./base", "dtype": "float32"},
         "dataset": {"path": "sums.jsonl", "maxPromptTokens": 16},
@@ -48,7 +48,7 @@ def write_project(folder: Path, settings: Mapping[str, Any]) -> None:
         "rollout": {"maxResponseTokens": 4},
         "learner": {"learningRate": 0.03, "warmupSteps": 0, "zeroStage": 0},
         "weightSync": {"paritySamples": 1},
-        "evaluation": {"everyIterations": 1, "datasets": [held_out]},
+        "evaluation": {"everyIterations": 1, "datasets": [HELD_OUT]},
         "storage": {"checkpointEveryIterations": 2, "keepLast": 1, "saveSamples": False},
     }
     set_fields(spec, dict(settings))

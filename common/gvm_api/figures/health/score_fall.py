@@ -75,14 +75,15 @@ def is_clearly_worse(score: EvaluationScore, start: EvaluationScore, metric: Met
 
     As in `score_trends`, a lower mean reward does not count while a telling accuracy holds.
     """
-    if metric == "reward" and RARELY_ACCEPTED <= (start.accuracy or 0.0) < _ALWAYS_ACCEPTED:
+    is_telling = score.accuracy is not None and RARELY_ACCEPTED <= (start.accuracy or 0.0) < _ALWAYS_ACCEPTED
+    if metric == "reward" and is_telling:
         return _is_lower(score, start, "reward") and _is_lower(score, start, "accuracy")
     return _is_lower(score, start, metric)
 
 
 def _is_lower(score: EvaluationScore, start: EvaluationScore, metric: Metric) -> bool:
     before, after, errors = start.value(metric), score.value(metric), _standard_errors((start, score), metric)
-    if before is None or after is None or not (errors or (score.num_prompts or 0) >= FEWEST_PROMPTS):
+    if before is None or after is None or (score.num_prompts or 0) < FEWEST_PROMPTS:
         return False
     return before - after > _WORSE * math.hypot(*errors) + score.unjudged_fraction * abs(before)
 
