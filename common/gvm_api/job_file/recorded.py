@@ -21,6 +21,7 @@ UNRECORDED: Mapping[str, object] = {
     "evaluation.metric": "accuracy",
     "learner.warmupSteps": 0,
     "learner.adamEpsilon": 1e-8,
+    "learner.stopOnCollapse": False,
     "runPolicy.restartAfterSilenceSeconds": None,
 }
 """Derived fields that the records of earlier releases may lack, with the values that those runs had."""

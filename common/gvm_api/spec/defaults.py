@@ -141,6 +141,7 @@ DERIVED: Final[Mapping[str, Callable[["JobSpec"], Any]]] = {
     "learner.microBatchTokens": lambda spec: max(16384, spec.longest_sequence),
     "reward.acceptThreshold": _threshold,
     "evaluation.metric": _metric,
+    "learner.stopOnCollapse": lambda _: True,
     "sft.learningRate": lambda spec: 2e-5 if spec.model.lora is None else 2e-4,
     "storage.accessModes": _access_modes,
     "runPolicy.restartAfterSilenceSeconds": lambda _: 600,

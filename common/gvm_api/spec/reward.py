@@ -194,16 +194,15 @@ class RewardSpec(Judge):
     its own if that is negative. Set it if the reward takes the last number, which may be correct by luck."""
 
     failure_reward: Learning[Annotated[float, Field(ge=-1e6, le=1e6)] | None] = UNSET
-    """The whole reward of a response that makes the reward or the environment fail or time out, twice, while they work
-    for others. It counts as rejected. Outages never count. Unset: it is not judged, and so never penalised."""
+    """The whole reward of a response that makes the reward or the environment fail or time out, while they work for
+    others to its prompt. It counts as rejected. Outages never count. Unset: 0, or less if wrong answers get less."""
 
     accept_threshold: Learning[float | None] = UNSET
     """The lowest reward of a correct response; with `parts`, that of `acceptBy`, before its weight. Unset: 1 is
     correct, as long as all rewards are 0 or 1. Otherwise there is no accuracy, and raft, raftpp and passAt refuse."""
 
     timeout_seconds: Limits[Seconds] = 5.0
-    """Seconds allowed for judging one response, or for one request to a service. After that the response counts as a
-    timeout, not as a wrong answer, unless failureReward is set."""
+    """Seconds allowed for judging one response, or for one request to a service. See failureReward."""
 
     workers: Pods[Positive] = 2
     """Number of processes that judge responses, for each part. Raise it if the metric gvm_queue_depth shows a growing

@@ -90,7 +90,7 @@ class GoodModels:
     @property
     def ends_run(self) -> bool:
         """Whether `learner.stopOnCollapse` allows no further iteration."""
-        return bool(self._spec.learner.stop_on_collapse) and self.collapse is not None
+        return self._spec.learner.stop_on_collapse and self.collapse is not None
 
     @property
     def excludes_later_models(self) -> bool:
