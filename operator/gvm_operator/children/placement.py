@@ -124,8 +124,10 @@ def prefer_node_of(spec: Manifest, job_name: str) -> None:
 
 def _add_pod_affinity(spec: Manifest, kind: str, term: Manifest) -> None:
     affinity = spec.get("affinity") or {}
-    pod_affinity = affinity.get("podAffinity") or {}
-    spec["affinity"] = {**affinity, "podAffinity": {**pod_affinity, kind: [*(pod_affinity.get(kind) or ()), term]}}
+    pod_affinity = affinity.get("podAffinity") or {} if isinstance(affinity, dict) else None
+    terms = pod_affinity.get(kind) or () if isinstance(pod_affinity, dict) else None
+    if pod_affinity is not None and isinstance(terms, list | tuple):  # other shapes are for the API server to refuse
+        spec["affinity"] = {**affinity, "podAffinity": {**pod_affinity, kind: [*terms, term]}}
 
 
 def tolerate_learner_nodes(job: GVMTrainingJob, spec: Manifest) -> None:

@@ -49,8 +49,8 @@ def test_a_minimal_job_takes_the_documented_defaults() -> None:
     assert (spec.dataset.max_prompt_tokens, spec.rollout.max_response_tokens) == (1024, 3072)
     assert spec.learner.micro_batch_tokens >= 1024 + 3072
     assert spec.run_policy.backoff_limit == 3
-    assert spec.storage.access_modes == ("ReadWriteMany",)
-    assert spec.storage.claim_retention_policy == "Delete"
+    assert spec.storage.access_modes == ("ReadWriteOnce",)
+    assert spec.storage.claim_retention_policy == "Retain"
     assert (spec.rollout.max_unavailable, spec.rollout.image_pull_secrets) == (None, ())
     assert validate_job(MINIMAL).metadata.namespace == "default"
 

@@ -386,8 +386,8 @@ def test_pods_that_share_a_claim_for_one_node_are_scheduled_where_the_learner_is
         }
         return {role: term["labelSelector"]["matchExpressions"][0]["values"] for role, term in terms.items()}
 
-    assert neighbours({}) == {}
-    assert neighbours({"existingClaim": "mine"}) == {}
+    assert neighbours({}) == {"allocator": ["learner"], "learner": ["learner", "allocator"]}
+    assert neighbours({"accessModes": ["ReadWriteMany"], "existingClaim": "mine"}) == {}
     shared = {"accessModes": ["ReadWriteOnce"], "existingClaim": "mine"}
     assert neighbours(shared) == {"allocator": ["learner"], "learner": ["learner", "allocator"]}
     assert neighbours(shared, weightSync={"backend": "filesystem"})["rollout"] == ["learner"]

@@ -226,7 +226,7 @@ def test_the_servers_that_are_ready_are_counted(make_job, make_pod) -> None:
         "failed": 1,
         "summary": "1/3",
     }
-    ready = live(make_job, up, rollout={"replicas": 1})
+    ready = live(make_job, up, rollout={"replicas": 1}, storage={"accessModes": ["ReadWriteMany"]})
     assert condition(ready, "RolloutReady") == ("True", "Ready", "1/1 pods are ready")
     assert condition(ready, "AllocatorReady") == ("False", "Starting", "0/1 pods are ready")
 
@@ -256,7 +256,7 @@ def test_a_learner_that_stops_reporting_is_called_silent(make_job, team) -> None
     silent = live(make_job, *team, progress=WORKING.model_copy(update={"silent_since": NOW.timestamp()}), now=LATER)
     learner_running = condition(silent, "LearnerRunning")
     assert learner_running[:2] == ("True", "Silent")
-    assert learner_running[2].startswith("has not reported since 2026-03-02T12:00:00Z; if it hangs, delete its Job")
+    assert learner_running[2].startswith("has not reported since 2026-03-02T12:00:00Z; after 600 s it restarts")
     assert (silent.phase, silent.message) == ("Running", learner_running[2])
 
 

@@ -397,7 +397,9 @@ def test_annotations_become_the_topology_request_of_their_role(kueue, queue, ann
 
 def test_pods_with_assigned_nodes_wait_until_kueue_releases_them(cluster, operator, kueue, queue) -> None:
     in_group = {"required_topology": "rack", "group_name": "g"}
-    queue(learner=annotated(1, **in_group), rollout=annotated(4, **in_group))
+    queue(
+        learner=annotated(1, **in_group), rollout=annotated(4, **in_group), storage={"accessModes": ["ReadWriteMany"]}
+    )
     kueue.admit(with_topology=True)
     run(cluster, operator)
     assert gates(cluster) == {"a-allocator": GATE, "a-rollout": GATE, "a-learner-0": GATE}
@@ -457,7 +459,7 @@ GROUPED = annotated(required_topology="r", group_name="g")
         (
             {"rollout": annotated(3, slice_required_topology="r", slice_size="2")},
             ["rollout"],
-            ["a-allocator", "a-learner-0", "a-rollout"],
+            ["a-learner-0", "a-rollout"],
             "leave 1 of 3 pods",
         ),
     ],

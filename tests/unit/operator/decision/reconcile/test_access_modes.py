@@ -101,7 +101,7 @@ def test_pods_wait_for_a_claim_that_is_created_after_the_job(cluster, operator):
 )
 def test_a_claim_in_the_roles_volumes_counts_too(cluster, operator, modes, roles, expected):
     cluster.add_claim("first-run", *modes)
-    start(cluster, operator, new_job, **dict.fromkeys(roles, MOUNTS))
+    start(cluster, operator, new_job, storage={"accessModes": [MANY]}, **dict.fromkeys(roles, MOUNTS))
     assert tied(cluster) == expected
 
 

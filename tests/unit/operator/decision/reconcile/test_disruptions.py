@@ -43,7 +43,7 @@ def test_an_eviction_is_counted_once_if_the_status_after_it_was_not_written(clus
     evict(cluster, operator)
     cluster.wait(10)
     usual, cluster.fault = cluster.fault, conflict
-    assert told(operator.refresh().look()) == ["Create Job a-learner-1"]
+    assert told(operator.refresh().look()) == ["Patch Deployment a-allocator", "Create Job a-learner-1"]
     cluster.fault = usual
     operator.run(3)
     assert (cluster.status()["restarts"], cluster.status()["disruptions"]) == (1, 1)

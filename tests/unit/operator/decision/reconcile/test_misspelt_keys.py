@@ -54,7 +54,7 @@ def test_a_key_that_is_misspelt_later_never_reaches_the_pods(cluster, operator, 
     cluster.suspend(False)
     operator.run(4)
     assert cluster.condition("Accepted")["reason"] == "InvalidSpec"
-    assert "affinity" not in cluster.get("Job", "default", "a-learner-0")["spec"]["template"]["spec"]
+    assert [*cluster.get("Job", "default", "a-learner-0")["spec"]["template"]["spec"]["affinity"]] == ["podAffinity"]
 
 
 def test_a_finished_job_still_expires(cluster, operator, start_unchecked):

@@ -72,6 +72,7 @@ def test_a_field_that_never_changes(cluster, operator, advice):
     if "back" in advice:
         cluster.edit("learner", learningRate=None)
     else:
+        cluster.delete(*CLAIM)
         create_again(cluster, **cluster.job()["spec"])
     runs(operator)
     is_applied = "learningRate: 0.0025" in cluster.get("ConfigMap", "default", "a-job")["data"]["job.yaml"]
@@ -140,7 +141,7 @@ def test_a_learner_that_hangs(cluster, operator):
     start(cluster, operator, new_job)
     operator.progress = WORKING.model_copy(update={"silent_since": cluster.now.timestamp()})
     cluster.wait(200)
-    says(operator, "delete its Job, and it restarts")
+    says(operator, "after 600 s it restarts")
     (hanging,) = cluster.active_pods("learner")
     cluster.delete("Job", "default", "a-learner-0")
     runs(operator)
@@ -214,7 +215,7 @@ def test_a_job_does_not_expire_while_retaining_its_claim_fails(cluster, operator
         if (verb, kind) == ("patch", CLAIM[0]):
             raise ClusterError(code, "Refused", "not now")
 
-    start(cluster, operator, new_job)
+    start(cluster, operator, new_job, storage={"claimRetentionPolicy": "Delete"})
     operator.progress = DONE
     cluster.end("learner")
     operator.run(3)

@@ -15,7 +15,7 @@ def test_a_gang_that_fails_waits_and_starts_again_under_the_next_number(cluster,
     assert cluster.names("Job") == ["a-learner-0"]
     assert cluster.status()["restarts"] == 0
     cluster.wait(9)
-    assert told(operator.refresh().look()) == ["Create Job a-learner-1"]
+    assert told(operator.refresh().look()) == ["Patch Deployment a-allocator", "Create Job a-learner-1"]
     assert cluster.status()["restarts"] == 1
     operator.run(2)
     assert cluster.status()["phase"] == "Running"
@@ -147,7 +147,7 @@ def test_a_running_job_of_the_gang_that_somebody_deleted_starts_again_when_its_p
     assert cluster.condition("LearnerRunning")["reason"] == "Stopping"
     assert decision.requeue_at == cluster.now + timedelta(seconds=2)
     cluster.step()
-    assert told(operator.refresh().look()) == ["Create Job a-learner-0"]
+    assert told(operator.refresh().look()) == ["Patch Deployment a-allocator", "Create Job a-learner-0"]
 
 
 def test_the_learner_waits_for_pods_of_an_earlier_job_of_the_same_name(cluster, operator, make_job) -> None:
@@ -160,4 +160,4 @@ def test_the_learner_waits_for_pods_of_an_earlier_job_of_the_same_name(cluster, 
     assert "Create Deployment a-rollout" in made
     assert "Create Job a-learner-0" not in made
     cluster.step()
-    assert told(operator.refresh().look()) == ["Create Job a-learner-0"]
+    assert told(operator.refresh().look()) == ["Patch Deployment a-allocator", "Create Job a-learner-0"]

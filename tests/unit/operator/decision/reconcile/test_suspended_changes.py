@@ -50,7 +50,7 @@ def test_training_settings_stay_immutable_while_the_job_is_suspended(cluster, op
 
 @pytest.mark.parametrize("phase", ["Running", "Suspended", "Failed"])
 def test_the_claim_can_be_retained_in_any_phase(cluster, operator, make_job, phase):
-    start(cluster, operator, make_job, runPolicy={"backoffLimit": 0})
+    start(cluster, operator, make_job, runPolicy={"backoffLimit": 0}, storage={"claimRetentionPolicy": "Delete"})
     cluster.suspend(phase == "Suspended")
     if phase == "Failed":
         fail_gang(cluster, operator)
@@ -62,7 +62,7 @@ def test_the_claim_can_be_retained_in_any_phase(cluster, operator, make_job, pha
 
 
 def test_the_claim_is_retained_before_the_time_to_live_ends_the_job(cluster, operator, make_job):
-    start(cluster, operator, make_job, runPolicy={"backoffLimit": 0})
+    start(cluster, operator, make_job, runPolicy={"backoffLimit": 0}, storage={"claimRetentionPolicy": "Delete"})
     fail_gang(cluster, operator)
     cluster.edit("storage", claimRetentionPolicy="Retain")
     cluster.edit("runPolicy", ttlSecondsAfterFinished=0)
