@@ -503,7 +503,7 @@ def test_a_file_that_cannot_be_used_is_one_line() -> None:
         ({"promptField": "promt"}, "spec.dataset.promptField: 'promt' is not a column of "),
         ({"answerField": "solution"}, "spec.dataset.answerField: 'solution' is not a column of "),
         ({"idField": "id"}, "spec.dataset.idField: 'id' is not a column of "),
-        ({}, "spec.algorithm.promptsPerIteration: 1024 is more than the 1 prompt of "),
+        ({}, "spec.algorithm.promptsPerIteration: 256 is more than the 1 prompt of "),
     ],
 )
 def test_a_data_file_that_does_not_fit_is_named_before_anything_starts(
