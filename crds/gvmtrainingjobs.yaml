@@ -317,7 +317,6 @@ spec:
                     type: integer
                     description: 'Longest prompt, in tokens. Longer ones are dropped. Unset: 1024, and losing over 5 % is refused.'
                     minimum: 1
-                    default: 1024
                   shuffle:
                     type: boolean
                     description: Draw prompts in random order, reshuffled every epoch. The order depends only on algorithm.seed.
@@ -596,8 +595,8 @@ spec:
                     default: false
                   failureReward:
                     type: number
-                    description: 'The whole reward of a response that makes the reward or the environment fail or time out, twice, while they work for others. It counts as rejected. Outages never count.
-                      Unset: it is not judged, and so never penalised.'
+                    description: 'The whole reward of a response that makes the reward or the environment fail or time out, while they work for others to its prompt. It counts as rejected. Outages never
+                      count. Unset: 0, or less if wrong answers get less.'
                     minimum: -1000000.0
                     maximum: 1000000.0
                   acceptThreshold:
@@ -606,7 +605,7 @@ spec:
                       no accuracy, and raft, raftpp and passAt refuse.'
                   timeoutSeconds:
                     type: number
-                    description: Seconds allowed for judging one response, or for one request to a service. After that the response counts as a timeout, not as a wrong answer, unless failureReward is set.
+                    description: Seconds allowed for judging one response, or for one request to a service. See failureReward.
                     minimum: 0
                     exclusiveMinimum: true
                     default: 5.0
@@ -1994,8 +1993,8 @@ spec:
                     exclusiveMinimum: true
                   stopOnCollapse:
                     type: boolean
-                    description: 'End the job if its model collapses, and always keep a checkpoint to go back to. With an evaluation set, a fall of the reward only counts once an evaluation confirms it.
-                      The job then succeeds, and its model is the best good one; if there is none, it is Stalled. Unset: it only warns.'
+                    description: End the job if its model collapses. With an evaluation set, a fall of the reward only counts once an evaluation confirms it. Either way, the job's model is the best good
+                      one; if there is none, the job is Stalled.
                   warmupSteps:
                     type: integer
                     description: 'Optimiser steps over which the learning rate rises linearly. Unset: 10 on GPUs, and 0 on CPUs.'
@@ -2401,7 +2400,6 @@ spec:
                 default:
                   everyIterations: 5
                   beforeTraining: true
-                  datasets: []
                 properties:
                   everyIterations:
                     type: integer
@@ -2416,7 +2414,6 @@ spec:
                     type: array
                     description: 'Held-out sets. The first gives the job''s accuracy, and decides which checkpoint is best. Unset: rows of the training set, or of each source. []: no evaluation.'
                     maxItems: 32
-                    default: []
                     items:
                       type: object
                       description: A set whose questions are not trained on. Its prompts are rendered like the training prompts.
@@ -2827,7 +2824,8 @@ spec:
               message: 'algorithm.baseline weighted or token is biased with allocation.policy dapo_filter, which drops samples because of their results; set policy: gvm_auto or uniform, or baseline: group'
             - rule: '!(self.allocation.gradNorm.parameters in [''adapter'']&&!(has(self.model.lora)))'
               message: 'allocation.gradNorm.parameters adapter needs model.lora; add lora: {}, or set parameters: embeddings'
-            - rule: '!(has(self.learner.microBatchTokens)&&double((has(self.learner.microBatchTokens)?self.learner.microBatchTokens:16384)) < double(self.dataset.maxPromptTokens) + double(self.rollout.maxResponseTokens))'
+            - rule: '!(has(self.learner.microBatchTokens)&&double((has(self.learner.microBatchTokens)?self.learner.microBatchTokens:16384)) < double((has(self.dataset.maxPromptTokens)?self.dataset.maxPromptTokens:1024))
+                + double(self.rollout.maxResponseTokens))'
               message: learner.microBatchTokens is less than the longest sequence (dataset.maxPromptTokens + rollout.maxResponseTokens = N); raise it to N
             - rule: '!(self.weightSync.backend in [''nccl'']&&double(self.rollout.resources.limits.filter(k,(k.endsWith(''.com/gpu'')||k.startsWith(''nvidia.com/mig-'')||k in [''nvidia.com/gpu.shared'',''gpu.intel.com/i915'',''gpu.intel.com/xe'',''habana.ai/gaudi'',''volcano.sh/vgpu-number''])&&string(self.rollout.resources.limits[k]).matches(''^[0-9]+$'')).map(k,int(self.rollout.resources.limits[k])).sum()
                 + size(self.rollout.resources.claims)) < 1.0)'
@@ -3538,7 +3536,7 @@ spec:
           message: 'spec.learner.zeroStage cannot be changed while the job runs; set suspend: true first'
         - rule: '!has(oldSelf.status.startTime)||(!has(self.spec.learner.learningRate)||!has(oldSelf.spec.learner.learningRate)||self.spec.learner.learningRate==oldSelf.spec.learner.learningRate)'
           message: spec.learner.learningRate cannot be changed after the job has started; change it back or use another name
-        - rule: '!has(oldSelf.status.startTime)||(has(self.spec.learner.stopOnCollapse)==has(oldSelf.spec.learner.stopOnCollapse)&&(!has(self.spec.learner.stopOnCollapse)||self.spec.learner.stopOnCollapse==oldSelf.spec.learner.stopOnCollapse))'
+        - rule: '!has(oldSelf.status.startTime)||(!has(self.spec.learner.stopOnCollapse)||!has(oldSelf.spec.learner.stopOnCollapse)||self.spec.learner.stopOnCollapse==oldSelf.spec.learner.stopOnCollapse)'
           message: spec.learner.stopOnCollapse cannot be changed after the job has started; change it back or use another name. To train further, use gvm resume. To start anew, delete the job and its claim
         - rule: '!has(oldSelf.status.startTime)||(!has(self.spec.learner.warmupSteps)||!has(oldSelf.spec.learner.warmupSteps)||self.spec.learner.warmupSteps==oldSelf.spec.learner.warmupSteps)'
           message: spec.learner.warmupSteps cannot be changed after the job has started; change it back or use another name
@@ -3644,5 +3642,5 @@ spec:
           message: spec.managedBy cannot be changed after the job has started; change it back or use another name. To train further, use gvm resume. To start anew, delete the job and its claim
         - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||!self.spec.rollout.colocate||self.spec.rollout.replicas==oldSelf.spec.rollout.replicas)'
           message: 'spec.rollout.replicas with colocate cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status.startTime)||(self.spec.evaluation.datasets.map(d,d.name)==oldSelf.spec.evaluation.datasets.map(d,d.name))'
+        - rule: '!has(oldSelf.status.startTime)||(!has(self.spec.evaluation.datasets)||!has(oldSelf.spec.evaluation.datasets)||self.spec.evaluation.datasets.map(d,d.name)==oldSelf.spec.evaluation.datasets.map(d,d.name))'
           message: spec.evaluation.datasets cannot be changed after the job has started; change it back or use another name

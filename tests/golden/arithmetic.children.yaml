@@ -20,7 +20,7 @@ data:
         gvm.rlhflow.dev/derived: allocation.cost allocation.measureVariance algorithm.samplesPerIteration
           algorithm.maxStaleness algorithm.clipLow algorithm.clipHigh learner.warmupSteps
           learner.adamEpsilon learner.gradientCheckpointing reward.acceptThreshold evaluation.metric
-          runPolicy.restartAfterSilenceSeconds
+          learner.stopOnCollapse runPolicy.restartAfterSilenceSeconds
     spec:
       model:
         path: examples/arithmetic/policy
@@ -152,6 +152,7 @@ data:
         processesPerNode: 1
         zeroStage: 2
         learningRate: 0.0002
+        stopOnCollapse: true
         warmupSteps: 0
         learningRateSchedule: constant
         weightDecay: 0.01

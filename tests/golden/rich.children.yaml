@@ -17,11 +17,12 @@ data:
       name: math-7b
       namespace: research
       annotations:
-        gvm.rlhflow.dev/derived: allocation.cost allocation.measureVariance algorithm.baseline
-          algorithm.samplesPerIteration algorithm.promptsPerIteration algorithm.updatesPerIteration
-          algorithm.maxStaleness algorithm.clipLow algorithm.clipHigh learner.learningRate
-          learner.warmupSteps learner.adamEpsilon learner.gradientCheckpointing learner.microBatchTokens
-          reward.acceptThreshold evaluation.metric storage.accessModes runPolicy.restartAfterSilenceSeconds
+        gvm.rlhflow.dev/derived: dataset.maxPromptTokens allocation.cost allocation.measureVariance
+          algorithm.baseline algorithm.samplesPerIteration algorithm.promptsPerIteration
+          algorithm.updatesPerIteration algorithm.maxStaleness algorithm.clipLow algorithm.clipHigh
+          learner.learningRate learner.warmupSteps learner.adamEpsilon learner.gradientCheckpointing
+          learner.microBatchTokens reward.acceptThreshold evaluation.metric learner.stopOnCollapse
+          storage.accessModes runPolicy.restartAfterSilenceSeconds
     spec:
       model:
         path: Qwen/Qwen2.5-Math-7B
@@ -224,6 +225,7 @@ data:
         processesPerNode: 8
         zeroStage: 3
         learningRate: 1.0e-06
+        stopOnCollapse: true
         warmupSteps: 10
         learningRateSchedule: constant
         weightDecay: 0.01

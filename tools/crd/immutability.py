@@ -54,8 +54,9 @@ def rules(job: Schema) -> Iterator[Validation]:
     servers = "spec.rollout.replicas"
     yield _while_running(f"!self.spec.rollout.colocate || {_same(job, servers)}", f"{servers} with colocate")
     # Lists identified by name are compared without their order, but the first data set has a special role.
-    order = ".spec.evaluation.datasets.map(d, d.name)"
-    yield _after_the_start(f"self{order} == oldSelf{order}", "spec.evaluation.datasets", changes.START_ANEW)
+    new, old = (f"{root}.spec.evaluation.datasets" for root in ("self", "oldSelf"))
+    same_order = f"!has({new}) || !has({old}) || {new}.map(d, d.name) == {old}.map(d, d.name)"
+    yield _after_the_start(same_order, "spec.evaluation.datasets", changes.START_ANEW)
 
 
 def _coarsest(effects: dict[str, Affects]) -> dict[str, Affects]:

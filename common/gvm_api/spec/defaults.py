@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Any, Final
 from gvm_api.errors import SpecError
 from gvm_api.job_models import SCHEME
 from gvm_api.paths import is_stated, section_at, with_default
+from gvm_api.spec.data import EvaluationDataset
 from gvm_api.spec.policies import GROUP
 from gvm_api.spec.training import MAX_PROMPTS
 
@@ -121,7 +122,15 @@ def _access_modes(spec: "JobSpec") -> tuple[str, ...]:
     return ("ReadWriteMany",) if spec.learner.replicas > 1 or (read_claim and need_own_nodes) else ("ReadWriteOnce",)
 
 
+def _evaluation_sets(spec: "JobSpec") -> tuple[EvaluationDataset, ...]:
+    """Rows of the training set, or of each source. The learner decides how many, because it sees the data."""
+    sources = sorted(spec.dataset.sources, key=lambda source: -source.weight)  # the first chooses the best model
+    return tuple(EvaluationDataset(name=name) for name in [source.name for source in sources] or ["heldout"])
+
+
 DERIVED: Final[Mapping[str, Callable[["JobSpec"], Any]]] = {
+    "dataset.maxPromptTokens": lambda spec: spec.dataset.max_prompt_tokens,  # `prompt_limit` checks it, if unset
+    "evaluation.datasets": _evaluation_sets,
     "allocation.policy": _policy,
     "allocation.cost": lambda spec: spec.allocation.facts.fixed_settings.get("cost", "generated"),
     "allocation.measureVariance": lambda spec: spec.allocation.facts.fixed_settings.get("measure_variance", True),
