@@ -456,7 +456,7 @@ spec:
         summary: A learner has stopped reporting.
         description: >-
           The learner of {{ $labels.namespace }}/{{ $labels.job }} has not reported for five minutes, although its pods run and hold their GPUs.
-          Delete its Job to restart it, or set runPolicy.restartAfterSilenceSeconds.
+          Delete its pods to restart it, or wait for runPolicy.restartAfterSilenceSeconds.
     - alert: GVMJobStalled
       # A first iteration has nothing to be compared with.
       expr: |-

@@ -66,9 +66,10 @@ def export_to_claim(name: str, namespace: str | None, target: ClaimFolder, optio
             raise ValueError(f"{name}: has not written anything; {files.state}; {files.see_status}")
         job = files.job if files.is_deleted else reader_pod.with_defaults_of(name, files.job, kubectl)
         images = _images(job, files.owner, kubectl)
-        if target.claim == names.run_claim(name) and job.spec.storage.claim_retention_policy != "Retain":
+        existing = kubectl.get("persistentvolumeclaims", target.claim)
+        if existing and target.claim == names.run_claim(name) and existing["metadata"].get("ownerReferences"):
             warn([f"claim {target.claim} is deleted with its job; export to another claim to keep the model"])
-        if kubectl.get("persistentvolumeclaims", target.claim) is None:
+        if existing is None:
             kubectl.create(claim := _claim_like_the_run(job, target.claim, kubectl))
             size = claim["spec"]["resources"]["requests"]["storage"]
             sys.stderr.write(f"gvm: created claim {target.claim} of {size}, which stays until you delete it\n")
