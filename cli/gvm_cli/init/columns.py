@@ -8,7 +8,6 @@ from gvm_cli.init.plan import ANSWERS, QUESTIONS
 from gvm_cli.init.question import OpenQuestionError
 from gvm_cli.init.table import Table, text_of, texts_in
 from gvm_trainer.dry_run.task.answer_kinds import final_answer
-from gvm_trainer.dry_run.task.labels import as_label
 from gvm_trainer.prompts.cells import as_listed, plain, value_of
 
 VERL_ANSWER = "reward_model.ground_truth"
@@ -17,7 +16,7 @@ _LONG = re.compile(
 )
 """Forty characters that are no path and no hash, several lines, five words, or a sentence."""
 _MOST_LISTED = 30
-_ENDING = 300
+_LONGEST_ANSWER = 300
 
 
 def has_long_texts(table: Table, column: str) -> bool:
@@ -36,8 +35,9 @@ def question_column(table: Table, given: str) -> str:
     column = next(iter(table.named(QUESTIONS)), "")
     if not column or not isinstance(cell := table.filled(column)[0], dict):
         return column
-    texts = [entry for entry, value in cell.items() if isinstance(value, str) and not as_label(value)]
-    return f"{column}.{texts[0]}" if len(texts) == 1 else ""  # such as a question beside its choices
+    texts = [f"{column}.{entry}" for entry, value in cell.items() if isinstance(value, str)]
+    texts = [name for name in texts if has_long_texts(table, name)]
+    return texts[0] if len(texts) == 1 else ""  # such as a question beside its choices
 
 
 def answer_column(table: Table, given: str, *, question: str, is_needed: bool) -> str:
@@ -76,13 +76,13 @@ def which_column(table: Table, option: str, columns: Sequence[str]) -> Exception
 
 
 def states_the_answer(table: Table, column: str) -> bool:
-    """Whether most of the column's cells end with their row's answer, as worked solutions do."""
+    """Whether most of the column's cells contain their row's answer, as worked solutions do."""
     found = []
     for row in table.sample if table.answer else ():
         if text := text_of(row, column):
             final = "".join(final_answer(plain(value_of(row, table.answer))).removesuffix(".0").strip("$").split())
-            spelt = " ?".join(map(re.escape, final[:_ENDING]))
-            found.append(bool(final and re.search(rf"(?ia)(?<!\w){spelt}(?!\w)", text[-_ENDING - len(final) :])))
+            spelt = " ?".join(map(re.escape, final[:_LONGEST_ANSWER]))
+            found.append(bool(final and re.search(rf"(?a)(?<!\w){spelt}(?!\w)", text, re.I if final[1:] else 0)))
     return 2 * sum(found) > len(found)
 
 

@@ -51,12 +51,9 @@ def init(
         typer.Option(min=1, help="Mean length of responses, by which GPUs are divided. Default: half of their limit."),
     ] = None,
     lora: Annotated[bool, typer.Option("--lora", help="Train an adapter even if all weights would fit.")] = False,
-    algorithm: Annotated[
-        str, typer.Option(help="grpo, or raftpp for GVM-RAFT++. Default: grpo on GPUs and for your own reward.")
-    ] = "",
+    algorithm: Annotated[str, typer.Option(help="grpo (default), or raftpp for GVM-RAFT++.")] = "",
     baseline: Annotated[
-        str,
-        typer.Option(help="GRPO's baseline: weighted, which we recommend for short responses, or group (default)."),
+        str, typer.Option(help="GRPO's baseline: weighted or group. Default: weighted for short responses.")
     ] = "",
     prompt_field: Annotated[str, typer.Option(help="Column with the question. Default: detected.")] = "",
     answer_field: Annotated[str, typer.Option(help="Column with the answer. Default: detected.")] = "",
@@ -92,7 +89,7 @@ def init(
         raise InvalidJobError([f"{file} already exists; choose another name, or use --force to replace it"])
     # Imported here, so that the command's help does not have to wait for pyarrow.
     from gvm_cli.init.data import plan_data, read_data
-    from gvm_cli.init.reward import check_baseline, check_option, choose_algorithm, choose_reward
+    from gvm_cli.init.reward import check_method, check_option, choose_reward
     from gvm_cli.init.token_counts import with_token_counts
     from gvm_cli.init.tokenizer import can_take_instruction, read_tokenizer, takes_system_prompt
 
@@ -100,7 +97,7 @@ def init(
         if not dataset:
             raise ValueError("--dataset is empty; give a file, a directory or a hub ID")
         check_option(reward, answer_parts)
-        check_baseline(baseline, algorithm)
+        check_method(algorithm, baseline)
         machine, policy = choose_machine(gpus, gpu, host_memory), read_model(model)
         policy.verdict()  # refuses a model before its data are read
         options = DataOptions(
@@ -127,7 +124,7 @@ def init(
             model=policy,
             data=plan,
             reward=chosen,
-            algorithm="grpo" if baseline else choose_algorithm(algorithm, chosen, has_gpus=gpus > 0),
+            algorithm=algorithm,
             baseline=baseline,
             lora=lora,
             response_tokens=response_tokens,

@@ -68,7 +68,7 @@ def plan_data(
     """
     if rows is None:
         note = f"{most_held_out} rows are held out for evaluation."
-        return replace(plan, evaluation={"holdOut": most_held_out}, evaluation_note=note)
+        return replace(plan, num_held_out=most_held_out, evaluation_note=note)
     rates, rate_notes = rates_column(rows, taken=(options.prompt_field, options.answer_field))
     training, images = read_task(plan, rows, options, is_compared=is_compared, rates=rates)
     training, parts = read_parts(training, options.answer_parts) if is_compared else (training, "")
@@ -146,12 +146,13 @@ def _with_evaluation(plan: DataPlan, training: Problems, total_rows: int, most: 
         held_out = source.spread(math.ceil(share_read * min(num_rows, most)))
         kept = different.keys() - set(map(hash, held_out))
         if held_out and 2 * len(kept) >= len(different):  # not so if the split repeats the training questions
-            split = {} if source is training else {"split": source.data.split}
+            split = "" if source is training else source.data.split
             rows = counted(len(held_out) if share_read == 1 else min(num_rows, most), "row")
-            origin = f" of the split {source.data.split}" if split else ""
+            origin = f" of the split {split}" if split else ""
             plan = replace(
                 plan,
-                evaluation={**split, "holdOut": min(num_rows, most)},
+                num_held_out=min(num_rows, most),
+                evaluation_split=split,
                 evaluation_note=f"Evaluation uses {rows}{origin}, whose questions are not trained on.",
                 held_out=list(filter(None, map(source.at, held_out.values()))),
             )
@@ -174,7 +175,7 @@ def _with_evaluation(plan: DataPlan, training: Problems, total_rows: int, most: 
 def _other_splits(training: Problems, notes: list[str]) -> Iterator[tuple[Problems, int]]:
     """The first split for evaluation that the job can use, with its number of rows. `notes` gets those it passes."""
     same = training.data.model_dump(include={"path", "config", "prompt_field", "answer_field"})
-    for split in ("validation", "test", "eval"):
+    for split in ("validation", "valid", "val", "dev", "test", "eval"):
         data = EvaluationDataset.model_validate({**same, "name": "heldout", "split": split})
         try:
             problems = evaluation_problems(training, data, field_name="spec.evaluation.datasets[0]")

@@ -1,91 +1,87 @@
-"""Writes the fields of a new job as YAML with comments. Pure."""
+"""Writes the fields of a new job as YAML with comments, without those that have their default value. Pure."""
 
 import json
 import re
 from collections.abc import Iterator
+from copy import deepcopy
+from functools import reduce
 from pathlib import Path
 from typing import Any
 
+from pydantic import ValidationError
+
 from gvm_api import names
-from gvm_api.job_file.recommended import group_size
-from gvm_api.spec import JobSpec
-from gvm_api.spec.policies import facts_of
+from gvm_api.load import parse_job
+from gvm_api.spec import GVMTrainingJob, JobSpec
 from gvm_cli.init.plan import Fields
 
 _COMMENTS = {
     "dataset.maxPromptTokens": "longer prompts are dropped",
     "reward.type": "math | exact | regex | python | http",
     "algorithm.name": "raft | raftpp | grpo | dr_grpo | rloo | maxrl",
-    "algorithm.baseline": "for short responses: noisy failures count less",
-    "algorithm.promptsPerIteration": "considered per iteration; many get no sample",
-    "algorithm.maxStaleness": "servers sample while the learner trains",
-    "allocation.cost": "count prefill and training too",
-    "allocation.samplesPerPrompt": "on average",
+    "algorithm.samplesPerIteration": "the batch",
+    "learner.microBatchTokens": "lower it to save memory, down to the longest prompt and response",
     "rollout.replicas": "vLLM servers",
     "rollout.colocate": "servers and learner use the same GPUs",
     "learner.replicas": "nodes",
     "learner.processesPerNode": "one per GPU",
-    "learner.stopOnCollapse": "and keep a checkpoint to go back to",
-    "learner.adamEpsilon": "the default of 1e-8 is close to the gradients of large models",
     "learner.reduceOncePerUpdate": "saves traffic between GPUs, costs memory",
-    "learner.gradientCheckpointing": "saves memory, costs time",
+    "learner.gradientCheckpointing": "true saves memory, and costs time",
     "learner.podTemplate": "time to finish the updates and write a checkpoint when stopped",
     "weightSync.backend": "from GPU to GPU; use http if NCCL cannot connect the pods",
     "evaluation": "on prompts that are not trained on",
-    "evaluation.metric": "the mean reward chooses the best model",
     "runPolicy.startupDeadlineSeconds": "includes the wait for a learner that is stopping",
-    "runPolicy.restartAfterSilenceSeconds": "restarts a frozen learner",
 }
-_UNQUOTED = {
-    "dtype",
-    "type",
-    "name",
-    "baseline",
-    "policy",
-    "cost",
-    "offload",
-    "backend",
-    "metric",
-    "accessModes",
-    "size",
-    "cpu",
-    "memory",
-    "ephemeral-storage",
-}
+_UNQUOTED = {"dtype", "type", "name", "baseline", "offload", "backend", "size", "cpu", "memory", "ephemeral-storage"}
 """Keys whose values are never the user's text."""
 
 
 def job_text(fields: Fields) -> str:
+    """The shortest file that gives the job of these fields."""
+    settings = job_of(fields).spec.model_dump()
+    for path in reversed(list(fields)):
+        if _settings(fewer := _without(fields, path)) == settings:
+            fields = fewer
+    return _text(fields)
+
+
+def job_of(fields: Fields) -> GVMTrainingJob:
+    """The job with these fields. Raises InvalidJobError if there is none."""
+    return parse_job(_text(fields), source="the new job")
+
+
+def _settings(fields: Fields) -> dict[str, Any] | None:
+    """All values of the job, with its defaults. None if it lacks a required field."""
+    spec: dict[str, Any] = {}
+    for path, value in deepcopy(fields).items():
+        *sections, name = path.split(".")
+        reduce(lambda section, key: section.setdefault(key, {}), sections, spec)[name] = value
+    try:
+        return JobSpec.model_validate(spec).model_dump()
+    except ValidationError:
+        return None
+
+
+def _without(fields: Fields, path: str) -> Fields:
+    return {name: value for name, value in fields.items() if name != path}
+
+
+def _text(fields: Fields) -> str:
     """The job file, named after its model."""
     name = re.sub(r"[^a-z0-9]+", "-", Path(fields["model.path"]).name.lower()).lstrip("-0123456789")
     lines = [
-        "# All other fields have defaults. In a cluster, kubectl explain gvmjob.spec describes them.",
+        "# All other fields have defaults. gvm validate shows those that follow from this job.",
         "apiVersion: gvm.rlhflow.dev/v1alpha1",
         "kind: GVMTrainingJob",
         "metadata:",
         f"  name: {name[: names.MAX_JOB_NAME].strip('-') or 'job'}",
         "spec:",
     ]
-    hints = dict(_hints(fields))
     for section in (str(field.alias) for field in JobSpec.model_fields.values()):
-        lines += [*_entry(section, fields), *hints.get(section, "").splitlines()]
+        lines += _entry(section, fields)
+        if section == "reward" and fields.get("reward.type") == "exact" and "reward.pattern" not in fields:
+            lines.append("    # pattern: '#### (.+)'          # finds the answer; unset: all of the response")
     return "\n".join(lines) + "\n"
-
-
-def _hints(fields: Fields) -> Iterator[tuple[str, str]]:
-    """Fields that the user may want to add, commented out, by section."""
-    if fields["reward.type"] == "exact" and "reward.pattern" not in fields:
-        yield "reward", "    # pattern: '#### (.+)'          # finds the answer; unset: all of the response"
-    if "algorithm.replay" not in fields:
-        yield "algorithm", "    # This job replays stored responses. A fair baseline needs replay.responsesPerIteration"
-    if "allocation.knownRates" not in fields:
-        yield "allocation", "    # knownRates: {column: pass_rate}  # or path: an earlier run of gvm, verl or TRL"
-    if "learner.resources.limits" not in fields:
-        yield "learner", "    # In a cluster, gvm plan's peak memory is enough for each role's resources.limits.memory"
-    if "evaluation.datasets" not in fields:
-        columns = {key: fields[f"dataset.{key}"] for key in ("promptField", "answerField")}
-        example = _flow("", {"name": "heldout", "path": "eval.jsonl", **columns})
-        yield "evaluation", f"  # evaluation:\n  #   datasets:\n  #   - {example}"
 
 
 def _entry(path: str, fields: Fields) -> Iterator[str]:
@@ -94,32 +90,14 @@ def _entry(path: str, fields: Fields) -> Iterator[str]:
     children = dict.fromkeys(other.split(".")[depth] for other in fields if other.startswith(f"{path}."))
     if path not in fields and not children:
         return
-    indent, is_block = "  " * depth, bool(children) or key == "datasets"
+    indent, is_block = "  " * depth, bool(children or (key == "datasets" and fields[path]))
     line = f"{indent}{key}:" + ("" if is_block else f" {_flow(key, fields[path])}")
-    yield f"{line:35} # {comment}" if (comment := _comment(path, fields)) else line
+    yield f"{line:35} # {comment}" if (comment := _COMMENTS.get(path)) else line
     for child in sorted(children, key=lambda name: name in ("resources", "limits")):
         yield from _entry(f"{path}.{child}", fields)
     for item in fields[path] if key == "datasets" else ():
         for index, (name, value) in enumerate(item.items()):
             yield f"{indent}{' ' if index else '-'} {name}: {_flow(name, value)}"
-
-
-def _comment(path: str, fields: Fields) -> str:
-    if path == "allocation.policy":
-        width = group_size(fields["algorithm.name"])
-        num_samples = fields["algorithm.promptsPerIteration"] * fields["allocation.samplesPerPrompt"]
-        num_prompts = max(1, round(num_samples / width))
-        budget = f"samplesPerPrompt: {width} and promptsPerIteration: {num_prompts}"
-        loses_scale = facts_of(fields[path]).has_trl_scale and "algorithm.weights" not in fields
-        scale = ", plus weights: token_mean" if loses_scale else ""
-        rates = ", without knownRates" if "allocation.knownRates" in fields else ""
-        if "algorithm.baseline" in fields:
-            return f"plain GRPO is uniform, with baseline: group, {budget}{scale}{rates}"
-        return f"the baseline is uniform, with {budget}{scale}{rates}"
-    if path == "learner.microBatchTokens":
-        least = fields["dataset.maxPromptTokens"] + fields["rollout.maxResponseTokens"]
-        return f"lower it to save memory, down to {least}" if fields[path] > least else "the longest sequence must fit"
-    return _COMMENTS.get(path, "")
 
 
 def _flow(key: str, value: Any) -> str:
@@ -128,8 +106,6 @@ def _flow(key: str, value: Any) -> str:
         return "{" + ", ".join(f"{name}: {_flow(name, item)}" for name, item in value.items()) + "}"
     if isinstance(value, list):
         return "[" + ", ".join(_flow(key, item) for item in value) + "]"
-    if isinstance(value, float) and value < 1e-3:
-        return f"{value:.1e}".replace("e-0", "e-")  # YAML 1.1 reads 1e-06 as text
     if key in _UNQUOTED:
         return str(value)
     if key in ("systemPrompt", "pattern"):  # in single quotes, a backslash is no escape

@@ -38,7 +38,7 @@ _STATES: tuple[Fields, ...] = (
     {"learner.zeroStage": 3, "learner.offload": "all"},
 )
 _ACTIVATIONS: tuple[Fields, ...] = (
-    {},
+    {"learner.gradientCheckpointing": False},
     {"learner.gradientCheckpointing": True},
     {"learner.gradientCheckpointing": True, "learner.offloadActivations": True},
 )
@@ -76,7 +76,7 @@ def unsized_layout(job: GVMTrainingJob, machine: Machine) -> Fields:
     num_nodes = math.ceil(machine.num_gpus / (2 * GPUS_PER_NODE))
     per_node = math.ceil(machine.num_gpus / 2) // num_nodes
     num_servers = machine.num_gpus - num_nodes * per_node
-    fields = _split(num_nodes, per_node, colocate=not num_servers) | {"learner.gradientCheckpointing": True}
+    fields = _split(num_nodes, per_node, colocate=not num_servers)
     fields |= {"rollout.replicas": max(1, num_servers), "rollout.resources.limits": {"nvidia.com/gpu": 1}}
     learner_gib, server_gib = 64 * per_node, 32
     node_gib = learner_gib + server_gib * max(1, min(num_servers, machine.nodes[0] - per_node))
@@ -97,8 +97,9 @@ def _splits(machine: Machine) -> Iterator[Fields]:
 
 def _split(num_nodes: int, per_node: int, *, colocate: bool) -> Fields:
     return {
-        **({"rollout.colocate": True} if colocate else {"algorithm.maxStaleness": 1}),
-        **({"learner.replicas": num_nodes, "storage.accessModes": ["ReadWriteMany"]} if num_nodes > 1 else {}),
+        "rollout.colocate": colocate,
+        "algorithm.maxStaleness": int(not colocate),
+        "learner.replicas": num_nodes,
         "learner.processesPerNode": per_node,
         "learner.resources.limits": {"nvidia.com/gpu": per_node},
     }

@@ -9,8 +9,7 @@ from gvm_cli.init.model import Model
 from gvm_cli.init.plan import DataPlan
 
 CHARACTERS_PER_TOKEN = 2
-"""Assumed without a tokenizer. Releases up to 0.7.0 always assumed it, and a command must keep its budget, so the
-resulting sizes also stay wherever the tokens confirm that nearly all prompts fit."""
+"""Assumed without a tokenizer."""
 _PERCENTILE = 95
 
 
@@ -36,7 +35,7 @@ def prompt_limit(model: Model, data: DataPlan, *, has_gpus: bool) -> PromptLimit
     longest = longest_prompt(model, data)
     usable = data.tokens[: bisect.bisect(data.tokens, longest)]
     needed = max(_percentile(usable), data.shortest_held_out)
-    text = 1 << max(needed - 1, _percentile(data.lengths) // CHARACTERS_PER_TOKEN).bit_length()
+    text = 1 << (needed - 1 if data.tokens else _percentile(data.lengths) // CHARACTERS_PER_TOKEN).bit_length()
     text = min(max(1024 if has_gpus else 256, text), context_tokens(model, data) // 2, 16_384 if has_gpus else 4096)
     if max(_percentile(usable, 50), data.shortest_held_out) > text:
         text = needed
@@ -44,8 +43,8 @@ def prompt_limit(model: Model, data: DataPlan, *, has_gpus: bool) -> PromptLimit
     num_prompts = data.num_prompts or 2**20
     if not data.lengths:
         return PromptLimit(limit, num_prompts)
-    num_by_characters = bisect.bisect(data.lengths, CHARACTERS_PER_TOKEN * limit)
-    if not data.tokens or (num_by_characters and _percentile(data.tokens) <= text):
+    if not data.tokens:
+        num_by_characters = bisect.bisect(data.lengths, CHARACTERS_PER_TOKEN * limit)
         return PromptLimit(limit, num_prompts * num_by_characters // len(data.lengths))
     num_short = bisect.bisect(data.tokens, text)
     if len(data.tokens) < num_prompts:  # allow for three standard errors of the sample

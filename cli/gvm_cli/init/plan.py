@@ -1,7 +1,7 @@
 """What `gvm init` has found out about a data set, or assumes about one that is not on this machine."""
 
-from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field
+from collections.abc import Sequence
+from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 
 from gvm_api.spec.reward import Difference
@@ -56,8 +56,9 @@ class DataPlan:
     template: str = "{prompt}"
     task: "Task | None" = None
     """The training rows, before any instruction is added. None if they could not be read."""
-    evaluation: Mapping[str, str | int] = field(default_factory=dict)
-    """The fields in which the evaluation set differs from the training set. Empty: there is none."""
+    num_held_out: int = 0
+    evaluation_split: str = ""
+    """The rows to evaluate on, and their split. Without one, they come from the training rows."""
     evaluation_note: str = ""
     lengths: Sequence[int] = ()
     """Characters of the different training prompts that were read, without the templates, in ascending order."""

@@ -4,6 +4,7 @@ import re
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 from functools import cached_property
+from typing import Any
 
 from gvm_cli.init.choices import MEANINGS, Choices, Naming, lists_and_series, placeholder
 from gvm_cli.init.columns import VERL_ANSWER, has_long_texts, states_the_answer, which_column
@@ -14,6 +15,7 @@ from gvm_trainer.dry_run.task.labels import NEARLY_ALL, labels_in, offered_label
 from gvm_trainer.prompts.cells import Row, folded, value_of
 
 _CONTEXTS = ("context", "passage", "article", "story", "paragraph", "document", "body", "premise")
+_CATEGORIES = ("source", "license", "type", "subject", "category", "topic")
 _SOLUTIONS = (*ANSWERS, "rationale", "explanation", "reasoning", "response", "completion", "cot")
 
 
@@ -143,7 +145,7 @@ class Layout:
         repeated = [name for each in self._lists if self._are_in_question(each) for name in each.columns]
         repeated += [name for name in self._others if name not in self._listed and self._repeats_the_question(name)]
         names = [name for name in self._others if folded(name).rpartition(".")[2] in _SOLUTIONS]
-        solutions = [name for name in names if name not in self._listed and states_the_answer(self.table, name)]
+        solutions = [name for name in names if folded(name) != "answers" and states_the_answer(self.table, name)]
         choices = self._choices.columns if self._choices else []
         return {*self._contexts, *self._continuation, *choices, *repeated, *solutions}
 
@@ -175,6 +177,8 @@ class Layout:
         return all(text in asked or (is_rendering and asked in text) for asked, text in pairs) and bool(self.question)
 
     def _may_be_a_part(self, column: str) -> bool:
+        if folded(column).rpartition(".")[2] in _CATEGORIES and _recur(self.table.filled(column)):
+            return False
         is_named = folded(column).partition(".")[0] in _CONTEXTS
         return is_named or column in self._listed or has_long_texts(self.table, column)
 
@@ -185,3 +189,8 @@ class Layout:
 def _has_answers(choices: Choices) -> bool:
     """Whether it is called answers, and the real answers are labels for its items."""
     return choices.name in ("answers", "answer") and bool(choices.namings) and "text" not in choices.namings
+
+
+def _recur(cells: Sequence[Any]) -> bool:
+    """Whether they are a few names, and not a text for each question."""
+    return all(isinstance(cell, str) and len(cell) <= 100 for cell in cells) and 3 * len(set(cells)) <= len(cells)

@@ -1,4 +1,4 @@
-"""Chooses the reward of a new job from `--reward` or the answers, and the algorithm that suits it."""
+"""Chooses the reward of a new job from `--reward` or the answers, and checks the options for the method."""
 
 import re
 from collections.abc import Callable
@@ -54,22 +54,15 @@ def choose_reward(option: str, data: DataPlan, can_be_told: Callable[[str], bool
     return built_in_reward(option, data, can_be_told)
 
 
-def check_baseline(option: str, algorithm: str) -> None:
-    """Raise ValueError if `--baseline` is not known, or comes with another algorithm than GRPO."""
-    if option not in ("", "group", BASELINE):
+def check_method(algorithm: str, baseline: str) -> None:
+    """Raise ValueError if `--algorithm` or `--baseline` is not known, or if they do not combine."""
+    if algorithm not in ("", "grpo", "raftpp"):
         raise ValueError(
-            f"--baseline: {option!r} is not {BASELINE} or group; for another, edit algorithm.baseline in the file"
+            f"--algorithm: {algorithm!r} is not grpo or raftpp; for another, set algorithm.name in the file"
         )
-    if option and algorithm not in ("", "grpo"):
-        raise ValueError(f"--baseline {option} is for grpo, not for --algorithm {algorithm}; remove one of them")
-
-
-def choose_algorithm(option: str, reward: RewardPlan, *, has_gpus: bool) -> str:
-    """GRPO, except on CPUs with a built-in reward.
-
-    Raises:
-        ValueError: `--algorithm` is not known.
-    """
-    if option not in ("", "grpo", "raftpp"):
-        raise ValueError(f"--algorithm: {option!r} is not grpo or raftpp; for another, edit algorithm.name in the file")
-    return option or ("grpo" if has_gpus or reward.is_own else "raftpp")
+    if baseline not in ("", "group", BASELINE):
+        raise ValueError(
+            f"--baseline: {baseline!r} is not {BASELINE} or group; for another, set algorithm.baseline in the file"
+        )
+    if baseline and algorithm == "raftpp":
+        raise ValueError(f"--baseline {baseline} is for grpo, not for --algorithm {algorithm}; remove one of them")

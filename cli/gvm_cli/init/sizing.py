@@ -6,12 +6,11 @@ from dataclasses import replace
 
 from gvm_api.figures.wording import counted
 from gvm_api.job_file.recommended import baseline_advice
-from gvm_api.load import parse_job
-from gvm_api.spec import GVMTrainingJob, JobSpec
-from gvm_cli.checks.job_advice import repeats_advice
+from gvm_api.job_file.small_data import fitted
+from gvm_api.spec import JobSpec
 from gvm_cli.init.cpu_sizing import sized_for_cpus
 from gvm_cli.init.grace_period import grace_period
-from gvm_cli.init.job_text import job_text
+from gvm_cli.init.job_text import job_of, job_text
 from gvm_cli.init.layout import cheapest_layout, node_gibibytes, unsized_layout, with_fields
 from gvm_cli.init.lengths import prompt_limit
 from gvm_cli.init.machine import Machine
@@ -40,11 +39,7 @@ def sized_job(recipe: Recipe, machine: Machine) -> tuple[str, list[str]]:
     """
     _check_response_tokens(recipe, machine)
     fields, notes = _on_gpus(recipe, machine) if machine.num_gpus else _on_cpus(recipe, machine)
-    return job_text(fields), [*_budget_notes(recipe, _job(fields).spec, machine), *notes]
-
-
-def _job(fields: Fields) -> GVMTrainingJob:
-    return parse_job(job_text(fields), source="the new job")
+    return job_text(fields), [*_budget_notes(recipe, job_of(fields).spec, machine), *notes]
 
 
 def _with_needed_adapter(recipe: Recipe) -> Recipe:
@@ -59,7 +54,7 @@ def _on_cpus(recipe: Recipe, machine: Machine) -> tuple[Fields, list[str]]:
         return fields, [f"Its memory is not known: {error}. Check it with gvm plan."]
     if shape.details.unmeasured_factor and shape.details.can_recompute:
         fields |= {"learner.gradientCheckpointing": True}
-    spec = _job(fields).spec
+    spec = job_of(fields).spec
     sized, note = sized_for_cpus(spec, shape, recipe.model, machine)
     return fields | sized, [note, *unmeasured_remarks(spec, shape)]
 
@@ -82,7 +77,7 @@ def _on_gpus(recipe: Recipe, machine: Machine) -> tuple[Fields, list[str]]:
 def _unsized_job(recipe: Recipe, machine: Machine, explanation: str) -> tuple[Fields, list[str]]:
     fields = recipe_fields(_with_needed_adapter(recipe), machine.num_gpus)
     note = f"The job is unsized, and may not fit its GPUs: {explanation}"
-    return fields | unsized_layout(_job(fields), machine), [note]
+    return fields | unsized_layout(job_of(fields), machine), [note]
 
 
 def _variants(recipe: Recipe) -> Iterator[Recipe]:
@@ -98,7 +93,7 @@ def _first_that_fits(recipe: Recipe, shape: ModelShape, machine: Machine) -> Fie
     """The first variant that fits, with its layout and its resources."""
     for variant in _variants(recipe):
         fields = recipe_fields(variant, machine.num_gpus)
-        job = _job(fields)
+        job = job_of(fields)
         assumed = _assumptions(recipe, job.spec)
         layout = cheapest_layout(job, shape, machine, assumed, allows_nccl=not recipe.model.needs_adapter)
         if layout is not None:
@@ -144,7 +139,7 @@ def _nothing_fits(recipe: Recipe, shape: ModelShape, machine: Machine) -> str:
     )
     roomy, with_lora = replace(machine, host_memory=_UNLIMITED), replace(recipe, lora=True)
     if fields := _first_that_fits(with_lora, shape, roomy):
-        usual = node_gibibytes(_job(fields).spec, shape, roomy)
+        usual = node_gibibytes(job_of(fields).spec, shape, roomy)
         least = _least_host_gibibytes(with_lora, shape, machine, enough=usual)
         return (
             f"{refusal}, because host memory is the limit: the weights and their copies alone exceed "
@@ -163,7 +158,8 @@ def _describe_machine(machine: Machine) -> str:
 
 
 def _layout_notes(recipe: Recipe, fields: Fields, shape: ModelShape, machine: Machine) -> Iterator[str]:
-    job = _job(fields)
+    job = job_of(fields)
+    job = job.model_copy(update={"spec": fitted(job.spec, recipe.data.num_prompts)})  # as gvm plan does
     spec, assumed = job.spec, _assumptions(recipe, job.spec)
     planned = estimate(job, shape, machine.gpu, assumed)
     split = f"sampling on {counted(planned.num_server_gpus, 'GPU')} overlaps training on {planned.num_learner_gpus}"
@@ -217,7 +213,7 @@ def _budget_notes(recipe: Recipe, spec: JobSpec, machine: Machine) -> Iterator[s
         f"{num_samples:,} samples, of up to {spec.rollout.max_response_tokens:,} tokens"
         f"{' because the model thinks' if recipe.model.thinks else ''}. {per_prompt}"
     )
-    if advice := baseline_advice(spec, recipe.response_tokens, as_option=True):
+    if recipe.response_tokens and (advice := baseline_advice(spec, recipe.response_tokens, as_option=True)):
         yield f"{advice[0].upper()}{advice[1:]}."
     limit, num_short = prompt_limit(recipe.model, data, has_gpus=machine.num_gpus > 0)
     if num_short < 0.9 * data.num_prompts:
@@ -225,7 +221,5 @@ def _budget_notes(recipe: Recipe, spec: JobSpec, machine: Machine) -> Iterator[s
             f"{1 - num_short / data.num_prompts:.0%} of the prompts may be longer than maxPromptTokens ({limit:,}), "
             "and the batch is sized without them. gvm validate counts them."
         )
-    if advice := repeats_advice(spec, data.num_prompts):
-        yield f"Its {advice}."
     if machine.num_gpus > 1 and num_samples < _FEW_SAMPLES_PER_GPU * machine.num_gpus:
         yield "These batches are too small to fill the GPUs; if the model fits fewer, they cost fewer GPU hours."

@@ -5,8 +5,7 @@ from contextlib import suppress
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
-from gvm_api.load import parse_job
-from gvm_cli.init.job_text import job_text
+from gvm_cli.init.job_text import job_of
 from gvm_cli.init.lengths import CHARACTERS_PER_TOKEN, longest_prompt
 from gvm_cli.init.plan import DataPlan
 from gvm_cli.init.recipe import Recipe, recipe_fields
@@ -40,7 +39,7 @@ def with_token_counts(recipe: Recipe, tokenizer: "PreTrainedTokenizerBase | None
         )
     if shortest_held_out > longest:
         note = "The held-out prompts are too long for the model, so accuracy is not measured; add spec.evaluation."
-        return replace(data, tokens=tokens, evaluation={}, evaluation_note=note)
+        return replace(data, tokens=tokens, num_held_out=0, evaluation_note=note)
     return replace(data, tokens=tokens, shortest_held_out=shortest_held_out)
 
 
@@ -49,7 +48,7 @@ def _count(recipe: Recipe, tokenizer: "PreTrainedTokenizerBase", problems: Seque
     from gvm_trainer.prompts.lengths import Lengths  # these need transformers
     from gvm_trainer.prompts.rendering import PromptRenderer
 
-    spec, task = parse_job(job_text(recipe_fields(recipe, 0)), source="the new job").spec, recipe.data.task
+    spec, task = job_of(recipe_fields(recipe, 0)).spec, recipe.data.task
     assert task is not None
 
     def measure(*, as_chat: bool) -> list[int]:

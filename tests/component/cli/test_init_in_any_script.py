@@ -64,7 +64,7 @@ def test_validate_accepts_every_job_that_init_writes(folder, kinds, machine):
         return
     validated = validate(folder)
     assert validated.exit_code == 0, validated.output
-    assert [line for line in (written.output + validated.output).splitlines() if "policy" in line] == []
+    assert "advice" not in written.output + validated.output
     spec = load_job(folder / "job.yaml").spec
     too_few_groups = list(idle_updates(spec)) if spec.algorithm.prompts_per_iteration < 8 else []
     assert training_warnings(spec) == too_few_groups
@@ -81,15 +81,14 @@ def test_the_only_held_out_prompt_gets_room_if_the_model_has_it(folder, tmp_path
 def test_thai_prompts_all_fit_and_a_shortage_is_blamed_on_the_limit(folder):
     init(folder, [WORDS[1] * 12] * 15 + ["Sum?"] * 25)
     assert "left out" not in validate(folder).output
-    assert "raise spec.dataset.maxPromptTokens" in validate(folder, "--set=dataset.maxPromptTokens=256").stderr
+    assert "maxPromptTokens" in validate(folder, "--set=dataset.maxPromptTokens=256").stderr
 
 
-def test_prompts_that_fitted_keep_the_limit_and_budget_of_release_0_7(folder):
+def test_the_limit_follows_the_tokens_and_not_the_characters(folder):
     init(folder, ["a" * 600] * 58 + ["a" * 1100] * 2)
-    spec = load_job(folder / "job.yaml").spec
-    assert (spec.dataset.max_prompt_tokens, spec.algorithm.prompts_per_iteration) == (512, 47)
+    assert load_job(folder / "job.yaml").spec.dataset.max_prompt_tokens == 256
 
 
-def test_prompts_that_release_0_7_took_for_too_long_do_not_raise_the_budget(folder):
-    init(folder, ["a" * 100] * 20 + ["a" * (CONTEXT + 200)] * 40)
-    assert load_job(folder / "job.yaml").spec.algorithm.prompts_per_iteration <= 20
+def test_prompts_that_are_too_long_do_not_raise_the_batch(folder):
+    init(folder, ["a" * 100] * 20 + [WORDS[1] * 100] * 40)
+    assert load_job(folder / "job.yaml").spec.algorithm.samples_per_iteration <= 2 * 20

@@ -75,6 +75,8 @@ def code_word(at, **columns):
         lambda at: jar(at, url=f"https://example.org/a/long/path/to/the/problem/{at}", id=f"{at:040x}"),
         lambda at: jar(at, numbers=[at + 9], problem=jar(at)["question"], context=None),
         lambda at: jar(at, label=at % 3 + 1),
+        lambda at: jar(at, license="This work may be copied and changed by anybody."),
+        lambda at: jar(at, solution=["We count the beads.", f"That leaves {at % 3 + 1}."]),
     ],
 )
 def test_solutions_categories_and_copies_are_left_out_without_a_question(make_row):
@@ -90,6 +92,7 @@ def test_solutions_categories_and_copies_are_left_out_without_a_question(make_ro
         ("pred_1", lambda at: jar(at, pred_1=4, pred_2=at, pred_3=1)),
         ("abstract", lambda at: code_word(at, abstract=log(at))),
         ("meta.notes", lambda at: code_word(at, meta={"notes": [log(at)], "year": 2020})),
+        ("source", lambda at: code_word(at, source=log(at))),
         ("code", lambda at: jar(at, code=f"x = {at}\nprint(x)")),
         ("hint", lambda at: code_word(at, hint=log(at) if at == 7 else None)),
         ("word", lambda at: {"question": "Reverse the word.", "word": f"ab{at}", "answer": f"{at}ba"}),
@@ -178,13 +181,18 @@ def test_a_few_lists_in_ordinary_mathematics_need_no_question(roots):
     assert accepted(written(init()), ["2", "2, 3", "3, 2"]) == ["2, 3", "3, 2"]
 
 
+def test_the_answers_for_several_blanks_are_a_question_even_if_they_are_few():
+    write(lambda at: {"question": f"Fill in blanks {at}.", "answer": at + 50 if at % 10 else f"{at}; 3"})
+    assert list(commands()) == ["alternatives", "all", "ordered"]
+
+
 @pytest.mark.parametrize("placeholder", [-1, 0, "?"])
 def test_a_split_of_placeholders_is_not_evaluated_on(placeholder):
     Path("parity").mkdir()
     write(lambda at: {"question": f"What is {at} mod 2?", "answer": at % 2}, "parity/train.jsonl")
     write(lambda at: {"question": f"What is {at + 50} mod 2?", "answer": placeholder}, "parity/test.jsonl")
     result = init("--dataset=parity")
-    assert [data.split for data in written(result).evaluation.datasets] == ["train"]
+    assert [each.data.split for each in read_problems(written(result)).evaluation.values()] == ["train"]
     assert f"The split test is not evaluated on, because all its answers are '{placeholder}'." in result.stdout
 
 

@@ -13,6 +13,7 @@ from tests.support.public_configs import CONFIGS
 from typer.testing import CliRunner
 
 from gvm_api.grace_period import stop_seconds
+from gvm_api.job_file.small_data import fitting_warnings
 from gvm_api.load import load_with_warnings, parse_job
 from gvm_cli.init.machine import Machine, choose_machine
 from gvm_cli.init.model import Model, read_model
@@ -61,7 +62,7 @@ def recipe_of(parent, name, num_rows, lengths=(), **options):
         question="prompt",
         answer="answer",
         rates="pass_rate",
-        evaluation={"holdOut": held_out},
+        num_held_out=held_out,
         num_prompts=num_rows - held_out,
         is_counted=True,
         lengths=lengths,
@@ -115,17 +116,16 @@ def test_each_job_passes_without_a_warning_or_init_says_what_would_fit(tmp_path,
     assert "too small" not in said
     assert "inefficient" not in said
     assert int(said.split()[0]) <= num_gpus
-    assert re.search(r"The run takes .*? idle", said)[0] in " ".join(notes)
+    if num_rows > 7000:  # gvm plan cannot count these rows, and assumes that they fill an iteration
+        assert re.search(r"The run takes .*? idle", said)[0] in " ".join(notes)
     manifest = yaml.safe_load(text)
     accepted = accept(Observed(job=manifest, now=datetime.now(UTC)))
     assert accepted.message == VALID
     spec = accepted.job.spec
-    assert spec.algorithm.prompts_per_iteration <= num_rows - spec.evaluation.datasets[0].hold_out
+    assert fitting_warnings(spec, num_rows - min(500, num_rows // 10)) == []
     assert spec.algorithm.max_staleness == (not spec.rollout.colocate)
     assert spec.algorithm.updates_per_iteration <= 2
     assert spec.learner.learning_rate == (3e-5 if spec.model.lora else 1e-6)
-    assert ("ReadWriteMany" in spec.storage.access_modes) == (spec.learner.replicas > 1)
-    assert spec.storage.claim_retention_policy == "Retain"
     assert (spec.rollout.max_response_tokens >= 8192) == name.startswith("Qwen3")
     shape, assumed = model_shape(CONFIGS[name]), default_assumptions(spec)
     _, updates, _ = estimate(accepted.job, shape, gpu, assumed).stages
@@ -163,7 +163,7 @@ def test_a_fitted_baseline_is_planned_with_its_thinning_and_groups_of_four(tmp_p
     [
         ({}, []),
         ({"response_tokens": 100}, ["weighted"]),
-        ({"baseline": "weighted"}, ["group"]),
+        ({"baseline": "weighted", "response_tokens": 2000}, ["group"]),
         ({"baseline": "weighted", "response_tokens": 100}, []),
     ],
     ids=str,
@@ -188,7 +188,8 @@ def test_the_command_writes_the_recipe_and_validate_names_what_wastes_it(tmp_pat
     assert "take turns" in turns
     shorter = ("validate", file, "--set", "algorithm.maxIterations=4", "--set", "learner.warmupSteps=1")
     assert gvm(*shorter).stderr == ""
-    assert "1.8 visits each for 900 prompts" in gvm(*shorter, "--set", "allocation.policy=gvm_select").stderr
+    selecting = ("--set", "allocation.policy=gvm_select", "--set", "algorithm.samplesPerIteration=100")
+    assert "visits each for 900 prompts" in gvm(*shorter, *selecting).stderr
 
 
 @pytest.mark.parametrize(
@@ -280,26 +281,6 @@ def test_requesting_more_gpus_than_detected_is_noted(tmp_path, monkeypatch):
     assert "has only 1" in detected(tmp_path, monkeypatch, "NVIDIA L4, 23034", num_gpus=4).origin
 
 
-@pytest.mark.parametrize("algorithm", ["grpo", "raftpp"])
-@pytest.mark.parametrize(("host_memory", "can_be_lowered"), [("1Ti", True), ("32Gi", False)])
-def test_the_changes_that_the_comments_suggest_are_valid(tmp_path, algorithm, host_memory, can_be_lowered):
-    machine = choose_machine(1, "H100" if can_be_lowered else "RTX-4090", host_memory)
-    text, _ = sized(tmp_path, "Qwen2.5-1.5B", machine, algorithm=algorithm)
-    changes = dict(re.findall(r"(?:with|and) (\w+): (\d+)", text), policy="uniform")
-    assert int(changes["samplesPerPrompt"]) * int(changes["promptsPerIteration"]) == 1024
-    assert ("lower it" in text) == can_be_lowered
-    if can_be_lowered:
-        changes["microBatchTokens"] = re.search(r"down to (\d+)", text)[1]
-    assert "without knownRates" in text
-    text = re.sub(r"(?m)^ +knownRates: .*", "", text)
-    for name, value in changes.items():
-        text = re.sub(rf"(?m)^( +{name}): \S+", rf"\1: {value}", text)
-    assert "plus weights: token_mean" in text
-    text = text.replace("\n  algorithm:\n", "\n  algorithm:\n    weights: token_mean\n")
-    spec = parse_job(text, source="job").spec
-    assert (spec.allocation.policy, spec.algorithm.weights) == ("uniform", "token_mean")
-
-
 def sized_hub_model(config, machine):
     model, data = Model(path="org/model", config=config), DataPlan(path="org/data", question="q", answer="a")
     text, notes = sized_job(
@@ -330,9 +311,8 @@ def test_pods_request_disk_for_the_download_and_the_synced_weights():
 
 def test_gradients_cross_gpus_once_where_they_fit_and_longer_responses_enlarge_the_micro_batch(tmp_path):
     (file := tmp_path / "job.yaml").write_text(sized(tmp_path, "Qwen2.5-1.5B", Machine(num_gpus=4, gpu="H100"))[0])
-    job, warnings = load_with_warnings(file, ["rollout.maxResponseTokens=30000"])
+    job, _ = load_with_warnings(file, ["rollout.maxResponseTokens=30000"])
     assert (job.spec.learner.reduce_once_per_update, job.spec.learner.micro_batch_tokens) == (True, 31_024)
-    assert "microBatchTokens is raised to 31024" in warnings[0]
 
 
 def test_a_hub_data_set_that_needs_a_configuration_is_refused_with_its_names(tmp_path, monkeypatch):

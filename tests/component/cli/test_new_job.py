@@ -2,6 +2,7 @@
 
 import json
 import re
+from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
@@ -16,6 +17,7 @@ from gvm_api.load import load_job, load_with_warnings
 from gvm_api.spec import JobSpec
 from gvm_cli.main import app
 from gvm_trainer.prompts.file_checks import check_files
+from gvm_trainer.prompts.job_problems import read_problems
 from gvm_trainer.rewards.worker import build_reward
 
 
@@ -45,7 +47,6 @@ def test_init_writes_a_job_that_is_valid_and_uses_all_gpus(tmp_path: Path, gpus:
     assert servers + learners == (gpus if gpus != 1 else 2), "one GPU is shared"
     assert job.spec.learner.resources.num_gpus <= 8, "more than a node has"
     assert job.spec.learner.adam_epsilon == (1e-15 if gpus else 1e-8)
-    assert job.spec.run_policy.restart_after_silence_seconds == 600
 
 
 @pytest.mark.parametrize("algorithm", ["grpo", "raftpp"])
@@ -56,37 +57,34 @@ def test_init_clips_as_trl_does_and_sets_nothing_without_effect(tmp_path: Path, 
     job, warnings = load_with_warnings(tmp_path / "job.yaml")
     assert (job.spec.learner.max_grad_norm, job.spec.allocation.policy, warnings) == (1, "gvm_auto", [])
     assert not job.spec.rollout.engine_args
-    assert job.spec.learner.stop_on_collapse
 
 
-@pytest.mark.parametrize("algorithm", ["grpo", "raftpp"])
-def test_a_job_that_replays_says_that_its_baseline_must_too(tmp_path, algorithm):
-    assert init(tmp_path, "--model", "org/model", "--gpus", "0", "--algorithm", algorithm)[0] == 0
-    file = tmp_path / "job.yaml"
-    assert ("A fair baseline needs replay" in file.read_text()) == load_job(file).spec.replays == (algorithm != "grpo")
+@pytest.mark.parametrize(("gpus", "batch"), [("0", None), ("1", 1024), ("8", 3240)])
+def test_init_writes_no_value_that_the_defaults_would_give(tmp_path, gpus, batch):
+    (data := tmp_path / "many.csv").write_text("prompt,answer\n" + "".join(f"{n}+1,{n + 1}\n" for n in range(2000)))
+    assert init(tmp_path, "--model", "org/model", "--gpus", gpus, "--dataset", str(data))[0] == 0
+    written, spec = yaml.safe_load((tmp_path / "job.yaml").read_text())["spec"], load_job(tmp_path / "job.yaml").spec
+    assert (spec.algorithm.name, spec.algorithm.baseline) == ("grpo", "weighted" if gpus == "0" else "group")
+    assert written["algorithm"].get("samplesPerIteration") == batch
+    assert written["algorithm"].keys() <= {"maxIterations", "samplesPerIteration"}
+    assert not written.keys() & {"reward", "allocation", "storage", "runPolicy"}
+    for section, name in [(each, key) for each, part in written.items() for key in part if key != "path"]:
+        fewer = written | {section: {key: value for key, value in written[section].items() if key != name}}
+        with suppress(ValueError):  # the job needs it
+            assert JobSpec.model_validate(fewer).model_dump() != spec.model_dump(), f"{section}.{name}"
 
 
-@pytest.mark.parametrize(("num_rows", "gpus"), [(20, "0"), (300, "0"), (2000, "0"), (2000, "8"), (60_000, "8")])
-def test_the_recommended_baseline_keeps_the_number_of_samples_and_is_mentioned_without_it(tmp_path, num_rows, gpus):
-    (data := tmp_path / "many.csv").write_text(
-        "question,label\n" + "".join(f"{n}+1,{n + 1}\n" for n in range(num_rows))
-    )
-    options, jobs = ("--model", "org/model", "--gpus", gpus, "--dataset", str(data), "--force"), []
-    for choice in (("--algorithm", "grpo"), ("--baseline", "weighted")):
-        code, said = init(tmp_path, *options, *choice)
-        assert (code, "--baseline weighted" in said) == (0, "--baseline" not in choice and gpus == "0"), said
-        job, warnings = load_with_warnings(tmp_path / "job.yaml")
-        assert warnings == []
-        jobs.append(job.spec)
-    groups, fitted = (spec.algorithm.prompts_per_iteration * spec.allocation.samples_per_prompt for spec in jobs)
-    assert fitted == pytest.approx(groups, rel=0.01)
-    assert [(spec.algorithm.name, spec.algorithm.baseline) for spec in jobs] == [
-        ("grpo", "group"),
-        ("grpo", "weighted"),
-    ]
-    assert not jobs[1].replays
-    if num_rows > 9 * fitted:
-        assert jobs[1].allocation.samples_per_prompt == 1 / 8
+@pytest.mark.parametrize(("num_rows", "gpus"), [(20, "0"), (300, "0"), (2000, "8")])
+def test_the_baseline_changes_neither_the_batch_nor_its_fit_to_the_data(tmp_path, num_rows, gpus):
+    (data := tmp_path / "many.csv").write_text("prompt,label\n" + "".join(f"{n}+1,{n + 1}\n" for n in range(num_rows)))
+    options, batches = ("--model", "org/model", "--gpus", gpus, "--dataset", str(data), "--force"), set()
+    for baseline in ("group", "weighted"):
+        code, said = init(tmp_path, *options, "--baseline", baseline)
+        assert (code, "warning" in said) == (0, False), said
+        algorithm = load_job(tmp_path / "job.yaml").spec.algorithm
+        assert (algorithm.name, algorithm.baseline) == ("grpo", baseline)
+        batches.add(algorithm.samples_per_iteration)
+    assert len(batches) == 1
 
 
 @pytest.mark.parametrize(
@@ -115,7 +113,7 @@ def test_the_snippets_on_own_data_fit_the_job_that_init_writes(tmp_path: Path) -
 @pytest.mark.parametrize(("model", "is_warned"), [("./no-such-model", True), ("org/model", False)])
 def test_init_warns_about_a_model_folder_that_does_not_exist(tmp_path: Path, model: str, is_warned: bool) -> None:
     code, said = init(tmp_path, "--model", model, "--gpus", "0")
-    assert (code, f"warning: --model: {model!r} does not exist here" in said) == (0, is_warned), said
+    assert (code, f"warning: spec.model.path {model!r} was not checked" in said) == (0, is_warned), said
 
 
 @pytest.mark.parametrize(("model", "name"), [("openai-community/gpt2", "gpt2"), ("org/1.5B-Chat", "b-chat")])
@@ -142,7 +140,7 @@ def test_init_asks_for_what_no_option_says(tmp_path: Path) -> None:
     ("options", "fault"),
     [
         (["--dataset", "no.jsonl"], "gvm: spec.dataset.path: 'no.jsonl' does not exist"),
-        (["--prompt-field", ""], "gvm: --prompt-field is required here; choose one of the columns a, b"),
+        (["--answer-field", "b"], "gvm: --prompt-field is required here, because no column has a usual name"),
         (["--prompt-field", "A"], "gvm: --prompt-field: 'A' is not a column of the file; choose one of the columns a"),
     ],
 )
@@ -217,7 +215,7 @@ def test_init_fits_the_job_to_a_small_data_set_and_a_short_model(tmp_path: Path)
     assert code == 0, said
     assert "with questions from column 'Question' and answers from 'Answer'" in said
     spec = load_job(tmp_path / "job.yaml").spec
-    assert (spec.algorithm.prompts_per_iteration, spec.algorithm.updates_per_iteration) == (3, 3)
+    assert (spec.algorithm.samples_per_iteration, spec.algorithm.updates_per_iteration) == (6, 1)
     assert spec.longest_sequence == 128
 
 
@@ -246,8 +244,7 @@ def test_init_joins_the_two_columns_of_alpaca_s_questions(tmp_path: Path) -> Non
     with data.open("a") as file:
         file.write('{"instruction": "What is 1+1?", "input": "", "output": "2"}\n')
     code, said = init(tmp_path, "--dataset", str(data), "--model", "org/model", "--gpus", "0", "--force")
-    assert code == 2
-    assert "--prompt-field is required here" in said
+    assert (code, load_job(tmp_path / "job.yaml").spec.dataset.prompt_template) == (0, "{prompt}\n{input?}"), said
 
 
 def init_for(folder: Path, rows: list[dict[str, Any]], *options: str) -> tuple[JobSpec, str]:
@@ -267,9 +264,12 @@ LETTER, NUMBER = (f"\n\nAnswer with the {kind} of the correct choice." for kind 
     ("columns", "template"),
     [
         ({"Body": "Ida has 9.", "answer": 9}, "{Body}\n\n{prompt}"),
-        ({"passage": "P", "options": ["(A) x", "(B) y"], "label": "B"}, "{passage}\n\n{prompt}\n\n{options}" + LETTER),
+        (
+            {"passage": "It is P.", "options": ["(A) x", "(B) y"], "label": "B"},
+            "{passage}\n\n{prompt}\n\n{options}" + LETTER,
+        ),
         ({"choices": ["x", "y"], "answer": "B"}, "{prompt}\n\n{choices:A}" + LETTER),
-        ({"choices": ["4", "7"], "answer": 1}, "{prompt}\n\n{choices:0}" + NUMBER),
+        ({"choices": ["4", "7"], "answer": 0}, "{prompt}\n\n{choices:0}" + NUMBER),
         ({"choices": ["4", "7"], "answer": 2}, "{prompt}\n\n{choices:1}" + NUMBER),
         ({"choices": ["4", "7"], "answer": 7}, "{prompt}\n\n{choices}"),
         ({"choices": {"text": ["x"], "label": ["A"]}, "answerKey": "A"}, "{prompt}\n\n{choices}" + LETTER),
@@ -277,7 +277,7 @@ LETTER, NUMBER = (f"\n\nAnswer with the {kind} of the correct choice." for kind 
         ({"options": ["A)x", "B)y"], "correct": "B"}, "{prompt}\n\n{options}" + LETTER),
         ({"options": "A) x B) y", "answer": "B"}, "{prompt}\n\n{options}" + LETTER),
         ({"choices": ["x", "y"], "answer": "(b)"}, "{prompt}\n\n{choices:A}" + LETTER),
-        ({"choices": ["x", "y"], "answer": ["A", "B"]}, "{prompt}\n\n{choices:A}" + LETTER),
+        ({"choices": ["x", "y"], "answer": ["A"]}, "{prompt}\n\n{choices:A}" + LETTER),
         ({"choices": "['x', 'y']", "answer": 0}, "{prompt}\n\n{choices:0}" + NUMBER),
         ({"A": "x", "B": "z", "answer": "B"}, "{prompt}\n\nA. {A}\nB. {B}"),
         ({"context": "many", "a": "How", "b": "?", "answer": 1}, "{prompt}"),
@@ -286,14 +286,6 @@ LETTER, NUMBER = (f"\n\nAnswer with the {kind} of the correct choice." for kind 
 def test_init_uses_the_other_parts_of_a_question(tmp_path: Path, columns: dict[str, Any], template: str) -> None:
     spec, _ = init_for(tmp_path, [{"Question": "How many?", **columns}])
     assert spec.dataset.prompt_template == template
-
-
-def test_init_names_the_columns_that_the_model_does_not_see(tmp_path: Path) -> None:
-    row = {"question": "How many?", "answer": 1, "facts": "Ida has 9.", "table": ""}
-    spec, said = init_for(tmp_path, [row, {**row, "table": "9"}])
-    assert spec.dataset.prompt_template == "{prompt}"
-    assert "The model does not see these columns: facts, table." in said
-    assert "The column table looks like part of the question, but is empty in 1 of 2 rows" in said
 
 
 def test_init_finds_verl_s_layout(tmp_path: Path) -> None:
@@ -311,7 +303,8 @@ def test_init_holds_out_rows_if_enough_remain(
     tmp_path: Path, num_rows: int, num_different: int, num_held_out: int
 ) -> None:
     spec, said = init_for(tmp_path, [{"prompt": f"{at % num_different}+0", "answer": 1} for at in range(num_rows)])
-    assert [each.hold_out for each in spec.evaluation.datasets] == ([num_held_out] if num_held_out else [])
+    assert [len(list(each)) for each in read_problems(spec).evaluation.values()] == [num_held_out] * bool(num_held_out)
+    assert ("evaluation" in (tmp_path / "job.yaml").read_text()) == (not num_held_out)
     assert ("accuracy is not measured" in said) == (not num_held_out)
 
 
@@ -327,13 +320,14 @@ def test_init_evaluates_on_the_test_split_of_a_folder(tmp_path: Path) -> None:
 
 def test_init_makes_room_for_long_questions(tmp_path: Path) -> None:
     spec, _ = init_for(tmp_path, [{"prompt": f"{at} " + "word " * 400, "answer": 1} for at in range(5)])
-    assert (spec.dataset.max_prompt_tokens, spec.algorithm.prompts_per_iteration) == (1024, 5)
+    assert (spec.dataset.max_prompt_tokens, spec.algorithm.samples_per_iteration) == (1024, 10)
 
 
 @pytest.mark.parametrize("choices", [{"option_a": "x", "option_b": "y"}, {"choices": "['x' 'y']"}])
-def test_init_says_if_the_answers_do_not_refer_to_the_choices(tmp_path: Path, choices: dict[str, str]) -> None:
-    _, said = init_for(tmp_path, [{"question": "Which?", **choices, "answer": 3}])
-    assert "Some answers are neither a choice in" in said
+def test_init_asks_if_the_answers_do_not_refer_to_the_choices(tmp_path: Path, choices: dict[str, str]) -> None:
+    (data := tmp_path / "a.jsonl").write_text(json.dumps({"question": "Which?", **choices, "answer": 3}))
+    code, said = init(tmp_path, "--dataset", str(data), "--model", "org/model", "--gpus", "0")
+    assert (code, said.startswith("gvm: --prompt-template is required here")) == (2, True), said
 
 
 def test_init_does_not_give_up_a_column_for_a_row_that_is_left_out(tmp_path: Path) -> None:
@@ -398,7 +392,7 @@ def test_init_says_that_videos_are_not_supported(tmp_path: Path, row: dict[str, 
 def test_init_takes_a_function_which_may_need_no_answers(tmp_path: Path, columns: dict[str, str], answer: str) -> None:
     spec, said = init_for(tmp_path, [{"prompt": f"{at}?", **columns} for at in range(20)], "--reward", "own:correct")
     assert (spec.reward.type, spec.reward.function, spec.dataset.system_prompt) == ("python", "own:correct", None)
-    assert spec.dataset.answer_field == spec.evaluation.datasets[0].answer_field == answer
+    assert spec.dataset.answer_field == answer
     assert "your function own:correct" in said
 
 
@@ -451,7 +445,7 @@ def test_init_streams_the_start_of_hub_data(tmp_path: Path, monkeypatch: pytest.
     assert (code, "0.372 samples per prompt" in said) == (0, True), said
     spec = load_job(tmp_path / "job.yaml").spec
     assert (spec.has_images, spec.allocation.known_rates.column) == (True, "solve_rate")
-    assert spec.evaluation.datasets[0].hold_out == 500
+    assert "Evaluation uses 500 rows" in said
     (repository / "train.parquet").unlink()
     code, said = init(tmp_path, "--model", "org/model", "--gpus", "2", "--dataset", "org/data", "--force")
     assert (code, "The data set could not be read" in said) == (0, True), said

@@ -5,6 +5,7 @@ from collections.abc import Iterator, Sequence
 from gvm_api.errors import SpecWarning
 from gvm_api.figures.wording import quoted
 from gvm_api.spec.reward import RewardPart
+from gvm_trainer.dry_run.task.kind_warnings import CHANCE
 from gvm_trainer.dry_run.task.sample import Task, TaskRow
 from gvm_trainer.prompts.cells import ALTERNATIVES, ITEMS
 from gvm_trainer.rewards.math.references import is_written_list
@@ -25,7 +26,8 @@ def with_parts(rows: Sequence[TaskRow], *, is_mathematics: bool) -> list[TaskRow
 
 def are_many(some: Sequence[TaskRow], rows: Sequence[TaskRow]) -> bool:
     """Whether they are more than the few lists of ordinary mathematics."""
-    return len(some) > _FEW * len(rows)
+    num_sequences = sum(";" in row.final for row in some)  # such as the answers for several blanks
+    return len(some) > _FEW * len(rows) or num_sequences > max(1, CHANCE * len(rows))
 
 
 def unstated_parts(task: Task, parts: Sequence[RewardPart], *, is_new: bool) -> Iterator[ValueError | str]:
