@@ -136,7 +136,7 @@ BAD: list[tuple[Changes, str, str]] = [
     ({"spec/evaluation": {"datasets": [_SET | {"rewards": ["a"]}]}}, "spec", "evaluation.datasets.rewards"),
     ({"spec/evaluation": {"datasets": [_SET | {"source": "a"}]}}, "spec", "datasets.source"),
     ({"spec/evaluation": {"datasets": [_SET | {"passAt": [2]}]}}, "spec.evaluation.datasets[]", "passAt"),
-    ({"spec/evaluation": {"stop": {"patience": 1}}}, "spec.evaluation", "stop needs"),
+    ({"spec/evaluation": {"datasets": [], "stop": {"patience": 1}}}, "spec.evaluation", "stop needs"),
     ({"spec/evaluation": {"datasets": [_SET], "stop": {}}}, "spec.evaluation.stop", "or patience"),
     (
         {"spec/evaluation": {"datasets": [_SET], "metric": "accuracy", "stop": {"atReward": 0}}},
@@ -564,6 +564,8 @@ GOOD_CHANGES: list[Changes] = [
     COLOCATED,
     {"spec/rollout/colocate": True},
     COLOCATED | {"spec/learner/offload": "optimizer"},
+    {"spec/evaluation": {"stop": {"patience": 1}}},
+    {"spec/evaluation": {"datasets": [{"name": "heldout", "holdOut": 5}]}},
     {"spec/evaluation": {"datasets": [_SET], "metric": "reward", "stop": {"atReward": 0}}},
     {"spec/evaluation": {"datasets": [_SET], "stop": {"atReward": 0}}},
     {"spec/allocation": PAPER | {"parity": "reference", "maxSamples": 4}},
