@@ -353,7 +353,7 @@ def test_servers_are_scaled_while_the_job_runs_and_nothing_restarts(bench, opera
 
 @pytest.mark.slow
 def test_change_to_an_immutable_field_is_ignored_and_reported(bench, operator, drop_rules) -> None:
-    bench.apply("a")
+    bench.apply("a", spec={"learner": {"learningRate": 1e-6}})
     bench.run_all("a")
     bench.until_phase("a", "Running")
     changed = {"learner": {"learningRate": 0.5}}

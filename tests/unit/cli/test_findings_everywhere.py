@@ -105,6 +105,6 @@ def test_a_card_judges_its_own_checkpoint_and_quotes_neither_markup_nor_training
     lines = [first, iteration(2, eval=scores(0.9), prompts=128)]
     text = card_of(files, lines, 1)
     assert r"say '\<b\>\[a\](http\://b)'" in text
-    assert "rejects correct answers" in text
+    assert "rejects responses that look correct" in text
     assert "'Yes.'" not in text
     assert "Warning" not in card_of(files, lines, 2)

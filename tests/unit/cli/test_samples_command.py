@@ -138,7 +138,7 @@ def test_filters_without_matches_print_a_hint_and_exit_0(run_dir: Path) -> None:
     ("options", "said"),
     [
         (("--iteration", "9"), "gvm: --iteration 9: samples exist for iteration 3; choose"),
-        (("--outcome", "wrong"), "'wrong' is not one of 'accepted', 'rejected', 'timeout', 'error'"),
+        (("--outcome", "wrong"), "'wrong' is not one of 'accepted', 'rejected', 'scored', 'timeout', 'error'"),
         (("--min-accept-rate", "1.5"), "Invalid value for '--min-accept-rate'"),
         (("--limit", "-1"), "Invalid value for '--limit'"),
         (("-n", "-1"), "is neither a namespace nor a number"),

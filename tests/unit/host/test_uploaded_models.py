@@ -94,7 +94,7 @@ def test_the_servers_that_evaluate_an_adapter_get_its_uploaded_model():
     job = with_model(job, "/gvm/run/a/checkpoints/final", volume_of="a")
     children = manifests.children(job, cluster_site(job, Images()), token="t")
     _, pod = (child["spec"]["template"]["spec"] for child in children if child["kind"] == "Deployment")
-    variables = {each["name"]: each["value"] for each in pod["containers"][0]["env"]}
+    variables = {each["name"]: each.get("value") for each in pod["containers"][0]["env"]}
     mounts = {each["mountPath"]: each["name"] for each in pod["containers"][0]["volumeMounts"]}
     assert variables[env.CODE_PATH] == "own"
     assert {"name": mounts[variables[env.CODE_DIR]], **CLAIM} in pod["volumes"]
