@@ -4,11 +4,13 @@ Wrong settings of a tracker are an error at a run's first start. Later no tracke
 more than its plots. Going back moves the trackers' files away, so that each starts a new run.
 """
 
+import itertools
 import logging
 import threading
 import time
 import uuid
 from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import suppress
 from functools import partial
 from pathlib import Path
 from typing import Any, Protocol
@@ -84,9 +86,10 @@ def open_trackers(
     Raises:
         SpecError: the run has only just begun, and a tracker is not installed or not configured.
     """
+    new_id, attempts = uuid.uuid4().hex, itertools.count()
     runs: dict[str, Callable[[], TrackerRun]] = {
         "tensorboard": partial(TensorBoard, job, run_dir, first_iteration),
-        "wandb": partial(WeightsAndBiases, job, run_dir, uuid.uuid4().hex),
+        "wandb": lambda: WeightsAndBiases(job, run_dir, new_id, is_retry=next(attempts) > 0),
         "mlflow": partial(_mlflow, job, run_dir),
     }
     troubles = dict.fromkeys(job.spec.learner.report_to, "")
@@ -139,11 +142,14 @@ class TensorBoard:
 class WeightsAndBiases:
     """A W&B run that a resumed learner continues. W&B's own variables (WANDB_API_KEY, …) are set in learner.env."""
 
-    def __init__(self, job: GVMTrainingJob, run_dir: Path, new_id: str) -> None:
+    def __init__(self, job: GVMTrainingJob, run_dir: Path, new_id: str, *, is_retry: bool) -> None:
         try:
             import wandb
         except ImportError as error:
             raise _missing_package_error("wandb") from error
+        if is_retry:  # W&B's service holds the ID of a failed attempt as in use
+            with suppress(SystemExit):  # raised if the service has crashed
+                wandb.teardown()
         id_file = run_dir / "wandb-id"
         self.is_new = not id_file.exists()
         settings = wandb.Settings(init_timeout=_WANDB_INIT_SECONDS, console="off", silent=True)
