@@ -107,7 +107,7 @@ settings:
   requireQueue: false
   # Run the operator and the jobs' pods as user and group 1000. Set to false on OpenShift, which assigns them.
   setUserId: true
-  # Create NetworkPolicies for each job. Only its learner can then reach the servers, whose API can replace the model.
+  # Create NetworkPolicies for each job. They let only its own pods, the operator and Prometheus connect.
   networkPolicies: true
   # Namespace whose pods may scrape metrics from the jobs and, with networkPolicy.enabled, from the operator.
   monitoringNamespace: ""
