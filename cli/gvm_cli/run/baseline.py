@@ -56,7 +56,7 @@ def by_content(spec: JobSpec) -> JobSpec:
     """
 
     def with_digest(part: Any) -> Any:
-        return part.model_copy(update={"path": _digest(part.path)})
+        return part.model_copy(update={"path": part.path and _digest(part.path)})
 
     if spec.sft and spec.sft.dataset:
         spec = spec.model_copy(update={"sft": spec.sft.model_copy(update={"dataset": with_digest(spec.sft.dataset)})})

@@ -6,7 +6,7 @@ leaves no duplicates.
 
 import json
 import logging
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from operator import attrgetter
 from pathlib import Path
 from typing import Any
@@ -16,7 +16,6 @@ from gvm_api.continuation import history_to_resume
 from gvm_api.figures.evaluations import SetResults
 from gvm_api.finite_json import with_nulls
 from gvm_api.iteration import IterationRecord
-from gvm_api.job_file.changes import differences
 from gvm_api.job_file.kept import as_learner_continues
 from gvm_api.load import InvalidJobError, load_job
 from gvm_api.paths import with_value
@@ -57,6 +56,16 @@ def _resumed_job(job_file: Path, run: RunDirectory) -> GVMTrainingJob | None:
     return None if continued == job else continued
 
 
+def _with_decisions(
+    written: Iterable[EvaluationDataset], loaded: Iterable[EvaluationDataset]
+) -> Iterator[EvaluationDataset]:
+    """The sets of the job file with what the data has decided. The loaded ones have the paths of a pod's mounts."""
+    decided = {data.name: {"split": data.split, "hold_out": data.hold_out} for data in loaded}
+    for data in written:
+        if data.name in decided or data.hold_out or not data.is_from_training:
+            yield data.model_copy(update=decided.get(data.name))
+
+
 class Records:
     """Writes the records of a run. Only the leader has one. `sets` are its evaluation sets, as the data decided."""
 
@@ -84,8 +93,9 @@ class Records:
         """Record the job as it runs, see `job_to_run`. A resumed run does so once its checkpoint has been loaded."""
         recorded, resumed = self._run.job, _resumed_job(job_file, self._run)
         job = resumed or _load(job_file)
-        sets = job.spec.evaluation.datasets if self._sets is None else self._sets
-        if resumed is not None or differences(job.spec, with_value(job.spec, "evaluation.datasets", sets)):
+        written = job.spec.evaluation.datasets
+        sets = written if self._sets is None else tuple(_with_decisions(written, self._sets))
+        if resumed is not None or sets != written:
             job = with_value(job, "spec.evaluation.datasets", sets)
             replace_text(recorded, yaml_format.dump(job.model_dump(mode="json", exclude_none=True)))
         elif not recorded.exists() or not recorded.samefile(job_file):

@@ -8,8 +8,11 @@ from typing import Any
 import pytest
 
 from gvm_api.run_conventions import CURRENT, RunConventions
-from gvm_api.spec import JobSpec
+from gvm_api.run_directory import RunDirectory
+from gvm_api.spec import API_VERSION, KIND, EvaluationDataset, JobSpec
+from gvm_trainer.prompts.file_checks import check_files
 from gvm_trainer.prompts.job_problems import check_sizes, read_problems
+from gvm_trainer.records.run_writer import Records
 
 GPU = {"resources": {"limits": {"nvidia.com/gpu": 1}}}
 
@@ -157,3 +160,22 @@ def test_an_environment_may_ask_one_question_about_many_tasks(tmp_path) -> None:
         (tmp_path / f"{name}.json").write_text(json.dumps([*rows, {"prompt": "Guess 7.", "answer": 7}]))
     spec = job(tmp_path / "a.json", [{"name": "t", "path": str(tmp_path / "b.json")}], environment={"class": "a:B"})
     assert divided(spec) == (50, {"t": 11})
+
+
+def test_a_folder_is_checked_in_its_test_split_while_the_training_set_is_on_the_hub(tmp_path) -> None:
+    write(tmp_path / "train.jsonl", range(5))
+    write(tmp_path / "test.jsonl", range(5), answer=None)
+    with pytest.raises(ValueError, match=r"datasets\[0\]\.answerField: 'answer' is not a column"):
+        check_files(job("org/data", [{"name": "test", "path": str(tmp_path)}]))
+
+
+def test_a_run_records_the_split_beside_the_path_that_its_job_has(tmp_path) -> None:
+    spec = job("org/data", [{"name": "test", "path": "files/data"}]).model_dump(mode="json", exclude_unset=True)
+    manifest = {"apiVersion": API_VERSION, "kind": KIND, "metadata": {"name": "a"}, "spec": spec}
+    (file := tmp_path / "a.yaml").write_text(json.dumps(manifest))
+    in_pod = EvaluationDataset(name="test", path="/code/data", split="test")
+
+    Records(tmp_path / "run", saves_samples=False, sets=(in_pod,)).keep_job(file)
+
+    (recorded,) = RunDirectory(tmp_path / "run").read_job().spec.evaluation.datasets
+    assert (recorded.path, recorded.split) == ("files/data", "test")
