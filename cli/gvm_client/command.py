@@ -64,7 +64,7 @@ def submit(
 
     With --wait it prints the job's progress, and exits like gvm run: with 0 if the
     job has succeeded, 1 if it has failed, 2 if it is invalid, and 130 if it was
-    suspended. A job that has collapsed and left no good model also gives 1. Ctrl-C
+    suspended. A job that ends without a good model also gives 1. Ctrl-C
     only ends the waiting.
 
     Example: gvm submit arithmetic.yaml -n research --wait
