@@ -312,7 +312,7 @@ spec:
                     default: true
                   showTools:
                     type: boolean
-                    description: 'Whether the chat template gets the functions in a row''s column `tools`. Unset: yes, with a warning, because releases up to 0.4.0 ignored that column.'
+                    description: 'Whether the chat template gets the functions in a row''s column `tools`. Unset: yes.'
                   maxPromptTokens:
                     type: integer
                     description: 'Longest prompt, in tokens. Longer ones are dropped. Unset: 1024, and losing over 5 % is refused.'

@@ -122,8 +122,7 @@ class DatasetSpec(DataSpec):
     """Apply the chat template, if there is one. Set to false for base models that have one but expect plain text."""
 
     show_tools: Learning[bool | None] = UNSET
-    """Whether the chat template gets the functions in a row's column `tools`. Unset: yes, with a warning, because
-    releases up to 0.4.0 ignored that column."""
+    """Whether the chat template gets the functions in a row's column `tools`. Unset: yes."""
 
     max_prompt_tokens: Learning[Positive] = 1024
     """Longest prompt, in tokens. Longer ones are dropped. Unset: 1024, and losing over 5 % is refused."""

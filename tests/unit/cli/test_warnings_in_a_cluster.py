@@ -82,10 +82,10 @@ def accepted(manifest, *children):
         {"spec/learner/resources": GPU, "spec/rollout/resources": GPU, "spec/algorithm/maxIterations": 2},
     ],
 )
-def test_the_defaults_draw_no_warning_and_no_advice(changes):
+def test_the_defaults_draw_no_warning_and_no_advice(changes, api_server):
     result = validated(manifest := manifest_with(changes))
     assert (result.exit_code, warnings_in(result), "gvm: advice" in result.stderr) == (0, [], False), result.output
-    assert accepted(manifest).message == "the spec is valid"
+    assert accepted(api_server.defaulted(manifest)).message == "the spec is valid"
 
 
 @pytest.mark.parametrize("words", UNUSUAL)

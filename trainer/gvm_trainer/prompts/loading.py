@@ -28,7 +28,6 @@ from gvm_trainer.prompts.problems import Problem, Problems
 from gvm_trainer.prompts.prompt_limit import check_any_fits, check_default_limit
 from gvm_trainer.prompts.prompt_set import PromptSet, ids_and_answers
 from gvm_trainer.prompts.rendering import PromptRenderer
-from gvm_trainer.prompts.rows import SFT_DATASET
 
 if TYPE_CHECKING:
     from gvm_trainer.images.processor import ImageProcessor
@@ -157,13 +156,12 @@ def _prompt_set(problems: Problems, renderer: PromptRenderer, *, limit: int, sou
     lengths = Lengths(renderer, limit - renderer.num_repeated)
     numbers, fingerprints, contents = array("q"), array("q"), array("I")
     answers, questions = hashlib.sha256(), hashlib.sha256(b"[")
-    num_dropped, markup, is_adaptable = 0, "", False
+    num_dropped, markup = 0, ""
     warnings: dict[str, str] = {}
     with_images: dict[str, int] = {}
     template_columns: dict[str, hashlib._Hash] = defaultdict(hashlib.sha256)
     for batch in _checked_batches(problems, renderer):
         warnings = check_conversations(batch, problems, renderer) | warnings
-        is_adaptable = is_adaptable or any(map(renderer.is_adaptable, batch))
         kept = list(itertools.compress(batch, lengths.fit(batch)))
         num_dropped += len(batch) - len(kept)
         # Hashes, batch by batch, the JSON of a list with one entry for each prompt.
@@ -180,13 +178,6 @@ def _prompt_set(problems: Problems, renderer: PromptRenderer, *, limit: int, sou
         fingerprints.extend(problem.fingerprint for problem in kept)
         contents.extend(map(problems.content, kept))
     questions.update(b"]")
-    if is_adaptable and not renderer.adapts_rows:
-        warnings[""] = SpecWarning(
-            f"{problems.field_name}.path",
-            "the run keeps the prompts of the release with which it began",
-            "a new run also gives the chat template the column tools, and adapts developer messages and earlier calls "
-            "to it",
-        )
     return PromptSet(
         prompts=LazyPrompts(problems, numbers, renderer, source=source),
         num_dropped=num_dropped,
@@ -222,7 +213,6 @@ def check_conversations(batch: Sequence[Problem], problems: Problems, renderer: 
     If the omission may be deliberate, or the run began before it was refused, returns warnings keyed by their fix.
     """
     warnings: dict[str, str] = {}
-    has_prompts = problems.field_name != SFT_DATASET  # the releases in that warning had no sft
     for problem in batch:
         if isinstance(problem.question, str) and not problem.tools and not problem.images:
             continue
@@ -233,12 +223,6 @@ def check_conversations(batch: Sequence[Problem], problems: Problems, renderer: 
         except ValueError as error:
             fault, row = SpecError.wrapping(error), problems.rows.where(problem.number)
             raise SpecError(fault.field, f"{fault.reason} ({row})", fault.fix) from error
-        if "showTools" not in warnings and has_prompts and renderer.shows_tools_by_default(problem):
-            warnings["showTools"] = SpecWarning(
-                "spec.dataset.showTools",
-                "the chat template gets the column tools, which releases up to 0.4.0 ignored",
-                "set it to true to confirm that, or to false for the earlier prompts",
-            )
         for omission in omissions:
             warning = SpecWarning(
                 f"{problems.field_name}.path",

@@ -160,17 +160,6 @@ class PromptRenderer:
         tools = self._tools(problem) if self.adapts_rows else ()
         return list(dialect.omissions(without_prefill(self.conversation(problem))[0], tools))
 
-    def is_adaptable(self, problem: Problem) -> bool:
-        """Whether what the chat template gets for this problem depends on `adapts_rows`."""
-        messages = () if isinstance(problem.question, str) else problem.question
-        changes = (repr(self._dialect.message(message)) != repr(message) for message in messages)
-        return self.is_chat and (bool(self._tools(problem)) or any(changes))
-
-    def shows_tools_by_default(self, problem: Problem) -> bool:
-        """Whether the chat template gets the row's tools, although the job has not asked for that."""
-        takes_tools = self.is_chat and "tools" in str(self._chat_template or self._tokenizer.chat_template)
-        return self._show_tools is None and takes_tools and self.adapts_rows and bool(self._tools(problem))
-
     def remarks(self, row_variables: Mapping[str, Any]) -> Iterator[str]:
         """Names the variables of the job and of a row that the chat template does not know."""
         template = str(self._chat_template or self._tokenizer.chat_template) if self.is_chat else ""

@@ -80,10 +80,10 @@ def test_the_model_reads_the_conversation_as_it_is_written(file: Path, row: Any,
     assert not prompts.warnings
 
 
-def test_a_column_tools_is_shown_with_a_warning_until_the_job_chooses(file: Path) -> None:
+def test_a_column_tools_is_shown_unless_the_job_hides_it(file: Path) -> None:
     unset, hidden = (loaded(file, [{"prompt": "Oslo?", "tools": [WEATHER]}], showTools=each) for each in (None, False))
     assert "# Tools" in unset.prompts[0].text
-    assert "dataset.showTools" in unset.warnings[0]
+    assert unset.warnings == ()
     assert (hidden.prompts[0].text, hidden.warnings) == (loaded(file, [{"prompt": "Oslo?"}]).prompts[0].text, ())
 
 
@@ -143,17 +143,17 @@ def test_tools_that_are_described_already_or_are_no_functions_add_nothing(file: 
 @pytest.mark.parametrize(
     ("row", "warning"),
     [
-        ({"prompt": "3+4?", "tools": [WEATHER]}, "the run keeps the prompts of the release with which it began"),
-        ({"prompt": [said("developer", "Use digits."), said("user")]}, "the run keeps the prompts"),
+        ({"prompt": "3+4?", "tools": [WEATHER]}, None),
+        ({"prompt": [said("developer", "Use digits."), said("user")]}, None),
         ({"prompt": [said("human", "x is 3."), said("user")]}, "leaves out message 1, with the role 'human'"),
     ],
 )
-def test_a_run_of_an_earlier_release_keeps_its_prompts(file: Path, row: Any, warning: str) -> None:
+def test_a_run_of_an_earlier_release_keeps_its_prompts(file: Path, row: Any, warning: str | None) -> None:
     (checkpoint := RunDirectory(file.parent).checkpoint(3)).mkdir(parents=True)
     (checkpoint / "loop.json").write_text('{"format": 3}')
     plain, resumed = (loaded(file, [each], maxPromptTokens=300) for each in ({"prompt": "3+4?"}, row))
     assert (resumed.prompts[0].text, resumed.adapts_rows, plain.warnings) == (plain.prompts[0].text, False, ())
-    assert warning in " ".join(resumed.warnings)
+    assert [warning in each for each in resumed.warnings] == [True] * bool(warning)
     (checkpoint / "loop.json").write_text('{"adaptsRows": true}')
     assert "# Tools" in loaded(file, [{"prompt": "3+4?", "tools": [WEATHER]}]).prompts[0].text
 
