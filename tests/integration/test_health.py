@@ -29,7 +29,10 @@ CASES = {
         "evaluation.datasets": [{"name": "heldout", "path": "labels.jsonl"}],
         "reward.pattern": r"^\d\+\d\+(\d)",  # the first carry, which is always 0
     },
-    "marks": {"reward": {"type": "python", "function": "marking:marks"}, "algorithm.name": "raftpp"},
+    "marks": {
+        "reward": {"type": "python", "function": "marking:marks", "acceptThreshold": 1},
+        "algorithm.name": "raftpp",
+    },
     "cold": {"dataset.path": "easy.jsonl", "reward": ANSWER_ALONE},
     "warm": {
         "dataset.path": "easy.jsonl",

@@ -175,7 +175,8 @@ def test_a_run_that_stopped_early_is_only_continued_by_a_job_that_will_train():
 def test_corrected_code_does_not_inherit_a_finished_run(monkeypatch):
     monkeypatch.syspath_prepend(Path.cwd())
     Path("judge.py").write_text("def score(completion):\n    return len(completion) / 9\n")
-    user = User(settings={"reward": {"type": "python", "function": "judge:score", "workers": 1, "timeoutSeconds": 60}})
+    reward = {"type": "python", "function": "judge:score", "acceptThreshold": 1, "workers": 1, "timeoutSeconds": 60}
+    user = User(settings={"reward": reward})
     user.finish()
     Path("judge.py").write_text("def score(completion):\n    return len(completion) / 99\n")
     user.apply_again()

@@ -139,7 +139,7 @@ def test_an_edited_reward_and_a_replaced_initial_model_are_named_by_later_comman
     monkeypatch.syspath_prepend(Path.cwd())
     Path("own.py").write_text("def score(completion):\n    return len(completion) / 9\n")
     project.write_project(Path(), {})
-    succeeds("run", "job.yaml", "--set=reward={type: python, function: 'own:score', workers: 1}")
+    succeeds("run", "job.yaml", "--set=reward={type: python, function: 'own:score', acceptThreshold: 1}")
     edited = "the code of the reward or the environment has changed"
     assert edited not in succeeds("eval", RUN.path).stderr
     Path("own.py").write_text("def score(completion):\n    return len(completion) / 99\n")

@@ -240,7 +240,7 @@ class StopSpec(SpecPart):
     """Stop at the first evaluation with at least this accuracy, between 0 and 1. Iteration 0 does not count."""
 
     at_reward: float | None = UNSET
-    """Stop at the first evaluation with at least this mean reward. Needs evaluation.metric reward."""
+    """Stop at the first evaluation with at least this mean reward."""
 
     patience: Positive | None = None
     """Stop after this many evaluations in a row without an improvement of evaluation.metric."""
@@ -262,11 +262,9 @@ class EvaluationSpec(SpecPart):
     """Held-out sets. The first gives the job's accuracy, and decides which checkpoint is best. Unset: rows of the
     training set, or of each source. []: no evaluation."""
 
-    metric: Scoring[EvaluationMetric] = Field(
-        default_factory=lambda: "accuracy", exclude_if=lambda value: value == "accuracy"
-    )
-    """Which result on the first set chooses the best checkpoint and counts for `stop`: accuracy, or the mean reward,
-    for rewards that give partial credit. With reward, evaluation asks all of a set's reward.parts. Unset: accuracy."""
+    metric: Scoring[EvaluationMetric] = "accuracy"
+    """Which result on the first set chooses the best checkpoint and counts for `stop`. With reward, evaluation asks all
+    of a set's reward.parts. Unset: that of the target in `stop`, or else reward if the job trains on your own."""
 
     stop: Setup[StopSpec | None] = None
     """When to end the job early. Unset: it runs until algorithm.maxIterations."""

@@ -128,7 +128,7 @@ def test_score_finds_a_function_in_the_current_directory_and_keeps_its_output_ap
         text=True,
         check=False,
     )
-    assert (done.returncode, done.stdout) == (0, '{"reward": 0.5, "outcome": "rejected"}\n'), done.stderr
+    assert (done.returncode, done.stdout) == (0, '{"reward": 0.5, "outcome": "scored"}\n'), done.stderr
     assert "called" in done.stderr
 
 

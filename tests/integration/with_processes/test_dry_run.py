@@ -131,9 +131,10 @@ def test_answers_beyond_the_response_limit_are_counted_and_never_shown_as_accept
 
 
 def test_a_threshold_that_long_correct_responses_miss_is_named():
-    result = gvm("validate", reward={"type": "python", "function": "own:brief", "timeoutSeconds": 600})
+    result = gvm(
+        "validate", reward={"type": "python", "function": "own:brief", "timeoutSeconds": 600, "acceptThreshold": 1}
+    )
     assert "spec.reward.acceptThreshold: 1 makes correct answers count as wrong" in result.stderr
-    assert "set it to 0.5" in result.stderr
 
 
 @pytest.mark.slow
@@ -315,7 +316,7 @@ def write_sums(num_rows):
 def test_the_rows_that_accept_an_evasive_response_are_counted():
     write_sums(40)
     result = gvm("validate", reward=parts("lenient"))
-    assert '"I do not know." is accepted for 4 of 40 rows tried, first rows.csv: row 7,' in result.output
+    assert '"I do not know." gets 1 or more for 4 of 40 rows tried, first rows.csv: row 7,' in result.output
 
 
 def test_a_judge_gets_no_call_for_further_rows(monkeypatch):

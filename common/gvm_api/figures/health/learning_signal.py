@@ -15,7 +15,7 @@ _WARM_UP = "train on worked examples first, with spec.sft (docs/sft.md)"
 _TEST_THE_REWARD = "Try a wrong response with `gvm score --job FILE`. If it is rejected, use harder prompts or stop"
 _USED_TO_SUCCEED = (
     "More were accepted earlier, so read some with `gvm samples RUN --outcome rejected`. If the model has got worse, "
-    "go back with `gvm resume RUN --iteration N` and a lower learner.learningRate. If not, use easier prompts"
+    "go back with `gvm resume RUN --iteration N` and a lower learner.learningRate. If not, the rest may be too hard"
 )
 _HARDER = "Use harder prompts, or stop the run"
 _MORE_VARIETY = "Raise rollout.temperature. If the entropy has collapsed, start again with a lower learner.learningRate"
