@@ -11,6 +11,7 @@ from typer.testing import CliRunner
 from gvm_api.load import load_job
 from gvm_cli.main import app
 from gvm_trainer.dry_run.task import Task, task_remarks, task_warnings
+from gvm_trainer.dry_run.task.parts import unstated_parts
 from gvm_trainer.prompts.job_problems import read_problems
 from gvm_trainer.rewards.worker import build_reward
 
@@ -43,6 +44,12 @@ def task_of(spec):
     return Task(read_problems(spec).training[0], spec.dataset.system_prompt)
 
 
+def warnings(spec):
+    """Those of the dry run about prompts and answers."""
+    task, parts = task_of(spec), spec.reward.resolved_parts
+    return [*task_warnings(task, parts), *unstated_parts(task, parts, is_new=False)]
+
+
 def rewards(spec, responses):
     """The reward of the first response for the first row, and so on."""
     problems, reward = task_of(spec).problems, build_reward(spec.reward)
@@ -68,9 +75,7 @@ def assert_only_right_responses_pass(rows, forms, answers):
     for given, reward in ((answers, 1), ([*answers[1:], answers[0]], 0)):
         responses = [forms[at % len(forms)].replace("@", answer) for at, answer in enumerate(given)]
         assert rewards(spec, responses) == [reward] * len(rows), (responses, spec.reward, result.output)
-    assert [line for line in result.stderr.splitlines() if "assistant message" not in line] == []
-    assert "reward 1, accepted" in result.stdout
-    assert "reward 0, rejected" in result.stdout
+    assert warnings(spec) == []
 
 
 FORMS = [
@@ -140,7 +145,6 @@ SENTENCES = [f"The cat is in {city} today." for city in CITIES]
 GRIDS = [f"{at} 0 1\n1 {at} 0" for at in range(12)]
 SHAPES = {
     "a list in a text": (asked("", [json.dumps([each]) for each in NUMBERS]), r"\boxed{@}", NUMBERS),
-    "aliases as Python prints them": (simple("City #?", [str([f"{each} City", each]) for each in CITIES]), "@", CITIES),
     "a stated answer in tags": (
         asked("Use <answer></answer>.", [f"<answer> The answer is {each}. </answer>" for each in NUMBERS]),
         "<answer>@</answer>",
@@ -234,13 +238,13 @@ def test_answers_that_no_response_equals_are_named_and_need_a_reward(answer, kin
     assert "give --reward module:function or the URL of a service" in result.stderr
     assert not Path("job.yaml").exists()
     if isinstance(answer, str):
-        assert "a correct response will hardly equal the answer" in new_job(rows, "--reward=exact")[1].stderr
+        assert "a correct response will hardly equal the answer" in warnings(new_job(rows, "--reward=exact")[0])[0]
 
 
 def test_a_few_programs_among_mathematics_get_a_warning():
-    spec, result = new_job(asked("", [*NUMBERS, *['{"inputs": [], "outputs": []}'] * 2]))
+    spec, _ = new_job(asked("", [*NUMBERS, *['{"inputs": [], "outputs": []}'] * 2]))
     assert spec.reward.type == "math"
-    assert "hardly equal the answer in 2 of 14 rows tried, first rows.jsonl: row 13" in result.stderr
+    assert "hardly equal the answer in 2 of 14 rows tried, first rows.jsonl: row 13" in warnings(spec)[0]
 
 
 @pytest.mark.parametrize(
@@ -266,15 +270,13 @@ def test_a_few_programs_among_mathematics_get_a_warning():
         ([{"prompt": f"Is review {at} kind?", "label": at % 2} for at in range(12)], "look like codes for 2 classes"),
         (simple("Write poem #.", ["none"] * 12), "all 12 rows tried have the answer 'none'"),
         (asked("请把最终答案放在【】中。", NUMBERS), "ask for with '请把最终答案放在【】中。'"),
-        (simple("List the neighbours of # as JSON.", [json.dumps([each, "x"]) for each in CITIES]), "compares JSON"),
         (simple("Give the age of # as JSON.", [json.dumps({"age": at}) for at in range(12)]), "compares JSON"),
     ],
 )
-def test_init_and_validate_give_the_same_warning_for_prompts_that_mismatch_answers(rows, says):
-    spec, result = new_job(rows)
+def test_validate_warns_of_prompts_that_mismatch_answers(rows, says):
+    spec, _ = new_job(rows)
     (warning,) = task_warnings(task_of(spec), spec.reward.resolved_parts)
     assert says in warning
-    assert result.stderr == f"gvm: warning: {warning}\n"
 
 
 @pytest.mark.parametrize(
@@ -301,32 +303,34 @@ def paired(make_row):
     [
         (paired(lambda at: (f"Bilde {at + 24} aus {at}, 4 und 6.", f"{at} + 4*6")), "math", "a copy of the question"),
         (paired(lambda at: (f"Factor $x^2+{at}x$.", f"x(x+{at})")), "math", "a copy of the question"),
-        (simple("List the cities of #.", [[each, "Ufa"] for each in CITIES]), "exact", "accepts any one item"),
-        (paired(lambda at: (f"Ordne ({at}): Ufa Bern", ["Bern", "Ufa"])), "exact", "accepts any one item"),
     ],
 )
 def test_a_reward_that_misjudges_most_rows_is_only_written_on_request(rows, reward, says):
     result = init(rows)
     assert (result.exit_code, says in result.stderr, Path("job.yaml").exists()) == (2, True, False), result.output
     assert f"give --reward {reward}" in result.stderr
-    assert says in new_job(rows, f"--reward={reward}")[1].stderr
+    assert says in warnings(new_job(rows, f"--reward={reward}")[0])[0]
 
 
 @pytest.mark.parametrize(
     ("rows", "right", "wrong"),
     [
-        (paired(lambda at: (f"Ordne: {at + 9}, {at}, {at + 4}", [at, at + 4, at + 9])), "2, 6, 11", "2"),
-        (paired(lambda at: (f"Ordne: {at + 9}, {at}", f"{at}, {at + 9}")), "2, 11", "11, 2"),
         (paired(lambda at: (f"Calculate {at} * 17.", at * 17)), "34", "2 * 17"),
         (paired(lambda at: (f"Write {at} in 8 bits.", f"{at:08b}")), "00000010", "10"),
-        (paired(lambda at: (f"Halbiere {2 * at + 1}.", f"{at},5")), "2,5", "5,2"),
     ],
 )
 def test_init_corrects_a_reward_that_would_accept_wrong_answers(rows, right, wrong):
-    spec, result = new_job(rows)
+    spec, _ = new_job(rows)
     assert [rewards(spec, [rf"So \boxed{{{answer}}}."]) for answer in (right, wrong)] == [[1], [0]]
-    assert (result.stderr, spec.algorithm) == ("", new_job(rows, "--force", "--reward=math")[0].algorithm)
-    assert new_job(rows, "--force", "--reward=math")[1].stderr.startswith("gvm: warning: ")
+    assert warnings(spec) == []
+    assert warnings(new_job(rows, "--force", "--reward=math")[0])
+
+
+def test_a_decimal_comma_is_a_question():
+    rows = paired(lambda at: (f"Halbiere {2 * at + 1}.", f"{at},5"))
+    assert "If that is a decimal comma" in init(rows).stderr
+    spec, _ = new_job(rows, "--answer-parts=ordered")
+    assert [rewards(spec, [rf"\boxed{{{answer}}}"]) for answer in ("2,5", "5,2")] == [[1], [0]]
 
 
 @pytest.mark.parametrize(
@@ -337,8 +341,8 @@ def test_init_corrects_a_reward_that_would_accept_wrong_answers(rows, right, wro
     ],
 )
 def test_ordinary_mathematics_is_not_corrected(rows):
-    spec, result = new_job(rows)
-    assert (spec.reward.type, spec.reward.require_order, result.stderr) == ("math", None, "")
+    spec, _ = new_job(rows)
+    assert (spec.reward.type, spec.reward.require_order, warnings(spec)) == ("math", None, [])
 
 
 @pytest.mark.parametrize(
@@ -355,7 +359,7 @@ def test_ordinary_mathematics_is_not_corrected(rows):
     ],
 )
 def test_good_data_gets_no_warning(rows):
-    assert new_job(rows)[1].stderr == ""
+    assert warnings(new_job(rows)[0]) == []
 
 
 @pytest.mark.parametrize(
@@ -368,20 +372,18 @@ def test_good_data_gets_no_warning(rows):
 )
 def test_a_request_that_is_not_understood_is_quoted_and_not_contradicted(rows):
     spec, result = new_job(rows)
-    assert "cannot tell which form" in result.stderr
+    assert "asks for a form of the answer, set reward.pattern" in result.stdout
     assert spec.dataset.system_prompt.startswith("Unless the question asks for another form, reply")
 
 
 def test_a_rare_conflict_between_answers_is_named_without_a_warning():
-    spec, result = new_job(simple("Entry #?", range(1, 41)) + simple("Entry #?", [-1]))
-    assert result.stderr == ""
+    spec, _ = new_job(simple("Entry #?", range(1, 41)) + simple("Entry #?", [-1]))
+    assert warnings(spec) == []
     assert "rows 1 and 41 differ in the answer" in next(task_remarks(task_of(spec), spec.reward.resolved_parts))
 
 
-def test_the_items_of_arrays_are_called_alternatives_and_are_no_labels():
-    spec, result = new_job(simple("Who gets #?", [[team, "sales"] for team in TEAMS]))
-    (remark,) = task_remarks(task_of(spec), spec.reward.resolved_parts)
-    assert ("any one of their items counts" in remark, remark in result.stdout) == (True, True)
+def test_alternatives_are_no_labels():
+    spec, _ = new_job(simple("Who gets #?", [[team, "sales"] for team in TEAMS]), "--answer-parts=alternatives")
     assert spec.dataset.system_prompt == "Reply with the answer, and nothing else."
 
 
@@ -392,22 +394,23 @@ def test_unrecognised_recurring_format_request_is_reported():
     assert "Laita luku" in remark
 
 
+@pytest.mark.usefixtures("dry_runs")
 def test_a_wrong_answer_is_shown_in_the_requested_form():
-    said = new_job(asked("Use <answer></answer>.", NUMBERS))[1].stdout
+    said = new_job(asked("Use <answer></answer>.", NUMBERS))[1].stderr
     assert '"<answer>41</answer>" reward 0, rejected' in " ".join(said.split())
 
 
 def test_the_instruction_reaches_rows_that_have_a_system_message():
-    spec, result = new_job(asked("", CITIES, system="You are a helpful assistant."))
-    assert (spec.dataset.system_prompt, result.stderr) == (None, "")
-    assert "  | user: What is entry 0?  Reply with the answer, and nothing else.\n" in result.stdout
+    spec, _ = new_job(asked("", CITIES, system="You are a helpful assistant."))
+    assert spec.dataset.system_prompt is None
+    assert task_of(spec).rows[0].messages[-1]["content"].endswith("0?  Reply with the answer, and nothing else.")
     (warning,) = task_warnings(Task(task_of(spec).problems, "Be brief."), spec.reward.resolved_parts)
     assert "spec.dataset.systemPrompt: does not reach the model in 12 of 12 rows" in warning
 
 
 def test_the_model_is_asked_for_the_text_of_a_choice_if_the_answers_are_texts():
-    spec, result = new_job(simple("Which is #?", CITIES[:2] * 6, options={"A": "Lima", "B": "Oslo"}))
-    assert (spec.dataset.system_prompt.startswith("Give the text of the correct choice"), result.stderr) == (True, "")
+    spec, _ = new_job(simple("Which is #?", CITIES[:2] * 6, options={"A": "Lima", "B": "Oslo"}))
+    assert (spec.dataset.system_prompt.startswith("Give the text of the correct choice"), warnings(spec)) == (True, [])
 
 
 def test_a_column_with_one_text_is_not_taken_for_the_questions():
@@ -415,11 +418,12 @@ def test_a_column_with_one_text_is_not_taken_for_the_questions():
         {"prompt": "Solve it.", "messages": row["prompt"], "label": city}
         for row, city in zip(asked("", CITIES), CITIES, strict=True)
     ]
-    assert new_job(rows)[0].dataset.prompt_field == "messages"
-    said = new_job(rows, "--force", "--prompt-field=prompt")[1].stderr
-    assert "row 2 has the prompt of row 1 but another answer, as 11 of 12 rows do" in said
+    assert "messages may be part of the question" in init(rows).stderr
+    assert new_job(rows, "--prompt-field=messages")[0].dataset.prompt_template == "{prompt}"
+    (warning,) = warnings(new_job(rows, "--force", "--prompt-template={prompt}")[0])
+    assert "row 2 has the prompt of row 1 but another answer, as 11 of 12 rows do" in warning
     result = init([{"prompt": "Solve it.", "text": each, "label": each} for each in CITIES], "--force")
-    assert (result.exit_code, "--prompt-field is required here" in result.stderr) == (2, True), result.output
+    assert (result.exit_code, "have the same prompt and different answers" in result.stderr) == (2, True), result.output
 
 
 def test_repeated_rows_count_as_one_prompt():
@@ -439,9 +443,9 @@ def test_the_reward_may_be_a_service_which_is_not_called():
 
 def test_a_model_that_cannot_read_an_instruction_is_judged_by_its_last_number():
     rows = [{"prompt": f"{at}+40=", "answer": at + 40} for at in range(12)]
-    spec, result = new_job(rows, model=ROOT / "examples/arithmetic/policy")
+    spec, _ = new_job(rows, model=ROOT / "examples/arithmetic/policy")
     assert rewards(spec, ["0+0=0;0+4=4;#40", "1+0=1;0+4=4;#14"]) == [1, 0]
-    assert "  | <|user|>0+40=<|assistant|>\n" in result.stdout
+    assert (spec.dataset.system_prompt, spec.dataset.prompt_template) == (None, "{prompt}")
 
 
 @pytest.mark.parametrize("column", ["incorrect_rate", "unsolved_ratio", "not_solved_rate"])
@@ -451,8 +455,8 @@ def test_a_rate_of_failures_is_not_taken_for_one_of_successes(column):
 
 
 def test_commands_are_quoted_and_errors_have_no_escape_sequences():
-    assert "gvm validate 'my job.yaml'," in init(simple("#?", NUMBERS), "my job.yaml").stdout
-    assert "choose one of the columns a, b\\x1b]0;title\\x07" in init([{"a": "1", "b\x1b]0;title\a": "2"}]).stderr
+    assert "gvm run 'my job.yaml' or" in init(simple("#?", NUMBERS), "my job.yaml").stdout
+    assert "  b\\x1b]0;title\\x07: '2'" in init([{"a": "1", "b\x1b]0;title\a": "2"}]).stderr
 
 
 def test_static_validation_says_what_it_skips_and_counts_only_training_prompts():
