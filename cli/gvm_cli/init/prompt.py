@@ -15,7 +15,7 @@ from gvm_trainer.dry_run.task.labels import NEARLY_ALL, labels_in, offered_label
 from gvm_trainer.prompts.cells import Row, folded, value_of
 
 _CONTEXTS = ("context", "passage", "article", "story", "paragraph", "document", "body", "premise")
-_CATEGORIES = ("source", "license", "type", "subject", "category", "topic")
+_CATEGORIES = ("source", "data_source", "license", "type", "subject", "category", "topic")
 _SOLUTIONS = (*ANSWERS, "rationale", "explanation", "reasoning", "response", "completion", "cot")
 
 
@@ -193,4 +193,4 @@ def _has_answers(choices: Choices) -> bool:
 
 def _recur(cells: Sequence[Any]) -> bool:
     """Whether they are a few names, and not a text for each question."""
-    return all(isinstance(cell, str) and len(cell) <= 100 for cell in cells) and 3 * len(set(cells)) <= len(cells)
+    return all(isinstance(cell, str) and len(cell) <= 200 for cell in cells) and 3 * len(set(cells)) <= len(cells)

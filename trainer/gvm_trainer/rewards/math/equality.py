@@ -73,7 +73,8 @@ def _spelling(text: str) -> str:
 
 def _is_same(gold: Node, given: Node) -> bool:
     kinds = {gold.kind, given.kind}
-    if "formula" not in kinds and _OF_SETS.search(gold.text + given.text) and is_same_set(gold, given):
+    may_be_sets = "formula" not in kinds and (gold.kind != "tuple" or gold.signs)  # a list in order has no brackets
+    if may_be_sets and _OF_SETS.search(gold.text + given.text) and is_same_set(gold, given):
         return True
     if compare := next((function for kind, function in _BY_KIND.items() if kind in kinds), None):
         return compare(gold, given)
