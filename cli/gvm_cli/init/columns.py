@@ -8,6 +8,7 @@ from gvm_cli.init.plan import ANSWERS, QUESTIONS
 from gvm_cli.init.question import OpenQuestionError
 from gvm_cli.init.table import Table, text_of, texts_in
 from gvm_trainer.dry_run.task.answer_kinds import final_answer
+from gvm_trainer.dry_run.task.labels import as_label
 from gvm_trainer.prompts.cells import as_listed, plain, value_of
 
 VERL_ANSWER = "reward_model.ground_truth"
@@ -76,14 +77,22 @@ def which_column(table: Table, option: str, columns: Sequence[str]) -> Exception
 
 
 def states_the_answer(table: Table, column: str) -> bool:
-    """Whether most of the column's cells contain their row's answer, as worked solutions do."""
-    found = []
-    for row in table.sample if table.answer else ():
-        if text := text_of(row, column):
-            final = "".join(final_answer(plain(value_of(row, table.answer))).removesuffix(".0").strip("$").split())
-            spelt = " ?".join(map(re.escape, final[:_LONGEST_ANSWER]))
-            found.append(bool(final and re.search(rf"(?a)(?<!\w){spelt}(?!\w)", text, re.I if final[1:] else 0)))
-    return 2 * sum(found) > len(found)
+    """Whether most of the column's cells contain their row's answer, as worked solutions do, and not by chance.
+
+    Any long text has a 0 or a 1. An explanation of choices, however, may name the letters of all of them.
+    """
+    rows = [row for row in table.sample if text_of(row, column)] if table.answer else []
+    texts = [text_of(row, column) for row in rows]
+    finals = [final_answer(plain(value_of(row, table.answer))).removesuffix(".0").strip("$") for row in rows]
+    others = [next((other for other in finals[at : at + 20] if other != final), "") for at, final in enumerate(finals)]
+    num_own = sum(map(_contains, texts, finals))
+    num_by_chance = 0 if all(as_label(final).isalpha() for final in finals) else sum(map(_contains, texts, others))
+    return 2 * num_own > len(rows) and num_own > 1.5 * num_by_chance
+
+
+def _contains(text: str, answer: str) -> bool:
+    spelt = " ?".join(map(re.escape, "".join(answer.split())[:_LONGEST_ANSWER]))
+    return bool(spelt and re.search(rf"(?a)(?<!\w){spelt}(?!\w)", text, re.IGNORECASE if answer[1:] else 0))
 
 
 def _agrees(table: Table, column: str, question: str) -> bool:

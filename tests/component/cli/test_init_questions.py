@@ -127,6 +127,13 @@ def test_a_column_with_a_name_for_answers_is_never_offered_for_the_prompt():
     assert list(commands()) == ["{prompt}"]
 
 
+def test_a_solution_that_is_to_be_judged_is_not_left_out_for_containing_the_label():
+    write(
+        lambda at: {"problem": f"Check {at}.", "solution": f"We add 1 and 0, and then get {at + 2}.", "label": at % 2}
+    )
+    assert "solution may be part of the question" in init().stderr
+
+
 def test_two_columns_that_may_have_the_answers_are_a_question():
     write(lambda at: code_word(at, label=at % 2))
     assert written(CliRunner().invoke(app, commands()["label"])).dataset.answer_field == "label"
