@@ -5,14 +5,19 @@ from gvm_api.spec import DataSpec, JobSpec
 
 def training_sizes(spec: JobSpec, *, asks_hub: bool) -> list[int | None]:
     """The rows of each training set that are not held out. None for a set whose size is not known here."""
-    counts = [(_num_rows(data, asks_hub=asks_hub), _num_held_out(spec, data)) for data in spec.dataset.sets]
-    return [None if num_rows is None else max(num_rows - num_held_out, 0) for num_rows, num_held_out in counts]
+    counts = enumerate(_num_rows(data, asks_hub=asks_hub) for data in spec.dataset.sets)
+    return [None if count is None else max(count - _num_held_out(spec, at, count), 0) for at, count in counts]
 
 
-def _num_held_out(spec: JobSpec, training: DataSpec) -> int:
-    source = training.path, training.config, training.split
-    sets = [data.located(spec.dataset) for data in spec.evaluation.datasets]
-    return sum(data.hold_out or 0 for data in sets if (data.path, data.config, data.split or training.split) == source)
+def _num_held_out(spec: JobSpec, at: int, num_rows: int) -> int:
+    from gvm_trainer.prompts.evaluation_sets import usual_hold_out  # it loads pyarrow
+
+    training, total = spec.dataset.sets[at], 0
+    for stated in spec.evaluation.datasets:
+        data = stated.located(spec.dataset)
+        if (data.path, data.config, data.split or training.split) == (training.path, training.config, training.split):
+            total += data.hold_out or (usual_hold_out(spec, at, num_rows) if stated.is_from_training else 0)
+    return total
 
 
 def _num_rows(data: DataSpec, *, asks_hub: bool) -> int | None:

@@ -238,7 +238,7 @@ def test_answers_that_no_response_equals_are_named_and_need_a_reward(answer, kin
     assert "give --reward module:function or the URL of a service" in result.stderr
     assert not Path("job.yaml").exists()
     if isinstance(answer, str):
-        assert "a correct response will hardly equal the answer" in warnings(new_job(rows, "--reward=exact")[0])[0]
+        assert "a correct response will hardly equal the answer" in str(warnings(new_job(rows, "--reward=exact")[0]))
 
 
 def test_a_few_programs_among_mathematics_get_a_warning():

@@ -188,8 +188,7 @@ def test_the_command_writes_the_recipe_and_validate_names_what_wastes_it(tmp_pat
     assert "take turns" in turns
     shorter = ("validate", file, "--set", "algorithm.maxIterations=4", "--set", "learner.warmupSteps=1")
     assert gvm(*shorter).stderr == ""
-    selecting = ("--set", "allocation.policy=gvm_select", "--set", "algorithm.samplesPerIteration=100")
-    assert "visits each for 900 prompts" in gvm(*shorter, *selecting).stderr
+    assert "visits each for 900 prompts" in gvm(*shorter, "--set", "allocation.policy=gvm_select").stderr
 
 
 @pytest.mark.parametrize(

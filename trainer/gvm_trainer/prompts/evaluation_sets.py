@@ -68,8 +68,7 @@ def rows_to_hold_out(spec: JobSpec, source: int, problems: Problems) -> int:
     It leaves an iteration its prompts, and may be 0. `problems` are those of the source that can be judged.
     """
     share, algorithm = shares(spec)[source], spec.algorithm
-    on_gpus = spec.learner.resources.num_gpus or spec.rollout.resources.num_gpus
-    most = max(math.ceil((_MOST_ON_GPUS if on_gpus else _MOST_ON_CPUS) * share), _LEAST_OF_SOURCE)
+    most = _most_held_out(spec, source)
     can_shrink = fits_itself(spec, algorithm.prompts_per_iteration - 1)
     needed = math.ceil(share * (algorithm.updates_per_iteration if can_shrink else algorithm.prompts_per_iteration))
     copies: Counter[int] = Counter()
@@ -79,6 +78,16 @@ def rows_to_hold_out(spec: JobSpec, source: int, problems: Problems) -> int:
             return most
     spare = (copies.total() - needed) // max(copies.values(), default=1)
     return max(0, min(len(copies) // _ONE_IN, most, spare))
+
+
+def usual_hold_out(spec: JobSpec, source: int, num_rows: int) -> int:
+    """`rows_to_hold_out` without reading the rows, as if all had different questions."""
+    return min(num_rows // _ONE_IN, _most_held_out(spec, source))
+
+
+def _most_held_out(spec: JobSpec, source: int) -> int:
+    on_gpus = spec.learner.resources.num_gpus or spec.rollout.resources.num_gpus
+    return max(math.ceil((_MOST_ON_GPUS if on_gpus else _MOST_ON_CPUS) * shares(spec)[source]), _LEAST_OF_SOURCE)
 
 
 def evaluated_questions(spec: JobSpec, sets: Iterable[Problems]) -> frozenset[int]:
