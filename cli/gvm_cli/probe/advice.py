@@ -66,7 +66,18 @@ def advise(job: GVMTrainingJob, probe: Probe) -> Advice:
     for (part, name, value), is_needed in further.items():
         if is_needed:
             needed[part][name] = value
+    needed["algorithm"] |= _kept_method(job, needed)
     return Advice(settings=needed, reasons=[*reasons, *_remarks(job, needed, probe.num_training_prompts)])
+
+
+def _kept_method(job: GVMTrainingJob, settings: dict[str, Fields]) -> Fields:
+    """The job's algorithm and baseline, if they are defaults that these settings would change."""
+    try:
+        changed = validate_job(changed_manifest(job, settings)).spec.algorithm
+    except InvalidJobError:  # `_remarks` says why
+        return {}
+    own = {name: getattr(job.spec.algorithm, name) for name in ("name", "baseline")}
+    return {name: value for name, value in own.items() if value != getattr(changed, name)}
 
 
 def changed_manifest(job: GVMTrainingJob, settings: dict[str, Fields]) -> dict[str, Any]:

@@ -67,7 +67,8 @@ def _settings(job: GVMTrainingJob, probe: Probe, choice: Choice) -> dict[str, Fi
         return advise(job, probe).settings
     # Parts of the allocation that gvm_auto lacks go, and the budget stays although its default depends on the baseline.
     needed = advise(job, probe).settings
-    sizes = {"samplesPerPrompt": allocation.samples_per_prompt} | needed.get("allocation", {})
+    budget = {} if algorithm.samples_per_iteration else {"samplesPerPrompt": allocation.samples_per_prompt}
+    sizes = budget | needed.get("allocation", {})
     name = algorithm.name if algorithm.name in WITH_BASELINES else "grpo"
     switch: dict[str, Fields] = {
         "algorithm": needed.get("algorithm", {}) | {"name": name, "baseline": choice},

@@ -470,7 +470,7 @@ def test_gpus_are_found_however_they_are_written() -> None:
 
 @pytest.mark.parametrize(
     ("storage", "is_too_small"),
-    [({"size": "80Gi"}, True), ({"size": "89Gi"}, False), ({"existingClaim": "mine", "size": "1Gi"}, False)],
+    [({"size": "80Gi"}, True), ({"size": "111Gi"}, False), ({"existingClaim": "mine", "size": "1Gi"}, False)],
 )
 def test_a_claim_without_room_for_the_checkpoints_is_named(
     tmp_path: Path, storage: dict[str, str], is_too_small: bool
@@ -481,8 +481,8 @@ def test_a_claim_without_room_for_the_checkpoints_is_named(
     (tmp_path / "config.json").write_text(json.dumps(QWEN_1_5B))
     done = CliRunner().invoke(app, ["plan", str(tmp_path / "job.yaml"), "--model", str(tmp_path)])
     said = " ".join(done.output.split())
-    assert "A checkpoint takes 21.6 GB, and up to 4 exist at once." in said
-    assert ("is too small for that; raise it to 89Gi." in said) == is_too_small
+    assert "A checkpoint takes 21.6 GB, and up to 5 exist at once." in said
+    assert ("is too small for that; raise it to 111Gi." in said) == is_too_small
 
 
 @pytest.mark.parametrize(("stage", "num_resident"), [(2, 7_615_616_512), (3, 7_615_616_512 // 2 + 10**9)])

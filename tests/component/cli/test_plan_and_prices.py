@@ -67,7 +67,7 @@ def test_sliding_windows_make_sampling_cheaper_in_both():
 
 def test_pipeline_stages_make_a_batch_faster_but_not_one_response():
     def speed_up(num_prompts):
-        job = {"algorithm": {"promptsPerIteration": num_prompts, "updatesPerIteration": 1}}
+        job = {"algorithm": {"name": "raftpp", "promptsPerIteration": num_prompts, "updatesPerIteration": 1}}
         job["allocation"] = {"policy": "uniform", "samplesPerPrompt": 1}
         layouts = gpus(1), gpus(4) | {"engineArgs": {"pipeline-parallel-size": 4}}
         alone, staged = (sampling_seconds(CONFIGS["Qwen2.5-14B"], **job, rollout=layout) for layout in layouts)
@@ -82,11 +82,13 @@ def test_the_plan_is_that_of_the_job_as_it_is_fitted_to_small_data(tmp_path):
     (rows := tmp_path / "rows.jsonl").write_text("".join(f'{{"prompt": "{n}", "answer": "1"}}\n' for n in range(120)))
     sections = {"model": {"path": str(tmp_path)}, "dataset": {"path": str(rows)}, "rollout": gpus(1)}
     sections["evaluation"] = {"datasets": [{"name": "heldout", "path": str(rows), "holdOut": 20}]}
-    (file := tmp_path / "job.yaml").write_text(json.dumps(manifest(**sections, allocation={"policy": "uniform"})))
+    (file := tmp_path / "job.yaml").write_text(
+        json.dumps(manifest(**sections, allocation={"policy": "uniform", "samplesPerPrompt": 8}))
+    )
 
     def plan(*options):
         return CliRunner().invoke(app, ["plan", str(file), "--json", *options])
 
     assert json.loads(plan().stdout) == json.loads(plan("--set", "algorithm.promptsPerIteration=100").stdout)
-    assert "the job runs with 100" in plan().stderr
+    assert "has only 100 prompts for an iteration" in plan().stderr
     assert "The data is not on this machine" in plan("--set", "dataset.path=org/data").stdout

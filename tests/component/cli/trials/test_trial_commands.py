@@ -69,7 +69,8 @@ def test_a_probe_prints_forecast_and_settings_and_leaves_the_run_alone():
     Path("runs/a").mkdir(parents=True)
     Path("runs/a/metrics.jsonl").write_text("mine")
     asked = "import os; assert (os.environ['TRIAL_OF_GVM'], os.environ['TRIAL_OF_GVM_PROMPTS']) == ('probe', '50')\n"
-    result = call("probe", "--prompts", "50", learner=asked + saying(probe_of()))
+    spec = {"algorithm": {"name": "raftpp"}, "allocation": {"policy": "gvm", "samplesPerPrompt": 0.5}}
+    result = call("probe", "--prompts", "50", spec=spec, learner=asked + saying(probe_of()))
     assert result.exit_code == 0, result.output
     assert "1.30 (1.20 to 1.40)" in result.stdout
     assert "samplesPerPrompt: 0.25" in result.stdout
@@ -208,7 +209,11 @@ def test_findings_are_read_among_other_output_and_not_before_their_line_is_compl
     assert read_findings(log, Check) == [check]
 
 
-GROUPS = {"spec/allocation": {"policy": "uniform", "samplesPerPrompt": 8}, "spec/algorithm/promptsPerIteration": 64}
+GROUPS = {
+    "spec/algorithm/name": "raftpp",
+    "spec/allocation": {"policy": "uniform", "samplesPerPrompt": 8},
+    "spec/algorithm/promptsPerIteration": 64,
+}
 GRPO = GROUPS | {"spec/algorithm/name": "grpo"}
 KNOWN = {"policy": "gvm_select", "samplesPerPrompt": 8, "knownRates": {"column": "rate"}}
 PAPER = GROUPS | {"spec/allocation": {"policy": "gvm_paper", "schedule": "two_stage"}}
@@ -228,6 +233,8 @@ PAPER = GROUPS | {"spec/allocation": {"policy": "gvm_paper", "schedule": "two_st
         (GROUPS | {"spec/allocation": {"tokensPerPrompt": 10}}, probe_of(), ("gvm", 0.25, 1280, False)),
         (PAPER, probe_of(), ("gvm", 0.25, 2048, False)),
         (GRPO, probe_of(), ("gvm_auto", 0.5, 1024, False)),
+        (GRPO | {"spec/rollout/maxResponseTokens": 64}, probe_of(), ("gvm_auto", 0.5, 1024, False)),
+        (GRPO | {"spec/algorithm": {"samplesPerIteration": 64}}, probe_of(), ("gvm_auto", 0.5, 128, False)),
         (GRPO, probe_of(realised=1.05), ("gvm_auto", 0.5, 1024, False)),
         (GRPO, probe_of(ceiling=1.05, realised=0.9), ("gvm_auto", 0.5, 1024, False)),
         (GRPO, probe_of(breadth=0.8), ("gvm_auto", 0.5, 1024, False)),
