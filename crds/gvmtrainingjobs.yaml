@@ -2551,7 +2551,6 @@ spec:
                 type: object
                 description: Where checkpoints, samples and metrics are kept.
                 default:
-                  size: 100Gi
                   claimRetentionPolicy: Retain
                   volume: {}
                   checkpointEveryIterations: 5
@@ -2565,11 +2564,9 @@ spec:
                     maxLength: 253
                   size:
                     type: string
-                    description: Size of the created claim. A checkpoint takes about 14 bytes per parameter, and with the defaults up to five exist at once. `gvm plan` calculates this, and the learner refuses
-                      a smaller volume.
+                    description: 'Size of the created claim. Five checkpoints of 14 bytes per parameter must fit; see `gvm plan`. Unset: 100Gi, or 128Gi for all weights on GPUs.'
                     pattern: ^\+?([0-9]+\.?[0-9]*|\.[0-9]+)([eE][-+]?[0-9]+|[KMGTPE]i|[numkMGTPE])?$
                     maxLength: 32
-                    default: 100Gi
                   storageClassName:
                     type: string
                     description: 'Storage class of the created claim. Unset: the cluster''s default.'
@@ -3350,7 +3347,7 @@ spec:
           message: spec.reward.requireFinished cannot be changed after the job has started; change it back or use another name
         - rule: '!has(oldSelf.status.startTime)||(has(self.spec.reward.failureReward)==has(oldSelf.spec.reward.failureReward)&&(!has(self.spec.reward.failureReward)||self.spec.reward.failureReward==oldSelf.spec.reward.failureReward))'
           message: spec.reward.failureReward cannot be changed after the job has started; change it back or use another name
-        - rule: '!has(oldSelf.status.startTime)||(!has(self.spec.reward.acceptThreshold)||!has(oldSelf.spec.reward.acceptThreshold)||self.spec.reward.acceptThreshold==oldSelf.spec.reward.acceptThreshold)'
+        - rule: '!has(oldSelf.status.startTime)||(!has(self.spec.reward.acceptThreshold)||has(oldSelf.spec.reward.acceptThreshold)&&self.spec.reward.acceptThreshold==oldSelf.spec.reward.acceptThreshold)'
           message: spec.reward.acceptThreshold cannot be changed after the job has started; change it back or use another name
         - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||self.spec.reward.timeoutSeconds==oldSelf.spec.reward.timeoutSeconds)'
           message: 'spec.reward.timeoutSeconds cannot be changed while the job runs; set suspend: true first'
@@ -3380,19 +3377,19 @@ spec:
           message: 'spec.environment.workerMemoryGib cannot be changed while the job runs; set suspend: true first'
         - rule: '!has(oldSelf.status.startTime)||(has(self.spec.sft)==has(oldSelf.spec.sft)&&(!has(self.spec.sft)||self.spec.sft==oldSelf.spec.sft))'
           message: spec.sft cannot be changed after the job has started; change it back or use another name
-        - rule: '!has(oldSelf.status.startTime)||(!has(self.spec.algorithm.name)||!has(oldSelf.spec.algorithm.name)||self.spec.algorithm.name==oldSelf.spec.algorithm.name)'
+        - rule: '!has(oldSelf.status.startTime)||(!has(self.spec.algorithm.name)||has(oldSelf.spec.algorithm.name)&&self.spec.algorithm.name==oldSelf.spec.algorithm.name)'
           message: spec.algorithm.name cannot be changed after the job has started; change it back or use another name
-        - rule: '!has(oldSelf.status.startTime)||(!has(self.spec.algorithm.baseline)||!has(oldSelf.spec.algorithm.baseline)||self.spec.algorithm.baseline==oldSelf.spec.algorithm.baseline)'
+        - rule: '!has(oldSelf.status.startTime)||(!has(self.spec.algorithm.baseline)||has(oldSelf.spec.algorithm.baseline)&&self.spec.algorithm.baseline==oldSelf.spec.algorithm.baseline)'
           message: spec.algorithm.baseline cannot be changed after the job has started; change it back or use another name
         - rule: '!has(oldSelf.status.startTime)||(has(self.spec.algorithm.partialCredit)==has(oldSelf.spec.algorithm.partialCredit)&&(!has(self.spec.algorithm.partialCredit)||self.spec.algorithm.partialCredit==oldSelf.spec.algorithm.partialCredit))'
           message: spec.algorithm.partialCredit cannot be changed after the job has started; change it back or use another name
         - rule: '!has(oldSelf.status.startTime)||(self.spec.algorithm.maxIterations==oldSelf.spec.algorithm.maxIterations)'
           message: spec.algorithm.maxIterations cannot be changed after the job has started; change it back or use another name. To train further, use gvm resume. To start anew, delete the job and its claim
-        - rule: '!has(oldSelf.status.startTime)||(!has(self.spec.algorithm.samplesPerIteration)||!has(oldSelf.spec.algorithm.samplesPerIteration)||self.spec.algorithm.samplesPerIteration==oldSelf.spec.algorithm.samplesPerIteration)'
+        - rule: '!has(oldSelf.status.startTime)||(!has(self.spec.algorithm.samplesPerIteration)||has(oldSelf.spec.algorithm.samplesPerIteration)&&self.spec.algorithm.samplesPerIteration==oldSelf.spec.algorithm.samplesPerIteration)'
           message: spec.algorithm.samplesPerIteration cannot be changed after the job has started; change it back or use another name
-        - rule: '!has(oldSelf.status.startTime)||(!has(self.spec.algorithm.promptsPerIteration)||!has(oldSelf.spec.algorithm.promptsPerIteration)||self.spec.algorithm.promptsPerIteration==oldSelf.spec.algorithm.promptsPerIteration)'
+        - rule: '!has(oldSelf.status.startTime)||(!has(self.spec.algorithm.promptsPerIteration)||has(oldSelf.spec.algorithm.promptsPerIteration)&&self.spec.algorithm.promptsPerIteration==oldSelf.spec.algorithm.promptsPerIteration)'
           message: spec.algorithm.promptsPerIteration cannot be changed after the job has started; change it back or use another name
-        - rule: '!has(oldSelf.status.startTime)||(!has(self.spec.algorithm.updatesPerIteration)||!has(oldSelf.spec.algorithm.updatesPerIteration)||self.spec.algorithm.updatesPerIteration==oldSelf.spec.algorithm.updatesPerIteration)'
+        - rule: '!has(oldSelf.status.startTime)||(!has(self.spec.algorithm.updatesPerIteration)||has(oldSelf.spec.algorithm.updatesPerIteration)&&self.spec.algorithm.updatesPerIteration==oldSelf.spec.algorithm.updatesPerIteration)'
           message: spec.algorithm.updatesPerIteration cannot be changed after the job has started; change it back or use another name
         - rule: '!has(oldSelf.status.startTime)||(self.spec.algorithm.weights==oldSelf.spec.algorithm.weights)'
           message: spec.algorithm.weights cannot be changed after the job has started; change it back or use another name
@@ -3418,9 +3415,9 @@ spec:
           message: 'spec.algorithm.teacher.sizeRatio cannot be changed while the job runs; set suspend: true first'
         - rule: '!has(oldSelf.status.startTime)||(has(self.spec.algorithm.rewardWeight)==has(oldSelf.spec.algorithm.rewardWeight)&&(!has(self.spec.algorithm.rewardWeight)||self.spec.algorithm.rewardWeight==oldSelf.spec.algorithm.rewardWeight))'
           message: spec.algorithm.rewardWeight cannot be changed after the job has started; change it back or use another name
-        - rule: '!has(oldSelf.status.startTime)||(!has(self.spec.algorithm.clipLow)||!has(oldSelf.spec.algorithm.clipLow)||self.spec.algorithm.clipLow==oldSelf.spec.algorithm.clipLow)'
+        - rule: '!has(oldSelf.status.startTime)||(!has(self.spec.algorithm.clipLow)||has(oldSelf.spec.algorithm.clipLow)&&self.spec.algorithm.clipLow==oldSelf.spec.algorithm.clipLow)'
           message: spec.algorithm.clipLow cannot be changed after the job has started; change it back or use another name
-        - rule: '!has(oldSelf.status.startTime)||(!has(self.spec.algorithm.clipHigh)||!has(oldSelf.spec.algorithm.clipHigh)||self.spec.algorithm.clipHigh==oldSelf.spec.algorithm.clipHigh)'
+        - rule: '!has(oldSelf.status.startTime)||(!has(self.spec.algorithm.clipHigh)||has(oldSelf.spec.algorithm.clipHigh)&&self.spec.algorithm.clipHigh==oldSelf.spec.algorithm.clipHigh)'
           message: spec.algorithm.clipHigh cannot be changed after the job has started; change it back or use another name
         - rule: '!has(oldSelf.status.startTime)||(self.spec.algorithm.dualClip==oldSelf.spec.algorithm.dualClip)'
           message: spec.algorithm.dualClip cannot be changed after the job has started; change it back or use another name
@@ -3436,7 +3433,7 @@ spec:
           message: spec.algorithm.oldLogprobs cannot be changed after the job has started; change it back or use another name
         - rule: '!has(oldSelf.status.startTime)||(self.spec.algorithm.importanceCap==oldSelf.spec.algorithm.importanceCap)'
           message: spec.algorithm.importanceCap cannot be changed after the job has started; change it back or use another name
-        - rule: '!has(oldSelf.status.startTime)||(!has(self.spec.algorithm.maxStaleness)||!has(oldSelf.spec.algorithm.maxStaleness)||self.spec.algorithm.maxStaleness==oldSelf.spec.algorithm.maxStaleness)'
+        - rule: '!has(oldSelf.status.startTime)||(!has(self.spec.algorithm.maxStaleness)||has(oldSelf.spec.algorithm.maxStaleness)&&self.spec.algorithm.maxStaleness==oldSelf.spec.algorithm.maxStaleness)'
           message: spec.algorithm.maxStaleness cannot be changed after the job has started; change it back or use another name
         - rule: '!has(oldSelf.status.startTime)||(self.spec.algorithm.seed==oldSelf.spec.algorithm.seed)'
           message: spec.algorithm.seed cannot be changed after the job has started; change it back or use another name
@@ -3534,11 +3531,11 @@ spec:
           message: 'spec.learner.processesPerNode cannot be changed while the job runs; set suspend: true first'
         - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||self.spec.learner.zeroStage==oldSelf.spec.learner.zeroStage)'
           message: 'spec.learner.zeroStage cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status.startTime)||(!has(self.spec.learner.learningRate)||!has(oldSelf.spec.learner.learningRate)||self.spec.learner.learningRate==oldSelf.spec.learner.learningRate)'
+        - rule: '!has(oldSelf.status.startTime)||(!has(self.spec.learner.learningRate)||has(oldSelf.spec.learner.learningRate)&&self.spec.learner.learningRate==oldSelf.spec.learner.learningRate)'
           message: spec.learner.learningRate cannot be changed after the job has started; change it back or use another name
-        - rule: '!has(oldSelf.status.startTime)||(!has(self.spec.learner.stopOnCollapse)||!has(oldSelf.spec.learner.stopOnCollapse)||self.spec.learner.stopOnCollapse==oldSelf.spec.learner.stopOnCollapse)'
+        - rule: '!has(oldSelf.status.startTime)||(!has(self.spec.learner.stopOnCollapse)||has(oldSelf.spec.learner.stopOnCollapse)&&self.spec.learner.stopOnCollapse==oldSelf.spec.learner.stopOnCollapse)'
           message: spec.learner.stopOnCollapse cannot be changed after the job has started; change it back or use another name. To train further, use gvm resume. To start anew, delete the job and its claim
-        - rule: '!has(oldSelf.status.startTime)||(!has(self.spec.learner.warmupSteps)||!has(oldSelf.spec.learner.warmupSteps)||self.spec.learner.warmupSteps==oldSelf.spec.learner.warmupSteps)'
+        - rule: '!has(oldSelf.status.startTime)||(!has(self.spec.learner.warmupSteps)||has(oldSelf.spec.learner.warmupSteps)&&self.spec.learner.warmupSteps==oldSelf.spec.learner.warmupSteps)'
           message: spec.learner.warmupSteps cannot be changed after the job has started; change it back or use another name
         - rule: '!has(oldSelf.status.startTime)||(self.spec.learner.learningRateSchedule==oldSelf.spec.learner.learningRateSchedule)'
           message: spec.learner.learningRateSchedule cannot be changed after the job has started; change it back or use another name
@@ -3546,13 +3543,13 @@ spec:
           message: spec.learner.weightDecay cannot be changed after the job has started; change it back or use another name
         - rule: '!has(oldSelf.status.startTime)||(self.spec.learner.adamBetas==oldSelf.spec.learner.adamBetas)'
           message: spec.learner.adamBetas cannot be changed after the job has started; change it back or use another name
-        - rule: '!has(oldSelf.status.startTime)||(!has(self.spec.learner.adamEpsilon)||!has(oldSelf.spec.learner.adamEpsilon)||self.spec.learner.adamEpsilon==oldSelf.spec.learner.adamEpsilon)'
+        - rule: '!has(oldSelf.status.startTime)||(!has(self.spec.learner.adamEpsilon)||has(oldSelf.spec.learner.adamEpsilon)&&self.spec.learner.adamEpsilon==oldSelf.spec.learner.adamEpsilon)'
           message: spec.learner.adamEpsilon cannot be changed after the job has started; change it back or use another name
         - rule: '!has(oldSelf.status.startTime)||(self.spec.learner.maxGradNorm==oldSelf.spec.learner.maxGradNorm)'
           message: spec.learner.maxGradNorm cannot be changed after the job has started; change it back or use another name
-        - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||!has(self.spec.learner.microBatchTokens)||!has(oldSelf.spec.learner.microBatchTokens)||self.spec.learner.microBatchTokens==oldSelf.spec.learner.microBatchTokens)'
+        - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||!has(self.spec.learner.microBatchTokens)||has(oldSelf.spec.learner.microBatchTokens)&&self.spec.learner.microBatchTokens==oldSelf.spec.learner.microBatchTokens)'
           message: 'spec.learner.microBatchTokens cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||!has(self.spec.learner.gradientCheckpointing)||!has(oldSelf.spec.learner.gradientCheckpointing)||self.spec.learner.gradientCheckpointing==oldSelf.spec.learner.gradientCheckpointing)'
+        - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||!has(self.spec.learner.gradientCheckpointing)||has(oldSelf.spec.learner.gradientCheckpointing)&&self.spec.learner.gradientCheckpointing==oldSelf.spec.learner.gradientCheckpointing)'
           message: 'spec.learner.gradientCheckpointing cannot be changed while the job runs; set suspend: true first'
         - rule: '!has(oldSelf.status.startTime)||(self.spec.suspend||oldSelf.spec.suspend||has(self.spec.learner.offloadActivations)==has(oldSelf.spec.learner.offloadActivations)&&(!has(self.spec.learner.offloadActivations)||self.spec.learner.offloadActivations==oldSelf.spec.learner.offloadActivations))'
           message: 'spec.learner.offloadActivations cannot be changed while the job runs; set suspend: true first'
@@ -3616,12 +3613,12 @@ spec:
           message: spec.evaluation cannot be changed after the job has started; change it back or use another name. To train further, use gvm resume. To start anew, delete the job and its claim
         - rule: '!has(oldSelf.status.startTime)||(has(self.spec.storage.existingClaim)==has(oldSelf.spec.storage.existingClaim)&&(!has(self.spec.storage.existingClaim)||self.spec.storage.existingClaim==oldSelf.spec.storage.existingClaim))'
           message: spec.storage.existingClaim cannot be changed after the job has started; change it back or use another name. To train further, use gvm resume. To start anew, delete the job and its claim
-        - rule: '!has(oldSelf.status.startTime)||(self.spec.storage.size==oldSelf.spec.storage.size)'
+        - rule: '!has(oldSelf.status.startTime)||(!has(self.spec.storage.size)||has(oldSelf.spec.storage.size)&&self.spec.storage.size==oldSelf.spec.storage.size)'
           message: spec.storage.size cannot be changed after the job has started; change it back or use another name. To train further, use gvm resume. To start anew, delete the job and its claim
         - rule: '!has(oldSelf.status.startTime)||(has(self.spec.storage.storageClassName)==has(oldSelf.spec.storage.storageClassName)&&(!has(self.spec.storage.storageClassName)||self.spec.storage.storageClassName==oldSelf.spec.storage.storageClassName))'
           message: spec.storage.storageClassName cannot be changed after the job has started; change it back or use another name. To train further, use gvm resume. To start anew, delete the job and its
             claim
-        - rule: '!has(oldSelf.status.startTime)||(!has(self.spec.storage.accessModes)||!has(oldSelf.spec.storage.accessModes)||self.spec.storage.accessModes==oldSelf.spec.storage.accessModes)'
+        - rule: '!has(oldSelf.status.startTime)||(!has(self.spec.storage.accessModes)||has(oldSelf.spec.storage.accessModes)&&self.spec.storage.accessModes==oldSelf.spec.storage.accessModes)'
           message: spec.storage.accessModes cannot be changed after the job has started; change it back or use another name. To train further, use gvm resume. To start anew, delete the job and its claim
         - rule: '!has(oldSelf.status.startTime)||(self.spec.storage.volume==oldSelf.spec.storage.volume)'
           message: spec.storage.volume cannot be changed after the job has started; change it back or use another name. To train further, use gvm resume. To start anew, delete the job and its claim

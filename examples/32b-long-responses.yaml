@@ -19,13 +19,9 @@ spec:
     type: math
     workers: 16
   algorithm:
-    name: grpo
-    maxStaleness: 1                         # servers sample while the learner trains
     maxIterations: 100
     promptsPerIteration: 4096               # considered per iteration; most get no sample
-    updatesPerIteration: 2
   allocation:
-    policy: gvm_auto
     samplesPerPrompt: 0.5                   # a group of four for one prompt in eight: 2,048 samples
     knownRates: {column: llama8b_solve_rate}
   rollout:
@@ -47,10 +43,6 @@ spec:
     podTemplate:                            # time to finish the updates and write a checkpoint when stopped
       spec: {terminationGracePeriodSeconds: 2580}
     zeroStage: 3
-    learningRate: 1.0e-6
-    warmupSteps: 10
-    adamEpsilon: 1.0e-15                    # the default of 1e-8 is close to the gradients of large models
-    gradientCheckpointing: true
     offloadActivations: true                # takes 31 GB from each GPU to host memory
     microBatchTokens: 49152
     sharedMemory: 64Gi
@@ -76,10 +68,6 @@ spec:
       passAt: [4]
   storage:
     size: 3Ti                               # a checkpoint takes about 460 GB
-    accessModes: [ReadWriteMany]
-    checkpointEveryIterations: 5
-    claimRetentionPolicy: Retain
   runPolicy:
-    restartAfterSilenceSeconds: 600
     backoffLimit: 10
     startupDeadlineSeconds: 7200

@@ -17,13 +17,9 @@ spec:
     type: math
     workers: 16
   algorithm:
-    name: grpo
-    maxStaleness: 1                         # servers sample while the learner trains
     maxIterations: 90
     promptsPerIteration: 12288              # considered per iteration; most get no sample
-    updatesPerIteration: 2
   allocation:
-    policy: gvm_auto
     samplesPerPrompt: 0.5                   # a group of four for one prompt in eight: 6,144 samples
     knownRates: {column: llama8b_solve_rate}
   rollout:
@@ -41,10 +37,6 @@ spec:
     replicas: 2                             # nodes; their pods restart together
     processesPerNode: 8
     zeroStage: 3                            # a sixteenth of parameters, gradients and optimiser per GPU
-    learningRate: 1.0e-6
-    warmupSteps: 10
-    adamEpsilon: 1.0e-15                    # the default of 1e-8 is close to the gradients of large models
-    gradientCheckpointing: true
     microBatchTokens: 122880                # large, because the nodes exchange the whole model for each
     sharedMemory: 64Gi
     resources:
@@ -81,10 +73,7 @@ spec:
       passAt: [4]
   storage:
     size: 1Ti                               # a checkpoint with the optimiser's state takes about 120 GB
-    accessModes: [ReadWriteMany]            # two nodes write to it
     checkpointEveryIterations: 10
-    claimRetentionPolicy: Retain            # the checkpoints outlive the job
   runPolicy:
-    restartAfterSilenceSeconds: 600         # restarts a frozen learner
     backoffLimit: 10
     startupDeadlineSeconds: 3600            # it may take a while until 24 GPUs are free

@@ -47,6 +47,4 @@ spec:
       idField: id
       temperature: 1.0
   storage:
-    accessModes: [ReadWriteOnce]
-    claimRetentionPolicy: Retain           # the checkpoints outlive the job
     checkpointEveryIterations: 5

@@ -45,6 +45,4 @@ spec:
       temperature: 1.0                     # as in training, with two samples per prompt
       samples: 2
   storage:
-    accessModes: [ReadWriteOnce]
-    claimRetentionPolicy: Retain           # the checkpoints outlive the job
     checkpointEveryIterations: 5

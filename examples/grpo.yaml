@@ -17,13 +17,9 @@ spec:
     type: math
     workers: 8
   algorithm:
-    name: grpo
-    maxStaleness: 1                         # servers sample while the learner trains
     maxIterations: 90
     promptsPerIteration: 8192               # considered per iteration; most get no sample
-    updatesPerIteration: 2
   allocation:
-    policy: gvm_auto
     samplesPerPrompt: 0.5                   # a group of four for one prompt in eight: 4,096 samples
     knownRates: {column: llama8b_solve_rate}
   rollout:
@@ -34,10 +30,6 @@ spec:
       limits: {cpu: 8, memory: 64Gi, nvidia.com/gpu: 1}
   learner:
     processesPerNode: 2
-    learningRate: 1.0e-6
-    warmupSteps: 10
-    adamEpsilon: 1.0e-15                    # the default of 1e-8 is close to the gradients of large models
-    gradientCheckpointing: true
     resources:
       requests: {cpu: 8, memory: 64Gi, ephemeral-storage: 11Gi}
       limits: {cpu: 16, memory: 128Gi, nvidia.com/gpu: 2}
@@ -56,7 +48,3 @@ spec:
       passAt: [4]
   storage:
     size: 120Gi
-    accessModes: [ReadWriteOnce]
-    claimRetentionPolicy: Retain            # the checkpoints outlive the job
-  runPolicy:
-    restartAfterSilenceSeconds: 600         # restarts a frozen learner

@@ -19,13 +19,9 @@ spec:
       {prompt}
       Put the final answer within \boxed{}.
   algorithm:
-    name: grpo
-    maxStaleness: 1                         # servers sample while the learner trains
     maxIterations: 50
     promptsPerIteration: 4096               # considered per iteration; most get no sample
-    updatesPerIteration: 2
   allocation:
-    policy: gvm_auto
     samplesPerPrompt: 0.5                   # a group of four for one prompt in eight: 2,048 samples
     knownRates: {column: pass_rate}         # remove it if your data has no such column
   rollout:
@@ -44,15 +40,12 @@ spec:
     volumeMounts: &at-models
     - {name: models, mountPath: /models, readOnly: true}
   learner:
-    warmupSteps: 10
-    adamEpsilon: 1.0e-15                    # the default of 1e-8 is close to the gradients of large models
     image: registry.example.com/gvm-cuda:0.12.0
     imagePullSecrets:
     - name: images
     resources:
       requests: {cpu: 4, memory: 32Gi, ephemeral-storage: 8Gi}
       limits: {cpu: 8, memory: 64Gi, nvidia.com/gpu: 1}
-    gradientCheckpointing: true
     env:
     - name: HF_TOKEN
       valueFrom: {secretKeyRef: {name: hub, key: token}}
@@ -74,6 +67,3 @@ spec:
       passAt: [4]
   storage:
     existingClaim: runs                     # jobs can share a claim; each uses the directory with its name
-    accessModes: [ReadWriteOnce]            # as the claim has them; jobs that share it need ReadWriteMany
-  runPolicy:
-    restartAfterSilenceSeconds: 600         # restarts a frozen learner

@@ -18,13 +18,9 @@ spec:
     answerField: solution
     systemPrompt: 'Please reason step by step, and put your final answer within \boxed{}.'
   algorithm:
-    name: grpo
-    maxStaleness: 1                         # servers sample while the learner trains
     maxIterations: 90
     promptsPerIteration: 8192               # considered per iteration; most get no sample
-    updatesPerIteration: 2
   allocation:
-    policy: gvm_auto
     samplesPerPrompt: 0.5                   # a group of four for one prompt in eight: 4,096 samples
     knownRates: {column: llama8b_solve_rate}
   rollout:
@@ -33,10 +29,7 @@ spec:
       requests: {cpu: 8, memory: 32Gi}
       limits: {cpu: 16, memory: 64Gi, nvidia.com/gpu: 1}
   learner:
-    warmupSteps: 10
-    adamEpsilon: 1.0e-15                    # the default of 1e-8 is close to the gradients of large models
     processesPerNode: 4
-    gradientCheckpointing: true
     resources:
       requests: {cpu: 32, memory: 128Gi}
       limits: {cpu: 64, memory: 256Gi, nvidia.com/gpu: 4}
@@ -55,8 +48,4 @@ spec:
       passAt: [4]
   storage:
     size: 120Gi
-    accessModes: [ReadWriteOnce]
-    claimRetentionPolicy: Retain            # the checkpoints outlive the job
     checkpointEveryIterations: 2            # limits what is lost when the job makes room
-  runPolicy:
-    restartAfterSilenceSeconds: 600         # restarts a frozen learner

@@ -22,13 +22,9 @@ spec:
     type: math
     workers: 8
   algorithm:
-    name: grpo
-    maxStaleness: 1                         # servers sample while the learner trains
     maxIterations: 90
     promptsPerIteration: 4096               # considered per iteration; most get no sample
-    updatesPerIteration: 2
   allocation:
-    policy: gvm_auto
     samplesPerPrompt: 0.5                   # a group of four for one prompt in eight: 2,048 samples
     knownRates: {column: llama8b_solve_rate}
   rollout:
@@ -40,10 +36,6 @@ spec:
   learner:
     processesPerNode: 1                     # one per GPU
     zeroStage: 2
-    learningRate: 1.0e-6
-    warmupSteps: 10
-    adamEpsilon: 1.0e-15                    # the default of 1e-8 is close to the gradients of large models
-    gradientCheckpointing: true
     podTemplate:                            # time to finish the updates and write a checkpoint when stopped
       spec: {terminationGracePeriodSeconds: 240}
     resources:
@@ -65,8 +57,5 @@ spec:
       passAt: [4]
   storage:
     size: 120Gi                             # a checkpoint with the optimiser's state takes 22 GB
-    accessModes: [ReadWriteOnce]
-    claimRetentionPolicy: Retain            # the checkpoints outlive the job
   runPolicy:
-    restartAfterSilenceSeconds: 600         # restarts a frozen learner
     backoffLimit: 5

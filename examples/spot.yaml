@@ -15,13 +15,9 @@ spec:
     answerField: solution
     systemPrompt: 'Please reason step by step, and put your final answer within \boxed{}.'
   algorithm:
-    name: grpo
-    maxStaleness: 1                         # servers sample while the learner trains
     maxIterations: 90
     promptsPerIteration: 4096               # considered per iteration; most get no sample
-    updatesPerIteration: 2
   allocation:
-    policy: gvm_auto
     samplesPerPrompt: 0.5                   # a group of four for one prompt in eight: 2,048 samples
     knownRates: {column: llama8b_solve_rate}
   rollout:
@@ -37,10 +33,7 @@ spec:
     - {key: nvidia.com/gpu, operator: Exists, effect: NoSchedule}
     maxUnavailable: 1
   learner:
-    warmupSteps: 10
-    adamEpsilon: 1.0e-15                    # the default of 1e-8 is close to the gradients of large models
     processesPerNode: 2
-    gradientCheckpointing: true
     resources:
       requests: {cpu: 8, memory: 64Gi, ephemeral-storage: 11Gi}
       limits: {cpu: 16, memory: 128Gi, nvidia.com/gpu: 2}
@@ -63,10 +56,8 @@ spec:
   storage:
     size: 120Gi
     accessModes: [ReadWriteMany]            # the allocator is on another node than the learner
-    claimRetentionPolicy: Retain            # the checkpoints outlive the job
     checkpointEveryIterations: 1
     keepLast: 2
   runPolicy:
-    restartAfterSilenceSeconds: 600         # restarts a frozen learner
     backoffLimit: 100
     startupDeadlineSeconds: 7200            # there may be no free node for a while

@@ -16,13 +16,9 @@ spec:
     answerField: solution
     systemPrompt: 'Please reason step by step, and put your final answer within \boxed{}.'
   algorithm:
-    name: grpo
-    maxStaleness: 1                         # servers sample while the learner trains
     maxIterations: 90
     promptsPerIteration: 24576              # considered per iteration; most get no sample
-    updatesPerIteration: 2
   allocation:
-    policy: gvm_auto
     samplesPerPrompt: 0.5                   # a group of four for one prompt in eight: 12,288 samples
     knownRates: {column: llama8b_solve_rate}
   rollout:
@@ -32,12 +28,9 @@ spec:
       requests: {cpu: 8, memory: 64Gi}
       limits: {cpu: 16, memory: 128Gi, nvidia.com/gpu: 2}
   learner:
-    warmupSteps: 10
-    adamEpsilon: 1.0e-15                    # the default of 1e-8 is close to the gradients of large models
     replicas: 4
     processesPerNode: 8
     zeroStage: 3
-    gradientCheckpointing: true
     microBatchTokens: 122880                # large, because the nodes exchange the whole model for each
     resources:
       requests: {cpu: 32, memory: 256Gi}
@@ -67,8 +60,3 @@ spec:
       passAt: [4]
   storage:
     size: 1Ti
-    accessModes: [ReadWriteMany]
-    claimRetentionPolicy: Retain            # the checkpoints outlive the job
-    checkpointEveryIterations: 5
-  runPolicy:
-    restartAfterSilenceSeconds: 600         # restarts a frozen learner

@@ -20,7 +20,7 @@ data:
         gvm.rlhflow.dev/derived: allocation.cost allocation.measureVariance algorithm.samplesPerIteration
           algorithm.maxStaleness algorithm.clipLow algorithm.clipHigh learner.warmupSteps
           learner.adamEpsilon learner.gradientCheckpointing reward.acceptThreshold evaluation.metric
-          learner.stopOnCollapse runPolicy.restartAfterSilenceSeconds
+          learner.stopOnCollapse storage.size runPolicy.restartAfterSilenceSeconds
     spec:
       model:
         path: examples/arithmetic/policy

@@ -22,7 +22,7 @@ data:
           algorithm.updatesPerIteration algorithm.maxStaleness algorithm.clipLow algorithm.clipHigh
           learner.learningRate learner.warmupSteps learner.adamEpsilon learner.gradientCheckpointing
           learner.microBatchTokens reward.acceptThreshold evaluation.metric learner.stopOnCollapse
-          storage.accessModes runPolicy.restartAfterSilenceSeconds
+          storage.size storage.accessModes runPolicy.restartAfterSilenceSeconds
     spec:
       model:
         path: Qwen/Qwen2.5-Math-7B
@@ -281,7 +281,7 @@ data:
           maxResponseTokens: 4096
       storage:
         existingClaim: shared-runs
-        size: 100Gi
+        size: 128Gi
         accessModes:
         - ReadWriteMany
         claimRetentionPolicy: Retain

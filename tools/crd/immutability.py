@@ -82,8 +82,8 @@ def _equal(job: Schema, path: str, *parents: str) -> str:
     name = path.rpartition(".")[2]
     new, old = (f"{parent}.{'__function__' if name == 'function' else name}" for parent in parents)
     same = f"{new} == {old}"
-    if path.removeprefix("spec.") in DERIVED:  # unset, it keeps its recorded value, which only the operator knows
-        return f"!has({new}) || !has({old}) || {same}"
+    if path.removeprefix("spec.") in DERIVED:  # unset, it keeps its recorded value
+        return f"!has({new}) || has({old}) && {same}"
     return f"has({new}) == has({old}) && (!has({new}) || {same})" if _is_optional(job, path) else same
 
 

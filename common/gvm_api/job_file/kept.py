@@ -67,7 +67,7 @@ def _keeping(part: Any, recorded: Any, path: str, inherited: Affects | None) -> 
             kept[name] = _keeping(now, before, f"{place}.", affects)
         elif name in part.model_fields_set:
             kept[name] = _keeping(now, before, place, affects)
-        elif place in defaults.DERIVED or not (affects is Affects.NOTHING or _is_removed(now, before, affects)):
+        elif place in defaults.DERIVED or not (place == "suspend" or _is_removed(now, before, affects)):
             kept[name] = before
     return part.model_copy(update=kept)
 

@@ -152,6 +152,8 @@ DERIVED: Final[Mapping[str, Callable[["JobSpec"], Any]]] = {
     "evaluation.metric": _metric,
     "learner.stopOnCollapse": lambda _: True,
     "sft.learningRate": lambda spec: 2e-5 if spec.model.lora is None else 2e-4,
+    # Five checkpoints of a 1.5B model take 108 GB.
+    "storage.size": lambda spec: "128Gi" if _on_gpus(spec) and spec.model.lora is None else "100Gi",
     "storage.accessModes": _access_modes,
     "runPolicy.restartAfterSilenceSeconds": lambda _: 600,
 }

@@ -48,8 +48,8 @@ class StorageSpec(SpecPart):
     """An existing PersistentVolumeClaim to use. Unset: one is created for the job."""
 
     size: Setup[Quantity] = "100Gi"
-    """Size of the created claim. A checkpoint takes about 14 bytes per parameter, and with the defaults up to five
-    exist at once. `gvm plan` calculates this, and the learner refuses a smaller volume."""
+    """Size of the created claim. Five checkpoints of 14 bytes per parameter must fit; see `gvm plan`. Unset: 100Gi,
+    or 128Gi for all weights on GPUs."""
 
     storage_class_name: Setup[Name | None] = None
     """Storage class of the created claim. Unset: the cluster's default."""

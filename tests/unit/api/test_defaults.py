@@ -115,6 +115,7 @@ def test_the_batch_stays_on_small_data():
         ("algorithm.maxStaleness", {}, 0),
         ("algorithm.maxStaleness", COLOCATED, 0),
         ("algorithm.maxStaleness", ON_GPUS | {"spec/allocation": PAPER}, 0),
+        ("storage.size", ON_GPUS, "128Gi"),
         ("algorithm.clipHigh", {"spec/algorithm": GSPO}, 0.0004),
     ],
 )

@@ -45,9 +45,10 @@ def test_every_field_is_listed_in_its_section_with_type_default_and_meaning(api_
     assert fields_by_section["spec.reward"]["parts[].url"] == ["string", "–", "As `reward.url`."]
     assert fields_by_section["spec.model"]["path"][:2] == ["string", "**required**"]
     assert fields_by_section["spec.model"]["revision"][:2] == ["string", "–"]
-    assert fields_by_section["spec.algorithm"]["clipLow"][:2] == ["number > 0 and ≤ 1", "`0.2`"]
+    assert fields_by_section["spec.algorithm"]["dualClip"][:2] == ["number > 1", "`3.0`"]
     assert fields_by_section["spec.allocation"]["prior"][:2] == ["object", "as below"]
-    assert fields_by_section["spec.storage"]["size"][:2] == ["quantity", "`100Gi`"]
+    assert fields_by_section["spec.storage"]["size"][0] == "quantity"
+    assert fields_by_section["spec.storage"]["keepLast"][1] == "`2`"
     assert fields_by_section["Pod settings"]["resources.limits"][:2] == ["map to quantity", "`{}`"]
     assert fields_by_section["spec.learner"]["zeroStage"][0] == "`0`, `1`, `2`, `3`"
     assert "gradNorm.source" in fields_by_section["Two stages"].keys() - fields_by_section["spec.allocation"].keys()

@@ -142,6 +142,7 @@ def test_gvm_resume_may_change_the_rate_and_nothing_else(tmp_path, monkeypatch):
         ("algorithm.maxIterations", 7),
         ("algorithm.samplesPerIteration", 64),
         ("storage.keepLast", 9),
+        ("runPolicy.backoffLimit", 9),
     ],
 )
 def test_every_unset_field_keeps_its_value(path, value):
