@@ -110,7 +110,8 @@ def check_job(
         queue_warnings,
     )
     warnings += [*proved_faults(job.spec, trains=trains), *(training_warnings(job.spec) if trains else ())]
-    if not (is_static(static) or problems or (refusals(warnings) and not resumes)):
+    is_new = not (resumes or (runs_here and job.spec.storage.mirror))  # only the learner reads the mirror
+    if not (is_static(static) or problems or (is_new and refusals(warnings))):
         request = Request(
             spec=job.spec,
             runs_here=runs_here,
@@ -124,7 +125,7 @@ def check_job(
         make(partial(_dry_run, request=request))
     elif _data not in failed:
         make(_rows)
-    if not resumes:
+    if is_new:
         problems += refusals(warnings)
     if problems:
         raise InvalidJobError(list({str(problem): problem for problem in problems}.values()))

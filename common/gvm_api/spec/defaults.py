@@ -125,7 +125,12 @@ def _access_modes(spec: "JobSpec") -> tuple[str, ...]:
 def _evaluation_sets(spec: "JobSpec") -> tuple[EvaluationDataset, ...]:
     """Rows of the training set, or of each source. The learner decides how many, because it sees the data."""
     sources = sorted(spec.dataset.sources, key=lambda source: -source.weight)  # the first chooses the best model
-    return tuple(EvaluationDataset(name=name) for name in [source.name for source in sources] or ["heldout"])
+    names = [source.name for source in sources] or ["heldout"]
+    if spec.reward.compares_groups:  # which a single response would leave nothing to compare
+        return tuple(
+            EvaluationDataset(name=name, samples=GROUP, temperature=spec.rollout.temperature) for name in names
+        )
+    return tuple(EvaluationDataset(name=name) for name in names)
 
 
 DERIVED: Final[Mapping[str, Callable[["JobSpec"], Any]]] = {

@@ -5,7 +5,7 @@ from datetime import UTC, datetime
 from pathlib import Path
 
 import pytest
-from job_cases import job_with
+from job_cases import RANKED, job_with
 from typer.testing import CliRunner
 
 from gvm_api.load import validate_job
@@ -78,6 +78,7 @@ def accepted(manifest, *children):
         {"spec/model/lora": {}},
         {"spec/algorithm/loss": "gspo", "spec/algorithm/oldLogprobs": "learner"},
         {"spec/rollout/maxResponseTokens": 256},
+        {"spec/reward": RANKED},
         {"spec/learner/resources": GPU, "spec/rollout/resources": GPU},
         {"spec/learner/resources": GPU, "spec/rollout/resources": GPU, "spec/algorithm/maxIterations": 2},
     ],
@@ -124,3 +125,10 @@ def test_a_run_that_has_started_with_one_only_gets_a_warning(words):
     on_a_claim = manifest_with(FAULTS[words] | {"spec/storage/existingClaim": "runs"})
     for acceptance in (accepted(manifest, config), accepted(on_a_claim)):
         assert (acceptance.reason, words in acceptance.message) == ("Accepted", True)
+
+
+def test_a_run_that_may_come_back_from_its_mirror_is_not_refused():
+    mirrored = FAULTS["same would be ignored"] | {"spec/storage/mirror": {"url": "s3://bucket/run"}}
+    manifest = manifest_with(mirrored)
+    assert "same would be ignored" in "".join(check_job(validate_job(manifest), runs_here=True, static=True))
+    assert accepted(manifest).reason == "Accepted"
