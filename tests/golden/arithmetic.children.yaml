@@ -207,6 +207,7 @@ data:
           passAt: []
           temperature: 1.0
           topP: 1.0
+        metric: accuracy
       storage:
         size: 100Gi
         accessModes:

@@ -279,6 +279,7 @@ data:
           temperature: 0.0
           topP: 1.0
           maxResponseTokens: 4096
+        metric: accuracy
       storage:
         existingClaim: shared-runs
         size: 128Gi

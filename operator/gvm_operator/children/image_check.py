@@ -45,7 +45,8 @@ def learner_command(spec: JobSpec) -> list[str]:
     New values of other fields need no check, because a learner refuses a value that it does not know.
     """
     policy = spec.allocation.policy if spec.allocation.policy in BUILT_IN else ""  # others come from plug-ins
-    facts = f"settings, policy = {sorted(set(_settings(spec)))!r}, {policy!r}\n"
+    settings = set(_settings(spec)) - {"algorithm.samplesPerIteration"}  # the job file has the batch in two factors too
+    facts = f"settings, policy = {sorted(settings)!r}, {policy!r}\n"
     return ["python", "-c", _REFUSE + facts + _LAUNCH]
 
 

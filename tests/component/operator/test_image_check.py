@@ -67,7 +67,8 @@ def refusal(what):
     ],
 )
 def test_an_earlier_learner_refuses_the_settings_that_it_lacks(start_in, release, spec, expected):
-    assert start_in(release, image_check.learner_command(validate_job(new_job(**spec)).spec)) == expected
+    job = validate_job(new_job(**{"allocation": {"policy": "gvm"}} | spec))
+    assert start_in(release, image_check.learner_command(job.spec)) == expected
 
 
 def test_the_last_release_refuses_a_policy_that_is_newer(start_in, monkeypatch):
@@ -85,6 +86,6 @@ def test_every_setting_that_affects_results_is_checked_and_this_release_knows_al
     monkeypatch.setattr("runpy.run_module", lambda name, **_: started.append(name))
     exec(image_check.learner_command(spec)[2], variables := {})
     assert started == ["gvm_trainer.launch"]
-    changed = changes.differences(validate_job(new_job()).spec, spec)
+    changed = changes.differences(validate_job(new_job(allocation={"policy": "gvm", "samplesPerPrompt": 1})).spec, spec)
     sections = {".".join(change.field.split(".")[1:3]) for change in changed if change.affects in changes.RESULTS}
     assert sections <= set(variables["settings"])
