@@ -3,6 +3,7 @@
 from importlib.metadata import PackageNotFoundError, version
 
 import yaml
+from pydantic_core import to_jsonable_python
 
 from gvm_api.paths import section_at, value_at
 from gvm_api.spec import API_VERSION, KIND, GVMTrainingJob
@@ -23,7 +24,7 @@ def job_yaml(job: GVMTrainingJob, *, with_defaults: bool) -> str:
         section, name = path.split(".")
         value = section_at(job.spec, path) and value_at(job.spec, path)
         if value is not None and (path in _METHOD or value != derive(job.spec)):
-            spec.setdefault(section, {})[name] = value
+            spec.setdefault(section, {}).setdefault(name, to_jsonable_python(value, by_alias=True))
     metadata = {"name": job.metadata.name, "namespace": job.metadata.namespace}
     content = {"apiVersion": API_VERSION, "kind": KIND, "metadata": metadata, "spec": spec}
     return yaml.safe_dump(without_secrets(content), sort_keys=False, allow_unicode=True)
