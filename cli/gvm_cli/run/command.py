@@ -13,6 +13,7 @@ from gvm_api.job_file.changes import Change, as_in_job, settings
 from gvm_api.job_file.kept import kept_settings
 from gvm_api.keys import HIDDEN, has_hidden_key
 from gvm_api.load import InvalidJobError, one_line
+from gvm_api.paths import with_value
 from gvm_api.rewind import asking_for_its_rate, due_rewind
 from gvm_api.run_conventions import CURRENT
 from gvm_api.run_directory import RunDirectory
@@ -227,7 +228,7 @@ def _execute(
     lines = files.read_metrics().records
     rows = closing_rows(
         files,
-        job,
+        with_value(job, "spec.evaluation", files.read_job().spec.evaluation),  # with the sets that the data allowed
         lines,
         report=_write_report(run_dir),
         peak_memory_bytes=local.peak_memory_bytes,

@@ -211,13 +211,16 @@ class EvaluationDataset(DataSpec):
         return not (self.path or self.split)
 
     def located(self, dataset: DatasetSpec) -> Self:
-        """The set with the place and the columns of its training data, if it has no path."""
+        """If the set has no path: the set with that of its training data, and with the columns that it leaves open."""
         if self.path:
             return self
-        names = ["path", "config", "prompt_field", "answer_field", "id_field", "image_field"]
-        names += ["split", "limit"] if self.is_from_training else []
+        names = [name for name in DataSpec.model_fields if name not in ("path", "split", "limit")]
+        names = [name for name in names if getattr(self, name) == DataSpec.model_fields[name].default]
         training = dataset.sets[self.source_in(dataset) or 0]
-        return self.model_copy(update={name: getattr(training, name) for name in names})
+        update = {name: getattr(training, name) for name in ("path", *names)}
+        if self.is_from_training:
+            update |= {"split": training.split, "limit": min(filter(None, (self.limit, training.limit)), default=None)}
+        return self.model_copy(update=update)
 
     def source_in(self, dataset: DatasetSpec) -> int | None:
         """The index of this set's entry in `dataset.sources`, by name or else by path and config. None without one."""

@@ -93,6 +93,7 @@ def test_its_checkpoints_can_be_evaluated(tmp_path: Path, adapter: Path, earlier
 
     monkeypatch.setenv(TRIAL, "eval")
     assert not conventions(job, tmp_path).checks_starting_models
-    assert conventions(job_of(adapter), tmp_path) == CURRENT
+    evaluating = CURRENT.model_copy(update={"leaves_out_evaluated": False})
+    assert conventions(job_of(adapter), tmp_path) == evaluating
     NEW_ORIGIN.write(model)
-    assert conventions(job, tmp_path) == CURRENT
+    assert conventions(job, tmp_path) == evaluating

@@ -120,7 +120,8 @@ def test_answers_beyond_the_response_limit_are_counted_and_never_shown_as_accept
     shutil.copytree(ROOT / "examples/arithmetic/policy", "model")
     Path("rows.csv").write_text("prompt,label\n1+1=,123456\n2+2=,1234\n3+3=,12345\n")
     dataset = {"path": "rows.csv", "answerField": "label", "maxPromptTokens": 32}
-    held_out = {"name": "wide", "path": "rows.csv", "answerField": "label", "maxResponseTokens": 5}
+    Path("wide.csv").write_text(Path("rows.csv").read_text().replace("=", "+0="))
+    held_out = {"name": "wide", "path": "wide.csv", "answerField": "label", "maxResponseTokens": 5}
     limits = {"rollout": {"maxResponseTokens": 4}, "evaluation": {"datasets": [held_out]}}
     result = gvm("validate", model={"path": "model"}, dataset=dataset, **limits)
     assert result.exit_code == 0, result.output

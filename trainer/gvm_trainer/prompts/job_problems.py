@@ -4,6 +4,7 @@ import math
 from collections import defaultdict
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
+from typing import TypeVar
 
 from gvm_api.errors import ProvedFault, SpecError, SpecWarning
 from gvm_api.figures.wording import counted
@@ -19,6 +20,8 @@ from gvm_trainer.prompts.problems import Problems
 from gvm_trainer.prompts.row_images import RowImages
 from gvm_trainer.prompts.rows import SFT_DATASET, Rows, open_rows, training_by_field
 from gvm_trainer.prompts.template import find_placeholders, remarks_on_template
+
+Data = TypeVar("Data", bound=DataSpec)
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -168,6 +171,7 @@ def _decided(
     source = replace(training[at], keeps_unanswered=False)
     can_be_judged = source.data.answer_field or not any(part.needs_answer for part in _parts_for(source, spec))
     if can_be_judged and (num_rows := rows_to_hold_out(spec, at, source)):
+        num_rows = min(num_rows, data.limit or num_rows)
         say(f"the evaluation set {data.name} holds out {counted(num_rows, 'question')} of {source.rows.source}")
         return data.model_copy(update={"hold_out": num_rows})
     cause = f"{source.rows.source} has {'too few questions' if can_be_judged else 'no answers'} to hold any out"
@@ -181,8 +185,8 @@ def _evaluation_set(
     spec: JobSpec, conventions: RunConventions, training: Sequence[Problems], data: EvaluationDataset, field_name: str
 ) -> Problems:
     at, located = data.source_in(spec.dataset), data.located(spec.dataset)
-    if data.is_from_training:  # its answers may be optional
-        located = located.model_copy(update={"answer_field": training[at or 0].data.answer_field})
+    if not data.path and not training[at or 0].data.answer_field:  # a teacher needs none
+        located = _with_optional_answers(located, training[at or 0].rows)
     if spec.dataset.sources and at is None:
         problems = _read(spec, conventions, located, spec.dataset, field_name)
     else:
@@ -221,7 +225,7 @@ def _read(
     )
 
 
-def _with_optional_answers(data: DataSpec, rows: Rows) -> DataSpec:
+def _with_optional_answers(data: Data, rows: Rows) -> Data:
     is_absent = data.answer_field == DataSpec.model_fields["answer_field"].default and not rows.has("answer")
     return data.model_copy(update={"answer_field": ""}) if is_absent else data
 

@@ -73,7 +73,7 @@ def test_a_model_that_fails_does_not_cost_the_results_before_it():
 @pytest.mark.parametrize(
     ("options", "said"),
     [
-        ((), "--dataset: is missing"),
+        (("--set", "evaluation.datasets=[]"), "--dataset: is missing"),
         (("--dataset", "missing.jsonl"), "missing.jsonl"),
         (("--dataset", "org/test", "--model", "checkpoints/best"), "--model: 'runs/a/checkpoints/best' does not exist"),
         (("--dataset", "org/test", "--samples", "4"), "set a temperature above 0"),

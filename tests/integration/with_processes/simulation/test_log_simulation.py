@@ -29,6 +29,7 @@ SELECT = {"policy": "gvm_select", "samplesPerPrompt": 0.25}
 def manifest(allocation: dict[str, Any], data: str = "none/such", **algorithm: Any) -> dict[str, Any]:
     algorithm = {"name": "raftpp", "promptsPerIteration": 64, "maxIterations": 4, "updatesPerIteration": 1} | algorithm
     spec = {"model": {"path": "none/such"}, "dataset": {"path": data}, "algorithm": algorithm, "allocation": allocation}
+    spec["evaluation"] = {"datasets": []}
     return {"apiVersion": API_VERSION, "kind": KIND, "metadata": {"name": "job"}, "spec": spec}
 
 

@@ -11,7 +11,6 @@ UNIFORM = {"allocation/policy": "uniform"}
 TWO_STAGES = {f"allocation/{name}": value for name, value in PAPER.items()}
 REFERENCE = {**TWO_STAGES, "allocation/parity": "reference"}
 GROUPS = {"algorithm/name": "grpo", "allocation/policy": "gvm_select", "algorithm/replay/responsesPerIteration": 0}
-HELD_OUT = {"evaluation/datasets": [{"name": "a", "path": "a.jsonl"}]}
 CASES = [
     # the field and its value, a job in which it has no effect, and one in which it has
     ("rollout/image", "a:1", {"rollout/colocate": True}, {"rollout/colocate": True, "learner/image": "a:1"}),

@@ -19,7 +19,8 @@ ACCEPTED = drawn(np.linspace(0, 1, 12), 11)
 
 def loaded(folder: Path, rows: list[dict[str, Any]], **known: Any) -> KnownRates:
     (folder / "train.jsonl").write_text("\n".join(json.dumps({"answer": 1} | row) for row in rows))
-    spec = JobSpec.model_validate({"model": {"path": "m"}, "dataset": {"path": str(folder / "train.jsonl")}})
+    dataset = {"path": str(folder / "train.jsonl")}
+    spec = JobSpec.model_validate({"model": {"path": "m"}, "dataset": dataset, "evaluation": {"datasets": []}})
     allocation = spec.allocation.model_copy(update={"known_rates": KnownRatesSpec(**known)})
     rates = load_known_rates(spec.model_copy(update={"allocation": allocation}))
     assert rates is not None

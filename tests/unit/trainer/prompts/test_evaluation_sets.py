@@ -68,6 +68,7 @@ def test_the_default_set_has_the_columns_the_split_and_the_limit_of_training(tmp
     write(tmp_path / "test.jsonl", range(200, 207), answer=None, label="2")
     dataset = {"path": str(tmp_path), "split": "easy", "answerField": "label", "limit": 50}
     assert divided(job(dataset)) == (45, {"heldout": 5})
+    assert divided(job(dataset, [{"name": "a", "limit": 3}])) == (47, {"a": 3})
     assert divided(job(dataset, [{"name": "a", "holdOut": 20}, {"name": "b", "split": "test"}])) == (
         30,
         {"a": 20, "b": 7},

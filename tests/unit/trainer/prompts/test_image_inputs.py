@@ -29,7 +29,12 @@ def png(width: int) -> bytes:
 def spec_of(path, **dataset) -> JobSpec:
     algorithm = {"promptsPerIteration": 1, "updatesPerIteration": 1}
     return JobSpec.model_validate(
-        {"model": {"path": "org/model"}, "dataset": {"path": str(path)} | dataset, "algorithm": algorithm}
+        {
+            "model": {"path": "org/model"},
+            "dataset": {"path": str(path)} | dataset,
+            "algorithm": algorithm,
+            "evaluation": {"datasets": []},
+        }
     )
 
 

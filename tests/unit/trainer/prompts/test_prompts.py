@@ -53,6 +53,7 @@ def job(tmp_path: Path, *rows: dict[str, Any], chat_template: str | None = None,
         {
             "model": {"path": "m", "chatTemplate": chat_template},
             "dataset": {"path": path, **dataset},
+            "evaluation": {"datasets": []},
             "algorithm": {"promptsPerIteration": 1, "updatesPerIteration": 1},
         }
     )
