@@ -42,7 +42,7 @@ def shortened(folder: Path) -> Manifest:
     spec["model"]["path"] = "task/policy"
     spec["code"] = {"path": "task", "volume": {"persistentVolumeClaim": {"claimName": f"{NAME}-model"}}}
     spec["algorithm"]["maxIterations"] = ITERATIONS
-    spec["evaluation"]["datasets"][0]["limit"] = 16
+    spec["evaluation"] = {"datasets": [{"name": "heldout", "path": spec["dataset"]["path"], "holdOut": 16}]}
     add_tutorial_settings(job, "storage", "rollout", "learner", "allocator")
     return job
 

@@ -68,6 +68,7 @@ def upload(folder: Path) -> None:
     shutil.copytree(ROOT / "examples/arithmetic/policy", task / "policy")
     shutil.copytree(ROOT / "examples/arithmetic/stronger_policy", task / "teacher")
     job["spec"]["model"]["path"] = "task/policy"
+    job["spec"]["algorithm"].pop("baseline", None)  # a teacher needs none
     job["spec"]["algorithm"] |= {"teacher": {"path": "task/teacher"}, "rewardWeight": 0, "promptsPerIteration": 128}
     job["spec"]["allocation"] = {"policy": "uniform", "samplesPerPrompt": 1}
     (folder / "job.yaml").write_text(yaml.safe_dump(job))

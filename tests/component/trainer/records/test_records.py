@@ -10,6 +10,7 @@ import pyarrow as pa
 import pyarrow.parquet as pq
 import pytest
 from drawn_samples import rollout_of
+from job_cases import MINIMAL
 
 from gvm_api.iteration import IterationRecord
 from gvm_api.spec import AllocationSpec
@@ -303,11 +304,11 @@ def test_non_ascii_text_round_trips(tmp_path: Path) -> None:
 
 def test_the_job_file_is_kept_beside_the_records_and_left_alone_where_it_lies_there(tmp_path: Path) -> None:
     given, run_dir = tmp_path / "given.yaml", tmp_path / "run"
-    given.write_text("kind: GVMTrainingJob # π\n")
+    given.write_text(f"{json.dumps(MINIMAL)} # π\n")
     records = Records(run_dir, saves_samples=True)
     records.keep_job(given)
     assert (run_dir / "job.yaml").read_text() == given.read_text()
-    given.write_text("kind: GVMTrainingJob # of the next attempt\n")
+    given.write_text(f"{json.dumps(MINIMAL)} # of the next attempt\n")
     records.keep_job(given)
     assert (run_dir / "job.yaml").read_text() == given.read_text()
     before = (run_dir / "job.yaml").stat()
