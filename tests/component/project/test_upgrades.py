@@ -5,7 +5,7 @@
 | a run directory | every command and every route that reads one accepts it |
 | a script that calls gvm | its flags and the keys of its JSON still exist |
 | allocator.sqlite | brought up to date; that of a later release is refused |
-| a running job in a cluster | the operator changes nothing, restarts its learner, and sees its end |
+| a running job in a cluster | the operator changes no pod, restarts its learner, and sees its end |
 | an installation | its values are valid, and Helm can change its objects into the new ones |
 
 tests/integration/test_resumed_release.py resumes the run. A changed format without a new version fails here or there.
@@ -131,8 +131,11 @@ def test_a_job_that_an_earlier_operator_started_goes_on(archive: Path, tmp_path:
     cluster.hold(manifests)
     operator = FakeOperator(cluster)
     assert api_server.admit(cluster.job(), cluster.job()) == []
-    # The job file may be written anew, with the fields that were added since.
-    assert set(told(operator.refresh().look())) <= {"Patch ConfigMap a-job"}
+    before = pod_templates(cluster)
+    # The job file may be written anew, with the fields that were added since, and the learner's Job gets the servers.
+    allowed = {"Patch ConfigMap a-job", "Patch Deployment a-rollout", "Patch Job a-learner-0"}
+    assert set(told(operator.refresh().look())) <= allowed
+    assert pod_templates(cluster) == before
     assert cluster.status()["phase"] == "Running"
     assert cluster.condition("Accepted")["status"] == "True"
     method = started_job(cluster).spec.allocation
@@ -158,6 +161,10 @@ def test_an_earlier_installation_can_be_upgraded(archive: Path, tmp_path: Path) 
         for kind, path in FIXED.items():
             if before["kind"] == kind:
                 assert at(now[identity(before)], path) == at(before, path), f"Helm cannot change this in a {kind}"
+
+
+def pod_templates(cluster: FakeCluster) -> list[dict[str, Any]]:
+    return [each["spec"]["template"] for kind in ("Deployment", "Job") for each in cluster.list(kind).items]
 
 
 def started_job(cluster: FakeCluster) -> GVMTrainingJob:

@@ -94,6 +94,7 @@ def test_a_stored_job_keeps_its_settings_through_the_upgrade(archive, tmp_path):
     before, operator = started(), FakeOperator(cluster)
     assert not [action for action in told(operator.refresh().look()) if not action.startswith("Patch")]
     assert (cluster.status()["phase"], cluster.condition("Accepted")["status"]) == ("Running", "True")
+    assert "ownerReferences" not in cluster.get("PersistentVolumeClaim", "default", "a-run")["metadata"]
     fail_gang(cluster, operator)
     cluster.wait(10)
     operator.run(3)
