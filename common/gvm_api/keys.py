@@ -11,15 +11,16 @@ HIDDEN = "(hidden)"
 """Stands for a key in everything that leaves the run directory."""
 
 _NAME = re.compile(
-    r"(key(_id)?|keys|token|(api|access|auth)_?tokens|secrets?|passw(or)?ds?|passphrase|(^|_)pass|_pwd"
+    r"(key(_id)?|keys|tokens?|secrets?|passw(or)?ds?|passphrase|(^|_)pass|_pwd"
     r"|credentials?|auth|authorization|cookie|connection_string)(_?[0-9]+)?$"
     r"|(api|access|secret|private)_?(key|token)_(?!(.*_)?(file|path|dir|name|ref|url|env|var|header)$)"
 )
 _ORDINARY_NAME = re.compile(
     r"(^|_)((answer|column|field|label|prompt|question|reference|response|solution|sort|target|text|topology)_keys?"
-    r"|(bos|eos|pad|unk|sep|cls|mask|start|end|stop|image|think|special)_token)$"
+    r"|(bos|eos|pad|unk|sep|cls|mask|start|end|stop|image|think|special|added|extra)_tokens?"
+    r"|(max|min|num)_(.*_)?tokens)$"
 )
-"""Names of a row's columns and of a vocabulary's tokens."""
+"""Names of a row's columns and of a vocabulary's tokens, and numbers of tokens."""
 _REFERENCES = (
     *("affinity", "configMap", "envFrom", "imagePullSecrets", "projected", "secret", "secretRef", "tolerations"),
     *("topologySpreadConstraints", "valueFrom"),

@@ -6,6 +6,7 @@ import pytest
 import yaml
 
 from gvm_api.keys import HIDDEN, is_key_name, keys_in, without_keys
+from gvm_api.spec import JobSpec
 
 KEY = "MadeUp0123456789madeUp"
 
@@ -103,3 +104,9 @@ def test_no_example_has_a_key() -> None:
     texts = [text for text in map(Path.read_text, files) if "\nkind: GVMTrainingJob" in text and "{{" not in text]
     assert len(texts) > 20
     assert [key for text in texts for key in keys_in(list(yaml.safe_load_all(text)))] == []
+
+
+def test_no_setting_of_the_spec_itself_is_taken_for_a_key() -> None:
+    sections = JobSpec.model_json_schema()["$defs"].values()
+    fields = [(name, str(field)) for section in sections for name, field in section.get("properties", {}).items()]
+    assert [name for name, field in fields if is_key_name(name) and "'string'" in field] == []
