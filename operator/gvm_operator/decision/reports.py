@@ -43,7 +43,9 @@ def figures(status: JobStatus, report: Progress | None, max_iterations: int | No
     if report is not None and report.phase != "Starting":
         reported = report.model_dump(include=set(_FIGURES), by_alias=False)
         new |= {name: value for name, value in reported.items() if value is not None and math.isfinite(value)}
-        new |= {"eval_reward": report.eval_reward} if report.eval_reward else {}
+        # A graded reward ends the accuracy and the acceptance rate that the run had while it gave only 0 and 1.
+        new |= {"eval_reward": report.eval_reward, "accuracy": new.get("accuracy")} if report.eval_reward else {}
+        new |= {"accept_rate": new.get("accept_rate")} if report.samples_per_second else {}
         new |= {"sft": report.sft} if report.sft else {}
         new |= {"resumed": report.resumed, "model": report.model, "has_no_good_model": report.has_no_good_model}
     return status.progress.updated(**new)

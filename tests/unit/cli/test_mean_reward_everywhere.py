@@ -18,7 +18,9 @@ from gvm_api.figures.evaluations import EvaluationResults, SetResults
 from gvm_api.figures.health.judgement import findings
 from gvm_api.figures.summary import summary_line
 from gvm_api.iteration import EvaluationScore, IterationRecord, RewardPart
+from gvm_api.progress import Progress
 from gvm_api.run_directory import RunDirectory
+from gvm_api.status import JobProgress, JobStatus, MeanReward
 from gvm_api.trial import Evaluated, EvaluatedSet
 from gvm_cli.compare.comparison import compare_groups
 from gvm_cli.compare.groups import Group
@@ -29,6 +31,7 @@ from gvm_cli.records.run import read_run
 from gvm_cli.report import page, summary
 from gvm_cli.run.results import closing_rows
 from gvm_cli.status import view
+from gvm_operator.decision import reports
 
 SPEC = job_spec(evaluation={"datasets": [{"name": "heldout", "path": "e"}]}, reward=PYTHON)
 GRADED = {"accept_rate": None, "reward_mean": 0.4, "reward_std": 0.2, "graded_rewards": ("reward",)}
@@ -98,7 +101,11 @@ def test_eval_and_status():
     }
     console, results = Console(record=True, width=200), results_of(models)
     print_results(console, results)
-    status = {"progress": {"evalReward": {"mean": 0.7}}}
+    earlier = JobStatus(progress=JobProgress(accuracy=0.25, accept_rate=0.3))
+    report = Progress(phase="Running", learner_id="a", eval_reward=MeanReward(mean=0.7), samples_per_second=9)
+    progress = reports.figures(earlier, report)
+    assert (progress.accuracy, progress.accept_rate) == (None, None)
+    status = {"progress": progress.model_dump(mode="json")}
     console.print(view.detail({"metadata": {"name": "a", "namespace": "b"}, "status": status}, [], datetime.now(UTC)))
     text = console.export_text()
     assert ("in mean reward: an improvement" in text, "held-out mean reward 0.700" in text) == (True, True)
