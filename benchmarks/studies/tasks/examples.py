@@ -54,15 +54,13 @@ def _tiny(example: str) -> Study:
 
 
 ARITHMETIC, SORTING, COUNTDOWN = map(_tiny, ("arithmetic", "sorting", "countdown"))
-_PARTIAL_CREDIT = {"type": "python", "function": "benchmarks.studies.partial_credit:reward", "acceptThreshold": 1}
-PARTIAL_CREDIT = replace(
-    ARITHMETIC, name="partial-credit", job=ARITHMETIC.job | {"reward": _PARTIAL_CREDIT, "evaluation.metric": "accuracy"}
-)
+_PARTIAL_CREDIT = {"type": "python", "function": "benchmarks.studies.partial_credit:reward"}
+PARTIAL_CREDIT = replace(ARITHMETIC, name="partial-credit", job=ARITHMETIC.job | {"reward": _PARTIAL_CREDIT})
 FIRST = Study(
     name="first",
     task="lists",
     prepare=partial(first_data.write_lists, {"tune": range(100, 104), "eval": range(4300, 4316)}),
-    job=_job("first", {"path": "$TASK/$SPLIT-$SEED.jsonl"}) | {"model.lora.export": "adapter"},
+    job=_job("first", {"path": "$TASK/$SPLIT-$SEED.jsonl"}) | {"model.lora": {"rank": 16, "export": "adapter"}},
     seeds=range(4300, 4308),
     sampler="tree",
     has_common_start=True,

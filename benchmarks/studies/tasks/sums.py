@@ -67,10 +67,7 @@ _MIXTURE: Settings = {name: value for name, value in ARITHMETIC.job.items() if n
     },
     "evaluation.datasets": [ARITHMETIC.job["evaluation.datasets"][0] | {"rewards": ["correct"]}],
 }
-_REWARD_MODEL = ARITHMETIC.job | {
-    "reward": {"type": "python", "function": f"{_REWARDS}:reward_model", "acceptThreshold": 1},
-    "evaluation.metric": "accuracy",
-}
+_REWARD_MODEL = ARITHMETIC.job | {"reward": {"type": "python", "function": f"{_REWARDS}:reward_model"}}
 
 _SUMS = replace(ARITHMETIC, final={}, seeds=ARITHMETIC.seeds[:8])
 UNFILTERED = replace(_SUMS, name="unfiltered", task="unfiltered", prepare=_write_unfiltered)
