@@ -36,7 +36,8 @@ def ended(monkeypatch, evaluation, progress, tmp_path):
     """A job that has succeeded, and its operator, which only acts while the command waits."""
     cluster = FakeCluster()
     operator = FakeOperator(cluster)
-    start(cluster, operator, new_job, algorithm={"maxIterations": 2}, evaluation=evaluation)
+    storage = {"claimRetentionPolicy": "Delete"}  # so that the command has to get the claim released
+    start(cluster, operator, new_job, algorithm={"maxIterations": 2}, evaluation=evaluation, storage=storage)
     result = {"phase": "Succeeded", **progress, "maxIterations": 2, "step": 2, "bestIteration": 1}
     operator.progress = Progress(phase="Running", iteration=1, max_iterations=2, step=1, accuracy=0.5)
     operator.run(1)
