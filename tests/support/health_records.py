@@ -8,7 +8,8 @@ PYTHON = {"type": "python", "function": "rewards:marks"}
 
 def job_spec(name="grpo", **sections):
     usual = {"model": {"path": "m"}, "dataset": {"path": "d"}, "algorithm": {"name": name}}
-    return JobSpec.model_validate(usual | {"allocation": {"policy": "uniform"}} | sections)
+    usual |= {"allocation": {"policy": "uniform"}, "evaluation": {"datasets": []}}
+    return JobSpec.model_validate(usual | sections)
 
 
 def iteration(number, *, accepted=0.4, tied=0.5, prompts=16, samples=4, causes=None, **others):

@@ -10,8 +10,8 @@ from gvm_api.figures.health.judgement import findings
 from gvm_api.figures.health.relevant import relevant_records
 from gvm_api.iteration import EvaluationScore, IterationRecord, Source
 
-SPEC = job_spec(learner={"learningRate": 3e-4})
-GUARDED = job_spec(learner={"stopOnCollapse": True})
+SPEC = job_spec(learner={"learningRate": 3e-4, "stopOnCollapse": False})
+GUARDED = job_spec()
 STEEP = [*np.linspace(0.2, 0.7, 15), *[0.7] * 15, 0.35, *[0.05] * 15]
 
 
@@ -162,7 +162,7 @@ def test_a_held_out_reward_is_measured_against_its_spread(later, has_collapsed):
     assert bool(find_collapse(spec, [evaluated(5, -5.0), evaluated(10, later)])) == has_collapsed
 
 
-def test_only_the_field_ends_the_run():
+def test_a_collapse_ends_the_run_unless_the_job_says_otherwise():
     lines = fall(after={"last_good_checkpoint": 10})
     assert (has_ended(SPEC, lines), has_ended(GUARDED, lines)) == (False, True)
     assert recorded_stop_message(GUARDED, lines).endswith("last good model is checkpoints/iteration-000010/model")

@@ -17,6 +17,7 @@ from gvm_api.run_models import ChosenModel
 from gvm_cli.export import card
 
 HELD_OUT = {"datasets": [{"name": "heldout", "path": "e"}]}
+NO_SET = {"datasets": []}
 PARTS = {"acceptBy": "correct", "parts": [{"name": "correct", "type": "exact"}, {"name": "brevity", **PYTHON}]}
 FALL = [0.8] * 12 + [0.1] * 4
 
@@ -113,7 +114,8 @@ def test_a_peak_between_two_evaluations_can_be_lost_too(before, after, has_colla
 def test_a_collapse_of_accuracy_counts_although_the_sum_rises_and_names_the_part_that_rose(has_held_out_set):
     lines, spec = trading([0.7] * 5 + [0.1] * 4), guarded(reward=PARTS, evaluation=HELD_OUT | {"metric": "reward"})
     if not has_held_out_set:
-        lines, spec = [line.model_copy(update={"eval": None}) for line in lines], guarded(reward=PARTS, evaluation={})
+        lines = [line.model_copy(update={"eval": None}) for line in lines]
+        spec = guarded(reward=PARTS, evaluation=NO_SET)
     finding = findings(spec, lines)[0]
     assert (finding.reason, GoodModels(spec, lines).default([2, 4, 8]).iteration) == ("Collapsed", 4)
     assert "while the reward's part brevity rose from 0.35 to 0.5" in finding.evidence
@@ -147,7 +149,7 @@ def test_the_best_model_and_the_result_of_sft_are_kept_even_without_keep_best():
 
 @pytest.mark.parametrize("accuracies", [{}, {0: 0.6, 10: 0.8, 20: 0.05, 100: 0.04}])
 def test_a_run_that_goes_on_after_a_collapse_keeps_and_hands_out_its_good_model(accuracies):
-    spec = guarded(learner={"stopOnCollapse": False}, evaluation=HELD_OUT if accuracies else {})
+    spec = guarded(learner={"stopOnCollapse": False}, evaluation=HELD_OUT if accuracies else NO_SET)
     lines, kept = records(FALL + [0.1] * 84, accuracies), []
     for end in range(5, 101, 5):
         models = GoodModels(spec, [line for line in lines if line.iteration <= end])
@@ -218,6 +220,6 @@ def test_the_kept_checkpoints_of_any_run_fit_the_volume_and_include_the_default(
 
 
 def test_a_checkpoint_that_may_yet_be_the_last_good_one_is_kept_if_the_volume_has_room():
-    spec = guarded(evaluation={}, storage={"keepLast": 1})
+    spec = guarded(evaluation=NO_SET, storage={"keepLast": 1})
     models = GoodModels(spec, records([0.8] * 4 + [0.6] * 8, {}))
     assert (models.last_good, models.to_keep([2, 5, 8, 12], {12})) == (3, {2, 5})
