@@ -2,7 +2,7 @@
 
 import random
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from functools import cached_property
 from typing import Any
 
@@ -20,6 +20,7 @@ class Table:
 
     rows: Rows
     answer: str = ""
+    _gaps: dict[str, bool] = field(default_factory=dict, init=False)
 
     @cached_property
     def sample(self) -> list[Row]:
@@ -48,7 +49,9 @@ class Table:
 
     def has_gaps(self, column: str) -> bool:
         """Whether the column is empty in any row, also outside the sample."""
-        return any(is_empty(value_of(row, column)) and self._is_used(row) for row in self.rows.rows)
+        if column not in self._gaps:
+            self._gaps[column] = any(is_empty(value_of(row, column)) and self._is_used(row) for row in self.rows.rows)
+        return self._gaps[column]
 
     def shown(self, columns: Sequence[str]) -> list[str]:
         """A line for each column, with its value in the row that has the most of them."""

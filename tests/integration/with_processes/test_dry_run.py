@@ -196,12 +196,13 @@ def test_a_reward_that_needs_a_missing_column_is_refused_before_anything_starts(
 
 
 @pytest.mark.parametrize(
-    ("answer", "says"), [("positive", "most answers in rows.csv are not, such as 'positive'"), ("1, 2", "requireOrder")]
+    ("answer", "code", "says"),
+    [("positive", 0, "most answers in rows.csv are not, such as 'positive'"), ("1, 2", 2, "requireOrder: is unset")],
 )
-def test_answers_that_math_may_misjudge_get_a_warning(answer, says):
+def test_answers_that_math_may_misjudge_get_a_warning_or_a_refusal(answer, code, says):
     Path("rows.csv").write_text(f'prompt,label\n?,"{answer}"\n')
     result = gvm("validate", reward={"type": "math", "timeoutSeconds": 600})
-    assert (result.exit_code, says in result.stderr) == (0, True), result.output
+    assert (result.exit_code, says in result.stderr) == (code, True), result.output
 
 
 def test_static_checks_run_none_of_the_jobs_code():
