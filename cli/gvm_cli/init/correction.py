@@ -4,6 +4,7 @@ import re
 from dataclasses import replace
 
 from gvm_api.spec import RewardSpec
+from gvm_api.spec.reward import Difference
 from gvm_cli.init.answer_form import marked_pattern
 from gvm_cli.init.plan import RewardPlan
 from gvm_trainer.dry_run.task import Task
@@ -20,7 +21,7 @@ def correct_reward_plan(plan: RewardPlan, task: Task) -> RewardPlan:
         ValueError: in most rows correct responses get 0 or unsolved ones get 1, and no built-in reward does better.
     """
     finals = [row.final for row in task.rows]
-    ignore = ("fullStop", *(difference for difference in plan.ignore if difference == "order"))
+    ignore: list[Difference] = ["fullStop", "order"] if "order" in plan.ignore else ["fullStop"]
     exact = replace(plan, type="exact", pattern=plan.pattern or marked_pattern(task.rows), ignore=ignore)
     if plan.type == "math" and are_padded_digits(finals):
         plan = replace(exact, note=", because math would ignore the answers' leading zeros")

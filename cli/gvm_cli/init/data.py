@@ -72,12 +72,10 @@ def plan_data(
     rates, rate_notes = rates_column(rows, taken=(options.prompt_field, options.answer_field))
     training, images = read_task(plan, rows, options, is_compared=is_compared, rates=rates)
     training, parts = read_parts(training, options.answer_parts) if is_compared else (training, "")
-    data = training.data
-    plan = replace(
-        plan, question=data.prompt_field, answer=data.answer_field, parts=parts, rates=rates, template=training.template
-    )
+    question, answer = training.data.prompt_field, training.data.answer_field
+    plan = replace(plan, question=question, answer=answer, parts=parts, rates=rates, template=training.template)
     if images and reads_images:
-        plan, training = _with_images(replace(plan, images=images[0]), training, data)
+        plan, training = _with_images(replace(plan, images=images[0]), training)
     elif images:
         plan = replace(plan, notes=[f"The column {images[0]} has images, but this model reads only text."])
     plan = _with_evaluation(plan, training, plan.num_prompts, most_held_out)
@@ -109,10 +107,11 @@ def _plan_without_reading(plan: DataPlan, options: DataOptions, cause: ValueErro
     )
 
 
-def _with_images(plan: DataPlan, training: Problems, data: DatasetSpec) -> tuple[DataPlan, Problems]:
+def _with_images(plan: DataPlan, training: Problems) -> tuple[DataPlan, Problems]:
     """The first rows with their images. Faulty images only get a note, because the fix may be a field of the job."""
     rows = replace(training.rows, rows=training.rows.rows[:_MAX_IMAGE_ROWS])
-    data = data.model_copy(update={"image_field": plan.images})
+    data = training.data.model_copy(update={"image_field": plan.images})
+    assert isinstance(data, DatasetSpec)
     seeing = replace(training, rows=rows, data=data, images=RowImages.of(rows, data, data, field_name="spec.dataset"))
     note = f"The model sees the images in the column {plan.images}"
     try:

@@ -68,20 +68,21 @@ class Layout:
             raise self.question_about(doubtful, "no column has a usual name for the questions")
         if doubtful:
             raise self.question_about(doubtful, f"{' and '.join(doubtful)} may be part of the question")
-        return self._joined([], self._choices, None)
+        return self._joined([], self._choices)
 
     def question_about(self, doubtful: Sequence[str], reason: str) -> Exception:
         """Offers the prompt with and without these columns. It never offers to show one that may have the answers."""
         offered = [name for name in doubtful if folded(name) not in _SOLUTIONS or folded(name) == "answers"]
-        fitting = [each for each in self._lists if each.namings and set(each.columns) <= set(offered)]
-        replies = {self._joined([], self._choices, None): "without them"} if self.question else {}
-        for choices in fitting[:1] or [self._choices]:
-            texts = [name for name in offered if not (choices and name in choices.columns)]
-            for part in [texts, *([name] for name in texts)] if self.question else [texts] * bool(texts):
-                for naming in (choices and choices.namings) or [None]:
-                    shown = ", ".join([*part, *(choices.columns if choices else ())])
-                    meaning = f"with {shown}" + (f"; an answer is {MEANINGS[naming]}" if naming else "")
-                    replies.setdefault(self._joined(part, choices, naming), meaning)
+        fitting = (each for each in self._lists if each.namings and set(each.columns) <= set(offered))
+        choices = next(fitting, self._choices)
+        listed, namings = (choices.columns, choices.namings) if choices else ([], [])
+        texts = [name for name in offered if name not in listed]
+        replies = {self._joined([], self._choices): "without them"} if self.question else {}
+        for part in [texts, *([name] for name in texts)] if self.question else [texts] * bool(texts):
+            meaning = f"with {', '.join([*part, *listed])}"
+            for naming in namings:
+                replies.setdefault(self._joined(part, choices, naming), f"{meaning}; an answer is {MEANINGS[naming]}")
+            replies.setdefault(self._joined(part, choices), meaning)
         if not replies:
             return which_column(self.table, "--prompt-field", self._others)
         values = self.table.shown([name for name in (self.question, *doubtful, self.table.answer) if name])
@@ -94,11 +95,12 @@ class Layout:
         """The columns that the template leaves out without a question."""
         return [name for name in self._others if name not in self._settled]
 
-    def _joined(self, texts: Sequence[str], choices: Choices | None, naming: Naming | None) -> str:
+    def _joined(self, texts: Sequence[str], choices: Choices | None, naming: Naming | None = None) -> str:
         parts = [placeholder(self.table, name) for name in (*self._contexts, *texts)]
         parts += ["{prompt}"] if self.question else []
         parts += [placeholder(self.table, name) for name in self._continuation]
-        parts += [choices.template(naming or next(iter(choices.namings), "text"))] if choices else []
+        if choices:
+            parts.append(choices.template(naming or (choices.namings[0] if choices.namings else "text")))
         return re.sub(r"(?<=\?})\n\n|\n\n(?={[^{}]*\?})", "\n", "\n\n".join(parts))  # a gap leaves no empty line
 
     @cached_property
