@@ -210,8 +210,8 @@ class Bench:
 
     def run_all(self, name: str, *, num_servers: int = 2) -> None:
         self.run_pods(name, "allocator")
+        self.run_pods(name, "learner")  # before the servers, which a job without a volume does not get
         self.run_pods(name, "rollout", num_servers)
-        self.run_pods(name, "learner")
 
     def end_learner(self, name: str, *, exit_code: int, message: str = "") -> None:
         """End the learner's pods that run."""
@@ -435,8 +435,19 @@ def drop_rules(crd: None) -> Iterator[Callable[[], None]]:
     eventually(_has_rules, what="the rules are back")
 
 
+@pytest.fixture(scope="session")
+def storage_class(_kubernetes: None) -> None:
+    """A default StorageClass, without which no job could ever start. Its provisioner does not exist."""
+    key = "storageclass.kubernetes.io/is-default-class"
+    existing = json.loads(kubectl("get", "storageclasses", "-o", "json"))["items"]
+    if not any(each["metadata"].get("annotations", {}).get(key) == "true" for each in existing):
+        metadata = {"name": "gvm-test", "annotations": {key: "true"}}
+        manifest = {"apiVersion": "storage.k8s.io/v1", "kind": "StorageClass", "provisioner": "example.com/none"}
+        kubectl("apply", "-f", "-", stdin=json.dumps(manifest | {"metadata": metadata}))
+
+
 @pytest.fixture
-def bench(crd: None) -> Iterator[Bench]:
+def bench(crd: None, storage_class: None) -> Iterator[Bench]:
     """A namespace of its own."""
     name = f"gvm-test-{uuid.uuid4().hex[:8]}"
     kubectl("create", "namespace", name)
