@@ -160,6 +160,18 @@ def test_a_graded_reward_is_shown_from_the_last_change_of_its_set(run: Run, open
         assert table_of(page, "held-out-reward")[1:] == [["1", "−8"], ["2", "−4"]]
 
 
+def test_a_reward_that_stops_being_0_or_1_ends_the_accuracy(run: Run, open_page: Open) -> None:
+    with (run.folder / "metrics.jsonl").open("w") as file:
+        for at, (mean, accuracy) in enumerate([(0, 0.0), (4, None)]):
+            score = graded_results(mean)[1].figures() | {"accuracy": accuracy}
+            file.write(json.dumps(metrics_line(at) | {"eval": {"heldout": score}}) + "\n")
+    with run.served():
+        page = open_page()
+        expect(page, "#numbers", "Mean reward, heldout4")
+        assert "Accuracy" not in page.inner_text("#numbers")
+        assert not page.is_visible("#accuracy-chart")
+
+
 def test_progress_of_the_stage_and_the_run_is_shown(run: Run, open_page: Open) -> None:
     run.fill(2)
     with run.served(), Learner(run) as learner:
