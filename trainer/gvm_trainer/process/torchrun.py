@@ -3,7 +3,7 @@
 import socket
 import sys
 
-from torch.distributed import TCPStore, run
+from torch.distributed import TCPStore, run  # type: ignore[attr-defined]  # torch has no __all__ there
 from torch.distributed.elastic.multiprocessing.api import SignalException
 
 from gvm_api import env
@@ -23,7 +23,7 @@ def loopback_store(port: int) -> TCPStore:
 
 
 if __name__ == "__main__":
-    arguments = run.parse_args(sys.argv[1:])
+    arguments = run.parse_args(sys.argv[1:])  # type: ignore[no-untyped-call]  # torch has no annotations there
     is_local_master = (arguments.master_addr, arguments.node_rank) == (env.LOOPBACK, 0)
     store = loopback_store(arguments.master_port) if is_local_master else None
     try:
