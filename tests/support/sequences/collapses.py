@@ -105,8 +105,8 @@ class CollapseMachine:
         if outcome.code:
             self._complete(*command)
         lines = _RUN.read_metrics().records
-        figures = [*lines, *(score for line in lines for score in line.scores.values())]
-        assert not any(each.num_penalised for each in figures), "an outage has made a response wrong"
+        in_scores = [score.num_penalised for line in lines for score in line.scores.values()]
+        assert not any([*in_scores, *(line.num_penalised for line in lines)]), "an outage has made a response wrong"
         assert self._newest == end, "an outage has ended the run"
         self.counts["scores without their judge"] += any(score.num_unjudged for score in lines[-1].scores.values())
 
@@ -122,7 +122,7 @@ class CollapseMachine:
         assert project.are_equal(self._weights[target], weights), "it went back to other weights"
         rates = [line.learning_rate for line in _RUN.read_metrics().records if line.iteration > target]
         assert rates == [rate] * 3, f"the request was forgotten: the rates after iteration {target} are {rates}"
-        assert not (deletes and list(_RUN.abandoned.glob("*/checkpoints"))), "abandoned checkpoints are left"
+        assert not (deletes and any(_RUN.abandoned.glob("*/checkpoints"))), "abandoned checkpoints are left"
 
     def ask_wrongly(self) -> None:
         """Ask to go back with edited data, or to a checkpoint that does not exist."""

@@ -175,10 +175,10 @@ class GoodModels:
         leading, newest = self._leading(checkpoints), self.newest_good(checkpoints)
         # The next evaluation may show that the training reward was wrong about all models since the last one.
         bounds = (min(self.last_good, self._evaluated_well), self.last_good)
-        best = [at for bound in bounds if (at := self._best_among(checkpoints, until=bound))] or [newest]
+        best = [self._best_among(checkpoints, until=bound) for bound in bounds]
         unproven = [] if self.collapse else sorted(at for at in checkpoints if at > self.last_good)
         first = None if leading is None or leading.role == "latest" else leading.iteration
-        ranked = dict.fromkeys([0, first, *best, former_best, newest, *unproven])
+        ranked = dict.fromkeys([0, first, *(best if any(best) else [newest]), former_best, newest, *unproven])
         wanted = [at for at in ranked if at is not None and at in checkpoints and at not in kept]
         return set(wanted[: max(self._spec.max_checkpoints - 1 - len(kept), 0)])
 
