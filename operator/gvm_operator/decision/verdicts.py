@@ -77,10 +77,11 @@ def ready_verdict(
     lost = nodes.lost_pods(observed, role) if role == names.ALLOCATOR else []  # it is not replaced yet
     if problem := unreachable_node_trouble(lost):
         return Verdict(type=condition, status=False, reason=problem.reason, message=problem.message, is_trouble=True)
-    if follows_learner and not any(map(is_placed, [*pods, *observed.pods_of(names.LEARNER)])):
+    uncreated = creation_trouble(observed.of_role("Deployment", role))
+    if follows_learner and not uncreated and not any(map(is_placed, [*pods, *observed.pods_of(names.LEARNER)])):
         message = "waiting for the learner's node, because the volume can only be mounted on one"
         return Verdict(type=condition, status=False, reason="Starting", message=message)
-    if problem := trouble(pods, observed.now) or creation_trouble(observed.of_role("Deployment", role)):
+    if problem := trouble(pods, observed.now) or uncreated:
         return Verdict(type=condition, status=False, reason=problem.reason, message=problem.message, is_trouble=True)
     return Verdict(type=condition, status=False, reason="Starting", message=message + _starting_nodes_text(pods))
 
