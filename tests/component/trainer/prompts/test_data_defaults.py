@@ -2,12 +2,13 @@
 
 import json
 from collections.abc import Iterable
+from functools import partial
 from pathlib import Path
 from typing import Any
 
 import pytest
 import yaml
-from lab import stand_ins
+from tests.support.lab import stand_ins
 from typer.testing import CliRunner
 
 from gvm_api.load import load_job
@@ -20,6 +21,12 @@ from gvm_operator.children.manifests import job_file
 from gvm_trainer.prompts.job_problems import read_problems
 from gvm_trainer.prompts.loading import load_prompts
 from gvm_trainer.prompts.tokenizer import load_tokenizer
+from gvm_trainer.records.run_writer import job_to_run
+
+
+@pytest.fixture(autouse=True)
+def _job_as_the_learner_reads_it(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("tests.support.lab.run.load_job", partial(job_to_run, run_dir=tmp_path / ".run"))
 
 
 def write(path: Path, numbers: Iterable[object]) -> str:
@@ -59,7 +66,7 @@ def test_a_run_keeps_its_prompts_whatever_becomes_of_its_evaluation_sets(tmp_pat
     assert (sizes, recorded_sets(tmp_path)) == ({"heldout": 6}, [("heldout", "", 6)])
     assert train(tmp_path, 4) == (prompts, {"heldout": 6})
 
-    write(tmp_path / "test.jsonl", range(70))
+    write(tmp_path / "test.jsonl", range(50, 70))
     assert train(tmp_path, 6, sets=[{"name": "test", "path": str(tmp_path)}, {"name": "heldout"}])[0] == prompts
 
 
@@ -123,6 +130,6 @@ def test_gvm_eval_takes_the_test_split_of_a_folder_and_the_columns_of_training(t
 @pytest.mark.usefixtures("dry_runs")
 def test_validate_decides_like_the_learner(tmp_path: Path) -> None:
     write(tmp_path / "train.jsonl", range(60))
-    result = CliRunner().invoke(app, ["validate", str(write_job(tmp_path))])
+    result = CliRunner().invoke(app, ["validate", str(write_job(tmp_path, maxPromptTokens=32))])
     assert "the evaluation set heldout holds out 6 questions of" in result.output
     assert result.exit_code == 0

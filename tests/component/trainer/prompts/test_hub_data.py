@@ -9,8 +9,8 @@ import pytest
 import yaml
 from datasets import ClassLabel, Dataset, Features
 from flaky_hub import FlakyHub
-from lab import run as lab_run
-from lab import stand_ins
+from tests.support.lab import run as lab_run
+from tests.support.lab import stand_ins
 
 from gvm_api.outages import Outage, OutageError
 from gvm_api.run_conventions import CURRENT, RunConventions
