@@ -2517,8 +2517,8 @@ spec:
                     - name
                   metric:
                     type: string
-                    description: 'Which result on the first set chooses the best checkpoint and counts for `stop`: accuracy, or the mean reward, for rewards that give partial credit. With reward, evaluation
-                      asks all of a set''s reward.parts. Unset: accuracy.'
+                    description: 'Which result on the first set chooses the best checkpoint and counts for `stop`. With reward, evaluation asks all of a set''s reward.parts. Unset: that of the target in
+                      `stop`, or else reward if the job trains on your own.'
                     enum:
                     - accuracy
                     - reward
@@ -2534,7 +2534,7 @@ spec:
                         exclusiveMinimum: true
                       atReward:
                         type: number
-                        description: Stop at the first evaluation with at least this mean reward. Needs evaluation.metric reward.
+                        description: Stop at the first evaluation with at least this mean reward.
                       patience:
                         type: integer
                         description: Stop after this many evaluations in a row without an improvement of evaluation.metric.
@@ -2545,7 +2545,7 @@ spec:
                 x-kubernetes-validations:
                 - rule: '!(has(self.stop)&&has(self.datasets)&&!(has(self.datasets)&&size(self.datasets) > 0))'
                   message: stop needs a score; add a set to datasets
-                - rule: '!(has(self.stop)&&(has(self.metric)&&self.metric in [''reward'']&&has(self.stop.atAccuracy)||(has(self.metric)&&self.metric in [''accuracy'']||has(self.stop.atAccuracy))&&has(self.stop.atReward)))'
+                - rule: '!(has(self.stop)&&(has(self.metric)&&(has(self.metric)&&self.metric in [''reward''])&&has(self.stop.atAccuracy)||(has(self.metric)&&(!has(self.metric)||self.metric in [''accuracy''])||has(self.stop.atAccuracy))&&has(self.stop.atReward)))'
                   message: 'stop has a target for another metric; use atAccuracy with metric: accuracy, and atReward with metric: reward'
               storage:
                 type: object
