@@ -84,8 +84,13 @@ def differences(first: JobSpec, second: JobSpec) -> list[str]:
     return sorted(
         change.field.removeprefix("spec.")
         for change in changes.differences(first, second)
-        if exceptions.get(change.field, change.affects in changes.RESULTS)
+        if exceptions.get(change.field, change.affects in changes.RESULTS) and not _is_split_of_file(change)
     )
+
+
+def _is_split_of_file(change: changes.Change) -> bool:
+    """A digest does not show that it stands for a single file, whose split is train."""
+    return change.field.endswith(".split") and {change.before, change.now} == {"", "train"}
 
 
 def baseline_facts(job: GVMTrainingJob, lines: Sequence[IterationRecord]) -> dict[str, str]:
