@@ -70,13 +70,14 @@ def test_the_example_is_admitted_and_defaulted(namespace: str) -> None:
         "PHASE",
         "ITERATION",
         "ACCURACY",
+        "REWARD",
         "ACCEPT",
         "ROLLOUT",
         "LEARNER",
         "AGE",
     ]
     wide = kubectl("get", JOBS, "-n", namespace, "-o", "wide").stdout
-    assert wide.split("\n")[0].split()[-3:] == ["RESTARTS", "REWARD", "MESSAGE"]
+    assert wide.split("\n")[0].split()[-2:] == ["RESTARTS", "MESSAGE"]
 
 
 @pytest.mark.parametrize("path", EXAMPLES, ids=[path.stem for path in EXAMPLES])
