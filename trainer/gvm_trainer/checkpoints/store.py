@@ -32,11 +32,12 @@ from gvm_trainer.process.termination import InvalidInputError, StorageError
 
 logger = logging.getLogger(__name__)
 
-FORMAT = 11
+FORMAT = 12
 """Version of a checkpoint's files, kept in loop.json. Raise it with every change to them, and let the functions that
 load them accept the older ones too. Each format lacks what the later ones have added:
 
     format  release  added
+    12      0.13.0   the commits of data sets, the questions kept for evaluation, and graded rewards
     11      0.12.0   the levels and the ranges of rewards by source, and the group size so far
     10      0.11.0   recent rewards instead of their range, and which groups were useful
     9       0.10.0   the content hashes of sft's examples, a template's date, and prompts' tools and template arguments

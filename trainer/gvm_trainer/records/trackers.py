@@ -92,7 +92,7 @@ def open_trackers(
         "wandb": lambda: WeightsAndBiases(job, run_dir, new_id, is_retry=next(attempts) > 0),
         "mlflow": partial(_mlflow, job, run_dir),
     }
-    troubles = dict.fromkeys(job.spec.learner.report_to, "")
+    troubles: dict[str, str] = dict.fromkeys(job.spec.learner.report_to, "")
 
     def note(name: str, trouble: str) -> None:
         troubles[name] = trouble

@@ -75,7 +75,7 @@ def read_file(
         elif unpack := _COMPRESSIONS.get(path.suffix.lower()):
             yield from _read(lambda: unpack(remote() if remote else path), format_of(path), columns, remark)
         else:
-            yield from _read(remote or partial(path.open, "rb"), format_of(path), columns, remark)
+            yield from _read(remote or (lambda: path.open("rb")), format_of(path), columns, remark)
     except _DAMAGED as error:
         raise reading_error(f"{str(path)!r} cannot be read", error) from error
 
