@@ -147,11 +147,11 @@ def test_a_corrected_job_on_a_finished_run_fails_and_the_ways_on_work():
     user.apply_again({RATE: 0.01})
     refusal = user.finish()
     assert "(learner.learningRate 0.03 → 0.01)" in refusal
-    assert "raise algorithm.maxIterations above 1: gvm resume a -n default --set algorithm.maxIterations=2" in refusal
+    assert "to continue that run, use gvm resume a -n default --set algorithm.maxIterations=2" in refusal
     user.apply_again({LENGTH: 2})
     assert "resumed after iteration 1; changed after iteration 1: learner.learningRate 0.03 → 0.01" in user.finish()
     user.export()
-    assert "delete the job and its claim a-run" in refusal
+    assert "kubectl delete gvmjob/a pvc/a-run -n default" in refusal
     user.delete_claim()
     assert "resumed" not in user.finish()
 
