@@ -17,6 +17,8 @@ from tests.support.sequences import project
 from tests.support.sequences.commands import gvm, learner_pod
 
 from gvm_api import env
+from gvm_api.load import validate_job
+from gvm_api.rewind import rate_request
 from gvm_api.spec import KIND
 from gvm_cli.records.run import read_run
 from gvm_operator.children.defaults import JobDefaults
@@ -42,7 +44,7 @@ class User:
         self.spec = yaml.safe_load(Path("job.yaml").read_text())["spec"]
         self.random, self.cluster = random.Random(seed), FakeCluster()
         self.operator = FakeOperator(self.cluster)
-        self.started = None
+        self.started, self.is_resumed = None, False
         self.trained = defaultdict(dict)
         """By run directory and iteration, the settings and the weights."""
 
@@ -51,7 +53,10 @@ class User:
         return Path(self.cluster.get(*CLAIM)["metadata"]["uid"], "a")
 
     def apply(self):
-        self.cluster.apply(new_job(**self.spec))
+        job = new_job(**self.spec)
+        if self.is_resumed:
+            job["metadata"]["annotations"] = rate_request(validate_job(new_job(**self.started or self.spec)))
+        self.cluster.apply(job)
         self.started = self.started or copy.deepcopy(self.spec)
         self.operator.run(4)
 
@@ -67,7 +72,7 @@ class User:
     def delete(self):
         self.cluster.delete(KIND, "default", "a")
         self.cluster.step(2)
-        self.started = None
+        self.started, self.is_resumed = None, False
 
     def delete_claim(self):
         self.delete()
@@ -76,6 +81,13 @@ class User:
     def apply_again(self, changes=()):
         set_fields(self.spec, dict(changes))
         self.delete()
+        self.apply()
+
+    def resume(self, changes=()):
+        """As `gvm resume` creates the job again, which asks for its learning rate."""
+        set_fields(self.spec, dict(changes))
+        self.delete()
+        self.is_resumed = True
         self.apply()
 
     def change_defaults(self):
@@ -104,8 +116,9 @@ class User:
         trained, settings = self.trained[self.run_dir], settings_of(self.started)
         done, length = max(trained, default=0), self.started["algorithm"]["maxIterations"]
         is_changed = bool(done) and trained[done][0] != settings
+        may_change = is_changed and self.is_resumed and trained[done][0][0] == settings[0] and done < length
         status, weights = self.run_learner()
-        assert status["phase"] == ("Failed" if is_changed and done == length else "Succeeded"), status["message"]
+        assert status["phase"] == ("Failed" if is_changed and not may_change else "Succeeded"), status["message"]
         if status["phase"] == "Succeeded":
             assert sorted(weights) == list(range(done, length + 1))
             assert status["progress"].get("resumed", {}).get("iteration", 0) == done
@@ -134,7 +147,15 @@ class User:
 @pytest.mark.parametrize("seed", range(4))
 def test_in_a_random_sequence_every_result_belongs_to_the_settings_that_produced_it(seed):
     user = User(seed)
-    steps = [user.apply, user.delete, user.apply_again, user.change_defaults, user.delete_claim]
+    steps = [
+        user.apply,
+        user.delete,
+        user.apply_again,
+        user.resume,
+        user.resume,
+        user.change_defaults,
+        user.delete_claim,
+    ]
     steps += [user.edit] * 4 + [user.finish] * 4
     for step in (user.finish, *user.random.sample(steps, len(steps)), user.finish):
         step()
@@ -146,9 +167,11 @@ def test_a_corrected_job_on_a_finished_run_fails_and_the_ways_on_work():
     user.finish()
     user.apply_again({RATE: 0.01})
     refusal = user.finish()
-    assert "(learner.learningRate 0.03 → 0.01)" in refusal
-    assert "to continue that run, use gvm resume a -n default --set algorithm.maxIterations=2" in refusal
-    user.apply_again({LENGTH: 2})
+    assert "a run that has spec.learner.learningRate 0.03, not 0.01" in refusal
+    assert "at the new rate: gvm resume a -n default --set learner.learningRate=0.01" in refusal
+    user.resume()
+    assert "to continue that run, use gvm resume a -n default --set algorithm.maxIterations=2" in user.finish()
+    user.resume({LENGTH: 2})
     assert "resumed after iteration 1; changed after iteration 1: learner.learningRate 0.03 → 0.01" in user.finish()
     user.export()
     assert "kubectl delete gvmjob/a pvc/a-run -n default" in refusal
@@ -158,17 +181,15 @@ def test_a_corrected_job_on_a_finished_run_fails_and_the_ways_on_work():
 
 @pytest.mark.slow
 def test_a_run_that_stopped_early_is_only_continued_by_a_job_that_will_train():
-    sums = {"name": "sums", "path": "sums.jsonl", "temperature": 1.0, "samples": 4}
+    sums = {"name": "sums", "holdOut": 4, "temperature": 1.0, "samples": 16}
     user = User(settings={LENGTH: 3, "evaluation.datasets": [sums], "evaluation.stop": {"atAccuracy": 0.01}})
     user.apply()
     assert sorted(user.run_learner()[1]) == [0, 1]
-    user.apply_again({RATE: 0.01})
+    user.resume({RATE: 0.01})
     assert user.run_learner()[0]["message"].endswith("gvm resume a -n default --set evaluation.stop=null")
-    user.apply_again({"reward.pattern": "{answer}.*"})  # the earlier score no longer counts
-    assert sorted(user.run_learner()[1]) == [1, 2]
     del user.spec["evaluation"]["stop"]
-    user.apply_again({RATE: 0.02})
-    assert sorted(user.run_learner()[1]) == [2, 3]
+    user.resume()
+    assert sorted(user.run_learner()[1]) == [1, 2, 3]
 
 
 @pytest.mark.slow

@@ -26,6 +26,7 @@ from torch import Tensor
 from typer.testing import CliRunner
 
 from gvm_api import env
+from gvm_api.continuation import check_settings
 from gvm_api.load import InvalidJobError, load_job
 from gvm_api.run_directory import RunDirectory
 from gvm_api.status import JobStatus
@@ -37,8 +38,8 @@ from gvm_host.model_source import locate
 from gvm_trainer.checkpoints import store
 from gvm_trainer.factory.engine import build_engine
 from gvm_trainer.process.stopping import StoppedError
-from gvm_trainer.process.termination import InvalidInputError
-from gvm_trainer.records.run_writer import Records
+from gvm_trainer.process.termination import InvalidInputError, as_invalid_input
+from gvm_trainer.records.run_writer import Records, job_to_run
 
 Weights = dict[str, Tensor]
 
@@ -154,6 +155,8 @@ def _learn(job_file: Path, run_dir: Path, seen: Path, log: Path, kill_at: int | 
         setattr(owner, name, mortal(getattr(owner, name)))
     gang, sampler = one_rank(spec), _Witness(locate(spec.model).weights, seen)
     try:
+        with as_invalid_input():
+            check_settings(job_to_run(job_file, run_dir), RunDirectory(run_dir))
         run_around(gang, build_engine(spec, gang), sampler, job_file, run_dir.absolute())
     except StoppedError:
         os._exit(_KILLED)
