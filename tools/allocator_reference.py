@@ -100,7 +100,7 @@ def text() -> str:
         Route(method, path, each) for path, methods in schema["paths"].items() for method, each in methods.items()
     ]
     live_page = [route for route in routes if route.path == "/v1/jobs" or route.path.startswith(f"{_JOB}/run")]
-    training = [route for route in routes if route.path.startswith(_JOB) and route not in live_page]
+    training = [route for route in routes if route.path.startswith("/v1/") and route not in live_page]
     without_token = [route for route in routes if route not in training + live_page]
     parts = (
         *(_HEAD, _TRAINING, _routes_with_bodies(training), _parameters(training)),

@@ -232,7 +232,7 @@ class FakeCluster:
         return next((c for c in self.status(name).get("conditions", ()) if c["type"] == kind), {})
 
     def names(self, *kinds: str) -> _Lines:
-        return sorted(name for kind, _, name in self.objects if kind in kinds)
+        return sorted(name for kind, _, name in tuple(self.objects) if kind in kinds)
 
     def pods(self, role: str = "") -> _Manifests:
         with self._lock:

@@ -84,10 +84,13 @@ def test_report_and_comparison_show_a_change_but_no_address_and_no_skipped_sft(t
         assert "after SFT" not in text
 
 
-@pytest.mark.parametrize(("before", "now"), [("key_0ld", "key_n3w"), (918273, 645546)], ids=["word", "number"])
-def test_a_model_card_names_a_changed_reward_argument_but_never_its_values(tmp_path, before, now):
+@pytest.mark.parametrize(
+    ("name", "before", "now", "is_named"),
+    [("judge", "old_one", "new_one", True), ("api_key", 918273, 645546, True), ("api_key", "k_0ld", "k_n3w", False)],
+)
+def test_a_model_card_names_a_changed_reward_argument_but_never_its_values(tmp_path, name, before, now, is_named):
     def reward(key):
-        return {"spec/reward": {"type": "python", "function": "judge:score", "arguments": {"api_key": key}}}
+        return {"spec/reward": {"type": "python", "function": "judge:score", "arguments": {name: key}}}
 
     train(tmp_path, reward(before), 1)
     files, run = train(tmp_path, reward(now) | {RATE: 0.2}, 2), read_run(tmp_path)
@@ -96,7 +99,7 @@ def test_a_model_card_names_a_changed_reward_argument_but_never_its_values(tmp_p
         files, run.job.spec, run.lines, chosen, base, name="m", form="merged", notes=[], switches=run.switches
     )
     (changed,) = (line for line in card.splitlines() if "Changed after iteration 1" in line)
-    assert "reward.arguments.api_key" in changed
+    assert (f"reward.arguments.{name}" in changed) == is_named, "another key makes no other run"
     assert "learner.learningRate 0.1 → 0.2" in changed
     assert [value for value in (before, now) if str(value) in card] == []
 

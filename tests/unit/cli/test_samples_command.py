@@ -41,7 +41,7 @@ def run_dir(tmp_path: Path) -> Path:
     (tmp_path / "samples").mkdir()
     (tmp_path / "job.yaml").write_text(
         "apiVersion: gvm.rlhflow.dev/v1alpha1\nkind: GVMTrainingJob\nmetadata: {name: sums}\n"
-        "spec: {model: {path: m}, dataset: {path: d}}\n"
+        "spec: {model: {path: m}, dataset: {path: d}, evaluation: {datasets: []}}\n"
     )
     rows = [ROW | {"index": index, "completion": f"{index} \x1b[31m\x7f é"} for index in range(12)]
     pq.write_table(pa.Table.from_pylist(rows), tmp_path / "samples" / "000003.parquet")

@@ -4,6 +4,7 @@ A full disk is a bound on the size of files: the same writes fail, with another 
 """
 
 import errno
+import json
 import os
 import resource
 from collections.abc import Iterator
@@ -11,6 +12,7 @@ from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
+from job_cases import MINIMAL
 from safetensors import SafetensorError
 
 from gvm_api.iteration import IterationRecord
@@ -62,7 +64,7 @@ def test_library_error_on_a_disk_with_free_space_is_reraised(tmp_path: Path) -> 
 def test_records_that_cannot_be_written_are_named(tmp_path: Path) -> None:
     records = Records(tmp_path, saves_samples=False)
     (tmp_path / "job.yaml").write_text("old")
-    (tmp_path / "given.yaml").write_text("x" * 5000)
+    (tmp_path / "given.yaml").write_text(f"{json.dumps(MINIMAL)} # {'x' * 5000}")
     with files_of_at_most(1000):
         with pytest.raises(StorageError, match=r"metrics\.jsonl cannot be written: File too large"):
             records.write_metrics(IterationRecord(iteration=1, note="x" * 5000))

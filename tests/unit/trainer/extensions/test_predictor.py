@@ -184,11 +184,11 @@ def test_non_finite_features_reset_the_predictor_and_are_named(value: float) -> 
     assert log_loss(predicted, accepted) < log_loss(rates, accepted) + 0.05
 
 
-def test_regression_that_does_not_converge_resets_the_predictor(caplog: pytest.LogCaptureFixture) -> None:
+def test_regression_that_does_not_converge_resets_the_predictor() -> None:
     predictor = Predictor()
     predictor.observe(np.eye(4), np.full(4, 1e200), np.full(4, 3e199))
     assert predictor.predict(np.eye(4)) is None
-    assert "did not converge" in caplog.text
+    assert "did not converge" in predictor.fault
 
 
 def test_huge_and_constant_features_do_no_harm() -> None:

@@ -144,7 +144,10 @@ def test_tools_that_are_described_already_or_are_no_functions_add_nothing(file: 
     ("row", "warning"),
     [
         ({"prompt": "3+4?", "tools": [WEATHER]}, None),
-        ({"prompt": [said("developer", "Use digits."), said("user")]}, None),
+        (
+            {"prompt": [said("developer", "Use digits."), said("user")]},
+            "leaves out message 1, with the role 'developer'",
+        ),
         ({"prompt": [said("human", "x is 3."), said("user")]}, "leaves out message 1, with the role 'human'"),
     ],
 )
