@@ -176,12 +176,18 @@ def test_a_learner_that_fails_is_restarted_as_a_gang_up_to_the_limit(bench, oper
     bench.apply("a", spec={"runPolicy": {"backoffLimit": 1}})
     bench.run_all("a")
     bench.until_phase("a", "Running")
+    (allocator,) = (pod["metadata"]["uid"] for pod in bench.live_pods("a", "allocator"))
     bench.end_learner("a", exit_code=9, message="NCCL timeout on rank 3")
     condition = bench.until_condition("a", "LearnerRunning", status="False")
     wait(lambda: "NCCL timeout on rank 3" in bench.condition("a", "LearnerRunning").get("message", ""))
     assert bench.status("a").get("restarts", 0) == 0, "it waits before it tries again"
     wait(lambda: "Job/a-learner-1" in bench.children("a", "Job"), what="the second attempt")
     bench.run_pods("a", "learner")
+    wait(
+        lambda: [pod for pod in bench.live_pods("a", "allocator") if pod["metadata"]["uid"] != allocator],
+        what="the allocator follows the learner, with which it shares a ReadWriteOnce claim",
+    )
+    bench.run_pods("a", "allocator")
     assert bench.until_phase("a", "Running")["restarts"] == 1
     assert len(bench.pods("a", "learner")) == 2, "the failed one stays for whoever debugs"
     bench.end_learner("a", exit_code=9, message="NCCL timeout on rank 3")
@@ -199,7 +205,7 @@ def test_a_learner_that_fails_is_restarted_as_a_gang_up_to_the_limit(bench, oper
 @pytest.mark.slow
 def test_restarted_gang_is_running_only_after_its_new_learner_reports(bench, operator, allocator, wait) -> None:
     allocator.start("a")
-    bench.apply("a")
+    bench.apply("a", spec={"storage": {"accessModes": ["ReadWriteMany"]}})  # so that the allocator stays
     bench.run_all("a")
     (first,) = bench.pods("a", "learner")
     assert first["metadata"]["labels"]["gvm.rlhflow.dev/job-uid"] == bench.job("a")["metadata"]["uid"]
