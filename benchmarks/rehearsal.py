@@ -46,7 +46,7 @@ JOBS = {
     "init-8-lora": "--gpus 8 --gpu H100 --lora",
     "init-8-a100": "--gpus 8 --gpu A100-80",  # on the default data, the only one with ZeRO 2's overlap_comm
     "init-1-lora-weighted": "--gpus 1 --gpu H100 --lora --baseline weighted",
-    "init-3-weighted": "--gpus 3 --gpu A100-40 --baseline weighted",  # ZeRO 3 and overlap
+    "init-3-weighted": "--gpus 3 --gpu A100-40 --baseline weighted --response-tokens 256",  # ZeRO 3 and overlap
 }
 _RUN_SECONDS = 3000
 _INTERRUPTED = 128 + signal.SIGINT

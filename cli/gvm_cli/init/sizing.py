@@ -7,7 +7,7 @@ from dataclasses import replace
 from gvm_api.figures.wording import counted
 from gvm_api.job_file.recommended import baseline_advice
 from gvm_api.job_file.small_data import fitted
-from gvm_api.spec import JobSpec
+from gvm_api.spec import GVMTrainingJob, JobSpec
 from gvm_cli.init.cpu_sizing import sized_for_cpus
 from gvm_cli.init.grace_period import grace_period
 from gvm_cli.init.job_text import job_of, job_text
@@ -42,6 +42,12 @@ def sized_job(recipe: Recipe, machine: Machine) -> tuple[str, list[str]]:
     return job_text(fields), [*_budget_notes(recipe, job_of(fields).spec, machine), *notes]
 
 
+def _as_it_runs(fields: Fields, recipe: Recipe) -> GVMTrainingJob:
+    """An iteration considers no more prompts than the data has."""
+    job = job_of(fields)
+    return job.model_copy(update={"spec": fitted(job.spec, recipe.data.num_prompts)})
+
+
 def _with_needed_adapter(recipe: Recipe) -> Recipe:
     return replace(recipe, lora=recipe.lora or recipe.model.needs_adapter)
 
@@ -54,7 +60,7 @@ def _on_cpus(recipe: Recipe, machine: Machine) -> tuple[Fields, list[str]]:
         return fields, [f"Its memory is not known: {error}. Check it with gvm plan."]
     if shape.details.unmeasured_factor and shape.details.can_recompute:
         fields |= {"learner.gradientCheckpointing": True}
-    spec = job_of(fields).spec
+    spec = _as_it_runs(fields, recipe).spec
     sized, note = sized_for_cpus(spec, shape, recipe.model, machine)
     return fields | sized, [note, *unmeasured_remarks(spec, shape)]
 
@@ -93,7 +99,7 @@ def _first_that_fits(recipe: Recipe, shape: ModelShape, machine: Machine) -> Fie
     """The first variant that fits, with its layout and its resources."""
     for variant in _variants(recipe):
         fields = recipe_fields(variant, machine.num_gpus)
-        job = job_of(fields)
+        job = _as_it_runs(fields, recipe)
         assumed = _assumptions(recipe, job.spec)
         layout = cheapest_layout(job, shape, machine, assumed, allows_nccl=not recipe.model.needs_adapter)
         if layout is not None:
@@ -158,8 +164,7 @@ def _describe_machine(machine: Machine) -> str:
 
 
 def _layout_notes(recipe: Recipe, fields: Fields, shape: ModelShape, machine: Machine) -> Iterator[str]:
-    job = job_of(fields)
-    job = job.model_copy(update={"spec": fitted(job.spec, recipe.data.num_prompts)})  # as gvm plan does
+    job = _as_it_runs(fields, recipe)
     spec, assumed = job.spec, _assumptions(recipe, job.spec)
     planned = estimate(job, shape, machine.gpu, assumed)
     split = f"sampling on {counted(planned.num_server_gpus, 'GPU')} overlaps training on {planned.num_learner_gpus}"
