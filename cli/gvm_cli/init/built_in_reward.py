@@ -13,6 +13,7 @@ from gvm_cli.init.plan import ANSWER_PARTS, DataPlan, RewardPlan
 from gvm_trainer.dry_run.task.answer_kinds import AnswerKind
 from gvm_trainer.dry_run.task.form_requests import recurring_sentence
 from gvm_trainer.dry_run.task.forms import BARE
+from gvm_trainer.dry_run.task.labels import labels_in, offered_labels
 from gvm_trainer.dry_run.task.sample import Task, TaskRow
 from gvm_trainer.prompts.cells import ALTERNATIVES, ITEMS
 from gvm_trainer.rewards.built_in import references
@@ -103,6 +104,8 @@ def _justified_type(rows: Sequence[TaskRow], column: str) -> tuple[str, str]:
         raise ValueError(_refusal(unequal, len(rows), column))
     words = [row for row in rows if row.kind == AnswerKind.PLAIN]
     others = [row for row in rows if row.kind != AnswerKind.MATHEMATICS]
+    if not others and all(labels_in(row.final) and offered_labels(row.text) for row in rows):
+        return "math", ", which also reads the labels of choices"
     if not others:
         return "math", ", because the answers are mathematics"
     if len(rows) - len(others) > len(words):

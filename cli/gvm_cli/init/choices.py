@@ -9,6 +9,7 @@ from functools import cached_property
 from typing import Literal
 
 from gvm_cli.init.table import Table
+from gvm_trainer.dry_run.task.kind_warnings import CHANCE
 from gvm_trainer.dry_run.task.labels import NEARLY_ALL, as_label, labels_in, offered_labels
 from gvm_trainer.prompts.cells import Row, as_listed, as_text, folded, is_empty, value_of
 from gvm_trainer.prompts.template import OPTIONAL, own_labels
@@ -55,6 +56,14 @@ class Choices:
         by_picks = {self.picks(naming): naming for naming in reversed(fitting)}
         return [naming for naming in fitting if naming in by_picks.values()]
 
+    @property
+    def are_wrong(self) -> bool:
+        """Whether they have words that are the answers of other rows, and never their own."""
+        answered = list(self.answered())
+        words = {answer for _, answer in answered if answer.isalpha() and not as_label(answer)}
+        has_others = any(words.intersection(self.texts(row)) for row, _ in answered)
+        return has_others and sum(answer in self.texts(row) for row, answer in answered) <= CHANCE * len(answered)
+
     def picks(self, naming: Naming | None = None) -> tuple[int | None, ...]:
         """The position of each answer under a naming, by default the first that fits."""
         return tuple(self._positions(answer, row).get(naming or self.namings[0]) for row, answer in self.answered())
@@ -98,7 +107,7 @@ class Choices:
             return "\n\nAnswer with the letters of all correct choices, in alphabetical order and in the form XY."
         if len(answers) > len(self.table.sample) or any(len(labels_in(answer)) > 1 for answer in answers):
             return f"\n\nAnswer with the {kind}s of the correct choices."
-        return "" if self.suffixes[:1] == [naming] == ["A"] else f"\n\nAnswer with the {kind} of the correct choice."
+        return f"\n\nAnswer with the {kind} of the correct choice."
 
     def _positions(self, answer: str, row: Row) -> dict[Naming, int]:
         """Where the answer is among the row's choices, under each naming that fits it."""
@@ -127,7 +136,7 @@ def lists_and_series(table: Table, taken: Collection[str]) -> list[Choices]:
     """All of them among the columns that are not `taken`."""
     found, by_stem = [], defaultdict[tuple[str, bool], dict[str, str]](dict)
     for column in (column for column in table.columns if column not in taken):
-        name, cells = folded(column).rpartition(".")[2], map(as_listed, table.filled(column))
+        name, cells = folded(column).rpartition(".")[2].replace(" ", "_"), map(as_listed, table.filled(column))
         if name in _CONVENTIONAL[:4] or any(isinstance(cell, list | dict) and len(cell) > 1 for cell in cells):
             found.append(Choices(table, name, [column], []))
         elif match := _IN_SERIES.fullmatch(folded(column)):

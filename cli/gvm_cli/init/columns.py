@@ -2,14 +2,17 @@
 
 import re
 from collections.abc import Sequence
+from typing import Any
 
 from gvm_cli.init.choices import conventional_choices
-from gvm_cli.init.plan import ANSWERS, QUESTIONS
+from gvm_cli.init.plan import ANSWERS, ONLY_ANSWERS, QUESTIONS
 from gvm_cli.init.question import OpenQuestionError
-from gvm_cli.init.table import Table, text_of, texts_in
+from gvm_cli.init.table import Table, is_one_of, text_of, texts_in
 from gvm_trainer.dry_run.task.answer_kinds import final_answer
+from gvm_trainer.dry_run.task.kind_warnings import CHANCE
 from gvm_trainer.dry_run.task.labels import as_label
 from gvm_trainer.prompts.cells import as_listed, plain, value_of
+from gvm_trainer.rewards.math import is_mathematics
 
 VERL_ANSWER = "reward_model.ground_truth"
 _LONG = re.compile(
@@ -58,13 +61,40 @@ def answer_column(table: Table, given: str, *, question: str, is_needed: bool) -
             raise which_column(table, "--answer-field", [name for name in table.columns if name != question])
         return ""
     first, *others = names
+    if is_needed and f"{first}.text" in table.columns:  # beside its position in a passage
+        first += ".text"
     answered = Table(table.rows, first)
-    rivals = [name for name in others if not (has_long_texts(table, name) or _agrees(answered, name, question))]
-    if rivals:
-        doubt = [f"{' and '.join([first, *rivals])} are usual names for the answers, and their values differ:"]
-        doubt += table.shown([*filter(None, [question]), first, *rivals])
-        raise OpenQuestionError("--answer-field", doubt, dict.fromkeys([first, *rivals], "if this has the answers"))
+    rivals = [name for name in others if not agrees(answered, name, question)]
+    if rivals := [name for name in rivals if has_final_answers(table, name) or not is_one_of(names[0], ONLY_ANSWERS)]:
+        reason = f"{' and '.join([first, *rivals])} are usual names for the answers, and their values differ"
+        raise which_answers(table, question, [first, *rivals], reason)
     return first
+
+
+def which_answers(table: Table, question: str, columns: Sequence[str], reason: str) -> OpenQuestionError:
+    """The question for several columns that may have the answers."""
+    doubt = [f"{reason}:", *table.shown([*filter(None, [question]), *columns[:_MOST_LISTED]])]
+    return OpenQuestionError("--answer-field", doubt, dict.fromkeys(columns[:_MOST_LISTED], "if this has the answers"))
+
+
+def has_final_answers(table: Table, column: str) -> bool:
+    """Whether its cells are short, or mark a final answer, as with a box."""
+    cells = table.filled(column)
+    return not has_long_texts(table, column) or 2 * sum(bool(_marked(cell)) for cell in cells) > len(cells)
+
+
+def may_be_a_solution(table: Table, column: str) -> bool:
+    """Whether the column marks the answers as such, or contains calculated ones. A passage only has their words."""
+    rows = [row for row in table.sample if text_of(row, column)] if table.answer else []
+    pairs = [(_marked(value_of(row, column)), plain(value_of(row, table.answer))) for row in rows]
+    if sum(_contains(marked, final_answer(answer)) for marked, answer in pairs) > CHANCE * len(pairs):
+        return True
+    return states_the_answer(table, column) and 2 * sum(is_mathematics(answer) for _, answer in pairs) > len(pairs) > 1
+
+
+def _marked(cell: Any) -> str:
+    """The final answer in a longer text. Empty if it marks none."""
+    return final if isinstance(cell, str) and (final := final_answer(cell)) != cell.strip() else ""
 
 
 def which_column(table: Table, option: str, columns: Sequence[str]) -> Exception:
@@ -95,10 +125,10 @@ def _contains(text: str, answer: str) -> bool:
     return bool(spelt and re.search(rf"(?a)(?<!\w){spelt}(?!\w)", text, re.IGNORECASE if answer[1:] else 0))
 
 
-def _agrees(table: Table, column: str, question: str) -> bool:
+def agrees(table: Table, column: str, question: str) -> bool:
     """Whether the column gives the same answers, perhaps as a choice's label instead of its text."""
     if any(isinstance(as_listed(cell), list) for cell in table.filled(column)):
-        return False
+        return has_long_texts(table, column) and states_the_answer(table, column)
     if states_the_answer(table, column) or states_the_answer(Table(table.rows, column), table.answer):
         return True
     one, other = (conventional_choices(each, [question]) for each in (table, Table(table.rows, column)))

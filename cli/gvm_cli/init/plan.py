@@ -16,10 +16,9 @@ Fields = dict[str, Any]
 DEFAULT_DATASET = "open-r1/Big-Math-RL-Verified-Processed"
 
 QUESTIONS = ("prompt", "problem", "question", "instruction", "input", "query", "messages")
-ANSWERS = (
-    *("answer", "final_answer", "expected_answer", "ground_truth", "answerkey", "answers"),
-    *("correct_answer", "target", "label", "correct", "solution", "output"),
-)
+ONLY_ANSWERS = ("answer", "final_answer", "expected_answer", "ground_truth", "answerkey", "answers", "correct_answer")
+"""The other names for answers are also used for a row's difficulty, its topic, or a verdict on it."""
+ANSWERS = (*ONLY_ANSWERS, "target", "label", "correct", "solution", "output")
 """Usual names of the columns, in lower case. The first that has values is taken."""
 ANSWER_PARTS = {
     "alternatives": "any one part is correct",

@@ -4,13 +4,21 @@ import re
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 from functools import cached_property
-from typing import Any
 
 from gvm_cli.init.choices import MEANINGS, Choices, Naming, lists_and_series, placeholder
-from gvm_cli.init.columns import VERL_ANSWER, has_long_texts, states_the_answer, which_column
-from gvm_cli.init.plan import ANSWERS
+from gvm_cli.init.columns import (
+    VERL_ANSWER,
+    agrees,
+    has_final_answers,
+    has_long_texts,
+    may_be_a_solution,
+    states_the_answer,
+    which_column,
+)
+from gvm_cli.init.plan import ANSWERS, ONLY_ANSWERS
 from gvm_cli.init.question import OpenQuestionError
-from gvm_cli.init.table import Table, text_of, texts_in
+from gvm_cli.init.table import Table, is_one_of, text_of, texts_in
+from gvm_trainer.dry_run.task.answer_kinds import recurring_labels
 from gvm_trainer.dry_run.task.labels import NEARLY_ALL, labels_in, offered_labels
 from gvm_trainer.prompts.cells import Row, folded, value_of
 
@@ -34,6 +42,7 @@ def stated_prompt(table: Table, template: str, question: str) -> tuple[str, str]
     if "{prompt}" not in template:
         named = [name for name in re.findall(r"{([^{}]+)}", template) if name in table.columns]
         whole = [name for name in named if isinstance(table.filled(name)[0], str) and not table.has_gaps(name)]
+        whole.sort(key=lambda name: (has_long_texts(table, name), table.num_values(name)))
         question = question if question in named else next(reversed(whole), question)
         template = template.replace(f"{{{question}}}", "{prompt}")
     if not question:
@@ -71,8 +80,10 @@ class Layout:
         return self._joined([], self._choices)
 
     def question_about(self, doubtful: Sequence[str], reason: str) -> Exception:
-        """Offers the prompt with and without these columns. It never offers to show one that may have the answers."""
-        offered = [name for name in doubtful if folded(name) not in _SOLUTIONS or folded(name) == "answers"]
+        """Offers the prompt with and without these columns. It never offers solutions, or only wrong choices."""
+        hidden = [name for each in self._lists if each.are_wrong for name in each.columns]
+        hidden += [] if self._may_be_verdicts else self.table.named(set(_SOLUTIONS) - {"answers"})
+        offered = [name for name in doubtful if name not in hidden]
         fitting = (each for each in self._lists if each.namings and set(each.columns) <= set(offered))
         choices = next(fitting, self._choices)
         listed, namings = (choices.columns, choices.namings) if choices else ([], [])
@@ -94,6 +105,16 @@ class Layout:
     def unused(self) -> list[str]:
         """The columns that the template leaves out without a question."""
         return [name for name in self._others if name not in self._settled]
+
+    def possible_answers(self, template: str) -> list[str]:
+        """The columns that the template leaves out, except IDs, categories, lists and texts without a final answer."""
+        table = self.table
+        left = [name for name in self._others if not re.search(rf"{{{re.escape(name)}[}}?:.]", template)]
+        left = [
+            name for name in left if not (name in self._listed or is_one_of(name, _CATEGORIES) or _is_id(table, name))
+        ]
+        left = [name for name in left if table.num_values(name) > 1 and has_final_answers(table, name)]
+        return [name for name in left if not (self._repeats_the_question(name) or agrees(table, name, self.question))]
 
     def _joined(self, texts: Sequence[str], choices: Choices | None, naming: Naming | None = None) -> str:
         parts = [placeholder(self.table, name) for name in (*self._contexts, *texts)]
@@ -124,7 +145,15 @@ class Layout:
     @cached_property
     def _contexts(self) -> list[str]:
         named = [name for name in self.table.named(_CONTEXTS) if name in self._others]
-        return [name for name in named if has_long_texts(self.table, name) and not self._repeats_the_question(name)]
+        named = [name for name in named if has_long_texts(self.table, name) and not self._repeats_the_question(name)]
+        return [name for name in named if not may_be_a_solution(self.table, name)]
+
+    @cached_property
+    def _may_be_verdicts(self) -> bool:
+        """Whether the user has chosen classes as the answers, which may judge another column's answer."""
+        are_classes = recurring_labels([text_of(row, self.table.answer) for row in self.table.sample])
+        are_choices = self._offers_the_answers or any(each.namings for each in self._lists)
+        return self.is_answer_named and bool(are_classes) and not are_choices
 
     @cached_property
     def _continuation(self) -> list[str]:
@@ -146,7 +175,7 @@ class Layout:
         """The columns that are in the prompt, and the worked solutions."""
         repeated = [name for each in self._lists if self._are_in_question(each) for name in each.columns]
         repeated += [name for name in self._others if name not in self._listed and self._repeats_the_question(name)]
-        names = [name for name in self._others if folded(name).rpartition(".")[2] in _SOLUTIONS]
+        names = [name for name in self._others if is_one_of(name, _SOLUTIONS)]
         solutions = [name for name in names if folded(name) != "answers" and states_the_answer(self.table, name)]
         choices = self._choices.columns if self._choices else []
         return {*self._contexts, *self._continuation, *choices, *repeated, *solutions}
@@ -179,10 +208,15 @@ class Layout:
         return all(text in asked or (is_rendering and asked in text) for asked, text in pairs) and bool(self.question)
 
     def _may_be_a_part(self, column: str) -> bool:
-        if folded(column).rpartition(".")[2] in _CATEGORIES and _recur(self.table.filled(column)):
+        table = self.table
+        are_names = all(isinstance(cell, str) and len(cell) <= 200 for cell in table.filled(column))
+        if is_one_of(column, _CATEGORIES) and are_names and table.recurs(column):
             return False
+        is_answer = is_one_of(column, ONLY_ANSWERS) or (is_one_of(column, _SOLUTIONS) and not table.recurs(column))
+        if is_answer and self._may_be_verdicts and not agrees(table, column, self.question):
+            return True
         is_named = folded(column).partition(".")[0] in _CONTEXTS
-        return is_named or column in self._listed or has_long_texts(self.table, column)
+        return is_named or column in self._listed or has_long_texts(table, column)
 
     def _asked(self, row: Row) -> str:
         return text_of(row, self.question) if self.question else ""
@@ -193,6 +227,7 @@ def _has_answers(choices: Choices) -> bool:
     return choices.name in ("answers", "answer") and bool(choices.namings) and "text" not in choices.namings
 
 
-def _recur(cells: Sequence[Any]) -> bool:
-    """Whether they are a few names, and not a text for each question."""
-    return all(isinstance(cell, str) and len(cell) <= 200 for cell in cells) and 3 * len(set(cells)) <= len(cells)
+def _is_id(table: Table, column: str) -> bool:
+    """Whether it is called so, or counts the rows."""
+    first = [text_of(row, column) for row in table.rows.rows[:5]]
+    return bool(re.search(r"(?<![a-z])(?i:id)$|[a-z]I[dD]$", column)) or first in (list("01234"), list("12345"))

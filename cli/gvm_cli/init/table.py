@@ -1,6 +1,7 @@
 """A sample of a data set's columns, by name. It does not know what they mean."""
 
 import random
+import re
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
 from functools import cached_property
@@ -43,9 +44,17 @@ class Table:
         return [cell for row in self.sample if not is_empty(cell := value_of(row, column))]
 
     def named(self, names: Iterable[str]) -> list[str]:
-        """The columns that have one of these names in any letter case, and values."""
-        by_name = {folded(name): name for name in reversed(self.rows.columns)}
-        return [by_name[name] for name in names if name in by_name and self.filled(by_name[name])]
+        """The columns that have one of these names in any spelling, and values."""
+        by_name = {_letters(name): name for name in reversed(self.rows.columns)}
+        return [by_name[name] for name in map(_letters, names) if name in by_name and self.filled(by_name[name])]
+
+    def num_values(self, column: str) -> int:
+        """How many different values the sample has."""
+        return len(set(map(str, self.filled(column))))
+
+    def recurs(self, column: str) -> bool:
+        """Whether the column has a few values, and not one for each question."""
+        return 3 * self.num_values(column) <= len(self.filled(column))
 
     def has_gaps(self, column: str) -> bool:
         """Whether the column is empty in any row, also outside the sample."""
@@ -60,6 +69,16 @@ class Table:
 
     def _is_used(self, row: Row) -> bool:
         return not (self.answer and is_empty(value_of(row, self.answer)))
+
+
+def is_one_of(column: str, names: Iterable[str]) -> bool:
+    """Whether the column, or the entry of an object, has one of these names in any spelling."""
+    return _letters(column.rpartition(".")[2]) in map(_letters, names)
+
+
+def _letters(name: str) -> str:
+    """The same for "Correct Answer", correctAnswer and correct_answer."""
+    return re.sub(r"[\s_-]", "", folded(name))
 
 
 def texts_in(cell: Any) -> list[str]:

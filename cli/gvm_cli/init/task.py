@@ -1,13 +1,15 @@
 """Reads the rows of a new job as questions and answers, and asks if the prompts cannot determine the answers."""
 
+from gvm_api.figures.wording import quoted
 from gvm_api.spec import DatasetSpec
-from gvm_cli.init.columns import answer_column, question_column
-from gvm_cli.init.plan import DataOptions, DataPlan
+from gvm_cli.init.columns import answer_column, question_column, which_answers
+from gvm_cli.init.plan import ONLY_ANSWERS, DataOptions, DataPlan
 from gvm_cli.init.prompt import Layout, stated_prompt
-from gvm_cli.init.table import Table
+from gvm_cli.init.table import Table, is_one_of
 from gvm_trainer.dry_run.task import Task
 from gvm_trainer.dry_run.task.kind_warnings import CHANCE
-from gvm_trainer.dry_run.task.offered import without_labels
+from gvm_trainer.dry_run.task.labels import NEARLY_ALL
+from gvm_trainer.dry_run.task.offered import offers_its_answer, with_placeholder, without_labels
 from gvm_trainer.prompts.cells import as_tools
 from gvm_trainer.prompts.image_columns import image_columns
 from gvm_trainer.prompts.problems import TOOLS_COLUMN, VARIABLES_COLUMN, Problems
@@ -47,8 +49,19 @@ def read_task(
     problems = Problems(
         rows=rows, data=data, field_name="spec.dataset", template=data.prompt_template, placeholders=placeholders
     )
-    if not (template or images) and layout.unused and (reason := _missing_part(Task(problems))):
+    task, are_classes = Task(problems), bool(answer) and not is_one_of(answer, ONLY_ANSWERS) and table.recurs(answer)
+    rivals = layout.possible_answers(data.prompt_template) if are_classes and not options.answer_field else []
+    if rivals and sum(map(offers_its_answer, task.rows)) < NEARLY_ALL * len(task.rows):
+        reason = f"{answer} has classes that the prompts do not offer, so the answers may be in another column"
+        raise which_answers(table, question, [*rivals, answer], reason)
+    if not (template or images) and layout.unused and (reason := _missing_part(task)):
         raise layout.question_about(layout.unused, reason)
+    if is_compared and (unanswered := with_placeholder(task, are_classes=are_classes)):
+        raise ValueError(
+            f"column {answer!r} has {quoted(unanswered[0].final, 40)} {task.where(unanswered)}, which usually means "
+            "that a row has no answer; remove those rows or empty their answers. If it is a class, say what it means "
+            "in --prompt-template"
+        )
     return problems, images
 
 

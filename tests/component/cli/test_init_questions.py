@@ -131,12 +131,98 @@ def test_a_solution_that_is_to_be_judged_is_not_left_out_for_containing_the_labe
     write(
         lambda at: {"problem": f"Check {at}.", "solution": f"We add 1 and 0, and then get {at + 2}.", "label": at % 2}
     )
-    assert "solution may be part of the question" in init().stderr
+    assert "solution may be part of the question" in init("--answer-field=label").stderr
+
+
+def sum_of(at, **columns):
+    return {"problem": f"What is {at + 11} + 7?", **columns}
+
+
+def worked(at):
+    return rf"We add seven to {at + 11}, and get $\boxed{{{at + 18}}}$."
+
+
+@pytest.mark.parametrize("level", [lambda at: ["easy", "hard"][at % 2], lambda at: at % 5 + 1])
+@pytest.mark.parametrize(
+    ("name", "column", "answer"),
+    [
+        ("label", "solution", worked),
+        ("label", "work", worked),
+        ("label", "final", lambda at: at + 18),
+        ("Target", "gold", lambda at: at + 18),
+    ],
+)
+def test_a_difficulty_is_not_taken_for_the_answers(name, level, column, answer):
+    write(lambda at: sum_of(at, **{column: answer(at), name: level(at)}))
+    result = init("--prompt-template={prompt}")
+    assert (result.exit_code, "--answer-field is required" in result.stderr) == (2, True), result.output
+    assert accepted(written(init(f"--answer-field={column}")), ["18", "easy", "1"]) == ["18"]
+
+
+@pytest.mark.parametrize(
+    "make_row",
+    [
+        lambda at: {"question": f"Is {at} even?", "label": at % 2 == 0, "idx": at, "doc_id": f"d{at}", "topic": at % 2},
+        lambda at: {"question": f"Is {at} even? Say yes or no.", "label": ["yes", "no"][at % 2], "year": 2000 + at},
+    ],
+)
+def test_classes_without_a_rival_need_no_question(make_row):
+    write(make_row)
+    assert written(init()).dataset.answer_field == "label"
+
+
+@pytest.mark.parametrize(
+    "make_row",
+    [
+        lambda at: sum_of(at, context=worked(at), answer=at + 18),
+        lambda at: sum_of(at, context=f"If we add seven to it, we have {at + 18} in all.", answer=at + 18),
+        lambda at: code_word(at, passage=f"We look it up in the log. The answer is {WORDS[at % 5]}."),
+    ],
+)
+def test_a_context_that_works_out_the_answer_is_a_question(make_row):
+    write(make_row)
+    assert next(iter(commands())) == "{prompt}"
+
+
+def test_spans_of_a_passage_need_one_reply():
+    write(lambda at: {"question": f"{at}?", "context": log(at), "answers": {"text": WORDS[:2], "start": [at, 9]}})
+    spec = written(CliRunner().invoke(app, commands()["alternatives"]))
+    assert (prompts(spec)[0], accepted(spec, WORDS)) == (f"{log(0)}\n\n0?", WORDS[:2])
+
+
+def test_an_answer_that_the_labels_judge_is_offered_for_the_prompt():
+    write(lambda at: sum_of(at, answer=at + 18 + at % 2, label=at % 2 == 0))
+    assert r"--prompt-template '{answer}\n\n{prompt}'" in init("--answer-field=label").stderr
+
+
+def test_wrong_choices_alone_are_never_offered():
+    write(lambda at: code_word(at, other1=WORDS[(at + 1) % 5], other2=WORDS[(at + 2) % 5], support=log(at)))
+    assert list(commands()) == ["{prompt}", r"{support}\n\n{prompt}"]
+
+
+@pytest.mark.parametrize(("classes", "placeholder"), [([0, 1, 2], -1), (WORDS[:3], "-")])
+def test_a_placeholder_among_classes_is_refused_unless_the_prompt_explains_it(classes, placeholder):
+    write(lambda at: {"question": f"Judge claim {at}.", "label": classes[at % 3] if at % 10 else placeholder})
+    assert f"has '{placeholder}' in 2 of 20 rows" in init().stderr
+    assert written(init(f"--prompt-template={{prompt}} Write {placeholder} if it is unclear."))
+
+
+def test_names_may_have_spaces_and_lettered_columns_ask_for_a_letter():
+    write(lambda at: {"Question ": f"{at}?", "Option A": "x", "Option B": "y", "Correct Answer": "ab"[at % 2]})
+    result = init()
+    assert prompts(written(result))[0] == "0?\n\nA. x\nB. y\n\nAnswer with the letter of the correct choice."
+    assert "math, which also reads the labels of choices" in result.stdout
+
+
+def test_the_question_of_a_template_is_not_one_of_its_choices():
+    write(lambda at: {"sentence": log(at), "option1": "Ann", "option2": f"Bea{at}", "answer": at % 2 + 1})
+    assert written(CliRunner().invoke(app, commands().popitem()[1])).dataset.prompt_field == "sentence"
 
 
 def test_two_columns_that_may_have_the_answers_are_a_question():
     write(lambda at: code_word(at, label=at % 2))
-    assert written(CliRunner().invoke(app, commands()["label"])).dataset.answer_field == "label"
+    assert list(commands()) == ["answer", "label"]
+    assert written(CliRunner().invoke(app, commands()["answer"])).dataset.prompt_template == "{prompt}"
 
 
 def test_a_template_is_enough_for_rows_without_a_usual_question():

@@ -279,7 +279,7 @@ LETTER, NUMBER = (f"\n\nAnswer with the {kind} of the correct choice." for kind 
         ({"choices": ["x", "y"], "answer": "(b)"}, "{prompt}\n\n{choices:A}" + LETTER),
         ({"choices": ["x", "y"], "answer": ["A"]}, "{prompt}\n\n{choices:A}" + LETTER),
         ({"choices": "['x', 'y']", "answer": 0}, "{prompt}\n\n{choices:0}" + NUMBER),
-        ({"A": "x", "B": "z", "answer": "B"}, "{prompt}\n\nA. {A}\nB. {B}"),
+        ({"A": "x", "B": "z", "answer": "B"}, "{prompt}\n\nA. {A}\nB. {B}" + LETTER),
         ({"context": "many", "a": "How", "b": "?", "answer": 1}, "{prompt}"),
     ],
 )

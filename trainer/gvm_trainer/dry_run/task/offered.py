@@ -5,7 +5,7 @@ import string
 from collections.abc import Sequence
 
 from gvm_trainer.dry_run.task.labels import NEARLY_ALL, as_label, labels_in, offered_labels
-from gvm_trainer.dry_run.task.sample import TaskRow
+from gvm_trainer.dry_run.task.sample import Task, TaskRow
 
 _MOST_LETTERS = 10
 
@@ -40,6 +40,22 @@ def without_labels(rows: Sequence[TaskRow]) -> list[TaskRow]:
     return bare if all(map(_may_be_a_position, bare)) else []
 
 
+def offers_its_answer(row: TaskRow) -> bool:
+    """Whether the prompt has the answer, or a choice with its label."""
+    labels = labels_in(row.final)
+    return (bool(labels) and set(labels) <= set(offered_labels(row.text))) or _mentions(row, row.final, re.IGNORECASE)
+
+
+def with_placeholder(task: Task, *, are_classes: bool) -> list[TaskRow]:
+    """The rows that have a sign such as ? among named classes, or -1 among classes or choices that count from 0."""
+    odd = [label for label in task.labels if not any(map(str.isalnum, label))]
+    counts = {*task.labels} == set(map(str, range(-1, len(task.labels) - 1)))
+    if counts and (are_classes or all(offered_labels(row.text) for row in task.rows)):
+        odd = ["-1"]
+    rows = [row for row in task.rows if [row.final] == odd and len(task.labels) > 2]
+    return [] if all(_mentions(row, row.final) for row in rows) else rows
+
+
 def _may_be_a_position(row: TaskRow) -> bool:
     """Whether the answer is no item of a list that the template shows, but a number that could count its items."""
     lists = [lines for value in row.problem.values if len(lines := value.split("\n")) > 1]
@@ -54,5 +70,5 @@ def _is_text_of_choice(row: TaskRow) -> bool:
     return re.search(rf"\w[.):] +{re.escape(row.final)}(?![\w.):])", row.text) is not None
 
 
-def _mentions(row: TaskRow, label: str) -> bool:
-    return re.search(rf"(?<!\w){re.escape(label)}(?!\w)", row.text) is not None
+def _mentions(row: TaskRow, label: str, flags: int = 0) -> bool:
+    return re.search(rf"(?<!\w){re.escape(label)}(?!\w)", row.text, flags) is not None
