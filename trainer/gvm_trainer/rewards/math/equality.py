@@ -21,6 +21,7 @@ from gvm_trainer.rewards.math.values import (
 _OF_SETS = re.compile(r"[<>≤≥≠∪∩∖]|\\mathbb\{R\}")
 _OF_A_MATRIX = re.compile(r"[A-Z]\^\{(?:-1|T|\d+)\}")
 _RATIO_OF_QUANTITIES = re.compile(r"\\frac\{[a-w]\}\{[a-w]\}|[a-w] ?/ ?[a-w]")  # y/x = 2 is a line
+_IDLE_SPACE = re.compile(r"(?!(?<=\d,) \d{3}(?!\d))(?:(?<![\d.]) | (?![\d.]))")  # 1, 250 is not 1,250
 _REVERSED = str.maketrans("<>≤≥", "><≥≤")
 
 
@@ -39,8 +40,8 @@ def _is_same_text(gold: str, given: str, require_order: bool) -> bool:
 def _is_same_reading(gold: str, given: str, require_order: bool) -> bool:
     if _spelling(gold) == _spelling(given):
         return True
-    # If one list has spaces, the other's commas may be separators too: 101,102 is then no number.
-    for prefers_lists in {False, ", " in gold or ", " in given}:
+    # If the reference is a list with spaces, commas may be separators: 101,102 is then no number.
+    for prefers_lists in {False, ", " in gold}:
         first, second = parse(gold, prefers_lists=prefers_lists), parse(given, prefers_lists=prefers_lists)
         if first and second and not _is_question(first, second):
             is_sequence = require_order and first.kind == "list"
@@ -68,7 +69,7 @@ def _has_unevaluated_sum(node: Node) -> bool:
 def _spelling(text: str) -> str:
     r"""Without \text, spaces that separate no numbers, and capitals that only begin a word."""
     text = " ".join(re.sub(r"\\text\{([^{}]*)\}", r" \1 ", text).split()).rstrip(".")
-    return re.sub(r"(?<![\d.]) | (?![\d.])", "", re.sub(r"(?<!\\)\b[A-Z][a-z]{2,}\b", lambda m: m[0].lower(), text))
+    return re.sub(_IDLE_SPACE, "", re.sub(r"(?<!\\)\b[A-Z][a-z]{2,}\b", lambda m: m[0].lower(), text))
 
 
 def _is_same(gold: Node, given: Node) -> bool:
