@@ -45,7 +45,8 @@ def score_lines(
     At the end, `warn` gets what the first lines show about the reward's settings. `stop` is `rollout.stop`.
 
     A user's reward without `acceptThreshold` has the outcome "scored", because a few lines cannot show that 1 means
-    correct. Without a job, and so without `dataset`, it does mean that until a value is neither 0 nor 1.
+    correct. Without a job, and so without `dataset`, it does mean that unless a value among the first or the
+    earlier lines is neither 0 nor 1.
 
     With `scope: group`, consecutive lines with the same prompt are a group. One that an invalid line interrupts is not
     scored.
@@ -55,7 +56,8 @@ def score_lines(
     """
     waiting: deque[Future[list[Verdict]]] = deque()
     first: list[tuple[list[Response], Future[list[Verdict]]]] = []
-    as_line = _Lines(verifier.spec.deciding, has_job=dataset is not None).of
+    ahead = (verdict for _, future in first for verdict in future.result())
+    as_line = _Lines(verifier.spec.deciding, ahead, has_job=dataset is not None).of
     try:
         for group in _groups(lines, verifier, dataset, stop):
             waiting.append(verifier.submit_group(group))
@@ -159,14 +161,18 @@ def _describe_value(value: Any) -> str:
 
 
 class _Lines:
-    """Writes the verdicts in their order, and remembers whether the deciding part has had only 0 and 1."""
+    """Writes the verdicts in their order, and remembers whether the deciding part has had only 0 and 1.
 
-    def __init__(self, part: RewardPart, *, has_job: bool) -> None:
-        self._part, self._has_verdicts = part, part.defines_correct or not has_job
+    The verdicts `ahead` are read before the first is written.
+    """
+
+    def __init__(self, part: RewardPart, ahead: Iterator[Verdict], *, has_job: bool) -> None:
+        self._part, self._ahead, self._has_verdicts = part, ahead, part.defines_correct or not has_job
 
     def of(self, verdict: Verdict) -> str:
-        value = verdict.parts.get(self._part.name, verdict.reward)
-        self._has_verdicts &= self._part.defines_correct or value is None or is_verdict(value)
+        if self._has_verdicts and not self._part.defines_correct:
+            values = [each.parts.get(self._part.name, each.reward) for each in (verdict, *self._ahead)]
+            self._has_verdicts = all(value is None or is_verdict(value) for value in values)
         outcome = verdict.outcome if self._has_verdicts or verdict.reward is None else "scored"
         record = {"reward": verdict.reward, "outcome": outcome}
         optional = {"message": verdict.message, "parts": verdict.parts, "metrics": verdict.metrics}

@@ -107,3 +107,14 @@ def test_a_bad_line_names_its_number_and_fix_after_the_lines_before_it(
 def test_a_line_that_is_too_long_is_refused(verifier: Verifier) -> None:
     with pytest.raises(ValueError, match="line 2: is longer than"):
         rewards_of(b"\n" + b"x" * (MAX_LINE_LENGTH + 1), verifier)
+
+
+@pytest.mark.parametrize(("second", "outcomes"), [("0.1", ["scored", "scored"]), ("0", ["accepted", "rejected"])])
+def test_a_graded_function_gives_no_verdict_on_its_first_line(
+    second: str, outcomes: list[str], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    (tmp_path / "graded.py").write_text("def reward(completion, answer):\n    return float(completion)\n")
+    monkeypatch.syspath_prepend(tmp_path)
+    lines = [json.dumps({"completion": value, "answer": "1"}) for value in ("1", second)]
+    with Verifier(RewardSpec(type="python", function="graded:reward", workers=1)) as graded:
+        assert [json.loads(line)["outcome"] for line in score_lines(lines, graded)] == outcomes
