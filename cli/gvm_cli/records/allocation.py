@@ -65,7 +65,7 @@ def difficulty_table(plan: RecordedPlan) -> Table:
             zip(shares.prompts, shares.samples, shares.mean_size, strict=True)
         )
     ]
-    return [("estimated acceptance rate", "prompts", "samples", "samples per prompt"), *rows]
+    return [("estimated share of high rewards", "prompts", "samples", "samples per prompt"), *rows]
 
 
 def class_name(place: int) -> str:

@@ -43,8 +43,12 @@ _TERMS = (
     ),
     (
         "acceptance rate",
-        "Probability that the reward accepts a response to a prompt as correct. Where prompts are chosen by a graded "
-        "reward, estimates are of the share of responses with the higher rewards.",
+        "Probability that the reward accepts a response to a prompt as correct.",
+    ),
+    (
+        "share of high rewards",
+        "A prompt's acceptance rate. Where prompts are chosen by a graded reward, it is the share of its responses "
+        "that have the higher rewards of their group.",
     ),
     (
         "KL to old policy",

@@ -42,7 +42,7 @@ def plan_plots(run: Run) -> list[Plot]:
         (
             "budget_by_difficulty",
             "Share of the budget by difficulty",
-            "Share of an iteration's samples by the prompts' estimated acceptance rate.",
+            "Share of an iteration's samples by the prompts' estimated share of high rewards.",
             _budget_by_difficulty(run.plans),
         ),
         _draft(SIZES, last, _sizes_by_accept_rate(*last), "The area of a bubble is its number of prompts."),

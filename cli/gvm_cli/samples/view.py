@@ -24,7 +24,7 @@ def sample_text(row: Row, *, has_colours: bool = False) -> Text:
 
     Example:
         train-0448  iteration 16  sample 1  accepted  reward 1
-          20 tokens  policy version 15  of the prompt: 4 samples, estimated accept rate 0.773, gradient norm 4.16
+          20 tokens  policy version 15  of the prompt: 4 samples, estimated share of high rewards 0.773, …
           prompt      12+25=
           answer      37
           completion  2+5+0=7;1+2+0=3;#37
@@ -36,7 +36,7 @@ def sample_text(row: Row, *, has_colours: bool = False) -> Text:
     facts = [
         _length(row),
         f"policy version {_format_or_dash(row.get('policy_version'))}",
-        f"of the prompt: {size}, estimated accept rate {_format_or_dash(row.get('accept_rate'), '.3f')}, "
+        f"of the prompt: {size}, estimated share of high rewards {_format_or_dash(row.get('accept_rate'), '.3f')}, "
         f"gradient norm {_format_or_dash(row.get('grad_norm'), '.3g')}",
     ]
     shown = Text.assemble((printable(str(row["prompt_id"])), "bold"), place, _result(row), f"\n  {'  '.join(facts)}\n")

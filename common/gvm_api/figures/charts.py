@@ -487,9 +487,9 @@ SIZES = PlanChart(
     on_page="sizes",
     in_report="sample_size_by_accept_rate",
     title="Samples by difficulty",
-    caption="Prompts of the last iteration. Hard prompts that can still be solved should be above the mean, and solved "
-    "ones below it.",
-    x="estimated acceptance rate",
+    caption="Prompts of the last iteration. Those that only sometimes get a high reward should be above the mean, and "
+    "those that always do below it.",
+    x="estimated share of high rewards",
     y="samples per prompt",
 )
 HISTOGRAM = PlanChart(

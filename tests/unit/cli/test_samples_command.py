@@ -57,7 +57,8 @@ def run(*arguments: str | Path) -> Result:
 def test_sample_text_shows_header_prompt_answer_and_completion() -> None:
     assert sample_text(ROW).plain == (
         "q-1  iteration 3  sample 1  accepted  reward 1\n"
-        "  9 tokens  policy version 2  of the prompt: 4 samples, estimated accept rate 0.750, gradient norm 12.5\n"
+        "  9 tokens  policy version 2  of the prompt: 4 samples, estimated share of high rewards 0.750, "
+        "gradient norm 12.5\n"
         "  prompt      12+25=\n"
         "  answer      37\n"
         "  completion\n"

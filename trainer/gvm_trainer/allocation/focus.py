@@ -54,9 +54,9 @@ def choose_focus(entropy: float, *, num_responses: float) -> Decision:
     """The focus for `entropy`, the mean of −log π over `num_responses` accepted responses."""
     focus = round(min(max((entropy - _ALIKE) / (_VARIED - _ALIKE), 0.0), 1.0), 2)
     if num_responses < _FEW_RESPONSES:
-        reason = "a first guess, until the run has collected more correct responses"
+        reason = "a first guess, until the run has collected more responses with a high reward"
     elif focus < 0.5:
-        reason = "correct responses are short or alike, so a new prompt teaches more than a repeated one"
+        reason = "high-reward responses are short or alike, so a new prompt teaches more than a repeated one"
     else:
-        reason = "correct responses are long and varied, so a repeated prompt still teaches something new"
+        reason = "high-reward responses are long and varied, so a repeated prompt still teaches something new"
     return Decision(value=focus, reason=reason, measured={"entropy": entropy})

@@ -106,7 +106,7 @@ function tableOf(content) {
   if (content.form === "points") {
     const { x, y, shade, labels } = content.traces[0];
     const rows = y.map((size, at) => [labels[at], writeX(x[at]), writeY(size), short(shade[at])]);
-    return { head: ["prompt", "estimated acceptance", "samples", "gradient norm"], rows: rows.reverse() };
+    return { head: ["prompt", "estimated share of high rewards", "samples", "gradient norm"], rows: rows.reverse() };
   }
   const places = [...new Set(content.traces.flatMap((trace) => trace.x))].sort((a, b) => a - b);
   const byPlace = content.traces.map((trace) => new Map(trace.x.map((place, at) => [place, trace.y[at]])));
