@@ -36,7 +36,7 @@ def fitting_warnings(spec: JobSpec, max_prompts: int) -> list[str]:
     if not fits_itself(spec, max_prompts):
         return []
     small = fitted(spec, max_prompts)
-    if _batch(small) == _batch(spec):
+    if _keeps_batch(spec, small):
         return []
     warning = SpecWarning(
         "spec.dataset",
@@ -101,7 +101,13 @@ def _batch(spec: JobSpec) -> str:
     return counted(max(math.floor(round(num_prompts * allocation.samples_per_prompt, 6)), 1), "sample")
 
 
+def _keeps_batch(before: JobSpec, after: JobSpec) -> bool:
+    """Rounding `samplesPerPrompt` up may add a few samples."""
+    old, new = (spec.algorithm.prompts_per_iteration * spec.allocation.samples_per_prompt for spec in (before, after))
+    return _batch(before) == _batch(after) or (before.allocation.tokens_per_prompt is None and new > old)
+
+
 def _batch_change(before: JobSpec, after: JobSpec) -> str:
-    if _batch(before) == _batch(after):
+    if _keeps_batch(before, after):
         return f"which keeps the batch of {_batch(before)} per iteration"
     return f"which shrinks the batch from {_batch(before)} to {_batch(after)} per iteration"
