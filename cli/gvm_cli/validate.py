@@ -49,6 +49,9 @@ def _derived(spec: JobSpec) -> str:
     """The defaults that follow from the job, as it could write them. One line for each section."""
     written = spec.model_dump(mode="json", exclude_none=True)
     written["evaluation"]["datasets"] = [{"name": data.name} for data in spec.evaluation.datasets]
+    if spec.allocation.tokens_per_prompt is None:  # also if the job gives its budget per prompt
+        batch = spec.algorithm.prompts_per_iteration * spec.allocation.samples_per_prompt
+        written["algorithm"].setdefault("samplesPerIteration", round(batch))
     sections: dict[str, list[str]] = {}
     for section, name in (path.split(".") for path in defaults.unset(spec)):
         if name in written[section]:

@@ -92,9 +92,9 @@ def check_settings(job: GVMTrainingJob, run: RunDirectory) -> None:
         started = run.read_job().spec
     except InvalidJobError:  # the checkpoints have their own copies, which are compared when they are loaded
         return
-    check_fits(job.spec, started)
     changes = [change for change in differences(started, job.spec) if change.affects is Affects.LEARNING]
     if not (changes := [each for each in changes if each.field != LEARNING_RATE or not may_change_rate(job)]):
+        check_fits(job.spec, started)
         return
     resume = f"gvm resume {run_arguments(job, run)}"
     ways = [f"to continue it as it was: {resume} {' '.join(_setting(each.field, each.before) for each in changes)}"]

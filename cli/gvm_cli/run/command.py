@@ -14,12 +14,14 @@ from gvm_api.job_file.kept import kept_settings
 from gvm_api.keys import HIDDEN, has_hidden_key
 from gvm_api.load import InvalidJobError, one_line
 from gvm_api.paths import with_value
-from gvm_api.rewind import asking_for_its_rate, due_rewind
+from gvm_api.rewind import LEARNING_RATE, asking_for_its_rate, due_rewind
 from gvm_api.run_conventions import CURRENT
 from gvm_api.run_directory import RunDirectory
 from gvm_api.run_inputs import conventions_of_run
 from gvm_api.run_models import RunModels
 from gvm_api.spec import GVMTrainingJob
+from gvm_api.spec.affects import Affects
+from gvm_api.spec.defaults import conflicts
 from gvm_cli.checks.job_checks import Static, check_job, warn
 from gvm_cli.checks.packages import exit_unless_installed
 from gvm_cli.job_argument import JobFile, Overrides, read_here
@@ -119,6 +121,12 @@ def run_job(
         written, job = job, local_runs.as_it_continues(job, chosen.path)
         if kept := kept_settings(written, job):  # the file's warnings are about what it would mean for a new run
             warnings = [_kept_warning(kept, chosen.path)]
+        if any(conflicts(job.spec)):  # recorded values may not go with changed ones, which are the better reason
+            local_runs.check_same_job(
+                written,
+                chosen.path,
+                lambda change: change.affects is not Affects.LEARNING or change.field == LEARNING_RATE,
+            )
     _refuse_hidden_keys(job)
     files = RunDirectory(chosen.path)
     conventions = conventions_of_run(files) or CURRENT

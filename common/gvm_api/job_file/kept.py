@@ -1,5 +1,6 @@
 """A job that continues a run keeps the recorded value of every field that it leaves unset. Pure."""
 
+import re
 from typing import Any
 
 from pydantic import BaseModel
@@ -11,6 +12,8 @@ from gvm_api.paths import section_at, value_at, with_value
 from gvm_api.spec import GVMTrainingJob, JobSpec, defaults
 from gvm_api.spec.affects import Affects, declared_effect
 
+_DECIDED_BY_THE_DATA = re.compile(r"spec\.evaluation\.datasets\.[^.]+\.(holdOut|split)")
+"""A job leaves these open, so a new run may well get the same values."""
 _OTHER_DEFAULTS = ("allocation.discount", "algorithm.old_logprobs")
 """Fields that had another default in 0.1.0."""
 
@@ -79,7 +82,8 @@ def _is_removed(now: object, before: object, affects: Affects | None) -> bool:
 
 def kept_settings(job: GVMTrainingJob, continued: GVMTrainingJob) -> list[Change]:
     """Where the job, as it continues its run, has other values (`before`) than a new run would have (`now`)."""
-    return [change for change in differences(continued.spec, job.spec) if change.before is not None]
+    changes = (change for change in differences(continued.spec, job.spec) if change.before is not None)
+    return [change for change in changes if not _DECIDED_BY_THE_DATA.fullmatch(change.field)]
 
 
 def check_fits(continued: JobSpec, started: JobSpec) -> None:

@@ -41,7 +41,7 @@ def fitting_warnings(spec: JobSpec, max_prompts: int) -> list[str]:
     warning = SpecWarning(
         "spec.dataset",
         f"has only {counted(max_prompts, 'prompt')} for an iteration, {_batch_change(spec, small)}",
-        "add data, or raise allocation.samplesPerPrompt for larger groups",
+        "add data, or set algorithm.samplesPerIteration to the smaller number",
     )
     return [warning, *idle_updates(small)]
 

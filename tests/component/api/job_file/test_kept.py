@@ -17,16 +17,18 @@ from cluster_in_memory import FakeCluster, FakeOperator
 from earlier_releases import KINDS, release_of, unpack
 from job_cases import COLOCATED, ON_GPUS, job_with
 from job_lives import fail_gang, told
+from typer.testing import CliRunner
 
 from gvm_api import yaml_format
 from gvm_api.continuation import check_settings
 from gvm_api.errors import SpecError
-from gvm_api.job_file.kept import check_fits, with_recorded_defaults
+from gvm_api.job_file.kept import check_fits, kept_settings, with_recorded_defaults
 from gvm_api.load import InvalidJobError, load_job, load_with_warnings, parse_job, validate_job
 from gvm_api.outages import Outage
 from gvm_api.paths import value_at
 from gvm_api.rewind import asking_for_its_rate
 from gvm_api.run_directory import RunDirectory
+from gvm_cli.main import app
 from gvm_cli.records import local_runs
 from gvm_operator.children.manifests import job_file
 from gvm_trainer.checkpoints.conventions import with_mirrored_settings
@@ -124,6 +126,23 @@ def test_other_settings_for_learning_are_refused_with_commands_that_work(setting
     assert f"as it was: gvm resume golden -n default --set {shlex.quote(back)};" in refusal.value.fix
     assert refusal.value.fix.endswith("kubectl delete gvmjob/golden pvc/golden-run -n default")
     check_settings(as_the_learner_runs(load_with_warnings(JOB, [setting, back])[0]), RUN)
+
+
+def test_a_change_that_a_recorded_value_does_not_go_with_is_refused_as_a_change(tmp_path, monkeypatch):
+    monkeypatch.chdir(unpack(BARE.with_name("0.12.0-weighted.tar.gz"), tmp_path))
+    changes = ["algorithm.baseline=null", "algorithm.name=raftpp"]
+    done = CliRunner().invoke(app, ["run", "job.yaml", "--run-dir", "run", *(f"--set={each}" for each in changes)])
+    assert (done.exit_code, "spec.algorithm.name: 'raftpp' differs from 'grpo'" in done.stderr) == (2, True), (
+        done.output
+    )
+    with pytest.raises(SpecError, match=r"a run that has spec\.algorithm\.name 'grpo', not 'raftpp'; to continue"):
+        check_settings(as_the_learner_runs(load_with_warnings(JOB, changes)[0]), RUN)
+
+
+def test_what_the_data_decided_is_no_reason_for_a_warning():
+    held_out = {"spec/evaluation/datasets": [{"name": "heldout", "holdOut": 64}]}
+    job, started = (validate_job(job_with(changes)) for changes in ({}, held_out))
+    assert kept_settings(job, with_recorded_defaults(job, started)) == []
 
 
 def test_gvm_resume_may_change_the_rate_and_nothing_else(tmp_path, monkeypatch):
