@@ -196,7 +196,7 @@ def test_before_the_first_iteration_the_page_says_what_it_waits_for(run: Run, op
         assert page.locator("#recorded").is_hidden()
         with Learner(run) as learner:
             learner.say(stage="evaluate", stageFraction=0.5)
-            expect(page, "#stage-help", "measured before training")
+            expect(page, "#stage-help", "evaluated before training")
             run.fill(1)
             playwright_api.expect(page.locator("#accuracy-plot .main-svg").first).to_be_visible()
 

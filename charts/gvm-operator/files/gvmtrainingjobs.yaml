@@ -2759,7 +2759,7 @@ spec:
             - rule: '!(has(self.algorithm.samplesPerIteration)&&has(self.algorithm.promptsPerIteration)&&has(self.allocation.samplesPerPrompt)&&((double((has(self.algorithm.promptsPerIteration)?self.algorithm.promptsPerIteration:1024)))
                 * (double(self.allocation.samplesPerPrompt)) + 0.5 < double(self.algorithm.samplesPerIteration)||double(self.algorithm.samplesPerIteration) + 1.0 < (double((has(self.algorithm.promptsPerIteration)?self.algorithm.promptsPerIteration:1024)))
                 * (double(self.allocation.samplesPerPrompt))))'
-              message: "algorithm.samplesPerIteration is not promptsPerIteration \xD7 allocation.samplesPerPrompt; set a multiple of samplesPerPrompt, and leave promptsPerIteration unset"
+              message: "algorithm.samplesPerIteration is not promptsPerIteration \xD7 allocation.samplesPerPrompt; set a multiple of samplesPerPrompt, and at most two of the three"
             - rule: '!((has(self.reward.scope)&&self.reward.scope==''group''||self.reward.parts.exists(part,has(part.scope)&&part.scope==''group''))&&!((!has(self.allocation.policy)||self.allocation.policy
                 in [''gvm_auto'',''gvm_select'',''uniform'',''dapo_filter'',''greso''])))'
               message: 'allocation.policy gvm (or similar) may sample a prompt only once or in rounds, but a reward with scope group needs whole groups; set policy: gvm_auto or uniform'

@@ -33,7 +33,7 @@ def test_example_writes_the_repository_job_and_all_files_it_references(name: str
     job = load_job(Path(f"{name}.yaml"))
     assert job == load_job(ROOT / f"examples/{name}.yaml")
     spec = job.spec
-    needed = [spec.dataset.path, *(each.path for each in spec.evaluation.datasets)]
+    needed = [spec.dataset.path, *(each.path for each in spec.evaluation.datasets if each.path)]
     needed += [spec.sft.dataset.path] if spec.sft else []
     for model in filter(None, (spec.model, spec.teacher_model)):
         needed += [str(path.relative_to(ROOT)) for path in (ROOT / model.path).glob("*")]

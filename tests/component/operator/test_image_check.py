@@ -86,6 +86,7 @@ def test_every_setting_that_affects_results_is_checked_and_this_release_knows_al
     monkeypatch.setattr("runpy.run_module", lambda name, **_: started.append(name))
     exec(image_check.learner_command(spec)[2], variables := {})
     assert started == ["gvm_trainer.launch"]
-    changed = changes.differences(validate_job(new_job(allocation={"policy": "gvm", "samplesPerPrompt": 1})).spec, spec)
+    plain = new_job(allocation={"policy": "gvm", "samplesPerPrompt": 1}, learner={"learningRate": 1e-6})
+    changed = changes.differences(validate_job(plain).spec, spec)
     sections = {".".join(change.field.split(".")[1:3]) for change in changed if change.affects in changes.RESULTS}
     assert sections <= set(variables["settings"])

@@ -14,6 +14,7 @@ from tools.crd.immutability import fields as declared_fields
 
 from gvm_api.job_file.changes import WHILE_SUSPENDED
 from gvm_api.load import InvalidJobError, validate_job
+from gvm_api.spec.defaults import unset
 
 
 @pytest.mark.parametrize("path", GOOD, ids=[path.name for path in GOOD])
@@ -51,7 +52,8 @@ def test_immutable_field_cannot_change_after_the_job_starts(
         return [refusal.message.split()[0] for refusal in api_server.admit(new, old) if "oldSelf" in refusal.rule]
 
     assert names in changes_refused(changed, RUNNING)
-    assert names in changes_refused(RUNNING, changed)
+    keeps_its_record = where.removeprefix("spec/").replace("/", ".") in unset(validate_job(RUNNING).spec)
+    assert (names in changes_refused(RUNNING, changed)) != (keeps_its_record and names.count(".") == 2)
     for status in (None, {"phase": "Pending"}):
         assert changes_refused({**changed, "status": status}, {**RUNNING, "status": status}) == []
     may_change = names in [path for path, affects in declared_fields() if affects <= WHILE_SUSPENDED]

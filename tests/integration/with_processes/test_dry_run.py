@@ -303,8 +303,8 @@ def is_running(pid):
 
 def test_an_evaluation_keeps_only_the_warnings_about_its_sets_and_the_reward():
     Path("rows.csv").write_text("prompt,label\n3+4=,7\nprompt,label\n")
-    Path("test.csv").write_text("prompt,label\n3+5=,8\nprompt,label\n")
-    sets = [{"name": "test", "path": "test.csv", "answerField": "label"}]
+    Path("test.csv").write_text("sum,label\n3+5=,8\nsum,label\n")
+    sets = [{"name": "test", "path": "test.csv", "promptField": "sum", "answerField": "label"}]
     spec = {"model": {"path": "some/model"}, "evaluation": {"datasets": sets}, "reward": parts("with_key")}
     assert gvm("validate", "--static", **spec).stderr.count("repeats the header") == 2
     fields = {each.error.field for each in eval_command._check(load_job(Path("job.yaml")))}
@@ -327,5 +327,5 @@ def test_a_judge_gets_no_call_for_further_rows(monkeypatch):
         monkeypatch.setenv("JUDGE", service.url)
         assert "calls a service, which may cost money" in gvm("validate", reward=parts("asks_judge")).output
         assert service.attempts["say 0"] < 200
-        gvm("validate", "--call-services", reward={"type": "http", "url": service.url})
+        gvm("validate", "--call-services", reward={"type": "http", "url": service.url}, evaluation={"datasets": []})
         assert service.attempts["I do not know."] == 3

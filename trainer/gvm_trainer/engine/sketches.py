@@ -45,7 +45,6 @@ class HeadSketch:
         self.vocab_signs = self.vocab_signs.to(device)
         self.width_signs = self.width_signs.to(device)
         self.width_buckets = self.width_buckets.to(device)
-        self.fourier, self.inverse_fourier = self.fourier.to(device), self.inverse_fourier.to(device)
         return self
 
     def sketch_residuals(self, probs: Tensor, targets: Tensor, slope: Tensor | None = None) -> Tensor:
@@ -75,7 +74,8 @@ class SketchSum:
 
     def __init__(self, maps: HeadSketch, *, num_samples: int) -> None:
         self._maps = maps
-        self._transformed = maps.fourier.new_zeros(num_samples, 2 * _NUM_FREQUENCIES)
+        self._fourier = maps.fourier.to(maps.vocab_signs.device)  # not kept there: colocation frees the GPU
+        self._transformed = self._fourier.new_zeros(num_samples, 2 * _NUM_FREQUENCIES)
         self._seen: set[int] = set()
 
     @torch.no_grad()
@@ -102,11 +102,11 @@ class SketchSum:
         self._transformed.index_add_(0, rows, torch.view_as_real(residuals.mul_(inputs)).flatten(1))
 
     def _spectra(self, sketches: Tensor) -> Tensor:
-        return torch.view_as_complex((sketches @ self._maps.fourier).view(-1, _NUM_FREQUENCIES, 2))
+        return torch.view_as_complex((sketches @ self._fourier).view(-1, _NUM_FREQUENCIES, 2))
 
     def sketches(self) -> Tensor:
         """[B, K] float32."""
-        return self._transformed @ self._maps.inverse_fourier
+        return self._transformed @ self._maps.inverse_fourier.to(self._fourier.device)
 
 
 def _fourier_matrices() -> tuple[Tensor, Tensor]:

@@ -162,7 +162,7 @@ ACROSS_SECTIONS = (
         "algorithm.samplesPerIteration",
         "<algorithm.samplesPerIteration> is not promptsPerIteration <algorithm.promptsPerIteration> × "
         "allocation.samplesPerPrompt <allocation.samplesPerPrompt>",
-        "set a multiple of samplesPerPrompt, and leave promptsPerIteration unset",
+        "set a multiple of <allocation.samplesPerPrompt|samplesPerPrompt>, and at most two of the three",
     ),
     Rule(
         _COMPARES_GROUPS & ~equals("allocation.policy", *policies_with("has_one_width")),
