@@ -58,7 +58,7 @@ class ProvedFault(SpecWarning):
 
 
 def refusals(warnings: Iterable[str]) -> list[SpecError]:
-    """Those warnings for which a new run is refused, as errors."""
+    """The errors of the warnings that are a `ProvedFault`, for which a new run is refused."""
     return [warning.error for warning in warnings if isinstance(warning, ProvedFault)]
 
 

@@ -48,7 +48,7 @@ class Choices:
 
     @cached_property
     def namings(self) -> list[Naming]:
-        """Those that fit the most answers, if that is nearly all. Several mean that the answers do not tell."""
+        """The ways of naming a choice that fit nearly all answers. With more than one, the data is ambiguous."""
         answered = list(self.answered())
         counts = Counter(naming for row, answer in answered for naming in self._positions(answer, row))
         most = max(counts.values(), default=0)
@@ -149,7 +149,7 @@ def lists_and_series(table: Table, taken: Collection[str]) -> list[Choices]:
 
 
 def conventional_choices(table: Table, taken: Collection[str]) -> list[Choices]:
-    """Those whose name says that they are choices."""
+    """The lists and series of columns that have a conventional name for choices."""
     return [choices for choices in lists_and_series(table, [*taken, table.answer]) if choices.is_conventional]
 
 

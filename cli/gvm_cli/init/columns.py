@@ -18,7 +18,7 @@ VERL_ANSWER = "reward_model.ground_truth"
 _LONG = re.compile(
     r"(?s)(?![!-~]*/[!-~]*\Z|[\da-fA-F-]+\Z).{40}|.+\n.|(?:.*?[^\W\d_] ){4}|(?:\S+ ){2,}\S*[.?!]\Z|.*[\u3040-\u9fff]{8}"
 )
-"""Forty characters that are no path and no hash, several lines, five words, or a sentence."""
+"""A long text: 40 characters that are neither a path nor a hash, several lines, five words, or a sentence."""
 _MOST_LISTED = 30
 _LONGEST_ANSWER = 300
 

@@ -89,7 +89,10 @@ class Layout:
         listed, namings = (choices.columns, choices.namings) if choices else ([], [])
         texts = [name for name in offered if name not in listed]
         replies = {self._joined([], self._choices): "without them"} if self.question else {}
-        for part in [texts, *([name] for name in texts)] if self.question else [texts] * bool(texts):
+        combinations = [texts] if texts or self.question else []
+        if self.question:
+            combinations += [[name] for name in texts]
+        for part in combinations:
             meaning = f"with {', '.join([*part, *listed])}"
             for naming in namings:
                 replies.setdefault(self._joined(part, choices, naming), f"{meaning}; an answer is {MEANINGS[naming]}")
