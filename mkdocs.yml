@@ -59,7 +59,6 @@ nav:
 - Choosing an allocation:
   - Savings and advice: convergence.md
   - Policies: policies.md
-  - Simulation: simulation.md
   - Probing a model: probe.md
   - Your own policy: examples/own_policy/README.md
 - Cluster:

@@ -16,11 +16,11 @@ from statistics import fmean
 import numpy as np
 import pandas as pd
 from numpy.typing import NDArray
+from tests.support.in_memory_allocator import InMemoryAllocator
 
 from gvm_api import wire
 from gvm_api.cost import GPU_LIKE
 from gvm_api.spec import JobSpec
-from gvm_cli.simulate.allocator import InMemoryAllocator
 from gvm_trainer.datatypes.samples import Group, Prompt, Rollout
 from gvm_trainer.estimator.scale import trl_scale
 from gvm_trainer.estimator.weighting import training_samples

@@ -6,10 +6,10 @@ from typing import NamedTuple
 
 import numpy as np
 from benchmarks.prediction.record import GROUP_SIZE
+from tests.support.in_memory_allocator import InMemoryAllocator
 
 from gvm_api.spec import AllocationSpec
 from gvm_api.wire import ObserveRequest, PromptOutcome, RulesRequest
-from gvm_cli.simulate.allocator import InMemoryAllocator
 from gvm_trainer.allocation.saved_arrays import FloatArray
 from gvm_trainer.datatypes.prompt import Prompt
 from gvm_trainer.extensions.predictor.groups import GroupPredictor

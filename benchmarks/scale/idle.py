@@ -19,9 +19,9 @@ from typing import Any
 import httpx
 import numpy as np
 from benchmarks.scale.instant_servers import MEAN_TOKENS, MOST_TOKENS
+from tests.support.in_memory_allocator import InMemoryAllocator
 
 from gvm_api.spec import JobSpec
-from gvm_cli.simulate.allocator import InMemoryAllocator
 from gvm_trainer.datatypes.samples import Group, Prompt, Rollout
 from gvm_trainer.environments.base import Generate
 from gvm_trainer.rollouts import samples_api

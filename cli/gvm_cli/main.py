@@ -51,7 +51,6 @@ _SECTIONS = {
     "Try rewards and allocation": {
         "score": ("score:score", "Judge responses with a reward."),
         "probe": ("probe.command:probe", "Forecast what allocation saves on a job's data."),
-        "simulate": ("simulate.command:simulate", "Simulate a sampling budget in seconds."),
         "allocate": ("allocate.command:allocate", "Divide a sampling budget among prompts."),
     },
 }

@@ -64,7 +64,7 @@ def allocation_advice(spec: JobSpec, max_prompts: int = MAX_PROMPTS) -> str:
     if allocation.tokens_per_prompt is None and num_prompts != algorithm.prompts_per_iteration:
         condition = "each source has its share of them" if spec.dataset.sources else "the data has that many"
         fields += f" and algorithm.promptsPerIteration: {num_prompts}, if {condition}"
-    return f"the recommended settings are {fields}; gvm simulate --log compares them on a recorded run"
+    return f"the recommended settings are {fields}; gvm probe forecasts what they save"
 
 
 def _extreme_rates(spec: JobSpec) -> Iterator[str]:

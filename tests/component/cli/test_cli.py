@@ -233,7 +233,7 @@ def test_help_names_the_commands_the_exit_codes_and_where_to_start() -> None:
     result = CliRunner().invoke(app, ["--help"])
     assert result.exit_code == 0
     text = " ".join(result.stdout.split())
-    for part in ("run", "validate", "render", "allocate", "score", "report", "compare", "samples", "simulate", "plan"):
+    for part in ("run", "validate", "render", "allocate", "score", "report", "compare", "samples", "plan"):
         assert f" {part} " in text
     assert "gvm setup, then gvm example arithmetic, then gvm run arithmetic.yaml" in text
     assert "2 invalid input" in text
@@ -252,7 +252,6 @@ def test_help_names_the_commands_the_exit_codes_and_where_to_start() -> None:
         "report",
         "compare",
         "samples",
-        "simulate",
         "plan",
     ],
 )

@@ -87,7 +87,6 @@ def test_every_command_reads_an_earlier_run(archive: Path, tmp_path: Path, monke
     for command in (
         ["report", "run"],
         ["compare", "one=run", "other=other/run"],
-        ["simulate", "run", "--seeds", "1"],
         ["samples", "run"],
     ):
         done = CliRunner().invoke(app, command)

@@ -147,13 +147,6 @@ def test_trl_trains_with_and_without_a_choice_of_prompts(tmp_path):
     assert len({run["trainer"] for run in runs}) == 3
 
 
-def test_a_recorded_run_is_simulated(tmp_path):
-    visits = [f"{prompt},{visit},8,{prompt % 9}\n" for prompt in range(90) for visit in range(4)]
-    (log := tmp_path / "log.csv").write_text("prompt,visit,samples,accepted\n" + "".join(visits))
-    table = rows("recorded_run", log, "--seeds=1", "--only", "GRPO, 14,500")
-    assert float(table["GRPO, 14,500 prompts"][0].split()[0]) > 1
-
-
 def test_only_the_curve_that_collapses_raises_an_alarm(tmp_path):
     (tmp_path / "runs.csv").write_text("run,prompts,label,collapse_step\nfalls,256,collapse,30\nrises,256,healthy,\n")
     rewards = {"rises": [0.3 + step / 200 for step in range(60)]}

@@ -47,7 +47,6 @@ def gvm(*arguments: object, stdin: str = "") -> subprocess.CompletedProcess[str]
     [
         ["validate", ARITHMETIC],
         ["render", ARITHMETIC],
-        ["simulate", "--max-iterations", 2],
     ],
     ids=lambda arguments: " ".join(map(str, arguments[:2])),
 )

@@ -9,7 +9,6 @@ from gvm_api.load import parse_job, validate_job
 from gvm_cli.compare.settings import experiment
 from gvm_cli.report.job import job_yaml
 from gvm_cli.run import baseline
-from gvm_cli.simulate.jobs import base_manifest, default_jobs
 
 SHORT = {"spec/rollout/maxResponseTokens": 64}
 
@@ -32,15 +31,6 @@ def test_the_short_job_in_a_report_has_the_settings_of_the_run(changes):
     job = validate_job(job_with(changes))
     again = parse_job(job_yaml(job, with_defaults=False), source="report")
     assert again.spec.model_dump() == job.spec.model_dump()
-
-
-@pytest.mark.parametrize("changes", [{}, SHORT, {"spec/algorithm/samplesPerIteration": 128}], ids=str)
-def test_a_simulation_gives_uniform_sampling_the_batch_of_the_job(changes):
-    own, uniform = (each.spec for each in default_jobs(base_manifest(validate_job(job_with(changes)), {})))
-    assert (own.allocation.policy, uniform.allocation.policy) == ("gvm_auto", "uniform")
-    for spec in (own, uniform):
-        assert spec.algorithm.name == "grpo"
-        assert spec.algorithm.prompts_per_iteration * spec.allocation.samples_per_prompt == 128
 
 
 def test_the_same_batch_in_other_words_is_the_same_experiment():

@@ -4,6 +4,7 @@ from pathlib import Path
 
 import pytest
 import yaml
+from in_memory_allocator import InMemoryAllocator
 
 from gvm_api.load import validate_job
 from gvm_api.rounds import most_rounds
@@ -12,7 +13,6 @@ from gvm_cli.plan.estimate import estimate
 from gvm_cli.plan.model_shape import model_shape
 from gvm_cli.plan.traffic import bytes_between_nodes, bytes_through_host
 from gvm_cli.plan.workload import Assumptions
-from gvm_cli.simulate.allocator import InMemoryAllocator
 from gvm_trainer.schedules.requests import Requests
 
 EXAMPLES = Path(__file__).parents[3] / "examples"

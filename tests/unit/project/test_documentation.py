@@ -107,7 +107,7 @@ def test_the_page_about_commands_is_up_to_date() -> None:
 
 
 @pytest.mark.parametrize(
-    "name", ["validate", "plan", "doctor", "run", "resume", "upload", "render", "eval", "score", "probe", "simulate"]
+    "name", ["validate", "plan", "doctor", "run", "resume", "upload", "render", "eval", "score", "probe"]
 )
 def test_every_command_that_reads_a_job_takes_overrides(name: str) -> None:
     assert any("--set" in parameter.opts for parameter in load(name).params)

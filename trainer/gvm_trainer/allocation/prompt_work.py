@@ -1,4 +1,4 @@
-"""The work that sampling a prompt adds to an iteration, for decisions. Without torch, for `gvm simulate`."""
+"""The work that sampling a prompt adds to an iteration, for decisions."""
 
 from typing import NamedTuple, Self
 

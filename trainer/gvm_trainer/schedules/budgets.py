@@ -1,4 +1,4 @@
-"""How many samples an iteration may draw, and how many of them the pilot draws. `gvm simulate` uses the same."""
+"""How many samples an iteration may draw, and how many of them the pilot draws."""
 
 from collections.abc import Container, Sequence
 

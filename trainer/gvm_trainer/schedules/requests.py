@@ -1,4 +1,4 @@
-"""The schedules' requests to the allocator. `gvm simulate` sends the same ones, so this must work without torch."""
+"""The schedules' requests to the allocator."""
 
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass

@@ -56,7 +56,7 @@ def _in_time(policy: Policy, block: Block, longest_seconds: float) -> Decision:
             answer.set_exception(error)
 
     try:
-        with redirect_stdout(sys.stderr):  # `gvm simulate --json` writes its results to standard output
+        with redirect_stdout(sys.stderr):  # a command's results go to standard output
             Thread(target=ask, name=f"policy {policy.name}", daemon=True).start()  # a thread cannot be stopped
             return answer.result(longest_seconds)
     except TimeoutError as error:

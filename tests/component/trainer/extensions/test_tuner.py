@@ -12,12 +12,12 @@ from types import SimpleNamespace
 import numpy as np
 import pytest
 from drawn_samples import rollout_of
+from in_memory_allocator import InMemoryAllocator
 
 from gvm_allocator.allocation.select.policy import levelled, probabilities
 from gvm_api.cost import Prices
 from gvm_api.iteration import EvaluationScore
 from gvm_api.spec import JobSpec
-from gvm_cli.simulate.allocator import InMemoryAllocator
 from gvm_trainer.datatypes.samples import Group, Prompt, SampledBatch
 from gvm_trainer.extensions.predictor.correction import Correction, Evidence
 from gvm_trainer.extensions.tuning.cost_model import CostModel, Selection

@@ -9,11 +9,11 @@ from types import SimpleNamespace
 
 import numpy as np
 import pytest
+from in_memory_allocator import InMemoryAllocator
 
 from gvm_api.cost import GPU_LIKE
 from gvm_api.run_conventions import CURRENT
 from gvm_api.spec import JobSpec
-from gvm_cli.simulate.allocator import InMemoryAllocator
 from gvm_trainer.datatypes.prompt import Prompt
 from gvm_trainer.datatypes.samples import Rollout, SampledBatch
 from gvm_trainer.estimator.weighting import training_samples

@@ -4,6 +4,7 @@ from copy import deepcopy
 
 import numpy as np
 import pytest
+from in_memory_allocator import InMemoryAllocator
 
 from gvm_allocator.allocation.estimates.error_formulas import baseline_error
 from gvm_allocator.allocation.estimates.lengths import Lengths
@@ -14,7 +15,6 @@ from gvm_allocator.service.store import Store
 from gvm_api.spec import AllocationSpec
 from gvm_api.spec.policies import REJECTED_NOISE
 from gvm_api.wire import ObserveRequest, PromptOutcome, RulesRequest, SampleCosts
-from gvm_cli.simulate.allocator import InMemoryAllocator
 
 M = 2000
 SURE = np.array([1e7])

@@ -2,6 +2,7 @@
 
 import numpy as np
 import pytest
+from in_memory_allocator import InMemoryAllocator
 from scipy.optimize import approx_fprime
 from scipy.stats import binom
 
@@ -9,7 +10,6 @@ from gvm_allocator.allocation.posterior import Posterior
 from gvm_allocator.allocation.select.predictions import Predictions, PredictionTrust, _features, _priors
 from gvm_api.spec import AllocationSpec
 from gvm_api.wire import ObserveRequest, PromptOutcome, RulesRequest
-from gvm_cli.simulate.allocator import InMemoryAllocator
 from gvm_trainer.datatypes.prompt import Prompt
 from gvm_trainer.extensions.predictor.groups import GroupPredictor, disagreement
 

@@ -2,6 +2,7 @@
 
 import numpy as np
 import pytest
+from in_memory_allocator import InMemoryAllocator
 from scipy.special import expit
 from scipy.stats import betabinom
 
@@ -12,7 +13,6 @@ from gvm_allocator.service.jobs import Jobs
 from gvm_allocator.service.store import Store
 from gvm_api.spec import AllocationSpec
 from gvm_api.wire import ObserveRequest, PromptOutcome, RulesRequest, SampleCosts, Snapshot
-from gvm_cli.simulate.allocator import InMemoryAllocator
 
 SELECT = AllocationSpec(policy="gvm_select")
 

@@ -4,13 +4,13 @@ from dataclasses import replace
 
 import numpy as np
 import pytest
+from in_memory_allocator import InMemoryAllocator
 from scipy.stats import beta
 
 from gvm_allocator.allocation.interface import Block
 from gvm_allocator.allocation.select.policy import GvmSelect, priorities
 from gvm_api.spec import AllocationSpec
 from gvm_api.wire import ObserveRequest, PromptOutcome, RulesRequest, SampleCosts
-from gvm_cli.simulate.allocator import InMemoryAllocator
 
 A, B = np.array([1.0, 2.0, 9.0, 1.5]), np.array([1.0, 7.0, 2.0, 30.0])
 

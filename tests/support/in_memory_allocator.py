@@ -3,15 +3,13 @@
 The parts that are missing (database, repeated requests, snapshots) do not affect any answer.
 """
 
-from collections.abc import Sequence
-
 from gvm_allocator.allocation.posterior import Posterior
 from gvm_allocator.allocation.stopping_rules import make_rules
 from gvm_allocator.allocation.two_stage.planning import make_plan
 from gvm_allocator.service.ledger import Ledger
 from gvm_allocator.service.state import JobState
 from gvm_api.spec import AllocationSpec
-from gvm_api.wire import GradientsRequest, ObserveRequest, Plan, PlanRequest, Rules, RulesRequest
+from gvm_api.wire import ObserveRequest, Plan, PlanRequest, Rules, RulesRequest
 
 
 class InMemoryAllocator:
@@ -35,15 +33,3 @@ class InMemoryAllocator:
         """Record results."""
         self._state.posterior.observe(request, self._state.allocation)
         self._state.ledger.count(request)
-
-    def observe_gradients(self, request: GradientsRequest) -> None:
-        """Record gradient measurements."""
-        self._state.posterior.observe_gradients(request, self._state.allocation)
-
-    def known(self, ids: Sequence[str]) -> set[str]:
-        """The IDs among `ids` of the prompts that have been visited."""
-        return {
-            prompt_id
-            for prompt_id, position in zip(ids, self._state.posterior.positions(ids), strict=True)
-            if position >= 0
-        }
