@@ -4,6 +4,7 @@ import gzip
 import json
 import shutil
 from collections.abc import Callable
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -12,10 +13,11 @@ import pyarrow.parquet as pq
 import pytest
 from generated_logs import WRITERS, drawn, question, write_gvm, write_table, write_trl, write_verl
 
-from gvm_trainer.rollout_logs import Acceptance, RolloutLog, key_of, log, read_log
+from gvm_trainer.rollout_logs import Acceptance, RolloutLog, key_of, log, reading
 
 ACCEPTED = drawn(np.linspace(0, 1, 5), 11)
 HEADER = "prompt,visit,samples,accepted\n"
+read_log = partial(reading.read_log, latest=1000)
 
 
 def histories(rollout_log: RolloutLog) -> list[list[int]]:
@@ -29,7 +31,7 @@ def test_every_kind_is_recognised_and_gives_the_counts_in_the_order_of_their_ste
     rollout_log = read_log(
         WRITERS[kind](tmp_path / "log", ACCEPTED), Acceptance(), on_progress=lambda *at: shown.append(at)
     )
-    assert (rollout_log.kind, rollout_log.num_samples, rollout_log.warnings) == (kind, 5 * 11 * 8, ())
+    assert (rollout_log.kind, rollout_log.visits["samples"].sum(), rollout_log.warnings) == (kind, 5 * 11 * 8, ())
     assert histories(rollout_log) == sorted(ACCEPTED.tolist())
     assert shown == sorted(shown)
     assert shown[-1][0] == shown[-1][1] > 0
@@ -75,7 +77,7 @@ def test_rewards_that_leave_acceptance_open_are_refused(tmp_path: Path) -> None:
     with pytest.raises(ValueError, match="has the rewards first, second"):
         read_log(folder, Acceptance())
     with pytest.raises(ValueError, match="every response would count as accepted"):
-        read_log(folder, Acceptance(column="first"))
+        read_log(folder, Acceptance(names=("first",)))
     assert histories(read_log(folder, Acceptance(names=("second",)))) == sorted(ACCEPTED.tolist())
 
 
@@ -105,7 +107,7 @@ def test_a_run_without_some_samples_gives_its_first_rounds(tmp_path: Path) -> No
     assert rollout_log.visits[rollout_log.visits["key"] == key_of("9")][["step", "samples", "accepted"]].tolist() == [
         (2, 4, 3)
     ]
-    assert (rollout_log.num_samples, len(rollout_log.warnings)) == (44, 2)
+    assert (rollout_log.visits["samples"].sum(), len(rollout_log.warnings)) == (44, 2)
 
 
 @pytest.mark.parametrize(
@@ -164,19 +166,8 @@ def test_a_folder_with_two_kinds_is_refused(tmp_path: Path) -> None:
 
 @pytest.fixture
 def little_memory(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(log, "MAX_VISITS", 1000)
+    monkeypatch.setattr(log, "_MERGE_ABOVE", 1000)
     monkeypatch.setattr(log, "_MAX_OPEN", 100)
-
-
-@pytest.mark.parametrize("write", [write_table, write_verl])
-def test_a_large_log_keeps_all_visits_of_random_prompts(
-    tmp_path: Path, little_memory: None, write: Callable[..., Path]
-) -> None:
-    accepted = drawn(np.full(300, 0.5), 10)
-    rollout_log = read_log(write(tmp_path / "log", accepted), Acceptance())
-    assert (rollout_log.kept_share, rollout_log.num_samples) == (0.25, 24000)
-    assert 50 < rollout_log.keys.size < 100
-    assert all(history in accepted.tolist() for history in histories(rollout_log))
 
 
 def test_the_latest_visits_are_kept_of_every_prompt(tmp_path: Path, little_memory: None) -> None:
@@ -223,11 +214,6 @@ def test_trls_advantages_show_that_one_text_was_several_groups(tmp_path) -> None
     (tmp_path / "1.jsonl").write_text("\n".join(map(json.dumps, rows)))
 
     assert "have the same text" in read_log(tmp_path, Acceptance()).warnings[0]
-
-
-def test_a_given_threshold_is_obeyed(tmp_path) -> None:
-    with pytest.raises(ValueError, match="no response would count as accepted"):
-        read_log(dump(tmp_path, lambda row, _: {"score": 0.1 * row["score"]}), Acceptance(is_threshold_given=True))
 
 
 def test_a_name_that_only_resembles_correctness_is_not_trusted(tmp_path) -> None:

@@ -40,7 +40,7 @@ class KnownRates:
 
     def results_for(self, ids: Sequence[str]) -> tuple[Floats, Floats]:
         """Accepted and all samples of each prompt. Both are 0 if nothing is known."""
-        accepted, samples = look_up(self.keys, self.results, map(key_of, ids)).T
+        accepted, samples = _look_up(self.keys, self.results, map(key_of, ids)).T
         return accepted, samples
 
 
@@ -56,7 +56,7 @@ def load_known_rates(
     """
     if (rates_spec := spec.allocation.known_rates) is None:
         return None
-    sets = sets or training_sets(spec)
+    sets = sets or _training_sets(spec)
     keys = np.fromiter((key_of(problem.id) for problems in sets for problem in problems), np.uint64)
     field = f"{FIELD}.{'path' if rates_spec.column is None else 'column'}"
     doubts: list[str] = []
@@ -85,31 +85,32 @@ def load_known_rates(
 
 def check_known_rates(spec: JobSpec, on_progress: Progress) -> Sequence[str]:
     """The warnings of `load_known_rates`, and its errors. Data sets on the hub are not downloaded for this."""
-    if has_data_here(spec):
+    if _has_data_here(spec):
         loaded = load_known_rates(spec, on_progress)
         return loaded.warnings if loaded else ()
     if (rates_spec := spec.allocation.known_rates) is None or rates_spec.path is None:
         return []
     try:
-        log = read_log(Path(rates_spec.path).expanduser(), Acceptance.of(spec.reward), on_progress=on_progress)
+        path, acceptance = Path(rates_spec.path).expanduser(), Acceptance.of(spec.reward)
+        log = read_log(path, acceptance, latest=rates_spec.samples, on_progress=on_progress)
     except ValueError as error:
         raise SpecError.wrapping(error, field=f"{FIELD}.path") from error
     unmatched = "its prompts were not matched, because the data set is not on this machine"
     return [f"{FIELD}.path: {warning}" for warning in (*log.warnings, unmatched)]
 
 
-def has_data_here(spec: JobSpec) -> bool:
-    """Whether `training_sets` needs no download."""
+def _has_data_here(spec: JobSpec) -> bool:
+    """Whether `_training_sets` needs no download."""
     held_out = [dataset for dataset in spec.evaluation.datasets if dataset.hold_out is not None]
     return all(Path(dataset.path).expanduser().exists() for dataset in (*spec.dataset.sets, *held_out))
 
 
-def training_sets(spec: JobSpec) -> Sequence[Problems]:
+def _training_sets(spec: JobSpec) -> Sequence[Problems]:
     """The problems to train on. An evaluation set is read only if it holds out rows from them."""
     return read_problems(spec, is_wanted=lambda data: getattr(data, "hold_out", None) is not None).training
 
 
-def look_up(keys: NDArray[np.uint64], results: Floats, wanted: Iterable[int | None]) -> Floats:
+def _look_up(keys: NDArray[np.uint64], results: Floats, wanted: Iterable[int | None]) -> Floats:
     """The rows of `results` for the wanted keys, and zeros for those that are not among the ascending `keys`."""
     asked = np.fromiter((key or 0 for key in wanted), np.uint64)
     places = np.minimum(np.searchsorted(keys, asked), keys.size - 1)
@@ -138,7 +139,7 @@ def _results_from_log(spec: JobSpec, sets: Sequence[Problems], on_progress: Prog
     assert rates_spec.path is not None
     path, acceptance = Path(rates_spec.path).expanduser(), Acceptance.of(spec.reward)
     log = read_log(path, acceptance, latest=rates_spec.samples, on_prompt=matcher.add, on_progress=on_progress)
-    results = look_up(log.keys, log.results, matcher.keys(log))
+    results = _look_up(log.keys, log.results, matcher.keys(log))
     used = f"each one's latest visits until they have {rates_spec.samples} results"
     details = "; ".join([f"{log.keys.size:,} prompts, matched by {matcher.matched_by}", used, *log.notes])
     return results, f"{rates_spec.path} ({details})", [*log.warnings, *matcher.warnings]

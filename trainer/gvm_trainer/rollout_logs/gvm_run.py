@@ -8,7 +8,6 @@ from gvm_api.run_directory import RunDirectory
 from gvm_trainer.prompts.cells import Row
 from gvm_trainer.rollout_logs.log import Tally, key_of
 from gvm_trainer.rollout_logs.records import cell, whole_number
-from gvm_trainer.rollout_logs.responses import CHARACTERS_PER_TOKEN
 
 COLUMNS = frozenset({"iteration", "prompt_id", "outcome"})
 UNUSED_COLUMNS = ("token_ids", "messages", "reward_parts", "reward_metrics", "completion")
@@ -22,8 +21,7 @@ def read_samples(tally: Tally, rows: Iterable[Row]) -> None:
             raise ValueError("has no acceptance rates, because its reward is graded and has no acceptThreshold")
         if outcome in ("accepted", "rejected"):
             key, text = key_of(str(cell(row, "prompt_id"))), row.get("prompt") or ""
-            lengths = len(text) / CHARACTERS_PER_TOKEN, row.get("num_tokens") or 0
-            tally.add(key, whole_number(row, "iteration"), 1, outcome == "accepted", *lengths, text)
+            tally.add(key, whole_number(row, "iteration"), 1, outcome == "accepted", text)
 
 
 def read_plans(tally: Tally, run: RunDirectory) -> None:
@@ -48,7 +46,7 @@ def _read_plan(tally: Tally, iteration: int, path: Path) -> bool:
             if not 0 <= accepted <= judged:
                 raise ValueError(f"{accepted} of {judged} samples are accepted")
             if judged:
-                tally.add(key_of(name), iteration, judged, accepted, 0.0, 0.0)
+                tally.add(key_of(name), iteration, judged, accepted)
     except (OSError, ValueError, LookupError, TypeError, AttributeError) as error:
         raise ValueError(f"{path}: is damaged ({error}); restore or remove it") from error
     return True

@@ -12,13 +12,11 @@ from numpy.typing import NDArray
 
 Kind = Literal["verl", "TRL", "gvm", "table"]
 
-VISIT = np.dtype(
-    [("key", "u8"), ("step", "i8"), ("samples", "i4"), ("accepted", "i4"), ("prompt_tokens", "f4"), ("tokens", "f4")]
-)
-"""The judged samples of one prompt in one step. `tokens` is the sum over its responses. Unknown lengths are 0."""
+VISIT = np.dtype([("key", "u8"), ("step", "i8"), ("samples", "i4"), ("accepted", "i4")])
+"""The judged samples of one prompt in one step."""
 
-MAX_VISITS = 2**21
-"""Visits that are kept, 64 MiB. Sorting them takes several times as much."""
+_MERGE_ABOVE = 2**21
+"""Visits that are collected before the earlier ones of each prompt are dropped, 48 MiB."""
 
 _MAX_OPEN = 2**16
 
@@ -35,16 +33,7 @@ class RolloutLog:
 
     kind: Kind
     visits: NDArray[Any]
-    """An array of the type VISIT, ordered by prompt and then by step."""
-
-    num_samples: int
-    """Judged samples in the whole log, also of visits that were not kept."""
-
-    kept_share: float
-    """Share of the prompts that were kept, at random. Below 1 only with more than MAX_VISITS."""
-
-    has_steps: bool
-    """Whether `step` is the run's time. Otherwise it only orders the visits of one prompt."""
+    """Each prompt's latest visits: an array of the type VISIT, ordered by prompt and then by step."""
 
     notes: tuple[str, ...]
     """How the log was read, e.g. what counts as accepted."""
@@ -82,36 +71,31 @@ class Tally:
     """Collects visits from rows in any order.
 
     Args:
-        latest: keep only each prompt's latest visits, until they have this many samples. None: keep all visits, and
-            leave out random prompts if there are too many.
+        latest: keep only each prompt's latest visits, until they have this many samples.
         on_prompt: gets the key and the text of prompts, each at least once.
     """
 
-    def __init__(self, *, latest: int | None, on_prompt: Callable[[int, str], None] | None) -> None:
+    def __init__(self, *, latest: int, on_prompt: Callable[[int, str], None] | None) -> None:
         self._latest, self._on_prompt = latest, on_prompt
-        self._open: dict[tuple[int, int], list[float]] = {}
+        self._open: dict[tuple[int, int], list[int]] = {}
         self._parts: list[NDArray[Any]] = []
-        self._size, self._limit, self._halvings = 0, MAX_VISITS, 0
+        self._size, self._limit = 0, _MERGE_ABOVE
         self.num_samples = 0
-        self.has_steps = True
         self.notes: list[str] = []
         self.warnings: list[str] = []
         self.ambiguous: set[int] = set()
         self.answers: dict[int, str] = {}
 
-    def add(
-        self, key: int, step: int, samples: int, accepted: int, prompt_tokens: float, tokens: float, text: str = ""
-    ) -> None:
+    def add(self, key: int, step: int, samples: int, accepted: int, text: str = "") -> None:
         """Add results to a prompt's visit."""
         self.num_samples += samples
         if (visit := self._open.get((key, step))) is not None:
             visit[0] += samples
             visit[1] += accepted
-            visit[3] += tokens
             return
         if self._on_prompt and text:
             self._on_prompt(key, text)
-        self._open[key, step] = [samples, accepted, prompt_tokens, tokens]
+        self._open[key, step] = [samples, accepted]
         if len(self._open) >= _MAX_OPEN:
             self._close()
 
@@ -125,9 +109,6 @@ class Tally:
         return RolloutLog(
             kind=kind,
             visits=self._merge_visits(),
-            num_samples=self.num_samples,
-            kept_share=0.5**self._halvings,
-            has_steps=self.has_steps,
             notes=tuple(self.notes),
             warnings=tuple(self.warnings),
             ambiguous=frozenset(self.ambiguous),
@@ -135,22 +116,13 @@ class Tally:
         )
 
     def _close(self) -> None:
-        self._parts.append(
-            self._visits_to_keep(np.array([(*at, *sums) for at, sums in self._open.items()], dtype=VISIT))
-        )
+        self._parts.append(np.array([(*at, *sums) for at, sums in self._open.items()], dtype=VISIT))
         self._open.clear()
         self._size += self._parts[-1].size
         if self._size <= self._limit:
             return
         visits = self._merge_visits()
-        while self._latest is None and visits.size > 0.9 * MAX_VISITS and _starts(visits["key"]).size > 1:
-            self._halvings += 1
-            visits = self._visits_to_keep(visits)
-        self._parts, self._size, self._limit = [visits], visits.size, max(MAX_VISITS, visits.size * 5 // 4)
-
-    def _visits_to_keep(self, visits: NDArray[Any]) -> NDArray[Any]:
-        kept: NDArray[Any] = visits[visits["key"] % np.uint64(2**self._halvings) == 0]
-        return kept
+        self._parts, self._size, self._limit = [visits], visits.size, max(_MERGE_ABOVE, visits.size * 5 // 4)
 
     def _merge_visits(self) -> NDArray[Any]:
         rows: NDArray[Any] = np.concatenate(self._parts)
@@ -160,12 +132,12 @@ class Tally:
         rows = rows[np.lexsort((rows["step"], rows["key"]))]
         starts = _starts(rows["key"], rows["step"])
         visits: NDArray[Any] = rows[starts]
-        for column in ("samples", "accepted", "tokens"):
+        for column in ("samples", "accepted"):
             visits[column] = np.add.reduceat(rows[column], starts)
-        return visits if self._latest is None else latest_visits(visits, self._latest)
+        return _latest_visits(visits, self._latest)
 
 
-def latest_visits(visits: NDArray[Any], num_samples: int) -> NDArray[Any]:
+def _latest_visits(visits: NDArray[Any], num_samples: int) -> NDArray[Any]:
     """Each prompt's latest visits, just enough to reach `num_samples` samples, or all. `visits` must be ordered."""
     starts, so_far = _starts(visits["key"]), np.cumsum(visits["samples"], dtype=np.int64)
     counts = np.diff(starts, append=visits.size)

@@ -15,10 +15,6 @@ Keys = list[int | None]
 _ID_COLUMN = re.compile(r"(?i)(?:\w+[_ ])?(?:u?id|idx|index|number)")
 
 
-class OtherPromptsError(ValueError):
-    """A log's IDs or texts stand for other prompts than the job's."""
-
-
 class LogMatcher:
     """Matches verl and TRL by text, a gvm run by ID and text, and a table by what its column prompt contains."""
 
@@ -51,13 +47,11 @@ class LogMatcher:
         """Match the log whose prompts have been added, and set `matched_by` and `warnings`.
 
         Raises:
-            OtherPromptsError: the log belongs to other prompts, or numbers them differently.
+            ValueError: the log belongs to other prompts, or numbers them differently.
         """
         if log.kind in ("verl", "TRL"):
             if any(problems.images for problems in self.sets):
-                raise OtherPromptsError(
-                    f"a log of {log.kind} does not tell prompts apart by their images; use a column"
-                )
+                raise ValueError(f"a log of {log.kind} does not tell prompts apart by their images; use a column")
             return self._keys_by_text(log)
         logged = set(log.keys.tolist())
         if log.kind == "table" and self._has_texts:
@@ -75,7 +69,7 @@ class LogMatcher:
                 f"first {problems.rows.where(row)}"
             )
             if 10 * len(differing) > len(self._is_same_question):
-                raise OtherPromptsError(f"{message}; use the same rows in the same order, or the same dataset.idField")
+                raise ValueError(f"{message}; use the same rows in the same order, or the same dataset.idField")
             self.warnings.append(f"{message}; their results are not used")
         keys = (key_of(problem.id) for problem in self._problems())
         return [key if self._is_same_question.get(key, True) else None for key in keys]
@@ -142,7 +136,7 @@ class LogMatcher:
         if data.id_field is not None:
             ids = {rows.text(number, data.id_field) for number in rows.numbers}
             if is_whole and 0 in foreign and "0" not in ids and max(foreign) < len(ids) == len(logged):
-                raise OtherPromptsError(
+                raise ValueError(
                     f"its IDs count from 0, unlike those in the column {data.id_field!r}; write that column's IDs, or "
                     "the questions, in its column prompt"
                 )
@@ -154,11 +148,9 @@ class LogMatcher:
             return
         fix = "write the questions in its column prompt, or set dataset.idField to a column with the same IDs"
         if 0 in foreign:
-            raise OtherPromptsError(f"its IDs count from 0, but the rows of {rows.source} count from 1; add 1, {fix}")
+            raise ValueError(f"its IDs count from 0, but the rows of {rows.source} count from 1; add 1, {fix}")
         if is_whole and max(foreign, default=0) > len(rows.rows):
-            raise OtherPromptsError(
-                f"it has the ID {max(foreign)}, but {rows.source} has {len(rows.rows):,} rows; {fix}"
-            )
+            raise ValueError(f"it has the ID {max(foreign)}, but {rows.source} has {len(rows.rows):,} rows; {fix}")
         last = f"{problems.source}/{len(rows.rows)}".removeprefix("/")
         if log.kind == "table" and (column := _column_of_other_ids(problems, logged)):
             self.warnings.append(

@@ -27,7 +27,7 @@ def read_log(
     path: Path,
     acceptance: Acceptance,
     *,
-    latest: int | None = None,
+    latest: int,
     on_prompt: Callable[[int, str], None] | None = None,
     on_progress: Callable[[int, int], None] = lambda _, __: None,
 ) -> RolloutLog:

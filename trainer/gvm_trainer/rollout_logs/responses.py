@@ -21,8 +21,6 @@ from gvm_trainer.rollout_logs.records import cell, whole_number
 VERL_COLUMNS = frozenset({"input", "output", "score"})
 TRL_COLUMNS = frozenset({"step", "prompt", "completion"})
 
-CHARACTERS_PER_TOKEN = 3.5
-"""Neither log counts tokens. English has about 4 characters per token, and mathematics about 3."""
 
 _CORRECTNESS = re.compile(r"(?<![a-z])acc(?![a-z])|accura|correct|verif|exact", re.IGNORECASE)
 _NOT_CORRECTNESS = re.compile(
@@ -40,6 +38,8 @@ _NUM_COMPARED = 1000
 _MAX_VALUES = 6
 _ROUNDING = 1e-6
 """Rewards are logged as float32, in which 0.1 + 0.9 may be less than 1."""
+_COLUMN_FIX = "name the job's reward function, or the part in reward.acceptBy, like the one for correctness"
+_THRESHOLD_FIX = "set reward.acceptThreshold"
 
 
 class _Response(NamedTuple):
@@ -60,14 +60,8 @@ class Acceptance:
     """The reward's column. None: verl's acc or else its score; TRL's only reward, or the one for correctness."""
 
     threshold: float = 1.0
-    is_threshold_given: bool = False
-    """Whether the threshold was given for this log, and so also applies to a reward with two values."""
-
     names: tuple[str, ...] = ()
     """Names of the job's own reward. A column with one of them is preferred."""
-
-    column_fix: str = "name the job's reward function, or the part in reward.acceptBy, like the one for correctness"
-    threshold_fix: str = "set reward.acceptThreshold"
 
     @classmethod
     def of(cls, reward: RewardSpec) -> Self:
@@ -99,20 +93,19 @@ class ResponseReader:
         responses = self._judge_rows(rows, int(named) if named.isdecimal() else None)
         if self._kind == "TRL":
             responses = self._skip_repeated_batch(responses)
-        for key, prompt, step, reward, text, trained in responses:
+        for key, prompt, step, reward, _, trained in responses:
             is_accepted = reward >= self._acceptance.threshold - _ROUNDING
-            lengths = len(prompt) / CHARACTERS_PER_TOKEN, max(1.0, len(text) / CHARACTERS_PER_TOKEN)
-            self._tally.add(key, step, 1, is_accepted, *lengths, prompt)
+            self._tally.add(key, step, 1, is_accepted, prompt)
             self._checks.add(key, step, is_accepted, trained)
 
     def correction(self) -> tuple[Acceptance, str] | None:
         """How to read the log again if it contradicts a default, and a warning that says so."""
         acceptance = self._acceptance
-        if len(self._values) == 2 and not (self._threshold_separates or acceptance.is_threshold_given):
-            return replace(acceptance, threshold=self._highest, is_threshold_given=True), (
+        if len(self._values) == 2 and not self._threshold_separates and acceptance.threshold != self._highest:
+            return replace(acceptance, threshold=self._highest), (
                 f"{self._column} is always {self._lowest:g} or {self._highest:g}, which the threshold "
                 f"{acceptance.threshold:g} does not separate, so {self._highest:g} counts as accepted; if that is what "
-                f"a correct answer gets, {acceptance.threshold_fix} to it, and otherwise do not use this log"
+                f"a correct answer gets, {_THRESHOLD_FIX} to it, and otherwise do not use this log"
             )
         if self._kind == "verl" and acceptance.column is None and self._checks.is_reordered():
             return replace(acceptance, column="score"), (
@@ -129,26 +122,26 @@ class ResponseReader:
         """Say how responses were judged. Raises ValueError if all of them got the same verdict."""
         column, threshold, tally = self._column, self._acceptance.threshold, self._tally
         if not self._values:
-            raise ValueError(f"{column} is empty or NaN in every row; {self._acceptance.column_fix}")
+            raise ValueError(f"{column} is empty or NaN in every row; {_COLUMN_FIX}")
         is_few = len(self._values) <= _MAX_VALUES
         listed = ", ".join(f"{value:g}" for value in sorted(self._values))
         values = f"has the values {listed}" if is_few else f"ranges from {self._lowest:g} to {self._highest:g}"
         if not self._threshold_separates:
             verdict = "every" if self._lowest >= threshold - _ROUNDING else "no"
-            fix = self._acceptance.threshold_fix if len(self._values) > 1 else "give a log in which it varies"
+            fix = _THRESHOLD_FIX if len(self._values) > 1 else "give a log in which it varies"
             raise ValueError(f"{column} {values}, so {verdict} response would count as accepted; {fix}")
         tally.notes.append(f"a response counts as accepted if its {column} is at least {threshold:g}")
         if len(self._values) > 2:
             tally.warnings.append(
                 f"{column} {values}, and only {threshold:g} or more counts as accepted; if that is not what a correct "
-                f"answer gets, {self._acceptance.threshold_fix}"
+                f"answer gets, {_THRESHOLD_FIX}"
             )
         if tally.ambiguous:
             tally.warnings.append(
                 f"one text has several answers (gts) for {len(tally.ambiguous):,} prompts, as when they differ in "
                 "images; they are told apart by their answers, so those with the same answer still count as one"
             )
-        tally.warnings += self._checks.warnings(self._acceptance.column_fix)
+        tally.warnings += self._checks.warnings(_COLUMN_FIX)
         if self._num_unjudged:
             tally.warnings.append(f"responses whose {column} is empty or NaN are left out: {self._num_unjudged:,}")
         if self._num_repeated:
@@ -217,8 +210,6 @@ def _reward_column(kind: str, first: Row, acceptance: Acceptance, warnings: list
     non_rewards = {"step", "advantage", "input", "output", "gts", *TRL_COLUMNS}
     columns = [name for name in first if name not in non_rewards]
     if acceptance.column is not None:
-        if acceptance.column not in columns:
-            raise ValueError(f"has no reward {acceptance.column!r}; choose one of {', '.join(columns)}")
         return acceptance.column
     if named := [name for name in acceptance.names if name in columns]:
         return named[0]
@@ -229,8 +220,7 @@ def _reward_column(kind: str, first: Row, acceptance: Acceptance, warnings: list
     if kind == "verl":
         if likely and _PLAIN_CORRECTNESS.fullmatch(likely[0]):
             warnings.append(
-                f"score counts, although by its name {likely[0]} says whether an answer is correct; "
-                + acceptance.column_fix
+                f"score counts, although by its name {likely[0]} says whether an answer is correct; " + _COLUMN_FIX
             )
         return "score"
     if len(rewards) == 1:
@@ -241,14 +231,14 @@ def _reward_column(kind: str, first: Row, acceptance: Acceptance, warnings: list
         if not _PLAIN_CORRECTNESS.fullmatch(likely[0]):
             warnings.append(
                 f"of the rewards {', '.join(rewards)}, only its name suggests that {likely[0]} says whether an answer "
-                f"is correct; {acceptance.column_fix}"
+                f"is correct; {_COLUMN_FIX}"
             )
         return likely[0]
     if not rewards:
         raise ValueError("has no column with a reward; give a log that TRL wrote with log_completions")
     raise ValueError(
         f"has the rewards {', '.join(rewards)}, and it is not clear which says that an answer is correct; "
-        + acceptance.column_fix
+        + _COLUMN_FIX
     )
 
 

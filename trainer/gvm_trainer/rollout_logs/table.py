@@ -1,6 +1,5 @@
-"""Reads a table with one row per visit: prompt, samples and accepted, and optionally its time and lengths."""
+"""Reads a table with one row per visit: prompt, samples and accepted, and optionally its time."""
 
-import math
 import re
 import reprlib
 from collections.abc import Iterable
@@ -22,7 +21,6 @@ class TableReader:
     def __init__(self, tally: Tally, first: Row) -> None:
         self._tally, self._num_rows = tally, 0
         self._time = next((name for name in _TIMES if name in first), None)
-        tally.has_steps = self._time in ("step", "iteration")
 
     def read(self, rows: Iterable[Row]) -> None:
         """Add the rows of one file."""
@@ -32,7 +30,6 @@ class TableReader:
             if (accepted := whole_number(row, "accepted")) > samples:
                 raise ValueError(f"accepted: {accepted} is more than its {samples} samples; correct the line or header")
             step = whole_number(row, self._time) if self._time else self._num_rows
-            lengths = _length(row, "prompt_tokens"), samples * _length(row, "response_tokens")
             name = _WHOLE.sub(r"\1", str(cell(row, "prompt")).strip())
             if samples == self._tally.num_samples and _TOTAL.fullmatch(name):
                 raise ValueError(f"{name!r} is the sum of the rows above, not a prompt; remove the line")
@@ -40,19 +37,4 @@ class TableReader:
             if self._time == "visit" and self._tally.has_recent(key, step):
                 raise ValueError(f"repeats visit {step} of the prompt {reprlib.repr(name)}; remove or renumber it")
             if samples:
-                self._tally.add(key, step, samples, accepted, *lengths, name)
-
-
-def _length(row: Row, column: str) -> float:
-    """A mean number of tokens. 0 if it is not given."""
-    value = row.get(column)
-    if value is None or not (text := str(value).strip()):
-        return 0.0
-    whole, comma, decimals = text.partition(",")
-    try:  # 1,234 may be a thousand times 1,23
-        length = float(f"{whole}.{decimals}" if comma and len(decimals) != 3 else text)
-    except ValueError:
-        length = math.nan
-    if not 0 <= length <= 1e7:
-        raise ValueError(f"{column}: {reprlib.repr(value)} is not valid; write a number of tokens, like 1234")
-    return length
+                self._tally.add(key, step, samples, accepted, name)
