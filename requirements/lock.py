@@ -30,7 +30,6 @@ LEFT_OUT = (
     "triton",
 )
 OVER = {
-    "installer": None,
     "build": None,
     "operator": None,
     "allocator": None,

@@ -1,6 +1,8 @@
-"""Runs pip in this environment, and shows how far it is instead of its hundreds of lines."""
+"""Runs pip in this environment, and shows how far it is instead of its hundreds of lines.
 
-import importlib
+pip is the only installer, because mirrors, certificates and local wheels are usually named in its configuration alone.
+"""
+
 import importlib.util
 import re
 import shutil
@@ -8,7 +10,7 @@ import subprocess
 import sys
 import tempfile
 import time
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from pathlib import Path
 
 from gvm_cli.setup.system import SetupError
@@ -35,19 +37,14 @@ def ensure_pip() -> None:
     """Add pip to an environment that was made without it, as uv makes them.
 
     Raises:
-        SetupError: neither this Python nor uv can provide it.
+        SetupError: this Python cannot provide it.
     """
-    ways = [[sys.executable, "-m", "ensurepip"]]
-    if shutil.which("uv"):
-        ways.append(["uv", "pip", "install", "--python", sys.executable, "pip"])
-    while importlib.util.find_spec("pip") is None:
-        if not ways:
-            raise SetupError(
-                f"{sys.prefix} has no pip, and it could not be added; add it with uv pip install pip, or on Debian and "
-                "Ubuntu install python3-venv, then run this command again"
-            )
-        subprocess.run(ways.pop(0), capture_output=True, check=False)
-        importlib.invalidate_caches()
+    command = [sys.executable, "-m", "ensurepip"]
+    if importlib.util.find_spec("pip") is None and subprocess.run(command, capture_output=True, check=False).returncode:
+        raise SetupError(
+            f"{sys.prefix} has no pip, and it could not be added; add it with uv pip install pip, or on Debian and "
+            "Ubuntu install python3-venv, then run this command again"
+        )
 
 
 def uninstall(names: Sequence[str]) -> None:
@@ -56,52 +53,30 @@ def uninstall(names: Sequence[str]) -> None:
     Raises:
         SetupError: pip failed.
     """
-    _output("uninstall", "--yes", *names)
-
-
-def configuration() -> str:
-    """The output of `pip config list`: the settings in pip's files and variables.
-
-    Raises:
-        SetupError: pip failed.
-    """
-    return _output("config", "list")
-
-
-def _output(*arguments: str) -> str:
-    process = subprocess.run([*_PIP, *arguments], capture_output=True, text=True, check=False)
-    if process.returncode:
-        raise SetupError(_failure("pip", process.returncode, process.stderr))
-    return process.stdout
+    _run(["uninstall", "--yes", *names], title="removing")
 
 
 def install(arguments: Sequence[str], *, title: str) -> None:
     """Run `pip install` without dependencies.
 
     Raises:
-        SetupError: pip failed.
+        SetupError: pip failed. The message ends with its last lines.
     """
-    run([*_PIP, "install", "--no-deps", "--progress-bar", "off", *arguments], name="pip", title=title)
+    _run(["install", "--no-deps", "--progress-bar", "off", *arguments], title=title)
 
 
-def run(command: Sequence[str], *, name: str, title: str, variables: Mapping[str, str] | None = None) -> None:
-    """Run an installer, and show for how long it has run and the last thing that it printed.
-
-    Raises:
-        SetupError: it failed. The message ends with its last lines.
-    """
+def _run(arguments: Sequence[str], *, title: str) -> None:
+    """Show for how long pip has run, and the last thing that it printed."""
     is_terminal, started = sys.stderr.isatty(), time.monotonic()
     shown_at = started
     with tempfile.NamedTemporaryFile("w+", errors="replace") as log:
+        process = subprocess.Popen([*_PIP, *arguments], stdout=log, stderr=subprocess.STDOUT)
         try:
-            process = subprocess.Popen(command, stdout=log, stderr=subprocess.STDOUT, env=variables)
-        except OSError as error:
-            raise SetupError(f"{name} cannot be started: {error}") from error
-        try:
-            while not _ends(process, seconds=1.0):  # installers have their own time limit for each request
+            while not _ends(process, seconds=1.0):  # pip has its own time limit for each request
                 now = time.monotonic()
                 if is_terminal or now - shown_at >= _LOG_EVERY_SECONDS:
-                    stage = last_line(Path(log.name).read_text(errors="replace")) or "asking the package index"
+                    last_line = Path(log.name).read_text(errors="replace").strip().rpartition("\n")[2]
+                    stage = last_line.strip() or "asking the package index"
                     line, shown_at = f"{title}: {now - started:.0f} s, {stage}", now
                     line = line[: shutil.get_terminal_size().columns - 1]
                     print(f"\r\x1b[K{line}" if is_terminal else f"{line}\n", end="", file=sys.stderr, flush=True)
@@ -111,12 +86,7 @@ def run(command: Sequence[str], *, name: str, title: str, variables: Mapping[str
             if is_terminal:
                 print("\r\x1b[K", end="", file=sys.stderr, flush=True)
         if process.returncode:
-            raise SetupError(_failure(name, process.returncode, Path(log.name).read_text(errors="replace")))
-
-
-def last_line(text: object) -> str:
-    """The end of an output or an error."""
-    return str(text).strip().rpartition("\n")[2].strip()
+            raise SetupError(_failure(process.returncode, Path(log.name).read_text(errors="replace")))
 
 
 def _ends(process: subprocess.Popen[bytes], *, seconds: float) -> bool:
@@ -127,12 +97,12 @@ def _ends(process: subprocess.Popen[bytes], *, seconds: float) -> bool:
     return True
 
 
-def _failure(name: str, code: int, output: str) -> str:
-    """An installer's last lines, without those that only tell its progress."""
+def _failure(code: int, output: str) -> str:
+    """pip's last lines, without those that only tell its progress."""
     routine = ("Collecting ", "Requirement already", "Processing ", "Downloading ", "Using cached ", "Ignoring ")
     lines = [line[:300] for line in output.splitlines() if line.strip() and not line.lstrip().startswith(routine)]
     tail = "".join(f"\n  {line}" for line in lines[-15:])
-    return f"{name} failed with exit code {code}; fix the cause below, then run the same command to continue{tail}"
+    return f"pip failed with exit code {code}; fix the cause below, then run the same command to continue{tail}"
 
 
 def _normalise_name(name: str) -> str:
