@@ -15,9 +15,11 @@ from gvm_api import limits, yaml_format
 from gvm_api.base import IS_RECORDED, section_of
 from gvm_api.errors import InvalidJobError as InvalidJobError
 from gvm_api.errors import SpecError
-from gvm_api.job_file import earlier_releases, recorded
 from gvm_api.job_file.overrides import apply_overrides, override_warnings, with_larger_micro_batch
 from gvm_api.job_file.unused_fields import unused_fields
+from gvm_api.migrations import jobs as recorded
+from gvm_api.migrations import new_jobs
+from gvm_api.migrations.retired import found_at
 from gvm_api.spec import API_VERSION, KIND, GVMTrainingJob
 
 _MAX_VALUE, _MAX_LINE = 80, 400
@@ -115,8 +117,9 @@ def validate_job(manifest: dict[str, Any], *, is_recorded: bool = False, skips_u
     """Validate a manifest that is already parsed. As strict as the API server: "8" is not an integer.
 
     Args:
-        manifest: the job as a dictionary, in the spelling of any release.
-        is_recorded: whether it was accepted before, so that rules about several fields do not apply.
+        manifest: the job as a dictionary.
+        is_recorded: whether it was accepted before. Retired fields and values are then converted, and rules about
+            several fields do not apply.
         skips_unknown: whether to ignore fields that only a later release knows.
 
     Raises:
@@ -124,7 +127,13 @@ def validate_job(manifest: dict[str, Any], *, is_recorded: bool = False, skips_u
     """
     if not is_recorded and (excess := limits.excess(manifest)):
         raise InvalidJobError([one_line(excess)])
-    manifest, _ = earlier_releases.translate_manifest(manifest)
+    if is_recorded:
+        manifest = recorded.upgraded_manifest(manifest)
+    elif retired := new_jobs.refusals(manifest.get("spec")):
+        raise InvalidJobError(retired)
+    elif "spec" in manifest:
+        manifest = manifest | {"spec": new_jobs.without_retired(manifest["spec"])}
+    manifest = _with_suspend_alias(manifest)
     try:
         return GVMTrainingJob.model_validate_json(
             json.dumps(manifest), strict=True, by_alias=True, by_name=False, context={IS_RECORDED: is_recorded}
@@ -141,6 +150,16 @@ def validate_job(manifest: dict[str, Any], *, is_recorded: bool = False, skips_u
             corrected = _without_fields(manifest, skipped) if skipped else _with_integers(manifest, whole)
             return validate_job(corrected, is_recorded=is_recorded, skips_unknown=skips_unknown)
         raise InvalidJobError(list(_describe(manifest, [dict(fault) for fault in faults]))) from error
+
+
+def _with_suspend_alias(manifest: dict[str, Any]) -> dict[str, Any]:
+    """`runPolicy.suspend`, as Kubeflow's jobs spell it, also suspends a job."""
+    if not isinstance(found_at(manifest, "spec.runPolicy.suspend"), bool):
+        return manifest
+    spec = copy.deepcopy(manifest["spec"])
+    if spec["runPolicy"].pop("suspend"):
+        spec["suspend"] = True
+    return manifest | {"spec": spec}
 
 
 def _is_whole_number(fault: Mapping[str, Any]) -> bool:
@@ -160,12 +179,13 @@ def _is_optional(location: Sequence[str | int]) -> bool:
 
 
 def job_warnings(job: GVMTrainingJob, manifest: dict[str, Any], *, written: dict[str, Any] | None = None) -> list[str]:
-    """One line for each old spelling in the manifest of a valid job, and for its fields that have no effect.
+    """One line for each field in the manifest of a valid job that has no effect.
 
     `written` is the spec that its author wrote, if the manifest is a stored one with all defaults.
     """
-    _, spelling_warnings = earlier_releases.translate_manifest(manifest)
-    return [*spelling_warnings, *unused_fields(job.spec, written or manifest["spec"])]
+    is_stored = "uid" in manifest.get("metadata", {})  # the API server has filled in fields that are now retired
+    leftovers = new_jobs.leftovers(written if is_stored else manifest["spec"])
+    return [*leftovers, *unused_fields(job.spec, written or manifest["spec"])]
 
 
 def _without_fields(manifest: dict[str, Any], places: Sequence[Sequence[str | int]]) -> dict[str, Any]:

@@ -116,8 +116,6 @@ class Rule:
     fix: str
     values: Mapping[str, Callable[[Any], object]] | None = None
     """Placeholders that are not fields. `<match>` is always available: the result of `when`."""
-    admits_first_release: bool = False
-    """Whether the API server must let jobs for 0.1.0 pass, because `earlier_releases` makes them valid."""
 
     def check(self, part: Any) -> None:
         """Raise SpecError if the section breaks the rule."""

@@ -11,8 +11,8 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from gvm_api.iteration import IterationRecord, read_record
-from gvm_api.job_file.recorded import as_first_release
 from gvm_api.load import load_job
+from gvm_api.migrations.jobs import as_first_release
 from gvm_api.spec import GVMTrainingJob
 
 FIRST_RELEASE_RANKS = "ranks.pt"

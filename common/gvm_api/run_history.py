@@ -15,8 +15,8 @@ from typing import Any, NamedTuple, Self
 
 from gvm_api.iteration import IterationRecord
 from gvm_api.job_file.changes import ON_RESUME, Change, as_in_job, differences
-from gvm_api.job_file.recorded import upgraded_job
 from gvm_api.load import InvalidJobError, load_job, one_line, validate_job
+from gvm_api.migrations.jobs import upgraded_job
 from gvm_api.run_directory import RunDirectory
 from gvm_api.run_inputs import RunInputs
 from gvm_api.spec import GVMTrainingJob, JobSpec

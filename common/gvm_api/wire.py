@@ -11,7 +11,8 @@ from pydantic import BeforeValidator, Field, model_validator
 
 from gvm_api.base import Contract, Count, Items
 from gvm_api.errors import SpecError
-from gvm_api.job_file.recorded import upgraded_allocation
+from gvm_api.migrations.jobs import upgraded_allocation
+from gvm_api.migrations.new_jobs import checked_allocation
 from gvm_api.spec import MAX_PROMPTS, AllocationSpec, Family
 from gvm_api.spec.policies import EstimatorKind, estimator_kind
 from gvm_api.stopping import StoppingRule
@@ -59,18 +60,10 @@ def _with_policy(allocation: Any) -> Any:
     return {"policy": "gvm"} | allocation if isinstance(allocation, dict) else allocation
 
 
-def _with_parity_of_first_release(allocation: Any) -> Any:
-    """Release 0.1.0 had `parity: reference` with policy gvm, which is gvm_paper now."""
-    is_reference = isinstance(allocation, dict) and allocation.get("parity") == "reference"
-    if is_reference and allocation.get("policy", "gvm") == "gvm" and "schedule" not in allocation:
-        return {**allocation, "policy": "gvm_paper", "schedule": "two_stage"}
-    return allocation
-
-
 class RegisterJob(Contract):
     """A job's allocation policy and budget."""
 
-    allocation: Annotated[AllocationSpec, BeforeValidator(_with_parity_of_first_release), BeforeValidator(_with_policy)]
+    allocation: Annotated[AllocationSpec, BeforeValidator(checked_allocation), BeforeValidator(_with_policy)]
     """The policy and its settings. Unlike in a job file, an unset policy is gvm."""
 
     family: Family | None = None

@@ -63,6 +63,8 @@ class ApiServer:
     def admit(self, job: Mapping[str, Any], old: Mapping[str, Any] | None = None) -> list[Refusal]:
         """Every reason to refuse a job that is created, or that is to replace an old one."""
         new, before = self.defaulted(job), self.defaulted(old) if old else None
+        if old is None:
+            del new["status"]  # not even its default counts when a job is created
         faults = [
             Refusal(fault.json_path.removeprefix("$."), fault.message) for fault in self._validator.iter_errors(new)
         ]
@@ -111,7 +113,7 @@ class ApiServer:
     def _holds(self, rule: str, activation: dict[str, Any]) -> bool:
         if rule not in self._programs:
             environment = celpy.Environment()
-            functions = {"sum": lambda values: celtypes.IntType(sum(values))}
+            functions = {"sum": lambda values: celtypes.IntType(sum(values)), "dyn": lambda value: value}
             self._programs[rule] = environment.program(environment.compile(rule), functions=functions)
         try:
             result = self._programs[rule].evaluate(activation)

@@ -246,8 +246,8 @@ BAD: list[tuple[Changes, str, str]] = [
         "algorithm.maxStaleness above 0 draws samples while",
     ),
     ({"spec/allocation": PAPER | {"minSamples": 65}}, "spec.allocation", "maxSamples is less than minSamples"),
-    ({"spec/allocation": {"parity": "reference", "policy": "uniform"}}, "spec", "set policy: gvm_paper"),
-    ({"spec/allocation/parity": "reference", "spec/model/lora": {}}, "spec", "set policy: gvm_paper"),
+    ({"spec/allocation": {"parity": "reference", "policy": "uniform"}}, "spec.allocation", "set policy: gvm_paper"),
+    ({"spec/allocation/parity": "reference", "spec/model/lora": {}}, "spec.allocation", "set policy: gvm_paper"),
     ({"spec/allocation": PAPER | {"parity": "reference", "pilotSamples": 0}}, "spec", "needs a pilot"),
     ({"spec/allocation": PAPER | {"pilotSamples": 8}}, "spec.allocation", "pilotSamples and minSamples exceed"),
     (
@@ -453,50 +453,6 @@ BAD: list[tuple[Changes, str, str]] = [
         )
     ),
 ]
-OF_0_1: list[tuple[Changes, Changes]] = [
-    ({"spec/runPolicy/suspend": True}, {"spec/suspend": True}),
-    ({"spec/runPolicy/suspend": False}, {}),
-    ({"spec/runPolicy/suspend": False, "spec/suspend": True}, {"spec/suspend": True}),
-    (GVM | {"spec/allocation/parity": "reference"}, {"spec/allocation": PAPER | {"parity": "reference"}}),
-    (
-        GVM | {"spec/algorithm/weights": "token_mean"},
-        {"spec/allocation": PAPER, "spec/algorithm/weights": "token_mean"},
-    ),
-    (
-        GVM | {"spec/algorithm/name": "grpo", "spec/allocation/pilotReuse": "fixed"},
-        {"spec/algorithm/name": "grpo", "spec/allocation": PAPER | {"pilotReuse": "fixed", "minSamples": 2}},
-    ),
-    (
-        {
-            "spec/algorithm/name": "grpo",
-            "spec/allocation": {"policy": "gvm", "pilotReuse": "fixed", "samplesPerPrompt": 5},
-        },
-        {"spec/algorithm/name": "grpo", "spec/allocation": PAPER | {"samplesPerPrompt": 5}},
-    ),
-    (
-        {
-            "spec/algorithm/name": "grpo",
-            "spec/allocation": {"policy": "gvm", "samplesPerPrompt": 3, "pilotSamples": 0, "maxSamples": 3},
-        },
-        {
-            "spec/algorithm/name": "grpo",
-            "spec/allocation": PAPER | {"samplesPerPrompt": 3, "pilotSamples": 0, "maxSamples": 3},
-        },
-    ),
-    ({"spec/storage/accessModes": ["ReadWriteOncePod"]}, {"spec/storage/accessModes": ["ReadWriteOnce"]}),
-    (
-        {"spec/storage/accessModes": ["ReadWriteMany", "ReadWriteOnce", "ReadWriteOncePod"]},
-        {"spec/storage/accessModes": ["ReadWriteMany", "ReadWriteOnce"]},
-    ),
-    ({"spec/learner/deepspeed": {"optimizer": {"type": "Adam"}, "a": 1}}, {"spec/learner/deepspeed": {"a": 1}}),
-    ({"spec/learner/deepspeed": {"scheduler": {"type": "WarmupLR"}}}, {}),
-    ({"spec/rollout/engineArgs": {"enable-lora": True}}, {}),
-    *(
-        ({f"spec/runPolicy/{name}": 10**12}, {f"spec/runPolicy/{name}": 10**9})
-        for name in ("activeDeadlineSeconds", "startupDeadlineSeconds", "ttlSecondsAfterFinished")
-    ),
-]
-"""What only release 0.1.0 accepted, and the same in today's spelling."""
 GOOD_CHANGES: list[Changes] = [
     UNIFORM | {"spec/model/path": "job://lr-1", "spec/algorithm": TAUGHT | {"teacher": {"path": "job://large/12"}}},
     UNIFORM | {"spec/algorithm": TAUGHT | {"name": "grpo", "teacher": {"path": "org/large", "revision": "main"}}},
@@ -506,7 +462,7 @@ GOOD_CHANGES: list[Changes] = [
     {"spec/algorithm": FITTED, "spec/allocation": {"policy": "uniform", "samplesPerPrompt": 1}},
     {"spec/algorithm": FITTED | {"baseline": "weighted", "loss": "cispo"}, "spec/allocation/maxSamples": 1},
     {"spec/algorithm": GSPO | {"name": "grpo", "partialCredit": True, "maskMismatchAbove": 0.1}},
-    *(old for old, _ in OF_0_1),
+    {"spec/runPolicy/suspend": True},
     {"metadata/name": "a"},
     {"metadata/name": "a-7-b"},
     {"spec/learner/microBatchTokens": 4096},

@@ -4,10 +4,11 @@ Owns names, printed columns and everything around the schema. The validation rul
 """
 
 from gvm_api import names
-from gvm_api.job_file.earlier_releases import DEADLINES
+from gvm_api.migrations.jobs import DEADLINES
 from gvm_api.spec import API_VERSION, KIND, JobSpec
 from gvm_api.spec.defaults import DERIVED
 from gvm_api.status import FLAT_FIGURES, JobStatus
+from tools.crd import retired
 from tools.crd.rules import rules
 from tools.crd.structural import Schema, at, structural, without_defaults
 
@@ -80,6 +81,7 @@ def schema() -> Schema:
     # Helm and Flux take a resource without a status for ready, but wait for one whose generation was not observed.
     at(job, "status")["default"] = {"observedGeneration": -1}
     _admit_earlier_releases(job)
+    retired.keep_in(job)
     _remove_derived_defaults(job)
     for path, path_rules in rules(job).items():
         at(job, path)["x-kubernetes-validations"] = [rule._asdict() for rule in path_rules]
@@ -95,7 +97,7 @@ def _remove_derived_defaults(job: Schema) -> None:
 
 
 def _admit_earlier_releases(job: Schema) -> None:
-    """Widen the schema by what `gvm_api.job_file.earlier_releases` translates, and by the status fields of 0.1.0."""
+    """Widen the schema by what stored jobs may have, and by the status fields of 0.1.0."""
     policy = at(job, "spec.runPolicy")["properties"]
     policy["suspend"] = {
         "type": "boolean",

@@ -2,18 +2,16 @@
 
 import ast
 import re
-from collections.abc import Iterator, Mapping
-from typing import Any
+from collections.abc import Iterator
 
 from pydantic.alias_generators import to_snake
 
 from gvm_api import names
 from gvm_api.base import SpecPart, section_of
-from gvm_api.job_file.earlier_releases import ALGORITHMS_OF_0_1, LATER_FIELDS
 from gvm_api.rule import Rule
 from gvm_api.spec import JobSpec
 from gvm_api.spec.defaults import DERIVED
-from tools.crd import immutability
+from tools.crd import immutability, retired
 from tools.crd.immutability import Validation
 from tools.crd.structural import Schema
 
@@ -22,15 +20,11 @@ _TEXT_OR_OPERATOR = re.compile(r"""'(?:[^'\\]|\\.)*'|"(?:[^"\\]|\\.)*"| ?(?P<ope
 
 def rules(job: Schema) -> dict[str, list[Validation]]:
     """All rules by the path of the value that is `self`, e.g. spec.evaluation.datasets[]. "" is the whole job."""
-    by_path = {"": [_name(), *immutability.rules(job)]}
+    by_path = {"": [_name(), *retired.rules(job), *immutability.rules(job)]}
     for path, rule in declared_rules():
-        place, holds, error = path, (~rule.when).cel, rule.general
-        if rule.admits_first_release:  # which only the whole spec shows
-            place, section = "spec", path.removeprefix("spec")
-            holds = f"{holds.replace('self.', f'self{section}.')} || ({_IS_GVM_OF_0_1})"
-            error = error.at(f"{section}.{error.field}".lstrip("."))
+        holds, error = _with_stand_ins((~rule.when).cel, path), rule.general
         message = f"{error.field or path.rpartition('.')[2]} {error.reason}; {error.fix}"
-        by_path.setdefault(place, []).append(Validation(_with_stand_ins(holds, place), message))
+        by_path.setdefault(path, []).append(Validation(retired.excusing(holds, path), message))
     return {
         path: [each._replace(rule=compact(each.rule)) for each in path_rules] for path, path_rules in by_path.items()
     }
@@ -77,30 +71,6 @@ def declared_rules(model: type[SpecPart] = JobSpec, path: str = "spec") -> Itera
     for field in model.model_fields.values():
         if (section := section_of(field)) and issubclass(section, SpecPart):
             yield from declared_rules(section, f"{path}.{field.alias}{'[]' if field.default == () else ''}")
-
-
-def _are_defaults(place: str, defaults: Mapping[str, Any]) -> Iterator[str]:
-    for name, default in defaults.items():
-        if name in DERIVED:  # the operator checks these, to save space
-            continue
-        if isinstance(default, dict):
-            yield from _are_defaults(f"{place}.{name}", default)
-        elif default is None:
-            yield f"!has({place}.{name})"
-        else:
-            yield f"{place}.{name} == {_literal(default)}"
-
-
-_IS_GVM_OF_0_1 = " && ".join(
-    (
-        "self.allocation.policy == 'gvm'",
-        f"self.algorithm.name in {list(ALGORITHMS_OF_0_1)}",
-        "(!has(self.allocation.samplesPerPrompt) "
-        "|| self.allocation.samplesPerPrompt == double(int(self.allocation.samplesPerPrompt)))",
-        *_are_defaults("self", LATER_FIELDS),
-    )
-)
-"""Whether the operator reads policy gvm as gvm_paper if nothing else fits; see `job_file.earlier_releases`."""
 
 
 def _name() -> Validation:

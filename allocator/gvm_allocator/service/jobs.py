@@ -19,7 +19,7 @@ from gvm_allocator.service.ledger import Kind, Ledger
 from gvm_allocator.service.snapshots import restore_snapshot, take_snapshot
 from gvm_allocator.service.state import JobState
 from gvm_allocator.service.store import Store
-from gvm_api.job_file.recorded import FIRST_DISCOUNT
+from gvm_api.migrations.jobs import FIRST_DISCOUNT
 from gvm_api.progress import Progress
 from gvm_api.spec import AllocationSpec, Family
 from gvm_api.spec.running import SILENCE_SECONDS

@@ -20,7 +20,7 @@ from gvm_allocator.allocation.posterior import Posterior
 from gvm_allocator.service.ledger import Entry, Identity, Ledger
 from gvm_allocator.service.state import JobState
 from gvm_api.base import IS_RECORDED
-from gvm_api.job_file.recorded import upgraded_allocation
+from gvm_api.migrations.jobs import upgraded_allocation
 from gvm_api.progress import Progress
 from gvm_api.spec import AllocationSpec, Family
 from gvm_api.wire import LedgerTotals

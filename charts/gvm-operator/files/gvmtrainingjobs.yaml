@@ -1342,6 +1342,8 @@ spec:
                 - rule: '!((has(self.samplesPerPrompt)?self.samplesPerPrompt:(!has(self.policy)||self.policy in [''gvm_auto'',''gvm''])?0.5:(has(self.policy)&&self.policy in [''gvm_select''])?0.25:8.0)!=double(int((has(self.samplesPerPrompt)?self.samplesPerPrompt:(!has(self.policy)||self.policy
                     in [''gvm_auto'',''gvm''])?0.5:(has(self.policy)&&self.policy in [''gvm_select''])?0.25:8.0)))&&(has(self.policy)&&self.policy in [''gvm_paper'',''uniform'']))'
                   message: 'samplesPerPrompt is not a whole number, which policy gvm_paper or uniform needs; round it, or set policy: gvm_auto'
+                - rule: '!(self.parity in [''reference'']&&!((has(self.policy)&&self.policy in [''gvm_paper''])))'
+                  message: 'parity reference needs policy gvm_paper, not another one; set policy: gvm_paper'
                 - rule: '!(self.schedule in [''two_stage'']&&!((has(self.policy)&&self.policy in [''gvm_paper'',''uniform''])))'
                   message: 'policy other than gvm_paper or uniform does not support schedule two_stage; set schedule: sequential, or policy: gvm_paper'
                 - rule: '!(self.schedule in [''sequential'']&&(has(self.policy)&&self.policy in [''gvm_paper'']))'
@@ -2063,7 +2065,7 @@ spec:
                     default: none
                   deepspeed:
                     type: object
-                    description: Additional DeepSpeed configuration, merged over the generated one. An optimizer or a scheduler in it is ignored; use learningRate, learningRateSchedule, warmupSteps, weightDecay
+                    description: Additional DeepSpeed configuration, merged over the generated one. It cannot have an optimizer or a scheduler; use learningRate, learningRateSchedule, warmupSteps, weightDecay
                       and adamBetas instead.
                     default: {}
                     x-kubernetes-preserve-unknown-fields: true
@@ -2573,8 +2575,7 @@ spec:
                     maxLength: 253
                   accessModes:
                     type: array
-                    description: 'Access modes of the claim. Unset: the chart''s jobDefaults; else ReadWriteMany if the learner has several nodes or servers with GPUs mount it, or ReadWriteOnce. ReadWriteOncePod
-                      is read as ReadWriteOnce.'
+                    description: 'Access modes of the claim. Unset: the chart''s jobDefaults; else ReadWriteMany if the learner has several nodes or servers with GPUs mount it, or ReadWriteOnce.'
                     minItems: 1
                     maxItems: 3
                     items:
@@ -2783,8 +2784,7 @@ spec:
             - rule: '!(self.allocation.parity in [''reference'']&&self.allocation.pilotSamples in [0])'
               message: 'allocation.parity reference needs a pilot; set allocation.pilotSamples: 8'
             - rule: '!((has(self.allocation.policy)&&self.allocation.policy in [''gvm''])&&!((((has(self.algorithm.name)&&self.algorithm.name in [''raft'',''raftpp''])||!((!has(self.algorithm.baseline)||self.algorithm.baseline
-                in [''group''])))||has(self.algorithm.rewardWeight)&&self.algorithm.rewardWeight in [0.0]))&&double(self.allocation.maxSamples) < 4.0)||((has(self.allocation.policy)?self.allocation.policy:''gvm_auto'')==''gvm''&&(!has(self.algorithm.name)||self.algorithm.name
-                in [''raft'',''raftpp'',''grpo''])&&(!has(self.allocation.samplesPerPrompt)||self.allocation.samplesPerPrompt==double(int(self.allocation.samplesPerPrompt)))&&!has(self.model.responseTemplate)&&!has(self.model.processorKwargs)&&!has(self.model.lora)&&!has(self.algorithm.partialCredit)&&self.algorithm.maskTruncated==false&&self.algorithm.loss==''clip''&&!has(self.algorithm.advantage)&&!has(self.algorithm.teacher)&&!has(self.algorithm.rewardWeight)&&self.algorithm.cispoCap==5.0&&!has(self.algorithm.maskMismatchAbove)&&self.algorithm.replay.maxAge==32&&self.algorithm.importanceCap==2.0&&self.allocation.schedule==''sequential''&&!has(self.allocation.tokensPerPrompt)&&!has(self.allocation.prices)&&self.allocation.groupSize==8&&self.allocation.exploration==0.1&&!has(self.allocation.knownRates)&&!has(self.allocation.discountPer)&&self.allocation.memory==2.0&&self.allocation.prior.source==''predicted'')'
+                in [''group''])))||has(self.algorithm.rewardWeight)&&self.algorithm.rewardWeight in [0.0]))&&double(self.allocation.maxSamples) < 4.0)'
               message: 'allocation.maxSamples is too low: this algorithm compares samples of the same prompt and starts with 4; raise it to 4 or more'
             - rule: '!((!has(self.allocation.policy)||self.allocation.policy in [''gvm_auto'',''gvm_select''])&&has(self.algorithm.baseline)&&!((((has(self.algorithm.name)&&self.algorithm.name in [''raft'',''raftpp''])||!((!has(self.algorithm.baseline)||self.algorithm.baseline
                 in [''group''])))||has(self.algorithm.rewardWeight)&&self.algorithm.rewardWeight in [0.0]))&&self.allocation.maxSamples in [1])'
@@ -2796,7 +2796,7 @@ spec:
               message: 'allocation.policy cures or bernoulli or knapsack does not work with this algorithm: it is designed for algorithms that compare accepted with rejected samples; set allocation.policy:
                 gvm_auto, or algorithm.name: grpo'
             - rule: '!(self.algorithm.weights in [''token_mean'']&&!((!has(self.allocation.policy)||self.allocation.policy in [''gvm_auto'',''gvm_select'',''uniform'',''dapo_filter'',''greso'',''cures'',''bernoulli'',''knapsack'']))&&!(self.allocation.schedule
-                in [''two_stage'']))||((has(self.allocation.policy)?self.allocation.policy:''gvm_auto'')==''gvm''&&(!has(self.algorithm.name)||self.algorithm.name in [''raft'',''raftpp'',''grpo''])&&(!has(self.allocation.samplesPerPrompt)||self.allocation.samplesPerPrompt==double(int(self.allocation.samplesPerPrompt)))&&!has(self.model.responseTemplate)&&!has(self.model.processorKwargs)&&!has(self.model.lora)&&!has(self.algorithm.partialCredit)&&self.algorithm.maskTruncated==false&&self.algorithm.loss==''clip''&&!has(self.algorithm.advantage)&&!has(self.algorithm.teacher)&&!has(self.algorithm.rewardWeight)&&self.algorithm.cispoCap==5.0&&!has(self.algorithm.maskMismatchAbove)&&self.algorithm.replay.maxAge==32&&self.algorithm.importanceCap==2.0&&self.allocation.schedule==''sequential''&&!has(self.allocation.tokensPerPrompt)&&!has(self.allocation.prices)&&self.allocation.groupSize==8&&self.allocation.exploration==0.1&&!has(self.allocation.knownRates)&&!has(self.allocation.discountPer)&&self.allocation.memory==2.0&&self.allocation.prior.source==''predicted'')'
+                in [''two_stage'']))'
               message: 'algorithm.weights token_mean is biased under policy gvm (or similar), whose sample sizes can depend on the results; set weights: prompt_mean, or allocation.policy: uniform'
             - rule: '!((has(self.allocation.policy)&&self.allocation.policy in [''gvm_paper'',''uniform''])&&has(self.allocation.samplesPerPrompt)&&self.allocation.samplesPerPrompt in [1.0]&&!((((has(self.algorithm.name)&&self.algorithm.name
                 in [''raft'',''raftpp''])||!((!has(self.algorithm.baseline)||self.algorithm.baseline in [''group''])))||has(self.algorithm.rewardWeight)&&self.algorithm.rewardWeight in [0.0]))&&!(has(self.algorithm.advantage))&&!(has(self.algorithm.teacher)))'
@@ -2857,9 +2857,6 @@ spec:
               message: 'model.lora.serving adapter does not work with model.dtype float32 on GPUs, because vLLM has no kernels for it; set dtype: bfloat16, or serving: merged'
             - rule: '!(has(self.storage.mirror)&&self.learner.env.exists(e,e.name in [''AWS_SECRET_ACCESS_KEY'',''AWS_SESSION_TOKEN'',''AWS_TOKEN'',''AWS_CONTAINER_AUTHORIZATION_TOKEN'',''GOOGLE_SERVICE_ACCOUNT_KEY'',''GOOGLE_BEARER_TOKEN'',''AZURE_STORAGE_ACCOUNT_KEY'',''AZURE_STORAGE_ACCESS_KEY'',''AZURE_STORAGE_MASTER_KEY'',''AZURE_STORAGE_SAS_KEY'',''AZURE_STORAGE_SAS_TOKEN'',''AZURE_STORAGE_TOKEN'',''AZURE_CLIENT_SECRET'',''AZURE_STORAGE_CLIENT_SECRET'',''AZURE_STORAGE_CONNECTION_STRING'']&&has(e.value)&&e.value!=''''))'
               message: learner.env gives the value of a store's key, which would be recorded and uploaded with the job; use valueFrom or envFrom with a Secret, and export it for `gvm run`
-            - rule: '!(self.allocation.parity in [''reference'']&&!((has(self.allocation.policy)&&self.allocation.policy in [''gvm_paper''])))||((has(self.allocation.policy)?self.allocation.policy:''gvm_auto'')==''gvm''&&(!has(self.algorithm.name)||self.algorithm.name
-                in [''raft'',''raftpp'',''grpo''])&&(!has(self.allocation.samplesPerPrompt)||self.allocation.samplesPerPrompt==double(int(self.allocation.samplesPerPrompt)))&&!has(self.model.responseTemplate)&&!has(self.model.processorKwargs)&&!has(self.model.lora)&&!has(self.algorithm.partialCredit)&&self.algorithm.maskTruncated==false&&self.algorithm.loss==''clip''&&!has(self.algorithm.advantage)&&!has(self.algorithm.teacher)&&!has(self.algorithm.rewardWeight)&&self.algorithm.cispoCap==5.0&&!has(self.algorithm.maskMismatchAbove)&&self.algorithm.replay.maxAge==32&&self.algorithm.importanceCap==2.0&&self.allocation.schedule==''sequential''&&!has(self.allocation.tokensPerPrompt)&&!has(self.allocation.prices)&&self.allocation.groupSize==8&&self.allocation.exploration==0.1&&!has(self.allocation.knownRates)&&!has(self.allocation.discountPer)&&self.allocation.memory==2.0&&self.allocation.prior.source==''predicted'')'
-              message: 'allocation.parity reference needs policy gvm_paper, not another one; set policy: gvm_paper'
           status:
             type: object
             description: The state of the job, and the reason for it.

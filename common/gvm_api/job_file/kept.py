@@ -7,7 +7,7 @@ from pydantic import BaseModel
 
 from gvm_api.errors import SpecError
 from gvm_api.job_file.changes import Change, differences
-from gvm_api.job_file.recorded import ADDED_AFTER_FIRST, is_of_first_release
+from gvm_api.migrations.jobs import ADDED_AFTER_FIRST, is_of_first_release
 from gvm_api.paths import section_at, value_at, with_value
 from gvm_api.spec import GVMTrainingJob, JobSpec, defaults
 from gvm_api.spec.affects import Affects, declared_effect

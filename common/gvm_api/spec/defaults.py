@@ -1,6 +1,6 @@
 """The defaults that follow from the rest of a job, so that the smallest job is the one that we recommend. Pure.
 
-The API server fills in none of them, and a run records them when it starts: `job_file.recorded` keeps them from then
+The API server fills in none of them, and a run records them when it starts: `migrations.jobs` keeps them from then
 on. docs/tuning.md lists them, and docs/convergence.md has the evidence for the method.
 """
 
@@ -164,7 +164,7 @@ DERIVED: Final[Mapping[str, Callable[["JobSpec"], Any]]] = {
 }
 """The default of each such field, by its path below `spec`. A function may read the fields that come before its own.
 
-To change a field's default, add it here, and to `job_file.recorded.UNRECORDED` if earlier runs may have left it out.
+To change a field's default, add it here, and to `migrations.jobs.UNRECORDED` if earlier runs may have left it out.
 """
 
 

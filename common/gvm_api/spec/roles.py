@@ -191,8 +191,8 @@ class LearnerSpec(PodSpec):
     zeroStage 3."""
 
     deepspeed: Learning[KubernetesObject] = Field(default={})
-    """Additional DeepSpeed configuration, merged over the generated one. An optimizer or a scheduler in it is
-    ignored; use learningRate, learningRateSchedule, warmupSteps, weightDecay and adamBetas instead."""
+    """Additional DeepSpeed configuration, merged over the generated one. It cannot have an optimizer or a scheduler;
+    use learningRate, learningRateSchedule, warmupSteps, weightDecay and adamBetas instead."""
 
     shared_memory: Pods[Quantity] = "8Gi"
     """Size of /dev/shm, which NCCL and data loaders use."""

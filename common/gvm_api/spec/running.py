@@ -58,7 +58,7 @@ class StorageSpec(SpecPart):
         default=("ReadWriteOnce",), min_length=1, max_length=2
     )
     """Access modes of the claim. Unset: the chart's jobDefaults; else ReadWriteMany if the learner has several nodes or
-    servers with GPUs mount it, or ReadWriteOnce. ReadWriteOncePod is read as ReadWriteOnce."""
+    servers with GPUs mount it, or ReadWriteOnce."""
 
     claim_retention_policy: Nothing[Literal["Delete", "Retain"]] = "Retain"
     """Retain: the created claim outlives the job. Delete: it is deleted with the job, with all checkpoints. Once the

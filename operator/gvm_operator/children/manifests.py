@@ -7,7 +7,7 @@ from functools import lru_cache
 from typing import Any
 
 from gvm_api import names, yaml_format
-from gvm_api.job_file.recorded import DERIVED_ANNOTATION
+from gvm_api.migrations.jobs import DERIVED_ANNOTATION
 from gvm_api.rewind import requests_of
 from gvm_api.spec import API_VERSION, KIND, GVMTrainingJob, PodSpec
 from gvm_api.spec.defaults import unset

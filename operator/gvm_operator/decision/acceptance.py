@@ -16,6 +16,7 @@ from gvm_api.job_file import changes, kept
 from gvm_api.job_file.proved_faults import proved_faults
 from gvm_api.job_file.training_warnings import training_warnings
 from gvm_api.load import InvalidJobError, job_warnings, one_line, parse_job, validate_job
+from gvm_api.migrations.jobs import upgraded_manifest
 from gvm_api.spec import OPERATOR, GVMTrainingJob
 from gvm_api.spec.affects import Affects
 from gvm_operator.children import model_copy, placement
@@ -61,7 +62,7 @@ def accept(observed: Observed, default_access_modes: tuple[str, ...] = ()) -> Ac
     metadata = {key: value for key, value in observed.job["metadata"].items() if key != "managedFields"}
     manifest = {key: value for key, value in observed.job.items() if key != "status"} | {"metadata": metadata}
     try:
-        wanted = _validated(manifest, started)
+        wanted = _validated(manifest, started, has_started=bool(started or observed.status.start_time))
         model_copy.refuse_own_model(wanted)
     except InvalidJobError as error:
         if started is not None:  # the user must still be able to stop it
@@ -93,14 +94,14 @@ def accept(observed: Observed, default_access_modes: tuple[str, ...] = ()) -> Ac
     return Acceptance(job=effective, reason=IMMUTABLE_FIELD, message=one_line(f"{worst.field}: {refusal}", 1000))
 
 
-def _validated(manifest: Manifest, started: GVMTrainingJob | None) -> GVMTrainingJob:
+def _validated(manifest: Manifest, started: GVMTrainingJob | None, *, has_started: bool) -> GVMTrainingJob:
     """The job. One that goes on as it has started is not held to rules or defaults that have come since."""
     if started is not None:
         wanted = validate_job(manifest, is_recorded=True)
         continued = kept.with_recorded_defaults(model_copy.with_copies(wanted), started)
         if all(change.affects is Affects.NOTHING for change in changes.differences(started.spec, continued.spec)):
             return wanted
-    return validate_job(manifest)
+    return validate_job(upgraded_manifest(manifest) if has_started else manifest)
 
 
 def with_placement_warnings(observed: Observed, acceptance: Acceptance, defaults: JobDefaults) -> Acceptance:

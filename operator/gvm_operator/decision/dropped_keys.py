@@ -12,13 +12,14 @@ from pydantic import BaseModel
 from gvm_api import limits
 from gvm_api.base import section_of
 from gvm_api.load import suggestion
+from gvm_api.migrations.table import RETIRED
 from gvm_api.spec import GVMTrainingJob
 from gvm_operator.children.unknown_keys import Location, UnknownKey, unknown_keys_in
 from gvm_operator.decision.observed import Manifest
 
 _LAST_APPLIED = "kubectl.kubernetes.io/last-applied-configuration"
-_TRANSLATED = ("spec", "runPolicy", "suspend")
-"""A field of release 0.1.0 that the definition has, and the models do not."""
+_ONLY_IN_THE_DEFINITION = {("spec", "runPolicy", "suspend"), *(("spec", *row.path.split(".")) for row in RETIRED)}
+"""An alias and the retired fields, which the API server keeps although the models lack them."""
 _MAX_KEYS = 20
 
 
@@ -55,7 +56,7 @@ def unknown_locations(
         fields = {field.alias: field for field in model.model_fields.values()}
         for key, inner in value.items():
             place = (*location, str(key))
-            if key not in fields and place != _TRANSLATED:
+            if key not in fields and place not in _ONLY_IN_THE_DEFINITION:
                 yield place
             elif key in fields and (section := section_of(fields[key])):
                 yield from unknown_locations(inner, section, place)

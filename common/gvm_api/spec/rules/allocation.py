@@ -48,7 +48,6 @@ ALLOCATION = (
         "parity",
         "reference needs policy gvm_paper, not <policy|another one>",
         "set policy: gvm_paper",
-        admits_first_release=True,
     ),
     Rule(
         equals("schedule", "two_stage") & ~equals("policy", *policies_with("is_two_stage")),
@@ -218,7 +217,6 @@ ACROSS_SECTIONS = (
         "<allocation.maxSamples> is too low: <algorithm.name|this algorithm> compares samples of the same prompt and "
         "starts with 4",
         "raise it to 4 or more",
-        admits_first_release=True,
     ),
     Rule(
         equals("allocation.policy", *_SELECTING)
@@ -245,7 +243,6 @@ ACROSS_SECTIONS = (
         "token_mean is biased under policy <allocation.policy|gvm (or similar)>, whose sample sizes can depend on the "
         "results",
         "set weights: prompt_mean, or allocation.policy: uniform",
-        admits_first_release=True,
     ),
     *(
         Rule(

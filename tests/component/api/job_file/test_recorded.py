@@ -83,12 +83,6 @@ def test_a_run_whose_job_file_release_0_2_0_rewrote_is_read_as_it_ran():
     "written",
     [
         {"allocation": {"policy": "uniform"}},
-        {"allocation": {"parity": "reference"}},
-        {"algorithm": {"weights": "token_mean"}},
-        {"algorithm": {"name": "grpo"}, "allocation": {"pilotReuse": "fixed"}},
-        {"learner": {"deepspeed": {"optimizer": {"type": "Adam"}}}},
-        {"rollout": {"engineArgs": {"enable-lora": True}}},
-        {"storage": {"accessModes": ["ReadWriteOncePod"]}},
     ],
 )
 def test_runs_with_other_settings_of_0_1_0_resume_as_they_were(written):

@@ -8,8 +8,11 @@ import copy
 from collections.abc import Mapping
 from typing import Any
 
+from gvm_api.migrations.new_jobs import without_retired
+from gvm_api.migrations.retired import found_at
 from gvm_api.paths import section_at, value_at, with_default, with_value
 from gvm_api.spec import GVMTrainingJob, defaults
+from gvm_api.spec.running import MAX_SECONDS
 
 DERIVED_ANNOTATION = "gvm.rlhflow.dev/derived"
 """In a job file with all values written out: the fields whose values are derived defaults."""
@@ -47,8 +50,30 @@ ADDED_AFTER_FIRST: Mapping[str, object] = {
 """Fields that 0.1.0 did not have, with the values that do what it did."""
 
 
+DEADLINES = ("activeDeadlineSeconds", "startupDeadlineSeconds", "ttlSecondsAfterFinished")
+"""Fields of `runPolicy` that had no maximum in 0.1.0."""
+
+
 def upgraded_allocation(allocation: Any) -> Any:
-    """An `allocation` in a job file, a database or a snapshot of any release, with today's fields."""
+    """An `allocation` in a database or a snapshot of any release, with today's fields."""
+    return without_retired({"allocation": _in_two_stages(allocation)})["allocation"]
+
+
+def upgraded_manifest(manifest: dict[str, Any]) -> dict[str, Any]:
+    """A job that any release accepted, with today's fields and values. What it leaves unset stays so."""
+    if not isinstance(manifest.get("spec"), dict):
+        return manifest
+    spec = without_retired(manifest["spec"])
+    for name in DEADLINES:
+        if isinstance(seconds := found_at(spec, f"runPolicy.{name}"), int):
+            spec["runPolicy"][name] = min(seconds, MAX_SECONDS)
+    modes = found_at(spec, "storage.accessModes")
+    if isinstance(modes, list) and ("ReadWriteOncePod" in modes or len(modes) == 3):  # several pods mount the volume
+        spec["storage"]["accessModes"] = list(dict.fromkeys(str(mode).removesuffix("Pod") for mode in modes))
+    return {**manifest, "spec": spec}
+
+
+def _in_two_stages(allocation: Any) -> Any:
     if not _has_first_fields(allocation):
         return allocation
     return {
@@ -68,7 +93,7 @@ def upgraded_job(manifest: dict[str, Any]) -> dict[str, Any]:
         return manifest  # its defaults are not written out
     earlier = dict(UNRECORDED)
     if _has_first_fields(allocation):
-        spec["allocation"] = upgraded_allocation(allocation)
+        spec["allocation"] = _in_two_stages(allocation)
         earlier |= {"algorithm.importanceCap": 0.0, "algorithm.replay": {"responsesPerIteration": 0}}
     for path, value in earlier.items():
         section, name = path.split(".")
