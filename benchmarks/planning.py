@@ -45,7 +45,7 @@ class _Learner(stand_ins.Learner):
     """Does not read its samples, which would take longer than the work that is measured."""
 
     def update(self, samples: Sequence[TrainingSample], position: int, *rest: Any) -> UpdateStats:
-        return replace(super().update((), position, *rest), sketches=None, for_baseline=np.ones(len(samples)))
+        return replace(super().update((), position, *rest), for_baseline=np.ones(len(samples)))
 
     def prompt_features(self, prompts: Sequence[tuple[int, ...]]) -> np.ndarray:
         return np.random.default_rng(0).standard_normal((len(prompts), 256), np.float32)

@@ -18,7 +18,6 @@ import tempfile
 import time
 from collections.abc import Iterable, Sequence
 from contextlib import ExitStack
-from dataclasses import replace
 from functools import partial
 from pathlib import Path
 from typing import Any, cast
@@ -82,7 +81,7 @@ class Learner(stand_ins.Learner):
         )
         for _ in shard:
             pass
-        return replace(super().update((), position), sketches=None)
+        return super().update((), position)
 
 
 class Versions:

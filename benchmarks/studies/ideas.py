@@ -10,7 +10,7 @@ import numpy as np
 
 from gvm_api.iteration import Decision
 from gvm_trainer.allocation import focus
-from gvm_trainer.baselines.base import Baseline
+from gvm_trainer.baselines.baseline import Baseline
 from gvm_trainer.baselines.weighted import WeightedFit
 from gvm_trainer.datatypes.samples import Group, SampledBatch, TokenSequence, TrainingSample
 from gvm_trainer.engine.engine import Engine
@@ -38,11 +38,11 @@ def batch_mean() -> None:
     """As in REINFORCE++ with one sample: rewards are standardised over the batch, and every response is trained on."""
     prepare, rewards = Baseline.prepare, list[float]()
 
-    def note_rewards(baseline: Baseline[Any], groups: Sequence[Group]) -> None:
+    def note_rewards(baseline: Baseline, groups: Sequence[Group]) -> None:
         rewards[:] = [reward for group in groups for reward in group.rewards]
         prepare(baseline, groups)
 
-    def standardised(_: Baseline[Any], sample: TrainingSample) -> TrainingSample:
+    def standardised(_: Baseline, sample: TrainingSample) -> TrainingSample:
         return replace(sample, advantages=(sample.advantages - np.mean(rewards)) / (np.std(rewards) + 1e-6))
 
     patch(Baseline, "prepare", note_rewards)

@@ -19,7 +19,7 @@ import torch
 import torch.distributed as dist
 
 from gvm_api.spec import JobSpec
-from gvm_trainer.datatypes.samples import TokenBaseline, TokenSequence, TrainingSample
+from gvm_trainer.datatypes.samples import TokenSequence, TrainingSample
 from gvm_trainer.engine.engine import Engine
 from gvm_trainer.engine.gang import Gang
 from gvm_trainer.engine.model.policy_model import TokenLogprobs
@@ -96,14 +96,13 @@ def run_cases(out: Path, gang: Gang) -> None:
     cases["offload-all"] = case(build_engine(spec(policy, 3, 64, "bfloat16", offload="all"), gang))
     cases["bfloat16-lora"] = case(build_engine(spec(policy, 3, 64, "bfloat16", lora=LORA), gang))
     cases |= {f"prefetching{stage}": prefetching_case(policy, stage, gang) for stage in (2, 3)}
-    cases |= {f"token{stage}": baseline_case(policy, "token", stage, gang) for stage in (2, 3)}
+    cases |= {f"weighted{stage}": baseline_case(policy, stage, gang) for stage in (2, 3)}
     cases |= {
         "shared2": shared_case(spec(policy, 2, 64), gang),
         "shared3": shared_case(spec(policy, 3, 64, gradientCheckpointing=True), gang),
         "shared-lora2": shared_case(spec(policy, 2, 64, lora=LORA, gradientCheckpointing=True), gang),
         "shared-lora3": shared_case(spec(policy, 3, 64, lora=LORA), gang),
     }
-    cases["weighted"] = baseline_case(policy, "weighted", 2, gang)
     cases |= {f"accumulation-{stage}": accumulation_case(policy, stage, gang) for stage in (0, 2, 3)}
     cases["accumulation-once"] = accumulation_case(policy, 2, gang, reduceOncePerUpdate=True, processesPerNode=2)
     if gang.is_leader:
@@ -117,7 +116,13 @@ def spec(
         {
             "model": {"path": str(policy), "dtype": dtype, "lora": lora},
             "dataset": {"path": "unused", "maxPromptTokens": 8},
-            "algorithm": {"name": "grpo", "promptsPerIteration": 8, "updatesPerIteration": 4, "klCoefficient": 20.0},
+            "algorithm": {
+                "name": "grpo",
+                "baseline": "weighted",
+                "promptsPerIteration": 8,
+                "updatesPerIteration": 4,
+                "klCoefficient": 20.0,
+            },
             "allocation": {"policy": "gvm", "gradNorm": {"parameters": "adapter" if lora and stage else "embeddings"}},
             "rollout": {"maxResponseTokens": 32},
             "learner": {
@@ -204,16 +209,13 @@ def shared_case(job: JobSpec, gang: Gang) -> dict[str, Any]:
     return result | {"weights": weights_of(engine), "num_read": sum(num_read), "warnings": engine.warnings}
 
 
-def baseline_case(policy: Path, baseline: str, stage: int, gang: Gang) -> dict[str, Any]:
+def baseline_case(policy: Path, stage: int, gang: Gang) -> dict[str, Any]:
     """Two updates with a fitted baseline, a mask, a temperature and a large ε. In the second, a rank has no sample."""
     plain = spec(policy, stage, 64, adamEpsilon=1e-3).model_dump(exclude_unset=True, by_alias=True)
-    plain["algorithm"] = {"name": "grpo", "baseline": baseline, "maskMismatchAbove": 3.2}
-    plain["allocation"] = {"policy": "gvm", "measureVariance": False}
+    plain["algorithm"] = {"name": "grpo", "baseline": "weighted", "maskMismatchAbove": 3.2}
+    plain["allocation"] = {"policy": "gvm_auto"}
     plain["rollout"]["temperature"] = 0.7
-    token_baseline = TokenBaseline(-0.5, 2.0, 0.1, tuple(np.random.default_rng(1).normal(size=10) * 0.3))
-    given = [
-        replace(sample, token_baseline=token_baseline if baseline == "token" else None) for sample in samples()[:7]
-    ]
+    given = samples()[:7]
     engine = build_engine(JobSpec.model_validate(plain), gang)
     result = {"spec": engine.spec, "samples": given}
     result["updates"] = [engine.update(given)]

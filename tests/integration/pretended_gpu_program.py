@@ -27,7 +27,7 @@ from torch.multiprocessing.reductions import StorageWeakRef
 from transformers.modeling_layers import GradientCheckpointingLayer
 
 from gvm_api.spec import JobSpec
-from gvm_trainer.datatypes.samples import NUM_TOKEN_FEATURES, TokenBaseline, TrainingSample
+from gvm_trainer.datatypes.samples import TrainingSample
 from gvm_trainer.engine.engine import Engine
 from gvm_trainer.engine.gang import Gang
 from gvm_trainer.engine.sketches import HeadSketch
@@ -46,11 +46,11 @@ IMAGES = {"imageField": "image"}
 GSPO = {"loss": "gspo", "oldLogprobs": "learner", "maskMismatchAbove": 1.0}
 TAUGHT = {"algorithm": {"teacher": {"path": f"{sys.argv[2]}/qwen2"}}, "allocation": {"policy": "uniform"}}
 CASES = {
-    "zero2": ("qwen2", {"algorithm": {"baseline": "token"}, "rollout": {"temperature": 0.7}}),
+    "zero2": ("qwen2", {"algorithm": {"baseline": "weighted"}, "rollout": {"temperature": 0.7}}),
     "zero3": ("qwen3", {"learner": STAGE_3, "algorithm": {"loss": "cispo", "baseline": "weighted"}}),
     "zero3-inputs": ("qwen3", {"learner": STAGE_3 | INPUTS, "algorithm": {"loss": "cispo", "baseline": "weighted"}}),
     "lora2-inputs": ("qwen3", {"model": LORA, "learner": INPUTS}),
-    "zero3-tied": ("qwen2", {"learner": STAGE_3, "algorithm": {"baseline": "token"}}),
+    "zero3-tied": ("qwen2", {"learner": STAGE_3, "algorithm": {"baseline": "weighted"}}),
     "lora2": ("qwen3", {"model": LORA}),
     "lora3": ("qwen3", {"model": LORA, "learner": STAGE_3, "algorithm": GSPO}),
     "teacher2": ("qwen3", TAUGHT),
@@ -107,7 +107,6 @@ def prompt(job: JobSpec, number: int, token_ids: list[int]) -> tuple[int, ...]:
 def samples(job: JobSpec) -> list[TrainingSample]:
     """Every third one has tokens without a loss, as the results of tools are."""
     draw = random.Random(0)
-    baseline = TokenBaseline(-0.5, 2.0, 0.1, (0.1,) * NUM_TOKEN_FEATURES) if job.algorithm.baseline == "token" else None
     return [
         TrainingSample(
             key=(str(number), "main", 0),
@@ -118,7 +117,6 @@ def samples(job: JobSpec) -> list[TrainingSample]:
             rollout_logprobs=np.full(length, -5.7, np.float32),
             advantages=np.full(length, 1.0 if number % 4 else -1.0),
             weight=0.01,
-            token_baseline=baseline,
         )
         for number, length in enumerate((7, 19, 12, 3, 16))
     ]

@@ -30,7 +30,6 @@ from gvm_trainer.engine.model.policy_model import TokenLogprobs
 from gvm_trainer.engine.sketches import NUM_BUCKETS, HeadSketch, SketchSum
 from gvm_trainer.estimator.choice import loss_of
 from gvm_trainer.losses.batching import collate
-from gvm_trainer.losses.control_variate import NUM_LIKELY, examples
 from gvm_trainer.process.termination import InvalidInputError
 
 PROGRAM = Path(__file__).with_name("engine_program.py")
@@ -243,12 +242,12 @@ def test_updates_with_shared_prefixes_equal_plain_pytorchs(run: tuple[Path, Resu
     assert results["num_read"] < 0.9 * separate / results["num_ranks"]
 
 
-@pytest.mark.parametrize("case", ["token2", "token3", "weighted"])
-def test_fitted_baselines_and_mask_match_a_single_batch_in_one_process(run: tuple[Path, Results], case: str) -> None:
+@pytest.mark.parametrize("case", ["weighted2", "weighted3"])
+def test_fitted_baseline_and_mask_match_a_single_batch_in_one_process(run: tuple[Path, Results], case: str) -> None:
     measurements, model = run[1]["cases"][case], load(run[0] / "policy")
     policy, batch = TokenLogprobs(model, temperature=0.7), collate(measurements["samples"])
     sketch = SketchSum(HeadSketch(num_vocab=18, width=32, seed=0), num_samples=7)
-    scores = policy(batch, sketch, num_likely=0 if case == "weighted" else NUM_LIKELY)
+    scores = policy(batch, sketch)
     loss = loss_of(measurements["spec"].algorithm)
     loss(scores, batch)[0].backward()
     first, alone = measurements["updates"]
@@ -256,9 +255,9 @@ def test_fitted_baselines_and_mask_match_a_single_batch_in_one_process(run: tupl
     assert first.grad_norm == pytest.approx(grad_norm, rel=2e-4)
     assert first.masked.tolist() == loss.masked(scores, batch).tolist()
     assert 0 < first.masked.sum() < 7
-    measured = sketch.sketches().square().sum(dim=1) if case == "weighted" else examples(scores, batch.scored_lengths)
+    measured = sketch.sketches().square().sum(dim=1)
     np.testing.assert_allclose(first.for_baseline, measured, rtol=1e-3, atol=1e-4)
-    assert (first.sketches, len(alone.for_baseline), len(alone.masked)) == (None, 1, 1)
+    assert (len(alone.for_baseline), len(alone.masked)) == (1, 1)
     norm = cast(Any, model).model.norm.weight  # Adam's first step is g / (|g| + ε) of the learning rate
     step = (norm - measurements["weights"]["model.norm.weight"]) / first.learning_rate
     torch.testing.assert_close(step, norm.grad / (norm.grad.abs() + 1e-3), rtol=0.0, atol=5e-3)
@@ -336,12 +335,12 @@ def test_updates_sketch_every_samples_gradient_before_the_step(run: tuple[Path, 
     maps = HeadSketch(num_vocab=num_vocab, width=width, seed=0)
     buckets = (torch.arange(num_vocab)[:, None] + maps.width_buckets) % NUM_BUCKETS
     signs = maps.vocab_signs[:, None] * maps.width_signs
-    first = run[1]["cases"][case]["updates"][0]["sketches"]
+    first = run[1]["cases"][case]["updates"][0]["for_baseline"]
     assert len(first) == 7
-    for sketch, sample in zip(first, samples[MINI_BATCHES[0]], strict=True):
+    for square, sample in zip(first, samples[MINI_BATCHES[0]], strict=True):
         gradient = head_gradient(model, sample)
         expected = torch.zeros(NUM_BUCKETS).index_add_(0, buckets.flatten(), (signs * gradient).flatten())
-        torch.testing.assert_close(torch.from_numpy(sketch), expected, rtol=0.0, atol=1e-4 * float(gradient.norm()))
+        assert square == pytest.approx(float(expected.square().sum()), rel=1e-3)
 
 
 @pytest.mark.parametrize("case", WHOLE)
@@ -379,10 +378,10 @@ def test_an_update_after_loading_a_state_is_the_uninterrupted_one_to_the_bit(
     uninterrupted, resumed = (run[1]["cases"][case][name] for name in ("uninterrupted", "resumed"))
     assert resumed["draws"] == uninterrupted["draws"]
     assert len(set(resumed["draws"])) == len(resumed["draws"]), "each rank has a random state of its own"
-    resumed_sketches, sketches = (each["update"].pop("sketches") for each in (resumed, uninterrupted))
+    resumed_squares, squares = (each["update"].pop("for_baseline") for each in (resumed, uninterrupted))
     assert resumed["update"] == uninterrupted["update"]
-    assert np.array_equal(resumed_sketches, sketches)
-    assert np.abs(sketches).sum(axis=1).min() > 0
+    assert np.array_equal(resumed_squares, squares)
+    assert squares.min() > 0
     assert resumed["num_updates"] == 5
     assert all(torch.equal(w, resumed["weights"][name]) for name, w in uninterrupted["weights"].items())
 

@@ -1,7 +1,7 @@
 """Edge-case jobs run to completion with the real loop, allocator and learner.
 
 One prompt only · prompts that are all alike · no sample accepted, in either schedule · every sample accepted ·
-a tokenizer without padding · control characters in ids and prompts · fitted baselines · groups that share a prefill.
+a tokenizer without padding · control characters in ids and prompts · a fitted baseline · groups that share a prefill.
 The last two also across a resume.
 """
 
@@ -21,7 +21,7 @@ pytestmark = pytest.mark.slow
 
 ROOT = Path(__file__).parents[2]
 ONE = {"promptsPerIteration": 1, "updatesPerIteration": 1}
-TOKEN, WEIGHTED = ({"name": "grpo", "baseline": each} for each in ("token", "weighted"))
+WEIGHTED = {"name": "grpo", "baseline": "weighted"}
 STRANGE = "\x00\x1b[2J\u202e\n"
 CASES: dict[str, tuple[str, dict[str, dict[str, Any]], list[tuple[str, str]]]] = {
     "one-prompt": ("sequential", {"algorithm": ONE}, [("a", "1+2")]),
@@ -29,9 +29,9 @@ CASES: dict[str, tuple[str, dict[str, dict[str, Any]], list[tuple[str, str]]]] =
     "none-accepted": ("sequential", {"reward": {"pattern": "no{answer}"}}, []),
     "none-accepted-in-two-stages": ("two_stage", {"reward": {"pattern": "no{answer}"}}, []),
     "all-accepted": ("sequential", {"reward": {"pattern": ""}}, []),
-    "one-prompt-by-token": ("sequential", {"algorithm": ONE | TOKEN}, [("a", "1+2")]),
+    "one-prompt-weighted": ("sequential", {"algorithm": ONE | WEIGHTED}, [("a", "1+2")]),
     "all-accepted-weighted": ("sequential", {"algorithm": WEIGHTED, "reward": {"pattern": ""}}, []),
-    "replaying": ("sequential", {"algorithm": TOKEN | {"replay": {"responsesPerIteration": 4}}}, []),
+    "replaying": ("sequential", {"algorithm": WEIGHTED | {"replay": {"responsesPerIteration": 4}}}, []),
     "groups": ("costly_prefill", {"algorithm": {"maxIterations": 3}}, []),
     "groups-weighted": ("costly_prefill", {"algorithm": WEIGHTED | {"maxIterations": 3}}, []),
     "no-padding": ("sequential", {}, []),
@@ -103,8 +103,8 @@ def test_an_odd_job_runs_to_its_end(runs: dict[str, list[dict[str, Any]]], name:
     assert all(line["num_samples_main"] > 0 for line in lines[1:])
     if name.startswith("none-accepted"):
         assert [line["step"] for line in lines[1:]] == [0, 0], "there is nothing to train on"
-    if name.endswith(("token", "weighted")):
-        assert [line["decisions"]["baseline"]["value"] for line in lines[1:3]] == ["rate", name.rpartition("-")[2]]
+    if name.endswith("weighted"):
+        assert [line["decisions"]["baseline"]["value"] for line in lines[1:3]] == ["rate", "weighted"]
     if name == "all-accepted":
         assert [line["accept_rate"] for line in lines[1:]] == [1.0, 1.0]
 
@@ -112,7 +112,7 @@ def test_an_odd_job_runs_to_its_end(runs: dict[str, list[dict[str, Any]]], name:
 def test_a_run_with_a_fitted_baseline_and_replay_resumes_to_the_bit(
     folder: Path, runs: dict[str, list[dict[str, Any]]]
 ) -> None:
-    assert runs["replaying"][2]["decisions"]["baseline"]["measured"]["explained_in_fit"] > 0
+    assert runs["replaying"][2]["decisions"]["baseline"]["measured"]["norm_ratio"] > 0
     assert final_weights(folder / "replaying") == final_weights(folder / "replaying-2")
 
 

@@ -179,7 +179,7 @@ def test_probe_samples_from_the_result_of_sft(whole, monkeypatch):
         {"algorithm.teacher": {"path": "./base"}, "allocation": {"policy": "uniform", "samplesPerPrompt": 3}},
         {"algorithm.maxStaleness": 1, "allocation": {"policy": "gvm_auto", "samplesPerPrompt": 2}},
         {"algorithm.name": "raftpp", "allocation": {"policy": "gvm", "samplesPerPrompt": 1, "cost": "total"}},
-        {"algorithm.baseline": "token", "evaluation.beforeTraining": False},
+        {"algorithm.baseline": "weighted", "evaluation.beforeTraining": False},
         {"algorithm.name": "raftpp", "allocation": {"policy": "gvm_paper", "schedule": "two_stage"}},
     ],
 )

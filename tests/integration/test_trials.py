@@ -35,7 +35,7 @@ def test_the_doctor_names_a_broken_reward_and_a_small_volume_and_passes_the_rest
         code={"path": str(tmp_path)},
         reward={"type": "python", "function": "broken:reward", "pattern": None},
         learner={"processesPerNode": 2, "zeroStage": 3},
-        algorithm={"name": "grpo", "baseline": "token", "maxIterations": 10**9},
+        algorithm={"name": "grpo", "baseline": "weighted", "maxIterations": 10**9},
         storage={"keepLast": 10**9},
     )
     code, checks = call("doctor", job)

@@ -195,7 +195,6 @@ async def _open_method(
         setup.spec,
         estimator,
         engine=setup.collective.engine,
-        allocator=setup.peers.allocator,
         prices=prices,
         tokenizer=setup.tokenizer,
         training=setup.training,

@@ -101,7 +101,7 @@ class Learner:
             learning_rate=1e-4,
             num_samples=len(samples),
             means=dict.fromkeys(LossStats.__dataclass_fields__, 0.0),
-            sketches=np.random.default_rng(self.number).normal(size=(len(samples), 8)),
+            for_baseline=1.0 + np.random.default_rng(self.number).random(len(samples)),
         )
 
     def score(self, sequences: Sequence[Any], *_: Any) -> tuple[list[SequenceScore], list[float]]:

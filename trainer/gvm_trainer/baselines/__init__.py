@@ -1,1 +1,1 @@
-"""Baselines that are fitted on earlier iterations, so that a prompt needs only one sample: one form per file."""
+"""The baseline that is fitted on earlier iterations, so that a prompt needs only one sample."""

@@ -8,12 +8,12 @@ from typing import Any
 import numpy as np
 
 from gvm_api.figures.wording import percent
-from gvm_trainer.baselines.base import Baseline
+from gvm_trainer.baselines.baseline import Baseline
 from gvm_trainer.datatypes.samples import SampledBatch
 from gvm_trainer.engine.gang import Tensors
 from gvm_trainer.engine.hooks import ForwardHook
+from gvm_trainer.engine.sketches import HeadSketch, SketchSum
 from gvm_trainer.losses.batching import TrainingBatch
-from gvm_trainer.losses.control_variate import NUM_LIKELY, examples
 from gvm_trainer.losses.terms import TokenScores
 from gvm_trainer.records.iteration_metrics import Trained
 from gvm_trainer.records.work import Updates
@@ -25,9 +25,9 @@ _MOSTLY_GRADED = 0.3
 
 @dataclass
 class BaselineFitting(Extension):
-    """Keeps a baseline up to date, and warns if it diverges or lacks the groups that it needs."""
+    """Keeps a baseline up to date, and warns if it lacks the groups that it needs."""
 
-    baseline: Baseline[Any]
+    baseline: Baseline
     warn: Callable[[str], None]
     _has_advised_groups: bool = field(default=False, init=False)
 
@@ -46,8 +46,7 @@ class BaselineFitting(Extension):
     async def after_updates(self, batch: SampledBatch, updates: Updates, trained: Trained) -> Trained:
         """Record the baseline that was used, and fit the next one."""
         decisions = {**trained.decisions, "baseline": self.baseline.decision}
-        if warning := self.baseline.learn(batch.groups, [(samples, stats.for_baseline) for samples, stats in updates]):
-            self.warn(warning)
+        self.baseline.learn(batch.groups, [(samples, stats.for_baseline) for samples, stats in updates])
         self._advise_groups(batch)
         # Thinning prefers surprising responses, so the updates would overstate the entropy.
         updated = trained.updated.model_copy(update={"entropy": _entropy(batch)}) if updates else trained.updated
@@ -81,13 +80,19 @@ def _entropy(batch: SampledBatch) -> float | None:
     return abs(float(finite.mean(dtype=np.float64))) if finite.size else None
 
 
-class LikelyTokens(ForwardHook):
-    """Scores the most likely tokens for `algorithm.baseline: token`, and picks the examples that it is fitted on."""
+class SquaredNorms(ForwardHook):
+    """Measures what the baseline is fitted on: the squared norm of each sample's sketched gradient."""
 
-    def before_forward(self, _batch: TrainingBatch) -> dict[str, Any]:
+    def __init__(self, maps: HeadSketch) -> None:
+        self._maps = maps
+
+    def before_forward(self, batch: TrainingBatch) -> dict[str, Any]:
         """See `ForwardHook.before_forward`."""
-        return {"num_likely": NUM_LIKELY}
+        self._sum = SketchSum(self._maps, num_samples=len(batch.lengths))
+        return {"sketch": self._sum}
 
-    def after_forward(self, batch: TrainingBatch, scores: TokenScores) -> Tensors:
+    def after_forward(self, _batch: TrainingBatch, _scores: TokenScores) -> Tensors:
         """See `ForwardHook.after_forward`."""
-        return {"for_baseline": examples(scores, batch.scored_lengths)}
+        sketches = self._sum.sketches()
+        del self._sum  # it would stay on the GPU between updates
+        return {"for_baseline": sketches.square().sum(dim=1)}

@@ -13,8 +13,25 @@ Source: Weaver and Tao, The Optimal Reward Baseline for Gradient-Based Reinforce
 from typing import NamedTuple
 
 import numpy as np
+from numpy.typing import NDArray
 
-from gvm_trainer.baselines.base import FIRST_NORM_RATIO, Baseline, Responses
+from gvm_trainer.baselines.thinning import Floats
+
+FIRST_NORM_RATIO = 8.0
+"""Squared gradient of a rejected response over that of an accepted one, until it has been measured. It is about 2.5 on
+SmolLM2 and up to 40 on the small examples. Assuming too much costs little, whereas too little can ruin an iteration."""
+
+
+class Responses(NamedTuple):
+    """Judged responses that were trained on, the oldest first."""
+
+    rewards: Floats
+    """On the common scale."""
+    is_accepted: NDArray[np.bool_]
+    shares: Floats
+    """The responses' weights. They sum to 1 for a prompt, or to 1 on average if some were dropped at random."""
+    measured: Floats
+    """‖s‖²"""
 
 
 class Moments(NamedTuple):
@@ -32,6 +49,11 @@ class WeightedFit(NamedTuple):
     accepted: Moments
     rejected: Moments
 
+    @property
+    def norm_ratio(self) -> float | None:
+        """ρ. None without accepted responses."""
+        return self.rejected.square / self.accepted.square if self.accepted.square else None
+
     def baseline(self, rate: float) -> float:
         """b for a response with this expected rate. If only one kind has been seen, that is the rate itself."""
         accepted, rejected = rate * self.accepted.square, (1 - rate) * self.rejected.square
@@ -41,11 +63,11 @@ class WeightedFit(NamedTuple):
         return share * self.accepted.reward + (1 - share) * self.rejected.reward
 
 
-_UNFITTED = WeightedFit(Moments(1.0, 1.0), Moments(FIRST_NORM_RATIO, 0.0))
+UNFITTED = WeightedFit(Moments(1.0, 1.0), Moments(FIRST_NORM_RATIO, 0.0))
 
 
 def fit_weighted(responses: Responses) -> WeightedFit:
-    """The fit on responses for which `measured` [B] is ‖s‖²."""
+    """The fit on these responses. Its baselines lie within their rewards, so it cannot diverge."""
 
     def moments(is_accepted: bool) -> Moments:
         shares = responses.shares * (responses.is_accepted == is_accepted)
@@ -55,18 +77,3 @@ def fit_weighted(responses: Responses) -> WeightedFit:
         return Moments(float(squares.sum() / shares.sum()), float(np.average(responses.rewards, weights=squares)))
 
     return WeightedFit(moments(True), moments(False))
-
-
-class Weighted(Baseline[WeightedFit]):
-    """One number per response. It lies within the rewards that were seen, so it cannot diverge."""
-
-    name = "weighted"
-
-    def _compute_fit(self, responses: Responses) -> WeightedFit:
-        return fit_weighted(responses)
-
-    def _value(self, rate: float) -> float:
-        return (self.fit or _UNFITTED).baseline(rate)
-
-    def _figures(self, fit: WeightedFit) -> dict[str, float | None]:
-        return {"norm_ratio": fit.rejected.square / fit.accepted.square if fit.accepted.square else None}

@@ -341,19 +341,6 @@ class TokenSequence:
         return np.ones(len(self.response_token_ids), bool) if self.loss_mask is None else self.loss_mask
 
 
-NUM_TOKEN_FEATURES = 10
-"""Number of features that `losses.control_variate` computes for a token."""
-
-
-class TokenBaseline(NamedTuple):
-    """Q = low + span·σ(intercept + coefficients·features): a sample's expected advantage after a token."""
-
-    low: float
-    span: float
-    intercept: float
-    coefficients: tuple[float, ...]
-
-
 @dataclass(frozen=True, kw_only=True, slots=True, eq=False)
 class TrainingSample(TokenSequence):
     """A rollout to train on. The loss of a token in the mask is multiplied by its advantage and by `weight`."""
@@ -366,8 +353,6 @@ class TrainingSample(TokenSequence):
     advantages: NDArray[np.float64]
     """[T] advantage of each token."""
     weight: float
-    token_baseline: TokenBaseline | None = None
-    """What the loss subtracts from the advantages, with `algorithm.baseline: token`."""
     teacher_logprobs: Logprobs | None = None
     """[T], if the teacher is on a server. A teacher loaded by the learner scores each micro-batch instead."""
 

@@ -1,4 +1,4 @@
-"""The interface through which fitted baselines and extensions take part in the forward pass of an update."""
+"""The interface through which the fitted baseline and extensions take part in the forward pass of an update."""
 
 # ruff: noqa: ARG002 (the defaults ignore their arguments)
 

@@ -17,10 +17,8 @@ class UpdateStats:
     num_samples: int
     means: dict[str, float]
     """means over response tokens by name, see `LossStats`"""
-    sketches: np.ndarray | None = None
-    """[num_samples, K] sketches of the score gradients before the step, see `engine.sketches`; None if unused"""
     for_baseline: np.ndarray | None = None
-    """[num_samples, …] what `algorithm.baseline` is fitted on: squared norms, or `examples`; None with group"""
+    """[num_samples] squared norms of the sketched score gradients before the step; None with `baseline: group`"""
     masked: np.ndarray | None = None
     """[num_samples] which samples `algorithm.maskMismatchAbove` left out; None if it is unset"""
     num_computed: Sequence[int] | None = None

@@ -6,12 +6,11 @@ from transformers import PreTrainedTokenizerBase
 
 from gvm_api.run_conventions import RunConventions
 from gvm_api.spec import AlgorithmSpec, JobSpec
-from gvm_trainer.baselines.extension import LikelyTokens
+from gvm_trainer.baselines.extension import SquaredNorms
 from gvm_trainer.engine.engine import Engine
 from gvm_trainer.engine.gang import Gang
 from gvm_trainer.engine.hooks import ForwardHook
 from gvm_trainer.estimator.choice import loss_of
-from gvm_trainer.extensions.sketches.hook import Sketching
 from gvm_trainer.extensions.teacher.loaded import TeacherHook, check_loaded_teacher
 from gvm_trainer.extensions.teacher.objective import distillation_loss
 from gvm_trainer.losses.policy_loss import PolicyLoss
@@ -36,7 +35,5 @@ def _hooks(engine: Engine) -> Iterator[ForwardHook]:
     spec = engine.spec
     if spec.teacher_model is not None:
         yield TeacherHook(engine)
-    if spec.sketches_gradients or spec.algorithm.baseline == "weighted":
-        yield Sketching(spec, engine.head_sketch())
-    if spec.algorithm.baseline == "token":
-        yield LikelyTokens()
+    if spec.algorithm.fits_baseline:
+        yield SquaredNorms(engine.head_sketch())

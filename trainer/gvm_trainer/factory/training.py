@@ -4,7 +4,6 @@ from collections.abc import Callable
 from contextlib import AsyncExitStack
 from dataclasses import replace
 from functools import partial
-from typing import Any
 
 from transformers import PreTrainedTokenizerBase
 
@@ -16,10 +15,8 @@ from gvm_trainer.allocation.focus import Focus
 from gvm_trainer.allocation.known_rates import KnownRates
 from gvm_trainer.allocation.reward_spread import RewardSpread
 from gvm_trainer.allocation.uniform_estimates import LEAST_EXPLORATION
-from gvm_trainer.baselines.base import Baseline
+from gvm_trainer.baselines.baseline import Baseline
 from gvm_trainer.baselines.extension import BaselineFitting
-from gvm_trainer.baselines.token import Token
-from gvm_trainer.baselines.weighted import Weighted
 from gvm_trainer.checkpoints.parts import Part
 from gvm_trainer.engine.collective import Collective
 from gvm_trainer.engine.engine import Engine
@@ -32,7 +29,6 @@ from gvm_trainer.extensions.predictor.groups import GroupPredictor
 from gvm_trainer.extensions.predictor.prediction import BudgetedPrediction, FullPrediction, PromptReader
 from gvm_trainer.extensions.random_groups import RandomGroupsEstimate
 from gvm_trainer.extensions.replay.extension import Replay
-from gvm_trainer.extensions.sketches.reports import GradientReporter
 from gvm_trainer.extensions.teacher.extension import Distillation
 from gvm_trainer.extensions.teacher.objective import with_teacher
 from gvm_trainer.extensions.teacher.server import TeacherServer
@@ -48,14 +44,12 @@ from gvm_trainer.schedules.two_stage.schedule import TwoStage
 from gvm_trainer.steps.extension import Extension
 from gvm_trainer.workers.services import Services
 
-_BASELINES: dict[str, type[Baseline[Any]]] = {"weighted": Weighted, "token": Token}
-
 
 def build_estimator(spec: JobSpec, prices: Prices | None = None, conventions: RunConventions = CURRENT) -> Estimator:
     """`estimator_of` with the job's fitted baseline and teacher. `prices` count with `allocation.cost: total` only."""
     algorithm, estimator = spec.algorithm, estimator_of(spec)
     if algorithm.fits_baseline:
-        baseline = _BASELINES[algorithm.baseline](
+        baseline = Baseline(
             standardises=algorithm.name == "grpo",
             equalises_sources=algorithm.name == "grpo" and conventions.baselines_follow_groups,
             uses_others=not spec.reward.compares_groups,
@@ -133,7 +127,6 @@ async def open_extensions(
     estimator: Estimator,
     *,
     engine: Engine,
-    allocator: AllocatorClient,
     prices: Prices,
     tokenizer: PreTrainedTokenizerBase,
     training: PromptSet,
@@ -149,8 +142,6 @@ async def open_extensions(
         extensions.append(
             Replay(spec=spec, estimator=estimator, prices=prices, training=training, code_checksum=code_checksum)
         )
-    if spec.sketches_gradients:
-        extensions.append(GradientReporter(spec=spec, allocator=allocator))
     if (teacher := spec.algorithm.teacher) is not None:
         server = await stack.enter_async_context(TeacherServer(spec, tokenizer, services)) if teacher.url else None
         extensions.append(Distillation(spec, engine, server, warn))
@@ -159,6 +150,6 @@ async def open_extensions(
     return extensions
 
 
-def fitted_baseline(estimator: Estimator) -> Baseline[Any] | None:
+def fitted_baseline(estimator: Estimator) -> Baseline | None:
     """The estimator's fitted baseline, if it has one."""
     return estimator.baseline if isinstance(estimator.baseline, Baseline) else None

@@ -13,7 +13,7 @@ import torch
 from numpy.typing import NDArray
 from torch import Tensor
 
-from gvm_trainer.datatypes.samples import NUM_TOKEN_FEATURES, TokenSequence, TrainingSample
+from gvm_trainer.datatypes.samples import TokenSequence, TrainingSample
 from gvm_trainer.images.placement import PlacedImage, placed_in
 from gvm_trainer.losses.prefixes import PrefixTree, select_rows
 
@@ -108,8 +108,6 @@ class TrainingBatch(TokenBatch):
     """[R] float32"""
     is_replayed: Tensor = field(default_factory=lambda: torch.zeros(1, dtype=torch.bool))
     """[B] bool, or [1] for all."""
-    token_baselines: Tensor = field(default_factory=lambda: torch.zeros(0))
-    """[B, 3 + F] float64: each sample's `TokenBaseline` as a row, with 0 if it has none."""
     teacher_logprobs: Tensor = field(default_factory=lambda: torch.zeros(0))
     """[R] float32, or empty without a teacher on a server."""
 
@@ -137,15 +135,10 @@ def collate(samples: Sequence[TrainingSample]) -> TrainingBatch:
     floats: dict[str, Any] = {
         name: torch.from_numpy(_concatenate(c, np.float32)[is_scored]) for name, c in columns.items()
     }
-    baselines = np.zeros((max(len(samples), 1), 3 + NUM_TOKEN_FEATURES))
-    for row, sample in zip(baselines, samples, strict=False):
-        if (baseline := sample.token_baseline) is not None:
-            row[:] = baseline.low, baseline.span, baseline.intercept, *baseline.coefficients
     return TrainingBatch(
         **token_tensors(samples),
         **floats,
         is_replayed=torch.tensor([s.is_replayed for s in samples] or [False]),
-        token_baselines=torch.from_numpy(baselines),
     )
 
 

@@ -11,7 +11,6 @@ from typing import Literal
 from torch import Tensor
 
 from gvm_trainer.losses.batching import TrainingBatch
-from gvm_trainer.losses.control_variate import control_variate
 from gvm_trainer.losses.importance import ImportanceWeights, importance_weights
 from gvm_trainer.losses.reference_kl import reference_kl_loss
 from gvm_trainer.losses.stats import LossStats, token_stats
@@ -54,7 +53,7 @@ class PolicyLoss:
         """Sum of the loss over the micro-batch (a scalar), and detached statistics.
 
         Args:
-            scores: scores of the batch under the current policy, [R]. With likely tokens, the token baseline is used.
+            scores: scores of the batch under the current policy, [R].
             batch: tokens, log-probabilities, advantages and weights.
             reference_logprobs: [R], needed unless `kl_coefficient` is 0.
         """
@@ -62,16 +61,11 @@ class PolicyLoss:
             raise ValueError("kl_coefficient is not 0: give reference_logprobs")
         if (masked := self.masked(scores, batch)) is not None:
             batch = replace(batch, weights=batch.weights * ~masked[batch.rows])
-        control = None if scores.likely is None else control_variate(scores, batch)
-        if control is not None:
-            batch = replace(batch, advantages=batch.advantages - control.values)
         if self.auxiliary is not None:
             batch = self.auxiliary.with_advantages(scores, batch)
         terms = self.formula.terms(scores, batch, self.clip)
         importance = self._importance(scores, batch)
-        values = terms.values if control is None else terms.values - control.sampled
-        values = values if importance is None else values * importance.values
-        values = values if control is None else values + control.exact  # it is not sampled, so it needs no correction
+        values = terms.values if importance is None else terms.values * importance.values
         loss, stats = -weighted_sum(values, batch), token_stats(scores, terms, importance)
         if self.auxiliary is not None:
             loss, stats = self.auxiliary.add_to(loss, stats, scores, batch)

@@ -32,15 +32,11 @@ class TokenScores(NamedTuple):
 
     logprobs: [R] log π(token | prefix), nats, float32 or wider, differentiable.
     entropy: [R] entropy of the same distribution, nats, without gradient.
-    likely: [R, K] log-probabilities of its K most likely tokens, differentiable; None unless requested.
-    is_likely: [R] whether the token is one of them.
     divergence: [R] KL divergence from another model at the token's position, differentiable; None unless requested.
     """
 
     logprobs: Tensor
     entropy: Tensor
-    likely: Tensor | None = None
-    is_likely: Tensor | None = None
     divergence: Tensor | None = None
 
 

@@ -80,11 +80,7 @@ def _samples_with_gradient(
     if stats.is_skipped:
         return []
     kept = samples if stats.masked is None else compress(samples, ~stats.masked)
-    return [sample for sample in kept if sample.weight and (not needs_advantage or _has_advantage(sample))]
-
-
-def _has_advantage(sample: TrainingSample) -> bool:
-    return bool(sample.advantages.any()) or (sample.token_baseline is not None and sample.token_baseline.span != 0)
+    return [sample for sample in kept if sample.weight and (not needs_advantage or sample.advantages.any())]
 
 
 def _tokens(groups: Sequence[Group], is_counted: Callable[[Rollout], bool], *, counts_sharing: bool) -> int:

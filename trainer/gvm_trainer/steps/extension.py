@@ -1,4 +1,4 @@
-"""The interface through which fitted baselines and extensions take part in an iteration's updates.
+"""The interface through which the fitted baseline and extensions take part in an iteration's updates.
 
 The implementations are in `extensions`, and `factory` chooses them. A method that also changes how prompts are sampled
 brings a `Schedule`, and one that needs the forward pass brings a `ForwardHook`.

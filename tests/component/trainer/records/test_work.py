@@ -9,7 +9,7 @@ from drawn_samples import rollout_of
 
 from gvm_api.cost import Sharing
 from gvm_api.iteration import Work
-from gvm_trainer.datatypes.samples import EpisodeRecord, Group, Prompt, SequenceScore, TokenBaseline
+from gvm_trainer.datatypes.samples import EpisodeRecord, Group, Prompt, SequenceScore
 from gvm_trainer.engine.update_stats import UpdateStats
 from gvm_trainer.estimator.algorithms import ALGORITHMS
 from gvm_trainer.estimator.weighting import Estimator, training_samples
@@ -104,14 +104,6 @@ def test_tokens_give_a_gradient_only_with_an_advantage_but_cost_whenever_they_ar
 )
 def test_a_group_gives_a_gradient_only_if_its_rewards_moved_the_weights(algorithm, options, step, num_groups):
     assert num_with_gradient([(samples_of(algorithm, **options), step)]) == num_groups
-
-
-def test_a_token_baseline_gives_a_gradient_without_an_advantage():
-    zero = [replace(sample, advantages=0 * sample.advantages) for sample in samples_of("raftpp")]
-    fitted = [
-        replace(s, token_baseline=TokenBaseline(0.0, span, 0.0, ())) for s, span in zip(zero, (1, 0, 1), strict=True)
-    ]
-    assert work_of((fitted, STEP)).without_gradient == 127 - 1 - 16
 
 
 def test_masked_responses_and_skipped_updates_cost_tokens_but_give_no_gradient():

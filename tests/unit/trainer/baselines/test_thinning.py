@@ -12,13 +12,11 @@ from token_prices import DEAR_TRAINING
 from gvm_api.cost import Prices
 from gvm_api.spec import JobSpec
 from gvm_trainer.baselines.thinning import LEAST_KEPT, expected_norm, kept_chances, noise_price
-from gvm_trainer.datatypes.samples import NUM_TOKEN_FEATURES, Group
+from gvm_trainer.datatypes.samples import Group
 from gvm_trainer.estimator.weighting import Estimator, training_samples
 from gvm_trainer.factory.training import build_estimator
-from gvm_trainer.losses.control_variate import NUM_EXAMPLES
 
 FREE_TRAINING = Prices(prefilled=0.0, trained=0.0)
-FORMS = ["weighted", "token"]
 
 
 @pytest.mark.parametrize("sampling", [1.0, 100.0, 3000.0])
@@ -48,9 +46,9 @@ def test_the_expected_norm_follows_that_of_the_gradient_of_the_logits() -> None:
     assert np.isfinite(expected_norm(np.array([-np.inf, np.nan])))
 
 
-def estimator(baseline: str, prices: Prices = DEAR_TRAINING, cost: str = "total") -> Estimator:
+def estimator(prices: Prices = DEAR_TRAINING, cost: str = "total") -> Estimator:
     spec = {"model": {"path": "m"}, "dataset": {"path": "d"}, "rollout": {"maxResponseTokens": 1}}
-    spec |= {"algorithm": {"name": "rloo", "baseline": baseline}, "allocation": {"policy": "gvm", "cost": cost}}
+    spec |= {"algorithm": {"name": "rloo", "baseline": "weighted"}, "allocation": {"policy": "gvm", "cost": cost}}
     return build_estimator(JobSpec.model_validate(spec), prices=prices)
 
 
@@ -69,38 +67,35 @@ def samples_of(made: Estimator, groups: list[Group]) -> list:
 
 def iterate(made: Estimator, groups: list[Group]) -> list:
     samples = samples_of(made, groups)
-    shape = (NUM_EXAMPLES, NUM_TOKEN_FEATURES + 1) if made.baseline.name == "token" else ()
-    assert made.baseline.learn(groups, [(samples, np.ones((len(samples), *shape), np.float32))]) is None
+    made.baseline.learn(groups, [(samples, np.ones(len(samples), np.float32))])
     return samples
 
 
-@pytest.mark.parametrize("baseline", FORMS)
 @pytest.mark.parametrize("is_hard", [True, False])
-def test_the_expected_result_is_rarely_trained_on_whether_it_is_accepted_or_not(baseline: str, is_hard: bool) -> None:
+def test_the_expected_result_is_rarely_trained_on_whether_it_is_accepted_or_not(is_hard: bool) -> None:
     rewards = [float(is_hard)] * 40 + [float(not is_hard)] * 360
-    groups, dear = groups_of(rewards, rate=0.1 if is_hard else 0.9), estimator(baseline)
+    groups, dear = groups_of(rewards, rate=0.1 if is_hard else 0.9), estimator()
     iterate(dear, groups)
     trained = [int(sample.key[0]) for sample in iterate(dear, groups)]
     assert trained[:40] == list(range(40))
     assert 10 < len(trained) - 40 < 120
     assert (dear.baseline.rejected_share() < 0.3) == is_hard
-    unthinned = estimator(baseline, FREE_TRAINING), estimator(baseline, cost="generated")
+    unthinned = estimator(FREE_TRAINING), estimator(cost="generated")
     assert [len(iterate(each, groups)) for each in unthinned] == [400, 400]
 
 
 def test_a_response_that_the_policy_was_sure_of_is_rarely_trained_on() -> None:
     groups = groups_of([1.0, 1.0, 0.0, 0.0] * 100, rate=0.5, logprobs=[-1e-3] * 200 + [-2.0] * 200)
-    accepted = [int(sample.key[0]) for sample in samples_of(estimator("weighted"), groups) if sample.advantages[0] > 0]
+    accepted = [int(sample.key[0]) for sample in samples_of(estimator(), groups) if sample.advantages[0] > 0]
     assert sum(at < 200 for at in accepted) < 15
     assert sum(at >= 200 for at in accepted) == 100
 
 
-@pytest.mark.parametrize("baseline", FORMS)
-def test_thinning_leaves_the_advantages_as_they_are_and_the_weights_on_average(baseline: str) -> None:
+def test_thinning_leaves_the_advantages_as_they_are_and_the_weights_on_average() -> None:
     draw = np.random.default_rng(0)
     groups = groups_of(draw.choice([2.0, -0.5, -1.0], 12).tolist(), 0.4, (-draw.exponential(0.5, 12)).tolist())
-    whole = {sample.key: sample for sample in samples_of(estimator(baseline, cost="generated"), groups)}
-    made, weights, num_draws = estimator(baseline), {key: [] for key in whole}, 1500
+    whole = {sample.key: sample for sample in samples_of(estimator(cost="generated"), groups)}
+    made, weights, num_draws = estimator(), {key: [] for key in whole}, 1500
     for version in range(num_draws):
         again = [replace(group, rollouts=(replace(group.rollouts[0], policy_version=version),)) for group in groups]
         for sample in samples_of(made, again):
@@ -115,20 +110,21 @@ def test_one_extreme_reward_does_not_displace_the_other_responses() -> None:
     usual = [1.0, 1.0, 0.0, 0.0] * 50
     counts = []
     for last in (0.0, -1000.0):
-        iterate(made := estimator("weighted"), groups_of(usual, rate=0.5))
+        iterate(made := estimator(), groups_of(usual, rate=0.5))
         counts.append(len(samples_of(made, groups_of([*usual, last], rate=0.5))))
     assert counts[1] > 0.9 * counts[0]
 
 
 def test_baseline_fit_reweights_kept_responses_for_the_dropped_ones() -> None:
-    iterate(made := estimator("token"), groups_of([1.0] * 450 + [0.0] * 2550))
-    assert made.baseline.fit.mean == pytest.approx(0.15, abs=0.05)
+    iterate(made := estimator(), groups_of([1.0] * 450 + [0.0] * 2550))
+    kept = made.baseline._kept
+    assert kept.is_accepted.mean() > 0.3
+    assert np.average(kept.is_accepted, weights=kept.shares) == pytest.approx(0.15, abs=0.05)
 
 
-@pytest.mark.parametrize("baseline", FORMS)
 @pytest.mark.parametrize("rewards", [[1.0] * 3, [0.0] * 200, [0.0], [1.0, 0.0]], ids=len)
-def test_odd_iterations_leave_finite_weights_and_resume_exactly(baseline: str, rewards: list, tmp_path: Path) -> None:
-    made, resumed = estimator(baseline), estimator(baseline)
+def test_odd_iterations_leave_finite_weights_and_resume_exactly(rewards: list, tmp_path: Path) -> None:
+    made, resumed = estimator(), estimator()
     iterate(made, groups_of(rewards))
     made.baseline.save(tmp_path)
     resumed.baseline.load(tmp_path)

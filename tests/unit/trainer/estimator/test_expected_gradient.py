@@ -1,7 +1,7 @@
 """Expected gradients of the real head and loss, over every response of a small transformer.
 
 A response has up to three of four tokens, and ends with END. After its first token a tool adds one that the policy did
-not sample. Rewards have partial credit. Only two tokens count as likely, so that the others take the shortcut.
+not sample. Rewards have partial credit.
 """
 
 import copy
@@ -20,10 +20,8 @@ from torch import Tensor
 from transformers import Qwen2Config, Qwen2ForCausalLM
 
 from gvm_api.spec import JobSpec
-from gvm_trainer.baselines.base import Responses
 from gvm_trainer.baselines.reward_levels import Levels
-from gvm_trainer.baselines.token import TokenFit, fit_token
-from gvm_trainer.baselines.weighted import Moments, WeightedFit, fit_weighted
+from gvm_trainer.baselines.weighted import Moments, Responses, WeightedFit, fit_weighted
 from gvm_trainer.datatypes.samples import Group, Prompt, Rollout, TrainingSample
 from gvm_trainer.engine.grad_norms.gradients import score_batch
 from gvm_trainer.engine.model.policy_model import TokenLogprobs
@@ -33,9 +31,8 @@ from gvm_trainer.extensions.teacher.loaded import Teacher
 from gvm_trainer.factory.engine import build_loss
 from gvm_trainer.factory.training import build_estimator
 from gvm_trainer.losses.batching import collate
-from gvm_trainer.losses.control_variate import control_variate, examples
 
-END, LIKELY = 0, 2
+END = 0
 PROMPT = Prompt(id="x", text="", token_ids=(1, 2), answer="")
 DRAWN = [
     tokens
@@ -46,10 +43,7 @@ DRAWN = [
 TOKENS = [(ys[0], 3 - ys[0], *ys[1:]) if len(ys) > 1 else ys for ys in DRAWN]
 MASKS = [np.arange(len(tokens)) != 1 for tokens in TOKENS]
 REWARDS = np.array([(sum(ys) % 3 == 0) + 0.1 * len(ys) - 0.4 * (ys[0] == 2) for ys in DRAWN])
-FITS = {
-    "weighted": WeightedFit(Moments(2.0, 1.3), Moments(7.0, -0.2)),
-    "token": TokenFit(-1.0, 3.0, np.random.default_rng(0).normal(size=12) * 0.4, mean=0.0),
-}
+FIT = WeightedFit(Moments(2.0, 1.3), Moments(7.0, -0.2))
 
 
 @cache
@@ -112,7 +106,7 @@ def each_alone(spec: JobSpec, fit: object, *, temperature: float = 1.0, rate: fl
 
 def estimate(spec: JobSpec, samples: list[TrainingSample], learner: TokenLogprobs) -> Tensor:
     batch = collate(samples)
-    scores = learner(batch, num_likely=LIKELY if spec.algorithm.baseline == "token" else 0)
+    scores = learner(batch)
     return -gradient(build_loss(spec.algorithm)(scores, batch)[0], learner)
 
 
@@ -129,12 +123,11 @@ def test_enumerated_responses_cover_the_whole_distribution() -> None:
 @pytest.mark.parametrize("temperature", [1.0, 0.6])
 @pytest.mark.parametrize("loss", ["clip", "cispo"])
 @pytest.mark.parametrize("is_fitted", [False, True])
-@pytest.mark.parametrize("baseline", FITS)
 def test_single_sample_gradient_is_unbiased_with_any_baseline_fit(
-    baseline: str, is_fitted: bool, loss: str, temperature: float
+    is_fitted: bool, loss: str, temperature: float
 ) -> None:
-    spec = job(baseline=baseline, loss=loss)
-    samples = each_alone(spec, FITS[baseline] if is_fitted else None, temperature=temperature)
+    spec = job(baseline="weighted", loss=loss)
+    samples = each_alone(spec, FIT if is_fitted else None, temperature=temperature)
     assert_same(estimate(spec, samples, policy(temperature)), truth(temperature))
 
 
@@ -147,7 +140,7 @@ def every_batch(spec: JobSpec, sizes: list[int], *, levels: Levels | None, failu
     The reward fails on this share of the samples. Thinning keeps every sample, with its expected weight.
     """
     estimator, merged = build_estimator(spec, prices=DEAR_TRAINING), {}
-    estimator.baseline.fit = FITS[spec.algorithm.baseline]
+    estimator.baseline.fit = FIT
     estimator.baseline.levels.by_source = {"": levels} if levels else {}
     results = [(rollout(at), (1 - failures) * chance) for at, chance in enumerate(chances().tolist())]
     results += [(replace(rollout(0), outcome="timeout", reward=None), failures)] if failures else []
@@ -162,7 +155,7 @@ def every_batch(spec: JobSpec, sizes: list[int], *, levels: Levels | None, failu
             for number, size in enumerate(sizes)
         ]
         for sample in expected_samples(groups, estimator):
-            key = (sample.response_token_ids.tobytes(), sample.advantages[0], sample.token_baseline)
+            key = (sample.response_token_ids.tobytes(), sample.advantages[0])
             merged[key] = replace(sample, weight=chance * sample.weight + (merged[key].weight if key in merged else 0))
     return list(merged.values())
 
@@ -191,9 +184,8 @@ def expected_samples(groups: list[Group], estimator) -> list[TrainingSample]:
 @pytest.mark.parametrize(
     ("sizes", "levels"), [([2], LEVELS), ([2], None), ([1, 1], None)], ids=["pair", "first pair", "first singles"]
 )
-@pytest.mark.parametrize("baseline", FITS)
-def test_other_responses_and_thinning_leave_the_gradient_unbiased(baseline, sizes, levels, cost) -> None:
-    spec = job(baseline=baseline)
+def test_other_responses_and_thinning_leave_the_gradient_unbiased(sizes, levels, cost) -> None:
+    spec = job(baseline="weighted")
     spec = spec.model_copy(update={"allocation": spec.allocation.model_copy(update={"cost": cost})})
     samples = every_batch(spec, sizes, levels=levels)
     assert len(samples) > 3 * len(TOKENS), "a response's baseline depends on the others"
@@ -208,35 +200,9 @@ def test_unjudged_samples_only_cost_the_groups_in_which_all_are_unjudged(size: i
 
 
 @pytest.mark.parametrize(("rate", "spread"), [(0.3, 0.21), (0.001, 7 / 64), (1.0, 7 / 64)])
-@pytest.mark.parametrize("baseline", FITS)
-def test_grpo_divides_by_the_expected_spread_but_not_by_a_tiny_one(baseline: str, rate: float, spread: float) -> None:
-    spec = job(name="grpo", baseline=baseline)
-    assert_same(estimate(spec, each_alone(spec, FITS[baseline], rate=rate), policy()), truth() / math.sqrt(spread))
-
-
-def test_off_policy_the_control_variate_leaves_the_clipped_objective_as_it_is() -> None:
-    spec, learner = job(baseline="token"), policy(change=0.1)
-    batch = collate(each_alone(spec, FITS["token"]))
-    scores, loss = learner(batch, num_likely=LIKELY), build_loss(spec.algorithm)
-    whole, stats = loss(scores, batch)
-    parts = control_variate(scores, batch)
-    plain, _ = loss(scores._replace(likely=None), replace(batch, advantages=batch.advantages - parts.values))
-    assert stats.means()["clipped"] > 0.1
-    assert gradient((parts.exact * batch.weights).sum(), learner).norm() > 0.05
-    assert_same(gradient(whole, learner), gradient(plain, learner))
-
-
-def test_a_stored_response_is_trained_on_as_without_the_token_baseline() -> None:
-    stored = [replace(sample, token_baseline=None) for sample in each_alone(job(baseline="token"), None)[:9]]
-    assert_same(estimate(job(baseline="token"), stored, policy()), estimate(job(), stored, policy()))
-
-
-def variance(spec: JobSpec, fit: object) -> float:
-    learner = policy()
-    return sum(
-        float((estimate(spec, [sample], learner) / sample.weight - truth()).square().sum()) * sample.weight
-        for sample in each_alone(spec, fit, rate=rate())
-    )
+def test_grpo_divides_by_the_expected_spread_but_not_by_a_tiny_one(rate: float, spread: float) -> None:
+    spec = job(name="grpo", baseline="weighted")
+    assert_same(estimate(spec, each_alone(spec, FIT, rate=rate), policy()), truth() / math.sqrt(spread))
 
 
 def rate() -> float:
@@ -244,7 +210,7 @@ def rate() -> float:
 
 
 def population(measured: Tensor) -> Responses:
-    return Responses(REWARDS, REWARDS > 0.6, np.full(len(DRAWN), rate()), chances().detach().numpy(), measured.numpy())
+    return Responses(REWARDS, REWARDS > 0.6, chances().detach().numpy(), measured.numpy())
 
 
 def test_the_weighted_baseline_is_the_number_with_the_least_variance() -> None:
@@ -252,14 +218,6 @@ def test_the_weighted_baseline_is_the_number_with_the_least_variance() -> None:
     best = fit_weighted(population(squares)).baseline(rate())
     noise = [(chances() * squares).detach().numpy() @ (REWARDS - best - step) ** 2 for step in (-1e-3, 0.0, 1e-3)]
     assert noise[1] < min(noise[0], noise[2])
-
-
-def test_the_fitted_token_baseline_has_less_variance_than_the_expected_reward() -> None:
-    spec = job(baseline="token")
-    batch = collate(each_alone(spec, None))
-    fit = fit_token(population(examples(policy()(batch, num_likely=LIKELY), batch.scored_lengths)))
-    constant = Moments(1.0, fit.mean)
-    assert variance(spec, fit) < 0.9 * variance(job(baseline="weighted"), WeightedFit(constant, constant))
 
 
 @pytest.mark.parametrize("cap", [None, 2.0])

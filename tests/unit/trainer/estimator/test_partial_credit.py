@@ -123,7 +123,11 @@ def test_reward_parts_turn_partial_credit_on_unless_the_job_says_otherwise() -> 
 
 @pytest.mark.parametrize(
     ("algorithm", "stored"),
-    [({}, [1.0, 1.2, 1.2, 0.5]), ({"partialCredit": True}, [1.2, 1.2, 0.5]), ({"baseline": "token"}, [1.2, 1.2, 0.5])],
+    [
+        ({}, [1.0, 1.2, 1.2, 0.5]),
+        ({"partialCredit": True}, [1.2, 1.2, 0.5]),
+        ({"baseline": "weighted"}, [1.2, 1.2, 0.5]),
+    ],
 )
 def test_replay_does_not_undo_partial_credit(algorithm: dict, stored: list[float]) -> None:
     spec = {"model": {"path": "m"}, "dataset": {"path": "d"}, "algorithm": {"name": "grpo", **algorithm}}

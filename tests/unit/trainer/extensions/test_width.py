@@ -7,7 +7,7 @@ from token_prices import DEAR_TRAINING
 
 from gvm_api.cost import GPU_LIKE
 from gvm_api.spec import JobSpec
-from gvm_trainer.baselines.weighted import Weighted
+from gvm_trainer.baselines.baseline import Baseline
 from gvm_trainer.datatypes.samples import Group
 from gvm_trainer.extensions.tuning.cost_model import STRENGTH, CostModel
 from gvm_trainer.extensions.tuning.tuner import Tuner
@@ -99,7 +99,7 @@ def recommended(**allocation):
 
 def widths(spec, *iterations, tuner=None):
     """The width before the first iteration and after each. One is the log-probability of its responses, and levels."""
-    baseline, draw = Weighted(), np.random.default_rng(0)
+    baseline, draw = Baseline(), np.random.default_rng(0)
     tuner = tuner or Tuner(spec, GPU_LIKE, baseline, is_broad=True)
     decisions = [tuner.for_sampling(1024).decisions["width"]]
     for logprob, spread in iterations:
@@ -156,7 +156,7 @@ def test_the_recommended_job_keeps_to_its_limits(limits, expected) -> None:
 
 def test_a_resumed_run_keeps_its_width(tmp_path) -> None:
     spec = recommended()
-    tuner, resumed = (Tuner(spec, GPU_LIKE, Weighted()) for _ in range(2))
+    tuner, resumed = (Tuner(spec, GPU_LIKE, Baseline()) for _ in range(2))
     widths(spec, VARIED, ALIKE, ALIKE, ALIKE, tuner=tuner)
     tuner.save(tmp_path)
     resumed.load(tmp_path)

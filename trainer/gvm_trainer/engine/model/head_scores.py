@@ -13,49 +13,37 @@ from torch import Tensor
 class HeadScores(NamedTuple):
     """The head's scores at n positions, in float32 or wider."""
 
-    ids: Tensor
-    """[n, 1 + K]: each target, and the most likely tokens in its place."""
     logprobs: Tensor
-    """[n, 1 + K] log-probabilities of these tokens."""
+    """[n] log-probabilities of the targets."""
     entropy: Tensor
     """[n]"""
 
 
 @torch.no_grad()
-def from_logits(logits: Tensor, targets: Tensor, num_likely: int) -> tuple[HeadScores, Tensor]:
+def from_logits(logits: Tensor, targets: Tensor) -> tuple[HeadScores, Tensor]:
     """The scores, without a gradient, and the softmax [n, V] in float32."""
     probs = logits.softmax(dim=-1, dtype=torch.float32)
-    ids = with_likely(targets, logits, num_likely)
     # From the most likely token, because the probabilities of others may be too small for float32.
     top, place = logits.max(dim=-1, keepdim=True)
-    logprobs = (logits.gather(1, ids).float() - top.float()) + probs.gather(1, place).log()
-    return HeadScores(ids, logprobs, torch.special.entr(probs).sum(dim=-1)), probs
+    logprobs = (logits.gather(1, targets[:, None]).float() - top.float()) + probs.gather(1, place).log()
+    return HeadScores(logprobs[:, 0], torch.special.entr(probs).sum(dim=-1)), probs
 
 
-def with_gradient(logits: Tensor, scores: HeadScores) -> Tensor:
+def with_gradient(logits: Tensor, targets: Tensor, scores: HeadScores) -> Tensor:
     """`scores.logprobs` as a function of the logits that they were computed from."""
-    logprobs: Tensor = _Logprobs.apply(logits, scores.ids, scores.logprobs)  # type: ignore[no-untyped-call]  # torch
+    logprobs: Tensor = _Logprobs.apply(logits, targets, scores.logprobs)  # type: ignore[no-untyped-call]  # torch
     return logprobs
-
-
-def with_likely(targets: Tensor, logits: Tensor, count: int) -> Tensor:
-    """[n, 1 + K]: each target, and the `count` most likely tokens in its place, or all if there are fewer."""
-    if not count:
-        return targets[:, None]
-    return torch.cat([targets[:, None], logits.topk(min(count, logits.shape[1]), sorted=False).indices], dim=1)
 
 
 class _Logprobs(torch.autograd.Function):
     @staticmethod
-    def forward(ctx: Any, logits: Tensor, ids: Tensor, logprobs: Tensor) -> Tensor:
-        ctx.save_for_backward(logits, ids, logprobs)
+    def forward(ctx: Any, logits: Tensor, targets: Tensor, logprobs: Tensor) -> Tensor:
+        ctx.save_for_backward(logits, targets, logprobs)
         return logprobs.clone()
 
     @staticmethod
     def backward(ctx: Any, grad: Tensor) -> tuple[Tensor, None, None]:
-        logits, ids, logprobs = ctx.saved_tensors
-        total = grad.sum(dim=1, keepdim=True)
-        logit_grads = logits.softmax(dim=-1).mul_(-total.to(logits.dtype))
-        # 1 − π of a likely token would be lost in 16 bits. A target may be among the likely tokens too.
-        per_token = ((ids[:, :, None] == ids[:, None, :]) * grad[:, None, :]).sum(dim=2)
-        return logit_grads.scatter_(1, ids, (per_token - total * logprobs.exp()).to(logits.dtype)), None, None
+        logits, targets, logprobs = ctx.saved_tensors
+        logit_grads = logits.softmax(dim=-1).mul_(-grad[:, None].to(logits.dtype))
+        at_targets = grad - grad * logprobs.exp()  # 1 − π of a likely token would be lost in 16 bits
+        return logit_grads.scatter_(1, targets[:, None], at_targets[:, None].to(logits.dtype)), None, None

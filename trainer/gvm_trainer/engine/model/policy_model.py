@@ -17,7 +17,7 @@ from torch.utils.checkpoint import checkpoint
 from transformers import PreTrainedModel
 
 from gvm_trainer.engine.model.branches import Branches
-from gvm_trainer.engine.model.head_scores import HeadScores, from_logits, with_gradient, with_likely
+from gvm_trainer.engine.model.head_scores import HeadScores, from_logits, with_gradient
 from gvm_trainer.engine.model.logit_transform import LogitTransform
 from gvm_trainer.engine.model.packed_attention import use_packed_attention
 from gvm_trainer.engine.model.vision import Vision
@@ -91,7 +91,6 @@ class TokenLogprobs(nn.Module):
         tokens: TokenBatch,
         sketch: SketchSum | None = None,
         *,
-        num_likely: int = 0,
         divergence: Divergence | None = None,
         without_head: bool = False,
     ) -> TokenScores | Tensor:
@@ -102,7 +101,6 @@ class TokenLogprobs(nn.Module):
         Args:
             tokens: prompts and responses.
             sketch: is given the responses' gradients, one row per sample.
-            num_likely: also score this many of the most likely tokens at each position.
             divergence: also compare with another model at each position.
             without_head: stop before the head.
         """
@@ -111,7 +109,7 @@ class TokenLogprobs(nn.Module):
             return hidden
         columns, num_parts = (tokens.at_contexts(hidden), tokens.targets, tokens.rows), self.num_head_parts(tokens)
         cache: dict[int, HeadScores] = {}
-        score = partial(self._scores, sketch=sketch, num_likely=num_likely, divergence=divergence, cache=cache)
+        score = partial(self._scores, sketch=sketch, divergence=divergence, cache=cache)
         recomputed = partial(checkpoint, score, use_reentrant=False, preserve_rng_state=False)
         # A single part's logits would be recomputed at once. A divergence keeps several times as much.
         keeps_logits = num_parts == 1 and self.chunk_tokens is not None and divergence is None
@@ -120,11 +118,7 @@ class TokenLogprobs(nn.Module):
             for part, part_columns in enumerate(zip(*(c.tensor_split(num_parts) for c in columns), strict=True))
         ]
         logprobs, entropy, *kl = (torch.cat(column) for column in zip(*parts, strict=True))
-        scores = TokenScores(logprobs[:, 0], entropy, divergence=kl[0] if kl else None)
-        if not num_likely:
-            return scores
-        ids = torch.cat([cached.ids for cached in cache.values()])
-        return scores._replace(likely=logprobs[:, 1:], is_likely=(ids[:, 1:] == ids[:, :1]).any(dim=1))
+        return TokenScores(logprobs, entropy, divergence=kl[0] if kl else None)
 
     def num_head_parts(self, tokens: TokenBatch) -> int:
         """The number of parts in which a batch goes through the head."""
@@ -194,11 +188,10 @@ class TokenLogprobs(nn.Module):
         rows: Tensor,
         *,
         sketch: SketchSum | None,
-        num_likely: int,
         divergence: Divergence | None,
         cache: dict[int, HeadScores],
     ) -> tuple[Tensor, ...]:
-        """Log-probabilities [n, 1 + K] of a part's targets and its likely tokens, and entropy [n], in float32 or wider.
+        """Log-probabilities [n] of a part's targets, and entropy [n], in float32 or wider.
 
         `cache` keeps them by part, so that the backward pass does not compute them again. The divergence [n] follows
         them if it is wanted.
@@ -206,19 +199,20 @@ class TokenLogprobs(nn.Module):
         logits = self.head(inputs)
         if logits.dtype == torch.bfloat16 and self.transform.keeps_logits and divergence is None:
             if part not in cache:
-                cache[part], probs = from_logits(logits, targets, num_likely)
+                cache[part], probs = from_logits(logits, targets)
                 if sketch is not None:
                     sketch.add(part, rows, probs, targets, inputs)
-            return with_gradient(logits, cache[part]), cache[part].entropy
+            return with_gradient(logits, targets, cache[part]), cache[part].entropy
         logits = self.transform.capped(logits.to(torch.promote_types(logits.dtype, torch.float32)))
         log_probs = logits.log_softmax(dim=-1)
+        at_targets = log_probs.gather(-1, targets[:, None])[:, 0]
         if part not in cache:
             with torch.no_grad():
-                ids, probs = with_likely(targets, log_probs, num_likely), log_probs.exp()
-                cache[part] = HeadScores(ids, log_probs.gather(-1, ids), -(probs * log_probs).sum(dim=-1))
+                probs = log_probs.exp()
+                cache[part] = HeadScores(at_targets.detach(), -(probs * log_probs).sum(dim=-1))
                 if sketch is not None:
                     sketch.add(part, rows, probs, targets, inputs, self.transform.slope(logits))
-        scores = log_probs.gather(-1, cache[part].ids), cache[part].entropy
+        scores = at_targets, cache[part].entropy
         return scores if divergence is None else (*scores, divergence(log_probs, part))
 
 

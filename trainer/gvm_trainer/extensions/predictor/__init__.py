@@ -1,1 +1,1 @@
-"""Predicts acceptance rates from the results of similar prompts, for gvm_auto, gvm and fitted baselines."""
+"""Predicts acceptance rates from the results of similar prompts, for gvm_auto and the fitted baseline."""

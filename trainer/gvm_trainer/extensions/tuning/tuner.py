@@ -3,7 +3,6 @@
 from collections.abc import Sequence
 from dataclasses import replace
 from pathlib import Path
-from typing import Any
 
 import numpy as np
 
@@ -15,7 +14,7 @@ from gvm_api.spec import JobSpec
 from gvm_api.spec.policies import estimator_kind
 from gvm_trainer.allocation.prompt_work import sample_costs
 from gvm_trainer.allocation.saved_arrays import FloatArray, add_arrays, load_arrays, save_arrays
-from gvm_trainer.baselines.base import Baseline
+from gvm_trainer.baselines.baseline import Baseline
 from gvm_trainer.datatypes.samples import Group, Prompt
 from gvm_trainer.extensions.predictor.correction import Evidence
 from gvm_trainer.extensions.tuning.cost_model import CostModel, Selection
@@ -37,9 +36,7 @@ _LENGTHS_FILE, _DUPLICATES_FILE, _SAMPLED_FILE = "reading.safetensors", "alikene
 class Tuner:
     """The measurements of a run, and what follows from them. `baseline` is the job's fitted one, if it has one."""
 
-    def __init__(
-        self, spec: JobSpec, prices: Prices, baseline: Baseline[Any] | None, *, is_broad: bool = False
-    ) -> None:
+    def __init__(self, spec: JobSpec, prices: Prices, baseline: Baseline | None, *, is_broad: bool = False) -> None:
         self._spec, self._prices, self._baseline = spec, prices, baseline
         self._selection = Selection(is_broad, spec.allocation.exploration) if spec.allocation.facts.selects else None
         self._estimator = estimator_kind(spec.algorithm.family, fits_baseline=spec.algorithm.fits_baseline)

@@ -1,6 +1,5 @@
 """The head's path for bfloat16, against autograd in float64, and the bytes that it moves."""
 
-import pytest
 import torch
 from token_batches import collate_tokens
 from torch.utils._python_dispatch import TorchDispatchMode
@@ -14,21 +13,19 @@ from gvm_trainer.engine.sketches import HeadSketch, SketchSum
 VOCABULARY = 4096
 
 
-@pytest.mark.parametrize("num_likely", [0, 3])
-def test_scores_and_gradients_match_autograd(num_likely: int) -> None:
+def test_scores_and_gradients_match_autograd() -> None:
     torch.manual_seed(0)
     logits, targets = 3 * torch.randn(6, 500), torch.arange(6)
     logits[0, 0], logits[1, 1], logits[2, 9] = 21.0, -150.0, -torch.inf  # nearly sure, beyond float32, and masked
     narrow, wide = logits.bfloat16().requires_grad_(), logits.bfloat16().double().requires_grad_()
-    scores, probs = from_logits(narrow, targets, num_likely)
-    expected, weights = wide.log_softmax(-1).gather(1, scores.ids), torch.randn(scores.ids.shape)
-    (weights * with_gradient(narrow, scores)).sum().backward()
+    scores, probs = from_logits(narrow, targets)
+    expected, weights = wide.log_softmax(-1).gather(1, targets[:, None])[:, 0], torch.randn(6)
+    (weights * with_gradient(narrow, targets, scores)).sum().backward()
     (weights * expected).sum().backward()
-    assert torch.equal(scores.ids[:, 0], targets)
     torch.testing.assert_close(scores.logprobs, expected.float(), rtol=1e-6, atol=1e-6)
     torch.testing.assert_close(probs, wide.softmax(-1).float())
     torch.testing.assert_close(scores.entropy, torch.distributions.Categorical(logits=wide).entropy().float())
-    assert 1e-6 < -expected[0, 0] < 1e-3, "1 − π is 0 in bfloat16"
+    assert 1e-6 < -expected[0] < 1e-3, "1 − π is 0 in bfloat16"
     torch.testing.assert_close(narrow.grad.double(), wide.grad, rtol=3 * 2**-8, atol=2e-7)
 
 

@@ -219,17 +219,12 @@ class WholeTensors(TorchDispatchMode):
         return func(*args, **(kwargs or {}))
 
 
-def test_likely_tokens_cost_one_search_and_the_backward_pass_repeats_neither_it_nor_the_entropy() -> None:
+def test_the_backward_pass_does_not_repeat_the_entropy() -> None:
     policy = TokenLogprobs(Qwen2ForCausalLM(Qwen2Config(**SIZES | {"vocab_size": 5000})), head_chunks=4)
     batch = collate_tokens([([3], list(range(4, 44)))] * 2)
     with WholeTensors() as plain:
         policy(batch).logprobs.sum().backward()
-    with WholeTensors() as with_likely:
-        scores = policy(batch, num_likely=32)
-        (scores.logprobs.sum() + scores.likely.sum()).backward()
     assert (plain.counts["_log_softmax"], plain.counts["exp"]) == (8, 4)
-    assert (with_likely.counts - plain.counts).keys() - {"detach"} == {"topk"}
-    assert with_likely.counts["topk"] == 4
 
 
 def test_long_micro_batches_over_large_vocabularies_have_more_parts() -> None:

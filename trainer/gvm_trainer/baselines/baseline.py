@@ -1,20 +1,19 @@
-"""The interface of a fitted baseline, and the earlier responses that it is fitted on.
+"""The life of `algorithm.baseline: weighted`: what it subtracts from each response, and what it learns afterwards.
 
 Any baseline that does not depend on a response itself leaves the expected gradient at ∇ E[r], however poor its fit, and
 only changes the variance. A sample that could not be judged is left out, as if its reward equalled the baseline. The
 clip and `maskMismatchAbove` add a bias under any baseline, but not on samples of the current policy.
 
-The forms of baseline see every source's rewards on one scale, on which a rejected response gets 0 on average, and an
+The fit in `weighted` sees every source's rewards on one scale, on which a rejected response gets 0 on average, and an
 accepted one 1. The reward that `reward_levels` expects of a response is then a *rate*. Whatever part of it lies beyond
 0 and 1 is subtracted beforehand.
 """
 
 import hashlib
-from abc import ABC, abstractmethod
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
 from pathlib import Path
-from typing import Any, ClassVar, Generic, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 
 import numpy as np
 from numpy.typing import NDArray
@@ -27,10 +26,9 @@ from gvm_api.rounds import standardising_factor
 from gvm_trainer.baselines.response_costs import response_costs
 from gvm_trainer.baselines.reward_levels import Levels, RewardLevels, low_and_span
 from gvm_trainer.baselines.thinning import Floats, expected_norm, kept_chances, noise_price
+from gvm_trainer.baselines.weighted import UNFITTED, Responses, WeightedFit, fit_weighted
 from gvm_trainer.datatypes.samples import Group, Rollout, TrainingKey, TrainingSample
 from gvm_trainer.estimator.advantages.alone import RawReward
-
-Fit = TypeVar("Fit")
 
 Updates = Iterable[tuple[Sequence[TrainingSample], NDArray[Any] | None]]
 """The samples of each update of an iteration, and its `UpdateStats.for_baseline`."""
@@ -39,27 +37,10 @@ NUM_ITERATIONS = 6
 """A fit uses the responses of this many iterations, within the following bounds on their number."""
 FEWEST_RESPONSES, MOST_RESPONSES = 256, 4096
 
-FIRST_NORM_RATIO = 8.0
-"""Squared gradient of a rejected response over that of an accepted one, until it has been measured. It is about 2.5 on
-SmolLM2 and up to 40 on the small examples. Assuming too much costs little, whereas too little can ruin an iteration."""
 
-_LEAST_RATE = 1e-3
+_FILE = "weighted_baseline.safetensors"
 _USUAL_REWARDS = (-1.0, 2.0)
 """On the common scale. A rare extreme reward counts as one of these in the fit, and in the price of thinning."""
-
-
-class Responses(NamedTuple):
-    """B judged responses that were trained on, the oldest first."""
-
-    rewards: Floats
-    """On the common scale."""
-    is_accepted: NDArray[np.bool_]
-    accept_rates: Floats
-    """The rate that was expected of each."""
-    shares: Floats
-    """The responses' weights. They sum to 1 for a prompt, or to 1 on average if some were dropped at random."""
-    measured: NDArray[Any]
-    """[B, …] what the update measured for the baseline."""
 
 
 class _Prepared(NamedTuple):
@@ -76,12 +57,8 @@ class _Prepared(NamedTuple):
     factor: float = 1.0
 
 
-class DivergedError(Exception):
-    """A fit cannot be used. The message says why."""
-
-
-class Baseline(ABC, Generic[Fit]):
-    """A baseline with what it has learned. For each iteration, call `prepare`, train, and call `learn`.
+class Baseline:
+    """The baseline with what it has learned. For each iteration, call `prepare`, train, and call `learn`.
 
     Args:
         standardises: whether advantages are divided by the expected standard deviation, as for GRPO.
@@ -90,9 +67,6 @@ class Baseline(ABC, Generic[Fit]):
         prices: if given, responses are only trained on as far as this pays, see `thinning`.
         seed: seed for choosing which responses are trained on.
     """
-
-    name: ClassVar[str]
-    """The value of `algorithm.baseline` that selects this baseline."""
 
     def __init__(
         self,
@@ -111,32 +85,13 @@ class Baseline(ABC, Generic[Fit]):
         self._sizes: list[int] = []
         self._forget()
 
-    @abstractmethod
-    def _compute_fit(self, responses: Responses) -> Fit:
-        """Fit the baseline, or raise DivergedError."""
-
-    @abstractmethod
-    def _value(self, rate: float) -> float:
-        """What is subtracted from the reward of a whole response, on the common scale."""
-
-    def _with_token_terms(self, sample: TrainingSample, _rate: float, _scale: float, /) -> TrainingSample:
-        """The sample with what the loss subtracts at each token."""
-        return sample
-
-    @abstractmethod
-    def _figures(self, fit: Fit) -> dict[str, float | None]:
-        """The statistics of a fit, for the iteration's record."""
-
-    def _check(self, fit: Fit, new: Responses) -> None:
-        """Raise DivergedError if a fit has failed on responses that it has not seen."""
-
     @property
     def decision(self) -> Decision:
         """The baseline that is in use, for the records."""
         if self.fit is None:
             return Decision(value="rate", reason="expected rewards, until the first update has measured gradients")
-        measured = self._figures(self.fit) | {"rejected_trained": self.rejected_share()}
-        return Decision(value=self.name, reason="fitted on earlier iterations", measured=measured)
+        measured = {"norm_ratio": self.fit.norm_ratio, "rejected_trained": self.rejected_share()}
+        return Decision(value="weighted", reason="fitted on earlier iterations", measured=measured)
 
     def rejected_share(self) -> float:
         """The share of the latest rejected responses that was to be trained on. 1 at first."""
@@ -161,33 +116,21 @@ class Baseline(ABC, Generic[Fit]):
         """The sample with its reward minus its baseline as its advantages."""
         response = self._prepared[sample.key]
         advantage = response.scale * (response.reward - self._baseline_of(response))
-        sample = replace(sample, advantages=np.broadcast_to(advantage, sample.advantages.shape))
-        return self._with_token_terms(sample, response.rate, response.scale * response.verdict_weight)
+        return replace(sample, advantages=np.broadcast_to(advantage, sample.advantages.shape))
 
-    def learn(self, groups: Sequence[Group], updates: Updates) -> str | None:
-        """Fit the next iteration's baseline. If it has diverged, reset it and return a warning."""
+    def learn(self, groups: Sequence[Group], updates: Updates) -> None:
+        """Fit the next iteration's baseline."""
         self.levels.observe(groups)
         new, self._prepared = self._responses(updates), {}
-        if new is None:
-            return None
-        try:
-            if self.fit is not None:
-                self._check(self.fit, new)
+        if new is not None:
             self._keep(new)
-        except DivergedError as error:
-            self._forget()
-            return (
-                f"algorithm.baseline {self.name} has diverged: {error}. The next iteration's baseline follows from "
-                "the expected reward alone, which is unbiased too, and the fit starts again"
-            )
-        return None
 
     def save(self, directory: Path) -> None:
         """Write what has been learned into `directory`, if there is anything."""
         self.levels.save(directory)
         arrays = {} if self._kept is None else self._kept._asdict() | {"sizes": np.array(self._sizes)}
         if arrays or self._rejected_share != 1.0:
-            save_file(arrays | {"rejected_share": np.array([self._rejected_share])}, self._file(directory))
+            save_file(arrays | {"rejected_share": np.array([self._rejected_share])}, directory / _FILE)
 
     def load(self, directory: Path) -> None:
         """Restore what `save` wrote. Without a file, nothing has been learned.
@@ -197,7 +140,7 @@ class Baseline(ABC, Generic[Fit]):
         """
         self._forget()
         self.levels.load(directory)
-        file = self._file(directory)
+        file = directory / _FILE
         if not file.exists():
             return
         try:
@@ -209,14 +152,11 @@ class Baseline(ABC, Generic[Fit]):
             if "sizes" in arrays:
                 self._sizes = arrays["sizes"].tolist()
                 self._refit(Responses(*(arrays[name] for name in Responses._fields)))
-        except (OSError, KeyError, ValueError, SafetensorError, DivergedError) as error:
+        except (OSError, KeyError, ValueError, SafetensorError) as error:
             raise ValueError(f"{file} is damaged: {error}") from error
 
-    def _file(self, directory: Path) -> Path:
-        return directory / f"{self.name}_baseline.safetensors"
-
     def _forget(self) -> None:
-        self.fit: Fit | None = None
+        self.fit: WeightedFit | None = None
         self._kept: Responses | None = None
         self._sizes = []
 
@@ -227,7 +167,7 @@ class Baseline(ABC, Generic[Fit]):
         self._refit(Responses(*(np.concatenate(column)[-size:].copy() for column in zip(*parts, strict=True))))
 
     def _refit(self, kept: Responses) -> None:
-        self._kept, self.fit = kept, self._compute_fit(kept)
+        self._kept, self.fit = kept, fit_weighted(kept)
 
     def _expect(self, group: Group, levels: Levels) -> Iterator[_Prepared]:
         assert 0.0 <= group.accept_rate <= 1.0, "every sampled prompt has an estimate"
@@ -245,7 +185,8 @@ class Baseline(ABC, Generic[Fit]):
 
     def _baseline_of(self, response: _Prepared) -> float:
         """A fit takes the rate for a chance of being right. As far as it is the prompt's level, it stays as it is."""
-        return response.rate + response.verdict_weight * (self._value(response.rate) - response.rate)
+        fitted = (self.fit or UNFITTED).baseline(response.rate)
+        return response.rate + response.verdict_weight * (fitted - response.rate)
 
     def _thinned(self, responses: Sequence[_Prepared], costs: Floats, sampling_cost: float) -> list[_Prepared]:
         rewards, values = np.array([(response.reward, self._baseline_of(response)) for response in responses]).T
@@ -271,9 +212,9 @@ class Baseline(ABC, Generic[Fit]):
         for samples, measured in updates:
             assert measured is not None, "the engine measures what the job's baseline needs"
             rows += [
-                (r.reward, r.rollout.is_accepted, r.rate, r.factor * r.share, measurement)
+                (r.reward, r.rollout.is_accepted, r.factor * r.share, measurement)
                 for sample, measurement in zip(samples, measured, strict=True)
-                if (r := self._prepared.get(sample.key)) and np.isfinite(measurement).all()
+                if (r := self._prepared.get(sample.key)) and np.isfinite(measurement)
             ]
         if not rows:
             return None
@@ -284,9 +225,3 @@ class Baseline(ABC, Generic[Fit]):
 def _on_common_scale(rewards: Floats, is_accepted: NDArray[np.bool_]) -> Floats:
     low, span = low_and_span(rewards, is_accepted)
     return np.clip((rewards - low) / span, *_USUAL_REWARDS)
-
-
-def log_odds(accept_rates: Floats | float) -> Floats:
-    """log p/(1 − p), finite even if an estimate is certain."""
-    rates = np.clip(accept_rates, _LEAST_RATE, 1 - _LEAST_RATE)
-    return np.asarray(np.log(rates / (1 - rates)))

@@ -1,1 +1,0 @@
-"""Measures how much gradients vary, for the allocator and the records: `allocation.measureVariance`."""
