@@ -29,7 +29,7 @@ REAL_SHAPES := tests/integration/test_real_shapes.py
 # The slow tests write models of many gigabytes. Only the files of a failed test are kept.
 TIDY := -o tmp_path_retention_policy=failed
 
-.PHONY: setup run deploy undeploy test test-quick test-component test-integration test-larger test-cluster test-slow test-rehearsal test-lowest test-newest gpu lint fix generate docs lock bench chaos e2e release-check release-compare release-golden clean help
+.PHONY: setup run deploy undeploy test test-quick test-component test-integration test-larger test-cluster test-slow test-rehearsal test-lowest test-newest gpu lint fix generate docs lock bench chaos e2e release-check release-golden clean help
 
 help: ## list the commands
 	@grep -hE '^[a-z0-9-]+:.*##' $(MAKEFILE_LIST) | sed 's/:.*##/\t/' | expand -t 18
@@ -157,11 +157,9 @@ chaos: $(READY) ## kill and freeze processes of runs, interrupt judge and store,
 e2e: $(READY) ## the whole product on a cluster: container images, chart, kubectl apply (CLUSTER=folder of up, kubeconfig, build-image)
 	$(BIN)/python tests/e2e/run.py
 
-release-check: release-compare ## build wheel, source, chart and bills of materials into dist/, and try each in an empty place, with a whole run
+release-check: $(READY) ## build wheel, source, chart and bills of materials into dist/, and try each in an empty place, with a whole run
 	$(BIN)/python tests/release/run.py
 
-release-compare: $(READY) ## run every earlier release beside this checkout, on rewards, tool calls, rows and answers
-	$(BIN)/python tests/release/differential/compare.py
 
 release-golden: $(READY) ## record what this release leaves behind, for the upgrade tests of later ones
 	PYTHONPATH=$(CURDIR):$(CURDIR)/tests/support $(BIN)/python tests/release/golden.py

@@ -73,7 +73,7 @@ def doctor(
             outcome = run_in_cluster(copy, namespace=namespace, timeout=timeout)
         with exit_on_problems():
             checks += checks_of(outcome)
-        if not outcome.failure and not any(map(_needs_samples, checks)):
+        if not outcome.failure and not any(check.needs_samples for check in checks):
             outcome.tidy()
     checks += [Check(name=name, result="skipped") for name in STEPS if name not in {check.name for check in checks}]
     if as_json:
@@ -129,11 +129,6 @@ def checks_of(outcome: Outcome) -> list[Check]:
     if outcome.failure:
         return [c.failed("\n".join([c.remedy, *outcome.hints])) if c.result == "failed" else c for c in checks]
     return checks
-
-
-def _needs_samples(check: Check) -> bool:
-    """Whether the trial's run must be kept. Learners of releases before 0.7.0 only say so in the remedy."""
-    return check.needs_samples or "--outcome rejected` shows them" in check.remedy
 
 
 def _ends_in_failure(log: str) -> bool:

@@ -15,7 +15,7 @@ from gvm_cli.status.view import read_status
 from gvm_cli.terminal import printable
 from gvm_client.job import Job, JobError
 from gvm_client.watch import EndWatch
-from gvm_operator.children.unknown_keys import refuse_unknown_keys, unknown_keys
+from gvm_operator.children.unknown_keys import refuse_unknown_keys
 from gvm_operator.clients.cluster import ClusterError, Manifest
 from gvm_operator.decision import claims, source_models
 
@@ -36,9 +36,8 @@ class JobInCluster(Job):
     @classmethod
     def create(cls, job: GVMTrainingJob, namespace: str | None) -> Self:
         """Create the job. An existing job with the same name is never replaced."""
+        refuse_unknown_keys(job)
         with _as_job_error():
-            if not (unknown_keys(job) and _resumes(job, namespace)):
-                refuse_unknown_keys(job)
             return cls(ClusterJob.create(job, namespace))
 
     @classmethod
@@ -108,13 +107,6 @@ class JobInCluster(Job):
         with _as_job_error(), JobFiles(self.name, namespace=self.namespace) as files:
             if files.has_started:
                 files.download(folder, [path], on_progress)
-
-
-def _resumes(job: GVMTrainingJob, namespace: str | None) -> bool:
-    """Whether the job resumes on a claim left by an earlier one. The operator then only warns of unknown keys."""
-    in_file = job.metadata.namespace if "namespace" in job.metadata.model_fields_set else None
-    storage, resource = job.spec.storage, ClusterJob.named(job.metadata.name, namespace or in_file)
-    return not (storage.volume or storage.existing_claim) and resource.has_claim()
 
 
 @contextmanager

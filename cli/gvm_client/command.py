@@ -71,7 +71,7 @@ def submit(
 
     Example: gvm submit job.yaml --set metadata.name=fast --set metadata.labels.sweep=lr --set learner.learningRate=1e-5
     """
-    job, remarks = read_here(file, overrides, may_have_run=True)  # the client checks the embedded objects
+    job, remarks = read_here(file, overrides)
     warn([*remarks, *check_job(job, runs_here=False, static=static), *volume_warnings(job.spec)])
     created = _create(job, namespace)
     if as_json and not wait:

@@ -283,15 +283,6 @@ class QueueStatus(Contract):
     spent_seconds: int = 0
     """Execution time of the replaced Workloads."""
 
-    inherited_topology: tuple[str, ...] = ()
-    """Topology annotations from before an upgrade."""
-
-    ignores_topology: bool = False
-    """Whether the job goes on without them."""
-
-    ignored_time_limit: int | None = None
-    """A maximum execution time that an earlier release ignored."""
-
 
 ClaimRetention = Literal["Retain", "Delete", "RetainedByUpgrade"]
 

@@ -14,7 +14,6 @@ import yaml
 from cluster_in_memory import new_job
 
 from gvm_cli.run.ports import free_ports
-from gvm_host import gpus
 
 pytestmark = pytest.mark.slow
 
@@ -58,8 +57,8 @@ def test_an_oom_kill_is_named_while_the_next_attempt_starts(bench, operator, wai
 def test_a_server_with_gpus_and_an_image_for_cpus_ends_the_job_at_once(bench, operator, wait) -> None:
     bench.apply("a")
     pod, _ = bench.wait_for_pods("a", "rollout", 2)
-    words = f"RuntimeError: the image gvm-rollout:1 cannot use them: {gpus.BUILT_FOR_CPUS}; set spec.rollout.image"
-    bench.set_pod(pod, phase="Running", containerStatuses=[ended("vllm", exitCode=1, reason="Error", message=words)])
+    words = "CpuBuildError: the image gvm-rollout:1 cannot use them: its vLLM is built for CPUs; set spec.rollout.image"
+    bench.set_pod(pod, phase="Running", containerStatuses=[ended("vllm", exitCode=78, reason="Error", message=words)])
     assert "the image gvm-rollout:1" in bench.until_phase("a", "Failed")["message"]
     wait(lambda: not bench.children("a", "Deployment", "Job"), what="its GPUs are free")
 

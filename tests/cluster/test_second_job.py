@@ -50,7 +50,8 @@ def test_the_status_says_where_a_run_resumes_and_what_its_claim_lacks(bench, ope
     bench.hold(name := pod["metadata"]["name"])
     bench.patch("a", {"suspend": True})
     wait(lambda: "deletionTimestamp" in bench.cluster.get("Pod", bench.namespace, name)["metadata"])
-    end = {"exitCode": 1, "message": f"{env.STOPPED}resume after iteration 4"}
+    saved = '{"phase": "Running", "iteration": 4}'
+    end = {"exitCode": 1, "message": f"{env.STOPPED}resume after iteration 4{env.SAVED_PROGRESS}{saved}"}
     bench.set_pod(pod, phase="Failed", containerStatuses=container("learner", {"terminated": end}))
     bench.release(name)
     wait(lambda: bench.status("a")["message"] == "all pods are gone; the run will resume after iteration 4")

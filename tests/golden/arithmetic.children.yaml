@@ -646,10 +646,8 @@ spec:
         image: gvm-rollout:VERSION
         command:
         - python
-        - -c
-        - import importlib.util as u, runpy; runpy.run_module('gvm_vllm.serve' if
-          u.find_spec('gvm_vllm.serve') else 'vllm.entrypoints.openai.api_server',
-          run_name='__main__', alter_sys=True)
+        - -m
+        - gvm_vllm.serve
         - --model
         - examples/arithmetic/policy
         - --served-model-name
@@ -680,7 +678,6 @@ spec:
         - '32'
         - --distributed-executor-backend
         - vllm.v1.executor.uniproc_executor.UniProcExecutor
-        - --enable-scale-out
         - --no-enable-chunked-prefill
         - --max-num-batched-tokens
         - '8192'

@@ -682,10 +682,8 @@ spec:
         image: registry.example/rollout:1.2
         command:
         - python
-        - -c
-        - import importlib.util as u, runpy; runpy.run_module('gvm_vllm.serve' if
-          u.find_spec('gvm_vllm.serve') else 'vllm.entrypoints.openai.api_server',
-          run_name='__main__', alter_sys=True)
+        - -m
+        - gvm_vllm.serve
         - --model
         - Qwen/Qwen2.5-Math-7B
         - --served-model-name
@@ -711,7 +709,6 @@ spec:
         - priority
         - --uvicorn-log-level
         - warning
-        - --enable-scale-out
         - --trust-remote-code
         - --revision
         - 12345e6a

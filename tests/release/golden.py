@@ -6,7 +6,6 @@ Writes tests/golden/releases/VERSION.tar.gz, with
 - cluster.yaml: a running job in a cluster, its status, and everything that operator and controllers created for it;
 - chart.yaml: the values of an installation, and its objects.
 
-It also adds this release's flags and JSON keys to command-names.txt in that folder.
 
 Only the archive of the current version is replaced. Those of published releases stay as their own code wrote them.
 That of 0.1.0 also has requests.jsonl, an exchange with its allocator, and states/, its learner's checkpoints with
@@ -29,7 +28,6 @@ from typing import Any
 import yaml
 from benchmarks.chaos.jobs import write_job
 from cluster_in_memory import FakeCluster, FakeOperator, new_job
-from command_names import RELEASED_NAMES, command_names
 from job_lives import start
 from rendered_chart import EVERYTHING, KEY, objects
 
@@ -54,8 +52,6 @@ def main() -> None:
         (folder / "cluster.yaml").write_text(yaml_format.dump(*job_in_a_cluster()))
         (folder / "chart.yaml").write_text(yaml_format.dump(installation()))
         pack(folder, archive)
-    names = {*RELEASED_NAMES.read_text().splitlines(), *command_names(archive)}
-    RELEASED_NAMES.write_text("".join(f"{name}\n" for name in sorted(names)))
 
 
 def pack(folder: Path, archive: Path) -> None:

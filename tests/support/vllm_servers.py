@@ -24,7 +24,7 @@ def start_server(policy: Path, port: int, backend: str, log: Path, *options: str
     }
     command = [sys.executable, "-m", "gvm_vllm.serve", "--model", str(policy)]
     command += ["--served-model-name", "policy", "--host", "127.0.0.1", "--port", str(port), "--dtype", "float32"]
-    command += ["--enforce-eager", "--enable-scale-out", "--max-model-len", "256", "--max-num-seqs", "64"]
+    command += ["--enforce-eager", "--max-model-len", "256", "--max-num-seqs", "64"]
     command += ["--weight-transfer-config", json.dumps({"backend": backend}), *options]
     command += [part for middleware in MIDDLEWARE for part in ("--middleware", middleware)]
     command += ["--distributed-executor-backend", "vllm.v1.executor.uniproc_executor.UniProcExecutor"]

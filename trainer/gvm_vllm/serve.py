@@ -10,8 +10,6 @@ import sys
 import traceback
 import urllib.request
 from collections.abc import Sequence
-from http import HTTPStatus
-from urllib.error import HTTPError
 
 from gvm_api import env, hub_commits
 from gvm_api.outages import DEADLINE_SECONDS, Outage
@@ -50,7 +48,7 @@ def check_gpus() -> None:
 
     problem = f"spec.rollout.resources gives this server GPUs, but {gpus.software()} cannot use them"
     if current_platform.is_cpu():
-        raise gpus.CpuBuildError(f"{problem}: {gpus.BUILT_FOR_CPUS}; set spec.rollout.image to an image for CUDA")
+        raise gpus.CpuBuildError(f"{problem}: its vLLM is built for CPUs; set spec.rollout.image to an image for CUDA")
     if current_platform.is_unspecified() or (current_platform.is_cuda_alike() and not torch.cuda.is_available()):
         raise RuntimeError(f"{problem}: vLLM finds none; check the node's driver, and that the image is built for it")
 
@@ -77,7 +75,7 @@ def serve_arguments(arguments: Sequence[str]) -> list[str]:
     if parsed.max_lora_rank is not None:
         rank = max(parsed.max_lora_rank, read_adapter_config(source.adapter)["r"] if source.adapter else 0)
         resolved += ["--max-lora-rank", str(next((served for served in SERVED_RANKS if served >= rank), rank))]
-    # The last middleware sees a request first. The operator does not name this one, because older images lack it.
+    # The last middleware sees a request first.
     guard = ["--middleware", "gvm_vllm.bearer.JobToken"] if env.ALLOCATOR_TOKEN in os.environ else []
     return [*resolved, *passed_on, *guard]
 
@@ -90,13 +88,8 @@ def _run_commits() -> dict[str, str]:
     opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
 
     def ask() -> dict[str, str]:
-        try:
-            with opener.open(request, timeout=30) as response:
-                return hub_commits.HubCommits.model_validate_json(response.read(), extra="ignore").commits
-        except HTTPError as error:
-            if error.code != HTTPStatus.NOT_FOUND:
-                raise
-            return {}  # a stored job may name an allocator's image from before release 0.13.0
+        with opener.open(request, timeout=30) as response:
+            return hub_commits.HubCommits.model_validate_json(response.read(), extra="ignore").commits
 
     # It starts at the same time as this server, and may still wait for its volume.
     return patiently(ask, Outage("the allocator", deadline_seconds=DEADLINE_SECONDS, has_worked=True))

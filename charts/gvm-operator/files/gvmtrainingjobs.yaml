@@ -3159,18 +3159,6 @@ spec:
                   spentSeconds:
                     type: integer
                     description: Execution time of the replaced Workloads.
-                  inheritedTopology:
-                    type: array
-                    description: Topology annotations from before an upgrade.
-                    items:
-                      type: string
-                    x-kubernetes-list-type: atomic
-                  ignoresTopology:
-                    type: boolean
-                    description: Whether the job goes on without them.
-                  ignoredTimeLimit:
-                    type: integer
-                    description: A maximum execution time that an earlier release ignored.
               lostFields:
                 type: array
                 description: Fields that the job has lost in a rollback of the operator.

@@ -37,7 +37,6 @@ from gvm_cli.trials.running import (
     trial_job,
 )
 from gvm_operator.children.site import RUN_DIR
-from gvm_operator.children.unknown_keys import without_ignored_keys
 
 
 @exit_on_problems()
@@ -152,8 +151,6 @@ def _job_in_cluster(name: Path, namespace: str | None) -> tuple[GVMTrainingJob, 
         raise ValueError(f"{fault}; {fix}" if error.reason == "NotFound" else fault) from error
     metadata = {key: value for key, value in manifest["metadata"].items() if key in ("name", "namespace", "labels")}
     written = {key: manifest[key] for key in ("apiVersion", "kind", "spec")} | {"metadata": metadata}
-    written, warnings = without_ignored_keys(written, validate_job(written, is_recorded=True))
-    warn(warnings)
     return validate_job(written, is_recorded=True), read_status(manifest).progress.best_checkpoint
 
 

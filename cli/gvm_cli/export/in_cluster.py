@@ -112,7 +112,7 @@ def _images(job: GVMTrainingJob, owner: Manifest, kubectl: Kubectl) -> Images:
     if not (job.spec.learner.image or status.get("learnerImage")):
         status = (kubectl.operator_defaults() or {}).get("status", {})
     if not (image := job.spec.learner.image or status.get("learnerImage")):
-        raise ClusterFilesError("exporting to a claim needs an operator of release 0.9.0 or later in that namespace")
+        raise ClusterFilesError("no operator has named the learner's container image in that namespace")
     return Images(learner=image, learner_cuda=image, rollout=image, pull_secrets=tuple(status.get("pullSecrets", ())))
 
 

@@ -37,8 +37,6 @@ def verdict_on(job: GVMTrainingJob, probe: Probe) -> Verdict:
     """The baseline to use. If neither is clearly better, the job keeps its own."""
     spec, forecast = job.spec, probe.forecast
     saving = forecast.baseline if forecast else None
-    if forecast and saving is None and spec.algorithm.family == "rloo":  # from the learner of an earlier release
-        saving = forecast.breadth
     if (
         conflict := "the reward compares a group's responses"
         if spec.reward.compares_groups

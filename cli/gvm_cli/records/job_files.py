@@ -197,19 +197,14 @@ class JobFiles:
 
     def _allocator(self) -> str:
         """The name of the job's running allocator pod, or nothing."""
-        running = (pod for pod in self._children("pods", names.ALLOCATOR) if is_running(pod))
-        return next((pod["metadata"]["name"] for pod in running), "")
-
-    def _children(self, kind: str, role: str) -> list[dict[str, Any]]:
-        selector = f"{JOB_LABEL}={self.name},{ROLE_LABEL}={role}"
-        listing = self._kubectl.call("get", kind, "--selector", selector, "-o", "json")
-        items: list[dict[str, Any]] = json.loads(listing)["items"]
-        return items
+        selector = f"{JOB_LABEL}={self.name},{ROLE_LABEL}={names.ALLOCATOR}"
+        pods = json.loads(self._kubectl.call("get", "pods", "--selector", selector, "-o", "json"))["items"]
+        return next((pod["metadata"]["name"] for pod in pods if is_running(pod)), "")
 
     def _job_and_images(self) -> tuple[GVMTrainingJob, Images | None]:
         """The job with the operator's defaults, and the image that can read its volume."""
         if not self.is_deleted:
-            images = reader_pod.images_of(self.owner) or reader_pod.images_in(self._children("jobs", names.LEARNER))
+            images = reader_pod.images_of(self.owner)
             return reader_pod.with_defaults_of(self.name, self.job, self._kubectl), images
         if image := self.job.spec.allocator.image:  # a retained claim has recorded both, so no operator is needed
             return self.job, Images(allocator=os.environ.get(reader_pod.IMAGE) or image)

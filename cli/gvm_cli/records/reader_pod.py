@@ -7,7 +7,7 @@ import json
 import os
 import secrets
 import sys
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping
 from typing import Any
 
 from gvm_api import names
@@ -63,8 +63,7 @@ def as_operator_would_run(job: GVMTrainingJob, kubectl: Kubectl) -> tuple[GVMTra
     images = Images(allocator=job.spec.allocator.image) if job.spec.allocator.image else images_of(answer or {})
     if images is None:
         raise ClusterFilesError(
-            f"no operator of release 0.5.0 or later has named its container image in that namespace; set {IMAGE} to "
-            "that of the allocator"
+            f"no operator has named its container image in that namespace; set {IMAGE} to that of the allocator"
         )
     return (with_defaults_of(answer["metadata"]["name"], job, kubectl) if answer else job), images
 
@@ -114,16 +113,6 @@ def images_of(resource: Mapping[str, Any]) -> Images | None:
     allocator = resource.get("spec", {}).get("allocator", {})
     image = os.environ.get(IMAGE) or status.get("allocatorImage") or allocator.get("image")
     return Images(allocator=image, pull_secrets=tuple(status.get("pullSecrets") or ())) if image else None
-
-
-def images_in(learners: Sequence[Manifest]) -> Images | None:
-    """The image of a learner's Job that is left, for jobs that ended under an operator before 0.4.0."""
-    if not learners:
-        return None
-    pod = learners[0]["spec"]["template"]["spec"]
-    secret_names = tuple(secret["name"] for secret in pod.get("imagePullSecrets") or ())
-    container = pod["containers"][0]
-    return Images(allocator=container["image"], pull_policy=container["imagePullPolicy"], pull_secrets=secret_names)
 
 
 def uploader(job: GVMTrainingJob, images: Images, *, claim: Manifest, sets_user_id: bool) -> Manifest:

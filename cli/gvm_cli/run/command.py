@@ -42,7 +42,7 @@ from gvm_cli.run.resuming import (
 )
 from gvm_cli.run.signals import end_on_signals
 from gvm_cli.terminal import exit_on_problems, new_console, printable
-from gvm_operator.children.unknown_keys import refuse_unknown_keys, unknown_keys
+from gvm_operator.children.unknown_keys import refuse_unknown_keys
 
 
 def run(
@@ -159,7 +159,7 @@ def run_job(
             if job.spec.learner.learning_rate != files.read_job().spec.learner.learning_rate:
                 job = asking_for_its_rate(job)
             warnings += _check_length(job, files)
-        warn([*warnings, *(key.warning for key in unknown_keys(job)), *remarks])
+        warn([*warnings, *remarks])
         again = SAME_COMMAND if is_repeatable else plain_resume(files)
         with recording_request(job, files):
             _execute(job, chosen, again=again, quiet=quiet, as_json=as_json, printed_warnings=remarks)

@@ -31,7 +31,7 @@ from gvm_cli.run.resuming import is_path_of_input, schedule_warnings
 from gvm_cli.status.view import read_status
 from gvm_cli.terminal import exit_on_problems, printable
 from gvm_operator.children.labels import JOB_LABEL, ROLE_LABEL
-from gvm_operator.children.unknown_keys import refuse_unknown_keys, without_ignored_keys
+from gvm_operator.children.unknown_keys import refuse_unknown_keys
 from gvm_operator.clients.cluster import Cluster, ClusterError, Manifest, connect_as_user
 from gvm_operator.decision import lost_fields
 
@@ -140,7 +140,6 @@ def _successor(
     kept = ("name", "namespace", "labels", "annotations", "ownerReferences")
     metadata = {key: value for key, value in old["metadata"].items() if key in kept}
     same = {"apiVersion": old["apiVersion"], "kind": KIND, "metadata": metadata, "spec": old["spec"]}
-    same, warnings = without_ignored_keys(same, validate_job(same, is_recorded=True))
     before = validate_job(same, is_recorded=True)
     retained = ["storage.claimRetentionPolicy=Retain"] if has_volume and _has_own_claim(before) else []
     unsuspended = ["suspend=false"] if before.spec.suspend and read_status(old).phase not in TERMINAL else []
@@ -157,7 +156,7 @@ def _successor(
     if error := _obstacle(job, before, status, rewind):
         raise InvalidJobError([error])
     iteration = status.progress.iteration if rewind is None else rewind.iteration
-    warn([*warnings, *schedule_warnings(job.spec, before.spec, iteration=iteration)])
+    warn(schedule_warnings(job.spec, before.spec, iteration=iteration))
     return new, job
 
 

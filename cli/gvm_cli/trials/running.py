@@ -80,7 +80,7 @@ def trial_job(job: GVMTrainingJob, trial: Trial, *, timeout: int, variables: Map
     changes: dict[str, dict[str, object]] = {
         "learner": {"env": [*job.spec.learner.env, *trial_env], "reportTo": []},
         "dataset": {"shuffle": True},
-        "algorithm": {"maxIterations": 1},  # the learner of an earlier release would train
+        "algorithm": {"maxIterations": 1},  # a stale image would take the copy for a run
         "storage": {"claimRetentionPolicy": "Delete", "saveSamples": True, "keepLast": num_kept},
         "runPolicy": {
             "backoffLimit": 0,

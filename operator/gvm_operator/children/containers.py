@@ -50,7 +50,6 @@ def rollout(job: GVMTrainingJob, site: Site) -> dict[str, Any]:
         "block-size": None if on_gpu else resolved.CPU_BLOCK_SIZE,
         "enable-sleep-mode": spec.rollout.sleeps or None,
         "distributed-executor-backend": None if on_gpu or _is_split(spec.rollout.engine_args) else _IN_ENGINE,
-        "enable-scale-out": True,  # /inference/v1/generate, for learners of releases before 0.8.0
         # On CPUs, vLLM's engine crashes on a seeded request if it splits the prefill, because generators have no offset
         # there.
         "no-enable-chunked-prefill": True if not on_gpu else None,
@@ -68,7 +67,7 @@ def rollout(job: GVMTrainingJob, site: Site) -> dict[str, Any]:
     variables |= _GPU_SERVER if on_gpu else _CPU_SERVER
     if spec.code is not None:  # also if they do not mount it, because an adapter may name a model there
         variables[env.CODE_PATH] = spec.code.path
-    command = ["python", "-c", _SERVE, *_flags(args)]
+    command = ["python", "-m", "gvm_vllm.serve", *_flags(args)]
     # Not in `args`: vLLM accepts the flag several times, and a value from the user must not replace ours.
     middlewares = (*MIDDLEWARE, ADAPTER_MIDDLEWARE) if spec.serves_adapter else MIDDLEWARE
     command += [part for middleware in middlewares for part in ("--middleware", middleware)]
@@ -108,11 +107,6 @@ def like_learner(job: GVMTrainingJob, site: Site, command: list[str]) -> dict[st
     return _container("learner", site.images.learner, site, job.spec.learner, command, _values(variables))
 
 
-# A job may name a rollout image of an earlier release, which only has vLLM's own entry point.
-_SERVE = (
-    "import importlib.util as u, runpy; runpy.run_module('gvm_vllm.serve' if u.find_spec('gvm_vllm.serve') else "
-    "'vllm.entrypoints.openai.api_server', run_name='__main__', alter_sys=True)"
-)
 # All interfaces, because other pods connect from other machines. The local runner restricts it to the loopback.
 _LISTEN = {env.HOST: "0.0.0.0", env.PORT: str(PORT)}
 # The pod's UID, because an attempt has several pods if somebody deletes one, and their reports must not be mixed up.

@@ -80,21 +80,16 @@ def requests(pod_sets: Sequence[Manifest]) -> dict[str, Manifest]:
 def warnings(pod_sets: Sequence[Manifest]) -> Iterator[str]:
     """A warning for each annotation that will not have its effect. Raises like `requests`."""
     by_role = requests(pod_sets)
-    left_out = [pod_set for pod_set in pod_sets if pod_set["name"] not in by_role]
-    yield from ignored(left_out, "Kueue ignores the pod affinity that these pods require", UNTIE)
+    for pod_set in pod_sets:
+        if pod_set["name"] not in by_role and (settings := settings_of(pod_set["template"])):
+            key, value = next(iter(settings.items()))
+            setting = one_line(f"{PREFIX}{key}: {value!r}")
+            reason = f"{setting} has no effect, because Kueue ignores the pod affinity that these pods require"
+            yield SpecWarning(_field(pod_set["name"]), reason, UNTIE)
     for pod_set in pod_sets:
         if problem := _incomplete_slice(by_role.get(pod_set["name"], {}), pod_set["count"]):
             yield SpecWarning(_field(pod_set["name"]), problem, _DIVIDE)
     yield from _misspelt_annotations(pod_sets)
-
-
-def ignored(pod_sets: Sequence[Manifest], reason: str, fix: str) -> Iterator[str]:
-    """A warning for each of these pod sets that asks for a topology."""
-    for pod_set in pod_sets:
-        if settings := settings_of(pod_set["template"]):
-            key, value = next(iter(settings.items()))
-            setting = one_line(f"{PREFIX}{key}: {value!r}")
-            yield SpecWarning(_field(pod_set["name"]), f"{setting} has no effect, because {reason}", fix)
 
 
 def _misspelt_annotations(pod_sets: Sequence[Manifest]) -> Iterator[str]:

@@ -33,7 +33,7 @@ class ProgressReader:
                 response = await self._http.get(
                     f"{url}/v1/jobs/{name}/progress", headers={"Authorization": f"Bearer {token}"}
                 )
-                if response.status_code == httpx.codes.NOT_FOUND and _is_unregistered(response):
+                if response.headers.get(REASON_HEADER) == NOT_REGISTERED:
                     return Progress(phase="Starting")  # the allocator's answer before the first report
                 if response.status_code == httpx.codes.UNAUTHORIZED:
                     return _REJECTED
@@ -48,8 +48,3 @@ class ProgressReader:
     async def close(self) -> None:
         """Close all connections."""
         await self._http.aclose()
-
-
-def _is_unregistered(response: httpx.Response) -> bool:
-    """Whether a 404 says that the job is unknown. Allocators of releases before 0.7.0 only say so in their message."""
-    return response.headers.get(REASON_HEADER) == NOT_REGISTERED or "is not registered" in response.text

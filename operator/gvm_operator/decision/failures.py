@@ -3,7 +3,6 @@
 The status records a failure as soon as it is seen, because pods and Jobs may be deleted before the next attempt starts.
 """
 
-import re
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from typing import Any
@@ -46,8 +45,6 @@ DISRUPTIONS = (REMOVED, NODE_NOT_READY, _DELETED, SERVERS_CRASHING)
 FATAL = {prefix.partition(":")[0]: prefix for prefix in (env.INVALID_INPUT, env.STORAGE_UNUSABLE)}
 """Reasons for which a restart cannot help, and how the learner's final message starts then."""
 _MAX_FAILED_NODES = 16
-_EARLIER_SERVER_ERROR = re.compile(r"\b(Rollout|ServerGone|WeightSync|Unreachable|Timeout)Error\b")
-"""How learners of releases before 0.7.0 say that they have given up on their servers."""
 
 
 def failure_of(observed: Observed, attempt: int) -> LearnerFailure | None:
@@ -103,7 +100,7 @@ def _cause(observed: Observed, attempt: int) -> Trouble | None:
             return Trouble(reason=reason, message=message)
     lost = unreachable_node_trouble([*pods, *nodes.lost_pods(observed, names.ALLOCATOR)])
     # Kubernetes terminates the other pods of a failed gang. A terminated pod is only the cause if no other one failed.
-    if cause := removal(pods) or lost or _removal_in_condition(observed):
+    if cause := removal(pods) or lost:
         return cause
     if cause := failure(staying):
         return replace(cause, node="") if _lacked_servers(observed, cause, staying) else cause
@@ -125,16 +122,8 @@ def _lacked_servers(observed: Observed, failed: Trouble, learners: list[Manifest
     if failed.node in nodes.nodes_of_crashing_servers(observed):
         return False
     are_down = not any(map(is_ready, servers)) and trouble(servers) is not None
-    gave_up = termination_message(learners, env.SERVER_ERROR) or _EARLIER_SERVER_ERROR.search(failed.message)
+    gave_up = termination_message(learners, env.SERVER_ERROR)
     return are_down or (bool(gave_up) and not all(map(is_ready, servers)))
-
-
-def _removal_in_condition(observed: Observed) -> Trouble | None:
-    """A removal from a node for which an earlier release of the operator has only written a condition."""
-    running = conditions.find(observed.status.conditions, conditions.LEARNER_RUNNING)
-    if running is None or running.reason != REMOVED:
-        return None
-    return Trouble(reason=running.reason, message=running.message.rpartition("; ")[0])
 
 
 def _never_ran(observed: Observed, attempt: int) -> bool:

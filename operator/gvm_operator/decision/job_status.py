@@ -11,7 +11,7 @@ from gvm_api.status import TERMINAL, CopiedModels, JobStatus, Phase, RoleStatus
 from gvm_operator.children.labels import JOB_LABEL, ROLE_LABEL
 from gvm_operator.children.placement import followers
 from gvm_operator.children.site import Images
-from gvm_operator.decision import claims, conditions, earlier_messages, reports
+from gvm_operator.decision import claims, conditions, reports
 from gvm_operator.decision.acceptance import Acceptance
 from gvm_operator.decision.actions import Refusal
 from gvm_operator.decision.conditions import Verdict
@@ -29,7 +29,6 @@ from gvm_operator.decision.observed import (
     role_of,
     saved_report,
     stamp,
-    stop_message,
     volume_name,
 )
 from gvm_operator.decision.reasons import (
@@ -177,7 +176,7 @@ def _after_stop(observed: Observed) -> JobStatus:
         saved = saved_report(pod)
         if saved is not None:
             return reports.with_saved_figures(observed.status, saved)
-    return earlier_messages.with_resumption(observed.status, "\n".join(map(stop_message, pods)))
+    return observed.status
 
 
 def ended_status(observed: Observed, reason: str, message: str) -> JobStatus:

@@ -51,7 +51,7 @@ class Observed:
     uncreated: str = ""
     """Why Kubernetes cannot create the learner's pods. A Job only reports this in its Events."""
     shared: Mapping[Reference, Manifest] = field(default_factory=dict)
-    """The existing objects among those that `references` names. One that the operator may not read is empty."""
+    """The existing objects among those that `references` names."""
     jobs: Mapping[str, Manifest] = field(default_factory=dict)
     """All jobs of the namespace, by name."""
     missing_claims: tuple[str, ...] = ()
@@ -196,10 +196,10 @@ def read_status(job: Manifest) -> JobStatus:
     """The current status, without fields that another version wrote in a different format."""
     written = job.get("status") or {}
     try:
-        return JobStatus.model_validate(written)
+        return JobStatus.model_validate(written, extra="ignore")
     except ValidationError as error:  # the other fields are used, so that a finished job does not start again
         foreign = {fault["loc"][0] for fault in error.errors()}
-        return JobStatus.model_validate({key: value for key, value in written.items() if key not in foreign})
+        return JobStatus.model_validate({key: written[key] for key in written.keys() - foreign}, extra="ignore")
 
 
 def role_of(child: Manifest) -> str:

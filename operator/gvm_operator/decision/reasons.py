@@ -69,8 +69,7 @@ def unusable_image(servers: Sequence[Manifest]) -> Trouble | None:
             end = (container.get("state") or {}).get("terminated") or (container.get("lastState") or {}).get(
                 "terminated"
             )
-            exit_code = end.get("exitCode") if end and container["name"] == "vllm" else None
-            if end and gpus.ended_as_cpu_build(exit_code, end.get("message") or ""):
+            if end and container["name"] == "vllm" and end.get("exitCode") == gpus.CpuBuildError.exit_code:
                 return _termination_trouble(pod, end)
     return None
 

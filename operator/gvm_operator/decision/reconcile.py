@@ -13,7 +13,6 @@ from gvm_operator.children.defaults import JobDefaults
 from gvm_operator.children.placement import claims_by_role
 from gvm_operator.decision import (
     adoption,
-    earlier_messages,
     ending,
     job_defaults,
     job_status,
@@ -36,7 +35,7 @@ from gvm_operator.decision.configuration import Operator
 from gvm_operator.decision.health import with_health
 from gvm_operator.decision.observed import Observed, is_leaving
 from gvm_operator.decision.own_namespace import objection
-from gvm_operator.decision.queueing import entry, inherited, quota
+from gvm_operator.decision.queueing import entry, quota
 from gvm_operator.decision.queueing.request import Request
 from gvm_operator.decision.result import ReconcileResult
 
@@ -52,15 +51,12 @@ def desired(observed: Observed, *, operator: Operator, token: str) -> ReconcileR
         operator: images, network and queues.
         token: bearer token between the job's pods.
     """
-    observed = replace(observed, status=earlier_messages.with_state_in_fields(observed.status))
     current_defaults = operator.job_defaults
     defaults = job_defaults.in_effect(observed, current_defaults, are_valid=not operator.job_defaults_problem)
     operator = replace(operator, job_defaults=defaults)
     acceptance = with_placement_warnings(observed, accept(observed, defaults.access_modes), defaults)
     job = acceptance.job
     observed = replace(observed, missing_claims=_awaited_claims(observed, job, defaults))
-    if operator.serves_queues and job is not None and not _is_over(observed, observed.status):
-        observed = inherited.with_record(observed, defaults.applied_to(job))
 
     decision, request = _decide(observed, acceptance, operator, token)
     if operator.serves_queues and not _orphans_children(observed):

@@ -6,12 +6,11 @@ from typing import Any
 from gvm_api.figures.early_stop import good_model_text
 from gvm_api.figures.health.collapse import COLLAPSED
 from gvm_api.figures.health.finding import NO_FINDINGS
-from gvm_api.figures.summary import UNCHANGED
 from gvm_api.figures.wording import counted, percent
 from gvm_api.load import one_line
 from gvm_api.progress import Progress
 from gvm_api.status import JobProgress, JobStatus
-from gvm_operator.decision import conditions, earlier_messages
+from gvm_operator.decision import conditions
 from gvm_operator.decision.conditions import Verdict
 
 _MANY_UNJUDGED = 0.05
@@ -73,10 +72,8 @@ def result(status: JobStatus, report: Progress | None) -> str:
     progress = figures(status, report)
     if not _is_final(progress, report):
         return "the learner has finished, but its final figures are unknown; metrics.jsonl on the volume has them"
-    if report is not None and (report.is_unchanged or earlier_messages.says_unchanged(report)):
+    if report is not None and report.is_unchanged:
         return report.message
-    if report is not None and report.phase == "Succeeded" and progress.iteration and not progress.step:
-        return UNCHANGED  # a learner of an earlier release may end with an unrelated warning instead
     start = progress.sft.accuracy_after if progress.sft else None
     after_sft = "" if start is None else f" ({start:.3f} after SFT)"
     if report is not None and report.has_stopped_early and report.message:

@@ -96,7 +96,6 @@ def _success(job: GVMTrainingJob, pods: list[Manifest]) -> Step | None:
         result = str((end_of(pod, names.LEARNER) or {}).get("message") or "")
         if result.startswith(env.SUCCEEDED):
             copied = _copies(job)
-            # After a rollback, release 0.9.0 needs the beginning of this message to know that the copies exist.
             message = f"copied {' and '.join(copied.paths)} to {copied.volume}: {result.removeprefix(env.SUCCEEDED)}"
             return Step(verdict=_verdict("Copied", message, holds=True), copied=copied)
     return None

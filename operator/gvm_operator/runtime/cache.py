@@ -184,8 +184,6 @@ def _trim_manifest(manifest: Manifest) -> Manifest:
         claims := [volume for volume in full_spec.get("volumes") or () if "persistentVolumeClaim" in volume]
     ):
         spec["volumes"] = claims
-    if kind == "Workload" and "podSets" in full_spec:
-        spec["podSets"] = [{"topologyRequest": pod_set.get("topologyRequest")} for pod_set in full_spec["podSets"]]
     if uid := job_uid_in(manifest):
         spec.setdefault("template", {})["metadata"] = {"labels": {UID_LABEL: uid}}
     trimmed: Manifest = {"kind": kind, "metadata": metadata, "spec": spec, "status": manifest.get("status") or {}}

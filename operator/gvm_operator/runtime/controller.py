@@ -36,7 +36,6 @@ from gvm_operator.decision.observed import (
     runs,
     stop_message,
 )
-from gvm_operator.decision.queueing.priority import POD_CLASS
 from gvm_operator.decision.reconcile import desired
 from gvm_operator.decision.references import must_be_current, references, with_referenced
 from gvm_operator.runtime import diagnosis, figures
@@ -313,9 +312,7 @@ class Controller:
         try:
             manifest = await asyncio.to_thread(self._cluster.get, reference.kind, namespace, reference.name)
         except ClusterError as error:
-            if error.code == 403 and reference.kind == POD_CLASS:  # roles written for release 0.10.0 do not allow it
-                manifest = {}
-            elif error.code != 404:
+            if error.code != 404:
                 raise
         self._shared[namespace, reference] = manifest
         return manifest

@@ -3,7 +3,6 @@
 | from any earlier release | here |
 |---|---|
 | a run directory | every command and every route that reads one accepts it |
-| a script that calls gvm | its flags and the keys of its JSON still exist |
 | allocator.sqlite | brought up to date; that of a later release is refused |
 | a running job in a cluster | the operator changes no pod, restarts its learner, and sees its end |
 | an installation | its values are valid, and Helm can change its objects into the new ones |
@@ -19,7 +18,6 @@ from typing import Any
 import pytest
 from app_requests import request
 from cluster_in_memory import FakeCluster, FakeOperator
-from command_names import RELEASED_NAMES, command_names
 from earlier_releases import ADVICE, ARCHIVES, FIRST, NEWEST, release_of, unpack
 from job_lives import DONE, fail_gang, told
 from rendered_chart import objects
@@ -92,10 +90,6 @@ def test_every_command_reads_an_earlier_run(archive: Path, tmp_path: Path, monke
         done = CliRunner().invoke(app, command)
         assert done.exit_code == 0, f"gvm {' '.join(command)}: {done.output}"
     assert "accuracy" in Path("run/report.html").read_text()
-
-
-def test_every_released_flag_and_json_key_still_exists() -> None:
-    assert sorted(set(RELEASED_NAMES.read_text().splitlines()) - command_names(NEWEST)) == []
 
 
 @RELEASES

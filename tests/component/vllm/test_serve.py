@@ -43,7 +43,7 @@ def test_a_server_with_gpus_and_a_vllm_for_cpus_fails_and_names_its_image(monkey
         check_gpus()
     with pytest.raises(SystemExit) as ended:
         main()
-    assert gpus.ended_as_cpu_build(ended.value.code, "")
+    assert ended.value.code == gpus.CpuBuildError.exit_code
 
 
 def test_a_server_loads_the_model_of_an_adapter_with_room_for_its_rank(tmp_path: Path) -> None:

@@ -1,9 +1,7 @@
 """The catalogue of metrics: Prometheus' conventions, and labels that cannot grow with the data."""
 
-import csv
 import re
 from collections import Counter
-from pathlib import Path
 
 import pytest
 
@@ -13,7 +11,6 @@ from gvm_metrics.family import Family
 from gvm_metrics.iteration_gauges import ITERATION_GAUGES
 
 FAMILIES = [family for families in BY_PROCESS.values() for family in families]
-RELEASED = Path(__file__).parents[2] / "golden/releases"
 BOUNDED = {
     # of the cluster's jobs
     "namespace",
@@ -77,23 +74,6 @@ def test_no_label_grows_with_prompts_samples_or_time(family: Family) -> None:
 
 def test_no_name_has_two_meanings() -> None:
     assert [name for name, times in Counter(family.name for family in FAMILIES).items() if times > 1] == []
-
-
-def test_released_metrics_keep_their_names_types_units_labels_and_keys():
-    _, *released = csv.reader((RELEASED / "metrics.csv").read_text().splitlines())
-    today = [
-        [process, family.name, family.kind, family.unit, " ".join(family.labels), family.key]
-        for process, families in BY_PROCESS.items()
-        for family in families
-    ]
-    assert len(released) > 100
-    assert [row for row in released if row not in today] == []
-
-
-def test_released_keys_of_the_record_stay():
-    released = set((RELEASED / "metrics-jsonl-keys.txt").read_text().split())
-    assert "masked_fraction" in released
-    assert released <= IterationRecord.model_fields.keys()
 
 
 def test_a_marked_field_becomes_a_gauge_with_its_docstring_and_value():

@@ -81,7 +81,6 @@ class AllocatorClient:
         self.journal: list[JournalEntry] = []
         """The changes since the job was new or restored. Whoever saves a snapshot clears it."""
         self._has_missed_a_report = False
-        self._unknown_keys: set[str] = set()
         self._attempts, self._timeout_seconds = attempts, timeout_seconds
         self._wait = wait_exponential(multiplier=first_wait_seconds, max=15.0)
         self._http = httpx.AsyncClient(
@@ -148,10 +147,6 @@ class AllocatorClient:
         try:
             return wire.Rules.model_validate(await self._change("/rules", request))
         except RefusedError as error:
-            if request.costs and request.costs.prompt_work and self._is_unknown("promptWork", error):
-                self.journal.pop()
-                costs = request.costs.model_copy(update={"prompt_work": None})
-                return await self.rules(request.model_copy(update={"costs": costs}))
             raise InvalidInputError("spec.allocation", error.detail) from error
 
     async def gradients(self, request: wire.GradientsRequest) -> wire.GradientsResponse | None:
@@ -183,20 +178,7 @@ class AllocatorClient:
 
     async def progress(self, progress: Progress) -> None:
         """Report the run's progress."""
-        try:
-            await self._send("PUT", "/progress", _json(progress))
-        except RefusedError as error:
-            unknown = [key for key in ("sft", "resumed") if getattr(progress, key) and self._is_unknown(key, error)]
-            if not unknown:
-                raise
-            await self.progress(progress.model_copy(update=dict.fromkeys(unknown)))
-
-    def _is_unknown(self, key: str, error: RefusedError) -> bool:
-        """Whether a request was refused for this key, as allocators before release 0.8.0 do. Warns the first time."""
-        if key in error.detail and key not in self._unknown_keys:
-            self._unknown_keys.add(key)
-            logger.warning("the allocator works without %s, which it refuses; rebuild allocator.image", key)
-        return key in error.detail
+        await self._send("PUT", "/progress", _json(progress))
 
     async def _report(self, route: Route, request: wire.Mutation) -> Any:
         """Send a change that training does not wait for during a stop, because the journal delivers it later."""

@@ -135,7 +135,7 @@ def _check(servers: Sequence[_Child]) -> None:
         if server.process.poll() is None:
             continue
         cause = server.cause_of_end()
-        if gpus.ended_as_cpu_build(server.process.returncode, cause) or "No module named 'vllm'" in cause:
+        if server.process.returncode == gpus.CpuBuildError.exit_code or "No module named 'vllm'" in cause:
             raise InvalidInputError(
                 "spec.learner.image",
                 "with rollout.colocate the servers run in this image, but it has no vLLM for the job's devices",

@@ -25,22 +25,20 @@ def pod_classes(pod_sets: Sequence[Manifest]) -> list[Reference]:
 
 
 def fields(observed: Observed, named: Reference | None) -> Manifest | None:
-    """The part of a Workload's spec that gives it this class. None if the class cannot be read."""
+    """The part of a Workload's spec that gives it this class. None if the class does not exist."""
     if named is None:
         return {}
-    if not observed.shared.get(named):
+    if named not in observed.shared:
         return None
     reference = {"group": _GROUPS[named.kind], "kind": named.kind, "name": named.name}
     return {"priorityClassRef": reference, "priority": observed.shared[named]["value"]}
 
 
-def problem(observed: Observed, named: Reference) -> str:
-    """Why a class cannot be read."""
+def problem(named: Reference) -> str:
+    """What to do about a class that does not exist."""
     if named.kind == WORKLOAD_CLASS:
         return f"label {PRIORITY_LABEL}: there is no {named.kind} {named.name!r}; create it, or change the label"
-    if named not in observed.shared:
-        return f"priorityClassName: there is no {named.kind} {named.name!r}; create it, or name another"
-    return f"priorityClassName: {named.name!r} has no effect in the queue; allow the operator to get priorityclasses"
+    return f"priorityClassName: there is no {named.kind} {named.name!r}; create it, or name another"
 
 
 def change(existing: WorkloadState, wanted: Manifest | None) -> Manifest:

@@ -7,7 +7,7 @@ from gvm_api.errors import SpecError
 from gvm_api.spec import GVMTrainingJob
 from gvm_api.status import QueueStatus
 from gvm_operator.children import manifests, queue_labels, topology, workload
-from gvm_operator.children.queue_labels import TIME_LIMIT_LABEL, label_of, queue_of
+from gvm_operator.children.queue_labels import label_of, queue_of
 from gvm_operator.decision import adoption
 from gvm_operator.decision.configuration import Operator
 from gvm_operator.decision.observed import Manifest, Observed
@@ -38,24 +38,18 @@ def request_of(observed: Observed, job: GVMTrainingJob, operator: Operator) -> R
     """The request for the pods of the first attempt, so that a restart does not change it.
 
     Raises:
-        SpecError: Kueue would refuse the topology annotations, and the job has never done without them.
+        SpecError: Kueue would refuse the topology annotations.
     """
     record = observed.status.queue or QueueStatus()
     children = manifests.children(job, operator.site(job, observed), token="", defaults=operator.job_defaults)
     pod_sets = workload.pod_sets(children, excluded_nodes=record.excluded_nodes)
-    pod_sets, warnings = _with_topology(observed, record, pod_sets)
+    pod_sets, warnings = _with_topology(observed, pod_sets)
     warnings += queue_labels.warnings(observed.job)
     time_limit = queue_labels.time_limit(observed.job)
-    if record.ignored_time_limit is not None:
-        warnings.append(
-            f"label {TIME_LIMIT_LABEL}: {time_limit} has no effect, because the job started under a release that "
-            "ignored it; change the value to apply it from the next admission"
-        )
-        time_limit = None
     pod_classes = priority.pod_classes(pod_sets)
     priority_class = priority.labelled_class(observed.job) or next(iter(pod_classes), None)
-    if priority_class is not None and not observed.shared.get(priority_class):
-        warnings.append(priority.problem(observed, priority_class))
+    if priority_class is not None and priority_class not in observed.shared:
+        warnings.append(priority.problem(priority_class))
     missing = [f"PersistentVolumeClaim {name!r}" for name in observed.missing_claims]
     missing += [f"{named.kind} {named.name!r}" for named in pod_classes if named not in observed.shared]
     pinned_roles = topology.pinned_roles(pod_sets)
@@ -73,19 +67,11 @@ def request_of(observed: Observed, job: GVMTrainingJob, operator: Operator) -> R
     )
 
 
-def _with_topology(
-    observed: Observed, record: QueueStatus, pod_sets: list[Manifest]
-) -> tuple[list[Manifest], list[str]]:
+def _with_topology(observed: Observed, pod_sets: list[Manifest]) -> tuple[list[Manifest], list[str]]:
     """The pod sets with the topologies that apply, and warnings of the others."""
-    if record.ignores_topology:
-        reason = "the job was queued by a release that ignored topologies"
-        fix = "to request one, create the job again, or change the annotations while it is suspended"
-        return pod_sets, list(topology.ignored(pod_sets, reason, fix))
     try:
         return topology.with_requests(pod_sets), list(topology.warnings(pod_sets))
     except SpecError as error:
-        if record.inherited_topology:
-            return pod_sets, [f"no topology is requested: {error}"]
         if observed.is_started:  # e.g. its servers were scaled
             return pod_sets, [f"the job could not be admitted again: {error}"]
         raise

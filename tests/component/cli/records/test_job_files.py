@@ -37,8 +37,6 @@ elif words[:2] == ["get", "configmaps"] and words[-1] == "sums-defaults" and "de
     print(json.dumps({{"data": {{"defaults.json": json.dumps(state["defaults"])}}}}))
 elif words[:2] == ["get", "persistentvolumeclaims"] and "claim" in state:
     print(json.dumps({{"metadata": {{}}, "status": {{"phase": state["claim"]}}}}))
-elif words[:2] == ["get", "jobs"]:
-    print(json.dumps({{"items": state.get("learners", [])}}))
 elif words[:2] == ["get", "pod"]:
     print(json.dumps({{"metadata": {{}}, "status": state.get("reader", running)}}))
 elif words[0] == "create":
@@ -165,11 +163,7 @@ def test_a_job_that_ends_while_it_is_read_is_read_again(cluster):
     assert len(cluster.calls("delete")) == 1
 
 
-def test_a_job_of_an_earlier_operator_is_read_with_its_learner_s_image_or_the_user_s(cluster, monkeypatch):
-    learner = {"containers": [{"image": "team/trainer:0.3.0", "imagePullPolicy": "Never"}]}
-    cluster.set(status={"allocatorImage": ""}, learners=[{"spec": {"template": {"spec": learner}}}])
-    download("job.yaml")
-    assert cluster.pod["spec"]["containers"][0]["image"] == "team/trainer:0.3.0"
+def test_a_job_that_names_no_image_is_read_with_the_user_s(cluster, monkeypatch):
     cluster.set(status={"allocatorImage": ""})
     with pytest.raises(ClusterFilesError, match="set GVM_READER_IMAGE"):
         download("job.yaml")

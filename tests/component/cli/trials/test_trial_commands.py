@@ -127,17 +127,9 @@ def test_the_doctor_passes_if_every_check_does_and_text_stays_text():
     assert list(Path("runs").iterdir()) == []
 
 
-@pytest.mark.parametrize(
-    ("remedy", "needs_samples", "num_kept"),
-    [
-        ("in any words", True, 1),
-        ("in any words", False, 0),
-        ("`gvm samples r --outcome rejected` shows them", False, 1),
-    ],
-    ids=["needed", "not needed", "release 0.6.0"],
-)
-def test_the_doctor_keeps_its_run_if_a_remedy_needs_the_samples(remedy, needs_samples, num_kept):
-    reward = Check(name="reward").warned(remedy, needs_samples=needs_samples)
+@pytest.mark.parametrize(("needs_samples", "num_kept"), [(True, 1), (False, 0)])
+def test_the_doctor_keeps_its_run_if_a_remedy_needs_the_samples(needs_samples, num_kept):
+    reward = Check(name="reward").warned("in any words", needs_samples=needs_samples)
     result = call("doctor", "--json", learner=saying(*(Check(name=name) for name in STEPS), reward))
     assert {tuple(check) for check in json.loads(result.stdout)} == {("name", "result", "found", "remedy")}
     assert len(list(Path("runs").iterdir())) == num_kept
@@ -299,11 +291,6 @@ def test_the_verdict_follows_the_measurement_and_keeps_the_budget(algorithm, all
     assert (verdict.baseline, new.algorithm.baseline) == (expected, baseline)
     before, after = (spec.algorithm.prompts_per_iteration * spec.allocation.samples_per_prompt for spec in (old, new))
     assert after == pytest.approx(before, rel=0.01)
-
-
-def test_a_loss_that_an_earlier_learner_measured_also_leads_to_groups():
-    job = validate_job(job_with({"spec/algorithm": {"name": "grpo", "baseline": "weighted"}}))
-    assert verdict_on(job, probe_of(breadth=0.5)).baseline == "group"
 
 
 def test_the_advice_says_what_else_has_to_change():

@@ -115,14 +115,12 @@ def test_only_a_job_that_stopped_early_needs_another_stop(ended, code):
     assert (result.exit_code, "spec.evaluation.stop" in result.stderr) == (code, bool(code)), result.stderr
 
 
-def test_a_key_that_kubernetes_ignored_is_dropped_with_a_warning_but_a_new_one_is_refused(ended):
+def test_a_key_that_kubernetes_ignores_is_refused_until_it_is_unset(ended):
     cluster, _ = ended
     cluster.job()["spec"]["learner"] = {"affinity": {"nodeAfinity": {}}}
-    refused = resume("algorithm.maxIterations=4", "rollout.securityContext={runAsUsr: 1}")
-    assert (refused.exit_code, "securityContext.runAsUsr: unknown field" in refused.stderr) == (2, True)
-    result = resume("algorithm.maxIterations=4")
-    assert (result.exit_code, "affinity.nodeAfinity: unknown field" in result.stderr) == (0, True)
-    assert cluster.job()["spec"]["learner"] == {"affinity": {}}
+    refused = resume("algorithm.maxIterations=4")
+    assert (refused.exit_code, "affinity.nodeAfinity: unknown field" in refused.stderr) == (2, True)
+    assert resume("algorithm.maxIterations=4", "learner.affinity=null").exit_code == 0
 
 
 def go_back(*options):

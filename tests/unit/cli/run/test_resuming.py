@@ -96,7 +96,7 @@ def test_changes_to_a_recorded_job_get_the_warnings_of_set(started: list) -> Non
     assert "'algorithm.maxIterations=9' is part of this value" in result.stderr
 
 
-def test_a_misspelt_key_for_kubernetes_refuses_a_new_run_but_only_warns_one_that_resumes(started: list) -> None:
+def test_a_misspelt_key_for_kubernetes_refuses_a_new_run_but_not_one_that_resumes(started: list) -> None:
     new, resumed = (gvm_run("--set", "learner.affinity={nodeAfinity: {}}", *more) for more in ([], ["--resume"]))
     assert (new.exit_code, resumed.exit_code, started) == (2, 0, [("run", True, 9)])
-    assert "spec.learner.affinity.nodeAfinity: unknown field" in resumed.stderr
+    assert "spec.learner.affinity.nodeAfinity: unknown field" in new.stderr

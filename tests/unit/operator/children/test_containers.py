@@ -1,7 +1,6 @@
 """What each role's container runs: modules that exist, vLLM's flags, one value a variable."""
 
 import importlib.util
-import runpy
 from dataclasses import replace
 from itertools import pairwise
 from typing import Any
@@ -36,21 +35,6 @@ def test_a_command_is_a_python_module_that_is_installed(render: Any) -> None:
     assert command[:2] == ["python", "-m"]
     package = command[2].split(".")[0]
     assert importlib.util.find_spec(package) is not None
-
-
-@pytest.mark.parametrize(
-    ("has_launcher", "module"), [(True, "gvm_vllm.serve"), (False, "vllm.entrypoints.openai.api_server")]
-)
-def test_a_server_runs_our_launcher_or_in_an_earlier_image_vllm(monkeypatch, has_launcher: bool, module: str) -> None:
-    job, started = job_with(), []
-    command = containers.rollout(job, site_of(job))["command"]
-    monkeypatch.setattr(runpy, "run_module", lambda name, **_: started.append(name))
-    if not has_launcher:
-        monkeypatch.setattr(importlib.util, "find_spec", lambda _: None)
-
-    exec(command[2], {})
-
-    assert (command[:2], started) == (["python", "-c"], [module])
 
 
 def test_the_site_s_image_serves_unless_the_role_names_its_own() -> None:

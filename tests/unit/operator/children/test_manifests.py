@@ -317,8 +317,7 @@ def test_settings_of_the_rich_job_reach_its_pods() -> None:
     assert pods["terminationGracePeriodSeconds"] == 60
     assert pods["volumes"][0] == {"name": "run", "persistentVolumeClaim": {"claimName": "shared-runs"}}
     command = vllm["command"]
-    assert command[:2] == ["python", "-c"]
-    assert "run_module('gvm_vllm.serve'" in command[2]
+    assert command[:3] == ["python", "-m", "gvm_vllm.serve"]
     flags = dict(itertools.pairwise(command))
     assert flags["--dtype"] == "bfloat16"
     assert flags["--tensor-parallel-size"] == "2"

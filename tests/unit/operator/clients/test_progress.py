@@ -102,12 +102,6 @@ def test_a_learner_that_has_not_registered_its_job_is_starting(allocator: Alloca
     assert read(allocator) == Progress(phase="Starting")
 
 
-def test_unregistered_job_is_recognised_by_the_message_of_an_earlier_allocator(allocator: Allocator) -> None:
-    allocator.code = 404
-    allocator.content = b"""{"detail": "job 'a' is not registered; PUT /v1/jobs/a first"}"""
-    assert read(allocator) == Progress(phase="Starting")
-
-
 def test_unrelated_404_is_reported_as_an_error(allocator: Allocator) -> None:
     allocator.code, allocator.content = 404, b"<html>no such page</html>"
     assert read(allocator) == "HTTP 404"

@@ -13,7 +13,7 @@ from typing import Any
 import pytest
 
 from gvm_api.load import validate_job
-from gvm_api.status import Condition, JobStatus
+from gvm_api.status import JobStatus, LearnerFailure
 from gvm_operator.decision.gang import Gang, backoff, gang
 from gvm_operator.decision.observed import Observed
 
@@ -126,14 +126,14 @@ def test_a_pod_that_was_removed_from_its_node_is_the_reason_even_if_others_faile
     learner_gang = read(make_job, learner_job(0, "Failed"), pods=pods)
     assert learner_gang.reason == "DisruptionTarget"
     assert learner_gang.message.startswith("pod 0: removed from node n1: Eviction API: evicting; the learner restarts")
-    said = Condition(
-        type="LearnerRunning",
-        status="False",
-        reason=learner_gang.reason,
-        message=learner_gang.message,
-        last_transition_time="",
+    recorded = LearnerFailure(
+        attempt=0,
+        time="2026-01-01T00:00:00Z",
+        reason="DisruptionTarget",
+        message="pod 0: removed from node n1: Eviction API: evicting",
+        disruption=True,
     )
-    gone = read(make_job, learner_job(0, "Failed"), pods=pods[:1], status=JobStatus(conditions=(said,)))
+    gone = read(make_job, learner_job(0, "Failed"), pods=pods[:1], status=JobStatus(last_failure=recorded))
     assert gone == learner_gang, "the pod is gone, and its reason stays"
 
 

@@ -471,10 +471,10 @@ def test_result_is_summarised_in_one_line(make_job) -> None:
     assert job_status.result(seen(make_job(), at_the_end)) == "7 iterations"
 
 
-@pytest.mark.parametrize("message", ["", f"{UNCHANGED}: no response was accepted"])
-def test_a_run_without_an_update_says_that_the_model_is_unchanged(make_job, message: str) -> None:
-    last = Progress(phase="Succeeded", iteration=20, accuracy=0.9, message=message)
-    assert job_status.result(seen(make_job(), progress=last)) == (message or UNCHANGED)
+def test_a_run_without_an_update_says_that_the_model_is_unchanged(make_job) -> None:
+    message = f"{UNCHANGED}: no response was accepted"
+    last = Progress(phase="Succeeded", iteration=20, accuracy=0.9, message=message, is_unchanged=True)
+    assert job_status.result(seen(make_job(), progress=last)) == message
 
 
 @pytest.mark.parametrize(("iteration", "result", "num_warnings"), [(8, "any wording", 0), (20, "20 iterations", 1)])

@@ -727,20 +727,6 @@ def test_mere_progress_waits_for_its_turn_but_a_warning_does_not(cluster, make_j
     play(Scene(cluster, FakeReader(WORKING)), story)
 
 
-def test_a_job_is_queued_although_the_operator_may_not_read_its_priority_class(cluster, make_job) -> None:
-    def forbid(verb: str, kind: str, name: str) -> None:
-        if kind == "PriorityClass":
-            raise ClusterError(403, "Forbidden", f"cannot {verb} {name}")
-
-    job = make_job(learner={"priorityClassName": "gold"})
-    job["metadata"]["labels"] = {"kueue.x-k8s.io/queue-name": "research"}
-    cluster.apply(job)
-    cluster.fault = forbid
-    play(Scene(cluster, serves_queues=True), lambda scene: scene.until_phase("Suspended"))
-    assert cluster.names("Workload") == ["gvmtrainingjob-a"]
-    assert "allow the operator to get priorityclasses" in cluster.condition("Accepted")["message"]
-
-
 def test_a_job_gets_the_current_flavour_and_priority_between_two_listings(cluster, make_job, monkeypatch) -> None:
     monkeypatch.setattr(controller, "_FIRST_RESYNC_SECONDS", 600)
     kueue, scene = Kueue(cluster), Scene(cluster, resync_seconds=600, serves_queues=True)

@@ -19,7 +19,6 @@ from gvm_allocator.service.store import Store
 from gvm_api import wire
 from gvm_api.progress import Progress
 from gvm_api.spec import AllocationSpec
-from gvm_api.status import Resumed, SftProgress
 from gvm_trainer.allocation.client import AllocatorClient, AllocatorError
 from gvm_trainer.datatypes.samples import Group, Outcome, Prompt, Rollout, SequenceScore, Stage
 from gvm_trainer.process.termination import StorageError
@@ -428,25 +427,3 @@ def test_samples_without_a_norm_are_still_counted() -> None:
     samples = tuple(replace(s, score=score) for s, score in zip(SAMPLES["a"][:2], (unscored, None), strict=True))
     (prompt_outcome,) = outcomes([Group(prompt=PROMPTS[0], rollouts=(*samples, SAMPLES["a"][1]))], "pilot")
     assert (prompt_outcome.num_accepted, prompt_outcome.grad_norms) == (3, (3.0,))
-
-
-def test_keys_that_an_earlier_allocator_refuses_are_left_out_of_requests_and_journal(monkeypatch, caplog):
-    accepted = []
-
-    def answer(request):
-        if unknown := [key for key in ("promptWork", "sft", "resumed") if key in request.content.decode()]:
-            return httpx.Response(422, json={"detail": f"{unknown[0]}: unknown field"})
-        accepted.append(request.content.decode())
-        return httpx.Response(200, json={})
-
-    monkeypatch.setattr(wire.Rules, "model_validate", dict)
-    work = wire.PromptWork(**dict.fromkeys(wire.PromptWork.model_fields, (1,)))
-    costs = wire.SampleCosts(prefilled=1, trained=1, prompt_tokens=(2,), prompt_work=work)
-    client = AllocatorClient("http://a", job="j", token="t", timeout_seconds=1, transport=httpx.MockTransport(answer))
-    for iteration in (1, 2):
-        asyncio.run(client.rules(wire.RulesRequest.model_construct(iteration=iteration, costs=costs)))
-    for sft in (SftProgress.model_construct(), None):
-        asyncio.run(client.progress(Progress.model_construct(sft=sft, resumed=Resumed(iteration=3))))
-    assert len(accepted) == 4
-    assert [entry.body for entry in client.journal] == accepted[:2]
-    assert caplog.text.count("rebuild allocator.image") == 3

@@ -309,7 +309,7 @@ def with_nonsense(value: Any) -> Any:
 
 
 class LifeWithoutWords(Life):
-    """A life that also has all the state which earlier releases kept in messages."""
+    """A life in which no decision may depend on the words of a message."""
 
     the_job_reads_back_what_its_pods_and_claims_have_or_says_why_not = teardown = lambda _: None
 

@@ -210,7 +210,7 @@ def test_working_servers_stay_on_a_node_on_which_the_learner_has_failed(cluster,
 
 @pytest.mark.parametrize(
     ("message", "blamed"),
-    [("ServerError: no answer", []), ("RolloutError: as in release 0.6.0", []), ("KeyError: 'a'", ["n1"])],
+    [("ServerError: no answer", []), ("KeyError: 'a'", ["n1"])],
 )
 def test_learner_message_decides_node_blame_while_some_servers_work(cluster, operator, make_job, message, blamed):
     start(cluster, operator, make_job, rollout={"replicas": 2})
@@ -284,7 +284,6 @@ def test_an_allocator_on_a_dead_node_is_not_replaced_while_it_may_still_write(cl
     ("exit_code", "output", "phase"),
     [
         (78, "CpuBuildError: in any words", "Failed"),
-        (1, "RuntimeError: its vLLM is built for CPUs; as in release 0.6.0", "Failed"),
         (1, "RuntimeError: anything else", "Starting"),
     ],
 )

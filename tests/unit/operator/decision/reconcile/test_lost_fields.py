@@ -50,8 +50,7 @@ def test_after_the_next_upgrade_the_job_waits_until_its_file_is_applied_again(cl
     job = new_job()
     job["metadata"]["managedFields"] = managed({"f:sft": {}})
     cluster.apply(job)
-    accepted = {"type": "Accepted", "status": "False", "reason": "LostFields", "message": "spec.sft: lost, because"}
-    cluster.set_status(cluster.job(), {"conditions": [accepted | {"lastTransitionTime": "2026-01-01T00:00:00Z"}]})
+    cluster.set_status(cluster.job(), {"lostFields": ["spec.sft"]})
     operator.run(2)
     assert (cluster.status()["lostFields"], cluster.pods()) == (["spec.sft"], [])
     cluster.edit("sft", steps=3)

@@ -354,14 +354,6 @@ def test_the_copy_gets_no_devices_and_waits_for_no_gang(cluster, operator):
     assert [word for word in ("nvidia", "volcano", "rack", "sidecar", "gang", "1Gi") if word in text] == ["1Gi"]
 
 
-def test_release_0_9_can_read_the_copy_from_the_message_after_a_rollback(cluster, operator):
-    source(cluster)
-    second(cluster)
-    copy_and_run(cluster, operator)
-    expected = "copied job://first to persistentvolumeclaim/a-run: "
-    assert cluster.condition("ModelsCopied")["message"].startswith(expected)
-
-
 @pytest.mark.parametrize("source", ["typo", "between"])
 def test_an_invalid_source_stalls_the_chain_until_it_is_corrected(cluster, operator, make_job, source) -> None:
     cluster.apply(make_job("typo", learner={"env": [{"name": "A", "vaule": "b"}]}))
