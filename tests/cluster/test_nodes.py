@@ -12,22 +12,32 @@ pytestmark = pytest.mark.slow
 
 
 @pytest.fixture
-def nodes(bench):
-    """Two nodes that only this test's pods can use. The scheduler prefers the first, which is larger."""
-    names = [f"{bench.namespace}-{number}" for number in (1, 2)]
-    now = datetime.now(UTC).isoformat(timespec="seconds")
-    for name, cpus in zip(names, (64, 8), strict=True):
-        room = {"cpu": cpus, "memory": f"{4 * cpus}Gi", "pods": 20}
+def add_node(bench):
+    """Creates a node that only this test's pods can use, and returns its name."""
+    names = []
+
+    def add(*, cpus, gpus=0):
+        names.append(f"{bench.namespace}-{len(names) + 1}")
+        now = datetime.now(UTC).isoformat(timespec="seconds")
+        room = {"cpu": cpus, "memory": f"{4 * cpus}Gi", "pods": 20, "nvidia.com/gpu": gpus}
         ready = {"type": "Ready", "status": "True", "lastHeartbeatTime": now, "lastTransitionTime": now}
         node = {
             "apiVersion": "v1",
             "kind": "Node",
-            "metadata": {"name": name, "labels": {"gvm-test": bench.namespace}},
+            "metadata": {"name": names[-1], "labels": {"gvm-test": bench.namespace}},
             "status": {"capacity": room, "allocatable": room, "conditions": [ready]},
         }
         bench.kubectl("create", "-f", "-", stdin=json.dumps(node))
-    yield names
+        return names[-1]
+
+    yield add
     bench.kubectl("delete", "node", *names)
+
+
+@pytest.fixture
+def nodes(add_node):
+    """Two nodes. The scheduler prefers the first, which is larger."""
+    return [add_node(cpus=64), add_node(cpus=8)]
 
 
 def apply_on_nodes(bench, roles, **policy):
@@ -121,6 +131,39 @@ def test_a_learner_that_is_starting_on_a_dead_node_restarts_elsewhere(bench, ope
     bench.kubectl("delete", "pod", name, "--force", "--grace-period=0")  # as after lostNodeSeconds
     wait(lambda: bench.status("a").get("failedNodes") == nodes[:1])
     assert wait(lambda: node_of(bench, "learner")) == nodes[1]
+
+
+def test_a_job_fills_exactly_its_nodes_also_after_a_server_has_taken_the_learners_place(
+    bench, operator, wait, add_node
+) -> None:
+    def with_gpus(num):
+        return {
+            "nodeSelector": {"gvm-test": bench.namespace},
+            "tolerations": [{"operator": "Exists"}],
+            "imagePullPolicy": "Never",
+            "resources": {"requests": {"cpu": 4 * num}, "limits": {"nvidia.com/gpu": num}},
+        }
+
+    def placed():
+        for pod in bench.pods("a", "rollout"):
+            if "deletionTimestamp" in pod["metadata"]:  # as its kubelet would
+                bench.cluster.delete("Pod", bench.namespace, pod["metadata"]["name"], force=True)
+        roles = [bench.live_pods("a", role) for role in ("learner", "rollout")]
+        return [sum("nodeName" in pod["spec"] for pod in pods) for pods in roles]
+
+    for _ in range(4):
+        add_node(cpus=64, gpus=8)
+    spec = {"learner": with_gpus(6) | {"processesPerNode": 6}, "rollout": with_gpus(2) | {"replicas": 13}}
+    bench.apply("a", spec=spec | {"storage": {"volume": {"hostPath": {"path": "/data"}}}})
+    wait(lambda: placed() == [1, 13])
+    bench.run_all("a", num_servers=13)
+    bench.until_phase("a", "Running")
+
+    bench.patch("a", {"rollout": {"replicas": 14}})  # one waits, as does the replacement of an evicted server
+    bench.wait_for_pods("a", "rollout", 14)
+    bench.end_learner("a", exit_code=1)
+    wait(lambda: placed() == [0, 14])
+    wait(lambda: placed() == [1, 13])
 
 
 def test_a_job_adopts_its_objects_after_they_were_orphaned(bench, operator, wait) -> None:

@@ -159,6 +159,22 @@ def depends_on_other_pods(template: Manifest, *, except_allocator: bool = False)
     return bool(terms)
 
 
+def may_require_servers(spec: Manifest) -> bool:
+    """Whether these pods have a required affinity that does not rule out the servers by their role."""
+    return any(names.ROLLOUT in _selected_roles(term) for term in _required_terms(spec, "podAffinity"))
+
+
+def _selected_roles(term: Manifest) -> Sequence[object]:
+    match term:
+        case {"labelSelector": {"matchLabels": dict(labels)}} if ROLE_LABEL in labels:
+            return [labels[ROLE_LABEL]]
+    for expression in _objects_at(term, "labelSelector", "matchExpressions"):
+        match expression:
+            case {"key": key, "operator": "In", "values": [*roles]} if key == ROLE_LABEL:
+                return roles
+    return names.ROLES
+
+
 def _required_terms(spec: Manifest, kind: str) -> list[Manifest]:
     return _objects_at(spec, "affinity", kind, _REQUIRED)
 

@@ -108,6 +108,13 @@ def helper_template(
     return {**template, "metadata": pod_metadata, "spec": spec}
 
 
+def is_scheduled_with_others(template: Manifest) -> bool:
+    """Whether these pods belong to a gang, or wait at a gate for something that chooses their nodes."""
+    metadata = template["metadata"]
+    is_marked = any(key in (metadata[part] or ()) for part in ("labels", "annotations") for key in _GANG_KEYS)
+    return is_marked or any(map(template["spec"].get, ("schedulingGates", "schedulingGroup", "workloadRef")))
+
+
 def _joins_others(key: str) -> bool:
     return key in _GANG_KEYS or key.startswith(topology.PREFIX)
 

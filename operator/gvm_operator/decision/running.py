@@ -16,6 +16,7 @@ from gvm_operator.decision import (
     ending,
     failures,
     job_status,
+    learner_first,
     nodes,
     source_models,
     stopping,
@@ -74,6 +75,7 @@ def decide(
         wanted = admission.with_placement(observed, wanted, request)
     wanted = nodes.avoid_failed_nodes(wanted, job, status, observed.access_modes)
     wanted = nodes.scaled_to_zero(wanted, *learner.stopped_roles, *dead_ends.stopped_roles(observed, status.conditions))
+    wanted = nodes.scaled_to_zero(wanted, *learner_first.stopped_roles(observed, job, wanted, learner.attempt))
     if nodes.lost_pods(observed, names.ALLOCATOR):  # Kubernetes would replace it while it may still write
         wanted = nodes.scaled_to_zero(wanted, names.ALLOCATOR)
     duplicates = adoption.duplicates(observed, may_delete_pods=operator.lost_node_seconds > 0)
