@@ -55,7 +55,11 @@ def _reward_findings(
     spec: JobSpec, trained: Sequence[IterationRecord], *, has_collapsed: bool
 ) -> Iterator[Finding | None]:
     recent = [line for line in trained if line.iteration > trained[-1].iteration - RECENT_ITERATIONS]
-    causes = [_unjudged_finding(recent), cut_off(recent), wrong_form(spec.reward, recent)]
+    causes = [
+        _unjudged_finding(recent),
+        cut_off(spec.rollout.max_response_tokens, recent),
+        wrong_form(spec.reward, recent),
+    ]
     signal = accepts_everything(spec, recent, trained[0])
     if signal is None and not has_collapsed:
         signal = no_gradient(spec, recent, is_explained=any(causes), has_succeeded=_has_succeeded(trained))

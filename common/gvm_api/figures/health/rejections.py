@@ -63,21 +63,24 @@ _SHARES_OF_RIGHT: dict[RejectionCause, tuple[float, float]] = {
 """`limit` and `healthy` for the rejected share of the responses that have the correct answer."""
 _CHANCE = 0.05
 """Share of all responses that may mention the correct answer by chance."""
+_LONG_LIMIT = 128
+"""Tokens from which a limit leaves room for reasoning."""
 
 
-def cut_off(lines: Sequence[IterationRecord]) -> Finding | None:
-    """A finding if most responses are rejected at the token limit."""
-    # A small model that rambles in half of its responses still learns to stop, as in the word-problems example.
-    if (share := high_share(lines, _cut_off_and_rejected, limit=0.6, healthy=0.55)) is None:
+def cut_off(max_tokens: int, lines: Sequence[IterationRecord]) -> Finding | None:
+    """A finding if so many responses are rejected at the token limit that it works as a penalty on length."""
+    # At a short limit, a small model that rambles in half of its responses learns to stop, as in the word-problems
+    # example. A long limit interrupts reasoning.
+    limit, healthy = (0.6, 0.55) if max_tokens < _LONG_LIMIT else (0.25, 0.2)
+    if (share := high_share(lines, _cut_off_and_rejected, limit=limit, healthy=healthy)) is None:
         return None
     # A limit of a few tokens is intended if the answer comes first. Many such responses are then accepted.
     if share.cases < 0.92 * sum((line.truncated_fraction or 0.0) * line.num_judged for line in share.lines):
         return None
     result = "got the lowest reward" if lines[-1].has_only_rewards else "were rejected"
     evidence = f"{share.text('response')} reached the token limit and {result}"
-    return Finding(
-        reason="CutOff", summary="most responses are cut off", evidence=evidence, advice=CAUSES["cut_off"][1]
-    )
+    summary = f"{'most' if share.value > 0.5 else 'many'} responses are cut off"
+    return Finding(reason="CutOff", summary=summary, evidence=evidence, advice=CAUSES["cut_off"][1])
 
 
 def wrong_form(reward: RewardSpec, lines: Sequence[IterationRecord]) -> Finding | None:

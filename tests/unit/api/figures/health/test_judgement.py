@@ -61,7 +61,7 @@ def test_a_handful_of_prompts_gives_no_finding_however_many_responses_they_have(
     [
         (RAFT, {"accepted": 0.03, "tied": 0.97, "samples": 1}),
         (GRPO, {"accepted": 0.12, "tied": 0.8, "causes": {"within_text": 0.03, "cut_off": 0.1}}),
-        (RAFT, {"accepted": 0.1, "causes": {"cut_off": 0.52}}),
+        (job_spec("raftpp", rollout={"maxResponseTokens": 96}), {"accepted": 0.1, "causes": {"cut_off": 0.52}}),
         (RAFT, {"accepted": 0.3, "causes": {"cut_off": 0.7}, "truncated_fraction": 1.0}),
         (OWN_REWARD, {"accepted": 0.0, "tied": 0.1, "reward_mean": 0.4, "reward_std": 0.2}),
         (job_spec(reward=PYTHON, evaluation={"metric": "reward", "datasets": [{"name": "a", "path": "a"}]}), MARKS),
@@ -71,6 +71,13 @@ def test_a_handful_of_prompts_gives_no_finding_however_many_responses_they_have(
 )
 def test_runs_that_can_learn_get_no_finding(spec, figures):
     assert reasons(spec, iterations(10, prompts=128, **figures)) == []
+
+
+@pytest.mark.parametrize(("share", "expected"), [(0.47, ["many responses are cut off"]), (0.1, []), (0.2, [])])
+def test_a_limit_that_interrupts_much_reasoning_is_reported_after_the_first_iteration(share, expected):
+    spec = job_spec(rollout={"maxResponseTokens": 16_384})
+    lines = iterations(1, prompts=512, causes={"cut_off": share})
+    assert [finding.summary for finding in findings(spec, lines)] == expected
 
 
 def runs_with_a_finding(tied, num_runs=40):
