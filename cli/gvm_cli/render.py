@@ -9,6 +9,7 @@ import yaml
 
 from gvm_api import yaml_format
 from gvm_api.load import InvalidJobError, load_with_warnings, one_line
+from gvm_api.text import decode
 from gvm_cli.checks.job_checks import warn
 from gvm_cli.checks.queue_checks import workload_of, workload_warnings
 from gvm_cli.job_argument import JobFile, Overrides
@@ -68,8 +69,8 @@ def render(
 def _defaults_in(file: Path) -> JobDefaults:
     """The `jobDefaults` in the values of the chart, or in those of a chart that has it as a subchart."""
     try:
-        values = yaml.safe_load(file.read_bytes())
-    except (OSError, yaml.YAMLError) as error:
+        values = yaml.safe_load(decode(file.read_bytes()))
+    except (OSError, ValueError, yaml.YAMLError) as error:
         raise ValueError(one_line(f"--values: {file} cannot be read ({error}); give a file of chart values")) from error
     for section in (values, *values.values()) if isinstance(values, dict) else ():
         if isinstance(section, dict) and "jobDefaults" in section:

@@ -10,9 +10,9 @@ from typing import Annotated, Literal
 import typer
 from pydantic import ValidationError
 
-from gvm_api.limits import read_lines
 from gvm_api.load import load_with_warnings, spec_error
 from gvm_api.spec import RewardSpec
+from gvm_api.text import read_lines
 from gvm_cli.checks.job_inputs import learner_variables
 from gvm_cli.checks.packages import missing_package
 from gvm_cli.job_argument import Overrides

@@ -3,61 +3,23 @@
 The limits are far above real files. Without them, a few hundred bytes can exhaust the stack or the memory.
 """
 
-import codecs
-import io
 import json
-import re
-from collections.abc import Iterator
-from typing import IO, Any, AnyStr
+from typing import Any
 
 MAX_DEPTH = 64
 """Levels of lists and objects inside one another, in JSON and YAML. A job with a full pod template has about 15."""
 MAX_LINE_LENGTH = 64 * 2**20
-"""Length of one line of data: bytes, or characters if the stream is text. A million tokens take about 4 MiB."""
+"""Length of one line of data, in characters. A million tokens take about 4 MiB."""
 MAX_JOB_BYTES = 2**20
 """Size of a job file, and of its text with all YAML aliases written out. etcd stores no object above 1.5 MiB."""
 MAX_JOB_VALUES = 20_000
 """Keys and values in a job file, each counted as often as YAML aliases repeat it. A large job has about 1,000."""
 
 TOO_DEEP = f"lists and objects are nested more than {MAX_DEPTH} levels deep; flatten them"
-_UNDECODED = re.compile("[\udc80-\udcff\0]")
 
 
 class LimitError(ValueError):
     """The input is beyond a limit. The message names the place, the limit and the fix."""
-
-
-def numbered_lines(stream: IO[AnyStr]) -> Iterator[tuple[int, AnyStr]]:
-    """Each line with its number, from 1, and with its line end. No more than the limit is read into memory.
-
-    Raises:
-        LimitError: a line is longer than MAX_LINE_LENGTH.
-    """
-    number = 0
-    while line := stream.readline(MAX_LINE_LENGTH + 1):
-        number += 1
-        if len(line) > MAX_LINE_LENGTH:
-            raise LimitError(
-                f"line {number}: is longer than {MAX_LINE_LENGTH // 2**20} MiB; "
-                "shorten or remove it, and write one record per line"
-            )
-        yield number, line
-
-
-def read_lines(stream: IO[bytes]) -> Iterator[str]:
-    """The lines of UTF-8 text, or of UTF-16 as PowerShell writes it, with any line ends. Closes the stream.
-
-    Raises:
-        ValueError: a line is too long, or in another encoding. The message names its number.
-    """
-    buffered = io.BufferedReader(stream)  # type: ignore[type-var]  # it only needs readinto
-    is_wide = buffered.peek(2).startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))
-    encoding, errors = ("utf-16", "replace") if is_wide else ("utf-8", "surrogateescape")
-    with io.TextIOWrapper(buffered, encoding=encoding, errors=errors) as text:
-        for number, line in numbered_lines(text):
-            if _UNDECODED.search(line):
-                raise ValueError(f"line {number}: is not UTF-8 text; save the file as UTF-8, or decompress it")
-            yield line
 
 
 def parse_json(text: str, *, line: int = 1, decoder: json.JSONDecoder | None = None) -> Any:

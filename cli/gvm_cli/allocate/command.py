@@ -5,7 +5,6 @@ allocation itself is in gvm_allocator.
 """
 
 import sys
-from collections.abc import Iterator
 from typing import Annotated, NoReturn
 
 import msgspec
@@ -70,11 +69,12 @@ def allocate(
         else:
             coefficients = choose(PromptStatistics(accept_rate=p, grad_norm=G), settings)
             sizes = apportion(coefficients, budget, floor=floor, cap=cap)
+        output = msgspec.json.Encoder().encode_lines(map(SizeLine, ids, sizes.tolist()))
     except OverflowError:
         _refuse(f"one of --budget {budget}, --min {floor} and --max {cap} is above 2**53; lower it")
     except ValueError as error:
         _refuse(str(error))
-    sys.stdout.buffer.writelines(_render(ids, sizes))
+    sys.stdout.buffer.write(output)
     sys.stdout.buffer.flush()
     _summarise(predicted_variance(p, G, sizes), predicted_variance(p, G, _uniform(sizes.size, budget)), sizes)
 
@@ -87,12 +87,6 @@ def _parse_prior(text: str) -> tuple[float, float]:
     except ValueError:
         pass
     raise ValueError(f"--prior {text!r} is not valid; give two numbers above 0, e.g. 1,1")
-
-
-def _render(ids: list[bytes], sizes: IntArray) -> Iterator[bytes]:
-    encoder, remaining = msgspec.json.Encoder(), iter(sizes.tolist())
-    for block in ids:
-        yield encoder.encode_lines(map(SizeLine, msgspec.json.decode(block), remaining))
 
 
 def _uniform(num_prompts: int, budget: int) -> IntArray:

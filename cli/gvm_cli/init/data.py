@@ -8,6 +8,7 @@ from dataclasses import replace
 from gvm_api.figures.wording import counted, quoted
 from gvm_api.spec import DatasetSpec, EvaluationDataset
 from gvm_cli.checks.hub_data import UnknownConfigError, preview
+from gvm_cli.checks.packages import missing_package
 from gvm_cli.init.answer_parts import read_parts
 from gvm_cli.init.known_rates import rates_column
 from gvm_cli.init.plan import ANSWERS, DEFAULT_DATASET, QUESTIONS, DataOptions, DataPlan
@@ -39,7 +40,10 @@ def read_data(path: str, config: str, options: DataOptions) -> tuple[DataPlan, R
     check_path(data, field="spec.dataset")
     if is_here(data):
         named = filter(None, (options.prompt_field, options.answer_field))
-        rows = open_rows(data, field="spec.dataset", columns=[*named, *QUESTIONS, *ANSWERS])
+        try:
+            rows = open_rows(data, field="spec.dataset", columns=[*named, *QUESTIONS, *ANSWERS])
+        except ModuleNotFoundError as error:  # `datasets`, which finds the files of a folder
+            raise missing_package(error.name or "") from error
         return replace(plan, num_prompts=len(rows.rows), is_counted=True), rows
     try:
         first_rows, num_rows = preview(data, max_rows=_MAX_HUB_ROWS)

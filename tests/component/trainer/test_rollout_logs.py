@@ -144,7 +144,7 @@ def test_equivalent_spellings_of_ids_and_counts_are_normalised(tmp_path: Path) -
         ),
         (b'{"input": "a", "output": "", "score": "good", "step": 1}', "line 1: score: 'good' is not a number"),
         (b'\n{"question": "a", "answer": 1}', "line 2: has the columns question, answer"),
-        (b"\x89PNG\r\n\x00\x00", "line 1: .* is not the beginning of a log"),
+        (b"\x89PNG\r\n\x00\x00", "line 1 is not UTF-8 text"),
         (gzip.compress(HEADER.encode() + b"a,0,8,3\n", mtime=0)[:-9], "is damaged"),
         (b"PAR1 and no more", "is damaged"),
         (HEADER.encode(), "has no results"),

@@ -1,29 +1,14 @@
 """Input up to a limit is read, and input beyond it is refused with its line."""
 
-import io
 import json
 
 import pytest
 
-from gvm_api import limits
-from gvm_api.limits import MAX_DEPTH, LimitError, numbered_lines, parse_json
+from gvm_api.limits import MAX_DEPTH, LimitError, parse_json
 
 
 def nested(depth):
     return "[" * depth + "]" * depth
-
-
-@pytest.mark.parametrize("stream", [io.StringIO("a\n\nb"), io.BytesIO(b"a\n\nb")])
-def test_lines_are_numbered_from_one(stream):
-    assert [(number, len(line)) for number, line in numbered_lines(stream)] == [(1, 2), (2, 1), (3, 1)]
-
-
-def test_a_long_line_is_refused_before_all_of_it_is_read(monkeypatch):
-    monkeypatch.setattr(limits, "MAX_LINE_LENGTH", 2**20)
-    stream = io.BytesIO(b"x" * 2**22)
-    with pytest.raises(LimitError, match="line 1: is longer than 1 MiB; shorten"):
-        list(numbered_lines(stream))
-    assert stream.tell() == 2**20 + 1
 
 
 @pytest.mark.parametrize("text", [nested(MAX_DEPTH), json.dumps(["[{" * 500]), json.dumps([[]] * 500), "7"])

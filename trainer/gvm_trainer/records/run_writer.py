@@ -22,6 +22,7 @@ from gvm_api.paths import with_value
 from gvm_api.run_directory import RunDirectory
 from gvm_api.run_history import HISTORY, History
 from gvm_api.spec import EvaluationDataset, GVMTrainingJob
+from gvm_api.text import decode
 from gvm_trainer.datatypes.samples import Group, PlanFigures
 from gvm_trainer.disk.storage import replace_text, writing
 from gvm_trainer.records.sample_rows import evaluation_preview, preview_rows, write_parquet
@@ -99,7 +100,7 @@ class Records:
             job = with_value(job, "spec.evaluation.datasets", sets)
             replace_text(recorded, yaml_format.dump(job.model_dump(mode="json", exclude_none=True)))
         elif not recorded.exists() or not recorded.samefile(job_file):
-            replace_text(recorded, job_file.read_text(encoding="utf-8"))
+            replace_text(recorded, decode(job_file.read_bytes()))
 
     def elapsed_seconds(self) -> float:
         """Duration of the run at its newest record, which may be removed when the run resumes."""

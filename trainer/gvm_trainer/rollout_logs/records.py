@@ -14,11 +14,11 @@ from typing import Any
 
 import pyarrow as pa
 
+from gvm_api.text import look_ahead, read_pieces
 from gvm_trainer.prompts.cells import Row
 from gvm_trainer.prompts.files.arrow import read_parquet
 from gvm_trainer.prompts.files.json_text import read_json
 from gvm_trainer.prompts.files.tables import read_table
-from gvm_trainer.prompts.files.text import open_text
 
 Skipped = Callable[[Collection[str]], Collection[str]]
 """Given the columns of a Parquet file, returns those that need not be read."""
@@ -29,9 +29,6 @@ FORMS = (
 )
 
 TABLE_COLUMNS = frozenset({"prompt", "samples", "accepted"})
-
-_UNDECODABLE = "surrogateescape"
-"""Bytes that are not UTF-8 are kept as they are, because a log's text only tells prompts apart."""
 
 
 class Records:
@@ -62,7 +59,7 @@ class Records:
         self._stack.close()
         if isinstance(error, FileNotFoundError | PermissionError):
             raise ValueError(f"{self.path}: cannot be read ({error.strerror})") from error
-        if isinstance(error, OSError | EOFError | zlib.error | pa.ArrowException | UnicodeError):
+        if isinstance(error, OSError | EOFError | zlib.error | pa.ArrowException):
             after = f" after {self.place}" if self.place else ""
             reason = " ".join(str(error).split())[:200]
             raise ValueError(f"{self.path}: is damaged{after} ({reason}); restore or remove it") from error
@@ -74,7 +71,7 @@ class Records:
         """Yield each row as a mapping from column name to value."""
         for row in self._read(skipped):
             self._row += 1
-            if self._row % 1024 == 1:
+            if self._row % 1024 == 1 and not self._raw.closed:  # a short file has been read whole
                 self._on_bytes(self._raw.tell())
             self._is_row_in_use = True
             yield row
@@ -85,10 +82,9 @@ class Records:
             raise ValueError("is a pipe, but has to be read more than once; save it as a file")
         if self._open().read(4) == b"PAR1":
             return read_parquet(self._open, skipped=skipped)
-        with open_text(self._open, newline=None, errors=_UNDECODABLE) as text:
-            start = text.read(2**16).lstrip("\ufeff \t\n")
+        start = look_ahead(read_pieces(self._open()), 2**16)[0][: 2**16].lstrip("\ufeff \t\n")
         if re.match(r"\{|\[\s*[{\]]|$", start):
-            return read_json(self._open, decoder=json.JSONDecoder(), errors=_UNDECODABLE, on_line=self._set_line)
+            return read_json(self._open(), decoder=json.JSONDecoder(), on_line=self._set_line)
         if sum(name in start.casefold() for name in TABLE_COLUMNS) < 2:
             has_rates = re.search("(?i)rate", start.splitlines()[0])
             rates = "; rates alone belong in the data set, for allocation.knownRates.column" if has_rates else ""
@@ -96,9 +92,7 @@ class Records:
         return self._read_table()
 
     def _read_table(self) -> Iterator[Row]:
-        for cells in read_table(
-            self._open, TABLE_COLUMNS, self.doubts.append, errors=_UNDECODABLE, on_line=self._set_line
-        ):
+        for cells in read_table(self._open, TABLE_COLUMNS, self.doubts.append, on_line=self._set_line):
             row = {_fold_name(name): value for name, value in cells.items()}
             if len(row) < len(cells):
                 raise ValueError(f"has two columns with the same name among {', '.join(cells)}; rename or remove one")

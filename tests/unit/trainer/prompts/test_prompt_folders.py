@@ -41,6 +41,8 @@ def answers(path: Path | str, **spec: object) -> list[str]:
         (["split=train/0.csv"], ["split=test/0.csv"]),
         (["a.jsonl", "b.csv", "c.jsonl.gz"], ["a.csv"]),
         (["latest.csv"], []),
+        (["Math_Train.csv"], ["Math_Test.csv"]),
+        (["math_train.jsonl"], ["train_images/0.png"]),
     ],
 )
 def test_files_are_found_by_their_names_in_the_order_of_datasets(
@@ -79,7 +81,7 @@ def test_a_readme_declares_files_and_labels_but_nothing_outside(tmp_path: Path) 
         "- {config_name: a, default: true, data_files: [{split: train, path: [x/b*, '**/a.jsonl', ../*.jsonl]}]}\n"
         "- {config_name: b, data_files: labels.csv}\n"
         "dataset_info:\n- config_name: b\n  features:\n  - name: answer\n    dtype:\n      class_label:\n"
-        "        names:\n          0: no\n          1: yes\n---\nText.\n"
+        "        names:\n          0: 'no'\n          1: 'yes'\n---\nText.\n"
     )
     assert answers(folder) == ["x/b.jsonl", "x/a.jsonl"]
     assert answers(folder, config="b") == ["yes", "no"]

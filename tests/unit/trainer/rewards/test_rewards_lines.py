@@ -1,6 +1,5 @@
 """JSON lines through the verifier, as the command line scores them."""
 
-import gzip
 import io
 import json
 from collections.abc import Iterator
@@ -8,8 +7,9 @@ from pathlib import Path
 
 import pytest
 
-from gvm_api.limits import MAX_LINE_LENGTH, read_lines
+from gvm_api.limits import MAX_LINE_LENGTH
 from gvm_api.spec import RewardSpec
+from gvm_api.text import read_lines
 from gvm_trainer.rewards import Verifier, score_lines
 
 GOOD = '{"completion": "#é", "answer": "é"}'
@@ -90,8 +90,6 @@ def test_a_line_without_a_verdict_says_why() -> None:
         (b'{"completion": "5"}', 'line 2: key "answer" is missing; write the correct answer'),
         (b'{"completion": true, "answer": "5"}', 'line 2: key "completion" is True; write it as a string'),
         (b'{"answer": "5"}', 'line 2: key "completion" is missing'),
-        (GOOD.encode("cp1252"), "line 2: is not UTF-8 text"),
-        (gzip.compress(GOOD.encode(), mtime=0), "line 2: is not UTF-8 text; .* decompress"),
         pytest.param(b'{"x": ' + b"[" * 100_000 + b"]" * 100_000 + b"}", "line 2: .* levels deep", id="deep"),
     ],
 )

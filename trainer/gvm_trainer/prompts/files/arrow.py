@@ -12,7 +12,7 @@ import pyarrow.parquet as pq
 
 from gvm_api.limits import parse_json
 from gvm_trainer.prompts.cells import Padded, Row
-from gvm_trainer.prompts.files.text import Opener
+from gvm_trainer.prompts.files.callbacks import Opener
 
 Convert = Callable[[Any], Any]
 _BATCH_ROWS = 1024

@@ -1,26 +1,24 @@
-"""Which files of a folder belong to a split, and in which order. The conventions are those of `datasets`."""
+"""Which files of a folder belong to a split, and in which order. `datasets` decides, as it does on the hub.
+
+Its imports are inside the functions, because they take seconds and a folder with train.jsonl does not need them.
+"""
 
 import json
 import os
 import re
+import tempfile
 from collections import Counter
-from collections.abc import Collection, Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
+from typing import Any
 
+from gvm_api.errors import SpecError
+from gvm_api.text import decode
 from gvm_trainer.prompts.cells import folded
-from gvm_trainer.prompts.files.card import Config, read_card
-from gvm_trainer.prompts.files.formats import FORMATS, NOT_DATA, format_of, read_file, stem_of
+from gvm_trainer.prompts.files.formats import FORMATS, NOT_DATA, format_of, one_line, read_file, stem_of
 
-_KEYWORDS = {
-    "train": ("train", "training"),
-    "validation": ("validation", "valid", "dev", "val"),
-    "test": ("test", "testing", "eval", "evaluation"),
-}
-_GAP = "[-._ 0-9=]"
-_IN_FOLDER_NAME = ("{}/.*", "{}" + _GAP + "[^/]*/.*", "[^/]*" + _GAP + "{}/.*", f"[^/]*{_GAP}{{}}{_GAP}[^/]*/.*")
-_IN_FILE_NAME = ("{}" + _GAP + "[^/]*", f"[^/]*{_GAP}{{}}{_GAP}[^/]*")
-_SHARD = re.compile(r"data/(\w[\w.]*)-\d{5}-of-\d{5}[^/]*")
 _NOT_SAVED = "its state.json or dataset_dict.json is not one that save_to_disk writes"
 
 
@@ -34,30 +32,38 @@ class Split:
     """Names of class labels by column, as the folder's README.md declares them."""
 
 
+@dataclass(frozen=True, kw_only=True, slots=True)
+class _Card:
+    """What a README.md declares."""
+
+    settings: Mapping[str, Any] | None
+    """Those of the chosen configuration. None if there is no such configuration."""
+    configs: Sequence[str] = ("default",)
+    labels: Mapping[str, Sequence[str]] = field(default_factory=dict)
+
+
 def find_split(folder: Path, *, split: str, config: str | None, columns: Collection[str]) -> Split:
     """The files of a split. `columns` is as in `read_file`.
 
-    They are, in this order: the file SPLIT.jsonl (.json and so on), what `save_to_disk` wrote, what the configurations
-    in README.md list, and those that the names of folders or files assign to the split. Without any such names, all
-    files are the split `train`.
+    They are the file SPLIT.jsonl (.json and so on), or what `save_to_disk` wrote, or those that `datasets` finds.
 
     Raises:
         ValueError: there is no such split or configuration.
     """
     present = _files_below(folder)
     named_after_split = [folder / f"{split}{extension}" for extension in FORMATS if config is None]
-    card = read_card(folder)
+    card = _read_card(folder, config)
     if file := next((file for file in named_after_split if file.is_file()), None):
         files = [file]
     elif (folder / "state.json").is_file() or (folder / "dataset_dict.json").is_file():
         return Split(files=_saved_files(folder, split))
     else:
-        splits = _declared_splits(folder, present, card.config(config))
+        splits = _splits(folder, present, card)
         if not splits:
             others = f", only {format_file_names(present, folder)}" if present else ""
             raise ValueError(f"it has no files that end with {', '.join(FORMATS)}{others}")
         files = _same_format_files(files_of_split(splits, split), columns)
-    return Split(files=files, left_out=sorted(set(present) - set(files)), labels=card.labels(config))
+    return Split(files=files, left_out=sorted(set(present) - set(files)), labels=card.labels)
 
 
 def named_splits(folder: Path, *, config: str | None) -> list[str]:
@@ -66,9 +72,14 @@ def named_splits(folder: Path, *, config: str | None) -> list[str]:
         return []
     if (folder / "dataset_dict.json").is_file():
         return list(_saved_splits(folder))
-    declared = read_card(folder).config(config)
-    files = _data_files(folder, _files_below(folder), declared)
-    return list(declared.patterns) or [name for name, found in _splits_by_name(files).items() if found]
+    card = _read_card(folder, config)
+    splits = _splits(folder, _files_below(folder), card, names_the_rest=False)
+    return [name for name, files in splits.items() if files]
+
+
+def label_names(features: Mapping[str, Any] | None) -> dict[str, list[str]]:
+    """The names of class labels by column, from the features of `datasets`."""
+    return {column: feature.names for column, feature in (features or {}).items() if hasattr(feature, "names")}
 
 
 def format_file_names(files: Sequence[Path], folder: Path) -> str:
@@ -114,52 +125,66 @@ def _saved_splits(folder: Path) -> Mapping[str, list[Path]]:
         raise ValueError(_NOT_SAVED) from error
 
 
-def _data_files(folder: Path, present: Sequence[Path], config: Config) -> Mapping[str, Path]:
-    root = folder / config.data_dir
-    data = [file for file in present if format_of(file) and file.is_relative_to(root) and not file.is_dir()]
-    return {file.relative_to(root).as_posix(): file for file in data}
+def _read_card(folder: Path, config: str | None) -> _Card:
+    readme = folder / "README.md"
+    content = readme.read_bytes() if readme.is_file() else b""
+    if not re.search(rb"^(configs|dataset_info):", content, re.MULTILINE):
+        return _Card(settings={} if config in (None, "default") else None)
+    from datasets.info import DatasetInfosDict
+    from datasets.utils.metadata import MetadataConfigs
+    from huggingface_hub import DatasetCard
+
+    try:
+        declared = DatasetCard(decode(content)).data
+        configs = MetadataConfigs.from_dataset_card_data(declared) or MetadataConfigs(default={})
+        infos = DatasetInfosDict.from_dataset_card_data(declared)
+        name = config or configs.get_default_config_name()
+    except Exception as error:  # `datasets` does not validate the settings, and fails where it uses them
+        raise ValueError(f"the settings at the start of its README.md are malformed: {one_line(error)}") from error
+    info = next(iter(infos.values())) if len(infos) == 1 else infos.get(name)
+    return _Card(settings=configs.get(name), configs=list(configs), labels=label_names(info and info.features))
 
 
-def _declared_splits(folder: Path, present: Sequence[Path], config: Config) -> Mapping[str, list[Path]]:
-    files = _data_files(folder, present, config)
-    declared = {
-        split: _unique(file for pattern in patterns for name, file in files.items() if _glob(pattern, name))
-        for split, patterns in config.patterns.items()
-    }
-    return declared or _splits_by_name(files) or ({"train": list(files.values())} if files else {})
+def _splits(
+    folder: Path, present: Sequence[Path], card: _Card, *, names_the_rest: bool = True
+) -> dict[str, list[Path]]:
+    """The data files by split. With `names_the_rest`, all are for training if nothing names a split."""
+    from datasets.data_files import DEFAULT_PATTERNS_ALL, get_data_patterns, sanitize_patterns
 
-
-def _glob(pattern: str, name: str) -> bool:
-    wildcards = {"**/": "(.*/)?", "**": ".*", "*": "[^/]*", "?": "[^/]"}
-    parts = re.findall(r"\*\*/?|\[\w[\w-]*\]|.", pattern.removeprefix("./"))
-    expression = "".join(wildcards.get(part, part if len(part) > 1 else re.escape(part)) for part in parts)
-    return re.fullmatch(expression, name) is not None
-
-
-def _splits_by_name(files: Mapping[str, Path]) -> Mapping[str, list[Path]]:
-    shards: dict[str, list[Path]] = {}
-    for name, file in files.items():
-        if shard := _SHARD.fullmatch(name):
-            shards.setdefault(shard[1], []).append(file)
-    if shards:
-        return shards
-    for forms in (_IN_FOLDER_NAME, _IN_FILE_NAME):
-        splits = {
-            split: _unique(
-                file
-                for pattern in (f"(.*/)?{form.format(word)}" for word in words for form in forms)
-                for name, file in files.items()
-                if re.fullmatch(pattern, name, re.IGNORECASE)
-            )
-            for split, words in _KEYWORDS.items()
+    if card.settings is None:
+        raise SpecError("", f"its configurations are {list(card.configs)}", "set config to one of them")
+    root = folder / (card.settings.get("data_dir") or "")
+    files = [file for file in present if format_of(file) and file.is_relative_to(root) and not file.is_dir()]
+    if not files:
+        return {}
+    declared = card.settings.get("data_files")
+    # `datasets` sees only the data files, as empty copies. It would take the pictures in train_images/ for the split.
+    with tempfile.TemporaryDirectory() as names:
+        stand_ins = {file: Path(names, _plain(str(file.relative_to(root)))) for file in files}
+        for stand_in in stand_ins.values():
+            stand_in.parent.mkdir(parents=True, exist_ok=True)
+            stand_in.touch()
+        patterns = sanitize_patterns(declared) if declared else get_data_patterns(names)
+        if not declared and patterns == DEFAULT_PATTERNS_ALL and not names_the_rest:
+            return {}
+        return {
+            str(split): list(dict.fromkeys(_matching(globs, names, stand_ins))) for split, globs in patterns.items()
         }
-        if any(splits.values()):
-            return splits
-    return {}
 
 
-def _unique(files: Iterable[Path]) -> list[Path]:
-    return list(dict.fromkeys(files))
+def _plain(name: str) -> str:
+    """A name or a pattern in which `datasets` recognises the split, also of Test.csv and of split=test/0.csv."""
+    return name.lower().replace("=", "-")
+
+
+def _matching(patterns: Sequence[str], base: str, stand_ins: Mapping[Path, Path]) -> Iterator[Path]:
+    from datasets.data_files import resolve_pattern
+
+    for pattern in patterns:
+        if "://" not in pattern:  # a card may name addresses, which are no files of the folder
+            with suppress(FileNotFoundError):  # the pattern matches nothing
+                found = set(map(Path, resolve_pattern(_plain(pattern), base)))
+                yield from (file for file, stand_in in stand_ins.items() if stand_in in found)
 
 
 def _same_format_files(files: Sequence[Path], columns: Collection[str]) -> list[Path]:

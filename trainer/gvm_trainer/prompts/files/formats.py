@@ -19,9 +19,9 @@ import pyarrow as pa
 from gvm_api.errors import SpecError
 from gvm_trainer.prompts.cells import Row
 from gvm_trainer.prompts.files.arrow import read_arrow, read_parquet
+from gvm_trainer.prompts.files.callbacks import Opener
 from gvm_trainer.prompts.files.json_text import read_json
 from gvm_trainer.prompts.files.tables import read_table
-from gvm_trainer.prompts.files.text import Opener
 
 FORMATS = (".jsonl", ".json", ".csv", ".tsv", ".parquet", ".ndjson", ".arrow")
 """Extensions, in lower case. If a folder has the same file in several formats, the first is read."""
@@ -43,6 +43,13 @@ _COMPRESSIONS: Mapping[str, Callable[[Any], Any]] = {
     ".xz": lzma.open,
     ".zst": lambda path: io.BufferedReader(pa.input_stream(path, compression="zstd")),
 }
+_MISNAMED = {
+    b"\x1f\x8b": "it is compressed with gzip; add .gz to its name",
+    b"PK\x03\x04": "it is a workbook or a zip archive; save it as CSV, or unpack it",
+    b"PAR1\x15": "it is a Parquet file; end its name with .parquet",
+    b"version https://git-lfs": "it is only a pointer of Git LFS; run git lfs pull",
+}
+"""How files begin that are not the table or the JSON that their name promises."""
 _DAMAGED = (OSError, ValueError, EOFError, zlib.error, lzma.LZMAError, zipfile.BadZipFile, pa.ArrowException)
 
 
@@ -147,8 +154,15 @@ def _remark_on_file(file: PurePath, remark: Remark, text: str) -> None:
 
 
 def _read(opener: Opener, extension: str | None, columns: Collection[str], remark: Remark) -> Iterator[Row]:
-    if extension == ".parquet":
-        return read_parquet(opener)
-    if extension == ".arrow":
-        return read_arrow(opener)
-    return read_table(opener, columns, remark) if extension in (".csv", ".tsv") else read_json(opener)
+    if extension in (".parquet", ".arrow"):
+        yield from read_parquet(opener) if extension == ".parquet" else read_arrow(opener)
+        return
+    with opener() as file:
+        start = file.read(32)
+    if problem := next((problem for signature, problem in _MISNAMED.items() if start.startswith(signature)), None):
+        raise ValueError(problem)
+    if extension in (".csv", ".tsv"):
+        yield from read_table(opener, columns, remark)
+    else:
+        with opener() as file:
+            yield from read_json(file)

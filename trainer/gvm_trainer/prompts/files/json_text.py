@@ -7,9 +7,10 @@ from collections.abc import Iterator
 from typing import IO, Any
 
 from gvm_api.errors import SpecError
-from gvm_api.limits import MAX_LINE_LENGTH, TOO_DEEP, is_too_deep, numbered_lines, parse_json
+from gvm_api.limits import MAX_LINE_LENGTH, TOO_DEEP, is_too_deep, parse_json
+from gvm_api.text import as_lines, look_ahead, read_pieces
 from gvm_trainer.prompts.cells import Row, WrittenFloat, WrittenInt
-from gvm_trainer.prompts.files.text import OnLine, Opener, open_text
+from gvm_trainer.prompts.files.callbacks import OnLine
 
 _CONSTANTS = {"NaN": None, "Infinity": "Infinity", "-Infinity": "-Infinity"}
 _DECODER = json.JSONDecoder(parse_int=WrittenInt, parse_float=WrittenFloat.of, parse_constant=_CONSTANTS.get)
@@ -29,46 +30,40 @@ _PART = 2**20
 
 
 def read_json(
-    opener: Opener, *, decoder: json.JSONDecoder = _DECODER, errors: str = "strict", on_line: OnLine = lambda _: None
+    stream: IO[bytes], *, decoder: json.JSONDecoder = _DECODER, on_line: OnLine = lambda _: None
 ) -> Iterator[Row]:
-    """The objects of a file: one per line, in a list, or indented one after the other.
+    """The objects of a file or a pipe: one per line, in a list, or indented one after the other.
 
     A list of chat messages in place of an object is read as a row with the column `messages`.
 
-    `errors` is that of `open`. `on_line` is only called if the file has one object per line.
+    `on_line` is only called if the file has one object per line.
 
     Raises:
         ValueError: it contains something else. The message names the line.
     """
-    with open_text(opener, newline=None, errors=errors) as text:
-        start = text.read(2**12)
-        spans_lines = _SPANS_LINES.match(start) and not _has_conversation_lines(start, text)
-    with open_text(opener, newline=None, errors=errors) as text:
-        values = _Document(text, decoder).values() if spans_lines else _lines(text, decoder, on_line)
-        for number, row in enumerate(values, start=1):
-            if isinstance(row, list) and row and all(map(_is_message, row)):
-                yield {"messages": row}
-                continue
-            if not isinstance(row, dict):
-                shown = reprlib.repr(str(row) if isinstance(row, str) else row)
-                raise SpecError("", f"row {number} is {shown}, not an object", 'write objects like {"prompt": ...}')
+    start, pieces = look_ahead(read_pieces(stream), 2**12)
+    is_document = _SPANS_LINES.match(start[: 2**12]) is not None
+    if is_document and _STARTS_CONVERSATION.match(start):  # it is a row if it ends with its line, and more follow
+        start, pieces = look_ahead(pieces, len(start) + 2**12)
+        first, _, following = start.lstrip().partition("\n")
+        is_document = not (first.rstrip().endswith("]") and following.lstrip("\ufeff \t\n").startswith(("[", "{")))
+    values = _Document(pieces, decoder).values() if is_document else _lines(pieces, decoder, on_line)
+    for number, row in enumerate(values, start=1):
+        if isinstance(row, list) and row and all(map(_is_message, row)):
+            yield {"messages": row}
+        elif isinstance(row, dict):
             yield row
-
-
-def _has_conversation_lines(start: str, rest: IO[str]) -> bool:
-    """Whether the first line is a whole list of chat messages, and more follows it."""
-    if not _STARTS_CONVERSATION.match(start):
-        return False
-    first, _, following = (start + rest.readline(MAX_LINE_LENGTH) + rest.read(2**12)).lstrip().partition("\n")
-    return first.rstrip().endswith("]") and following.lstrip("\ufeff \t\n").startswith(("[", "{"))
+        else:
+            shown = reprlib.repr(str(row) if isinstance(row, str) else row)
+            raise SpecError("", f"row {number} is {shown}, not an object", 'write objects like {"prompt": ...}')
 
 
 def _is_message(item: Any) -> bool:
     return isinstance(item, dict) and ("role" in item or "from" in item)
 
 
-def _lines(text: IO[str], decoder: json.JSONDecoder, on_line: OnLine) -> Iterator[Any]:
-    for number, line in numbered_lines(text):
+def _lines(pieces: Iterator[str], decoder: json.JSONDecoder, on_line: OnLine) -> Iterator[Any]:
+    for number, line in enumerate(as_lines(pieces), start=1):
         line = line.lstrip("\ufeff")  # files that were joined keep their byte-order marks
         if line and not line.isspace():
             on_line(number)
@@ -95,8 +90,8 @@ def _reason(error: json.JSONDecodeError) -> str:
 class _Document:
     """JSON whose rows are not lines. Only a part of it is in memory, and the limit for lines applies to each row."""
 
-    def __init__(self, text: IO[str], decoder: json.JSONDecoder) -> None:
-        self._text, self._decoder = text, decoder
+    def __init__(self, pieces: Iterator[str], decoder: json.JSONDecoder) -> None:
+        self._pieces, self._decoder = pieces, decoder
         self._part = ""
         self._at = 0
         self._line, self._column = 1, 1
@@ -163,7 +158,7 @@ class _Document:
     def _read_more(self) -> bool:
         self._line, self._column = self._place(self._at)
         rest = self._part[self._at :]
-        more = self._text.read(max(_PART, len(rest)))
+        more, _ = look_ahead(self._pieces, max(_PART, len(rest)))
         self._part, self._at = rest + more, 0
         return bool(more)
 

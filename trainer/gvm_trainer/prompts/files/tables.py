@@ -10,9 +10,10 @@ from contextlib import suppress
 from dataclasses import dataclass, replace
 
 from gvm_api.errors import SpecError
-from gvm_api.limits import MAX_LINE_LENGTH, numbered_lines
+from gvm_api.limits import MAX_LINE_LENGTH
+from gvm_api.text import look_ahead, read_lines
 from gvm_trainer.prompts.cells import Row, folded
-from gvm_trainer.prompts.files.text import OnLine, Opener, open_text
+from gvm_trainer.prompts.files.callbacks import OnLine, Opener
 
 _FIRST_ROWS, _FIRST_CHARACTERS = 20, 2**17
 _EXCEL_HINT = re.compile(r'\s*"?sep=(.?)"?[^\w\r\n]*(?:\r\n?|\n)', re.IGNORECASE)
@@ -27,17 +28,10 @@ class _Layout:
     is_spaced: bool
     """Whether a space follows each separator."""
     has_quoting: bool = True
-    errors: str = "strict"
-    """How decoding errors are handled, as in `open`."""
 
 
 def read_table(
-    opener: Opener,
-    columns: Collection[str],
-    remark: Callable[[str], None],
-    *,
-    errors: str = "strict",
-    on_line: OnLine = lambda _: None,
+    opener: Opener, columns: Collection[str], remark: Callable[[str], None], *, on_line: OnLine = lambda _: None
 ) -> Iterator[Row]:
     """The rows below the header, which is recognised by `columns`. Titles above it and empty rows are skipped.
 
@@ -47,9 +41,9 @@ def read_table(
         ValueError: the table is malformed. The message names the line or the row.
     """
     csv.field_size_limit(MAX_LINE_LENGTH)
-    with open_text(opener, newline="", errors=errors) as text:
-        layout = _find_layout(text.read(_FIRST_CHARACTERS), {folded(name) for name in columns})
-    layout = replace(layout, errors=errors)
+    with opener() as file:
+        start, _ = look_ahead(read_lines(file, newline=""), _FIRST_CHARACTERS)
+    layout = _find_layout(start[:_FIRST_CHARACTERS], {folded(name) for name in columns})
     if layout.separator == "\t" and _quotes_are_text(opener, layout):
         layout = replace(layout, has_quoting=False)
     records = (cells for cells in _records(opener, layout, on_line) if any(map(str.strip, cells)))
@@ -77,8 +71,8 @@ def read_table(
 
 
 def _lines(opener: Opener, layout: _Layout) -> Iterator[str]:
-    with open_text(opener, newline="", errors=layout.errors) as text:
-        yield from (line for number, line in numbered_lines(text) if number >= layout.header_line)
+    with opener() as file:
+        yield from itertools.islice(read_lines(file, newline=""), layout.header_line - 1, None)
 
 
 def _records(opener: Opener, layout: _Layout, on_line: OnLine) -> Iterator[list[str]]:
