@@ -86,7 +86,13 @@ class Server(sampler_app.SamplerApp):
             "/update_weight_version": self._relabel,
         }
         routes = [Route(path, answer, methods=["POST"]) for path, answer in post.items()]
-        super().__init__(max_model_len=2**20, vocab_size=2**20, routes=[*routes, Route("/weight_info", self._info)])
+        routes += [
+            Route("/weight_info", self._info),
+            # It downloads while it is paused, and has no weights that fingerprints could compare.
+            Route("/gvm/v1/prefetch", lambda _: Response(status_code=204), methods=["POST"]),
+            Route("/gvm/v1/fingerprints", lambda _: JSONResponse([[{"parameters": {}}]])),
+        ]
+        super().__init__(max_model_len=2**20, vocab_size=2**20, routes=routes)
 
     @property
     def version(self) -> str:

@@ -643,7 +643,7 @@ def sync_and_check(url, sync, weights_of_learner, faulty, base=None, *, is_merge
             arrival.expected.base = {name: fingerprint(weight) for name, weight in (base or {}).items()}
             arrival.expected.is_merged = is_merged
             await sync.push(Fingerprinted(ListedWeights(weights_of_learner.items()), arrival.expected.sent), 1)
-            assert await arrival.check_fingerprints(version=1) == []
+            await arrival.check_fingerprints(version=1)
             await sync.push(ListedWeights(faulty.items()), 2)
             await arrival.check_fingerprints(version=2)
 

@@ -58,7 +58,7 @@ class Servers(httpx.AsyncBaseTransport):
         if request.url.path == "/health":
             return await self.handlers[host]({}) if host in self.handlers else httpx.Response(200)
         if request.url.path == "/gvm/v1/info":
-            return httpx.Response(200, json=self.info) if self.info else httpx.Response(404)
+            return httpx.Response(200, json=self.info or {"cache_tokens": None})
         body = json.loads(request.content)
         self.queries.append(dict(request.url.params))
         assert request.url.path == "/gvm/v1/samples"

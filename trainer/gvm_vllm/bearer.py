@@ -16,10 +16,7 @@ if TYPE_CHECKING:
 
 OPEN_PATHS = ("/health", "/metrics")
 """For the kubelet and Prometheus, which have no token."""
-_REFUSAL = (
-    "this server needs the job's token; learners send it since release 0.13.0, so if spec.learner.image is older, "
-    "build it again on the current image\n"
-)
+_REFUSAL = "this server needs the job's token\n"
 
 
 class JobToken:

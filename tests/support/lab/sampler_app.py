@@ -7,7 +7,7 @@ from typing import NamedTuple
 
 from starlette.applications import Starlette
 from starlette.requests import Request
-from starlette.responses import PlainTextResponse, StreamingResponse
+from starlette.responses import JSONResponse, PlainTextResponse, StreamingResponse
 from starlette.routing import Route
 
 from gvm_vllm.samples_wire import Call, EndLine, SampleLine, pack_logprobs, read_call, write_line
@@ -29,6 +29,7 @@ class SamplerApp(ABC):
         self.app = Starlette(
             routes=[
                 Route("/health", lambda _: PlainTextResponse("")),
+                Route("/gvm/v1/info", lambda _: JSONResponse({"cache_tokens": None})),
                 Route("/gvm/v1/samples", self._samples, methods=["POST"]),
                 *routes,
             ]

@@ -1,8 +1,6 @@
 """DeepSpeed's configuration from the learner's spec."""
 
 import logging
-import re
-from importlib import metadata
 from typing import Any
 
 from gvm_api.resolved import zero_stage
@@ -51,16 +49,7 @@ def deepspeed_config(learner: LearnerSpec, *, is_bfloat16: bool, num_ranks: int)
     config = _deep_merge(config, learner.deepspeed)
     if isinstance(config["bf16"], dict) and not config["bf16"].pop("check_grad_overflow", True):
         logger.warning("bf16.check_grad_overflow stays on, because the learner needs it to skip an update")
-    zero = config["zero_optimization"]
-    if isinstance(zero, dict) and zero["stage"] != 3 and zero.get("overlap_comm") and not _overlaps_safely():
-        logger.warning("overlap_comm is off, because it can corrupt gradients before DeepSpeed 0.20.4; upgrade that")
-        zero["overlap_comm"] = False
     return config
-
-
-def _overlaps_safely() -> bool:
-    """Earlier releases free a gradient that exceeds the bucket while another stream is still reducing it."""
-    return [int(number) for number in re.findall(r"\d+", metadata.version("deepspeed"))] >= [0, 20, 4]
 
 
 def _deep_merge(base: dict[str, Any], overlay: dict[str, Any]) -> dict[str, Any]:

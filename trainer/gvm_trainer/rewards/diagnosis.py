@@ -6,7 +6,6 @@ from collections.abc import Collection, Iterable, Iterator
 from itertools import islice
 from typing import Any
 
-from gvm_api.figures.wording import quoted
 from gvm_api.iteration import RejectionCause
 from gvm_api.spec.reward import RewardPart, RewardSpec
 from gvm_trainer.rewards import thinking
@@ -16,7 +15,6 @@ from gvm_trainer.rewards.math.answers import readings
 from gvm_trainer.rewards.worker import build_reward
 
 _MOST_TRIED = 32  # patterns run here without a time limit, on texts that the workers have judged
-_MOST_READ = 2000
 _ENDING_CHARACTERS = 100
 _DECIMAL_COMMA = re.compile(r"-?(?![1-9]\d{0,2},\d{3}(?!\d))\d[\d.]*,\d+(?![\d,])(?:\s*[^\d\s,].*)?")
 
@@ -32,7 +30,7 @@ def rejection_causes(
         yield unreadable
     if not unreadable and has_other_form(response, answer, reward):
         yield "other_form"
-    elif _with_unknown_unit(response, answer, reward):
+    elif _has_unknown_unit(response, answer, reward):
         yield "unknown_unit"
     elif (unreadable or not _extracts_answer(reward)) and _ends_with_one_of(correct_forms, response):
         yield "within_text"
@@ -48,11 +46,6 @@ def has_other_form(response: str, answer: Any, reward: RewardSpec | RewardPart) 
     stated = given_answer(response, reward) if reward.needs_answer else thinking.reply(response) or ""
     expected = reference_texts(answer)
     return stated.strip() not in expected and plain_form(stated) in {plain_form(text) for text in expected} - {""}
-
-
-def ends_with_answer(response: str, answer: Any) -> bool:
-    """Whether one of the row's answers occurs near the end of the reply."""
-    return _ends_with_one_of({plain_form(text) for text in reference_texts(answer)} - {""}, response)
 
 
 def reasoning_remark(responses: Iterable[tuple[str, Any]], reward: RewardSpec | RewardPart) -> str | None:
@@ -72,18 +65,6 @@ def reasoning_remark(responses: Iterable[tuple[str, Any]], reward: RewardSpec | 
     )
 
 
-def unknown_words_remark(rejected: Iterable[tuple[str, Any]], reward: RewardSpec | RewardPart) -> str | None:
-    """A warning that counts the (text, answer) pairs that `math` rejected only for words after the correct number."""
-    candidates = (_with_unknown_unit(text, answer, reward) for text, answer in islice(rejected, _MOST_READ))
-    affected = list(filter(None, candidates))
-    if not affected:
-        return None
-    return (
-        f"math rejected {len(affected)} of the first responses only for words that it does not take for a unit, as in "
-        f"{quoted(affected[0], 80)}; if they are correct, ask for the number alone, or capture it with reward.pattern"
-    )
-
-
 def _fits(reward: RewardSpec | RewardPart, text: str, answer: Any) -> bool:
     if reward.type == "regex":
         return bool(build_reward(reward)(text, answer))
@@ -99,15 +80,13 @@ def _extracts_answer(reward: RewardSpec | RewardPart) -> bool:
     return reward.type == "math" or reward.pattern is not None
 
 
-def _with_unknown_unit(response: str, answer: Any, reward: RewardSpec | RewardPart) -> str | None:
-    """The declared answer, if it is the correct number followed by words that `math` does not know."""
+def _has_unknown_unit(response: str, answer: Any, reward: RewardSpec | RewardPart) -> bool:
+    """Whether the declared answer is the correct number, followed by words that `math` does not know."""
     if reward.type != "math" or reward.pattern is not None:
-        return None
-    for reading in readings((thinking.reply(response) or "")[-1000:])[:1]:
-        value, unit = units.split_unit(tex.normalise(reading[:100]))
-        if not units.is_known(unit, value) and value in reference_texts(answer):
-            return reading
-    return None
+        return False
+    declared = readings((thinking.reply(response) or "")[-1000:])[:1]
+    split = (units.split_unit(tex.normalise(reading[:100])) for reading in declared)
+    return any(not units.is_known(unit, value) and value in reference_texts(answer) for value, unit in split)
 
 
 def _why_unreadable(

@@ -19,7 +19,7 @@ from gvm_trainer.datatypes.frame import Frame
 from gvm_trainer.prompts.cells import WrittenFloat, WrittenInt, as_answer, plain, value_of
 from gvm_trainer.rewards import thinking
 from gvm_trainer.rewards.context import Context, Response
-from gvm_trainer.rewards.diagnosis import reasoning_remark, unknown_words_remark
+from gvm_trainer.rewards.diagnosis import reasoning_remark
 from gvm_trainer.rewards.math import reference_remarks
 from gvm_trainer.rewards.stop_texts import final_stop
 from gvm_trainer.rewards.verifier import Verdict, Verifier
@@ -72,9 +72,7 @@ def score_lines(
         warn("scope group had nothing to compare; put the responses to a prompt on consecutive lines")
     results = [pair for group, future in first for pair in zip(group, future.result(), strict=True)]
     judged = [(text, answer) for (text, answer, _), verdict in results if verdict.reward is not None]
-    rejected = [(text, answer) for (text, answer, _), verdict in results if verdict.outcome == "rejected"]
-    unknown_words = unknown_words_remark(rejected, verifier.spec.deciding)
-    for remark in filter(None, [*verifier.warnings, *_remarks(judged, verifier.spec), unknown_words]):
+    for remark in (*verifier.warnings, *_remarks(judged, verifier.spec)):
         warn(remark)
     if failed := [verdict for _, verdict in results if verdict.reward is None and verifier.spec.failure_reward is None]:
         advice = failure_advice(is_timeout=failed[0].outcome == "timeout")

@@ -3,7 +3,7 @@
 import asyncio
 import os
 from collections import deque
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
@@ -14,9 +14,8 @@ from gvm_api.errors import SpecWarning
 from gvm_api.spec import RewardSpec
 from gvm_trainer.datatypes.frame import Frame
 from gvm_trainer.rewards.context import Context, Response
-from gvm_trainer.rewards.python import numeric_answer
 from gvm_trainer.rewards.score import MOST_METRICS, Score, as_score
-from gvm_trainer.rewards.signature import Occasion
+from gvm_trainer.rewards.signature import Doubt
 from gvm_trainer.rewards.worker import RewardInfo, load
 from gvm_trainer.workers import credentials
 from gvm_trainer.workers.outages import Service
@@ -45,7 +44,7 @@ class Part:
         self.label = (f"{spec.name} ({target or spec.type})" if reward.parts else target) or f"reward {spec.type}"
         self._metric_names: set[str] = set()
         self.warnings: list[str] = []
-        self._pending_warnings: dict[Occasion, str] = {}
+        self._doubt: Doubt | None = None
         self._pool = None
         self._judged: deque[Response] = deque(maxlen=_NUM_CONTROLS)
         self.takes_lists = False
@@ -80,8 +79,8 @@ class Part:
             raise UserCodeError(
                 f"{self._field}.function", f"{self.label} cannot be imported ({error})", "correct it"
             ) from error
-        self._pending_warnings, self.takes_lists = dict(info.warnings), info.takes_lists
-        self._warn("always")
+        self._doubt, self.takes_lists = info.doubt and Doubt(*info.doubt), info.takes_lists
+        self._warn_about("", {})
         if self._services is not None:
             is_http = self.spec.type == "http"
             self._service = self._services.judge(
@@ -96,7 +95,7 @@ class Part:
         `together` stands in for `scope: group`. Raises OutageError, see `Service.call`.
         """
         for response in responses:
-            self._warn_about(response.answer, response.context)
+            self._warn_about(response.answer, response.context.row)
         if together or self.spec.scope == "group":
             return await self._score_together(responses)
         if len(responses) == 1:  # the usual case needs no further task
@@ -196,16 +195,9 @@ class Part:
             metrics={name: metric for name, metric in score.metrics.items() if name in self._metric_names}
         )
 
-    def _warn_about(self, answer: Any, context: Context) -> None:
-        if numeric_answer(answer, context.row) is not None:
-            self._warn("number")
-        if context.ending is not None:
-            self._warn("episode")
-        for occasion in [*self._pending_warnings]:
-            column = occasion.removeprefix("column ")
-            if column != occasion and column in context.row and str(context.row[column]) != str(answer):
-                self._warn(occasion)
-
-    def _warn(self, occasion: Occasion) -> None:
-        if warning := self._pending_warnings.pop(occasion, None):
-            self.warnings.append(SpecWarning(f"spec.{self._field}.function", f"{self.spec.function} {warning}"))
+    def _warn_about(self, answer: Any, row: Mapping[str, Any]) -> None:
+        """Turn the doubt about the function into a warning, once a row shows that it applies."""
+        doubt = self._doubt
+        if doubt is not None and (not doubt.column or str(row.get(doubt.column, answer)) != str(answer)):
+            self.warnings.append(SpecWarning(f"spec.{self._field}.function", f"{self.spec.function} {doubt.text}"))
+            self._doubt = None

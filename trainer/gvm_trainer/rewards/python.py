@@ -53,7 +53,7 @@ class PythonReward:
             raise self._signature_error(signature)
         self.convention, self.is_async = convention, is_async(self._function)
         self._is_inferred, self._reads_chat, self._is_probed = signature is None, signature == "trl_chat", False
-        self.warnings = self._parameters.warnings(convention, field) if self._is_inferred else {}
+        self.doubt = self._parameters.doubt(convention, field) if self._is_inferred else None
 
     def _convention(self, signature: Signature | None) -> Convention | None:
         if self._takes_groups and signature is None:
@@ -209,7 +209,7 @@ def _run_without_loop(steps: Coroutine[Any, Any, Any]) -> Any:
     raise AssertionError("only async functions are awaited")
 
 
-def numeric_answer(answer: Any, row: Mapping[str, Any]) -> float | None:
+def _numeric_answer(answer: Any, row: Mapping[str, Any]) -> float | None:
     """The row's `reward_model.ground_truth`, if it is the answer and a number. verl passes that, and not text."""
     in_row = row["reward_model"].get("ground_truth") if isinstance(row.get("reward_model"), dict) else None
     with suppress(ValueError):
@@ -219,7 +219,7 @@ def numeric_answer(answer: Any, row: Mapping[str, Any]) -> float | None:
 
 
 def _verl_keywords(text: str, answer: Any, context: Context) -> dict[str, Any]:
-    row, ending, number = context.row, context.ending, numeric_answer(answer, context.row)
+    row, ending, number = context.row, context.ending, _numeric_answer(answer, context.row)
     extra_info = row.get("extra_info") or {}
     if isinstance(extra_info, dict):
         extra_info = {"num_turns": 1 + (len(ending.messages) if ending else 1)} | extra_info

@@ -6,7 +6,7 @@ import inspect
 import re
 from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass, field
-from typing import Any, Literal, TypeAlias
+from typing import Any, Literal, NamedTuple
 
 from gvm_api.spec.reward import Signature
 
@@ -33,9 +33,13 @@ _SUGGESTS_EITHER = re.compile(r"_?(?:answer|ans|label|solution|sol|actual|y)s?")
 
 _MAY_BE_RESPONSE = re.compile(r"(?:model_|llm_)?(?:output|text|reply|content)s?")
 
-Occasion: TypeAlias = str
-"""When a warning applies: "always", for an "episode", if the row's `ground_truth` is a "number", or if the row has a
-"column NAME" that is not its answer."""
+
+class Doubt(NamedTuple):
+    """Why a function may not get what its author expects."""
+
+    text: str
+    column: str = ""
+    """If set, the doubt only arises with a row that has this column, and not as its answer."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -126,49 +130,21 @@ class Parameters:
         is_single = _OF_TRL.isdisjoint(self.names) and self.required and self.binds("", "")
         return None if is_single else self.convention("trl")
 
-    def warnings(self, convention: Convention, field: str) -> dict[Occasion, str]:
-        """Where an inferred convention passes other values than f(response, answer), as earlier releases called it."""
-        if convention.kind == "trl" or not self.binds("", "") or not (positional := self._positional_convention()):
-            return {}
-        setting, warnings = f"set {field}.signature:", dict[Occasion, str]()
-        nulls = ", ".join(f"{name}: null" for name in positional.roles)
-        has_verls_order = self.names[:2] == ["solution_str", "ground_truth"]
-        if has_verls_order:
-            form = "a number" if convention.kind == "verl" else "text"
-            warnings["number"] = f"gets a numeric ground_truth as {form}; {setting} verl for numbers, or plain for text"
-            if convention.kind == "verl" and nulls:
-                warnings["number"] += f", with {field}.arguments: {{{nulls}}} if you rely on that default"
-        if has_verls_order and convention.kind == "verl":
-            warnings["episode"] = f"gets all turns of an episode; {setting} verl for that, or plain for the last turn"
-        elif not convention.is_positional:
-            warnings["always"] = (
-                f"gets its arguments by name, but earlier releases passed (response, answer) by position; {setting} "
-                "plain for that, or put * before its parameters to confirm the names"
-            )
-        elif convention.roles:
-            warnings["always"] = (
-                f"gets the row's {' and '.join(convention.roles)}, which releases up to 0.4.0 left at None; {setting} "
-                f"plain to confirm that, or {field}.arguments: {{{nulls}}} for None"
-            )
-        elif self.names[:1] == ["completions"]:
-            warnings["always"] = f"gets one response and its answer; {setting} trl for lists, or plain to confirm that"
-        elif len(self.names) > 1:
-            warnings |= self._doubts_about_the_answer(field)
-        return warnings
-
-    def _doubts_about_the_answer(self, field: str) -> dict[Occasion, str]:
-        """Every release passes the answer second, but that parameter may be meant for something else."""
+    def doubt(self, convention: Convention, field: str) -> Doubt | None:
+        """A call by position passes the answer second, but that parameter may be meant for something else."""
+        if not convention.is_positional or len(self.names) < 2:
+            return None
         first, second, *_ = self.names
         fact, confirm = f"gets the row's answer as {second}", f"set {field}.signature: plain to confirm that"
+        if first == "completions":
+            return Doubt(f"gets one response and its answer; {confirm}, or trl for lists")
         if second in _ROLES or _may_be_answer(second) or self._all[second].kind is inspect.Parameter.KEYWORD_ONLY:
-            return {}
+            return None
         if self._is_setting(second):
-            return {
-                "always": f"{fact}, in place of its default; {confirm}, or put * before {second} to keep the default"
-            }
+            return Doubt(f"{fact}, in place of its default; {confirm}, or put * before {second} to keep the default")
         if _may_be_answer(first) and _MAY_BE_RESPONSE.fullmatch(second):
-            return {"always": f"{fact}, and the response as {first}; {confirm}, or exchange the two parameters"}
-        return {f"column {second}": f"{fact}, and not that column; {confirm}, or use TRL's signature for columns"}
+            return Doubt(f"{fact}, and the response as {first}; {confirm}, or exchange the two parameters")
+        return Doubt(f"{fact}, and not that column; {confirm}, or use TRL's signature for columns", column=second)
 
     def _asks_for_trl(self) -> bool:
         """Optional parameters with TRL's names do not count in f(completion, answer, prompts=None, **kwargs)."""

@@ -15,11 +15,11 @@ from gvm_api.spec import JobSpec
 from gvm_api.spec.reward import RewardPart
 from gvm_trainer.datatypes.samples import Group, Rollout, SampledBatch
 from gvm_trainer.rewards.correctness import Correctness
-from gvm_trainer.rewards.diagnosis import ends_with_answer, has_other_form, rejection_causes
+from gvm_trainer.rewards.diagnosis import has_other_form, rejection_causes
 from gvm_trainer.rewards.given_answers import excerpt, judged_text, reference_texts
 from gvm_trainer.rewards.incentives import shortcut_warnings, wrong_reward
 from gvm_trainer.rewards.response_text import ResponseText
-from gvm_trainer.rewards.scale import constant_values, lenient_threshold, strict_threshold
+from gvm_trainer.rewards.scale import constant_values, lenient_threshold
 from gvm_trainer.rewards.scope import scope_error_in
 from gvm_trainer.rewards.verifier import Verifier
 
@@ -87,7 +87,6 @@ class RewardWatch:
         self._parts = {part.name: part for part in spec.reward.resolved_parts}
         self._num_poor = 0
         self._too_lenient: set[str] = set()
-        self._too_strict: set[str] = set()
 
     def fault(self, batch: SampledBatch) -> str | None:
         """What is wrong with the reward after an iteration, and how to fix it. None if it works."""
@@ -173,21 +172,12 @@ class RewardWatch:
 
     def _remarks_on(self, part: RewardPart, field: str, batch: SampledBatch) -> Iterator[str]:
         asked = [(group, group.prompt.rewards or self._reward.deciding_first) for group in batch.groups]
-        decided = [(group, rollout) for group, names in asked if names[0] == part.name for rollout in group.rollouts]
-        if (
-            part.defines_correct and part.name not in self._too_lenient
-        ):  # the best value may first occur in a later iteration
-            accepted = [self._value(rollout, part) or 0.0 for _, rollout in decided if rollout.is_accepted]
+        decided = [rollout for group, names in asked if names[0] == part.name for rollout in group.rollouts]
+        # The best value may first occur in a later iteration.
+        if part.defines_correct and part.name not in self._too_lenient:
+            accepted = [self._value(rollout, part) or 0.0 for rollout in decided if rollout.is_accepted]
             if remark := lenient_threshold(accepted, part, field):
                 self._too_lenient.add(part.name)
-                yield remark
-        if part.defines_correct and not (part.is_built_in or part.name in self._too_strict):
-            valued = [(group, rollout) for group, rollout in decided if self._has_own_value(rollout, part)]
-            read = random.Random(batch.iteration).sample(valued, min(len(valued), _MOST_READ))
-            values = [self._value(rollout, part) or 0.0 for _, rollout in read]
-            endings = [ends_with_answer(rollout.text, group.prompt.answer) for group, rollout in read]
-            if remark := strict_threshold(values, endings, part, field):
-                self._too_strict.add(part.name)
                 yield remark
         if batch.iteration == 1 and self._reward.parts:  # a constant sum is a finding about the run's health
             judged = [
@@ -199,13 +189,6 @@ class RewardWatch:
             ]
             if remark := constant_values([self._value(rollout, part) for rollout in judged], part):
                 yield remark
-
-    def _has_own_value(self, rollout: Rollout, part: RewardPart) -> bool:
-        """Whether the part judged the response, and `requireFinished` did not overrule it."""
-        is_overruled = self._reward.require_finished and rollout.finish_reason != "stop"
-        return (
-            rollout.is_judged and not (is_overruled or rollout.is_penalised) and self._value(rollout, part) is not None
-        )
 
     def _value(self, rollout: Rollout, part: RewardPart) -> float | None:
         return rollout.reward_parts.get(part.name) if self._reward.parts else rollout.reward

@@ -2,7 +2,7 @@
 
 import re
 import resource
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Any, NamedTuple
 
@@ -16,7 +16,7 @@ from gvm_trainer.rewards.pattern import AnswerPattern
 from gvm_trainer.rewards.python import PythonReward
 from gvm_trainer.rewards.regex import RegexReward
 from gvm_trainer.rewards.score import Score, as_score
-from gvm_trainer.rewards.signature import Occasion
+from gvm_trainer.rewards.signature import Doubt
 from gvm_trainer.workers import connections
 from gvm_trainer.workers.serve import in_thread
 from gvm_trainer.workers.text import CallError, raised
@@ -31,7 +31,7 @@ class RewardInfo(NamedTuple):
 
     checksum: str = ""
     needs_answer: bool = True
-    warnings: Mapping[Occasion, str] = {}
+    doubt: Doubt | None = None
     columns: Sequence[str] | None = ()
     """See `PythonReward.columns`."""
     takes_lists: bool = False
@@ -62,7 +62,7 @@ def load(
         info = RewardInfo(
             reward.checksum(),
             reward.convention.needs_answer,
-            reward.warnings,
+            reward.doubt,
             reward.columns(),
             reward.convention.kind == "trl",
         )

@@ -66,9 +66,8 @@ class Dispatcher:
         try:
             for url in self._fleet.urls:
                 (await http.get(f"{url}/health", timeout=5.0)).raise_for_status()
-                info = await http.get(url + samples_api.INFO_PATH, timeout=5.0)
-                if info.is_success:  # servers of earlier releases do not have it
-                    self._cache_room.cache_tokens = self.usage.cache_tokens = info.json()["cache_tokens"]
+                info = (await http.get(url + samples_api.INFO_PATH, timeout=5.0)).raise_for_status()
+                self._cache_room.cache_tokens = self.usage.cache_tokens = info.json()["cache_tokens"]
         except httpx.HTTPError as error:
             return f"rollout server {url}: {error!r}"
         return ""

@@ -80,7 +80,6 @@ async def stream(
     """
     reader = AnswerReader(requests, max_tokens=params.max_tokens)
     timeout = httpx.Timeout(silence_seconds, connect=http.timeout.connect, pool=http.timeout.pool)
-    # Not in the body, where servers of earlier releases would refuse them.
     options = {"heartbeat": min(HEARTBEAT_SECONDS, silence_seconds / 4), "urgent": num_urgent}
     has_images = any(placed_in(request.token_ids) for request in requests)  # encoding them takes a while
     body = (
@@ -101,23 +100,19 @@ def call_body(requests: Sequence[SampleRequest], params: SamplingParams, stop: S
     rows = [(prompts.setdefault(r.token_ids, len(prompts)), r.seed) for r in requests]
     has_limits = any(r.max_tokens is not None for r in requests)
     limits = [params.max_tokens if r.max_tokens is None else r.max_tokens for r in requests] if has_limits else []
-    # Servers of earlier releases do not know these fields.
-    optional: dict[str, Any] = {
-        "stop_token_ids": list(stop.token_ids),
-        "stop": list(stop.strings),
-        "row_max_tokens": limits,
-    }
     images: dict[Image, int] = {}
     places = [[(images.setdefault(i, len(images)), start, end) for i, start, end in placed_in(p)] for p in prompts]
-    if images:
-        optional |= {"images": [base64.b64encode(image.png()).decode() for image in images], "places": places}
     return {
         "prompts": list(map(tuple, prompts)),
         "rows": rows,
         "max_tokens": params.max_tokens,
         "temperature": params.temperature,
         "top_p": params.top_p,
-        **{name: value for name, value in optional.items() if value},
+        "stop_token_ids": list(stop.token_ids),
+        "stop": list(stop.strings),
+        "row_max_tokens": limits,
+        "images": [base64.b64encode(image.png()).decode() for image in images],
+        "places": places if images else [],
     }
 
 

@@ -67,22 +67,19 @@ class Arrival:
         await self.client.prepare()
         await self._on_every_server(zero_server)
 
-    async def check_fingerprints(self, *, version: int) -> list[str]:
-        """Compare the servers that have `version` with the learner. Returns those of earlier releases, which cannot.
+    async def check_fingerprints(self, *, version: int) -> None:
+        """Compare the servers that have `version` with the learner.
 
         Raises:
             WeightSyncError: a server has other weights.
         """
-        unchecked, is_first = [], not self._knows_layout
+        is_first = not self._knows_layout
 
         async def check_server(control: ServerControl) -> None:
-            if (fault := await self._fault(control, version, learns_layout=is_first)) is None:
-                unchecked.append(control.url)
-            elif fault:
+            if fault := await self._fault(control, version, learns_layout=is_first):
                 raise WeightSyncError(fault)
 
         await self._on_every_server(check_server)
-        return unchecked
 
     async def check_restored(self, url: str) -> None:
         """The same for a server that got the weights between two syncs.
@@ -104,10 +101,9 @@ class Arrival:
         await self._on_every_server(ask_server)
         return versions != {str(self.client.expected_version)}
 
-    async def _fault(self, control: ServerControl, version: int | None, *, learns_layout: bool) -> str | None:
-        """What is wrong with a server's weights. Empty if nothing is, and None if it has no fingerprints."""
-        if (copies := await control.fingerprints()) is None:
-            return None
+    async def _fault(self, control: ServerControl, version: int | None, *, learns_layout: bool) -> str:
+        """What is wrong with a server's weights. Empty if nothing is."""
+        copies = await control.fingerprints()
         if await control.version() != str(version):  # it has restarted, and gets the weights later
             return ""
         if learns_layout:
@@ -153,13 +149,8 @@ class Arrival:
         reasons: list[str] = []
 
         async def ask_server(control: ServerControl) -> None:
-            if await control.can_check_weights():
-                reasons.append("")
-            else:
-                reasons.append(
-                    f"rollout server {control.url} ({await control.vllm_version()}) has no /weight_checker; use this "
-                    "release's rollout image"
-                )
+            can_check = await control.can_check_weights()
+            reasons.append("" if can_check else f"the vLLM of rollout server {control.url} has no /weight_checker")
 
         await self._on_every_server(ask_server)
         return max(reasons, default="no rollout server answered at the start")

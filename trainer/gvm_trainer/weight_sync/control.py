@@ -81,8 +81,7 @@ class ServerControl:
 
     async def prefetch(self, info: dict[str, Any]) -> str | None:
         """Let the server download a shard while it goes on sampling. Returns where it offers it to others, if so."""
-        # Servers of an earlier release do not have this route, and download everything when they are paused.
-        response = await self._call("POST", "gvm/v1/prefetch", json=info, ok=(httpx.codes.NOT_FOUND,))
+        response = await self._call("POST", "gvm/v1/prefetch", json=info)
         if info["relay_port"] is None or response.status_code != httpx.codes.OK:
             return None
         return str(httpx.URL(self.url).copy_with(scheme="http", port=response.json()["port"], path="")).rstrip("/")
@@ -133,20 +132,13 @@ class ServerControl:
         """The number of workers with weights (tensor × pipeline × data parallel)."""
         return int((await self._call("GET", "get_world_size")).json()["world_size"])
 
-    async def nccl_version(self) -> int | None:
-        """The version of the server's NCCL, such as 22907. None for a server of an earlier release."""
-        response = await self._call("GET", "gvm/v1/info", ok=(httpx.codes.NOT_FOUND,))
-        return response.json().get("nccl_version") if response.is_success else None
+    async def nccl_version(self) -> int:
+        """The version of the server's NCCL, such as 22907."""
+        return int((await self._call("GET", "gvm/v1/info")).json()["nccl_version"])
 
-    async def vllm_version(self) -> str:
-        """The server's release, for messages."""
-        response = await self._call("GET", "version", ok=(httpx.codes.NOT_FOUND,))
-        return f"vLLM {response.json()['version']}" if response.is_success else "an unknown version of vLLM"
-
-    async def fingerprints(self) -> list[list[Worker]] | None:
-        """The workers of each copy of the model. None for a server of an earlier release."""
-        response = await self._call("GET", "gvm/v1/fingerprints", ok=(httpx.codes.NOT_FOUND,))
-        return _COPIES.validate_json(response.content) if response.is_success else None
+    async def fingerprints(self) -> list[list[Worker]]:
+        """The workers of each copy of the model."""
+        return _COPIES.validate_json((await self._call("GET", "gvm/v1/fingerprints")).content)
 
     async def can_check_weights(self) -> bool:
         """Whether the server has the route of the next two methods, which only takes POST."""

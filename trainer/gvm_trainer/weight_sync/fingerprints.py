@@ -173,7 +173,7 @@ class ExpectedWeights:
 
 
 def _held(worker: Worker) -> Fingerprints:
-    """A worker's weights. Servers before 0.10.0 do not report buffers."""
+    """A worker's weights. One with quantised weights reports no buffers."""
     return worker["parameters"] | worker.get("buffers", {})
 
 

@@ -137,7 +137,7 @@ class NcclWeightSync:
         for control, version in zip(
             controls, await _wait_for_all(server.nccl_version() for server in controls), strict=True
         ):
-            if version is not None and version != learner_version:
+            if version != learner_version:
                 raise InvalidInputError(
                     "spec.weightSync.backend",
                     f"nccl needs the same NCCL on both sides, but the learner has {_format_version(learner_version)} "

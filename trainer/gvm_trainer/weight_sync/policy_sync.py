@@ -91,15 +91,11 @@ class PolicySync:
         self.client.expected_version, self._served_step = version, self.collective.engine.num_updates
         self.metrics.synced(seconds=pushed.seconds, num_bytes=pushed.num_bytes)
         self._arrival.expected.sent = dict(self._last_read)  # the next weights may be read while these are in use
-        unchecked = await self._arrival.check_fingerprints(version=version)
-        if (unchecked or not self._arrival.expected.can_compare) and not self.warnings:
+        await self._arrival.check_fingerprints(version=version)
+        if not (self._arrival.expected.can_compare or self.warnings):
             self.warnings.append(
-                "synced weights are only checked in part, because "
-                + (
-                    f"rollout server {unchecked[0]} reports no fingerprints; use this release's rollout image"
-                    if unchecked
-                    else "the servers keep them in another format than the learner"
-                )
+                "synced weights are only checked in part, because the servers keep them in another format than the "
+                "learner"
             )
         is_due = self._num_pushes.bit_count() == 1 or pushed.num_bytes <= _SMALL_BYTES
         if self._has_checksums and self._shows_changes and is_due:

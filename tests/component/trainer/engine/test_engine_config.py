@@ -84,13 +84,3 @@ def test_merging_leaves_the_spec_as_it_was() -> None:
     learner = LearnerSpec.model_validate({"deepspeed": {"zero_optimization": {"overlap_comm": True}}})
     deepspeed_config(learner, is_bfloat16=False, num_ranks=1)
     assert learner.deepspeed == {"zero_optimization": {"overlap_comm": True}}
-
-
-@pytest.mark.parametrize(
-    ("version", "overlaps"), [("0.19.8", False), ("0.20.3+9f1", False), ("0.20.4", True), ("0.20.10", True)]
-)
-@pytest.mark.parametrize("theirs", [{}, {"zero_optimization": {"overlap_comm": True}}])
-def test_a_deepspeed_that_frees_gradients_too_early_does_not_overlap(monkeypatch, caplog, version, overlaps, theirs):
-    monkeypatch.setattr("importlib.metadata.version", {"deepspeed": version}.get)
-    assert config(num_ranks=2, deepspeed=theirs)["zero_optimization"]["overlap_comm"] == overlaps
-    assert ("overlap_comm is off" in caplog.text) != overlaps

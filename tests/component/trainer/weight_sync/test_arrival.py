@@ -69,7 +69,7 @@ class Both:
     def answer(self, request: httpx.Request) -> httpx.Response:
         body = json.loads(request.content or "{}")
         if request.url.path == "/gvm/v1/fingerprints":
-            return httpx.Response(404)
+            return httpx.Response(200, json=[[{"parameters": {}}]])  # as with quantised weights
         if request.url.path == "/gvm/v1/samples":
             logprobs = base64.b64encode(np.full(2, self.decode(), "<f4").tobytes()).decode()
             line = {
@@ -198,15 +198,14 @@ def test_probes_are_rare_unless_sampling_overlaps_training(monkeypatch, max_stal
     assert both.num_scored == num_probed
 
 
-def test_a_server_whose_weights_cannot_be_checked_is_named_with_its_version(monkeypatch) -> None:
+def test_a_server_whose_weights_cannot_be_checked_gets_a_warning(monkeypatch) -> None:
     class Newer(Both):
         def answer(self, request):
-            routes = {"/weight_checker": httpx.Response(404), "/version": httpx.Response(200, json={"version": "0.99"})}
-            return routes.get(request.url.path) or super().answer(request)
+            return httpx.Response(404) if request.url.path == "/weight_checker" else super().answer(request)
 
     for both, says in (
-        (Both(monkeypatch), f"only checked in part, because rollout server {A} reports no fingerprints"),
-        (Newer(monkeypatch), f"are off, because rollout server {A} (vLLM 0.99) has no /weight_checker"),
+        (Both(monkeypatch), "only checked in part, because the servers keep them in another format"),
+        (Newer(monkeypatch), f"are off, because the vLLM of rollout server {A} has no /weight_checker"),
     ):
         both.iterate(0)
         (warning,) = both.sync.warnings

@@ -155,17 +155,6 @@ def test_weights_sent_ahead_change_no_server_and_are_not_read_again(
     sync.close()
 
 
-def test_a_server_without_prefetching_gets_the_weights_as_well(
-    tmp_path: Path, pair: tuple[FakeServer, FakeServer]
-) -> None:
-    server, _ = pair
-    server.fail = {"gvm/v1/prefetch": (404, "Not Found")}.get
-    sync = open_http_sync(tmp_path, server)
-    asyncio.run(sync.push(ListedWeights(WEIGHTS), 3))
-    sync.close()
-    assert server.version == "3"
-
-
 def test_a_failed_download_ahead_of_the_update_changes_no_server(
     tmp_path: Path, pair: tuple[FakeServer, FakeServer]
 ) -> None:

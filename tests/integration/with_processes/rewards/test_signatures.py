@@ -277,22 +277,20 @@ def test_a_signature_that_does_not_fit_is_refused(received):
 
 
 @pytest.mark.parametrize(
-    ("parameters", "test", "advice", "other"),
+    ("parameters", "test", "other"),
     [
-        ("solution_str, ground_truth", "ground_truth == '72'", "signature: verl", {"signature": "verl"}),
-        ("solution_str, ground_truth, **kwargs", "ground_truth == 72", "plain for text", {"signature": "plain"}),
-        ("completion, answer, prompt=None", "prompt == 'P'", "{prompt: null}", {"arguments": {"prompt": None}}),
-        ("y_true, y_pred", "y_pred == 'R'", "signature: plain", {"signature": "plain"}),
+        ("solution_str, ground_truth", "ground_truth == '72'", {"signature": "verl"}),
+        ("solution_str, ground_truth, **kwargs", "ground_truth == 72", {"signature": "plain"}),
+        ("completion, answer, prompt=None", "prompt == 'P'", {"arguments": {"prompt": None}}),
+        ("y_true, y_pred", "y_pred == 'R'", {"signature": "plain"}),
     ],
 )
-def test_where_releases_disagree_a_warning_names_the_setting_for_the_other_meaning(
-    tmp_path, parameters, test, advice, other
-):
+def test_clear_names_need_no_warning_and_a_setting_gives_the_other_meaning(tmp_path, parameters, test, other):
     (tmp_path / "either.py").write_text(f"def f({parameters}): return {test}")
-    for settings, reward, warnings in (({}, 1, [True]), (other, 0, [])):
+    for settings, reward in (({}, 1), (other, 0)):
         with Verifier(RewardSpec(type="python", function="either:f", workers=1, **settings)) as verifier:
             assert verifier.submit("R", "72", Context(question="P", row=VERL.row)).result().reward == reward
-            assert [advice in each for each in verifier.warnings] == warnings
+            assert verifier.warnings == []
 
 
 @pytest.mark.parametrize(
@@ -301,6 +299,7 @@ def test_where_releases_disagree_a_warning_names_the_setting_for_the_other_meani
         ("completion, keyword='because'", "put * before keyword"),
         ("answer, output", "exchange the two parameters"),
         ("completion, choices", "and not that column"),
+        ("completions, answer", "or trl for lists"),
         ("completion, right", None),
         ("completion, anything", None),
         ("completion, *, keyword='because'", None),

@@ -4,7 +4,7 @@ import pytest
 
 from gvm_api.figures.health.rejections import LAST_NUMBER
 from gvm_api.spec import RewardSpec
-from gvm_trainer.rewards.diagnosis import rejection_causes, unknown_words_remark
+from gvm_trainer.rewards.diagnosis import rejection_causes
 from gvm_trainer.rewards.math import MathReward
 from gvm_trainer.rewards.pattern import AnswerPattern
 
@@ -68,9 +68,3 @@ def test_the_last_number_is_taken_whole(completion: str, number: str) -> None:
     last = MathReward(AnswerPattern(LAST_NUMBER))
     assert last(completion, number) == 1.0
     assert last(completion, number[1:]) == 0.0
-
-
-def test_rejections_for_unknown_words_are_counted_only_if_the_number_is_right() -> None:
-    rejected = [(rf"\boxed{{{number} \text{{ Quokka}}}}", "12") for number in (12, 12, 13)]
-    assert "math rejected 2 of" in unknown_words_remark(rejected, RewardSpec())
-    assert unknown_words_remark(rejected[2:], RewardSpec()) is None

@@ -179,39 +179,6 @@ def test_constant_reward_part_gets_a_warning() -> None:
     assert never.startswith("reward part never: all 4 responses got no value")
 
 
-def answering(*responses: tuple[float, bool]) -> SampledBatch:
-    """Responses by their reward, and by whether they end with the prompt's answer."""
-    rollouts = [
-        rollout_of("accepted" if value >= 1 else "rejected", "a", i, reward=value, text=f"#{41 + has_answer}")
-        for i, (value, has_answer) in enumerate(responses)
-    ]
-    group = Group(prompt=replace(named("a"), answer="42"), rollouts=tuple(rollouts))
-    return replace(batch(1, []), groups=[group])
-
-
-@pytest.mark.parametrize(
-    ("with_answer", "without", "warns"),
-    [
-        pytest.param([1, 0.98, 0.97, 0.98, 0.99], [0, -0.03], True, id="length penalty"),
-        pytest.param([], [1, 0.98, 0.97, 0.98, 0.99, 0, -0.03], True, id="length penalty without answers"),
-        pytest.param([1, 0.8, 0.6, 0.4, 0.2], [0, -0.4, -0.8], True, id="heavy length penalty"),
-        pytest.param([0.5] * 4, [0, 0], True, id="another scale"),
-        pytest.param([-0.01] * 4, [-1, -1], True, id="negative rewards"),
-        pytest.param([1] * 4, [0] * 4, False, id="binary"),
-        pytest.param([1, 0.5, 0.5, 0.5, 0.5], [0, 0], False, id="deduction for the form"),
-        pytest.param([], [0.1] * 4 + [0], False, id="bonus for the form"),
-        pytest.param([], [0, 0.2, 0.4, 0.6, 0.8, 0.8, 0.9, 0.9, 1], False, id="share of tests passed"),
-    ],
-)
-def test_a_threshold_that_correct_answers_miss_is_named_once(with_answer, without, warns) -> None:
-    watch = watch_of()
-    sampled = answering(*((value, True) for value in with_answer), *((value, False) for value in without))
-
-    remarks = watch.remarks(sampled) + watch.remarks(sampled)
-
-    assert [remark.endswith("with a lower reward.acceptThreshold") for remark in remarks] == [True] * warns
-
-
 @pytest.mark.parametrize(
     ("fields", "says"),
     [

@@ -55,11 +55,11 @@ def test_token_ids_of_a_prompt_are_sent_once() -> None:
         "temperature": 0.5,
         "top_p": 0.9,
         "stop_token_ids": [3],
+        "stop": [],
+        "row_max_tokens": [],
+        "images": [],
+        "places": [],
     }
-
-
-def test_servers_of_earlier_releases_get_no_field_that_they_do_not_know() -> None:
-    assert "stop_token_ids" not in call_body([request(1, 5)], SamplingParams(max_tokens=80))
 
 
 def test_rows_in_any_order_find_their_requests() -> None:

@@ -46,4 +46,4 @@ def test_limits_of_rows_are_only_sent_if_there_are_any() -> None:
     sample(open_client(servers, [A]), [other])
     sample(open_client(servers, [A]), [replace(short, max_tokens=3), other])
 
-    assert [body.get("row_max_tokens") for body in servers.bodies["a"]] == [None, [3, 8]]
+    assert [body["row_max_tokens"] for body in servers.bodies["a"]] == [[], [3, 8]]
