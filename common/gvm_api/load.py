@@ -1,6 +1,5 @@
 """Reads a job file into a GVMTrainingJob, and describes problems in one line each: field, value and fix."""
 
-import codecs
 import copy
 import difflib
 import json
@@ -21,6 +20,7 @@ from gvm_api.migrations import jobs as recorded
 from gvm_api.migrations import new_jobs
 from gvm_api.migrations.retired import found_at
 from gvm_api.spec import API_VERSION, KIND, GVMTrainingJob
+from gvm_api.text import decode
 
 _MAX_VALUE, _MAX_LINE = 80, 400
 _NOT_A_SECTION = ("model_type", "dict_type", "tuple_type")
@@ -93,11 +93,10 @@ def _text(path: Path) -> str:
     if len(content) > limits.MAX_JOB_BYTES:
         line = 1 + content.count(b"\n", 0, limits.MAX_JOB_BYTES)
         raise InvalidJobError([f"{path}: is larger than {limits.MAX_JOB_BYTES} bytes at line {line}; {fix}"])
-    try:  # Windows PowerShell writes UTF-16, and kubectl reads it
-        return content.decode("utf-16" if content.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)) else "utf-8")
-    except UnicodeDecodeError as error:
-        line = 1 + content.count(b"\n", 0, error.start)
-        raise InvalidJobError([f"{path}: line {line} is not UTF-8 text; {fix}, encoded in UTF-8"]) from error
+    try:
+        return decode(content)
+    except SpecError as error:
+        raise InvalidJobError([f"{path}: {error}"]) from error
 
 
 def _manifest(text: str, *, source: str, is_recorded: bool) -> dict[str, Any]:
