@@ -22,7 +22,8 @@ every key, for your own plots and scripts. `make generate` writes it from the mo
   `null` too.
 - Iteration 0 is the evaluation before reinforcement learning, after any [supervised fine-tuning](sft.md). Its line has
   no keys about samples or updates.
-- Later releases [keep these keys](api-policy.md#programs-keep-working), and may add others.
+- Runs of releases up to 0.12.0 may also have `price`, `predicted_error`, `predicted_error_uniform`, `gradient_noise`
+  and `gradient_signal`. These stay in the file, but no chart shows them.
 
 This command prints the accuracy of each evaluation on the set `heldout`:
 
@@ -34,12 +35,11 @@ The metrics for Prometheus have [a page of their own](metrics.md)."""
 
 _SECTIONS = {
     "iteration": "## Position in the run",
-    "accept_rate": "## Samples and rewards\n\nOnly the schedule `two_stage` has a pilot. Under the schedule "
-    "`sequential`, all samples belong to the main stage.",
+    "accept_rate": "## Samples and rewards\n\nOnly the policy `gvm_paper` has a pilot. Otherwise "
+    "all samples belong to the main stage.",
     "turns_mean": "## Episodes\n\nThese keys have no value unless the job has an [environment](tutorials/tools.md).",
     "num_samples_pilot": "## Allocation\n\nThese keys show how the samples were divided among the prompts, and how "
-    "that affects the variance of the gradient.\n[How samples are allocated](algorithm.md) explains the terms. "
-    "`sequential` and `two_stage` are the values of\n[`allocation.schedule`](job-reference.md#specallocation).",
+    "that affects the variance of the gradient.\n[How samples are allocated](algorithm.md) explains the terms.",
     "reward_mean_uniform": "## Random groups\n\nThese keys [estimate](algorithm.md#what-random-groups-would-show) what "
     "the iteration would have shown with randomly chosen prompts.",
     "num_replayed": "## Replay\n\nWith [replay](allocation-options.md#replay), updates also train on stored "

@@ -5,11 +5,10 @@ written by other releases can be read too: missing fields are None, and unknown 
 """
 
 import json
-from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Annotated, Any, Literal, Self
 
-from pydantic import BaseModel, ConfigDict, Field, StrictInt, ValidationError, model_validator
+from pydantic import BaseModel, ConfigDict, Field, StrictInt, ValidationError
 
 from gvm_api.finite_json import read_object, with_nulls
 
@@ -216,7 +215,7 @@ class Work(Figures):
     """Prompt and response tokens of forward passes for the learner's own log-probabilities."""
 
     measured: int = 0
-    """Prompt and response tokens of forward and backward passes for gradient norms, under schedule `two_stage`."""
+    """Prompt and response tokens of forward and backward passes for gradient norms, under schedule `gvm_paper`."""
 
     trained: int = 0
     """Prompt and response tokens of the new responses in updates. Shared prefixes count once."""
@@ -455,27 +454,20 @@ class Planned(Figures):
     """How the samples were divided among the prompts, and how that affects the variance of the gradient."""
 
     num_samples_pilot: int | None = None
-    """Samples drawn in the pilot; 0 under schedule `sequential`."""
+    """Samples drawn in the pilot, which only `gvm_paper` has."""
 
     num_samples_main: int | None = None
-    """Samples drawn in the main stage; under schedule `sequential`, all samples."""
+    """Samples drawn in the main stage; without a pilot, all samples."""
 
     predicted_variance: Annotated[float | None, Gauge("gvm_predicted_variance")] = None
-    """Under `two_stage`: the gradient's variance expected from the plan, (1/m²) Σ G²/(n p), pilot included. Null under
-    `sequential`, which has `predicted_error` instead."""
+    """Under `gvm_paper`: the gradient's variance expected from the plan, (1/m²) Σ G²/(n p), pilot included."""
 
     predicted_variance_uniform: Annotated[float | None, Gauge("gvm_predicted_variance_uniform")] = None
     """`predicted_variance` if all prompts got equally many samples at the same cost."""
 
-    predicted_error: Annotated[float | None, Gauge("gvm_predicted_error")] = None
-    """Under `sequential`: expected squared error of the gradient, in units of one prompt's ‖δ‖²."""
-
-    predicted_error_uniform: Annotated[float | None, Gauge("gvm_predicted_error_uniform")] = None
-    """`predicted_error` if all prompts got equally many samples at the same cost."""
-
     realised_variance: Annotated[float | None, Gauge("gvm_realised_variance")] = None
-    """Under `two_stage`: the gradient's variance, estimated from the samples with random signs. Under `sequential`:
-    `predicted_error` recomputed from the actual results and the measured gradients. Null if not measured."""
+    """Under `gvm_paper`: the gradient's variance, estimated from the samples with random signs. Null without
+    `allocation.measureVariance`."""
 
     realised_variance_uniform: Annotated[float | None, Gauge("gvm_realised_variance_uniform")] = None
     """`realised_variance` for equal sample sizes, estimated from the same samples."""
@@ -487,18 +479,11 @@ class Planned(Figures):
     """Gini coefficient of the prompts' sample sizes, all stages together; 0 if they are all equal."""
 
     num_at_floor: int | None = None
-    """Under `two_stage`: prompts that got `allocation.minSamples`. 0 under `sequential`, which has no minimum."""
+    """Under `gvm_paper`: prompts that got `allocation.minSamples`."""
 
     num_at_cap: int | None = None
-    """Under `two_stage`: prompts that got `allocation.maxSamples`. Under `sequential`: prompts that were allowed as
+    """Under `gvm_paper`: prompts that got `allocation.maxSamples`. Otherwise: prompts that were allowed as
     many samples as the iteration permits."""
-
-    price: Annotated[float | None, Gauge("gvm_allocation_price")] = None
-    """Smallest expected benefit per unit of cost for which a sample was drawn; null under `two_stage`."""
-
-    gradient_noise: Annotated[float | None, Gauge("gvm_gradient_noise")] = None
-    """Ratio σ²/‖δ‖² used to value samples: how much the gradients of a prompt's accepted responses differ. Null under
-    `two_stage` and until it has been measured."""
 
     num_sampled: int | None = None
     """Prompts with at least one sample."""
@@ -507,14 +492,14 @@ class Planned(Figures):
     """Prompts sampled for exploration, although the allocation would have skipped them."""
 
     prior: str | None = None
-    """Kind of prior on the acceptance rates: `predicted`, `population` or `fixed`. Null under `two_stage`."""
+    """Kind of prior on the acceptance rates: `predicted`, `population` or `fixed`. Null under `gvm_paper`."""
 
     prior_strength: float | None = None
     """Number of samples that this prior counts for."""
 
     belief_log_loss: Annotated[float | None, Gauge("gvm_belief_log_loss_nats", unit="nats")] = None
     """Log loss of the acceptance rates assumed before sampling, in nats per judged sample of the first rounds. Null
-    under `two_stage`."""
+    under `gvm_paper`."""
 
     num_samples_solved: int | None = None
     """Samples spent on prompts that are already solved: those with at least two samples, of which more than 80 % were
@@ -550,10 +535,6 @@ class Updated(Figures):
 
     grad_norm: Annotated[float | None, Gauge("gvm_grad_norm")] = None
     """L2 norm of the gradient before clipping."""
-
-    gradient_signal: Annotated[float | None, Gauge("gvm_gradient_signal")] = None
-    """Share of the gradient's squared norm on which the new samples of different prompts agree, 0 to 1. Near 1, fewer
-    samples would suffice; near 0, updates mostly follow noise. Null if not measured."""
 
     learning_rate: Annotated[float | None, Gauge("gvm_learning_rate")] = None
     """Learning rate of the last update."""
@@ -781,18 +762,6 @@ class IterationRecord(Synced, RetryCounts, Updated, Replayed, RandomGroups, Plan
         from_parts = {name: value for part in parts for name, value in part.model_dump(exclude_unset=True).items()}
         return cls(**from_parts, **fields)
 
-    @model_validator(mode="before")
-    @classmethod
-    def _rename_predicted_variance(cls, values: Any) -> Any:
-        """Earlier releases also used the name variance for the error under schedule sequential."""
-        if not isinstance(values, Mapping) or values.get("price") is None or "predicted_error" in values:
-            return values
-        renamed = {
-            "predicted_variance": "predicted_error",
-            "predicted_variance_uniform": "predicted_error_uniform",
-        }
-        return {renamed.get(name, name): value for name, value in values.items()}
-
     @property
     def scores(self) -> dict[str, EvaluationScore]:
         """Results by evaluation set; empty if there were none."""
@@ -813,14 +782,9 @@ class IterationRecord(Synced, RetryCounts, Updated, Replayed, RandomGroups, Plan
         return (self.seconds or {}).get(stage)
 
     def variances(self, kind: VarianceKind) -> tuple[float | None, float | None]:
-        """Variance of the gradient with the actual sample sizes, and with equal ones.
-
-        Under schedule sequential the predicted values are expected errors.
-        """
+        """Variance of the gradient with the actual sample sizes, and with equal ones."""
         if kind == "realised":
             return self.realised_variance, self.realised_variance_uniform
-        if self.predicted_error is not None:
-            return self.predicted_error, self.predicted_error_uniform
         return self.predicted_variance, self.predicted_variance_uniform
 
     def to_json(self) -> str:

@@ -127,7 +127,7 @@ LEARNER = (
         "1",
         "1 − the variance ratio: the variance of the gradient divided by that of equal sample sizes, each summed over "
         "the last 10 iterations. Kind realised is measured and also shown in the status; kind predicted is what the "
-        "allocator expected. Skipping prompts can raise it even if they are chosen at random.",
+        "allocator expected. Only policy gvm_paper has it.",
         "kind",
     ),
     # Cost.

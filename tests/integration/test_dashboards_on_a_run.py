@@ -33,11 +33,10 @@ def run(gvm_run):
     return gvm_run
 
 
-def test_the_budget_is_met_on_average_with_a_price_and_replay(run) -> None:
+def test_the_budget_is_met_on_average_with_replay(run) -> None:
     check_records(run.run_dir, iterations=run.num_iterations)
     last, budget = metrics(run.run_dir)[-1], run.num_iterations * run.samples_per_iteration
     assert 0.8 * budget < last["samples_total"] < 1.2 * budget
-    assert last["price"] > 0
     assert last["num_replayed"] > 0
 
 
@@ -124,7 +123,7 @@ def test_job_alerts_are_silent_on_a_healthy_run(seen: Watched) -> None:
         assert (firing == []) == (rule["alert"] != "GVMOperatorAbsent"), (rule["alert"], firing)
 
 
-LATE = "gvm_gradient_noise|gvm_realised_variance.*|gvm_variance_.+|gvm_prior_strength|gvm_curve_.+"
+LATE = "gvm_realised_variance.*|gvm_variance_.+|gvm_prior_strength|gvm_curve_.+"
 """Series that begin when something was measured, or change their label. Those of the curve have their own limit."""
 
 

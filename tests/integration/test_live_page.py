@@ -286,9 +286,7 @@ def selected_line(iteration: int) -> dict[str, Any]:
     if iteration == 0:
         return line
     shares = {"num_sampled": 32, "num_explored": 4, "num_replayed": 60, "replay_size": 90, "replay_age_mean": 2.0}
-    return (
-        line | {"price": 0.0, "step": iteration, "realised_variance": None, "realised_variance_uniform": None} | shares
-    )
+    return line | {"step": iteration, "realised_variance": None, "realised_variance_uniform": None} | shares
 
 
 @pytest.mark.slow

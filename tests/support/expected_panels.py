@@ -565,7 +565,6 @@ TRAINING = {
     "Tool tokens": [line(lambda each: each.tokens_tool / each.num_samples)],
     "Tool time": [line(lambda each: each.tool_seconds / each.num_samples)],
     "Samples per prompt (n_i)": [_sizes(_size_shares)],
-    "Sampling threshold": [field("price")],
     "Sampled prompts": [
         line(lambda each: each.num_sampled / each.num_prompts),
         line(lambda each: each.num_explored / each.num_prompts),
@@ -594,8 +593,8 @@ TRAINING = {
     ],
     "Known prompts": [_known_prompts],
     "Variance": [
-        line(lambda each: each.predicted_variance or each.predicted_error),
-        line(lambda each: each.predicted_variance_uniform or each.predicted_error_uniform),
+        field("predicted_variance"),
+        field("predicted_variance_uniform"),
         field("realised_variance"),
         field("realised_variance_uniform"),
     ],
@@ -603,7 +602,6 @@ TRAINING = {
         line(lambda each: {"realised": 1 - each.variance_saved}),
         line(lambda each: each.realised_variance / each.realised_variance_uniform),
     ],
-    "Gradient noise and signal": [field("gradient_noise"), field("gradient_signal")],
     "Cost so far": [last_in_range(of_line(_cost_shares))],
     "Cost of an iteration": [line(lambda each: each.cost.figures())],
     "No gradient": [

@@ -47,7 +47,7 @@ COLOCATED = {
 PAPER = {"policy": "gvm_paper", "schedule": "two_stage"}
 RAFTPP = {"spec/algorithm/name": "raftpp"}
 GVM = {"spec/allocation/policy": "gvm"}
-FITTED = {"name": "grpo", "baseline": "token"}
+FITTED = {"name": "grpo", "baseline": "weighted"}
 GSPO = {"loss": "gspo", "oldLogprobs": "learner"}
 UNIFORM = {"spec/allocation": {"policy": "uniform", "samplesPerPrompt": 1}}
 TAUGHT = {"teacher": {"path": "org/large"}, "rewardWeight": 0}
@@ -214,7 +214,7 @@ BAD: list[tuple[Changes, str, str]] = [
     ),
     (GVM | {"spec/algorithm": {"name": "grpo", "advantage": "own:f"}}, "spec", "algorithm.advantage is biased "),
     ({"spec/algorithm/loss": "gspo"}, "spec.algorithm", "set oldLogprobs: learner"),
-    (RAFTPP | {"spec/algorithm/baseline": "token"}, "spec.algorithm", "is for grpo, dr_grpo, rloo"),
+    (RAFTPP | {"spec/algorithm/baseline": "weighted"}, "spec.algorithm", "is for grpo, dr_grpo, rloo"),
     ({"spec/algorithm": FITTED | {"weights": "sequence_mean"}}, "spec.algorithm", "set weights: prompt_mean"),
     ({"spec/algorithm": FITTED | {"maskTruncated": True}}, "spec.algorithm", "is biased with maskTruncated"),
     ({"spec/algorithm": FITTED | GSPO}, "spec.algorithm", "is biased with loss gspo"),

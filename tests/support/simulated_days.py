@@ -46,8 +46,8 @@ _STAGE_SHARES = {"pilot": 0.1, "plan": 0.01, "main": 0.45, "train": 0.35, "sync"
 _BETWEEN_STAGES, _EVALUATION = 0.04, 0.8
 """Shares of an ordinary iteration's time. Every fifth iteration has an evaluation."""
 _RANDOM_FIELDS = """accept_rate reward_mean loss kl reference_kl teacher_kl entropy clip_fraction importance_weight
-importance_truncated_fraction masked_fraction grad_norm gradient_signal learning_rate truncated_fraction price
-zero_gradient_fraction replay_age_mean gradient_noise belief_log_loss sample_size_gini prior_strength turns_mean
+importance_truncated_fraction masked_fraction grad_norm learning_rate truncated_fraction
+zero_gradient_fraction replay_age_mean belief_log_loss sample_size_gini prior_strength turns_mean
 tool_seconds realised_variance realised_variance_uniform unused_rollout idle_rollout idle_learner samples_per_second
 tokens_per_second no_gradient_token_fraction reward_mean_uniform zero_gradient_fraction_uniform useful_fraction
 useful_fraction_uniform"""
@@ -278,11 +278,11 @@ class _Simulator:
         }
         generated = tokens["tokens_generated_main"]
         work = Work(prefilled=9000, generated=generated, trained=generated // 2, without_gradient=generated // 3)
-        predicted = "predicted_variance" if self.run.is_in_cluster else "predicted_error"
+        predicted = ("predicted_variance", "predicted_variance_uniform") if self.run.is_in_cluster else ()
         return IterationRecord.model_validate(
             {name: draw.uniform(0.2, 0.4) for name in _RANDOM_FIELDS.split()}
             | {name: draw.randint(1, 3) for name in _RANDOM_COUNTS.split()}
-            | {"predicted_error": None, predicted: draw.random(), f"{predicted}_uniform": draw.random()}
+            | {name: draw.random() for name in predicted}
             | tokens
             | {
                 "iteration": iteration,

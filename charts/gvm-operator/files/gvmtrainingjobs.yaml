@@ -858,8 +858,8 @@ spec:
                     type: string
                     description: 'What grpo, dr_grpo and rloo subtract from a reward. group: the mean reward of the prompt''s samples, so a prompt needs several, and teaches nothing if they are all alike.
                       weighted, which we recommend for short responses: the reward as predicted from earlier iterations and the prompt''s other samples, with accepted and rejected responses weighted by
-                      their measured gradient norms. token: the reward as predicted at every token, from the policy''s probabilities. The last two also work with one sample per prompt. Unset: weighted with
-                      policy gvm_auto, if rollout.maxResponseTokens is at most 512 and the job''s other settings allow it; otherwise group.'
+                      their measured gradient norms. It also works with one sample per prompt. Unset: weighted with policy gvm_auto, if rollout.maxResponseTokens is at most 512 and the job''s other settings
+                      allow it; otherwise group.'
                     enum:
                     - group
                     - weighted
@@ -1057,26 +1057,26 @@ spec:
                   message: 'loss gspo or cispo limits an importance ratio, but name raft has none; set name: raftpp, or remove loss'
                 - rule: '!(self.loss in [''gspo'']&&self.oldLogprobs in [''rollout''])'
                   message: 'loss gspo does not work with oldLogprobs rollout, because the difference between server and learner would fill its narrow bounds; set oldLogprobs: learner'
-                - rule: '!(!((!has(self.baseline)||self.baseline in [''group'']))&&!((!has(self.name)||self.name in [''grpo'',''dr_grpo'',''rloo''])))'
-                  message: 'baseline weighted or token is for grpo, dr_grpo, rloo, not for name raft, raftpp or maxrl; set name: grpo, or remove baseline'
-                - rule: '!(!((!has(self.baseline)||self.baseline in [''group'']))&&!(self.weights in [''prompt_mean'']))'
-                  message: 'baseline weighted or token is biased with weights sequence_mean or token_mean, because a baseline does not cancel out if a response''s weight depends on its length; set weights:
-                    prompt_mean, or baseline: group'
-                - rule: '!(!((!has(self.baseline)||self.baseline in [''group'']))&&self.loss in [''gspo''])'
-                  message: 'baseline weighted or token is biased with loss gspo, because a baseline does not cancel out if a response''s weight depends on its length; set loss: clip, or baseline: group'
-                - rule: '!(!((!has(self.baseline)||self.baseline in [''group'']))&&self.maskTruncated)'
-                  message: 'baseline weighted or token is biased with maskTruncated true, because a baseline does not cancel out if a response''s weight depends on its length; set maskTruncated: false,
+                - rule: '!(!((!has(self.baseline)||self.baseline in [''group'']))&&!((!has(self.name)||self.name in [''grpo'',''dr_grpo'',''rloo''])))||has(self.baseline)&&self.baseline in [''token'']'
+                  message: 'baseline weighted is for grpo, dr_grpo, rloo, not for name raft, raftpp or maxrl; set name: grpo, or remove baseline'
+                - rule: '!(!((!has(self.baseline)||self.baseline in [''group'']))&&!(self.weights in [''prompt_mean'']))||has(self.baseline)&&self.baseline in [''token'']'
+                  message: 'baseline weighted is biased with weights sequence_mean or token_mean, because a baseline does not cancel out if a response''s weight depends on its length; set weights: prompt_mean,
                     or baseline: group'
+                - rule: '!(!((!has(self.baseline)||self.baseline in [''group'']))&&self.loss in [''gspo''])||has(self.baseline)&&self.baseline in [''token'']'
+                  message: 'baseline weighted is biased with loss gspo, because a baseline does not cancel out if a response''s weight depends on its length; set loss: clip, or baseline: group'
+                - rule: '!(!((!has(self.baseline)||self.baseline in [''group'']))&&self.maskTruncated)||has(self.baseline)&&self.baseline in [''token'']'
+                  message: 'baseline weighted is biased with maskTruncated true, because a baseline does not cancel out if a response''s weight depends on its length; set maskTruncated: false, or baseline:
+                    group'
                 - rule: '!(!(has(self.teacher))&&has(self.rewardWeight)&&!(self.rewardWeight in [1.0]))'
                   message: rewardWeight needs a teacher; add teacher, or remove it
                 - rule: '!(has(self.teacher)&&(has(self.name)&&self.name in [''raft'',''raftpp''])&&!(has(self.rewardWeight)&&self.rewardWeight in [0.0]))'
                   message: 'teacher scores all responses, but name raft or raftpp only trains on accepted ones; set name: grpo, or rewardWeight: 0'
-                - rule: '!(has(self.teacher)&&!((!has(self.baseline)||self.baseline in [''group''])))'
-                  message: teacher does not work with baseline weighted or token; remove baseline
+                - rule: '!(has(self.teacher)&&!((!has(self.baseline)||self.baseline in [''group''])))||has(self.baseline)&&self.baseline in [''token'']'
+                  message: teacher does not work with baseline weighted; remove baseline
                 - rule: '!(has(self.teacher)&&has(self.replay.responsesPerIteration)&&0.0 < double(self.replay.responsesPerIteration))'
                   message: teacher scores the policy's new responses, but replay.responsesPerIteration is above 0; remove that
-                - rule: '!(has(self.advantage)&&((has(self.name)&&self.name in [''raft'',''raftpp''])||!((!has(self.baseline)||self.baseline in [''group'']))))'
-                  message: 'advantage compares all samples of a prompt, which raft, raftpp and fitted baselines do not; set name: grpo, and remove baseline'
+                - rule: '!(has(self.advantage)&&((has(self.name)&&self.name in [''raft'',''raftpp''])||!((!has(self.baseline)||self.baseline in [''group'']))))||has(self.baseline)&&self.baseline in [''token'']'
+                  message: 'advantage compares all samples of a prompt, which raft, raftpp and baseline weighted do not; set name: grpo, and remove baseline'
               allocation:
                 type: object
                 description: How the sampling budget is divided among the prompts.
@@ -2771,7 +2771,8 @@ spec:
               message: 'allocation.samplesPerPrompt 1 leaves a reward with scope group nothing to compare a sample with; set samplesPerPrompt: 2 or more'
             - rule: '!((has(self.reward.scope)&&self.reward.scope==''group''||self.reward.parts.exists(part,has(part.scope)&&part.scope==''group''))&&(!has(self.allocation.policy)||self.allocation.policy
                 in [''gvm_auto'',''gvm_select''])&&(self.allocation.maxSamples in [1]||((has(self.algorithm.name)&&self.algorithm.name in [''raft'',''raftpp''])||!((!has(self.algorithm.baseline)||self.algorithm.baseline
-                in [''group''])))&&double(self.allocation.minSamples) < 2.0&&!(has(self.allocation.samplesPerPrompt)&&1.0 < double(self.allocation.samplesPerPrompt))))'
+                in [''group''])))&&double(self.allocation.minSamples) < 2.0&&!(has(self.allocation.samplesPerPrompt)&&1.0 < double(self.allocation.samplesPerPrompt))))||has(self.algorithm.baseline)&&self.algorithm.baseline
+                in [''token'']'
               message: 'allocation.policy gvm_auto or gvm_select draws one sample per prompt in this job, which leaves a reward with scope group nothing to compare; set algorithm.baseline: group with grpo,
                 or set allocation.minSamples: 4, with maxSamples at least as high'
             - rule: '!(has(self.algorithm.teacher)&&(has(self.allocation.policy)&&!((has(self.allocation.policy)&&self.allocation.policy in [''uniform'']))||self.allocation.schedule in [''two_stage'']))'
@@ -2784,10 +2785,12 @@ spec:
             - rule: '!(self.allocation.parity in [''reference'']&&self.allocation.pilotSamples in [0])'
               message: 'allocation.parity reference needs a pilot; set allocation.pilotSamples: 8'
             - rule: '!((has(self.allocation.policy)&&self.allocation.policy in [''gvm''])&&!((((has(self.algorithm.name)&&self.algorithm.name in [''raft'',''raftpp''])||!((!has(self.algorithm.baseline)||self.algorithm.baseline
-                in [''group''])))||has(self.algorithm.rewardWeight)&&self.algorithm.rewardWeight in [0.0]))&&double(self.allocation.maxSamples) < 4.0)'
+                in [''group''])))||has(self.algorithm.rewardWeight)&&self.algorithm.rewardWeight in [0.0]))&&double(self.allocation.maxSamples) < 4.0)||has(self.algorithm.baseline)&&self.algorithm.baseline
+                in [''token'']'
               message: 'allocation.maxSamples is too low: this algorithm compares samples of the same prompt and starts with 4; raise it to 4 or more'
             - rule: '!((!has(self.allocation.policy)||self.allocation.policy in [''gvm_auto'',''gvm_select''])&&has(self.algorithm.baseline)&&!((((has(self.algorithm.name)&&self.algorithm.name in [''raft'',''raftpp''])||!((!has(self.algorithm.baseline)||self.algorithm.baseline
-                in [''group''])))||has(self.algorithm.rewardWeight)&&self.algorithm.rewardWeight in [0.0]))&&self.allocation.maxSamples in [1])'
+                in [''group''])))||has(self.algorithm.rewardWeight)&&self.algorithm.rewardWeight in [0.0]))&&self.allocation.maxSamples in [1])||has(self.algorithm.baseline)&&self.algorithm.baseline in
+                [''token'']'
               message: allocation.maxSamples 1 leaves this algorithm nothing to compare a sample with; raise it to 4
             - rule: '!((has(self.allocation.policy)&&self.allocation.policy in [''first_accept''])&&has(self.algorithm.name)&&!((has(self.algorithm.name)&&self.algorithm.name in [''raft'',''raftpp''])))'
               message: 'allocation.policy first_accept does not work with this algorithm: after a first round with equal results, all further samples would have weight 0; set allocation.policy: gvm_auto,
@@ -2799,11 +2802,13 @@ spec:
                 in [''two_stage'']))'
               message: 'algorithm.weights token_mean is biased under policy gvm (or similar), whose sample sizes can depend on the results; set weights: prompt_mean, or allocation.policy: uniform'
             - rule: '!((has(self.allocation.policy)&&self.allocation.policy in [''gvm_paper'',''uniform''])&&has(self.allocation.samplesPerPrompt)&&self.allocation.samplesPerPrompt in [1.0]&&!((((has(self.algorithm.name)&&self.algorithm.name
-                in [''raft'',''raftpp''])||!((!has(self.algorithm.baseline)||self.algorithm.baseline in [''group''])))||has(self.algorithm.rewardWeight)&&self.algorithm.rewardWeight in [0.0]))&&!(has(self.algorithm.advantage))&&!(has(self.algorithm.teacher)))'
+                in [''raft'',''raftpp''])||!((!has(self.algorithm.baseline)||self.algorithm.baseline in [''group''])))||has(self.algorithm.rewardWeight)&&self.algorithm.rewardWeight in [0.0]))&&!(has(self.algorithm.advantage))&&!(has(self.algorithm.teacher)))||has(self.algorithm.baseline)&&self.algorithm.baseline
+                in [''token'']'
               message: 'allocation.samplesPerPrompt 1 leaves this algorithm nothing to compare a sample with, so nothing would be learned; set samplesPerPrompt: 2 or more, algorithm.baseline: weighted,
                 or algorithm.name: raftpp'
             - rule: '!((has(self.allocation.policy)&&self.allocation.policy in [''gvm_paper'',''uniform''])&&has(self.allocation.samplesPerPrompt)&&self.allocation.samplesPerPrompt in [1.0]&&!((((has(self.algorithm.name)&&self.algorithm.name
-                in [''raft'',''raftpp''])||!((!has(self.algorithm.baseline)||self.algorithm.baseline in [''group''])))||has(self.algorithm.rewardWeight)&&self.algorithm.rewardWeight in [0.0]))&&!(has(self.algorithm.advantage))&&has(self.algorithm.teacher))'
+                in [''raft'',''raftpp''])||!((!has(self.algorithm.baseline)||self.algorithm.baseline in [''group''])))||has(self.algorithm.rewardWeight)&&self.algorithm.rewardWeight in [0.0]))&&!(has(self.algorithm.advantage))&&has(self.algorithm.teacher))||has(self.algorithm.baseline)&&self.algorithm.baseline
+                in [''token'']'
               message: 'allocation.samplesPerPrompt 1 leaves this algorithm nothing to compare a sample with, so only the teacher would count; set samplesPerPrompt: 2 or more, or algorithm.rewardWeight:
                 0'
             - rule: '!(0.0 < double((has(self.algorithm.maxStaleness)?self.algorithm.maxStaleness:0))&&self.allocation.schedule in [''two_stage''])'
@@ -2814,11 +2819,13 @@ spec:
             - rule: '!(self.allocation.pilotReuse in [''fixed'']&&(has(self.allocation.policy)&&self.allocation.policy in [''gvm_paper''])&&!(((has(self.algorithm.name)&&self.algorithm.name in [''raft'',''raftpp''])||self.allocation.parity
                 in [''reference'']))&&double(self.allocation.minSamples) < 2.0)'
               message: 'allocation.minSamples is too low for pilotReuse fixed, because this algorithm compares the samples of each stage; set minSamples: 2'
-            - rule: '!(!((!has(self.algorithm.baseline)||self.algorithm.baseline in [''group'']))&&self.allocation.schedule in [''two_stage''])'
-              message: 'algorithm.baseline weighted or token is biased with allocation.schedule two_stage, where the pilot''s own results decide its estimates and sizes; set schedule: sequential with policy
-                gvm_auto or uniform, or baseline: group'
-            - rule: '!(!((!has(self.algorithm.baseline)||self.algorithm.baseline in [''group'']))&&(has(self.allocation.policy)&&self.allocation.policy in [''dapo_filter'']))'
-              message: 'algorithm.baseline weighted or token is biased with allocation.policy dapo_filter, which drops samples because of their results; set policy: gvm_auto or uniform, or baseline: group'
+            - rule: '!(!((!has(self.algorithm.baseline)||self.algorithm.baseline in [''group'']))&&self.allocation.schedule in [''two_stage''])||has(self.algorithm.baseline)&&self.algorithm.baseline in
+                [''token'']'
+              message: 'algorithm.baseline weighted is biased with allocation.schedule two_stage, where the pilot''s own results decide its estimates and sizes; set schedule: sequential with policy gvm_auto
+                or uniform, or baseline: group'
+            - rule: '!(!((!has(self.algorithm.baseline)||self.algorithm.baseline in [''group'']))&&(has(self.allocation.policy)&&self.allocation.policy in [''dapo_filter'']))||has(self.algorithm.baseline)&&self.algorithm.baseline
+                in [''token'']'
+              message: 'algorithm.baseline weighted is biased with allocation.policy dapo_filter, which drops samples because of their results; set policy: gvm_auto or uniform, or baseline: group'
             - rule: '!(self.allocation.gradNorm.parameters in [''adapter'']&&!(has(self.model.lora)))'
               message: 'allocation.gradNorm.parameters adapter needs model.lora; add lora: {}, or set parameters: embeddings'
             - rule: '!(has(self.learner.microBatchTokens)&&double((has(self.learner.microBatchTokens)?self.learner.microBatchTokens:16384)) < double((has(self.dataset.maxPromptTokens)?self.dataset.maxPromptTokens:1024))
@@ -3258,6 +3265,8 @@ spec:
         x-kubernetes-validations:
         - rule: size(self.metadata.name)<=36&&self.metadata.name.matches('^[a-z]([-a-z0-9]*[a-z0-9])?$')
           message: metadata.name is not valid; use at most 36 lower-case letters, digits and '-', starting with a letter
+        - rule: has(self.status)||!has(self.spec.algorithm.baseline)||!(self.spec.algorithm.baseline in ['token'])
+          message: 'spec.algorithm.baseline token is retired; set baseline: weighted'
         - rule: '!has(oldSelf.status.startTime)||(has(self.spec.environment)==has(oldSelf.spec.environment))'
           message: spec.environment cannot be changed after the job has started; change it back or use another name
         - rule: '!has(oldSelf.status.startTime)||(has(self.spec.algorithm.teacher)==has(oldSelf.spec.algorithm.teacher))'

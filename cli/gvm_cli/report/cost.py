@@ -34,12 +34,6 @@ _STAGES: dict[str, tuple[Read, Read]] = {
 """Names of the rows in the sampling table, for the pilot and the main stage."""
 
 
-_LATEST = 8
-"""Number of iterations over which the gradient's signal is averaged, because it changes while the model learns."""
-
-_LEAST_SIGNAL = 0.02
-
-
 def sampling_table(run: Run) -> Table:
     """Header and rows of samples and tokens: training, by stage if there were two, and evaluation."""
     lines = run.trained
@@ -64,15 +58,14 @@ def cost_table(run: Run) -> Table:
     lines, last = run.trained, run.lines[-1]
     if not lines:
         return []
-    varies_sizes = "varies_sizes" in policy_traits(run.job.spec.allocation)
+    is_measured = "has_pilot" in policy_traits(run.job.spec.allocation)
     return [
         ("iterations", f"{len(lines):,}", f"of {run.job.spec.algorithm.max_iterations:,}"),
         ("optimiser steps", "not recorded" if last.step is None else f"{last.step:,}", ""),
         ("wall time", duration(or_nan(last.elapsed_seconds)), "including repeated iterations"),
         *(row for role in _IDLE for row in _machines(run, role)),
         *_accept_rate(run),
-        *(_variance(lines, kind) for kind in ("predicted", "realised") if varies_sizes),
-        _signal(lines),
+        *(_variance(lines, kind) for kind in ("predicted", "realised") if is_measured),
     ]
 
 
@@ -164,23 +157,6 @@ def _machines(run: Run, role: str) -> Table:
     if role == "rollout" and not math.isnan(unused := _time_share(run.trained, lambda line: line.unused_rollout)):
         rows.append(("unused, rollout", f"{unused:.0%}", "including weight syncs and stragglers"))
     return rows
-
-
-def _signal(lines: Sequence[IterationRecord]) -> tuple[str, str, str]:
-    """Share of signal in the latest gradients, and the number of samples at which signal would equal noise."""
-    latest = [line for line in lines[-_LATEST:] if line.gradient_signal is not None]
-    if not latest:
-        return "gradient signal", "not measured", ""
-    signal = sum(line.gradient_signal or 0.0 for line in latest) / len(latest)
-    num_samples = sum(line.num_samples for line in latest) / len(latest)
-    if signal < _LEAST_SIGNAL:
-        return "gradient signal", f"below {_LEAST_SIGNAL:.0%}", "more samples per iteration would help"
-    enough = num_samples * (1.0 - signal) / signal
-    return (
-        "gradient signal",
-        f"{signal:.0%}",
-        f"signal equals noise at about {counted(max(enough, 1.0), 'sample')} per iteration",
-    )
 
 
 def _variance(lines: Sequence[IterationRecord], which: VarianceKind) -> tuple[str, str, str]:

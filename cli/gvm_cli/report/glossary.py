@@ -77,13 +77,11 @@ _VARIANCE_TERMS = (
     (
         "variance ratio",
         "Variance of the gradient divided by that of uniform sampling, each summed over the last 10 iterations. Lower "
-        "is better. Under schedule sequential it is the mean squared error, including the prompts that are "
-        "skipped. It is not a saving of tokens or time.",
+        "is better. It is not a saving of tokens or time.",
     ),
     (
         "predicted, realised",
-        "What the allocator expects, and what is measured from the samples. Under two_stage the measurement is biased "
-        "low.",
+        "What the allocator expects, and what is measured from the samples. The measurement is biased low.",
     ),
 )
 
@@ -92,11 +90,6 @@ _TERMS_BY_TRAIT: dict[Trait, tuple[str, str]] = {
         "considered and sampled prompts",
         "Each iteration considers many prompts, and the allocation policy decides which of them to sample. "
         "Exploration samples a few that it would otherwise skip.",
-    ),
-    "has_price": (
-        "threshold for drawing a sample",
-        "A prompt is sampled as long as the next sample is expected to reduce the gradient's error enough for its "
-        "cost.",
     ),
     "varies_sizes": ("Gini coefficient", "0 if all prompts get equally many samples, near 1 if one gets them all."),
     "has_pilot": (
@@ -111,5 +104,5 @@ def glossary(allocation: AllocationSpec) -> list[tuple[str, str]]:
     """The terms that the report of a job with this allocation uses, with their explanations, in alphabetical order."""
     traits = policy_traits(allocation)
     terms = [*_TERMS, *(_TERMS_BY_TRAIT[trait] for trait in traits)]
-    terms += _VARIANCE_TERMS if "varies_sizes" in traits else ()
+    terms += _VARIANCE_TERMS if "has_pilot" in traits else ()
     return sorted(terms, key=lambda pair: pair[0].lower())

@@ -12,7 +12,7 @@ from gvm_api.figures.sft import sft_summary
 from gvm_api.figures.summary import source_shares, unchanged_message
 from gvm_api.figures.traits import policy_traits
 from gvm_api.figures.unjudged import reward_caveat
-from gvm_api.figures.variance import PILOT_CAVEAT, VARIANCE_CAVEAT, variance_basis, variance_ratio, variance_verdict
+from gvm_api.figures.variance import PILOT_CAVEAT, variance_basis, variance_ratio, variance_verdict
 from gvm_api.figures.wording import counted, percent
 from gvm_api.iteration import METRICS, EvaluationScore, IterationRecord, Metric
 from gvm_cli.records.figures import (
@@ -125,7 +125,7 @@ def allocation_tiles(run: Run) -> list[tuple[str, str, str]]:
     """Tiles (name, value, remark) for what was sampled, and with what effect."""
     if not run.trained:
         return []
-    variance = [_variance_tile(run)] if "varies_sizes" in policy_traits(run.job.spec.allocation) else []
+    variance = [_variance_tile(run.trained)] if "has_pilot" in policy_traits(run.job.spec.allocation) else []
     return [*_spending_tiles(run.lines[-1], run.trained), *spending.tiles(run), *variance]
 
 
@@ -153,16 +153,13 @@ def _sampled_share(lines: Sequence[IterationRecord]) -> float:
     return total(lines, lambda line: line.num_sampled) / considered if skips_prompts(lines) else 1.0
 
 
-def _variance_tile(run: Run) -> tuple[str, str, str]:
-    """The variance ratio with its caveats, which the report states only here."""
-    lines, allocation = run.trained, run.job.spec.allocation
+def _variance_tile(lines: Sequence[IterationRecord]) -> tuple[str, str, str]:
+    """The variance ratio with its caveat, which the report states only here."""
     realised, predicted = variance_ratio(lines, "realised"), variance_ratio(lines, "predicted")
     remarks = [] if realised is None else [f"{variance_verdict(realised)}, {variance_basis(lines)}"]
     if predicted is not None:
         remarks.append(f"predicted {predicted:.2f}")
-    if remarks and skips_prompts(lines):
-        remarks.append(VARIANCE_CAVEAT)
-    if realised is not None and (has_pilot(lines) or allocation.schedule == "two_stage"):
+    if realised is not None:
         remarks.append(PILOT_CAVEAT)
     return "variance ratio", "not measured" if realised is None else f"{realised:.2f}", "; ".join(remarks)
 

@@ -296,7 +296,7 @@ CHARTS = (
         caption="Noise in the gradient, relative to giving every prompt equally many samples, over "
         f"{RECENT_ITERATIONS} iterations; logarithmic. Lower is better.",
         unit="variance ratio",
-        needs="varies_sizes",
+        needs="has_pilot",
         scale="ratio",
         reference="uniform sampling",
         series=(
@@ -324,16 +324,6 @@ CHARTS = (
             Series("derived.values.sampled_share", "sampled"),
             Series("derived.values.explored_share", "for exploration"),
         ),
-    ),
-    Chart(
-        section="allocation",
-        in_report="price",
-        title="Threshold for drawing a sample",
-        caption="Smallest expected benefit per unit of cost for which a sample is drawn. Chosen so that the budget is "
-        "met.",
-        unit="benefit / cost",
-        needs="has_price",
-        series=(Series("price", "threshold", needs_nonzero=True),),
     ),
     Chart(
         section="allocation",

@@ -2,12 +2,12 @@
 
 from typing import Literal
 
-from gvm_api.spec import BUILT_IN, AllocationSpec
+from gvm_api.spec import AllocationSpec
 
-Trait = Literal["skips_prompts", "has_price", "varies_sizes", "has_pilot"]
-"""skips_prompts: a considered prompt may get no sample. has_price: a sample is drawn only if it is worth a price.
-varies_sizes: sampled prompts may get different numbers of samples, by which a policy lowers the gradient's variance.
-has_pilot: it plans in two stages."""
+Trait = Literal["skips_prompts", "varies_sizes", "has_pilot"]
+"""skips_prompts: a considered prompt may get no sample.
+varies_sizes: sampled prompts may get different numbers of samples.
+has_pilot: it plans in two stages, and measures the gradient's variance."""
 
 
 def policy_traits(allocation: AllocationSpec) -> tuple[Trait, ...]:
@@ -15,7 +15,6 @@ def policy_traits(allocation: AllocationSpec) -> tuple[Trait, ...]:
     facts = allocation.facts
     traits: dict[Trait, bool] = {
         "skips_prompts": allocation.schedule == "sequential" and not facts.needs_integer_budget,
-        "has_price": allocation.schedule == "sequential" and (facts.has_price or allocation.policy not in BUILT_IN),
         "varies_sizes": not facts.has_one_width,
         "has_pilot": allocation.schedule == "two_stage",
     }

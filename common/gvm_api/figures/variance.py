@@ -10,10 +10,8 @@ VARIANCES: tuple[VarianceKind, ...] = get_args(VarianceKind)
 """Variance of the gradient under a plan, as measured from its samples and as predicted by the allocator."""
 RECENT_ITERATIONS = 10
 """Number of iterations that `variance_ratio` covers, because the measurement of a single one scatters widely."""
-VARIANCE_CAVEAT = "skipping prompts can lower it without any gain, so judge the run by its held-out score"
 PILOT_CAVEAT = "uniform sampling itself measures 0.8 to 0.9, and less on hard prompts"
-"""Remark on the realised ratio of two_stage, which is biased low, because a prompt with one accepted sample shows no
-spread."""
+"""Remark on the realised ratio, which is biased low, because a prompt with one accepted sample shows no spread."""
 
 
 def variance_ratio(lines: Iterable[IterationRecord], kind: VarianceKind) -> float | None:

@@ -49,13 +49,12 @@ class AlgorithmSpec(SpecPart):
     clipping. The others also learn from rejected responses and differ in what they maximise for a prompt with
     acceptance rate p: rloo and dr_grpo p, maxrl log p (its first n − 1 terms), grpo between p and 2 arcsin √p."""
 
-    baseline: Learning[Literal["group", "weighted", "token"]] = "group"
+    baseline: Learning[Literal["group", "weighted"]] = "group"
     """What grpo, dr_grpo and rloo subtract from a reward. group: the mean reward of the prompt's samples, so a prompt
     needs several, and teaches nothing if they are all alike. weighted, which we recommend for short responses: the
     reward as predicted from earlier iterations and the prompt's other samples, with accepted and rejected responses
-    weighted by their measured gradient norms. token: the reward as predicted at every token, from the policy's
-    probabilities. The last two also work with one sample per prompt. Unset: weighted with policy gvm_auto, if
-    rollout.maxResponseTokens is at most 512 and the job's other settings allow it; otherwise group."""
+    weighted by their measured gradient norms. It also works with one sample per prompt. Unset: weighted with policy
+    gvm_auto, if rollout.maxResponseTokens is at most 512 and the job's other settings allow it; otherwise group."""
 
     partial_credit: Learning[bool | None] = None
     """Whether grpo, dr_grpo and rloo with baseline group learn from the values of rewards under policies that stop by

@@ -35,23 +35,16 @@ def test_a_recorded_line_is_read_whole_and_written_as_it_was(text: str) -> None:
     assert json.loads(record.to_json()) == json.loads(text)
 
 
-def test_an_error_that_was_recorded_as_a_variance_is_read_under_its_own_name() -> None:
+def test_keys_that_are_no_longer_written_are_kept() -> None:
     written, record = json.loads(GOLDEN[2]), read_record(GOLDEN[2])
     assert record is not None
-    assert written["price"] > 0
-    assert record.predicted_error == written.pop("predicted_variance") > 0
-    assert record.predicted_error_uniform == written.pop("predicted_variance_uniform")
-    assert record.predicted_variance is record.predicted_variance_uniform is None
-    assert record.variances("predicted") == (record.predicted_error, record.predicted_error_uniform)
-    again = json.loads(record.to_json())
-    assert again.items() >= written.items()
-    assert read_record(record.to_json()) == record
+    assert record.model_extra["price"] == written["price"] > 0
+    assert json.loads(record.to_json()).items() >= written.items()
 
 
 def test_a_variance_of_a_plan_keeps_its_name() -> None:
     record = read_record(GOLDEN[1])
     assert record is not None
-    assert record.predicted_error is None
     assert record.variances("predicted") == (2.6184344735619782, 2.6184344735619782)
     assert record.variances("realised") == (0.3570644035935402, 0.48958591371774673)
 

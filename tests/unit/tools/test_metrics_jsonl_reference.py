@@ -42,7 +42,8 @@ def test_every_key_of_a_recorded_run_is_listed(archive):
     with tarfile.open(archive) as packed:
         lines = [json.loads(line) for line in packed.extractfile("run/metrics.jsonl")]
     assert len(lines) > 1
-    assert [undocumented(line, types_by_key(LINE)) for line in lines] == [set()] * len(lines)
+    retired = set(re.findall(r"`(\w+)`", LINE.partition("may also have")[2].partition("\n\n")[0]))
+    assert [undocumented(line, types_by_key(LINE)) - retired for line in lines] == [set()] * len(lines)
 
 
 def test_keys_that_these_runs_lack_are_listed_too():

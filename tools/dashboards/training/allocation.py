@@ -6,7 +6,7 @@ from tools.dashboards.panels import Frame, Query, bars, buckets, lines, number, 
 from tools.dashboards.promql import ONE_JOB as JOB
 
 _IF_TWO_STAGES = f"and on () {JOB.newest('gvm_predicted_variance')}"
-"""Only schedule two_stage predicts a variance."""
+"""Only policy gvm_paper predicts a variance."""
 
 
 def row() -> Row:
@@ -16,7 +16,7 @@ def row() -> Row:
 
 def unequal_sizes_row() -> Row:
     """The row for policies that lower the variance by giving prompts different numbers of samples."""
-    return Row("Sample sizes and variance: policies gvm and gvm_paper", (*_sizes(), *_variance()), is_collapsed=True)
+    return Row("Sample sizes and variance: policy gvm_paper and plug-ins", (*_sizes(), *_variance()), is_collapsed=True)
 
 
 def _choice() -> tuple[panels.Lines, ...]:
@@ -65,7 +65,7 @@ def _accounts() -> tuple[panels.Lines | panels.Bars | panels.Number, ...]:
                 "toss has 0.69. Normal: it falls, and is lower with allocation.prior.source predicted than with "
                 "population.",
                 "none",
-                none="not under two_stage",
+                none="not with gvm_paper",
                 width=10,
             ),
             Query(JOB.newest("gvm_belief_log_loss_nats"), "nats"),
@@ -111,8 +111,7 @@ def _sizes() -> tuple[panels.Buckets | panels.Lines, ...]:
             Frame(
                 "Samples per prompt (n_i)",
                 "Share of the prompts by their number of samples. Uniform sampling is a single bright line, and "
-                "gvm_select has two: 0 and its width. gvm gives none or one to solved and hopeless prompts, and more "
-                "to those in between.",
+                "gvm_auto has two: 0 and its width.",
                 "none",
                 width=12,
             ),
@@ -135,24 +134,12 @@ def _sizes() -> tuple[panels.Buckets | panels.Lines, ...]:
         ),
         lines(
             Frame(
-                "Sampling threshold",
-                "Smallest expected benefit per unit of cost for which a sample is drawn. It is chosen so that the "
-                "budget is met, and rises with the value of the prompts. Normal: no jumps. Among the built-in "
-                "policies, only gvm has a threshold.",
-                "sci",
-                none="no threshold",
-            ),
-            Query(f"{JOB.newest('gvm_allocation_price')} > 0", "threshold"),
-            is_log=True,
-        ),
-        lines(
-            Frame(
                 "Strength of the prior",
                 "Number of samples that the prior on a prompt's acceptance rate counts for, by its source. Normal: "
                 "predicted after the first iterations, and well above 1. Population means that predictions were no "
                 "better than the average of all prompts.",
                 "none",
-                none="not under two_stage",
+                none="not with gvm_paper",
             ),
             Query(JOB.newest("gvm_prior_strength", "source"), "{{source}}"),
             low=0,
@@ -160,10 +147,10 @@ def _sizes() -> tuple[panels.Buckets | panels.Lines, ...]:
         lines(
             Frame(
                 "Prompts at minSamples and maxSamples",
-                "With schedule two_stage, prompts per iteration that got minSamples or maxSamples. Many at "
+                "With gvm_paper, prompts per iteration that got minSamples or maxSamples. Many at "
                 "maxSamples: raise it or lower the budget. All at minSamples: the budget is too small.",
                 panels.COUNT,
-                none="only under two_stage",
+                none="only with gvm_paper",
             ),
             Query(per_plan("gvm_allocation_floor_hits_total"), "minSamples"),
             Query(per_plan("gvm_allocation_cap_hits_total"), "maxSamples"),
@@ -172,23 +159,17 @@ def _sizes() -> tuple[panels.Buckets | panels.Lines, ...]:
     )
 
 
-def _predicted(suffix: str) -> str:
-    """A learner has one of the two, depending on the schedule."""
-    return f"{JOB.newest(f'gvm_predicted_variance{suffix}')} or {JOB.newest(f'gvm_predicted_error{suffix}')}"
-
-
 def _variance() -> tuple[panels.Lines, ...]:
     return (
         lines(
             Frame(
                 "Variance",
                 "Variance of the gradient with the last allocation and with equal sample sizes at the same cost, as "
-                "expected and as measured. With schedule sequential it is the squared error, in units of one "
-                "prompt's. With two_stage the measurement is a noisy estimate on its own scale.",
+                "expected and as measured. The measurement is a noisy estimate on its own scale.",
                 "sci",
             ),
-            Query(_predicted(""), "predicted"),
-            Query(_predicted("_uniform"), "predicted, equal sizes"),
+            Query(JOB.newest("gvm_predicted_variance"), "predicted"),
+            Query(JOB.newest("gvm_predicted_variance_uniform"), "predicted, equal sizes"),
             Query(JOB.newest("gvm_realised_variance"), "realised"),
             Query(JOB.newest("gvm_realised_variance_uniform"), "realised, equal sizes"),
             is_log=True,
@@ -198,8 +179,7 @@ def _variance() -> tuple[panels.Lines, ...]:
                 Frame(
                     "Variance ratio over time",
                     "Variance of the gradient divided by that of equal sample sizes, each summed over 10 iterations. "
-                    "Normal for gvm and gvm_paper: at or below the line. It says nothing about gvm_auto and "
-                    "gvm_select. It is not a saving of tokens, because skipping prompts can lower it without any gain.",
+                    "Normal: at or below the line. It is not a saving of tokens.",
                     "none",
                 ),
                 Query(f"1 - {JOB.newest('gvm_variance_saved', 'kind')}", "{{kind}}"),
@@ -207,19 +187,5 @@ def _variance() -> tuple[panels.Lines, ...]:
                 is_log=True,
             ),
             1,
-        ),
-        lines(
-            Frame(
-                "Gradient noise and signal",
-                "Noise r: how much the gradients of a prompt's accepted responses vary, relative to the difference "
-                "between accepted and rejected ones. Below about 0.1 a second accepted response adds little; far above "
-                "1 it is worth as much as the first. Signal: share of the gradient that prompts agree on. Near 1 fewer "
-                "samples per iteration would do; below 0.1 more samples, or a lower learning rate, would help.",
-                "sci",
-                none="not measured",
-            ),
-            Query(JOB.newest("gvm_gradient_noise"), "r"),
-            Query(JOB.newest("gvm_gradient_signal"), "signal"),
-            is_log=True,
         ),
     )

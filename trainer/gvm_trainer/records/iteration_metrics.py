@@ -26,8 +26,6 @@ class Trained:
     step: int
     updated: Updated
     replayed: Replayed = field(default_factory=lambda: Replayed(num_replayed=0, replay_size=0, replay_age_mean=None))
-    realised: Variances | None
-    """Variance of the gradient, if it was measured."""
     num_with_gradient: int
     """Prompts whose new rollouts were trained on."""
     random_groups: RandomGroups = field(default_factory=RandomGroups)
@@ -135,22 +133,18 @@ def plan_metrics(plan: PlanFigures, groups: Sequence[Group], realised: Variances
     """Metrics of the budget and of the resulting variance."""
     pilot_sizes = [group.size("pilot") for group in groups]
     sizes = [group.planned_size for group in groups]
-    variance, error = plan.predicted_variance, plan.predicted_error
+    variance = plan.predicted_variance
     return Planned(
         num_samples_pilot=sum(pilot_sizes),
         num_samples_main=sum(sizes),
         predicted_variance=variance and variance.plan,
         predicted_variance_uniform=variance and variance.uniform,
-        predicted_error=error and error.plan,
-        predicted_error_uniform=error and error.uniform,
         realised_variance=realised and realised.plan,
         realised_variance_uniform=realised and realised.uniform,
         sample_size_max=max(sizes),
         sample_size_gini=gini([a + b for a, b in zip(pilot_sizes, sizes, strict=True)]),
         num_at_floor=plan.num_at_floor,
         num_at_cap=plan.num_at_cap,
-        price=plan.price,
-        gradient_noise=plan.gradient_noise,
         num_sampled=sum(bool(group.rollouts) for group in groups),
         num_explored=plan.num_explored,
         prior=plan.prior,

@@ -258,7 +258,7 @@ class Reporter:
         work_total = None if self._work_total is None else self._work_total + work
         return IterationRecord.of(
             sample_metrics(batch.groups, batch.sampling_seconds),
-            plan_metrics(batch.plan, batch.groups, trained.realised),
+            plan_metrics(batch.plan, batch.groups, batch.realised),
             trained.random_groups,
             trained.replayed,
             trained.updated,

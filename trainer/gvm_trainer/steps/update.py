@@ -146,7 +146,6 @@ class Updater:
         return Trained(
             step=self._collective.engine.num_updates,
             updated=update_metrics([stats for _, stats in updates]),
-            realised=batch.realised,
             num_with_gradient=num_with_gradient(updates),
             work=training_work(batch.groups, updates, measures_grad_norms=self._spec.allocation.measures_grad_norms),
         )

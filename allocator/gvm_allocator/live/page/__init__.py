@@ -25,7 +25,7 @@ from fastapi import Request, Response
 from gvm_allocator.live.answers import accepts_gzip, has_content, not_modified
 from gvm_api.figures.charts import CHARTS, PLAN_CHARTS
 from gvm_api.figures.spending import PARTS
-from gvm_api.figures.variance import PILOT_CAVEAT, RECENT_ITERATIONS, VARIANCE_CAVEAT
+from gvm_api.figures.variance import PILOT_CAVEAT, RECENT_ITERATIONS
 
 STYLES = ("page.css",)
 SCRIPTS = (
@@ -127,7 +127,6 @@ def assemble() -> Document:
         "PLAN_CHARTS": [asdict(chart) for chart in PLAN_CHARTS],
         "COST_PARTS": PARTS,
         "RECENT": RECENT_ITERATIONS,
-        "VARIANCE_CAVEAT": VARIANCE_CAVEAT,
         "PILOT_CAVEAT": PILOT_CAVEAT,
     }
     scripts = [

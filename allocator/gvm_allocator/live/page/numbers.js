@@ -8,7 +8,7 @@ function showNumbers(state) {
 }
 
 function allocationNumbers(lines, { varianceText, facts: { traits } }) {
-  return [...(traits.includes("varies_sizes") ? [ratioNumber(lines, varianceText, traits)] : []), noGradientNumber(lines)];
+  return [...(traits.includes("has_pilot") ? [ratioNumber(lines, varianceText)] : []), noGradientNumber(lines)];
 }
 
 function showCards(id, shown) {
@@ -119,19 +119,17 @@ function rewardNumber(state, name) {
 }
 
 /** As realised. A prediction is only a remark, also where nothing was measured. */
-function ratioNumber(lines, verdict, traits) {
+function ratioNumber(lines, verdict) {
   const curve = lines.map((line) => line.derived.varianceRatios.realised);
   const [realised, predicted] = [curve.at(-1), last(lines).derived.varianceRatios.predicted];
   const of = lines.length > 1 ? `last ${Math.min(RECENT, lines.length)} iterations` : "last iteration";
   const foretold = isNumber(predicted) ? `; predicted ${predicted.toFixed(2)}` : "";
-  const skips = lines.some((line) => isNumber(line.num_sampled) && line.num_sampled < line.num_prompts);
-  const caveat = skips ? VARIANCE_CAVEAT : traits.includes("has_pilot") ? PILOT_CAVEAT : "";
   if (!isNumber(realised)) return { name: "Variance ratio", value: DASH, more: `not measured${foretold}` };
   return {
     name: "Variance ratio",
     value: realised.toFixed(2),
     more: `${verdict}, ${of}${foretold}`,
-    caveat: caveat && `${caveat[0].toUpperCase()}${caveat.slice(1)}.`,
+    caveat: `${PILOT_CAVEAT[0].toUpperCase()}${PILOT_CAVEAT.slice(1)}.`,
     curve,
     isWide: true,
   };

@@ -286,15 +286,14 @@ ACROSS_SECTIONS = (
     Rule(
         _FITS_BASELINE & _TWO_STAGES,
         "algorithm.baseline",
-        "<algorithm.baseline|weighted or token> is biased with allocation.schedule two_stage, where the pilot's own "
+        "weighted is biased with allocation.schedule two_stage, where the pilot's own "
         "results decide its estimates and sizes",
         "set schedule: sequential with policy gvm_auto or uniform, or baseline: group",
     ),
     Rule(
         _FITS_BASELINE & equals("allocation.policy", *policies_with("needs_both_verdicts")),
         "algorithm.baseline",
-        "<algorithm.baseline|weighted or token> is biased with allocation.policy dapo_filter, which drops samples "
-        "because of their results",
+        "weighted is biased with allocation.policy dapo_filter, which drops samples because of their results",
         "set policy: gvm_auto or uniform, or baseline: group",
     ),
     Rule(

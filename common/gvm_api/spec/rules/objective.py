@@ -58,14 +58,14 @@ ALGORITHM = (
     Rule(
         _FITS_BASELINE & ~equals("name", *WITH_BASELINES),
         "baseline",
-        f"<baseline|weighted or token> is for {', '.join(WITH_BASELINES)}, not for name <name|raft, raftpp or maxrl>",
+        f"weighted is for {', '.join(WITH_BASELINES)}, not for name <name|raft, raftpp or maxrl>",
         "set name: grpo, or remove baseline",
     ),
     *(
         Rule(
             _FITS_BASELINE & is_set,
             "baseline",
-            f"<baseline|weighted or token> is biased with {setting}, because a baseline does not cancel out if a "
+            f"weighted is biased with {setting}, because a baseline does not cancel out if a "
             "response's weight depends on its length",
             f"set {fix}, or baseline: group",
         )
@@ -94,7 +94,7 @@ ALGORITHM = (
     Rule(
         has("teacher") & _FITS_BASELINE,
         "teacher",
-        "does not work with baseline <baseline|weighted or token>",
+        "does not work with baseline weighted",
         "remove baseline",
     ),
     Rule(
@@ -106,7 +106,7 @@ ALGORITHM = (
     Rule(
         has("advantage") & (_IS_RAFT | _FITS_BASELINE),
         "advantage",
-        "compares all samples of a prompt, which raft, raftpp and fitted baselines do not",
+        "compares all samples of a prompt, which raft, raftpp and baseline weighted do not",
         "set name: grpo, and remove baseline",
     ),
 )

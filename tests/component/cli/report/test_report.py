@@ -22,7 +22,7 @@ from earlier_releases import ARCHIVES, release_of, unpack
 from gvm_api.figures.before_and_after import before_and_after
 from gvm_api.figures.curves import ChartData
 from gvm_api.figures.intervals import accuracy_estimate, score_estimate
-from gvm_api.figures.variance import PILOT_CAVEAT, VARIANCE_CAVEAT, variance_saved
+from gvm_api.figures.variance import PILOT_CAVEAT, variance_saved
 from gvm_api.iteration import EvaluationScore, IterationRecord
 from gvm_api.load import parse_job
 from gvm_api.run_directory import RunDirectory
@@ -43,7 +43,7 @@ FloatArray = npt.NDArray[np.float64]
 PROMPTS, PER_PROMPT = 16, 8
 
 
-def job(policy: str = "gvm", seed: int = 0, **changes: dict[str, Any]) -> dict[str, Any]:
+def job(policy: str = "gvm_paper", seed: int = 0, **changes: dict[str, Any]) -> dict[str, Any]:
     spec: dict[str, Any] = {
         "model": {"path": "a<b>"},
         "dataset": {"path": "train.jsonl"},
@@ -52,6 +52,8 @@ def job(policy: str = "gvm", seed: int = 0, **changes: dict[str, Any]) -> dict[s
         "rollout": {"env": [{"name": "HF_TOKEN", "value": "hf_secret"}]},
         "evaluation": {"everyIterations": 2, "datasets": [{"name": "held-out", "path": "eval.jsonl"}]},
     }
+    if policy == "gvm_paper":
+        spec["allocation"]["schedule"] = "two_stage"
     for part, values in changes.items():
         spec[part] = {**spec.get(part, {}), **values}
     return new_job("sums", **spec)
@@ -310,7 +312,6 @@ STREAM: dict[str, Any] = {
     "tokens_prompt_main": 150,
     "realised_variance": None,
     "realised_variance_uniform": None,
-    "price": 0.03,
     "num_prompts": 256,
     "num_sampled": 64,
     "num_explored": 8,
@@ -323,8 +324,9 @@ STREAM: dict[str, Any] = {
 
 @pytest.fixture
 def streamed(tmp_path: Path) -> Path:
-    """The directory of a run whose prompts were sampled under a price."""
-    run_dir = write_run(tmp_path / "run", [each | TODAY | STREAM if each["iteration"] else each for each in WHOLE])
+    """The directory of a run that sampled some of its prompts."""
+    lines = [each | TODAY | STREAM if each["iteration"] else each for each in WHOLE]
+    run_dir = write_run(tmp_path / "run", lines, manifest=job("gvm_auto"))
     for file in (run_dir / "plans").iterdir():
         sizes = {"pilot_sizes": [0] * PROMPTS, "sample_sizes": [0] * 10 + [1] * 4 + [2, 8]}
         file.write_text(json.dumps(plan(int(file.stem)) | sizes))
@@ -332,12 +334,11 @@ def streamed(tmp_path: Path) -> Path:
 
 
 @pytest.mark.usefixtures("no_drawing")
-def test_report_of_a_priced_run_shows_sampled_prompts_and_no_pilot(streamed: Path) -> None:
+def test_report_of_a_run_that_skips_prompts_shows_sampled_prompts_and_no_pilot(streamed: Path) -> None:
     run = read_run(streamed)
     assert allocation_tiles(run) == [
         ("samples", "768", "25% of the considered prompts sampled"),
         ("tokens generated", "6,000", "8 per sample"),
-        ("variance ratio", "not measured", f"predicted 0.60; {VARIANCE_CAVEAT}"),
     ]
     assert sampling_table(run) == [
         ("", "training", "evaluation"),
@@ -346,32 +347,15 @@ def test_report_of_a_priced_run_shows_sampled_prompts_and_no_pilot(streamed: Pat
         ("tokens generated", "6,000", "–"),
     ]
     assert [row[0] for row in stage_table(run)[1:]] == ["sampling", "training"]
-    assert ("variance ratio, realised", "not measured", "") in cost_table(run)
     html = write_report(streamed).read_text(encoding="utf-8")
     body = re.sub(r"<style>.*?</style>|<svg.*?</svg>", "", html, flags=re.DOTALL)
     before_glossary, _, _ = body.partition("Glossary</h2>")
     assert "pilot" not in before_glossary.partition("How to reproduce</h2>")[0].lower()
     assert "nan" not in re.sub(r"<[^>]*>", " ", body).lower().split()
-    assert "Realised is measured from the samples" not in body
+    assert "variance ratio" not in body.lower()
     written = {path.stem for path in (streamed / "plots").glob("*.png")}
-    assert {"prompts_sampled", "price", "replayed_responses", "sample_size_histogram"} <= written
+    assert {"prompts_sampled", "replayed_responses", "sample_size_histogram"} <= written
     assert "floor_and_cap" not in written
-
-
-@pytest.mark.parametrize("price", [0.03, 0.0])
-@pytest.mark.usefixtures("no_drawing")
-def test_variance_ratio_of_a_run_without_a_pilot_has_no_pilot_caveat(streamed: Path, price: float) -> None:
-    measured = {"price": price, "realised_variance": 0.9, "realised_variance_uniform": 1.2}
-    lines = [each | (measured if each["iteration"] else {}) for each in map(json.loads, open_lines(streamed))]
-    (streamed / "metrics.jsonl").write_text("".join(json.dumps(each) + "\n" for each in lines))
-    remark = (
-        "25 % less gradient noise than uniform sampling, last 6 iterations; predicted 0.60; "
-        "skipping prompts can lower it without any gain, so judge the run by its held-out score"
-    )
-    assert ("variance ratio", "0.75", remark) in allocation_tiles(read_run(streamed))
-    html = write_report(streamed).read_text(encoding="utf-8")
-    assert "Realised is measured from the samples." in html
-    assert (html.count(VARIANCE_CAVEAT), html.count(PILOT_CAVEAT)) == (1, 0)
 
 
 @pytest.mark.usefixtures("no_drawing")
@@ -389,18 +373,19 @@ def test_reliability_plot_compares_beliefs_with_recent_first_rounds(streamed: Pa
     assert [(each.accepted, each.num_judged) for each in bins] == [(0.0, 18), (1.0, 18)]  # of 6 iterations
 
 
-def test_the_plots_of_prices_beliefs_and_variance_can_be_rendered(streamed: Path) -> None:
+def test_the_plots_of_beliefs_and_variance_can_be_rendered(streamed: Path) -> None:
     for file in (streamed / "plans").iterdir():
         outcomes = {"first_judged": [0] * 10 + [1] * 6, "first_accepted": [0] * 10 + [1, 0] * 3}
         file.write_text(json.dumps(json.loads(file.read_text()) | outcomes))
     measured = {"belief_log_loss": 0.5, "realised_variance": 0.9, "realised_variance_uniform": 1.2}
     lines = [each | (measured if each["iteration"] else {}) for each in map(json.loads, open_lines(streamed))]
     (streamed / "metrics.jsonl").write_text("".join(json.dumps(each) + "\n" for each in lines))
+    (streamed / "job.yaml").write_text(yaml.safe_dump(job()))
     run = read_run(streamed)
     drawn = {
         plot.name: plot.png for plot in (*section_plots(run, ChartData(run.lines), "allocation"), *plan_plots(run))
     }
-    assert {"price", "prompts_sampled", "reliability", "belief_log_loss", "gradient_variance"} <= drawn.keys()
+    assert {"reliability", "belief_log_loss", "gradient_variance"} <= drawn.keys()
     assert all(png.startswith(b"\x89PNG") for png in drawn.values())
 
 
@@ -450,12 +435,12 @@ def test_reliability_interval_accounts_for_correlated_samples_of_a_prompt() -> N
 
 @pytest.mark.usefixtures("no_drawing")
 def test_the_recommended_job_shows_what_its_policy_does_and_no_rounding_noise(tmp_path: Path) -> None:
-    selected = TODAY | STREAM | {"price": 0.0, "num_replayed": 0, "kl": 2e-10, "reference_kl": 0.0}
+    selected = TODAY | STREAM | {"num_replayed": 0, "kl": 2e-10, "reference_kl": 0.0}
     lines = [line(iteration, **selected | {"step": iteration}) for iteration in (1, 2, 3)]
     run_dir = write_run(tmp_path / "run", lines, manifest=job("gvm_select", algorithm={"name": "grpo"}))
     written = {path.stem for path in write_plots(run_dir)}
     assert {"groups_with_gradient", "prompts_sampled"} <= written
-    assert written.isdisjoint({"floor_and_cap", "price", "gini", "sample_sizes", "kl"})
+    assert written.isdisjoint({"floor_and_cap", "gini", "sample_sizes", "kl"})
     shown = {name: value for name, value, _ in tiles(read_run(run_dir))}
     assert shown["prompts with a gradient"] == "60 %"
     assert "KL to old policy" not in shown
@@ -466,12 +451,12 @@ def test_the_recommended_job_shows_what_its_policy_does_and_no_rounding_noise(tm
 
 @pytest.mark.usefixtures("no_drawing")
 def test_a_uniform_run_has_neither_a_price_nor_bounds(tmp_path: Path) -> None:
-    even = {**STREAM, "price": 0.0, "num_sampled": 256, "num_explored": 0, "num_replayed": 0, "replay_age_mean": None}
+    even = {**STREAM, "num_sampled": 256, "num_explored": 0, "num_replayed": 0, "replay_age_mean": None}
     run_dir = write_run(tmp_path / "run", [line(1, **TODAY | even)], manifest=job("uniform"))
     assert allocation_tiles(read_run(run_dir))[0] == ("samples", "128", "")
     write_report(run_dir)
     written = {path.stem for path in (run_dir / "plots").glob("*.png")}
-    assert written.isdisjoint({"prompts_sampled", "price", "replayed_responses", "floor_and_cap"})
+    assert written.isdisjoint({"prompts_sampled", "replayed_responses", "floor_and_cap"})
 
 
 def test_evaluation_table_shows_the_cumulative_cost(run: Run) -> None:

@@ -23,10 +23,9 @@ def groups_of(samples: dict[str, list[Rollout]], sizes: tuple[int, int] = (0, 0)
 
 PLAN = PlanFigures(
     policy="gvm",
-    predicted_error=Variances(plan=1.0, uniform=2.0),
+    predicted_variance=Variances(plan=1.0, uniform=2.0),
     num_at_floor=1,
     num_at_cap=0,
-    price=0.25,
     num_explored=3,
 )
 
@@ -59,15 +58,9 @@ def test_a_plan_is_counted_with_its_pilot() -> None:
     metrics = plan_metrics(PLAN, groups_of(pilot, (3, 1)), None)
     assert (metrics.num_samples_pilot, metrics.num_samples_main, metrics.sample_size_max) == (2, 4, 3)
     assert metrics.sample_size_gini == pytest.approx(1 / 6)  # of 4 and 2
-    assert (metrics.predicted_error, metrics.predicted_error_uniform) == (1.0, 2.0)
-    assert metrics.predicted_variance is metrics.predicted_variance_uniform is None
+    assert (metrics.predicted_variance, metrics.predicted_variance_uniform) == (1.0, 2.0)
     assert metrics.realised_variance is metrics.realised_variance_uniform is None
-    assert (metrics.num_at_floor, metrics.num_at_cap, metrics.price, metrics.num_explored) == (
-        1,
-        0,
-        0.25,
-        3,
-    )
+    assert (metrics.num_at_floor, metrics.num_at_cap, metrics.num_explored) == (1, 0, 3)
     assert (metrics.num_sampled, metrics.num_samples_solved) == (2, 0)
 
 
@@ -113,7 +106,6 @@ def test_update_metrics_are_averaged_and_keep_their_keys_without_updates() -> No
             "num_updates_skipped": 0,
             "loss": 2.0,
             "grad_norm": 4.0,
-            "gradient_signal": None,
             "learning_rate": 0.3,
             "kl": 0.1,
             "reference_kl": 0.2,

@@ -59,9 +59,6 @@ LINE: dict[str, Any] = {
     "reward_mean_uniform": 0.3,
     "sample_size_gini": 0.25,
     "num_prompts": 1024,
-    "price": 0.031,
-    "gradient_noise": 0.2,
-    "gradient_signal": 0.7,
     "prior": "predicted",
     "prior_strength": 5.5,
     "belief_log_loss": 0.43,
@@ -83,8 +80,6 @@ LINE: dict[str, Any] = {
     "tokens_per_second": 2856.0,
     "predicted_variance": 15.0,
     "predicted_variance_uniform": 60.0,
-    "predicted_error": 0.25,
-    "predicted_error_uniform": 1.0,
     "realised_variance": 0.006,
     "realised_variance_uniform": 0.008,
     "idle_rollout": 0.5,
@@ -149,7 +144,6 @@ def test_gauges_match_the_iteration_record() -> None:
     assert value(measures, "gvm_accuracy", set="heldout") == 0.875
     assert value(measures, "gvm_variance_ratio", kind="predicted") == 0.25
     assert value(measures, "gvm_variance_ratio", kind="realised") == 0.75
-    assert value(measures, "gvm_allocation_price") == 0.031
     assert value(measures, "gvm_belief_log_loss_nats") == 0.43
     assert value(measures, "gvm_prior_strength", source="predicted") == 5.5
     assert value(measures, "gvm_sampled_fraction") == 0.625

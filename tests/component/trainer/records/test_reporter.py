@@ -309,7 +309,6 @@ def next_record(told: Told, iteration: int) -> IterationRecord:
         step=iteration,
         updated=Updated(),
         replayed=Replayed(),
-        realised=None,
         num_with_gradient=1,
         work=Work(trained=3, without_gradient=3),
         decisions={"replay": Decision(value=0, reason="none is stored")},

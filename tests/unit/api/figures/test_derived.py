@@ -52,11 +52,11 @@ def test_the_kl_to_the_old_policy_is_only_drawn_if_it_is_more_than_rounding_nois
     ("allocation", "traits"),
     [
         ({"policy": "gvm_select"}, {"skips_prompts"}),
-        ({"policy": "gvm"}, {"skips_prompts", "has_price", "varies_sizes"}),
+        ({"policy": "gvm"}, {"skips_prompts", "varies_sizes"}),
         ({"policy": "uniform"}, set()),
         ({"policy": "knapsack"}, {"skips_prompts", "varies_sizes"}),
         ({"policy": "gvm_paper", "schedule": "two_stage"}, {"has_pilot", "varies_sizes"}),
-        ({"policy": "my_own"}, {"skips_prompts", "has_price", "varies_sizes"}),
+        ({"policy": "my_own"}, {"skips_prompts", "varies_sizes"}),
     ],
 )
 def test_a_policy_has_the_traits_that_it_declares(allocation, traits):

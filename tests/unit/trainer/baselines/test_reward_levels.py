@@ -157,6 +157,6 @@ def test_single_samples_are_told_once_that_levels_may_need_groups(size, spread, 
         fitting.prepare(batch)
         samples = training_samples(groups, made)[:5]
         updates = [(samples, SimpleNamespace(for_baseline=np.ones(5)))]
-        trained = Trained(step=1, updated=Updated(entropy=9.0), realised=None, num_with_gradient=5, work=Work())
+        trained = Trained(step=1, updated=Updated(entropy=9.0), num_with_gradient=5, work=Work())
         assert asyncio.run(fitting.after_updates(batch, updates, trained)).updated.entropy == 0.5, "of all samples"
     assert ["groups learn faster" in warning for warning in warnings] == [True] * num_warnings

@@ -122,7 +122,7 @@ def run(
         if estimator.baseline is not None:
             estimator.baseline.prepare(batch.groups)
         updates = [(training_samples(batch.groups, estimator), SimpleNamespace(is_skipped=False, masked=None))]
-        trained = Trained(step=0, updated=None, realised=None, num_with_gradient=0)
+        trained = Trained(step=0, updated=None, num_with_gradient=0)
         return (await extension.after_updates(batch, updates, trained)).random_groups
 
     async def whole_run():
