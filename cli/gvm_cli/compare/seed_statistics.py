@@ -138,14 +138,11 @@ def difference_interval(values: FloatArray, baseline: FloatArray, *, is_paired: 
     mean = float(values.mean() - baseline.mean())
     if min(values.size, baseline.size) < 2:
         return Interval(mean=mean, half=float("nan"))
-    parts = [sample.var(ddof=1) / sample.size for sample in (values, baseline)]
-    if sum(parts) == 0:
+    if not (np.ptp(values) or np.ptp(baseline)):
         return Interval(mean=mean, half=0.0)
-    # Degrees of freedom by Welch and Satterthwaite.
-    freedom = sum(parts) ** 2 / sum(
-        part**2 / (sample.size - 1) for part, sample in zip(parts, (values, baseline), strict=True)
-    )
-    return Interval(mean=mean, half=float(stats.t.ppf(0.5 + LEVEL / 2, freedom) * np.sqrt(sum(parts))))
+    # Shifted, because SciPy warns of lost precision if a sample repeats one value other than 0.
+    welch = stats.ttest_ind(values - values[0], baseline - baseline[0], equal_var=False).confidence_interval(LEVEL)
+    return Interval(mean=mean, half=float(welch.high - welch.low) / 2)
 
 
 def reach_ratio(curves: Curves, baselines: Curves, *, is_paired: bool) -> Ratio:
