@@ -101,7 +101,7 @@ class StagedEngine(WeightTransferEngine[Any, StagedUpdateInfo]):  # type: ignore
 
     def _load(self) -> None:
         weights = iterate_tensors(self._paths, self._shards)
-        has_adapter = is_adapter(name for shard in self._shards for name in shard.tensors)
+        has_adapter = is_adapter(name for shard in self._shards for name in shard.names)
         if has_adapter:
             adapter = dict(weights)
             self._record_inputs(adapter)

@@ -2,13 +2,12 @@
 
 Independent of vLLM.
 
-The learner announces every shard with its size, its BLAKE3 hash, and the name, type and shape of each tensor. A
-truncated, foreign or half-written file is therefore rejected before any weight changes.
+The learner announces every shard with its size, its BLAKE3 hash, and the names of its tensors. A truncated, foreign
+or half-written file is therefore rejected before any weight changes.
 """
 
 import fcntl
 import http.client
-import json
 import os
 import stat
 import time
@@ -44,13 +43,15 @@ class Shard:
 
     Example:
         Shard(location="http://learner:8400/weights/3/0.safetensors", num_bytes=3376, blake3="9f…",
-              tensors={"model.norm.weight": ("F32", (128,))})
+              names=("model.norm.weight",))
     """
 
     location: str
     num_bytes: int
     blake3: str
-    tensors: dict[str, tuple[str, tuple[int, ...]]]
+    names: tuple[str, ...]
+    """Its tensors, in the order in which the model has them."""
+
     path: str = ""
     """Where the file is on the learner's machine. A server on the same machine links it instead of downloading it."""
 
@@ -62,15 +63,14 @@ class Shard:
             ValueError: a key is missing or invalid.
         """
         try:
-            tensors = {n: (str(t["dtype"]), tuple(map(int, t["shape"]))) for n, t in wire["tensors"].items()}
             return cls(
                 location=str(wire["location"]),
                 num_bytes=int(wire["num_bytes"]),
                 blake3=str(wire["blake3"]),
-                tensors=tensors,
-                path=str(wire.get("path", "")),
+                names=tuple(map(str, wire["names"])),
+                path=str(wire["path"]),
             )
-        except (KeyError, TypeError, AttributeError) as error:
+        except (KeyError, TypeError) as error:
             raise ValueError(f"shard: malformed announcement ({error!r})") from error
 
 
@@ -134,7 +134,7 @@ class HttpSource:
 
 
 def verify(shard: Shard, path: Path, *, with_hash: bool = True) -> None:
-    """Check size, hash and contents of `path` against the announcement. Only the hash reads the whole file.
+    """Check size and hash of `path` against the announcement. Only the hash reads the whole file.
 
     Raises:
         WeightsRejectedError: names the first difference.
@@ -147,27 +147,13 @@ def verify(shard: Shard, path: Path, *, with_hash: bool = True) -> None:
         raise WeightsRejectedError(f"{shard.location}: {num_bytes} bytes, announced were {shard.num_bytes}")
     if with_hash and (digest := blake3(max_threads=blake3.AUTO).update_mmap(path).hexdigest()) != shard.blake3:
         raise WeightsRejectedError(f"{shard.location}: BLAKE3 hash is {digest}, announced was {shard.blake3}")
-    header = _read_header(path)
-    for name in sorted(header.keys() | shard.tensors.keys()):
-        if header.get(name) != shard.tensors.get(name):
-            raise WeightsRejectedError(
-                f"{shard.location}: tensor {name} is {header.get(name)}, announced was {shard.tensors.get(name)}"
-            )
-
-
-def _read_header(path: Path) -> dict[str, tuple[str, tuple[int, ...]]]:
-    # A safetensors file starts with the length of its JSON header (8 bytes, little-endian), followed by the header.
-    with path.open("rb") as file:
-        header = json.loads(file.read(int.from_bytes(file.read(8), "little")))
-    header.pop("__metadata__", None)
-    return {name: (entry["dtype"], tuple(entry["shape"])) for name, entry in header.items()}
 
 
 def iterate_tensors(paths: Sequence[Path], shards: Sequence[Shard]) -> Iterator[tuple[str, "torch.Tensor"]]:
     """Yield the tensors in the announced order, one in memory at a time (CPU, memory-mapped)."""
     for path, shard in zip(paths, shards, strict=True):
         with safe_open(path, framework="pt", device="cpu") as file:
-            for name in shard.tensors:
+            for name in shard.names:
                 yield name, file.get_tensor(name)
 
 

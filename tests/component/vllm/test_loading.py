@@ -54,10 +54,9 @@ class Model(torch.nn.Module):
 def load(model: Model, folder: Path, *names: str) -> None:
     file = folder / "0"
     save_file({name: torch.full((4, 4), 2.0) for name in names}, file)
-    tensors = dict.fromkeys(names, ("F32", (4, 4)))
     engine = HttpWeightEngine.__new__(HttpWeightEngine)
     engine.model, engine.model_config = model, SimpleNamespace(dtype=torch.float32)
-    engine._paths, engine._shards = [file], [Shard(location="", num_bytes=0, blake3="", tensors=tensors)]
+    engine._paths, engine._shards = [file], [Shard(location="", num_bytes=0, blake3="", names=names)]
     engine._load()
 
 

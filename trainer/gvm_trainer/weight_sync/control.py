@@ -51,7 +51,7 @@ class ServerControl:
     async def pause(self) -> None:
         """Stop generating after the current requests, and clear the prefix cache."""
         # They began with the old weights, whose cached keys and values must not be used with the new ones.
-        await self._post("pause", params={"mode": "wait", "clear_cache": "true"})
+        await self._call("pause", params={"mode": "wait", "clear_cache": "true"})
 
     @retry(
         retry=retry_if_exception_type(WeightSyncError),
@@ -61,15 +61,15 @@ class ServerControl:
     )
     async def resume(self) -> None:
         """Continue generating. Repeated if it fails, because a server that stays paused would hold all requests."""
-        await self._post("resume")
+        await self._call("resume")
 
     async def sleep(self) -> None:
         """Abort all requests, and move the weights from the GPU to the host's memory."""
-        await self._post("sleep", params={"level": "1"})
+        await self._call("sleep", params={"level": "1"})
 
     async def wake(self) -> None:
         """Move the weights back to the GPU, and continue generating."""
-        await self._post("wake_up")
+        await self._call("wake_up")
 
     async def is_up(self) -> bool:
         """Whether the server answers."""
@@ -81,44 +81,44 @@ class ServerControl:
 
     async def prefetch(self, info: dict[str, Any]) -> str | None:
         """Let the server download a shard while it goes on sampling. Returns where it offers it to others, if so."""
-        response = await self._call("POST", "gvm/v1/prefetch", json=info)
+        response = await self._call("gvm/v1/prefetch", json=info)
         if info["relay_port"] is None or response.status_code != httpx.codes.OK:
             return None
         return str(httpx.URL(self.url).copy_with(scheme="http", port=response.json()["port"], path="")).rstrip("/")
 
     async def init(self, info: dict[str, Any]) -> None:
         """Tell the server's weight-transfer engine how to reach the learner."""
-        await self._post("init_weight_transfer_engine", json={"init_info": info})
+        await self._call("init_weight_transfer_engine", json={"init_info": info})
 
     async def leave_group(self) -> None:
         """Let the server's workers leave their NCCL group, if they are in one."""
         await self.abandon()  # vLLM refuses to leave during an update
-        await self._post("shutdown_weight_transfer_engine")
+        await self._call("shutdown_weight_transfer_engine")
 
     async def start(self) -> None:
         """Start an update. Replaces one that a learner left unfinished when it died."""
         try:
-            await self._post("start_weight_update")
+            await self._call("start_weight_update")
         except WeightSyncError:
             await self.abandon()
-            await self._post("start_weight_update")
+            await self._call("start_weight_update")
 
     async def update(self, info: dict[str, Any]) -> None:
         """Perform one step of the current update."""
-        await self._post("update_weights", json={"update_info": info})
+        await self._call("update_weights", json={"update_info": info})
 
     async def finish(self, version: int) -> None:
         """Finish the update and set the policy version."""
-        await self._post("finish_weight_update", json={"weight_version": str(version)})
+        await self._call("finish_weight_update", json={"weight_version": str(version)})
 
     async def abandon(self) -> None:
         """Cancel an update that was not loaded, if there is one."""
         # If a step fails, vLLM closes the update itself, and then answers this request with 500.
-        await self._post("finish_weight_update", ok=(httpx.codes.INTERNAL_SERVER_ERROR,))
+        await self._call("finish_weight_update", ok=(httpx.codes.INTERNAL_SERVER_ERROR,))
 
     async def set_version(self, version: str) -> None:
         """Set the version of the current weights."""
-        await self._post("update_weight_version", json={"new_version": version})
+        await self._call("update_weight_version", json={"new_version": version})
 
     async def set_undefined(self) -> None:
         """Mark all further samples of this server as invalid."""
@@ -126,49 +126,39 @@ class ServerControl:
 
     async def version(self) -> str:
         """The version of the weights, "default" for those that the server started with."""
-        return str((await self._call("GET", "weight_info")).json()["weight_version"])
+        return str((await self._call("weight_info", method="GET")).json()["weight_version"])
 
     async def world_size(self) -> int:
         """The number of workers with weights (tensor × pipeline × data parallel)."""
-        return int((await self._call("GET", "get_world_size")).json()["world_size"])
+        return int((await self._call("get_world_size", method="GET")).json()["world_size"])
 
     async def nccl_version(self) -> int:
         """The version of the server's NCCL, such as 22907."""
-        return int((await self._call("GET", "gvm/v1/info")).json()["nccl_version"])
+        return int((await self._call("gvm/v1/info", method="GET")).json()["nccl_version"])
 
     async def fingerprints(self) -> list[list[Worker]]:
         """The workers of each copy of the model."""
-        return _COPIES.validate_json((await self._call("GET", "gvm/v1/fingerprints")).content)
+        return _COPIES.validate_json((await self._call("gvm/v1/fingerprints", method="GET")).content)
 
     async def can_check_weights(self) -> bool:
         """Whether the server has the route of the next two methods, which only takes POST."""
         absent = httpx.codes.NOT_FOUND
-        response = await self._call("GET", "weight_checker", ok=(absent, httpx.codes.METHOD_NOT_ALLOWED))
+        response = await self._call("weight_checker", method="GET", ok=(absent, httpx.codes.METHOD_NOT_ALLOWED))
         return response.status_code != absent
 
     async def checksums(self) -> dict[str, str]:
         """SHA-256 of each worker's weights, by WORKER:NAME."""
-        return dict((await self._call("POST", "weight_checker", json={"action": "checksum"})).json()["checksums"])
+        return dict((await self._call("weight_checker", json={"action": "checksum"})).json()["checksums"])
 
     async def zero_weights(self) -> None:
         """Set all weights to zero."""
-        await self._post("weight_checker", json={"action": "reset"})
-
-    async def _post(
-        self,
-        step: str,
-        *,
-        json: dict[str, Any] | None = None,
-        params: dict[str, str] | None = None,
-        ok: tuple[int, ...] = (),
-    ) -> None:
-        await self._call("POST", step, json=json, params=params, ok=ok)
+        await self._call("weight_checker", json={"action": "reset"})
 
     async def _call(
         self,
-        method: str,
         step: str,
         *,
+        method: str = "POST",
         json: dict[str, Any] | None = None,
         params: dict[str, str] | None = None,
         ok: tuple[int, ...] = (),

@@ -8,6 +8,7 @@ import base64
 import threading
 import time
 from collections.abc import Callable, Iterable, Iterator, Sequence
+from concurrent.futures import Future
 from contextlib import suppress
 from functools import partial
 from typing import Any, Protocol, TypeVar
@@ -276,30 +277,19 @@ async def run_in_daemon(work: Callable[[], T], description: str, timeout_seconds
     Raises:
         WeightSyncError: it takes longer than `timeout_seconds`, or fails.
     """
-    loop = asyncio.get_running_loop()
-    outcome: asyncio.Future[T] = loop.create_future()
-
-    def settle(result: T | None, error: BaseException | None) -> None:
-        if outcome.done():
-            return
-        if error is None:
-            outcome.set_result(result)  # type: ignore[arg-type]  # without an error there is a result
-        else:
-            outcome.set_exception(error)
+    outcome: Future[T] = Future()
+    outcome.set_running_or_notify_cancel()  # so that a timeout does not cancel it
 
     def run() -> None:
-        result, error = None, None
         try:
-            result = work()
-        except BaseException as caught:  # noqa: BLE001  # handed to the waiting coroutine, which raises it
-            error = caught
-        if not loop.is_closed():
-            loop.call_soon_threadsafe(settle, result, error)
+            outcome.set_result(work())
+        except Exception as error:  # noqa: BLE001  # handed to the waiting coroutine, which raises it
+            outcome.set_exception(error)
 
     threading.Thread(target=run, name=description, daemon=True).start()
     try:
         async with asyncio.timeout(timeout_seconds):
-            return await outcome
+            return await asyncio.wrap_future(outcome)
     except TimeoutError as error:
         raise WeightSyncError(f"{description} did not end within {timeout_seconds:g} s") from error
     except RuntimeError as error:

@@ -24,7 +24,7 @@ class Shard:
     path: Path
     num_bytes: int
     blake3: str
-    tensors: dict[str, dict[str, Any]]
+    names: list[str]
 
     def announce(self, location: str) -> dict[str, Any]:
         """The description that the servers' plugin reads (gvm_vllm.shards.Shard)."""
@@ -32,7 +32,7 @@ class Shard:
             "location": location,
             "num_bytes": self.num_bytes,
             "blake3": self.blake3,
-            "tensors": self.tensors,
+            "names": self.names,
             "path": str(self.path.absolute()),
         }
 
@@ -131,18 +131,4 @@ def _write(path: Path, tensors: dict[str, Tensor], is_shared: bool) -> Shard:
     if is_shared:
         with path.open("rb+") as file:
             os.fsync(file.fileno())  # another machine must read exactly what was hashed
-    return Shard(
-        path=path,
-        num_bytes=path.stat().st_size,
-        blake3=digest,
-        tensors={n: {"dtype": _DTYPES[str(t.dtype)], "shape": list(t.shape)} for n, t in tensors.items()},
-    )
-
-
-_DTYPES = {
-    "torch.float32": "F32",
-    "torch.bfloat16": "BF16",
-    "torch.float16": "F16",
-    "torch.float64": "F64",
-    "torch.int64": "I64",
-}
+    return Shard(path=path, num_bytes=path.stat().st_size, blake3=digest, names=list(tensors))

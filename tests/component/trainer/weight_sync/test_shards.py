@@ -103,26 +103,9 @@ def test_a_broken_file_is_refused(tmp_path: Path, break_it: Callable[[Path], Non
         plugin.verify(announced(shard), shard.path)
 
 
-@pytest.mark.parametrize(
-    ("tensors", "says"),
-    [
-        ({"embed": ("F32", (4, 3)), "norm": ("BF16", (4,)), "head": ("F32", (3, 2))}, "tensor embed"),
-        ({"embed": ("F32", (3, 4)), "norm": ("F16", (4,)), "head": ("F32", (3, 2))}, "tensor norm"),
-        ({"embed": ("F32", (3, 4)), "norm": ("BF16", (4,))}, "tensor head"),
-    ],
-)
-def test_a_file_with_other_tensors_than_announced_is_refused(
-    tmp_path: Path, tensors: dict[str, tuple[str, tuple[int, ...]]], says: str
-) -> None:
-    (shard,) = write(tmp_path)
-
-    with pytest.raises(plugin.WeightsRejectedError, match=says):
-        plugin.verify(dataclasses.replace(announced(shard), tensors=tensors), shard.path)
-
-
 def test_a_malformed_announcement_is_refused() -> None:
     with pytest.raises(ValueError, match=r"malformed announcement.*blake3"):
-        plugin.Shard.from_wire({"location": "x", "num_bytes": 1, "tensors": {}})
+        plugin.Shard.from_wire({"location": "x", "num_bytes": 1, "names": []})
 
 
 @pytest.fixture
