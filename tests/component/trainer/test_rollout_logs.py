@@ -192,11 +192,7 @@ def dump(folder: Path, change: Callable[[dict[str, Any], float], dict[str, Any]]
         (lambda row, _: {"input": f"Angle {row['gts'] // 3}"}, "one text has several answers", True),
         (lambda _, other: {"acc": other}, "score is used instead", True),
         (lambda row, _: {"score": 0.1 * row["score"]}, "0.1 counts as accepted", True),
-        (lambda row, other: {"acc": row["score"], "score": row["score"] + other / 9}, "other rewards", True),
-        (lambda row, _: {"accuracy": row["score"], "format": 1}, "by its name accuracy says", True),
         (lambda row, _: {"acc": 1 - row["score"]}, "acc disagrees with score", False),
-        (lambda _, other: {"score": other}, "hardly depends on the prompt", False),
-        (lambda row, _: {"input": f"Q{row['gts'] % 90}", "gts": None}, "groups have from 8 to 16", False),
     ],
 )
 def test_a_log_that_contradicts_itself_gets_a_warning(tmp_path, change, warning, has_true_counts) -> None:
@@ -208,14 +204,6 @@ def test_a_log_that_contradicts_itself_gets_a_warning(tmp_path, change, warning,
     assert (sorted(changed.results.tolist()) == sorted(plain.results.tolist())) == has_true_counts
 
 
-def test_trls_advantages_show_that_one_text_was_several_groups(tmp_path) -> None:
-    results = [(0, 0), (0, 0), (1, 0.7), (0, -0.7)]
-    rows = [{"step": 1, "prompt": "Angle?", "completion": "", "acc": r, "advantage": a} for r, a in results]
-    (tmp_path / "1.jsonl").write_text("\n".join(map(json.dumps, rows)))
-
-    assert "have the same text" in read_log(tmp_path, Acceptance()).warnings[0]
-
-
 def test_a_name_that_only_resembles_correctness_is_not_trusted(tmp_path) -> None:
     def read(name: str) -> RolloutLog:
         return read_log(write_trl(tmp_path / name, ACCEPTED, lambda a: {"answer_reward": a, name: a}), Acceptance())
@@ -223,4 +211,4 @@ def test_a_name_that_only_resembles_correctness_is_not_trusted(tmp_path) -> None
     for name in ("incorrect_language", "not_verified", "inexact"):
         with pytest.raises(ValueError, match="it is not clear which"):
             read(name)
-    assert "only its name suggests" in read("correct_spelling").warnings[0]
+    assert "if its correct_spelling is" in read("correct_spelling").notes[0], "the summary names the choice"

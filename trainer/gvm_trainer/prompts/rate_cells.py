@@ -1,6 +1,5 @@
 """What a cell of `allocation.knownRates.column` means. Errors continue a sentence that starts with row and column."""
 
-import datetime
 import re
 import reprlib
 from typing import Any
@@ -11,9 +10,6 @@ from gvm_trainer.prompts.cells import as_listed, is_empty, plain
 _UNKNOWN = {"nan", "na", "n/a", "#n/a", "<na>", "null", "none", "-"}
 _COUNTS = re.compile(r"([0-9]{1,6})\s*(?:/|of|out of)\s*([0-9]{1,6})")
 _RATE = re.compile(r"\+?((?:[0-9]+[.,]?[0-9]*|[.,][0-9]+)(?:e[+-]?[0-9]+)?)\s*(%?)")
-_DATE = re.compile(r"\d+[-/.]\d+[-/.]\d+.*|\d{1,2}[-/. ]+[^\W\d]{3,9}\.?([-/ ]\d+)?|[^\W\d]{3,9}[-/. ]+\d{1,4}")
-_DAY_NUMBERS = range(36526, 73051)
-"""The years 2000 to 2099, as spreadsheets count days."""
 _FORMS = "write a rate from 0 to 1, a percentage like 25%, or counts like 2/8"
 
 
@@ -41,15 +37,4 @@ def as_results(value: Any, *, worth: int) -> tuple[float, float]:
     rate = float(number[1].replace(",", ".")) / (100 if number[2] else 1) if number else None
     if rate is not None and rate <= 1:
         return rate * worth, float(worth)
-    shown = reprlib.repr(str(value))
-    if isinstance(value, datetime.date) or _DATE.fullmatch(text) or (text.isdecimal() and int(text) in _DAY_NUMBERS):
-        raise SpecError(
-            "",
-            f"contains {shown}, which looks like a date that a spreadsheet made of counts like 7/8",
-            "format the column as text and enter them again, or write 7 of 8",
-        )
-    if number and rate is not None and rate <= 100 and not number[2]:
-        raise SpecError(
-            "", f"contains {shown}, which is more than 1", f"write {text}% for a percentage, or counts like 2/8"
-        )
-    raise SpecError("", f"contains {shown}", _FORMS)
+    raise SpecError("", f"contains {reprlib.repr(str(value))}", _FORMS)

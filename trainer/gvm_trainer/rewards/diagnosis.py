@@ -1,9 +1,7 @@
 """Finds out why responses were rejected, other than for a wrong answer."""
 
 import re
-from collections import Counter
-from collections.abc import Collection, Iterable, Iterator
-from itertools import islice
+from collections.abc import Collection, Iterator
 from typing import Any
 
 from gvm_api.iteration import RejectionCause
@@ -12,9 +10,7 @@ from gvm_trainer.rewards import thinking
 from gvm_trainer.rewards.given_answers import declared_answer, given_answer, plain_form, reference_texts, visible_text
 from gvm_trainer.rewards.math import tex, units
 from gvm_trainer.rewards.math.answers import readings
-from gvm_trainer.rewards.worker import build_reward
 
-_MOST_TRIED = 32  # patterns run here without a time limit, on texts that the workers have judged
 _ENDING_CHARACTERS = 100
 _DECIMAL_COMMA = re.compile(r"-?(?![1-9]\d{0,2},\d{3}(?!\d))\d[\d.]*,\d+(?![\d,])(?:\s*[^\d\s,].*)?")
 
@@ -46,29 +42,6 @@ def has_other_form(response: str, answer: Any, reward: RewardSpec | RewardPart) 
     stated = given_answer(response, reward) if reward.needs_answer else thinking.reply(response) or ""
     expected = reference_texts(answer)
     return stated.strip() not in expected and plain_form(stated) in {plain_form(text) for text in expected} - {""}
-
-
-def reasoning_remark(responses: Iterable[tuple[str, Any]], reward: RewardSpec | RewardPart) -> str | None:
-    """A warning if `reward.pattern` mostly matches these (text, answer) pairs only when the reasoning is included."""
-    if not _hides_reasoning(reward):
-        return None
-    with_reasoning = reward.model_copy(update={"include_thinking": True})
-    finished = ((text, answer) for text, answer in responses if thinking.reply(text) not in (None, text))
-    counts = Counter(
-        (_fits(reward, *response), _fits(with_reasoning, *response)) for response in islice(finished, _MOST_TRIED)
-    )
-    if counts[False, True] <= counts[True, True] + counts[True, False]:
-        return None
-    return (
-        f"reward.pattern {reward.pattern!r} matches only if the reasoning is included, and the reward gets what "
-        "follows them; set includeThinking: true to judge whole responses, or false if this is intended"
-    )
-
-
-def _fits(reward: RewardSpec | RewardPart, text: str, answer: Any) -> bool:
-    if reward.type == "regex":
-        return bool(build_reward(reward)(text, answer))
-    return bool(re.search(reward.pattern or "", text if reward.include_thinking else thinking.reply(text) or ""))
 
 
 def _hides_reasoning(reward: RewardSpec | RewardPart) -> bool:

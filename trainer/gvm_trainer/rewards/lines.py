@@ -13,13 +13,12 @@ from typing import Any
 from gvm_api.figures.unjudged import failure_advice
 from gvm_api.figures.wording import counted
 from gvm_api.limits import parse_json
-from gvm_api.spec import DatasetSpec, RewardSpec
+from gvm_api.spec import DatasetSpec
 from gvm_api.spec.reward import RewardPart, is_verdict
 from gvm_trainer.datatypes.frame import Frame
 from gvm_trainer.prompts.cells import WrittenFloat, WrittenInt, as_answer, plain, value_of
 from gvm_trainer.rewards import thinking
 from gvm_trainer.rewards.context import Context, Response
-from gvm_trainer.rewards.diagnosis import reasoning_remark
 from gvm_trainer.rewards.math import reference_remarks
 from gvm_trainer.rewards.stop_texts import final_stop
 from gvm_trainer.rewards.verifier import Verdict, Verifier
@@ -71,8 +70,9 @@ def score_lines(
     if verifier.spec.compares_groups and {len(group) for group, _ in first} == {1}:
         warn("scope group had nothing to compare; put the responses to a prompt on consecutive lines")
     results = [pair for group, future in first for pair in zip(group, future.result(), strict=True)]
-    judged = [(text, answer) for (text, answer, _), verdict in results if verdict.reward is not None]
-    for remark in (*verifier.warnings, *_remarks(judged, verifier.spec)):
+    answers = [response.answer for response, verdict in results if verdict.reward is not None]
+    on_answers = [remark for part in verifier.spec.resolved_parts for remark in reference_remarks(answers, part)]
+    for remark in (*verifier.warnings, *on_answers):
         warn(remark)
     if failed := [verdict for _, verdict in results if verdict.reward is None and verifier.spec.failure_reward is None]:
         advice = failure_advice(is_timeout=failed[0].outcome == "timeout")
@@ -110,13 +110,6 @@ def _opened(question: Any) -> str:
             return thinking.opening(content, question).by_row
         case _:
             return thinking.opened_by(question) if isinstance(question, str) else ""
-
-
-def _remarks(judged: list[tuple[str, Any]], reward: RewardSpec) -> Iterator[str]:
-    for part in reward.resolved_parts:
-        yield from reference_remarks((answer for _, answer in judged), part)
-        if remark := next(filter(None, (reasoning_remark([response], part) for response in judged)), None):
-            yield remark
 
 
 def _read(number: int, line: str, dataset: DatasetSpec | None, stop: Sequence[str], *, needs_answer: bool) -> Response:

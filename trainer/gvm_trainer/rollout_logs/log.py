@@ -2,8 +2,8 @@
 
 import hashlib
 import unicodedata
-from collections.abc import Callable, Mapping
-from dataclasses import dataclass, field
+from collections.abc import Callable
+from dataclasses import dataclass
 from functools import cached_property
 from typing import Any, Literal
 
@@ -41,9 +41,6 @@ class RolloutLog:
     warnings: tuple[str, ...]
     ambiguous: frozenset[int] = frozenset()
     """Keys of the prompts whose text the log also has with another answer."""
-
-    answers: Mapping[int, str] = field(default_factory=dict)
-    """The correct answers of the first prompts, by their keys, if the log has them."""
 
     @cached_property
     def starts(self) -> NDArray[np.int64]:
@@ -84,7 +81,6 @@ class Tally:
         self.notes: list[str] = []
         self.warnings: list[str] = []
         self.ambiguous: set[int] = set()
-        self.answers: dict[int, str] = {}
 
     def add(self, key: int, step: int, samples: int, accepted: int, text: str = "") -> None:
         """Add results to a prompt's visit."""
@@ -112,7 +108,6 @@ class Tally:
             notes=tuple(self.notes),
             warnings=tuple(self.warnings),
             ambiguous=frozenset(self.ambiguous),
-            answers=self.answers,
         )
 
     def _close(self) -> None:

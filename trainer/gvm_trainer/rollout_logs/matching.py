@@ -5,7 +5,6 @@ import re
 from collections.abc import Iterator, Sequence
 from functools import cached_property
 
-from gvm_api.figures.wording import quoted
 from gvm_trainer.prompts.logged_text import TextMatcher, contains, words_of
 from gvm_trainer.prompts.problems import Problem, Problems
 from gvm_trainer.rollout_logs.log import RolloutLog, key_of
@@ -107,27 +106,12 @@ class LogMatcher:
             if key is not None and (key in log.ambiguous or level > min(rivals[key]) or len(rivals[key][level]) > 1):
                 keys[at] = None
                 num_ambiguous += 1
-        self._check_answers(keys, log)
         if num_ambiguous:
             self.warnings.append(
                 f"prompts that get no rate, because the logged text also fits a prompt with another answer, image or "
                 f"system message: {num_ambiguous:,}"
             )
         return keys
-
-    def _check_answers(self, keys: Keys, log: RolloutLog) -> None:
-        pairs = [
-            (str(problem.answer), log.answers[key])
-            for problem, key in zip(self._problems(), keys, strict=True)
-            if key is not None and key in log.answers and isinstance(problem.answer, str) and problem.answer
-        ]
-        differing = [(answer, logged) for answer, logged in pairs if not _may_be_same_answer(answer, logged)]
-        if 2 * len(differing) > len(pairs):
-            self.warnings.append(
-                f"{len(differing):,} of {len(pairs):,} prompts compared had another answer (gts) in that run, first "
-                f"{quoted(differing[0][1], 40)} for {quoted(differing[0][0], 40)}; if its template changed the task, "
-                "do not use this log"
-            )
 
     def _check_numbering(self, problems: Problems, log: RolloutLog, logged: set[int]) -> None:
         rows, data = problems.rows, problems.data
@@ -164,12 +148,6 @@ class LogMatcher:
                 f"that run's {'images' if problems.images else 'questions'} cannot be compared with {rows.source}, so "
                 "its rates are only right if the rows are still in the same order"
             )
-
-
-def _may_be_same_answer(first: str, second: str) -> bool:
-    """Whether one answer contains the other. Either may be a whole solution, or have thousands separators."""
-    first, second = (text.casefold().replace(",", "") for text in (first, second))
-    return contains(first, [second]) or contains(second, [first])
 
 
 def _column_of_other_ids(problems: Problems, logged: set[int]) -> str | None:

@@ -27,14 +27,8 @@ _NOT_CORRECTNESS = re.compile(
     r"format|length|lang|penal|error|wrong|fail|(?<![a-z])(tags?(?![a-z])|(in|un|not?_?|non_?)(acc|correct|verif|exact))",
     re.IGNORECASE,
 )
-_PLAIN_CORRECTNESS = re.compile(
-    r"(acc(uracy)?|correct(ness)?|verif(y|ier)|exact|match|answer|math|is|rewards?|score|func|fn|[\W_])+", re.IGNORECASE
-)
-"""Names without a word that could change their meaning, as in correct_spelling."""
 _MAX_ANSWERS = 2**19
 """Most prompt texts whose answer is remembered, which takes about 50 MB."""
-_NUM_COMPARED = 1000
-"""Number of answers that are kept as text, to be compared with the job's."""
 _MAX_VALUES = 6
 _ROUNDING = 1e-6
 """Rewards are logged as float32, in which 0.1 + 0.9 may be less than 1."""
@@ -77,7 +71,7 @@ class ResponseReader:
     def __init__(self, tally: Tally, kind: Literal["verl", "TRL"], first: Row, acceptance: Acceptance) -> None:
         self._tally, self._kind, self._acceptance = tally, kind, acceptance
         self._prompt, self._response = ("input", "output") if kind == "verl" else ("prompt", "completion")
-        self._column = _reward_column(kind, first, acceptance, tally.warnings)
+        self._column = _reward_column(kind, first, acceptance)
         self._trained = "score" if kind == "verl" else "advantage"
         self._checks = GroupChecks(self._column, self._trained)
         self._answers: dict[int, int] = {}
@@ -141,7 +135,8 @@ class ResponseReader:
                 f"one text has several answers (gts) for {len(tally.ambiguous):,} prompts, as when they differ in "
                 "images; they are told apart by their answers, so those with the same answer still count as one"
             )
-        tally.warnings += self._checks.warnings(_COLUMN_FIX)
+        if disagreement := self._checks.disagreement():
+            tally.warnings.append(f"{disagreement}, so it may not say which answers are correct; {_COLUMN_FIX}")
         if self._num_unjudged:
             tally.warnings.append(f"responses whose {column} is empty or NaN are left out: {self._num_unjudged:,}")
         if self._num_repeated:
@@ -169,8 +164,6 @@ class ResponseReader:
         key = self._key(prompt)
         if answer is None or (len(self._answers) >= _MAX_ANSWERS and key not in self._answers):
             return key
-        if len(self._tally.answers) < _NUM_COMPARED and isinstance(answer, str | int):
-            self._tally.answers.setdefault(key, str(answer))
         if self._answers.setdefault(key, digest := hash(str(answer))) == digest:
             return key
         with_answer = self._key(f"{prompt}\0{answer}")
@@ -206,34 +199,19 @@ class ResponseReader:
         yield from held
 
 
-def _reward_column(kind: str, first: Row, acceptance: Acceptance, warnings: list[str]) -> str:
-    non_rewards = {"step", "advantage", "input", "output", "gts", *TRL_COLUMNS}
-    columns = [name for name in first if name not in non_rewards]
+def _reward_column(kind: str, first: Row, acceptance: Acceptance) -> str:
     if acceptance.column is not None:
         return acceptance.column
+    non_rewards = {"step", "advantage", "input", "output", "gts", *TRL_COLUMNS}
+    columns = [name for name in first if name not in non_rewards]
     if named := [name for name in acceptance.names if name in columns]:
         return named[0]
-    if kind == "verl" and "acc" in first:
-        return "acc"
+    if kind == "verl":
+        return "acc" if "acc" in first else "score"
     rewards = [name for name in columns if first[name] is None or isinstance(first[name], int | float)]
     likely = [name for name in rewards if _CORRECTNESS.search(name) and not _NOT_CORRECTNESS.search(name)]
-    if kind == "verl":
-        if likely and _PLAIN_CORRECTNESS.fullmatch(likely[0]):
-            warnings.append(
-                f"score counts, although by its name {likely[0]} says whether an answer is correct; " + _COLUMN_FIX
-            )
-        return "score"
-    if len(rewards) == 1:
-        if _NOT_CORRECTNESS.search(rewards[0]):
-            warnings.append(f"by its name, its only reward {rewards[0]} does not say whether an answer is correct")
-        return rewards[0]
-    if len(likely) == 1:
-        if not _PLAIN_CORRECTNESS.fullmatch(likely[0]):
-            warnings.append(
-                f"of the rewards {', '.join(rewards)}, only its name suggests that {likely[0]} says whether an answer "
-                f"is correct; {_COLUMN_FIX}"
-            )
-        return likely[0]
+    if len(rewards) == 1 or len(likely) == 1:
+        return (likely or rewards)[0]
     if not rewards:
         raise ValueError("has no column with a reward; give a log that TRL wrote with log_completions")
     raise ValueError(

@@ -49,13 +49,16 @@ def test_a_cell_is_a_rate_or_counts(cells: tuple[Any, ...], results: tuple[int, 
 @pytest.mark.parametrize(
     ("cells", "message"),
     [
-        (("08-Jul", "Jul-08", "07. Aug", "7/8/2026", "2026-07-08", 46211, datetime.date(2026, 7, 8)), "like a date"),
-        ((25, "87.5"), "% for a percentage"),
+        (
+            ("08-Jul", "Jul-08", "07. Aug", "7/8/2026", "2026-07-08", 46211, datetime.date(2026, 7, 8)),
+            "counts like 2/8",
+        ),
+        ((25, "87.5"), "a percentage like 25%"),
         (("9/8", -1, "120%", "hard", float("inf"), {"a": 1}), "write a rate from 0 to 1"),
         (([0.5],), "write verdicts"),
     ],
 )
-def test_other_cells_are_refused_with_their_likely_cause(cells: tuple[Any, ...], message: str) -> None:
+def test_other_cells_are_refused_with_the_valid_forms(cells: tuple[Any, ...], message: str) -> None:
     for cell in cells:
         with pytest.raises(ValueError, match=message):
             as_results(cell, worth=4)
@@ -169,16 +172,3 @@ def test_row_numbers_get_a_warning_if_a_column_has_the_same_ids_for_other_rows(t
     rows = [row | {"id": each} for row, each in zip(questions(range(6)), ids, strict=True)]
     warnings = loaded(tmp_path, rows, path=table(tmp_path, range(1, 7))).warnings
     assert ["set dataset.idField: id" in each for each in warnings] == [True] * is_doubtful
-
-
-@pytest.mark.parametrize(("logged", "is_doubtful"), [("14", True), ("9", False), (9, False)])
-def test_a_log_with_other_answers_gets_a_warning(tmp_path, logged, is_doubtful) -> None:
-    responses = [
-        {"input": f"{question(number)} Add x.", "output": "", "gts": logged, "score": score, "step": 1}
-        for number in range(6)
-        for score in (0, 1)
-    ]
-    (tmp_path / "log.jsonl").write_text("\n".join(map(json.dumps, responses)))
-    rows = [row | {"answer": "3 * 3\n#### 9"} for row in questions(range(6))]
-    warnings = loaded(tmp_path, rows, path=str(tmp_path / "log.jsonl")).warnings
-    assert any("6 of 6 prompts compared had another answer" in each for each in warnings) == is_doubtful

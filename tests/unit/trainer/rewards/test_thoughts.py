@@ -1,4 +1,4 @@
-"""Thoughts in channels, and the warning about a pattern that needs the thoughts."""
+"""Thoughts in channels, and the warnings of `gvm score`."""
 
 import json
 
@@ -10,15 +10,12 @@ from typer.testing import CliRunner
 from gvm_api.spec import RewardSpec
 from gvm_cli.main import app
 from gvm_trainer.datatypes.prompt import Prompt
-from gvm_trainer.rewards.diagnosis import reasoning_remark
 from gvm_trainer.rewards.response_text import ResponseText
 from gvm_trainer.rewards.thinking import CHANNEL_MARKS
 from gvm_trainer.rewards.worker import build_reward
 
 THINKING = "<|channel|>analysis<|message|>{}<|end|><|start|>assistant"
 FINAL = THINKING + "<|channel|>final<|message|>{}<|return|>"
-FORMAT = RewardSpec(type="regex", pattern=r"(?s)^<\w+>.+</\w+>\s*{answer}$")
-TAGGED = RewardSpec(type="exact", pattern="<answer>(.*?)</answer>")
 
 
 def decoded(response: str, reward: RewardSpec, special: tuple[str, ...] = CHANNEL_MARKS) -> str:
@@ -49,27 +46,8 @@ def test_the_marks_are_removed_for_functions_and_for_other_models() -> None:
 
 
 @pytest.mark.parametrize(
-    ("reward", "text"), [(FORMAT, "<think>2+2</think> 4"), (TAGGED, "<think>so <answer>4</answer></think> Done.")]
-)
-def test_a_pattern_that_needs_the_thoughts_gets_a_warning_until_the_job_decides(reward: RewardSpec, text: str) -> None:
-    assert "includeThinking: true" in str(reasoning_remark([(text, "4")], reward))
-    for decided in (True, False):
-        assert reasoning_remark([(text, "4")], reward.model_copy(update={"include_thinking": decided})) is None
-
-
-def test_a_pattern_that_fits_the_replies_gets_no_warning() -> None:
-    texts = [
-        "<think><answer>4</answer></think>",
-        "<think>a</think><answer>5</answer>",
-        *["<think><answer>4</answer>"] * 3,
-    ]
-    assert reasoning_remark([(text, "4") for text in texts], TAGGED) is None
-
-
-@pytest.mark.parametrize(
     ("options", "completion", "answer", "named"),
     [
-        (["--reward", "regex", "--pattern", FORMAT.pattern], "<think>2+2</think> 4", "4", "includeThinking"),
         ([], r"\boxed{2, 3}", "1, 2", "requireOrder"),
         (["--require-order"], r"\boxed{2, 1}", "1, 2", None),
     ],
