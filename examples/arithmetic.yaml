@@ -4,8 +4,6 @@ apiVersion: gvm.rlhflow.dev/v1alpha1
 kind: GVMTrainingJob
 metadata:
   name: arithmetic
-  annotations:                             # what gvm run compares with at the end
-    gvm.rlhflow.dev/baseline: examples/arithmetic/uniform.json
 spec:
   model:
     path: examples/arithmetic/policy       # a directory, or a Hugging Face hub ID

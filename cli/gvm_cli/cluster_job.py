@@ -3,7 +3,7 @@
 import logging
 import re
 from collections.abc import Iterator, Sequence
-from contextlib import closing, contextmanager, suppress
+from contextlib import closing, contextmanager
 from dataclasses import dataclass, field
 from typing import Self
 
@@ -141,7 +141,7 @@ def create_job(cluster: Cluster, manifest: Manifest, *, dry_run: bool = False) -
         elif unknown := _UNKNOWN.findall(str(error)):
             settings = ", ".join(field or f"{choice}: {value}" for field, choice, value in unknown)
             message = (
-                f"the cluster's operator{_operator_version(cluster)} is older than this gvm, and does not know "
+                "the cluster's operator is older than this gvm, and does not know "
                 f"{settings}; upgrade the operator and its CustomResourceDefinition (docs/install.md)"
             )
         else:
@@ -174,14 +174,6 @@ def no_such_job(cluster: Cluster, name: str, namespace: str) -> str:
             "gvm report or gvm download"
         )
     return f"there is no job {name!r} in namespace {namespace}; {step}"
-
-
-def _operator_version(cluster: Cluster) -> str:
-    """The operator's version in parentheses, if the chart has put it in a label of the CRD."""
-    with suppress(ClusterError, KeyError):  # few users may read the definition
-        definition = cluster.get("CustomResourceDefinition", "", "gvmtrainingjobs.gvm.rlhflow.dev")
-        return f" ({definition['metadata']['labels']['app.kubernetes.io/version']})"
-    return ""
 
 
 def _has_claim(cluster: Cluster, name: str, namespace: str) -> bool:

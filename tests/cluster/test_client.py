@@ -66,12 +66,11 @@ def test_an_older_definition_refuses_the_fields_that_it_would_drop(bench, drop_r
     older = [
         {"op": "remove", "path": f"{fields}/teacher"},
         {"op": "replace", "path": f"{fields}/name/enum", "value": ["raftpp"]},
-        {"op": "add", "path": "/metadata/labels", "value": {"app.kubernetes.io/version": "0.4.0"}},
     ]
     bench.kubectl("patch", "crd", "gvmtrainingjobs.gvm.rlhflow.dev", "--type=json", "-p", json.dumps(older))
     taught = {"teacher": {"path": "org/teacher"}, "rewardWeight": 0}
     message = wait(lambda: refusal({"algorithm": taught, "allocation": {"policy": "uniform"}}))
-    assert "operator (0.4.0) is older than this gvm, and does not know spec.algorithm.teacher; upgrade" in message
+    assert "operator is older than this gvm, and does not know spec.algorithm.teacher; upgrade" in message
     assert "does not know spec.algorithm.name: grpo; upgrade" in refusal({"algorithm": {"name": "grpo"}})
     assert refusal({}) == ""
 

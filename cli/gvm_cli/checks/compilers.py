@@ -1,25 +1,16 @@
 """Checks the compilers with which a job builds its GPU kernels. docs/tutorials/gpu-node.md lists them."""
 
-import platform
 import shutil
-import subprocess
-import sys
 import sysconfig
 from collections.abc import Mapping
-from contextlib import suppress
 from importlib.util import find_spec
 from pathlib import Path
 
 from gvm_api.errors import SpecError
 from gvm_cli.checks.local_gpus import LocalGpu
 
-_INSTALL = {
-    "debian": "sudo apt-get install build-essential python{python}-dev",
-    "fedora": "sudo dnf install gcc gcc-c++ python{python}-devel",
-    "suse": "sudo zypper install gcc gcc-c++ python{compact}-devel",
-    "arch": "sudo pacman -S base-devel",
-}
-"""The command that installs compilers and Python's headers, by family of distributions."""
+_INSTALL = "install what is missing, on Debian or Ubuntu with sudo apt-get install build-essential python3-dev"
+
 _HOPPER, _BLACKWELL = 9, 10
 """The major compute capabilities of H100 and B200."""
 
@@ -31,12 +22,10 @@ def triton_problem(environment: Mapping[str, str]) -> SpecError | None:
     headers = Path(sysconfig.get_path("include", "posix_prefix"))
     missing = [] if compiler else [f"a C compiler ({' or '.join(names)})"]
     missing += [] if (headers / "Python.h").is_file() else [f"Python's headers ({headers / 'Python.h'})"]
-    if compiler and not missing and (error := _compiler_error(compiler, headers, environment)):
-        missing = [f"a C compiler that works ({compiler}: {error})"]
     if not missing:
         return None
     reason = f"Triton compiles GPU kernels when a job starts, and this machine lacks {' and '.join(missing)}"
-    return SpecError("", reason, f"run {_install_command()}")
+    return SpecError("", reason, _INSTALL)
 
 
 def flashinfer_problem(
@@ -54,7 +43,7 @@ def flashinfer_problem(
     if not has_nvcc:
         missing, fix = "nvcc", "install the package cuda-toolkit-13-0 from NVIDIA's repository, or set CUDA_HOME"
     elif not shutil.which(cxx, path=path):
-        missing, fix = f"a C++ compiler ({cxx})", f"run {_install_command()}"
+        missing, fix = f"a C++ compiler ({cxx})", "install g++"
     else:
         return None
     return SpecError(
@@ -72,32 +61,3 @@ def _uses_flashinfer(gpu: LocalGpu, engine_args: Mapping[str, object]) -> bool:
         return False
     has_fp8_cache = str(engine_args.get("kv-cache-dtype", "")).startswith("fp8")
     return gpu.capability[0] == _BLACKWELL or (has_fp8_cache and gpu.capability[0] != _HOPPER)
-
-
-def _compiler_error(compiler: str, headers: Path, environment: Mapping[str, str]) -> str:
-    """Why the compiler cannot read Python.h, e.g. without the C library's headers. Empty if it can."""
-    command = [compiler, "-fsyntax-only", f"-I{headers}", "-xc", "-"]
-    try:
-        process = subprocess.run(
-            command,
-            input="#include <Python.h>\n",
-            env=environment,
-            capture_output=True,
-            text=True,
-            timeout=60,
-            check=False,
-        )
-    except (OSError, subprocess.TimeoutExpired) as error:
-        return str(error)
-    errors = [line for line in process.stderr.splitlines() if "error" in line]
-    return next(iter(errors), f"exit code {process.returncode}") if process.returncode else ""
-
-
-def _install_command() -> str:
-    families = []
-    with suppress(OSError):  # without /etc/os-release
-        release = platform.freedesktop_os_release()
-        families = f"{release['ID']} {release.get('ID_LIKE', '')}".split()
-    command = next((_INSTALL[family] for family in families if family in _INSTALL), _INSTALL["debian"])
-    major, minor = sys.version_info[:2]
-    return command.format(python=f"{major}.{minor}", compact=f"{major}{minor}")

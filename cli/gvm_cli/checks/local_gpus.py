@@ -94,18 +94,12 @@ def _listed_gpus() -> list[LocalGpu]:
                 name=name,
                 uuid=uuid,
                 memory=int(mebibytes) * 2**20 if mebibytes.isdecimal() else None,
-                capability=(int(version[1]), int(version[2])) if version else _capability_by_name(name),
+                capability=(int(version[1]), int(version[2])) if version else None,
             )
         )
     listings = dict(enumerate(re.split(r"^GPU \d+:", _nvidia_smi("-L"), flags=re.MULTILINE)[1:]))
     devices = [device for number, gpu in enumerate(gpus) for device in _slices(gpu, listings.get(number, "")) or [gpu]]
     return [replace(devices[0], id="0")] if len(devices) == 1 else devices
-
-
-def _capability_by_name(name: str) -> tuple[int, int] | None:
-    """For drivers that do not tell it, the capability of the common GPUs that lack bfloat16."""
-    older = {"P100": (6, 0), "V100": (7, 0), "T4": (7, 5)}
-    return next((older[word] for word in re.findall(r"\w+", name) if word in older), None)
 
 
 def _slices(gpu: LocalGpu, listing: str) -> list[LocalGpu]:

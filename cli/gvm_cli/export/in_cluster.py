@@ -12,12 +12,10 @@ from typing import Self
 from kubernetes.utils import parse_quantity
 
 from gvm_api import names, resolved
-from gvm_api.model_size import ModelSize
 from gvm_api.run_inputs import RunInputs
 from gvm_api.run_models import RunModels
 from gvm_api.spec import GVMTrainingJob, JobSpec
 from gvm_cli.checks.job_checks import warn
-from gvm_cli.checks.model_configuration import configuration_here
 from gvm_cli.records import reader_pod
 from gvm_cli.records.job_files import JobFiles
 from gvm_cli.records.kubectl import ClusterFilesError, Kubectl, Manifest
@@ -180,19 +178,10 @@ def _resources(spec: JobSpec, num_parameters: int | None, *, form: str) -> Manif
 
 def _model_memory(spec: JobSpec, num_parameters: int | None) -> str | None:
     """An estimate: 1.5 times the weights, and 2 GiB for the process. None if the model's size is not known."""
-    num_parameters = num_parameters or _parameters_here(spec)
     if num_parameters is None:
         return None
     value_bytes = resolved.value_bytes(spec.model, on_gpu=spec.learner.resources.num_gpus > 0)
     return f"{math.ceil(1.5 * value_bytes * num_parameters / 2**30) + 2}Gi"
-
-
-def _parameters_here(spec: JobSpec) -> int | None:
-    try:
-        configuration = configuration_here(spec.model)
-    except ValueError:  # the path only exists in the job's pods
-        return None
-    return None if configuration is None else ModelSize.of(configuration).num_parameters
 
 
 def _without_volumes(pod: Manifest) -> Manifest:

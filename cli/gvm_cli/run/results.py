@@ -7,7 +7,6 @@ from rich.constrain import Constrain
 from rich.table import Table
 from rich.text import Text
 
-from gvm_api.figures.choice import choice_facts, choice_warning
 from gvm_api.figures.derived import gradient_share, has_estimated_reward, reward_curve
 from gvm_api.figures.evaluations import change, code_change, scores_of, scoring_change, values_of
 from gvm_api.figures.health.finding import Finding
@@ -24,7 +23,6 @@ from gvm_api.run_directory import RunDirectory
 from gvm_api.run_models import RunModels
 from gvm_api.spec import GVMTrainingJob, JobSpec
 from gvm_cli.records.figures import duration, total
-from gvm_cli.run.baseline import baseline_facts
 from gvm_cli.terminal import printable
 
 _WARNING_COLUMNS = 100
@@ -48,7 +46,6 @@ def closing_rows(
         "SFT": "\n".join([sft_summary(lines).replace(", ", "\n"), *_limits_of_other_sets(lines)]),
         **_held_out_rows(run, job.spec, lines),
         "warning": "\n".join(finding.text for finding in _findings(run, job.spec, lines)),
-        **baseline_facts(job, lines),
         **(_training_rows(job.spec, trained, has_one_reward=not code_change(lines)) if trained else {}),
         "time, memory": "\n".join([*_time(trained), *restarts, f"peak memory {peak_memory_bytes / 2**30:.1f} GiB"]),
         "checkpoint": str(run.final_model),
@@ -78,7 +75,7 @@ def closing_table(rows: Mapping[str, str]) -> Table:
         if name == "warning":
             table.add_row(label, Constrain(text, _WARNING_COLUMNS), style="yellow")
         else:
-            table.add_row(label, Constrain(text, _WARNING_COLUMNS) if name == "choice of prompts" else text)
+            table.add_row(label, text)
     return table
 
 
@@ -121,8 +118,8 @@ def _training_rows(spec: JobSpec, lines: Sequence[IterationRecord], *, has_one_r
     num_samples = last.samples_total or total(lines, lambda line: line.num_samples)
     num_tokens = last.tokens_total or total(lines, lambda line: line.tokens_generated)
     parts = [counted(num_samples, "response") + (f" with {counted(num_tokens, 'token')}" if num_tokens else "")]
-    compared, with_gradient, rewards = choice_facts(spec, lines), gradient_share(lines), reward_curve(lines)
-    if not compared and with_gradient is not None:
+    with_gradient, rewards = gradient_share(lines), reward_curve(lines)
+    if with_gradient is not None:
         parts.append(f"{percent(with_gradient)} of the sampled prompts gave a gradient")
     if num_replayed := total(lines, lambda line: line.num_replayed):
         parts.append(f"{counted(num_replayed, 'stored response')} replayed")
@@ -137,7 +134,6 @@ def _training_rows(spec: JobSpec, lines: Sequence[IterationRecord], *, has_one_r
     parts += source_facts(lines)
     return {
         "training samples": "\n".join(parts),
-        "choice of prompts": "\n".join(filter(None, [*compared, choice_warning(spec, lines)])),
         "optimiser steps": "" if last.step is None else f"{last.step:,} in {counted(last.iteration, 'iteration')}",
     }
 

@@ -30,20 +30,12 @@ _IMAGE = (
 _LOGS = "kubectl logs -n {namespace} -l {selector} --tail=50{previous}"
 _DESCRIBE = "kubectl describe pods -n {namespace} -l {selector}"
 _OUT_OF_MEMORY = "it used more memory than spec.{role}.resources.limits.memory: raise that limit{smaller}; {how}"
+# Reasons whose message has the remedy need no entry.
 _HINTS = {
     "InvalidSpec": "correct the field and apply the file again; gvm validate FILE checks it first",
-    "ImmutableField": "do as the message says; docs/operations.md lists what can be changed, and when",
-    "OperatorNamespace": "kubectl delete gvmjob -n {namespace} {name}, then apply it without the field that the "
-    "message names, or in another namespace that the operator serves",
-    "InvalidJobDefaults": "ask the operator's administrator to correct jobDefaults; the job then starts by itself",
-    "LostFields": "the operator's administrator has to upgrade it again; see docs/install.md",
-    "SourceFailed": "see gvm status of the job that has failed, and continue it with gvm resume; or name another model",
     "ModelNotCopied": "remove the cause; {how}",
-    "InvalidQueue": "correct the label: kubectl label gvmjob -n {namespace} {name} --overwrite …",
     "FailedCreate": "scale back, or change spec.{role} as the message says ({how}), or ask for more quota: "
     "kubectl describe quota -n {namespace}",
-    "Refused": "see the message; usually it is a quota, an admission policy, or an existing object with the same name",
-    "ClaimDeleted": "docs/operations.md shows how to copy checkpoints",
     "ImagePullBackOff": _IMAGE,
     "InvalidImageName": _IMAGE,
     "ErrImageNeverPull": f"the image is not on the node, and imagePullPolicy is Never; {_IMAGE}",

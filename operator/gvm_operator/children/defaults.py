@@ -20,8 +20,6 @@ Manifest = dict[str, Any]
 Entries = tuple[Manifest, ...]
 Key = Callable[[Manifest], object]
 
-FOR_CLAIMS = ("storage_class_name", "access_modes")
-"""The defaults that do not concern pods."""
 _FILE_NAME = "defaults.json"
 
 
@@ -40,7 +38,7 @@ class JobDefaults(Contract):
 
     @model_validator(mode="after")
     def _is_valid_in_a_job(self) -> Self:
-        for_pods = self.model_dump(mode="json", exclude={"service_account_name", *FOR_CLAIMS})
+        for_pods = self.model_dump(mode="json", exclude={"service_account_name", "storage_class_name", "access_modes"})
         try:
             PodSpec.model_validate(for_pods)
         except ValidationError as error:

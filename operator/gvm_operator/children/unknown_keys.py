@@ -4,7 +4,6 @@ The API server would drop them from the pods without an error, and a volume that
 emptyDir. The known keys are those of the Kubernetes client's models.
 """
 
-import copy
 import difflib
 import re
 from collections.abc import Collection, Iterator, Mapping
@@ -13,7 +12,7 @@ from functools import cache
 from typing import Any
 
 from gvm_api import names
-from gvm_api.errors import InvalidJobError, SpecError, SpecWarning
+from gvm_api.errors import InvalidJobError, SpecError
 from gvm_api.load import one_line
 from gvm_api.spec import GVMTrainingJob
 
@@ -40,7 +39,6 @@ _RESOURCES = ("cpu", "memory", "ephemeral-storage")
 _GPU = "nvidia.com/gpu"
 _LIKE_GPU = re.compile(r"(.+)/g[pus]{1,3}", re.IGNORECASE)
 """Matches gpu, gpus and gup, but none of the real resources vgpu, gpumem and gpu.shared."""
-_NO_FILES = "so in a cluster the model and the checkpoints are lost when the learner's pod ends"
 _MODEL = re.compile(r"(?:List\[)?(\w*V1\w+)\]?")
 
 
@@ -59,19 +57,8 @@ class UnknownKey:
 
     @property
     def error(self) -> SpecError:
-        """The reason to refuse a new job."""
+        """The reason to refuse the job."""
         return SpecError(self.field, "unknown field", self.fix)
-
-    @property
-    def warning(self) -> SpecWarning:
-        """The warning for a job that has already run."""
-        effect = _NO_FILES if self.is_type_of_run_volume else "which Kubernetes ignores, and a new job may not have"
-        return SpecWarning(self.field, f"unknown field, {effect}", self.fix)
-
-    @property
-    def is_type_of_run_volume(self) -> bool:
-        """Whether the run directory becomes an emptyDir without it."""
-        return self.location[:-1] == ("spec", "storage", "volume")
 
 
 def unknown_keys(job: GVMTrainingJob) -> list[UnknownKey]:
@@ -88,28 +75,10 @@ def unknown_keys_in(section: Mapping[str, Any], models: Mapping[str, str], locat
 
 
 def refuse_unknown_keys(job: GVMTrainingJob) -> None:
-    """Raise InvalidJobError if a new job has unknown keys in its metadata or its spec."""
+    """Raise InvalidJobError if the job has unknown keys in its metadata or its spec."""
     in_metadata = _search(job.metadata.model_extra, "V1ObjectMeta", ("metadata",))
     if keys := [*in_metadata, *unknown_keys(job)]:
         raise InvalidJobError([key.error for key in keys])
-
-
-def without_ignored_keys(manifest: dict[str, Any], job: GVMTrainingJob) -> tuple[dict[str, Any], list[SpecWarning]]:
-    """The manifest of a job that has run, without the keys that Kubernetes ignored, and a warning for each.
-
-    Raises:
-        InvalidJobError: the type of its volume is misspelt, so that its run directory was lost with its pods.
-    """
-    manifest, keys = copy.deepcopy(manifest), unknown_keys(job)
-    for key in keys:
-        if key.is_type_of_run_volume:
-            raise InvalidJobError([key.warning])
-        *path, name = key.location
-        parent: Any = manifest
-        for step in path:
-            parent = parent[step]
-        del parent[name]
-    return manifest, [key.warning for key in keys]
 
 
 def _search(value: Any, model: str, location: Location) -> Iterator[UnknownKey]:

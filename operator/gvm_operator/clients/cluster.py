@@ -35,7 +35,6 @@ RESOURCES = {
     "PersistentVolumeClaim": "api/v1/persistentvolumeclaims",
     "Pod": "api/v1/pods",
     "Node": "api/v1/nodes",
-    "CustomResourceDefinition": "apis/apiextensions.k8s.io/v1/customresourcedefinitions",
     "Event": "api/v1/events",
     "Deployment": "apis/apps/v1/deployments",
     "Job": "apis/batch/v1/jobs",

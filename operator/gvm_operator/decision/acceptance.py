@@ -22,7 +22,7 @@ from gvm_api.spec.affects import Affects
 from gvm_operator.children import model_copy, placement
 from gvm_operator.children.defaults import JobDefaults, with_access_modes, with_default_access_modes
 from gvm_operator.children.site import JOB_FILE_NAME
-from gvm_operator.children.unknown_keys import UnknownKey, unknown_keys
+from gvm_operator.children.unknown_keys import unknown_keys
 from gvm_operator.decision import dropped_keys, kept_claim
 from gvm_operator.decision.observed import Manifest, Observed
 
@@ -70,7 +70,7 @@ def accept(observed: Observed, default_access_modes: tuple[str, ...] = ()) -> Ac
             started = started.model_copy(update={"spec": spec})
         return Acceptance(job=started, reason=INVALID_SPEC, message=one_line("; ".join(error.problems), 1000))
     wanted = model_copy.with_copies(wanted)
-    if refused := _refused_keys(observed, wanted, started):
+    if refused := unknown_keys(wanted):
         if started is not None:
             started = started.model_copy(update={"spec": changes.with_live_changes(started.spec, wanted.spec)})
         message = one_line("; ".join(str(key.error) for key in refused), 1000)
@@ -121,17 +121,6 @@ def with_warnings(acceptance: Acceptance, warnings: Sequence[str]) -> Acceptance
     return _accepted(acceptance.job, [*warnings, *acceptance.warnings])
 
 
-def _refused_keys(observed: Observed, wanted: GVMTrainingJob, started: GVMTrainingJob | None) -> list[UnknownKey]:
-    """The job's unknown keys, except those with which it may already have run under an earlier release."""
-    keys = unknown_keys(wanted)
-    if keys and started is not None:
-        tolerated = {key.location for key in unknown_keys(started)}
-        return [key for key in keys if key.location not in tolerated]
-    has_claim = observed.child("PersistentVolumeClaim", names.run_claim(wanted.metadata.name)) is not None
-    resumes = has_claim and not (wanted.spec.storage.volume or wanted.spec.storage.existing_claim)
-    return [] if resumes or observed.status.start_time else keys
-
-
 def _may_have_a_run(observed: Observed, job: GVMTrainingJob) -> bool:
     """Whether the job has started, or has storage with which it may continue the run of an earlier job."""
     name, storage = job.metadata.name, job.spec.storage
@@ -157,7 +146,7 @@ def _is_suspended(spec: Manifest) -> bool:
 
 def _accept_with_warnings(observed: Observed, job: GVMTrainingJob, manifest: Manifest) -> Acceptance:
     warnings = [dropped_keys.describe(key) for key in dropped_keys.dropped_keys(manifest)]
-    warnings += [*kept_claim.unapplied_settings(observed, job), *(key.warning for key in unknown_keys(job))]
+    warnings += kept_claim.unapplied_settings(observed, job)
     warnings += job_warnings(job, manifest, written=dropped_keys.last_applied(manifest).get("spec"))
     return _accepted(job, [*proved_faults(job.spec), *warnings, *training_warnings(job.spec)])
 

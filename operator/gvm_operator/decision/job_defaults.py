@@ -7,17 +7,12 @@ nodes or credentials than its servers have, or than its queue has admitted.
 from gvm_api import names
 from gvm_api.load import one_line
 from gvm_api.spec import GVMTrainingJob
-from gvm_api.status import TERMINAL, JobStatus
-from gvm_operator.children.defaults import FOR_CLAIMS, JobDefaults, config_map, recorded_in
-from gvm_operator.decision import claims, conditions
+from gvm_api.status import TERMINAL
+from gvm_operator.children.defaults import JobDefaults, config_map, recorded_in
 from gvm_operator.decision.acceptance import INVALID_JOB_DEFAULTS, Acceptance
 from gvm_operator.decision.actions import Action, Create, Patch
 from gvm_operator.decision.adoption import owner_reference
 from gvm_operator.decision.observed import Manifest, Observed, is_leaving
-
-_OF_PODS = (conditions.ROLLOUT_READY, conditions.ALLOCATOR_READY, conditions.LEARNER_RUNNING)
-_NOT_STUCK = ("Starting", "Stopping", "Suspended", "Finished", *claims.REASONS)
-"""Normal stages, and the troubles of a claim, which keeps its settings when the job is suspended."""
 
 
 def in_effect(observed: Observed, current: JobDefaults, *, are_valid: bool) -> JobDefaults:
@@ -36,19 +31,6 @@ def refusal(observed: Observed, problem: str) -> Acceptance | None:
         return None
     message = f"the job starts once the operator's chart has valid jobDefaults: {problem}"
     return Acceptance(job=None, reason=INVALID_JOB_DEFAULTS, message=one_line(message, 1000))
-
-
-def with_outdated_note(status: JobStatus, recorded: JobDefaults, current: JobDefaults) -> JobStatus:
-    """Tell a job with a pod that is stuck that the operator has other defaults for pods by now."""
-    for_pods = [defaults.model_dump(exclude=set(FOR_CLAIMS)) for defaults in (recorded, current)]
-    is_stuck = any(
-        condition.type in _OF_PODS and condition.status == "False" and condition.reason not in _NOT_STUCK
-        for condition in status.conditions
-    )
-    if for_pods[0] == for_pods[1] or not is_stuck or status.phase not in ("Pending", "Starting"):
-        return status
-    note = "the operator's jobDefaults have changed, so suspend and resume the job to apply them"
-    return status.model_copy(update={"message": f"{status.message}; {note}"})
 
 
 def record_actions(observed: Observed, job: GVMTrainingJob, defaults: JobDefaults) -> list[Action]:

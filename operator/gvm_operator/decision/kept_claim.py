@@ -1,6 +1,5 @@
 """What a job gets from a claim that exists, whatever its `storage` asks for. Pure."""
 
-import re
 from collections.abc import Iterator, Sequence
 
 from gvm_api import names
@@ -8,9 +7,6 @@ from gvm_api.errors import SpecWarning
 from gvm_api.spec import GVMTrainingJob
 from gvm_operator.children import placement
 from gvm_operator.decision.observed import Manifest, Observed, is_leaving
-
-_UNITS = {unit: 1000.0**power for power, unit in enumerate([*"num", "", *"kMGTPE"], -3)}
-_UNITS |= {f"{unit}i": 1024.0**power for power, unit in enumerate("KMGTPE", 1)}
 
 
 def claim_of(observed: Observed, job: GVMTrainingJob) -> Manifest | None:
@@ -27,6 +23,8 @@ def access_modes(observed: Observed, job: GVMTrainingJob) -> list[str]:
 
 def unapplied_settings(observed: Observed, job: GVMTrainingJob) -> Iterator[str]:
     """A warning for each field of `storage` that the claim does not follow."""
+    from kubernetes.utils import parse_quantity  # slow to import, and most commands do not need it
+
     yield from _unapplied_access_modes(observed, job)
     if (claim := claim_of(observed, job)) is None:
         return
@@ -38,10 +36,10 @@ def unapplied_settings(observed: Observed, job: GVMTrainingJob) -> Iterator[str]
     size = spec.get("resources", {}).get("requests", {}).get("storage", storage.size)
     # A claim that has grown since its job was created was enlarged on purpose.
     is_older = claim["metadata"].get("creationTimestamp", "") < observed.job["metadata"].get("creationTimestamp", "")
-    if _num_bytes(size) < _num_bytes(storage.size):
+    if parse_quantity(size) < parse_quantity(storage.size):
         fix = f"raise its request with kubectl edit pvc {name} if its class allows expansion, or use another job name"
         yield warning("size", storage.size, size, fix)
-    elif is_older and _num_bytes(size) > _num_bytes(storage.size):
+    elif is_older and parse_quantity(size) > parse_quantity(storage.size):
         yield warning("size", storage.size, size)
     if storage.storage_class_name and storage.storage_class_name != spec.get("storageClassName"):
         yield warning("storageClassName", storage.storage_class_name, spec.get("storageClassName") or "none")
@@ -69,9 +67,3 @@ def _unapplied_access_modes(observed: Observed, job: GVMTrainingJob) -> Iterator
 def _are_met(wanted: Sequence[str], modes: Sequence[str]) -> bool:
     same_placement = ("ReadWriteMany" in wanted) == ("ReadWriteMany" in modes)
     return same_placement and {mode.removesuffix("Pod") for mode in wanted} <= set(modes)
-
-
-def _num_bytes(quantity: str) -> float:
-    """The API server rewrites quantities, such as 1024Gi to 1Ti."""
-    number = re.sub("[A-Za-z]+$", "", quantity)
-    return round(float(number) * _UNITS[quantity.removeprefix(number)], 0)

@@ -51,8 +51,7 @@ def desired(observed: Observed, *, operator: Operator, token: str) -> ReconcileR
         operator: images, network and queues.
         token: bearer token between the job's pods.
     """
-    current_defaults = operator.job_defaults
-    defaults = job_defaults.in_effect(observed, current_defaults, are_valid=not operator.job_defaults_problem)
+    defaults = job_defaults.in_effect(observed, operator.job_defaults, are_valid=not operator.job_defaults_problem)
     operator = replace(operator, job_defaults=defaults)
     acceptance = with_placement_warnings(observed, accept(observed, defaults.access_modes), defaults)
     job = acceptance.job
@@ -62,7 +61,7 @@ def desired(observed: Observed, *, operator: Operator, token: str) -> ReconcileR
     if operator.serves_queues and not _orphans_children(observed):
         decision = quota.with_workload(observed, acceptance, decision, request)
     if job is not None and not _is_over(observed, decision.status):
-        decision = _with_records(observed, job, decision, operator, current_defaults)
+        decision = _with_records(observed, job, decision, operator)
 
     status = with_health(observed, decision.status)
     if job is not None and job.spec.suspend and not status.allocator_image:  # `gvm upload` asks for it in this way
@@ -119,11 +118,7 @@ def _refusal(observed: Observed, acceptance: Acceptance, operator: Operator) -> 
 
 
 def _with_records(
-    observed: Observed,
-    job: GVMTrainingJob,
-    decision: ReconcileResult,
-    operator: Operator,
-    current_defaults: JobDefaults,
+    observed: Observed, job: GVMTrainingJob, decision: ReconcileResult, operator: Operator
 ) -> ReconcileResult:
     """Keep what is recorded about the job's copies and defaults up to date."""
     status = source_models.without_stale_copies(decision.status, job)
@@ -131,7 +126,6 @@ def _with_records(
         return replace(decision, status=status)
     recording = job_defaults.record_actions(observed, job, operator.job_defaults)
     recording += retention.reader_update(observed, job, operator)
-    status = job_defaults.with_outdated_note(status, operator.job_defaults, current_defaults)
     return replace(decision, actions=(*recording, *decision.actions), status=status)
 
 

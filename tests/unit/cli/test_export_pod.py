@@ -25,7 +25,6 @@ LEARNER = {"resources": {"requests": {"ephemeral-storage": "17Gi"}, "limits": {"
         ({}, "merged", ("256Mi", None)),
         ({"lora": {"export": "adapter"}}, "adapter", ("256Mi", "17Gi")),
         ({"lora": {"export": "adapter"}}, "merged", ("40Gi", "17Gi")),
-        ({"path": TINY, "lora": {"export": "adapter"}}, "merged", ("3Gi", "17Gi")),
     ],
 )
 def test_memory_and_disk(model, form, requests, is_deleted):

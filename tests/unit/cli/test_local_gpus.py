@@ -102,7 +102,7 @@ def test_mig_slices_take_the_place_of_their_gpu_and_cannot_use_nccl(problem):
 
 def test_only_the_gpus_that_the_job_gets_must_support_its_type(problem):
     assert problem(T4, L4) == ""
-    assert "CUDA 13 needs 7.5" in problem("Tesla V100-SXM2-32GB, 32768, [N/A]")
+    assert "CUDA 13 needs 7.5" in problem("Tesla V100-SXM2-32GB, 32768, 7.0")
     assert "bfloat16 needs 8.0; choose other GPUs" in problem(T4, L4, job=gpu_job({"colocate": False}))
     assert problem(T4, job=gpu_job(model={"path": "org/model", "dtype": "float32"})) == ""
 
@@ -137,14 +137,11 @@ def test_the_error_of_nvidia_smi_is_shown_once(tmp_path, monkeypatch, capsys):
     assert capsys.readouterr().err.count("nvidia-smi failed (Driver/library version mismatch)") == 1
 
 
-def test_what_triton_lacks_is_named_with_the_command_that_installs_it(problem, tmp_path, monkeypatch):
-    monkeypatch.setattr("platform.freedesktop_os_release", lambda: {"ID": "rocky", "ID_LIKE": "rhel centos fedora"})
-    program(tmp_path / "gcc", "echo 'fatal error: assert.h: No such file' >&2; exit 1")
-    assert "assert.h" in problem(L4)
+def test_what_triton_lacks_is_named_with_the_command_that_installs_it(problem, tmp_path):
     (tmp_path / "gcc").unlink()
     (tmp_path / "Python.h").unlink()
     assert re.search(
-        r"C compiler .* and Python's headers .*; run sudo dnf install gcc .*python3\.\d+-devel", problem(L4)
+        r"C compiler .* and Python's headers .*; .*apt-get install build-essential python3-dev", problem(L4)
     )
 
 

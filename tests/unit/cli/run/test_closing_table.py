@@ -25,10 +25,9 @@ def test_it_counts_the_restarts(tmp_path):
     )
 
 
-def test_it_has_ten_rows_at_most_however_many_sets_there_are(tmp_path, monkeypatch):
-    monkeypatch.setattr(results, "baseline_facts", lambda *_: {"for comparison": "a recorded run"})
+def test_it_has_nine_rows_at_most_however_many_sets_there_are(tmp_path):
     rows = rows_of(write_graded_run(tmp_path, [-8, -6, -4], sets=("test", "b", "c")))
-    assert len(rows) == 10
+    assert len(rows) == 9
     before, after, change = rows["mean reward test"].splitlines()
     assert before == "-8.000 (-8.324 to -7.676) before training"
     assert after == "-4.000 (-4.324 to -3.676) after iteration 2"
@@ -109,5 +108,5 @@ def test_the_result_of_sft_is_offered_if_no_iteration_is_better(tmp_path, reward
 
 def test_brackets_are_text():
     console = Console(record=True, width=100, file=io.StringIO())
-    console.print(results.closing_table({"for comparison": "uniform [three seeds] took more [/x]"}))
+    console.print(results.closing_table({"report": "uniform [three seeds] took more [/x]"}))
     assert "uniform [three seeds] took more [/x]" in console.export_text()

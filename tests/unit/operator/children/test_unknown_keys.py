@@ -16,7 +16,6 @@ from gvm_operator.children.unknown_keys import (
     refuse_unknown_keys,
     unknown_keys,
     unknown_keys_in,
-    without_ignored_keys,
 )
 
 ROOT = Path(__file__).parents[4]
@@ -86,12 +85,6 @@ def test_the_metadata_of_a_job_is_checked_too():
     manifest["metadata"] |= {"labels": {"a": "b"}, "namepsace": "research"}
     with pytest.raises(InvalidJobError, match=r"^metadata.namepsace: unknown field; did you mean 'namespace'\?$"):
         refuse_unknown_keys(validate_job(manifest))
-
-
-def test_a_run_whose_volume_was_misspelt_cannot_be_continued():
-    manifest = new_job(storage={"volume": {"persistentVolumeclaim": CLAIM}})
-    with pytest.raises(InvalidJobError, match="checkpoints are lost"):
-        without_ignored_keys(manifest, validate_job(manifest))
 
 
 @pytest.mark.parametrize("command", ["validate", "render", "upload", "run"])

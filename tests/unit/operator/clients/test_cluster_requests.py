@@ -168,7 +168,6 @@ PATHS = {
 }
 OF_THE_WHOLE_CLUSTER = {
     "Node": "/api/v1/nodes/x",
-    "CustomResourceDefinition": "/apis/apiextensions.k8s.io/v1/customresourcedefinitions/x",
     "ResourceFlavor": "/apis/kueue.x-k8s.io/v1beta2/resourceflavors/x",
     "WorkloadPriorityClass": "/apis/kueue.x-k8s.io/v1beta2/workloadpriorityclasses/x",
     "PriorityClass": "/apis/scheduling.k8s.io/v1/priorityclasses/x",

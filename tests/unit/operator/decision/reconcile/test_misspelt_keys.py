@@ -1,7 +1,7 @@
-"""A new job with a misspelt key is refused, and one that an earlier release has started only gets a warning."""
+"""A job with a misspelt key is refused, but one that has started with it goes on."""
 
 import pytest
-from job_lives import DONE, fail_gang, start
+from job_lives import fail_gang, start
 
 from gvm_operator.decision import acceptance
 
@@ -11,7 +11,7 @@ LOST_VOLUME = {"volume": {"persistentVolumeclaim": {"claimName": "shared"}}}
 
 @pytest.fixture
 def start_unchecked(cluster, operator, make_job, monkeypatch):
-    """Starts a job as releases before 0.7.0 did."""
+    """Starts a job without the check of its keys."""
 
     def run(**spec):
         with monkeypatch.context() as patch:
@@ -33,11 +33,10 @@ def test_a_new_job_is_refused_until_its_key_is_corrected(cluster, operator, make
     assert len(cluster.active_pods()) == 3
 
 
-def test_a_running_job_gets_a_warning_and_can_restart_and_be_suspended(cluster, operator, start_unchecked):
+def test_a_running_job_is_told_and_can_restart_and_be_suspended(cluster, operator, start_unchecked):
     start_unchecked(**MISSPELT)
     assert operator.run(1).actions == ()
-    assert cluster.condition("Accepted")["status"] == "True"
-    assert "affinity.nodeAfinity: unknown field" in cluster.events[-1]["message"]
+    assert "affinity.nodeAfinity: unknown field" in cluster.condition("Accepted")["message"]
     fail_gang(cluster, operator)
     operator.run(15)
     for suspend in (True, False):
@@ -55,25 +54,3 @@ def test_a_key_that_is_misspelt_later_never_reaches_the_pods(cluster, operator, 
     operator.run(4)
     assert cluster.condition("Accepted")["reason"] == "InvalidSpec"
     assert [*cluster.get("Job", "default", "a-learner-0")["spec"]["template"]["spec"]["affinity"]] == ["podAffinity"]
-
-
-def test_a_finished_job_still_expires(cluster, operator, start_unchecked):
-    start_unchecked(runPolicy={"cleanupPolicy": "All", "ttlSecondsAfterFinished": 100}, **MISSPELT)
-    operator.progress = DONE
-    cluster.end("learner")
-    operator.run(5)
-    assert cluster.names("ConfigMap") == []
-    cluster.wait(100)
-    operator.run(1)
-    assert cluster.names("GVMTrainingJob") == []
-
-
-@pytest.mark.parametrize(("storage", "is_accepted"), [({}, "True"), (LOST_VOLUME, "False")])
-def test_a_job_that_resumes_on_its_retained_claim_gets_a_warning(cluster, operator, make_job, storage, is_accepted):
-    start(cluster, operator, make_job, storage={"claimRetentionPolicy": "Retain"})
-    cluster.delete("GVMTrainingJob", "default", "a")
-    cluster.step(2)
-    cluster.apply(make_job(storage=storage, **MISSPELT))
-    operator.run(3)
-    assert cluster.condition("Accepted")["status"] == is_accepted
-    assert "nodeAfinity" in cluster.condition("Accepted")["message"]

@@ -184,8 +184,6 @@ def test_defaults_that_keep_a_job_pending(cluster, operator):
     cluster.stuck["learner"] = {"phase": "Pending", "conditions": [no_node]}
     start(cluster, operator, new_job, until="Starting")
     configure(operator, job_defaults=JobDefaults(node_selector={"pool": "right"}))
-    says(operator, "jobDefaults have changed, so suspend and resume the job")
-    assert cluster.status()["message"].count("jobDefaults") == 1
     cluster.stuck.clear()
     suspend_and_resume(operator)
     runs(operator)
