@@ -42,7 +42,6 @@ def score(
     ] = None,
     timeout: Annotated[float, typer.Option(help="Seconds allowed for judging one response.")] = 5.0,
     workers: Annotated[int, typer.Option(help="Number of processes that judge responses.")] = 2,
-    settings: Annotated[str | None, typer.Option(hidden=True, help="A job's `reward` as JSON.")] = None,
 ) -> None:
     """Judge responses with a reward.
 
@@ -54,8 +53,6 @@ def score(
 
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))  # so that the workers end too
     try:
-        if reward == "math" and not (job or settings):
-            _require_math()
         reward_options = {
             "type": reward,
             "pattern": pattern,
@@ -64,11 +61,7 @@ def score(
             "requireOrder": require_order,
         }
         judging_options = {"includeThinking": include_thinking, "timeoutSeconds": timeout, "workers": workers}
-        spec = (
-            RewardSpec.model_validate_json(settings)
-            if settings
-            else RewardSpec.model_validate(reward_options | judging_options)
-        )
+        spec = RewardSpec.model_validate(reward_options | judging_options)
         job_spec = None
         if overrides and job is None:
             raise ValueError("--set: changes a field of a job; add --job FILE")
@@ -80,8 +73,8 @@ def score(
             os.environ.update(learner_variables(loaded))
             sys.path[:0] = filter(None, os.environ["PYTHONPATH"].split(os.pathsep))
         types = {part.type for part in spec.resolved_parts}
-        if "math" in types:
-            _require_math()
+        if "math" in types and importlib.util.find_spec("mpmath") is None:
+            raise missing_package("mpmath")
         if "python" in types:
             # The learner finds functions there, because it is started with `python -m`. Installed commands do not.
             sys.path.insert(0, str(Path.cwd()))
@@ -102,8 +95,3 @@ def score(
 
 def _warn(remark: str) -> None:
     typer.echo(f"gvm: warning: {remark}", err=True)
-
-
-def _require_math() -> None:
-    if importlib.util.find_spec("mpmath") is None:
-        raise missing_package("mpmath")

@@ -36,7 +36,8 @@ def test_the_groups_with_a_gradient_are_those_with_both_verdicts(run) -> None:
         verdicts[row["iteration"], row["prompt_id"]].add(row["outcome"])
     mixed = Counter(iteration for (iteration, _), seen in verdicts.items() if seen >= {"accepted", "rejected"})
     assert [line["num_with_gradient"] for line in metrics(run.run_dir)[1:]] == [mixed[at] for at in (1, 2, 3, 4)]
-    assert f"{percent(mixed.total() / len(verdicts))} of groups gave a useful gradient; random groups" in run.output
+    share = percent(mixed.total() / len(verdicts))
+    assert f"{share} of groups gave a useful gradient; random groups" in (run.run_dir / "report.html").read_text()
 
 
 def test_the_estimates_for_random_groups_begin_with_a_random_choice(run) -> None:

@@ -71,11 +71,3 @@ def describe(action: Action) -> str:
             return f"{kind} {name}"
         case DeleteJob():
             return "the job"
-
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class Refusal:
-    """An action that the API server rejected."""
-
-    action: Action
-    message: str

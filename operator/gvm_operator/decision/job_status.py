@@ -13,7 +13,6 @@ from gvm_operator.children.placement import followers
 from gvm_operator.children.site import Images
 from gvm_operator.decision import claims, conditions, reports
 from gvm_operator.decision.acceptance import Acceptance
-from gvm_operator.decision.actions import Refusal
 from gvm_operator.decision.conditions import Verdict
 from gvm_operator.decision.deadlines import startup
 from gvm_operator.decision.failures import history
@@ -230,14 +229,14 @@ def with_images(status: JobStatus, job: GVMTrainingJob, images: Images) -> JobSt
     return status.model_copy(update=for_readers)
 
 
-def with_refusals(observed: Observed, status: JobStatus, refusals: Sequence[Refusal]) -> JobStatus:
+def with_refusals(observed: Observed, status: JobStatus, refusals: Sequence[str]) -> JobStatus:
     """Add rejected actions to the status, because the user must know about them.
 
     `observed` contains the previous status, so that a continuing rejection is not reported as a new transition.
     """
     if not refusals or status.phase in TERMINAL:
         return status
-    verdict = Verdict(type=conditions.CREATED, status=False, reason="Refused", message=refusals[0].message)
+    verdict = Verdict(type=conditions.CREATED, status=False, reason="Refused", message=refusals[0])
     previous = conditions.find(observed.status.conditions, conditions.CREATED)
     kept = [
         previous if previous and condition.type == conditions.CREATED else condition for condition in status.conditions

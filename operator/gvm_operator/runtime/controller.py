@@ -96,7 +96,8 @@ class Controller:
         self._cache = Cache()
         self._diagnosis = diagnosis.Diagnosis(cluster)
         self._queue: WorkQueue[JobKey] = WorkQueue()
-        self._backlog = figures.Backlog()
+        self._backlog: dict[JobKey, None] = {}
+        """The jobs whose status lacks their latest figures, in the order in which they began to wait."""
         self._progress: dict[JobKey, tuple[str, Progress | None]] = {}
         """The latest report of each learner, with the UID of its job, because a new job may have the same name."""
         self._progress_errors: dict[JobKey, tuple[int, str]] = {}
@@ -240,15 +241,15 @@ class Controller:
         if error == previous_error and latest == previous:
             return
         if error == previous_error and figures.is_mere_progress(previous, latest):
-            self._backlog.add(key)
+            self._backlog[key] = None
         else:
             self._wake(key)
 
     async def _write_next_figures(self) -> None:
         """Give one job of the backlog its turn, unless other work is waiting."""
-        key = self._backlog.first()
+        key = next(iter(self._backlog), None)
         if key is not None and len(self._queue) == 0:
-            self._backlog.discard(key)
+            del self._backlog[key]
             self._queue.add(key)
 
     def _progress_error(self, key: JobKey) -> str:
@@ -342,7 +343,7 @@ class Controller:
         self._queue.add_after(key, min(_MAX_RETRY_SECONDS, 0.5 * 2 ** min(self._failures[key], 10)))
 
     async def _reconcile(self, key: JobKey) -> None:
-        self._backlog.discard(key)
+        self._backlog.pop(key, None)
         observed = await self._observe(key)
         if observed is None:
             self._forget(key)

@@ -9,7 +9,7 @@ from gvm_api.spec import KIND
 from gvm_api.status import JobStatus
 from gvm_operator.children.manifests import WORKLOADS
 from gvm_operator.clients.cluster import Cluster, ClusterError
-from gvm_operator.decision.actions import Action, Adopt, Create, Delete, DeleteJob, Patch, Refusal, describe
+from gvm_operator.decision.actions import Action, Adopt, Create, Delete, DeleteJob, Patch, describe
 from gvm_operator.decision.adoption import owner_reference
 from gvm_operator.decision.observed import job_uid_in
 
@@ -24,7 +24,8 @@ class ActionResults:
 
     seen: list[Manifest] = field(default_factory=list)
     """The objects as returned by the API server."""
-    refusals: list[Refusal] = field(default_factory=list)
+    refusals: list[str] = field(default_factory=list)
+    """Each rejected action's object, and the reason."""
     error: ClusterError | None = None
     """The last failure that was not the request's fault, e.g. of a webhook that is down."""
 
@@ -57,7 +58,7 @@ class Executor:
                 is_for_good = error.code in (400, 422)
                 lacks_dependency |= bool(created_kind) and (created_kind not in WORKLOADS or is_for_good)
                 lacks_dependency |= _is_job_file(action)
-                done.refusals.append(Refusal(action=action, message=f"{describe(action)}: {error}"))
+                done.refusals.append(f"{describe(action)}: {error}")
                 if not 400 <= error.code < 500 or error.code == 429:
                     done.error = error
                 if error.code in (0, 429):  # more requests would only add to the server's load, and wait as long

@@ -5,7 +5,6 @@ and delay the jobs that need something done.
 """
 
 from gvm_api.progress import Progress
-from gvm_operator.runtime.cache import JobKey
 
 TURN_SECONDS = 0.25
 """Time between two jobs whose figures are written."""
@@ -27,22 +26,3 @@ def _state(report: Progress) -> dict[str, object]:
     reasons = [finding.reason for finding in report.findings]
     coarse = {"unjudged_fraction": bool(report.unjudged_fraction), "findings": reasons}
     return report.model_dump(exclude=_FIGURES) | coarse
-
-
-class Backlog:
-    """The jobs whose status lacks their latest figures, in the order in which they began to wait."""
-
-    def __init__(self) -> None:
-        self._keys: dict[JobKey, None] = {}
-
-    def add(self, key: JobKey) -> None:
-        """Add a job. One that waits already keeps its place."""
-        self._keys[key] = None
-
-    def discard(self, key: JobKey) -> None:
-        """Remove a job, if it waits."""
-        self._keys.pop(key, None)
-
-    def first(self) -> JobKey | None:
-        """The job that has waited longest."""
-        return next(iter(self._keys), None)

@@ -26,7 +26,7 @@ class Outcome:
     is_refused: bool = False
     """Whether the API server rejected one of the actions."""
     error: ClusterError | None = None
-    """See `Done.error`."""
+    """See `ActionResults.error`."""
 
 
 def carry_out(
@@ -50,7 +50,7 @@ def carry_out(
     for manifest in done.seen:
         saw(manifest)
     for refusal in done.refusals:
-        logger.warning("%s: %s", _name(observed), refusal.message)
+        logger.warning("%s: %s", _name(observed), refusal)
     status = job_status.with_refusals(observed, decision.status, done.refusals)
     if status.phase not in TERMINAL:
         _write_status(cluster, observed, status, saw)

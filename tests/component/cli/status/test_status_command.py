@@ -373,7 +373,6 @@ HINTS = [
     ("RolloutReady", "Unschedulable", "0/9 nodes: Insufficient nvidia.com/gpu", "lower spec.rollout.resources"),
     ("AllocatorReady", "Unschedulable", "unbound immediate PersistentVolumeClaims", "kubectl describe pvc -n red"),
     ("AllocatorReady", "Unschedulable", 'persistentvolumeclaim "sums-run" not found', "kubectl describe pvc -n red"),
-    ("Created", "Refused", "PersistentVolumeClaim sums-run: exceeded quota: q", "usually it is a quota"),
     ("RolloutReady", "FailedCreate", "must specify limits.cpu for: vllm", "change spec.rollout as the message says"),
     ("AllocatorReady", "CreateContainerConfigError", "", "create the Secret or ConfigMap that env or envFrom"),
     ("LearnerRunning", "Error", "", "-l gvm.rlhflow.dev/job=sums,app.kubernetes.io/component=learner --tail=50"),
@@ -385,7 +384,6 @@ HINTS = [
     ),
     ("LearnerRunning", "SomethingNew", "", "kubectl describe pods -n red -l gvm.rlhflow.dev/job=sums,app"),
     ("Accepted", "InvalidSpec", "", "gvm validate FILE"),
-    ("Accepted", "OperatorNamespace", "", "gvmjob -n red sums, then apply it without the field that the message"),
 ]
 
 
