@@ -21,7 +21,7 @@ from gvm_api.status import JobProgress, JobStatus, RoleStatus
 from gvm_operator.decision import conditions, events, job_status, reports
 from gvm_operator.decision.acceptance import Acceptance
 from gvm_operator.decision.gang import Gang
-from gvm_operator.decision.observed import Observed
+from gvm_operator.decision.observed import Observed, read_status
 from gvm_operator.runtime.execution import status_patch
 
 NOW = datetime(2026, 3, 2, 12, 0, tzinfo=UTC)
@@ -564,3 +564,8 @@ def test_the_status_shows_the_steps_of_sft_and_the_accuracy_that_it_reached() ->
     last = Progress(phase="Succeeded", iteration=7, max_iterations=7, step=7, accuracy=0.7, sft=sft)
     assert reports.figures(JobStatus(), last, 7).summary == "7/7"
     assert reports.result(JobStatus(), last) == "7 iterations, accuracy 0.700 (0.500 after SFT)"
+
+
+def test_a_status_keeps_its_queue_although_that_has_fields_which_are_gone():
+    queue = {"spentSeconds": 7, "inheritedTopology": [], "ignoresTopology": False}
+    assert read_status({"status": {"queue": queue}}).queue.spent_seconds == 7
