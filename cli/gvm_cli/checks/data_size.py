@@ -1,4 +1,4 @@
-"""Counts a job's training rows without tokenising them, so prompts that are too long count too."""
+"""Counts a job's rows without tokenising them, so prompts that are too long count too."""
 
 from gvm_api.spec import DataSpec, JobSpec
 
@@ -7,6 +7,18 @@ def training_sizes(spec: JobSpec, *, asks_hub: bool) -> list[int | None]:
     """The rows of each training set that are not held out. None for a set whose size is not known here."""
     counts = enumerate(_num_rows(data, asks_hub=asks_hub) for data in spec.dataset.sets)
     return [None if count is None else max(count - _num_held_out(spec, at, count), 0) for at, count in counts]
+
+
+def held_out_size(spec: JobSpec) -> int | None:
+    """The mean number of rows of the evaluation sets that do not state one. None unless some are on this machine."""
+    from gvm_trainer.prompts.evaluation_sets import usual_hold_out  # it loads pyarrow
+
+    sizes = []
+    for data in (data for data in spec.evaluation.datasets if not (data.hold_out or data.limit)):
+        if num_rows := _num_rows(data.located(spec.dataset), asks_hub=False):
+            source = data.source_in(spec.dataset) or 0
+            sizes.append(usual_hold_out(spec, source, num_rows) if data.is_from_training else num_rows)
+    return round(sum(sizes) / len(sizes)) if sizes else None
 
 
 def _num_held_out(spec: JobSpec, at: int, num_rows: int) -> int:

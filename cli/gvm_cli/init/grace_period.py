@@ -11,18 +11,17 @@ from gvm_cli.plan.duration import training
 from gvm_cli.plan.gpus import GPUS
 from gvm_cli.plan.learner import checkpoint_bytes
 from gvm_cli.plan.model_shape import ModelShape
-from gvm_cli.plan.workload import default_assumptions, workload
+from gvm_cli.plan.workload import Assumptions, default_assumptions, workload
 
 
-def grace_period(spec: JobSpec, shape: ModelShape, gpu: str, response_tokens: int) -> Fields:
+def grace_period(spec: JobSpec, shape: ModelShape, gpu: str, expected: Assumptions) -> Fields:
     """The default period, plus an iteration's updates and two checkpoints, in whole minutes.
 
     A stop only waits for the updates after the first, which leaves room for longer responses than the plan assumes.
     It may also have to wait for the previous checkpoint, and a volume is usually reached over the network.
-    The period is also long enough for a learner without the kernels for linear attention.
     """
-    default = default_assumptions(spec)  # responses that begin short often grow during a run
-    assumed = replace(default, response_tokens=max(response_tokens, default.response_tokens), has_kernels=False)
+    usual_tokens = default_assumptions(spec).response_tokens  # responses that begin short often grow during a run
+    assumed = replace(expected, response_tokens=max(expected.response_tokens, usual_tokens))
     work = workload(spec, shape, assumed, value_bytes=VALUE_BYTES)
     updates = training(spec, shape, GPUS[gpu], work, assumed).seconds
     checkpoint = checkpoint_bytes(spec, shape, value_bytes=VALUE_BYTES) / assumed.network

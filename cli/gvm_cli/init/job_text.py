@@ -2,7 +2,7 @@
 
 import json
 import re
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from copy import deepcopy
 from functools import reduce
 from pathlib import Path
@@ -36,18 +36,18 @@ _UNQUOTED = {"dtype", "type", "name", "baseline", "offload", "backend", "size", 
 """Keys whose values are never the user's text."""
 
 
-def job_text(fields: Fields) -> str:
+def job_text(fields: Fields, annotations: Mapping[str, str]) -> str:
     """The shortest file that gives the job of these fields."""
     settings = job_of(fields).spec.model_dump()
     for path in reversed(list(fields)):
         if _settings(fewer := _without(fields, path)) == settings:
             fields = fewer
-    return _text(fields)
+    return _text(fields, annotations)
 
 
 def job_of(fields: Fields) -> GVMTrainingJob:
     """The job with these fields. Raises InvalidJobError if there is none."""
-    return parse_job(_text(fields), source="the new job")
+    return parse_job(_text(fields, {}), source="the new job")
 
 
 def _settings(fields: Fields) -> dict[str, Any] | None:
@@ -66,7 +66,7 @@ def _without(fields: Fields, path: str) -> Fields:
     return {name: value for name, value in fields.items() if name != path}
 
 
-def _text(fields: Fields) -> str:
+def _text(fields: Fields, annotations: Mapping[str, str]) -> str:
     """The job file, named after its model."""
     name = re.sub(r"[^a-z0-9]+", "-", Path(fields["model.path"]).name.lower()).lstrip("-0123456789")
     lines = [
@@ -75,6 +75,8 @@ def _text(fields: Fields) -> str:
         "kind: GVMTrainingJob",
         "metadata:",
         f"  name: {name[: names.MAX_JOB_NAME].strip('-') or 'job'}",
+        *([f"{'  annotations:':35} # what the job is sized for; gvm plan reads them"] if annotations else []),
+        *(f"    {key}: {json.dumps(value)}" for key, value in annotations.items()),
         "spec:",
     ]
     for section in (str(field.alias) for field in JobSpec.model_fields.values()):

@@ -65,7 +65,7 @@ def cheapest_layout(
                 spec.learner.replicas > 1,
                 planned.num_gpus < machine.num_gpus,
             )
-            cost = planned.seconds * _MIN_GAIN ** sum(unusual)
+            cost = planned.run_seconds * _MIN_GAIN ** sum(unusual)
             if cost < least and planned.servers_fit and _fits_host(spec, shape, machine):
                 best, least = split | settings | servers, cost
     return best
@@ -142,11 +142,15 @@ def _servers(spec: JobSpec, shape: ModelShape, machine: Machine, *, allows_nccl:
 
 
 def node_gibibytes(spec: JobSpec, shape: ModelShape, machine: Machine) -> int:
-    """Host memory of a node with one of the learner's pods, and with the servers next to it."""
+    """Host memory of the fullest node: one with a pod of the learner and servers next to it, or with servers only."""
     learner_gib, server_gib = pod_gibibytes(spec, shape, per_process=machine.process_memory)
+
+    def of_servers(num_gpus: int) -> int:
+        return server_gib * min(spec.rollout.replicas, num_gpus // max(1, spec.rollout.resources.num_gpus))
+
     free = machine.nodes[0] - (0 if spec.rollout.colocate else spec.learner.processes_per_node)
-    num_servers = min(spec.rollout.replicas, free // max(1, spec.rollout.resources.num_gpus))
-    return learner_gib + num_servers * server_gib
+    others = [] if spec.rollout.colocate else machine.nodes[spec.learner.replicas :]
+    return max([learner_gib + of_servers(free), *map(of_servers, others)])
 
 
 def _fits_host(spec: JobSpec, shape: ModelShape, machine: Machine) -> bool:

@@ -3,6 +3,7 @@
 import bisect
 import math
 from collections.abc import Sequence
+from statistics import fmean
 from typing import NamedTuple
 
 from gvm_cli.init.model import Model
@@ -50,6 +51,12 @@ def prompt_limit(model: Model, data: DataPlan, *, has_gpus: bool) -> PromptLimit
     if len(data.tokens) < num_prompts:  # allow for three standard errors of the sample
         num_short -= round(3 * math.sqrt(num_short * (1 - num_short / len(data.tokens))))
     return PromptLimit(limit, max(1, num_prompts * num_short // len(data.tokens)))
+
+
+def mean_prompt_tokens(model: Model, data: DataPlan, limit: int) -> int:
+    """The mean length of the prompts that are trained on, with their images. 0 if it was not measured."""
+    tokens = data.tokens[: bisect.bisect(data.tokens, limit)]
+    return min(math.ceil(fmean(tokens)) + data.images_per_prompt * model.tokens_per_image, limit) if tokens else 0
 
 
 def _percentile(ascending: Sequence[int], percent: int = _PERCENTILE) -> int:

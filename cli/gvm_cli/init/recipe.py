@@ -24,8 +24,10 @@ class Recipe:
     baseline: str = ""
     """Both are empty unless the command names them."""
     lora: bool = False
-    thinking_tokens: int = 16_384
+    thinking_tokens: int = 32_768
     """The response limit on GPUs of a model that thinks before it answers."""
+    max_response_tokens: int | None = None
+    """The response limit, if the user has chosen one."""
     response_tokens: int | None = None
     """The mean length of a response, if the user knows it."""
 
@@ -66,8 +68,16 @@ def recipe_fields(recipe: Recipe, num_gpus: int) -> Fields:
 
 
 def _response_limit(recipe: Recipe, num_gpus: int, prompt_tokens: int) -> int:
-    on_gpus, on_cpus = (recipe.thinking_tokens, 2048) if recipe.model.thinks else (3072, 256)
-    return min(on_gpus if num_gpus else on_cpus, context_tokens(recipe.model, recipe.data) - prompt_tokens)
+    room = context_tokens(recipe.model, recipe.data) - prompt_tokens
+    if (chosen := recipe.max_response_tokens) is None:
+        on_gpus, on_cpus = (recipe.thinking_tokens, 2048) if recipe.model.thinks else (3072, 256)
+        return min(on_gpus if num_gpus else on_cpus, room)
+    if recipe.model.longest_sequence and chosen > room:
+        raise ValueError(
+            f"--max-response-tokens {chosen} is more than the model's context of {recipe.model.longest_sequence} "
+            f"leaves after prompts of up to {prompt_tokens} tokens; give at most {room}"
+        )
+    return chosen
 
 
 def _budget(recipe: Recipe, num_gpus: int, num_rows: int) -> Fields:

@@ -3,6 +3,7 @@
 import bisect
 from collections.abc import Iterator
 from dataclasses import replace
+from operator import attrgetter
 
 from gvm_api.figures.wording import counted
 from gvm_api.job_file.recommended import baseline_advice
@@ -12,20 +13,22 @@ from gvm_cli.init.cpu_sizing import sized_for_cpus
 from gvm_cli.init.grace_period import grace_period
 from gvm_cli.init.job_text import job_of, job_text
 from gvm_cli.init.layout import cheapest_layout, node_gibibytes, unsized_layout, with_fields
-from gvm_cli.init.lengths import prompt_limit
+from gvm_cli.init.lengths import mean_prompt_tokens, prompt_limit
 from gvm_cli.init.machine import Machine
 from gvm_cli.init.plan import Fields
 from gvm_cli.init.recipe import Recipe, recipe_fields
-from gvm_cli.init.resources import DISK, sized_resources
-from gvm_cli.plan.estimate import estimate
+from gvm_cli.init.resources import sized_resources
+from gvm_cli.plan import remembered
+from gvm_cli.plan.estimate import Estimate, estimate
 from gvm_cli.plan.gpus import GPUS
 from gvm_cli.plan.learner import PROCESS_MEMORY
 from gvm_cli.plan.model_shape import ModelShape
-from gvm_cli.plan.remarks import gpu_remarks, unmeasured_remarks
+from gvm_cli.plan.remarks import unmeasured_remarks
 from gvm_cli.plan.tables import run_cost
 from gvm_cli.plan.workload import Assumptions, default_assumptions
 
-_FEW_SAMPLES_PER_GPU = 128
+_MUCH_CHEAPER = 0.8
+"""Fewer GPUs are suggested if they need at most this share of the GPU hours."""
 _UNLIMITED = 2**60
 _PROCESS_MEMORIES = (PROCESS_MEMORY, PROCESS_MEMORY // 2, PROCESS_MEMORY // 4, 0)
 """The allowance for a process is not measured, so it shrinks before a job is refused."""
@@ -39,7 +42,14 @@ def sized_job(recipe: Recipe, machine: Machine) -> tuple[str, list[str]]:
     """
     _check_response_tokens(recipe, machine)
     fields, notes = _on_gpus(recipe, machine) if machine.num_gpus else _on_cpus(recipe, machine)
-    return job_text(fields), [*_budget_notes(recipe, job_of(fields).spec, machine), *notes]
+    spec = job_of(fields).spec
+    sized_for = {
+        remembered.GPU: None if machine.problem else machine.gpu,
+        remembered.PROMPT_TOKENS: mean_prompt_tokens(recipe.model, recipe.data, spec.dataset.max_prompt_tokens),
+        remembered.RESPONSE_TOKENS: recipe.response_tokens,
+    }
+    annotations = {key: str(value) for key, value in sized_for.items() if value and machine.num_gpus}
+    return job_text(fields, annotations), [*_budget_notes(recipe, spec, machine), *notes]
 
 
 def _as_it_runs(fields: Fields, recipe: Recipe) -> GVMTrainingJob:
@@ -91,8 +101,9 @@ def _variants(recipe: Recipe) -> Iterator[Recipe]:
     if not (recipe.lora or recipe.model.needs_adapter):
         yield recipe
     yield replace(recipe, lora=True)
-    if recipe.model.thinks and (recipe.response_tokens or 0) <= recipe.thinking_tokens // 2:
-        yield replace(recipe, lora=True, thinking_tokens=recipe.thinking_tokens // 2)
+    if recipe.model.thinks and recipe.max_response_tokens is None:
+        limits = (recipe.thinking_tokens // 2, recipe.thinking_tokens // 4)
+        yield from (replace(recipe, lora=True, thinking_tokens=n) for n in limits if n >= (recipe.response_tokens or 0))
 
 
 def _first_that_fits(recipe: Recipe, shape: ModelShape, machine: Machine) -> Fields | None:
@@ -105,13 +116,18 @@ def _first_that_fits(recipe: Recipe, shape: ModelShape, machine: Machine) -> Fie
         if layout is not None:
             spec = with_fields(job.spec, layout)
             resources = sized_resources(spec, shape, recipe.model, per_process=machine.process_memory)
-            return fields | layout | resources | grace_period(spec, shape, machine.gpu, assumed.response_tokens)
+            return fields | layout | resources | grace_period(spec, shape, machine.gpu, assumed)
     return None
 
 
 def _assumptions(recipe: Recipe, spec: JobSpec) -> Assumptions:
     default = default_assumptions(spec)
-    return replace(default, response_tokens=recipe.response_tokens or default.response_tokens)
+    measured = mean_prompt_tokens(recipe.model, recipe.data, spec.dataset.max_prompt_tokens)
+    return Assumptions(
+        prompt_tokens=measured or default.prompt_tokens,
+        response_tokens=recipe.response_tokens or default.response_tokens,
+        held_out_prompts=recipe.data.num_held_out,
+    )
 
 
 def _check_response_tokens(recipe: Recipe, machine: Machine) -> None:
@@ -124,7 +140,7 @@ def _check_response_tokens(recipe: Recipe, machine: Machine) -> None:
     if recipe.response_tokens > limit:
         raise ValueError(
             f"{option} is more than the new job's rollout.maxResponseTokens ({limit}); give the mean length under that "
-            "limit, or raise the limit in the file afterwards and check it with gvm plan"
+            "limit, or raise it with --max-response-tokens"
         )
 
 
@@ -184,39 +200,53 @@ def _layout_notes(recipe: Recipe, fields: Fields, shape: ModelShape, machine: Ma
     }
     applied = "; ".join(text for text, applies in settings.items() if applies)
     yield f"Sized for {_describe_machine(machine)}: {split}; {applied}."
-    learner, server = spec.learner.resources.requests, spec.rollout.resources.requests
     yield (
-        f"It needs {learner['memory']} of host memory and {learner[DISK]} of the node's disk per learner pod, "
-        f"{server['memory']} and {server[DISK]} per server, and a {spec.storage.size} volume. That is "
-        f"{node_gibibytes(spec, shape, machine)} GiB of memory on a node, of {machine.described_memory}."
+        f"It needs a {spec.storage.size} volume, and {node_gibibytes(spec, shape, machine)} GiB of memory on a node, "
+        f"of {machine.described_memory}."
     )
     if machine.process_memory < PROCESS_MEMORY:
         yield (
             f"Warning: host memory is tight. It leaves each process {machine.process_memory // 2**30} GiB or a little "
             f"more for libraries and data, where we usually allow {PROCESS_MEMORY // 2**30}. gvm doctor tries the job."
         )
-    source, option = " (give yours with --response-tokens)", ""
-    if recipe.response_tokens:
-        source, option = "", f" --response-tokens {recipe.response_tokens}"
+    yield run_cost(planned)
     yield (
-        f"{run_cost(planned)} This assumes prompts of {assumed.prompt_tokens:,} tokens and responses of "
-        f"{assumed.response_tokens:,} tokens{source}; see gvm plan FILE --gpu {machine.gpu}{option}."
+        f"This assumes prompts of {assumed.prompt_tokens:,} tokens and responses of {assumed.response_tokens:,}"
+        f"{'' if recipe.response_tokens else ' (give their mean with --response-tokens)'}."
     )
-    yield from gpu_remarks(spec, shape, machine.gpu, assumed)
+    yield from _cheaper_fleet(recipe, job.spec, planned, shape, machine)
+    yield from unmeasured_remarks(spec, shape)
+
+
+def _cheaper_fleet(recipe: Recipe, spec: JobSpec, planned: Estimate, shape: ModelShape, machine: Machine) -> list[str]:
+    """A note if half of the GPUs, or a quarter and so on, would train the same job in far fewer GPU hours."""
+    training = attrgetter("model.lora", "rollout.max_response_tokens", "algorithm.prompts_per_iteration")
+    plans, num_gpus = [], machine.num_gpus
+    while (num_gpus := num_gpus // 2) and (
+        fields := _first_that_fits(recipe, shape, replace(machine, num_gpus=num_gpus))
+    ):
+        job = _as_it_runs(fields, recipe)
+        plan = estimate(job, shape, machine.gpu, _assumptions(recipe, job.spec))
+        if training(job.spec) != training(spec) or plan.work.num_samples != planned.work.num_samples:
+            break
+        if plan.gpu_hours <= _MUCH_CHEAPER * (plans[-1][1] if plans else planned).gpu_hours:
+            plans.append((num_gpus, plan))
+    return [
+        f"With --gpus {num} it would cost {1 - plan.gpu_hours / planned.gpu_hours:.0%} less, and take "
+        f"{plan.run_seconds / planned.run_seconds:.1f} times as long."
+        for num, plan in plans[-2:]
+    ]
 
 
 def _budget_notes(recipe: Recipe, spec: JobSpec, machine: Machine) -> Iterator[str]:
     algorithm, data = spec.algorithm, recipe.data
     num_samples = max(1, round(algorithm.prompts_per_iteration * spec.allocation.samples_per_prompt))
-    per_prompt = "The samples per prompt depend on the number of rows, which is not known."
-    if data.is_counted:
-        total = algorithm.max_iterations * num_samples / data.num_prompts
-        per_prompt = f"That is {total:.3g} samples per prompt over the whole run."
+    total = algorithm.max_iterations * num_samples / max(1, data.num_prompts)
     name = algorithm.name + (", a fitted baseline" if algorithm.fits_baseline else "")
     yield (
-        f"It trains with {name} and {spec.allocation.policy}: {algorithm.max_iterations} iterations of "
-        f"{num_samples:,} samples, of up to {spec.rollout.max_response_tokens:,} tokens"
-        f"{' because the model thinks' if recipe.model.thinks else ''}. {per_prompt}"
+        f"It trains with {name} and {spec.allocation.policy}: {algorithm.max_iterations} iterations of {num_samples:,} "
+        f"samples{f' ({total:.3g} samples per prompt in all)' if data.is_counted else ''}, "
+        f"of up to {spec.rollout.max_response_tokens:,} tokens (--max-response-tokens)."
     )
     if recipe.response_tokens and (advice := baseline_advice(spec, recipe.response_tokens, as_option=True)):
         yield f"{advice[0].upper()}{advice[1:]}."
@@ -226,5 +256,3 @@ def _budget_notes(recipe: Recipe, spec: JobSpec, machine: Machine) -> Iterator[s
             f"{1 - num_short / data.num_prompts:.0%} of the prompts may be longer than maxPromptTokens ({limit:,}), "
             "and the batch is sized without them. gvm validate counts them."
         )
-    if machine.num_gpus > 1 and num_samples < _FEW_SAMPLES_PER_GPU * machine.num_gpus:
-        yield "These batches are too small to fill the GPUs; if the model fits fewer, they cost fewer GPU hours."

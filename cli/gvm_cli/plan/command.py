@@ -16,16 +16,16 @@ from gvm_api.job_file.small_data import fits_itself, fitted, fitting_warnings
 from gvm_api.load import load_with_warnings
 from gvm_api.spec import GVMTrainingJob, JobSpec, ModelSpec
 from gvm_api.spec.teacher import TEACHER, blaming_the_teacher
-from gvm_cli.checks.data_size import training_sizes
+from gvm_cli.checks.data_size import held_out_size, training_sizes
 from gvm_cli.checks.job_checks import warn
 from gvm_cli.checks.model_configuration import read_configuration
 from gvm_cli.job_argument import Overrides
-from gvm_cli.plan import tables
+from gvm_cli.plan import remembered, tables
 from gvm_cli.plan.cpus import Room, cpu_faults, estimate_on_cpus
 from gvm_cli.plan.estimate import check_gpus, estimate
 from gvm_cli.plan.gpus import DEFAULT_GPU, GPUS, gpu_named
 from gvm_cli.plan.model_shape import ModelShape, model_shape
-from gvm_cli.plan.remarks import gpu_remarks, unmeasured_remarks
+from gvm_cli.plan.remarks import unmeasured_remarks
 from gvm_cli.plan.remedies import faults
 from gvm_cli.plan.workload import ACCEPT_RATE, Assumptions, default_assumptions
 from gvm_cli.terminal import exit_on_problems, new_console, print_table
@@ -41,7 +41,8 @@ def plan(
     file: Annotated[Path, typer.Argument(help="A job file, e.g. job.yaml.")],
     overrides: Overrides = None,
     gpu: Annotated[
-        str | None, typer.Option(help=f"GPU of servers and learner: {', '.join(GPUS)}. Default: {DEFAULT_GPU}.")
+        str | None,
+        typer.Option(help=f"GPU of servers and learner: {', '.join(GPUS)}. Default: gvm init's, or {DEFAULT_GPU}."),
     ] = None,
     model: Annotated[
         str | None, typer.Option(help="Another model: a hub ID, or a folder with its config.json.")
@@ -49,12 +50,16 @@ def plan(
     teacher: Annotated[str | None, typer.Option(help="Another teacher, likewise.", show_default=False)] = None,
     prompt_tokens: Annotated[
         int | None,
-        typer.Option(min=1, help="Mean length of prompts. Default: half of maxPromptTokens.", rich_help_panel=_ASSUMED),
+        typer.Option(
+            min=1, help="Mean length of prompts. Default: gvm init's, or half of their limit.", rich_help_panel=_ASSUMED
+        ),
     ] = None,
     response_tokens: Annotated[
         int | None,
         typer.Option(
-            min=1, help="Mean length of responses. Default: half of maxResponseTokens.", rich_help_panel=_ASSUMED
+            min=1,
+            help="Mean length of responses. Default: gvm init's, or half of their limit.",
+            rich_help_panel=_ASSUMED,
         ),
     ] = None,
     accept_rate: Annotated[
@@ -103,7 +108,8 @@ def plan(
     job, warnings = load_with_warnings(file, overrides or ())
     declare_code(job.spec)
     warn(warnings)
-    gpu_name = gpu_named(gpu or DEFAULT_GPU)
+    source = "--gpu" if gpu else f"metadata.annotations: {remembered.GPU}"
+    gpu_name = gpu_named(gpu or remembered.annotation(job, remembered.GPU) or DEFAULT_GPU, source=source)
     is_on_cpus = not (gpu or job.spec.rollout.resources.num_gpus or job.spec.learner.resources.num_gpus)
     if not is_on_cpus:
         check_gpus(job.spec)
@@ -121,9 +127,12 @@ def plan(
     if spec.sft is not None:
         warn(["spec.sft: the time of its steps is not included"])
     default = default_assumptions(spec)
+    noted_prompt = remembered.mean_tokens(job, remembered.PROMPT_TOKENS, limit=spec.dataset.max_prompt_tokens)
+    noted_response = remembered.mean_tokens(job, remembered.RESPONSE_TOKENS, limit=spec.rollout.max_response_tokens)
     assumed = Assumptions(
-        prompt_tokens=prompt_tokens or default.prompt_tokens,
-        response_tokens=response_tokens or default.response_tokens,
+        prompt_tokens=prompt_tokens or noted_prompt or default.prompt_tokens,
+        response_tokens=response_tokens or noted_response or default.response_tokens,
+        held_out_prompts=held_out_size(spec) or default.held_out_prompts,
         accept_rate=accept_rate,
         trained_share=trained_share,
         compute_share=compute_share,
@@ -146,7 +155,7 @@ def _plan_on_gpus(
     spec = job.spec
     estimated = estimate(job, shape, gpu_name, assumed)
     problems = faults(job, shape, estimated, assumed)
-    remarks = [*gpu_remarks(spec, shape, gpu_name, assumed), *data_remarks]
+    remarks = [*unmeasured_remarks(spec, shape), *data_remarks]
     if as_json:
         typer.echo(json.dumps({**tables.as_object(shape, estimated, assumed, problems), "remarks": remarks}))
     else:
@@ -157,8 +166,6 @@ def _plan_on_gpus(
         if not problems:
             print_table(console, "an iteration", tables.time_table(estimated))
             console.print(tables.run_cost(estimated), soft_wrap=False)
-        on_all_gpus = [estimate(job, shape, name, assumed) for name in GPUS]
-        print_table(console, "the same job on other GPUs", tables.gpu_table(on_all_gpus))
         console.print(tables.assumptions(assumed), soft_wrap=False)
     if problems:
         raise ValueError("\n".join(problems))

@@ -1,9 +1,10 @@
 """Estimates how long an iteration takes, from what its stages have to compute, read and send. Pure.
 
 The times of tokens come from `gvm_api.gpu_time`, like a run's prices. This module adds what a model's real layers
-change, and the learner's traffic. Not included: judging, evaluation and checkpoints.
+change, and the learner's traffic. Not included: judging and checkpoints.
 """
 
+import math
 from dataclasses import dataclass, replace
 
 from gvm_api.figures.wording import counted
@@ -11,12 +12,12 @@ from gvm_api.gpu_time.gpus import Gpu
 from gvm_api.gpu_time.passes import TokenWork
 from gvm_api.gpu_time.sampling import sampling_time
 from gvm_api.gpu_time.server_memory import ServerMemory, pipeline_size
-from gvm_api.gpu_time.speed import HOST_RATE, Speed
+from gvm_api.gpu_time.speed import HOST_RATE, STEP_SECONDS, Speed
 from gvm_api.spec import JobSpec
 from gvm_api.spec.running import RELAY_FAN_OUT
 from gvm_cli.plan.learner import num_trained
 from gvm_cli.plan.model_shape import ModelShape
-from gvm_cli.plan.operations import attention_operations, forward_work, reference_bytes, size_of
+from gvm_cli.plan.operations import attention_operations, forward_work, size_of
 from gvm_cli.plan.traffic import bytes_between_ranks, bytes_through_host
 from gvm_cli.plan.workload import Assumptions, Workload, always_reads_prompts
 
@@ -35,9 +36,9 @@ class Stage:
     name: str
     seconds: float
     bound: str
-    """What limits the speed, and the field that helps."""
+    """What limits the speed, and the field that helps without more GPUs."""
     waiting: float = 0.0
-    """Seconds of it in which the GPUs wait for offloaded state."""
+    """Seconds of it in which the GPUs wait for offloaded state, or servers for the longest responses."""
 
 
 def sampling(
@@ -56,23 +57,35 @@ def sampling(
         prompt_tokens=prompt,
         response_tokens=assumed.response_tokens,
     )
-    waits_for_kernels = pipeline_size(spec) * server.weights / speed.bandwidth < speed.step_seconds
+    waits_for_kernels = pipeline_size(spec) * server.weights / speed.bandwidth < STEP_SECONDS
     parts = {
         "memory bandwidth of the servers": time.cache + (0 if waits_for_kernels else time.steps),
         "arithmetic of the servers": time.arithmetic + time.prefill,
         "the servers' overhead for each token": time.steps if waits_for_kernels else 0,
     }
-    bound, tail, together = max(parts, key=lambda name: parts[name]), time.tail, sum(parts.values())
-    fix = "rollout.maxResponseTokens bounds it" if tail > together else "more rollout.replicas help"
-    if tail > together and work.num_rounds > 1 and spec.allocation.schedule == "sequential":
-        fix = f"a lower allocation.maxSamples means fewer than {work.num_rounds} rounds, and {fix}"
+    together = sum(parts.values())
+    bound = max(parts, key=lambda name: parts[name])
+    if time.tail > max(parts.values()):
+        bound = "the longest responses; a larger batch shortens their share"
     if spec.serves_adapter:
-        fix += "; the time of vLLM's LoRA layers is not included"
-    return Stage(
-        name="sampling",
-        seconds=together + tail,
-        bound=f"{'the longest responses' if tail > together else bound}; {fix}",
-    )
+        bound += "; the time of vLLM's LoRA layers is not included"
+    return Stage(name="sampling", seconds=together + time.tail, bound=bound, waiting=time.tail)
+
+
+def evaluation(
+    spec: JobSpec, shape: ModelShape, gpu: Gpu, server: ServerMemory, work: Workload, assumed: Assumptions
+) -> Stage:
+    """All evaluations of the run. Servers sample one set after the other, while the learner waits."""
+    num_iterations, seconds, waiting = spec.algorithm.max_iterations, 0.0, 0.0
+    num_evaluations = math.ceil(num_iterations / spec.evaluation.every_iterations) + spec.evaluation.before_training
+    for data in spec.evaluation.datasets:
+        limit = data.max_response_tokens or spec.rollout.max_response_tokens
+        limited = spec.model_copy(update={"rollout": spec.rollout.model_copy(update={"max_response_tokens": limit})})
+        samples = replace(work, num_samples=data.samples * (data.hold_out or data.limit or assumed.held_out_prompts))
+        lengths = replace(assumed, response_tokens=min(assumed.response_tokens, limit))
+        stage = sampling(limited, shape, gpu, server, samples, lengths)
+        seconds, waiting = seconds + num_evaluations * stage.seconds, waiting + num_evaluations * stage.waiting
+    return Stage(name="evaluation", seconds=seconds, bound="sampling", waiting=waiting)
 
 
 def training(spec: JobSpec, shape: ModelShape, gpu: Gpu, work: Workload, assumed: Assumptions) -> Stage:
@@ -82,8 +95,8 @@ def training(spec: JobSpec, shape: ModelShape, gpu: Gpu, work: Workload, assumed
     sent = bytes_between_ranks(spec, shape, tokens_trained=work.tokens_packed, value_bytes=speed.value_bytes)
     traffic = max(sent / speed.link, work.bytes_between_nodes / assumed.interconnect)
     offloading = _offloading_seconds(spec, shape, work, assumed, value_bytes=speed.value_bytes)
-    seconds = arithmetic + traffic + offloading + _reference_seconds(spec, shape, gpu, work, assumed)
-    bound = "arithmetic of the learner; more learner.processesPerNode or learner.replicas help"
+    seconds = arithmetic + traffic + offloading
+    bound = "arithmetic of the learner"
     if offloading > max(arithmetic, traffic):
         larger = "a larger learner.microBatchTokens, or " if learner.zero_stage == 3 else ""
         bound = f"offloading; {larger}model.lora in place of learner.offload helps"
@@ -121,19 +134,6 @@ def _seconds_per_token(spec: JobSpec, shape: ModelShape, speed: Speed, length: i
 def _policy_forward(spec: JobSpec, shape: ModelShape, speed: Speed, length: int) -> TokenWork:
     has_adapter = spec.model.lora is not None
     return forward_work(shape.in_job(spec), length, value_bytes=speed.value_bytes, has_adapter=has_adapter)
-
-
-def _reference_seconds(spec: JobSpec, shape: ModelShape, gpu: Gpu, work: Workload, assumed: Assumptions) -> float:
-    """The time that linear attention takes without its kernels, which memory bandwidth limits."""
-    if assumed.has_kernels:
-        return 0.0
-    learner, algorithm, length = spec.learner, spec.algorithm, assumed.prompt_tokens + assumed.response_tokens
-    forward, backward = reference_bytes(shape, length)
-    others = (learner.gradient_checkpointing, algorithm.kl_coefficient > 0, algorithm.old_logprobs == "learner")
-    per_token = (1 + sum(map(bool, others))) * forward + backward
-    per_token += sum(reference_bytes(model, length)[0] for model in shape.auxiliary)
-    rate = assumed.bandwidth_share * gpu.bandwidth * learner.replicas * learner.processes_per_node
-    return work.tokens_trained * per_token / rate
 
 
 def _offloading_seconds(
@@ -188,10 +188,4 @@ def sync_share(spec: JobSpec) -> float:
 
 
 def _speed(spec: JobSpec, gpu: Gpu, assumed: Assumptions) -> Speed:
-    return Speed.of(
-        gpu,
-        spec.model,
-        compute_share=assumed.compute_share,
-        bandwidth_share=assumed.bandwidth_share,
-        step_seconds=assumed.step_seconds,
-    )
+    return Speed.of(gpu, spec.model, compute_share=assumed.compute_share, bandwidth_share=assumed.bandwidth_share)

@@ -8,7 +8,7 @@ from gvm_api.errors import SpecError
 from gvm_api.gpu_time.server_memory import ServerMemory
 from gvm_api.gpu_time.speed import hand_over_seconds
 from gvm_api.spec import GVMTrainingJob, JobSpec
-from gvm_cli.plan.duration import Stage, allocation, sampling, sync_share, training, weight_sync
+from gvm_cli.plan.duration import Stage, allocation, evaluation, sampling, sync_share, training, weight_sync
 from gvm_cli.plan.gpus import GB, GPUS
 from gvm_cli.plan.learner import LearnerMemory, learner_memory, offloaded_bytes
 from gvm_cli.plan.model_shape import ModelShape
@@ -47,6 +47,8 @@ class Estimate:
     stages: tuple[Stage, ...]
     """Those in which GPUs work: sampling, training and the weight sync."""
     allocation: Stage
+    evaluation: Stage
+    """Of the whole run, not of an iteration."""
 
     @property
     def learner_parts(self) -> Mapping[str, int]:
@@ -78,16 +80,22 @@ class Estimate:
         return max(sampling, training) + max(0.0, sync - hidden) + self.allocation.seconds
 
     @property
+    def run_seconds(self) -> float:
+        """Seconds of all iterations and evaluations."""
+        return self.seconds * self.num_iterations + self.evaluation.seconds
+
+    @property
     def gpu_hours(self) -> float:
-        """GPU hours of all iterations, on all GPUs that the job requests."""
-        return self.seconds * self.num_iterations * self.num_gpus / 3600
+        """GPU hours of the run, on all GPUs that the job requests."""
+        return self.run_seconds * self.num_gpus / 3600
 
     @property
     def idle_share(self) -> float:
-        """Share of the GPU hours without sampling or training. A server is busy until its last response ends."""
-        sampling, training, _ = (stage.seconds - stage.waiting for stage in self.stages)
+        """Share of the GPU hours that are lost to waiting. A server that is half full is half idle."""
+        sampling, training, _ = (self.num_iterations * (stage.seconds - stage.waiting) for stage in self.stages)
+        sampling += self.evaluation.seconds - self.evaluation.waiting
         busy = sampling * self.num_server_gpus + training * self.num_learner_gpus
-        return 1 - busy / (self.seconds * self.num_gpus)
+        return 1 - busy / (self.run_seconds * self.num_gpus)
 
 
 def learner_parts(learner: LearnerMemory, *, is_shared: bool) -> Mapping[str, int]:
@@ -122,6 +130,7 @@ def estimate(job: GVMTrainingJob, shape: ModelShape, gpu: str, assumed: Assumpti
         left_by_learner=GB + buffer if spec.rollout.colocate else 0,
         work=work,
         allocation=allocation(spec, work),
+        evaluation=evaluation(spec, shape, card, server, work, assumed),
         stages=(
             sampling(spec, shape, card, server, work, assumed),
             training(spec, shape, card, work, assumed),

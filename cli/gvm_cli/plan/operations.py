@@ -61,20 +61,6 @@ def masked_operations(shape: ModelShape, length: int) -> float:
     return 4 * shape.num_heads * shape.head_dim * num_masked
 
 
-def reference_bytes(shape: ModelShape, length: int) -> tuple[float, float]:
-    """Bytes per token that linear attention reads and writes without the kernels of fla-core: forwards and backwards.
-
-    The reference code takes a slice of five tensors for each chunk. Backwards, each slice fills and adds a gradient of
-    the whole sequence, so these bytes grow with the length. The other factors are counted from torch's operations.
-    """
-    if (heads := shape.details.linear_attention) is None:
-        return 0.0, 0.0
-    k, v, per_value = heads.key_dim, heads.value_dim, 4 * shape.num_recurrent * heads.num_value_heads
-    of_token = k + v + CHUNK + k * v / CHUNK
-    slices = (4 * (3 * k + v + CHUNK) + 2 * v) * length / CHUNK
-    return per_value * 30 * of_token, per_value * (66 * of_token + slices)
-
-
 def num_multiplied(shape: ModelShape) -> int:
     """Parameters that are multiplied with each token. Of two vocabulary matrices, the input's is only looked up."""
     return shape.num_active - (0 if shape.is_tied else shape.vocabulary_parameters)

@@ -41,19 +41,6 @@ def time_table(estimate: Estimate) -> Table:
     return [*rows, ("iteration", seconds(estimate.seconds), "", "")]
 
 
-def gpu_table(estimates: Sequence[Estimate]) -> Table:
-    """A row for each type of GPU."""
-    rows: Table = [("GPU", "learner", "servers", "iteration", "run", "idle", "GPU-hours")]
-    for estimate in estimates:
-        run = estimate.seconds * estimate.num_iterations
-        fits = estimate.learner_fits and estimate.servers_fit
-        times = (seconds(estimate.seconds), seconds(run), f"{estimate.idle_share:.0%}", _hours_range(estimate))
-        rows.append(
-            (estimate.gpu, _fits(estimate.learner_fits), _fits(estimate.servers_fit), *(times if fits else "–" * 4))
-        )
-    return rows
-
-
 def facts(shape: ModelShape, estimate: Estimate, spec: JobSpec, assumed: Assumptions) -> list[str]:
     """Facts that are not in the tables."""
     work, at_once, concurrency = estimate.work, estimate.server.num_sequences, spec.rollout.concurrency
@@ -77,16 +64,13 @@ def facts(shape: ModelShape, estimate: Estimate, spec: JobSpec, assumed: Assumpt
 
 
 def run_cost(estimate: Estimate) -> str:
-    """The time and the GPU hours of all iterations, as the range that published runs justify."""
-    shortest, longest = likely_range(estimate.seconds * estimate.num_iterations)
+    """The time and the GPU hours of the run, as the range that published runs justify."""
+    duration = " to ".join(map(seconds, likely_range(estimate.run_seconds)))
+    hours = " to ".join(map(_hours, likely_range(estimate.gpu_hours)))
     return (
-        f"The run takes {seconds(shortest)} to {seconds(longest)} without evaluations: {_hours_range(estimate)} GPU "
-        f"hours, most likely {_hours(estimate.gpu_hours)}, of which {estimate.idle_share:.0%} are idle."
+        f"The run takes {duration}, or {hours} GPU hours, most likely {_hours(estimate.gpu_hours)}. Evaluations take "
+        f"{estimate.evaluation.seconds / estimate.run_seconds:.0%}, and {estimate.idle_share:.0%} are idle."
     )
-
-
-def _hours_range(estimate: Estimate) -> str:
-    return " to ".join(map(_hours, likely_range(estimate.gpu_hours)))
 
 
 def _traffic(estimate: Estimate, assumed: Assumptions) -> str:
@@ -113,11 +97,12 @@ def assumptions(assumed: Assumptions) -> str:
     return (
         f"Assumed: prompts of {assumed.prompt_tokens} tokens and responses of {assumed.response_tokens} on average "
         f"(--prompt-tokens, --response-tokens); {assumed.accept_rate:.0%} of them accepted (--accept-rate); "
+        f"{assumed.held_out_prompts:,} prompts in an evaluation set without holdOut or limit; "
         f"{assumed.compute_share:.0%} of the peak arithmetic (--compute-share) "
         f"and {assumed.bandwidth_share:.0%} of the memory's bandwidth (--bandwidth-share); "
         f"{assumed.network * 8 / 1e9:g} Gbit/s from the learner (--network), and "
         f"{assumed.interconnect * 8 / 1e9:g} Gbit/s for NCCL between pods (--interconnect). Not counted: "
-        "judging, evaluation, checkpoints. This trainer has not been timed on GPUs. The range comes from published "
+        "judging and checkpoints. This trainer has not been timed on GPUs. The range comes from published "
         f"runs of other trainers, whose sampling and training took {RANGE[0]} to {RANGE[1]} times as long as planned "
         "in four cases out of five, given their real lengths. Wrong lengths add to that error."
     )
@@ -144,6 +129,7 @@ def as_object(
         "idle_share": estimate.idle_share,
         "stages": [asdict(stage) for stage in estimate.stages],
         "allocation": asdict(estimate.allocation),
+        "evaluation": asdict(estimate.evaluation),
         "assumed": asdict(assumed),
         "problems": list(problems),
     }
@@ -186,7 +172,3 @@ def _hours(value: float) -> str:
 
 def _gigabytes(size: float | None) -> str:
     return "" if size is None else f"{size / GB:.1f}"
-
-
-def _fits(has_room: bool) -> str:
-    return "fits" if has_room else "too large"

@@ -4,7 +4,7 @@ import math
 from dataclasses import dataclass
 
 from gvm_api.gpu_time.lengths import assumed_lengths
-from gvm_api.gpu_time.speed import BANDWIDTH_SHARE, COMPUTE_SHARE, STEP_SECONDS
+from gvm_api.gpu_time.speed import BANDWIDTH_SHARE, COMPUTE_SHARE
 from gvm_api.rounds import most_rounds, usual_width
 from gvm_api.spec import JobSpec
 from gvm_cli.plan.learner import num_trained
@@ -13,6 +13,7 @@ from gvm_cli.plan.shared_prompts import COPY_SIZE, shared_tokens
 from gvm_cli.plan.traffic import bytes_between_nodes
 
 ACCEPT_RATE = 0.5
+HELD_OUT_PROMPTS = 500
 _RANDOM_PROMPTS, _CHOSEN_PROMPTS = 1.0, 2.0
 """Concentration a + b of the Beta distribution of the sampled prompts' acceptance rates. Policies that estimate rates
 avoid those near 0 and 1. A recorded run of Qwen2.5-Math-1.5B on random prompts has 0.7."""
@@ -36,16 +37,14 @@ class Assumptions:
     """Share of the peak compute rate reached by matrix products and attention."""
     bandwidth_share: float = BANDWIDTH_SHARE
     """Share of the peak memory bandwidth reached in decoding and in elementwise operations."""
-    step_seconds: float = STEP_SECONDS
-    """Shortest time of a decoding step, for scheduling and kernel launches."""
     network: float = 10e9 / 8
     """Bytes per second from the learner to the servers."""
     interconnect: float = 100e9 / 8
     """Bytes per second that NCCL sends from one pod to the others."""
     disk: float = 2e9
     """Bytes per second at which a model's files are read or written."""
-    has_kernels: bool = True
-    """Whether the learner has the kernels of fla-core for linear attention."""
+    held_out_prompts: int = HELD_OUT_PROMPTS
+    """Prompts of an evaluation set that does not state their number."""
     counts_savings: bool = True
     """False: no prompts are shared, and offloaded gradients pass through the host after every micro-batch."""
 

@@ -1,11 +1,13 @@
 """The time in which a job's servers draw an iteration's samples."""
 
+import math
 from dataclasses import dataclass
+from statistics import NormalDist
 
 from gvm_api.gpu_time.lengths import ResponseLengths
 from gvm_api.gpu_time.passes import TokenWork
 from gvm_api.gpu_time.server_memory import ServerMemory, pipeline_size
-from gvm_api.gpu_time.speed import Speed
+from gvm_api.gpu_time.speed import STEP_SECONDS, Speed
 from gvm_api.model_size import ModelSize
 from gvm_api.rounds import most_rounds, usual_width
 from gvm_api.spec import JobSpec
@@ -15,6 +17,8 @@ _ALL_REDUCE_SECONDS = 20e-6
 _BYTES_PER_LOGIT = 54
 """Read and written to draw a token and its log-probability: to float32, temperature, softmax and its logarithm, random
 numbers, their quotient, and its maximum."""
+_SAME_PROMPT = 0.5
+"""Assumed correlation between the lengths of a prompt's responses."""
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -22,9 +26,9 @@ class SamplingTime:
     """Seconds of an iteration, by what a server spends them on. The parts add up."""
 
     steps: float
-    """Reading the weights or launching kernels, whatever a step's batch, while the batch is full."""
+    """Reading the weights or launching kernels, whatever a step's batch, as far as full batches would need it too."""
     tail: float
-    """The same in the further steps, which only the longest responses need."""
+    """What servers that are always full would save: half-empty steps, and the wait for the slowest server."""
     cache: float
     """Reading the keys and values of each sequence."""
     arithmetic: float
@@ -66,8 +70,9 @@ def sampling_time(
     per_server = max(1.0, num_samples / num_servers)
     num_tokens = per_server * response_tokens
     cached = server.cache_per_key * size.keys_seen(prompt_tokens + lengths.mean_position)
-    at_once = max(1.0, min(rollout.concurrency, per_server, server.cache / cached))
-    num_steps = num_tokens / at_once
+    capacity = max(1.0, min(rollout.concurrency, server.cache / cached))
+    at_once = min(capacity, per_server)
+    num_steps, num_full_steps = num_tokens / at_once, num_tokens / capacity
 
     mean_size = num_samples / spec.algorithm.prompts_per_iteration
     longest, num_rounds = lengths.longest(min(num_samples, at_once * num_servers)), most_rounds(spec, mean_size)
@@ -83,13 +88,18 @@ def sampling_time(
     # A token passes the stages of a pipeline one after the other. They only work at once on different sequences.
     num_stages = pipeline_size(spec)
     num_busy = min(num_stages, at_once)
-    step = max(num_stages * server.weights / speed.bandwidth, speed.step_seconds) + latency
+    step = max(num_stages * server.weights / speed.bandwidth, STEP_SECONDS) + latency
     matrices = (prompt_token.matrices / (num_gpus * speed.operations) + exchange) / num_busy
-    num_prefilled = max(1.0, per_server / usual_width(spec, mean_size)) * prompt_tokens  # a group shares its prefill
+    width = usual_width(spec, mean_size)
+    num_prefilled = max(1.0, per_server / width) * prompt_tokens  # a group shares its prefill
+    cache = num_tokens * cached * num_stages / num_busy / speed.bandwidth
+    # The last samples that the servers have taken differ in length, and all wait for the server with the longest.
+    deviation = lengths.cache_spread * math.sqrt(at_once * (1 + _SAME_PROMPT * (width - 1))) * cache / per_server
+    slowest = NormalDist().inv_cdf((num_servers - 0.375) / (num_servers + 0.25))  # Blom's mean of the largest
     return SamplingTime(
-        steps=num_steps * step,
-        tail=steps_left * step,
-        cache=num_tokens * cached * num_stages / num_busy / speed.bandwidth,
+        steps=num_full_steps * step,
+        tail=(num_steps - num_full_steps + steps_left) * step + slowest * deviation,
+        cache=cache,
         arithmetic=num_tokens * (matrices + _BYTES_PER_LOGIT * size.num_vocab / speed.bandwidth),
         prefill=num_prefilled * (matrices + prompt_token.attention / (num_gpus * num_busy * speed.operations)),
     )

@@ -28,7 +28,6 @@ class Speed:
     bandwidth: float
     link: float
     """Bytes per second in its own memory, and to the other GPUs of its node."""
-    step_seconds: float
     value_bytes: int
     """The size of a weight or an activation."""
 
@@ -40,7 +39,6 @@ class Speed:
         *,
         compute_share: float = COMPUTE_SHARE,
         bandwidth_share: float = BANDWIDTH_SHARE,
-        step_seconds: float = STEP_SECONDS,
     ) -> Self:
         """That of a GPU in the precision of a job's model."""
         value_bytes = resolved.value_bytes(model, on_gpu=True)
@@ -48,7 +46,6 @@ class Speed:
             operations=compute_share * (gpu.float32 if value_bytes == 4 else gpu.bfloat16),
             bandwidth=bandwidth_share * gpu.bandwidth,
             link=LINK_SHARE * gpu.link,
-            step_seconds=step_seconds,
             value_bytes=value_bytes,
         )
 

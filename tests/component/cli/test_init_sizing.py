@@ -73,7 +73,7 @@ def recipe_of(parent, name, num_rows, lengths=(), **options):
 
 @pytest.mark.parametrize("shares_gpus", [False, True])
 def test_the_planner_decides_whether_servers_and_learner_share_their_gpus(tmp_path, monkeypatch, shares_gpus):
-    monkeypatch.setattr(Estimate, "seconds", property(lambda plan: 1 + 99 * (plan.is_shared != shares_gpus)))
+    monkeypatch.setattr(Estimate, "run_seconds", property(lambda plan: 1 + 99 * (plan.is_shared != shares_gpus)))
     text, _ = sized(tmp_path, "Qwen2.5-1.5B", Machine(num_gpus=8, gpu="H100"), 7000)
     assert parse_job(text, source="job").spec.rollout.colocate == shares_gpus
 
@@ -84,15 +84,15 @@ def test_shorter_responses_move_gpus_from_the_servers_to_the_learner(tmp_path):
     command = ("init", file, "--force", "--model", model, "--dataset", data, "--reward=exact")
     servers = []
     for options in ([], ["--response-tokens=2000"]):
-        done = gvm(*command, "--gpus=8", "--gpu=A100-80", *options)
-        planned = " ".join(gvm("plan", file, *options).stdout.split())
+        done = gvm(*command, "--gpus=8", "--gpu=H100", *options)
+        planned = " ".join(gvm("plan", file).stdout.split())
         assert re.search(r"The run takes .*? idle", planned)[0] in done.stdout
         servers.append(parse_job(file.read_text(), source="job").spec.rollout)
-    assert "responses of 2,000 tokens; see gvm plan FILE --gpu A100-80 --response-tokens 2000" in done.stdout
+    assert "responses of 2,000." in done.stdout
     guessed, given = (rollout.replicas * rollout.resources.num_gpus for rollout in servers)
     assert given < guessed
-    for options, fault in ((["--gpus=8"], "maxResponseTokens (16384)"), (["--gpus=0"], "does not apply to --gpus 0")):
-        refused = gvm(*command, "--response-tokens=20000", *options)
+    for options, fault in ((["--gpus=8"], "maxResponseTokens (31744)"), (["--gpus=0"], "does not apply to --gpus 0")):
+        refused = gvm(*command, "--response-tokens=40000", *options)
         assert (refused.exit_code, fault in refused.stderr) == (2, True)
 
 
@@ -109,7 +109,7 @@ def test_each_job_passes_without_a_warning_or_init_says_what_would_fit(tmp_path,
         count, gpu = re.search(r"nothing fits .* would fit with --gpus (\d+) --gpu ([\w-]+)", str(error)).groups()
         text, notes = sized(tmp_path, name, Machine(num_gpus=(num_gpus := int(count)), gpu=gpu), num_rows)
     (file := tmp_path / "job.yaml").write_text(text)
-    validated, planned = gvm("validate", "--static", file), gvm("plan", file, "--gpu", gpu)
+    validated, planned = gvm("validate", "--static", file), gvm("plan", file)
     assert (validated.exit_code, planned.exit_code, planned.stderr) == (0, 0, "")
     assert validated.stderr == "not tried: the prompts, rewards and tools, because --static skips the dry run\n"
     said = " ".join(planned.stdout.split())
@@ -132,6 +132,40 @@ def test_each_job_passes_without_a_warning_or_init_says_what_would_fit(tmp_path,
     stop = updates.seconds + checkpoint_bytes(spec, shape, value_bytes=2) / assumed.disk
     grace = spec.learner.pod_template["spec"]["terminationGracePeriodSeconds"]
     assert stop < grace <= stop_seconds(spec.learner) <= spec.run_policy.startup_deadline_seconds - 1200
+
+
+def test_a_thinking_model_gets_32768_tokens_or_what_fits_unless_the_limit_is_given():
+    def limit(machine, **options):
+        model = Model(path="org/model", config=CONFIGS["Qwen3-8B"] | {"max_position_embeddings": 40_960}, thinks=True)
+        data, reward = DataPlan(path="org/data", question="q", answer="a"), RewardPlan(type="math", note="")
+        text, _ = sized_job(Recipe(model=model, data=data, reward=reward, **options), machine)
+        return parse_job(text, source="job").spec.rollout.max_response_tokens
+
+    large, small = Machine(num_gpus=2, gpu="H100"), Machine(num_gpus=2, gpu="RTX-4090")
+    assert (limit(large), limit(large, max_response_tokens=5000)) == (32_768, 5000)
+    assert limit(small) in (8192, 16_384)
+    with pytest.raises(ValueError, match=r"--max-response-tokens 40960 .* give at most 39936"):
+        limit(large, max_response_tokens=40_960)
+
+
+def test_init_names_fewer_gpus_only_if_they_cost_much_less(tmp_path):
+    def said(num_gpus):
+        machine = Machine(num_gpus=num_gpus, gpu="H100")
+        notes = " ".join(sized(tmp_path, "Qwen3-4B", machine, response_tokens=4000)[1])
+        return int(re.search(r"most likely (\d+)", notes)[1]), re.findall(r"--gpus (\d+) it would cost (\d+)%", notes)
+
+    hours, suggestions = said(32)
+    num_gpus, saved = map(int, suggestions[-1])
+    fewer_hours, further = said(num_gpus)
+    assert (saved >= 20, further) == (True, [])
+    assert fewer_hours / hours == pytest.approx(1 - saved / 100, abs=0.01)
+
+
+def test_a_node_with_only_servers_must_have_memory_for_them(tmp_path):
+    text, _ = sized(tmp_path, "Qwen2.5-1.5B", choose_machine(16, "H100", "64Gi"))
+    rollout = parse_job(text, source="job").spec.rollout
+    per_node = min(rollout.replicas, 8 // rollout.resources.num_gpus)
+    assert per_node * int(rollout.resources.requests["memory"][:-2]) <= 64
 
 
 @pytest.mark.parametrize(
@@ -302,10 +336,9 @@ def test_135m_parameters_fit_in_8_gib_on_cpus():
 
 
 def test_pods_request_disk_for_the_download_and_the_synced_weights():
-    spec, said = sized_hub_model(CONFIGS["Qwen2-7B"] | {"dtype": "bfloat16"}, Machine(num_gpus=1, gpu="H100"))
+    spec, _ = sized_hub_model(CONFIGS["Qwen2-7B"] | {"dtype": "bfloat16"}, Machine(num_gpus=1, gpu="H100"))
     # Three copies of 14.2 GiB, and 2 GiB of caches for each role.
     assert [role.resources.requests["ephemeral-storage"] for role in (spec.learner, spec.rollout)] == ["45Gi", "2Gi"]
-    assert "45Gi of the node's disk" in said
 
 
 def test_gradients_cross_gpus_once_where_they_fit_and_longer_responses_enlarge_the_micro_batch(tmp_path):

@@ -138,8 +138,33 @@ def test_plan_of_a_fitting_job_shows_gpus_memory_and_times(tmp_path: Path) -> No
     assert "8 GPUs: 4 for the learner, 4 for servers" in done.output
     assert "1,543,714,304 parameters" in done.output
     assert "An iteration draws 2,048 samples, generates 3,145,728 tokens" in done.output
-    for part in ("weights", "optimiser", "activations", "KV cache", "weight sync", "B200"):
+    for part in ("weights", "optimiser", "activations", "KV cache", "weight sync", "memory on H100"):
         assert part in done.output
+    assert "A100" not in done.output
+
+
+def test_the_plan_takes_gpu_and_lengths_from_the_annotations_unless_options_give_them(tmp_path: Path) -> None:
+    job = yaml.safe_load((file := write_job(tmp_path)).read_text())
+
+    def plan(annotations: dict[str, Any], *options: str) -> Any:
+        job["metadata"]["annotations"] = {f"gvm.rlhflow.dev/{key}": value for key, value in annotations.items()}
+        file.write_text(yaml.safe_dump(job))
+        return planned(str(file), "--json", *options)
+
+    noted, options = {"gpu": "H100", "prompt-tokens": "52"}, ("--gpu=H200", "--prompt-tokens=70")
+    assert plan(noted).stdout == plan({}, "--gpu=H100", "--prompt-tokens=52").stdout != plan({}).stdout
+    assert plan(noted, *options).stdout == plan({}, *options).stdout
+    assert json.loads(plan({"response-tokens": "9000"}).stdout)["assumed"]["response_tokens"] == 3072
+    assert "gvm.rlhflow.dev/gpu 'V100' is not known" in plan({"gpu": "V100"}).stderr
+    assert "prompt-tokens 'few' is not a number" in plan({"prompt-tokens": "few"}).stderr
+
+
+def test_an_evaluation_costs_as_much_as_sampling_its_responses_on_all_gpus(tmp_path: Path) -> None:
+    sets = [{"name": "heldout", "holdOut": 512, "samples": 4, "temperature": 1.0}]  # as many as an iteration draws
+    file = write_job(tmp_path, evaluation={"everyIterations": 20, "datasets": sets})
+    plan = json.loads(planned(str(file), "--json").stdout)
+    seconds = len([0, 20, 40, 60, 80, 90]) * plan["stages"][0]["seconds"] + 90 * plan["iteration"]["seconds"]
+    assert plan["gpu_hours"] == pytest.approx(8 * seconds / 3600)
 
 
 @pytest.mark.parametrize("name", ["7b-two-nodes", "paper/7b/raftpp-gvm-paper", "paper/7b/grpo-gvm"])
@@ -460,8 +485,7 @@ def test_plan_shows_one_gpu_in_the_singular_and_fractional_hours(tmp_path: Path)
     file.write_text(yaml.safe_dump(job))
     said = planned(str(file)).stdout
     assert said.startswith("1 GPU: ")
-    (row,) = (line for line in said.splitlines() if "H100" in line)
-    assert 0 < float(row.split()[-2]) < 1
+    assert 0 < float(said.partition("most likely ")[2].partition(". ")[0]) < 1
 
 
 def test_gpus_are_found_however_they_are_written() -> None:
@@ -554,10 +578,17 @@ def test_a_remedy_gives_a_job_that_fits_and_has_no_warning(tmp_path: Path, gpu: 
     assert ("model.lora" in problem) == ("learner.learningRate=3.0e-05" in changes) == (colocate and gpu != "H100")
 
 
-def test_gpus_that_take_turns_are_idle_for_half_of_their_hours(tmp_path: Path) -> None:
-    result = json.loads(planned(str(write_job(tmp_path)), "--json", "--network", "1e9").stdout)
+def idle_without_stragglers(plan: dict[str, Any]) -> float:
+    gpus, seconds = plan["num_gpus"], plan["iteration"]["seconds"]
+    return float(plan["idle_share"] - plan["stages"][0]["waiting"] * gpus["servers"] / (seconds * gpus["all"]))
+
+
+def test_gpus_that_take_turns_are_idle_for_half_of_their_hours_and_while_stragglers_finish(tmp_path: Path) -> None:
+    file = write_job(tmp_path, evaluation={"datasets": []})
+    result = json.loads(planned(str(file), "--json", "--network", "1e9").stdout)
     waiting = result["allocation"]["seconds"] / result["iteration"]["seconds"]
-    assert (0 < waiting < 0.03, result["idle_share"]) == (True, pytest.approx(0.5 + waiting / 2))
+    assert (0 < waiting < 0.03, idle_without_stragglers(result)) == (True, pytest.approx(0.5 + waiting / 2))
+    assert result["idle_share"] > idle_without_stragglers(result)
     assert result["gpu_hours"] == pytest.approx(8 * 90 * result["iteration"]["seconds"] / 3600)
 
 
@@ -594,6 +625,7 @@ def test_a_measured_share_of_trained_samples_replaces_the_derived_one(tmp_path: 
 )
 def test_the_examples_keep_h100s_busy(tmp_path: Path, name: str, config: dict[str, Any]) -> None:
     (tmp_path / "config.json").write_text(json.dumps(config))
-    done = planned(str(ROOT / f"examples/{name}.yaml"), "--model", str(tmp_path), "--gpu", "H100", "--json")
+    options = ("--model", str(tmp_path), "--gpu", "H100", "--json", "--set=evaluation.datasets=[]")
+    done = planned(str(ROOT / f"examples/{name}.yaml"), *options)
     assert done.exit_code == 0, done.output
-    assert json.loads(done.stdout)["idle_share"] <= 0.25
+    assert idle_without_stragglers(json.loads(done.stdout)) <= 0.25

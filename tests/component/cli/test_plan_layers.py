@@ -19,7 +19,7 @@ from gvm_cli.plan.activations import backward_per_token, kept_by_kind, kept_per_
 from gvm_cli.plan.cpus import estimate_on_cpus
 from gvm_cli.plan.layer_details import LayerDetails
 from gvm_cli.plan.model_shape import _FAMILIES, _GATED_DELTA, _WITH_IMAGES, model_shape
-from gvm_cli.plan.operations import forward_operations, masked_operations, reference_bytes
+from gvm_cli.plan.operations import forward_operations, masked_operations
 from gvm_cli.plan.servers import server_memory
 from gvm_trainer.datatypes.samples import TokenSequence
 from gvm_trainer.engine.model.adapter import add_adapter
@@ -185,20 +185,6 @@ def test_other_layers_than_linear_attention_move_bytes_in_proportion_to_the_leng
             forward_on_a_gpu(model, length).sum().backward()
         per_token.append(work.moved / length)
     assert per_token[1] <= per_token[0]
-
-
-@pytest.mark.parametrize("length", [1000, 4000, pytest.param(16_000, marks=pytest.mark.slow)])
-@pytest.mark.parametrize("name", ["Qwen3.5-2B", "Qwen3.5-4B"])
-def test_linear_attention_without_kernels_moves_what_the_plan_says(name, length):
-    model, shape = on_meta(name)
-    layer = model.model.layers[0]
-    inputs = torch.empty(1, length, shape.width, dtype=torch.bfloat16, device="meta", requires_grad=True)
-    with Work() as forward:
-        outputs = layer.linear_attn(inputs)
-    with Work() as backward:
-        outputs.backward(torch.empty_like(outputs))
-    for planned, work in zip(reference_bytes(shape, length), (forward, backward), strict=True):
-        assert_covers(planned, work.moved / length)
 
 
 @pytest.mark.parametrize("name", ["Qwen3.5-2B", "Qwen3.5-4B"])

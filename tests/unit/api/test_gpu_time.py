@@ -60,3 +60,29 @@ def test_decoding_takes_as_long_as_on_a_simulated_server(num_samples, scale, lim
         response_tokens=batches.mean(),
     )
     assert time.decoding == pytest.approx(seconds / len(batches), rel=0.05)
+
+
+@pytest.mark.parametrize(
+    ("num_prompts", "num_servers", "unused"),
+    [(256, 6, 0.14), (256, 12, 0.34), (256, 48, 0.64), (1024, 8, 0.06), (1024, 32, 0.26), (1024, 128, 0.58)],
+)
+def test_stragglers_leave_servers_as_unused_as_in_the_scale_benchmark(num_prompts, num_servers, unused):
+    """`python -m benchmarks.scale idle --designs uniform --repeats 3`, whose seeds differ by up to seven points."""
+    parts = {
+        "algorithm": {"name": "grpo", "promptsPerIteration": num_prompts},
+        "allocation": {"policy": "uniform", "samplesPerPrompt": 8},
+        "rollout": {"replicas": num_servers, "maxResponseTokens": 32_768, "concurrency": 256},
+    }
+    spec = JobSpec.model_validate({"model": {"path": "m"}, "dataset": {"path": "d"}, **parts})
+    size, gpu = ModelSize.of(CONFIGS["Qwen3-8B"]), GPUS["H100"]
+    time = sampling_time(
+        spec,
+        size,
+        server_memory(spec, size, value_bytes=2, gpu_memory=gpu.memory),
+        Speed.of(gpu, spec.model),
+        prompt_token=TokenWork(matrices=2 * size.num_multiplied, attention=0, elementwise=0),
+        num_samples=8 * num_prompts,
+        prompt_tokens=128,
+        response_tokens=8192,
+    )
+    assert time.tail / time.decoding == pytest.approx(unused, rel=0.25)

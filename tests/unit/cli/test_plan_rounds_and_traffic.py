@@ -6,6 +6,7 @@ import pytest
 import yaml
 from in_memory_allocator import InMemoryAllocator
 
+from gvm_api.gpu_time.speed import STEP_SECONDS
 from gvm_api.load import validate_job
 from gvm_api.rounds import most_rounds
 from gvm_cli.plan import tables
@@ -63,9 +64,8 @@ def test_with_many_servers_the_rounds_of_the_last_prompt_decide_how_long_samplin
         job = two_nodes(algorithm={"promptsPerIteration": 256}, allocation=allocation, rollout=servers)
         return estimate(job, SHAPE, "B200", ASSUMED).stages[0]
 
-    assert sampling("gvm").seconds == pytest.approx(7 * 3072 * ASSUMED.step_seconds, rel=0.05)
+    assert sampling("gvm").seconds == pytest.approx(7 * 3072 * STEP_SECONDS, rel=0.05)
     assert sampling("gvm").seconds > 5 * sampling("uniform").seconds
-    assert "a lower allocation.maxSamples means fewer than 7 rounds" in sampling("gvm").bound
 
 
 @pytest.mark.parametrize(
