@@ -54,8 +54,8 @@ class Prices:
     hand_over: float = 0.0
     """Not a token: waking a colocated learner once more in an iteration, and then its servers."""
     sharing: Sharing | None = None
-    """Which tokens are paid for only once. None in a run that a release before 0.8.0 started: it pays for a whole
-    prompt once per stage of sampling, and again with every response that the learner reads."""
+    """Which tokens are paid for only once. None if there is no job to tell: a whole prompt is then paid for once per
+    stage of sampling, and again with every response that the learner reads."""
 
     def of(self, *, generated: float = 0.0, prefilled: float = 0.0, trained: float = 0.0) -> float:
         """The total cost of these tokens."""

@@ -10,7 +10,8 @@ from typing import Any, ClassVar, Self
 from pydantic import Field, ValidationError
 
 from gvm_api.base import UNSET, Contract
-from gvm_api.run_conventions import CURRENT, RunConventions
+from gvm_api.migrations.pins import earlier_pins
+from gvm_api.run_conventions import RunConventions
 from gvm_api.run_directory import RunDirectory, replace_file
 from gvm_api.spec.job import POLICY_PATH, TEACHER_PATH
 
@@ -44,10 +45,8 @@ class ModelOrigin(_File):
     """`RunInputs.training` of the run."""
     sft: str | None = UNSET
     """`RunInputs.sft` of the run."""
-    is_earlier_run: bool = True
-    """What release 0.8.0 records and reads instead of `conventions`: whether the run began before that release."""
-    conventions: RunConventions | None = UNSET
-    """None before release 0.9.0."""
+    pins: RunConventions | None = UNSET
+    """None before release 0.13.0."""
 
 
 class SourceJob(_File):
@@ -74,22 +73,11 @@ def conventions_of_checkpoint(loop_state: bytes, origin: bytes | None) -> RunCon
     Raises:
         ValueError: one of the files is damaged.
     """
-    model = None if origin is None else ModelOrigin.model_validate_json(origin, extra="ignore")
-    if model is not None and model.conventions is not None:
-        return model.conventions
-    if not isinstance(state := json.loads(loop_state), dict):
-        raise ValueError("loop.json contains no object")
-    has_new_model = model is not None and not model.is_earlier_run
-    # Release 0.8.0 could replace a restored run's tokenizer by an equal one, but kept its accounting and reward texts.
-    line = state.get("metricsLine", {})
-    has_new_records = line.get("iteration") == 0 or line.get("accounting") is not None
-    return RunConventions(
-        adapts_rows=bool(state.get("adaptsRows")),
-        follows_tokenizer_file=has_new_model,
-        checks_starting_models=has_new_model,
-        frames_reward_texts=has_new_records,
-        counts_shared_prefixes=has_new_records,
-    )
+    state, model = json.loads(loop_state), json.loads(origin or "{}")
+    if not (isinstance(state, dict) and isinstance(model, dict)):
+        raise ValueError("a file contains no object")
+    pins = RunConventions.model_validate(model.get("pins") or earlier_pins(state, model), extra="ignore")
+    return pins.model_copy(update={"is_new": False})
 
 
 def conventions_of_run(run: RunDirectory) -> RunConventions | None:
@@ -98,30 +86,19 @@ def conventions_of_run(run: RunDirectory) -> RunConventions | None:
         origin = checkpoint / "model" / ModelOrigin.FILE
         with suppress(OSError, ValueError):  # the checkpoint's checksums show the damage
             loop_state = (checkpoint / "loop.json").read_bytes()
-            return conventions_of_checkpoint(loop_state, origin.read_bytes() if origin.exists() else None)
+            pins = conventions_of_checkpoint(loop_state, origin.read_bytes() if origin.exists() else None)
+            return pins.model_copy(update={"tokenizer": str(origin.parent)}) if pins.has_own_tokenizer else pins
     return None
 
 
-def conventions_of_result(model: Path) -> RunConventions:
-    """The conventions with which a run's model is evaluated and exported: it keeps its tokens and its adapter."""
-    with suppress(OSError, ValueError):  # the checkpoint's checksums show the damage
-        if (origin := ModelOrigin.read(model)) is not None and not origin.is_earlier_run:
-            return CURRENT
-    return CURRENT.model_copy(update={"follows_tokenizer_file": False, "checks_starting_models": False})
-
-
 def conventions_of_model(path: str) -> RunConventions:
-    """`conventions_of_result` for a model that is known to come from a run, and otherwise the current ones.
-
-    They are for evaluating it. Nothing is trained then, so any rows may be asked, and an overlap is only reported.
-    """
+    """The conventions for evaluating a model. Nothing is trained then, so any rows may be asked."""
     model = Path(path)
     is_result = (model / ModelOrigin.FILE).is_file() or any(
         folder.name == "checkpoints" and RunDirectory(folder.parent).job.is_file()
         for folder in model.absolute().parents[:2]
     )
-    conventions = conventions_of_result(model) if is_result else CURRENT
-    return conventions.model_copy(update={"leaves_out_evaluated": False})
+    return RunConventions(left_out=(), is_new=not is_result)
 
 
 class PromptFrame(Contract):

@@ -79,7 +79,7 @@ async def lead(
         turns = Turns(collective, settings.rollout_urls, timeout_seconds=spec.weight_sync.timeout_seconds)
         collective, wake = with_gpu_turns(collective, turns), turns.servers
     async with AsyncExitStack() as stack:
-        peers = await connect(stack, job, settings, end_of_turn(tokenizer, spec.dataset, conventions), wake)
+        peers = await connect(stack, job, settings, end_of_turn(tokenizer, spec.dataset), wake)
         setup = LeaderSetup(
             job=job,
             spec=spec,
@@ -116,9 +116,7 @@ async def _build_loop(
     parity = ParityCheck(spec=spec, client=client, collective=collective, metrics=measures, training=setup.training)
     measures.set_initial_values(parity_tolerance=parity.tolerance, num_dropped=setup.training.num_dropped)
     measures.follow_queues(rollout=lambda: client.num_waiting, verifier=lambda: reward.num_waiting)
-    text = ResponseText(
-        setup.tokenizer, spec.reward, spec.rollout.stop, keeps_earlier_texts=not setup.conventions.frames_reward_texts
-    )
+    text = ResponseText(setup.tokenizer, spec.reward, spec.rollout.stop)
     environment, environment_checksum = await setup.open_environment(text, reward, reporter)
     inputs, input_warnings = await setup.complete_inputs(data, reward, environment_checksum)
     method = await _open_method(setup, environment, reporter, prices, inputs.code)
@@ -176,12 +174,11 @@ async def _open_method(
 ) -> _Method:
     known_rates = await setup.known_rates(reporter)
     with as_invalid_input():
-        estimator = build_estimator(setup.spec, prices, setup.conventions)
+        estimator = build_estimator(setup.spec, prices)
     schedule, schedule_parts = build_schedule(
         setup.spec,
         estimator,
         prices,
-        setup.conventions,
         client=setup.peers.client,
         environment=environment,
         allocator=setup.peers.allocator,
@@ -223,6 +220,7 @@ def _checkpointer(
         checkpoints=setup.checkpoints,
         inputs=inputs,
         conventions=setup.conventions,
+        repeats_sft=setup.repeats_sft,
         mirror=mirror,
         records=setup.records,
         reporter=reporter,

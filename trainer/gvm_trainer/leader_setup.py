@@ -15,6 +15,7 @@ from transformers import PreTrainedTokenizerBase
 from gvm_api import env
 from gvm_api.continuation import check_continuation
 from gvm_api.cost import Prices
+from gvm_api.errors import SpecWarning
 from gvm_api.figures.choice import choice_warning
 from gvm_api.figures.early_stop import default_model
 from gvm_api.figures.health.finding import Finding
@@ -51,7 +52,7 @@ from gvm_trainer.records.trackers import open_trackers
 from gvm_trainer.rewards import Verifier
 from gvm_trainer.rewards.response_text import ResponseText
 from gvm_trainer.sft.end_token import end_token_warnings
-from gvm_trainer.sft.examples import Examples, choose_examples, example_tokenizer, read_examples
+from gvm_trainer.sft.examples import FILE, Examples, choose_examples, example_tokenizer, read_examples
 from gvm_trainer.sft.resuming import resumed_examples
 from gvm_trainer.sft.rows import WorkedRows
 from gvm_trainer.sft.tokens import ExampleTokenizer
@@ -62,6 +63,9 @@ from gvm_trainer.workers.setup import when_available
 logger = logging.getLogger(__name__)
 
 _T = TypeVar("_T")
+_SFT_AGAIN = SpecWarning(
+    "spec.sft", "a release before 0.10.0 began this phase with other examples, so it starts again from the first step"
+)
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -106,9 +110,13 @@ class LeaderSetup:
             self.settings.run_dir,
             deadline_seconds=self.spec.run_policy.outage_seconds,
             troubles=self._troubles,
-            confirms_failures=self.spec.reward.failure_reward is not None,
-            proves_failures=self.conventions.penalises_failures,
         )
+
+    @property
+    def repeats_sft(self) -> bool:
+        """Whether the run was stopped during `sft`, with examples that cannot be found again."""
+        checkpoint = self.checkpoints.latest()
+        return bool(self.conventions.earlier_examples and checkpoint) and not self._has_finished_sft()
 
     async def prepare_run(self, held_out: dict[str, PromptSet]) -> RunData:
         """Read the examples of `sft`, and check that the run directory can begin or continue with these inputs."""
@@ -121,12 +129,12 @@ class LeaderSetup:
                 rows, data = await self._check_inputs(held_out)
             if rows is not None:
                 with as_invalid_input():
-                    encoder = example_tokenizer(spec, self.tokenizer, self.training, self.conventions)
+                    encoder = example_tokenizer(spec, self.tokenizer, self.training)
                     examples = await asyncio.to_thread(self._examples, rows, encoder)
         if not RunDirectory(run_dir).find_checkpoints():  # a resumed run records its job once it has loaded one
             self.records.keep_history(self.job)
             self.records.keep_job(self.settings.job_file)
-        elif examples and self.checkpoints.latest() is not None:
+        elif examples and self.checkpoints.latest() is not None and not self.repeats_sft:
             data = replace(data, held_out=with_recorded_overlap(data.held_out, run_dir))
         return replace(data, examples=examples)
 
@@ -140,7 +148,7 @@ class LeaderSetup:
             refusal = error
         with as_invalid_input():
             rows = await self._worked_rows(held_out)
-            checksum = rows.checksum if rows else None
+            checksum = (self.conventions.earlier_examples or rows.checksum) if rows else None
             inputs = await asyncio.to_thread(describe_inputs, spec, run.path, self.training, held_out, sft=checksum)
         warning = await prepare(self.job, run.path, self.checkpoints, self._startup, inputs)
         if refusal is not None:  # only now, because a changed field is the better reason
@@ -170,7 +178,7 @@ class LeaderSetup:
         if mirror is not None:
             await self.stack.enter_async_context(mirror.in_background())
         config = language_config(engine.policy.model.config)
-        prices = run_prices(spec, config, self.checkpoints, self.conventions, shares_prefixes=engine.shares_prefixes)
+        prices = run_prices(spec, config, self.checkpoints, shares_prefixes=engine.shares_prefixes)
         reporter = Reporter(
             max_iterations=spec.algorithm.max_iterations,
             learner_id=self.settings.learner_id,
@@ -223,6 +231,8 @@ class LeaderSetup:
             )
             if inputs.code and self.checkpoints.until is None:
                 await asyncio.to_thread(check_continuation, self.job, RunDirectory(self.settings.run_dir), inputs)
+        if data.examples and self.conventions.earlier_examples:  # from now on, edits are noticed in today's reading
+            inputs = inputs.model_copy(update={"sft": data.examples.rows.checksum})
         return inputs, warnings
 
     async def known_rates(self, reporter: Reporter) -> StoredRates | None:
@@ -267,16 +277,22 @@ class LeaderSetup:
     def _examples(self, rows: WorkedRows, tokenizer: ExampleTokenizer) -> Examples:
         """The examples with which the run began. Only a run without a record of them tokenises any."""
         checkpoint = self.checkpoints.latest()
-        if checkpoint is not None:
-            line = self.checkpoints.load(checkpoint).metrics_line
-            is_finished = line.iteration > 0 or line.sft is None or line.sft.is_finished
-            resumed = resumed_examples(rows, tokenizer, checkpoint, is_finished=is_finished)
-            if resumed:
-                return resumed
+        if checkpoint is not None and self.conventions.earlier_examples is None and (checkpoint / FILE).exists():
+            return resumed_examples(rows, tokenizer, checkpoint, is_finished=self._has_finished_sft())
+        if self._has_finished_sft():  # training_prompts.bin has all that is still needed
+            return Examples(rows=rows, tokenizer=tokenizer, used=rows.places[:0])
         num_vocab = self.collective.engine.policy.model.config.get_text_config().vocab_size
         examples = choose_examples(rows, tokenizer, num_vocab=num_vocab, on_progress=self._startup.stage)
         warnings = end_token_warnings(tokenizer, locate(tokenizer.spec.model).weights)
-        return replace(examples, warnings=[*warnings, *examples.warnings])
+        return replace(
+            examples, warnings=[*warnings, *examples.warnings], changes=[_SFT_AGAIN] if self.repeats_sft else []
+        )
+
+    def _has_finished_sft(self) -> bool:
+        if (checkpoint := self.checkpoints.latest()) is None:
+            return False
+        line = self.checkpoints.load(checkpoint).metrics_line
+        return line.iteration > 0 or line.sft is None or line.sft.is_finished
 
 
 def _has_other_prompts(checkpoint: Path, inputs: RunInputs) -> bool:

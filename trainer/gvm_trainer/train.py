@@ -77,8 +77,7 @@ def _run() -> None:
         if job.spec.storage.mirror:  # takes its credentials away before a model's own code runs
             connect(job.spec.storage.mirror)
         conventions = find_conventions(job.spec, settings.run_dir, partial(_mirror_outage, job, settings))
-        if conventions.checks_starting_models:
-            _check_starting_models(job.spec)
+        _check_starting_models(job.spec, is_new=conventions.is_new)
         remarks = check_model(job.spec, folder=locate(job.spec.model).weights)
     gang = Gang(collective_timeout_seconds=job.spec.learner.collective_timeout_seconds)
     for remark in remarks if gang.is_leader else ():
@@ -98,7 +97,7 @@ def _run() -> None:
         training, held_out, conventions = (
             _load_prompts(job, tokenizer, settings, conventions) if gang.is_leader else (None, {}, conventions)
         )
-        for warning in check_auxiliary_models(job.spec, tokenizer, conventions) if gang.is_leader else ():
+        for warning in check_auxiliary_models(job.spec, tokenizer) if gang.is_leader else ():
             logger.warning("%s", warning)
         gang.wait_for_startup()
         engine = build_engine(job.spec, gang)
@@ -129,9 +128,11 @@ def _mirror_outage(job: GVMTrainingJob, settings: env.LearnerEnv) -> Iterator[Ou
         yield startup.outage("the mirror", has_worked=(settings.run_dir / OWNER).exists(), condition="Mirrored")
 
 
-def _check_starting_models(spec: JobSpec) -> None:
+def _check_starting_models(spec: JobSpec, *, is_new: bool) -> None:
+    """A run that has begun keeps its model, but may get another teacher."""
     for model in spec.models.values():
-        is_teacher = model is not spec.model
+        if not (is_teacher := model is not spec.model) and not is_new:
+            continue
         with blaming_the_teacher() if is_teacher else nullcontext():
             source = locate(model)
             for warning in check_start(source.adapter or source.weights, is_teacher=is_teacher):

@@ -36,16 +36,13 @@ class Acceptance:
         self._first_batches: list[FloatArray] = []
         self._has_warned_of_none = False
 
-    def deciding_rewards(
-        self, rewards: FloatArray, totals: FloatArray, rows: IntArray, *, uses_threshold: bool
-    ) -> FloatArray:
+    def deciding_rewards(self, rewards: FloatArray, totals: FloatArray, rows: IntArray) -> FloatArray:
         """The reward of each sample by which its row is chosen. None is NaN.
 
         Args:
             rewards: those of all functions, shape (samples, functions).
             totals: their weighted sums.
             rows: each sample's row number.
-            uses_threshold: whether `accept_threshold` matters to the choice.
         """
         rewards = totals[:, None] if self._is_sum else rewards[:, list(self._columns.values())]
         deciding: FloatArray = np.fmax.reduce(rewards, axis=1)
@@ -61,10 +58,10 @@ class Acceptance:
         if len(self._first_batches) < _CHECKED_BATCHES:
             self._first_batches.append(rewards)
             if len(self._first_batches) == _CHECKED_BATCHES:
-                self._check_values(np.concatenate(self._first_batches), uses_threshold=uses_threshold)
+                self._check_values(np.concatenate(self._first_batches))
         return deciding
 
-    def _check_values(self, rewards: FloatArray, *, uses_threshold: bool) -> None:
+    def _check_values(self, rewards: FloatArray) -> None:
         for column, name in enumerate(self._labels):
             values = np.unique(rewards[~np.isnan(rewards[:, column]), column])
             if len(values) == 1:
@@ -73,13 +70,4 @@ class Acceptance:
                     "returns different numbers for correct and wrong answers, and that the model gives both",
                     name,
                     values[0],
-                )
-            elif uses_threshold and len(set(values >= self.threshold)) == 1:
-                logger.warning(
-                    "accept_threshold: %g does not separate the rewards so far, %g to %g from %s, so its prompts all "
-                    "look alike; set it to the lowest reward of a correct answer",
-                    self.options["accept_threshold"],
-                    values[0],
-                    values[-1],
-                    name,
                 )

@@ -1,6 +1,6 @@
 """Chooses rows of a data set with the allocator's estimates and policies, in the trainer's own process."""
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Any
 
@@ -42,12 +42,7 @@ class Selector:
         self._allocation = AllocationSpec(
             policy="gvm_auto", samples_per_prompt=group_size, min_samples=group_size, max_samples=group_size
         )
-        self._begin(chooses_by_spread=True)
-
-    def _begin(self, *, chooses_by_spread: bool) -> None:
-        """A run that began before 0.10.0 chooses sharply, and by its accepted samples."""
-        self.chooses_by_spread, self._spread = chooses_by_spread, RewardSpread()
-        self._predictor = GroupPredictor(sources=(), is_broad=chooses_by_spread)
+        self._spread, self._predictor = RewardSpread(), GroupPredictor(sources=(), is_broad=True)
         self._uniform, self.open_choices = UniformEstimates(), OpenChoices()
 
     def choose(self, num_rows: int, *, num_candidates: int) -> list[int]:
@@ -81,7 +76,7 @@ class Selector:
             judged_share=belief.judged_share,
             seed=(self._seed, self._iteration),
             unpredicted=belief.unpredicted,
-            is_broad=self.chooses_by_spread,
+            is_broad=True,
             focus=self._focus(),
         )
         decision = GvmAuto().decide(block)
@@ -93,7 +88,7 @@ class Selector:
 
     def _focus(self) -> float:
         """Mild if the choice mainly rests on predictions, and sharp if it rests on each row's own results."""
-        return 0.0 if self.chooses_by_spread and self._tokenise is not None and not self._known.any() else 1.0
+        return 0.0 if self._tokenise is not None and not self._known.any() else 1.0
 
     def observe(
         self, rows: IntArray, deciding: FloatArray, totals: FloatArray, threshold: float
@@ -117,9 +112,7 @@ class Selector:
             {row: Result(totals[mask], spreads[row].is_useful) for row, mask in members.items()}
         )
         accepted = {row: sum(group.is_accepted) for row, group in zip(judged, groups, strict=True)}
-        better: Mapping[int, float] = accepted
-        if self.chooses_by_spread:
-            better = {row: spread.num_better for row, spread in spreads.items()}
+        better = {row: spread.num_better for row, spread in spreads.items()}
         outcomes = tuple(
             wire.PromptOutcome(
                 id=str(row),
@@ -140,7 +133,7 @@ class Selector:
         )
         self._posterior.observe(request, self._allocation)
         if choice.forecast is not None:
-            if self.chooses_by_spread and self._spread.has_widened:
+            if self._spread.has_widened:
                 self._predictor.forget(choice.forecast)
             results = [(len(judged.get(row, ())), better.get(row, 0)) for row in choice.candidates]
             num_judged, num_better = np.array(results, dtype=np.float64).T
@@ -152,12 +145,12 @@ class Selector:
         """What `restore` needs, as JSON."""
         snapshot = take_snapshot(JobState(self._allocation, self._posterior, Ledger()))
         position = {"iteration": self._iteration, "order": self._order.state()}
-        rule = {"chooses_by_spread": self.chooses_by_spread}
-        return position | rule | {"known": self._known.tolist(), "estimates": snapshot.state}
+        return position | {"known": self._known.tolist(), "estimates": snapshot.state}
 
     def restore(self, state: dict[str, Any]) -> None:
-        """Continue from a state, with the rule and the known rates that it has."""
-        self._begin(chooses_by_spread=state.get("chooses_by_spread", False))
+        """Continue from a state, with the known rates that it has."""
+        self._spread, self._predictor = RewardSpread(), GroupPredictor(sources=(), is_broad=True)
+        self._uniform, self.open_choices = UniformEstimates(), OpenChoices()
         self._iteration, self._order = state["iteration"], PromptOrder.from_state(state["order"])
         snapshot = wire.Snapshot(allocation=self._allocation, state=state["estimates"])
         self._known, self._posterior = np.array(state["known"]), restore_snapshot(snapshot).posterior

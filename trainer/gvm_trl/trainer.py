@@ -174,8 +174,7 @@ class GVMTrainer(GRPOTrainer):  # type: ignore[misc]  # TRL has no type hints
         numbers, rewards = np.array([rows[at] for at in known]), rewards[known]
         weighted = rewards * self.reward_weights.cpu().numpy()
         totals = np.where(np.isnan(rewards).all(axis=1), np.nan, np.nansum(weighted, axis=1))  # as in TRL's `reward`
-        uses_threshold = not self._selector.chooses_by_spread
-        deciding = self._acceptance.deciding_rewards(rewards, totals, numbers, uses_threshold=uses_threshold)
+        deciding = self._acceptance.deciding_rewards(rewards, totals, numbers)
         estimates = self._selector.observe(numbers, deciding, totals, self._acceptance.threshold)
         for name, value in estimates or ():
             self._metrics["train"][name].append(np.nan if value is None else value)
@@ -227,7 +226,7 @@ class GVMTrainer(GRPOTrainer):  # type: ignore[misc]  # TRL has no type hints
                 f"{file} to estimate their acceptance rates from the start"
             )
         changed = [name for name, value in self._acceptance.options.items() if state.get(name, value) != value]
-        if state.get("chooses_by_spread") and "accept_threshold" in changed:
+        if "accept_threshold" in changed:
             changed.remove("accept_threshold")
         if not np.array_equal(state["known"], self._known_results):
             changed.append("known_rates")

@@ -100,8 +100,8 @@ def check_job(
                 problems.append(SpecError.wrapping(error))
 
     make(
-        partial(_model, conventions=conventions),
-        *([partial(_teacher, conventions=conventions)] if trains else []),
+        partial(_model, is_new=conventions.is_new),
+        *([_teacher] if trains else []),
         _chat_template,
         _data,
         _code,
@@ -165,7 +165,7 @@ def warn(warnings: Iterable[str]) -> None:
         typer.echo(f"gvm: warning: {printable(warning)}", err=True)
 
 
-def _model(job: GVMTrainingJob, *, runs_here: bool, conventions: RunConventions) -> Iterator[str]:
+def _model(job: GVMTrainingJob, *, runs_here: bool, is_new: bool) -> Iterator[str]:
     model = job.spec.model
     if not runs_here and (problem := ambiguous_model(job.spec)):
         yield str(problem)
@@ -173,8 +173,8 @@ def _model(job: GVMTrainingJob, *, runs_here: bool, conventions: RunConventions)
         yield cluster_only_warning("spec.model.path", model.path)
         return
     check_folder(model.path)
-    if conventions.checks_starting_models:
-        yield from _start(job, model.path, runs_here=runs_here)
+    if is_new:
+        yield from _start(job, runs_here=runs_here)
     configuration = configuration_here(model)
     yield from server_differences(job.spec, configuration or {}, without_adapter(model).path)
     if configuration is None:
@@ -187,17 +187,17 @@ def _model(job: GVMTrainingJob, *, runs_here: bool, conventions: RunConventions)
         typer.echo(f"not tried: {untried}", err=True)
 
 
-def _start(job: GVMTrainingJob, path: str, *, runs_here: bool, is_teacher: bool = False) -> list[str]:
-    """Only the learner reads the mirror, so it decides whether an earlier release's run continues from there."""
+def _start(job: GVMTrainingJob, *, runs_here: bool) -> list[str]:
+    """Only the learner reads the mirror, so it decides whether a run continues from there."""
     try:
-        return check_start(path, is_teacher=is_teacher)
+        return check_start(job.spec.model.path, is_teacher=False)
     except SpecError as error:
         if not (runs_here and job.spec.storage.mirror):
             raise
-        return [SpecWarning(error.field, f"{error.reason} (only a run from before 0.8.0 can continue)", error.fix)]
+        return [SpecWarning(error.field, f"{error.reason} (only a run in the mirror can continue)", error.fix)]
 
 
-def _teacher(job: GVMTrainingJob, *, runs_here: bool, conventions: RunConventions) -> Iterator[str]:
+def _teacher(job: GVMTrainingJob, *, runs_here: bool) -> Iterator[str]:
     if (model := job.spec.teacher_model) is None:
         return
     if not runs_here and not is_hub_id(model.path) and not Path(model.path).exists():
@@ -205,9 +205,8 @@ def _teacher(job: GVMTrainingJob, *, runs_here: bool, conventions: RunConvention
         return
     with blaming_the_teacher():
         check_folder(model.path)
-        if conventions.checks_starting_models:
-            for warning in map(as_error, _start(job, model.path, runs_here=runs_here, is_teacher=True)):
-                yield SpecWarning(f"{TEACHER}.path", warning.reason, warning.fix)
+        for warning in map(as_error, check_start(model.path, is_teacher=True)):
+            yield SpecWarning(f"{TEACHER}.path", warning.reason, warning.fix)
         if (configuration := configuration_here(model)) is not None:
             check_teacher_config(job.spec, configuration)
             try:

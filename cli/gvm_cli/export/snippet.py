@@ -5,7 +5,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from gvm_api import resolved
-from gvm_api.run_inputs import PromptFrame, conventions_of_result
+from gvm_api.run_inputs import PromptFrame
 from gvm_api.spec import DatasetSpec, JobSpec
 from gvm_cli.export.serving import read_settings
 from gvm_host.model_folder import is_adapter
@@ -152,6 +152,5 @@ def _turn_end(folder: Path, spec: JobSpec) -> int | None:
         from gvm_trainer.prompts.tokenizer import end_of_turn, load_tokenizer
 
         model = spec.model.model_copy(update={"path": str(folder)})
-        conventions = conventions_of_result(folder)
-        return end_of_turn(load_tokenizer(model, conventions), spec.dataset, conventions)
+        return end_of_turn(load_tokenizer(model), spec.dataset)
     return None

@@ -130,15 +130,13 @@ def run_job(
     _refuse_hidden_keys(job)
     files = RunDirectory(chosen.path)
     conventions = conventions_of_run(files) or CURRENT
-    # A dry run would judge a run of an earlier release by prompts that it does not get.
-    keeps_prompts = chosen.resumes and not conventions.adapts_rows
     checked = without_known_rates(job) if files.find_checkpoints() else job
     with exit_on_problems():
         prompts = recorded_prompts(job, files)
     remarks = check_job(
         checked,
         runs_here=True,
-        static=static or keeps_prompts,
+        static=static,
         resumes=bool(files.find_checkpoints()),
         resumed_run=files.path if prompts else None,
         conventions=conventions,

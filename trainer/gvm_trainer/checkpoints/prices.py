@@ -5,20 +5,12 @@ from dataclasses import replace
 from typing import Any
 
 from gvm_api.cost import Prices, Sharing, prices_of
-from gvm_api.run_conventions import RunConventions
 from gvm_api.spec import JobSpec
 from gvm_trainer.checkpoints.store import Checkpoints
 
 
-def run_prices(
-    spec: JobSpec,
-    config: Mapping[str, Any],
-    checkpoints: Checkpoints,
-    conventions: RunConventions,
-    *,
-    shares_prefixes: bool,
-) -> Prices:
-    """The job's prices. A resumed run keeps its prices and its accounting, on which its totals and decisions rest.
+def run_prices(spec: JobSpec, config: Mapping[str, Any], checkpoints: Checkpoints, *, shares_prefixes: bool) -> Prices:
+    """The job's prices. A resumed run keeps its prices, on which its totals and decisions rest.
 
     So neither a later release nor another number of servers changes them. Only `allocation.prices` does.
     """
@@ -27,8 +19,4 @@ def run_prices(
     recorded = None if checkpoint is None else checkpoints.load(checkpoint).metrics_line.prices
     if recorded is not None and spec.allocation.prices is None:
         prices = replace(prices, prefilled=recorded.prefilled, trained=recorded.trained)
-    if not conventions.counts_hand_overs:
-        prices = replace(prices, hand_over=0.0)
-    if not conventions.counts_shared_prefixes:
-        return prices
     return replace(prices, sharing=Sharing.of(spec, config, in_training=shares_prefixes))

@@ -9,7 +9,6 @@ from typing import Annotated, Any
 
 import numpy as np
 from pydantic import PlainSerializer, PlainValidator, TypeAdapter
-from pydantic.alias_generators import to_snake
 
 from gvm_api.stopping import StoppingRule
 from gvm_trainer.datatypes.frame import NO_FRAME, Frame
@@ -62,11 +61,8 @@ def _read(saved: Any) -> SampledBatch:
     if isinstance(saved, SampledBatch):
         return saved
     try:
-        if "policyVersion" in saved:
-            saved = _from_format_1(saved)
         groups = [_read_group(group) for group in saved["groups"]]
-        recorded = saved["plan"].get("decisions", {}).get("width", {})  # format 3 has the width only there
-        plan = _PLAN.validate_python({"width": recorded.get("value") or 1} | saved["plan"])
+        plan = _PLAN.validate_python(saved["plan"])
         return SampledBatch(**saved | {"groups": groups, "plan": plan})
     except (AttributeError, KeyError, TypeError) as error:
         raise ValueError(f"these are not the rollouts of an iteration: {error!r}") from error
@@ -88,21 +84,8 @@ def _read_group(saved: dict[str, Any]) -> Group:
 def _read_rollout(saved: dict[str, Any]) -> Rollout:
     saved = saved | {"frame": Frame(*saved.get("frame", ()))}
     if "episode" in saved:
-        earlier = {"has_failed": saved["message"].startswith("environment: ")}  # before 0.7.0, only the message said so
-        saved = saved | {"starts": tuple(saved["starts"]), "episode": EpisodeRecord(**earlier | saved["episode"])}
+        saved = saved | {"starts": tuple(saved["starts"]), "episode": EpisodeRecord(**saved["episode"])}
     return Rollout(**saved | {n: np.frombuffer(base64.b64decode(saved[n]), kind) for n, kind in _ARRAYS.items()})
-
-
-def _from_format_1(saved: Any) -> Any:
-    """Format 1 has keys in camel case, and samples whose response is a separate object with lists and no mask."""
-    if isinstance(saved, list):
-        return [_from_format_1(element) for element in saved]
-    if not isinstance(saved, dict):
-        return saved
-    entries = {"rollouts" if key == "samples" else to_snake(key): _from_format_1(part) for key, part in saved.items()}
-    if (completion := entries.pop("completion", None)) is None:
-        return entries
-    return _write_rollout(Rollout(**entries, **completion, loss_mask=np.ones(len(completion["token_ids"]), np.bool_)))
 
 
 SavedBatch = Annotated[SampledBatch, PlainValidator(_read), PlainSerializer(_write)]

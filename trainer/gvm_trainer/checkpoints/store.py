@@ -7,13 +7,14 @@ docs/run-directory.md describes its files.
 
 import asyncio
 import errno
+import json
 import logging
 import shutil
 import threading
 from collections.abc import AsyncIterator, Callable, Iterator, Sequence
 from contextlib import ExitStack, asynccontextmanager, contextmanager
 from pathlib import Path
-from typing import Annotated, Any
+from typing import Annotated, Any, Self
 
 from pydantic import BaseModel, Field, ValidationError, field_serializer
 
@@ -24,6 +25,7 @@ from gvm_api.run_directory import RunDirectory, flush
 from gvm_api.wire import Snapshot
 from gvm_trainer.allocation.journal import JournalEntry
 from gvm_trainer.checkpoints.identity import record_identity
+from gvm_trainer.checkpoints.migrations.loop_state import upgraded_loop_state
 from gvm_trainer.checkpoints.saved_batch import SavedBatch
 from gvm_trainer.checkpoints.shared_volume import SHARE_IT, missing_files
 from gvm_trainer.disk.checksums import Sums, damage, write_sums
@@ -33,11 +35,11 @@ from gvm_trainer.process.termination import InvalidInputError, StorageError
 logger = logging.getLogger(__name__)
 
 FORMAT = 12
-"""Version of a checkpoint's files, kept in loop.json. Raise it with every change to them, and let the functions that
-load them accept the older ones too. Each format lacks what the later ones have added:
+"""Version of a checkpoint's files, kept in loop.json. Raise it with every change to them, and convert the older
+ones in `migrations`. Each format lacks what the later ones have added:
 
     format  release  added
-    12      0.13.0   the commits of data sets, the questions kept for evaluation, and graded rewards
+    12      0.13.0   `pins` in place of `conventions`, the questions kept for evaluation, and graded rewards
     11      0.12.0   the levels and the ranges of rewards by source, and the group size so far
     10      0.11.0   recent rewards instead of their range, and which groups were useful
     9       0.10.0   the content hashes of sft's examples, a template's date, and prompts' tools and template arguments
@@ -64,16 +66,12 @@ class LoopState(Contract):
     samples_total: int
     tokens_total: int
     elapsed_seconds: float
-    best_accuracy: float | None = Field(default=None, exclude=True)
-    """Only in formats up to 4."""
     best_iteration: int | None
     former_best_iteration: int | None = None
     """See `RunState.former_best_iteration`."""
     prompt_order: dict[str, Any]
     data_checksum: str = ""
     """`PromptSet.checksum` of the training prompts, which `prompt_order` and the allocator refer to."""
-    adapts_rows: bool = Field(default=False, exclude=True)
-    """Only in formats up to 7. `ModelOrigin.conventions` has it since."""
     metrics_line: IterationRecord
     """The iteration's record, because a crash can happen between writing the checkpoint and metrics.jsonl."""
     allocator: Snapshot
@@ -81,6 +79,11 @@ class LoopState(Contract):
     """The changes that follow the snapshot. Only a checkpoint that was written during a stop has any."""
     ahead: SavedBatch | None = None
     """The next iteration's rollouts if they are already drawn and counted."""
+
+    @classmethod
+    def read(cls, text: str) -> Self:
+        """The loop.json of any release up to this one. Raises ValueError if it is damaged, or from a later one."""
+        return cls.model_validate_json(json.dumps(upgraded_loop_state(json.loads(text))))
 
     @field_serializer("metrics_line")
     def _as_in_the_file(self, record: IterationRecord) -> dict[str, Any]:
@@ -181,7 +184,7 @@ class Checkpoints:
         """
         try:
             text = (path / _LOOP).read_text()
-            return LoopState.model_validate_json(text)
+            return LoopState.read(text)
         except (FileNotFoundError, ValueError) as error:
             if isinstance(error, ValidationError) and (version := _format(text)) > FORMAT:
                 raise InvalidInputError(

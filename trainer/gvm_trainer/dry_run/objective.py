@@ -60,7 +60,7 @@ def _compare_files(request: Request, tokenizer: "PreTrainedTokenizerBase", say: 
         policy_folder, teacher_folder = (
             tokenizer_folder(source.path, source.revision) for source in (spec.model, model)
         )
-        teacher_tokenizer = load_tokenizer(model.model_copy(update={"path": teacher_folder}), request.conventions)
+        teacher_tokenizer = load_tokenizer(model.model_copy(update={"path": teacher_folder}))
         policy_folder, teacher_folder = (
             tokenizer_folder(*base) if (base := base_of(path)) else path for path in (policy_folder, teacher_folder)
         )

@@ -91,8 +91,7 @@ class Episodes:
         return failed, None
 
     async def _play(self, prompt: Prompt, seed: int, generate: Generate) -> _PlayedEpisode:
-        penalises = self.repeater is not None and self.repeater.confirms_failures
-        recorder = Recorder(self.spec, self.chat, prompt, generate, seed, penalises_failures=penalises)
+        recorder = Recorder(self.spec, self.chat, prompt, generate, seed, penalises_failures=self.repeater is not None)
         try:
             async with self.workers.acquire() as worker:
                 reward, state = await self.runner.play(worker, recorder)
@@ -103,7 +102,7 @@ class Episodes:
             transcript=recorder.transcript,
             reward=reward,
             state=state,
-            observation="" if self.text.keeps_earlier_texts else recorder.observation,
+            observation=recorder.observation,
         )
         return _PlayedEpisode(recorder, ending)
 

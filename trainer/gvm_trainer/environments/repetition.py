@@ -35,11 +35,6 @@ class Repeater:
         self._controls: dict[str, tuple[int, _KeptTurns]] = {}
         """By the name of a tool: the seed and the turns of the last episode in which it has worked."""
 
-    @property
-    def confirms_failures(self) -> bool:
-        """See `Services`."""
-        return self._services.confirms_failures
-
     async def play(self, play: Callable[[int, Generate], Awaitable[E]], seed: int, generate: Generate) -> E:
         """An episode in which nothing has failed because of an outage. `play` plays one prompt with a seed.
 
@@ -56,7 +51,7 @@ class Repeater:
                     examined.add(name)
                     played = await self._repeat(episode, name, played.calls[name])
                     error = played.calls.get(name)
-                    if self._services.proves_failures and error and error.is_due_to_response:
+                    if error and error.is_due_to_response:
                         error.note_control(has_worked=await self._works_for_prompt(play, name))
             finally:
                 episode.turns.close()

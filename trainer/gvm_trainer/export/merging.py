@@ -5,7 +5,6 @@ from pathlib import Path
 import torch
 
 from gvm_api import resolved
-from gvm_api.run_inputs import conventions_of_result
 from gvm_api.spec import JobSpec
 from gvm_host.model_source import locate
 from gvm_trainer.checkpoints import model_files
@@ -28,8 +27,7 @@ def merge_adapter(adapter: Path, directory: Path, spec: JobSpec) -> None:
     )
     StartingAdapter.read(str(adapter), model).merge_into(model)
     save_pretrained(model, directory, model.state_dict())
-    conventions = conventions_of_result(adapter)
-    tokenizer = load_tokenizer(adapter_spec, conventions)
+    tokenizer = load_tokenizer(adapter_spec)
     tokenizer.save_pretrained(directory)
-    model_files.complete(directory, turn_end=end_of_turn(tokenizer, spec.dataset, conventions))
+    model_files.complete(directory, turn_end=end_of_turn(tokenizer, spec.dataset))
     model_files.set_processor(directory, spec.model.processor_kwargs or {})

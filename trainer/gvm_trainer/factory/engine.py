@@ -4,7 +4,6 @@ from collections.abc import Iterator
 
 from transformers import PreTrainedTokenizerBase
 
-from gvm_api.run_conventions import RunConventions
 from gvm_api.spec import AlgorithmSpec, JobSpec
 from gvm_trainer.baselines.extension import SquaredNorms
 from gvm_trainer.engine.engine import Engine
@@ -16,9 +15,9 @@ from gvm_trainer.extensions.teacher.objective import distillation_loss
 from gvm_trainer.losses.policy_loss import PolicyLoss
 
 
-def check_auxiliary_models(spec: JobSpec, tokenizer: PreTrainedTokenizerBase, conventions: RunConventions) -> list[str]:
+def check_auxiliary_models(spec: JobSpec, tokenizer: PreTrainedTokenizerBase) -> list[str]:
     """Check the models that the hooks will load, and return the warnings. Raises ValueError if one is unsuitable."""
-    return check_loaded_teacher(spec, tokenizer, conventions)
+    return check_loaded_teacher(spec, tokenizer)
 
 
 def build_engine(spec: JobSpec, gang: Gang) -> Engine:

@@ -8,7 +8,6 @@ from functools import partial
 from transformers import PreTrainedTokenizerBase
 
 from gvm_api.cost import Prices
-from gvm_api.run_conventions import CURRENT, RunConventions
 from gvm_api.spec import JobSpec
 from gvm_trainer.allocation.client import AllocatorClient
 from gvm_trainer.allocation.focus import Focus
@@ -23,7 +22,6 @@ from gvm_trainer.engine.engine import Engine
 from gvm_trainer.environments.base import Environment
 from gvm_trainer.estimator.choice import estimator_of
 from gvm_trainer.estimator.weighting import Estimator
-from gvm_trainer.extensions.earlier_accounting import EarlierAccounting
 from gvm_trainer.extensions.predictor.cost_aware import CostAwarePredictor
 from gvm_trainer.extensions.predictor.groups import GroupPredictor
 from gvm_trainer.extensions.predictor.prediction import BudgetedPrediction, FullPrediction, PromptReader
@@ -45,13 +43,13 @@ from gvm_trainer.steps.extension import Extension
 from gvm_trainer.workers.services import Services
 
 
-def build_estimator(spec: JobSpec, prices: Prices | None = None, conventions: RunConventions = CURRENT) -> Estimator:
+def build_estimator(spec: JobSpec, prices: Prices | None = None) -> Estimator:
     """`estimator_of` with the job's fitted baseline and teacher. `prices` count with `allocation.cost: total` only."""
     algorithm, estimator = spec.algorithm, estimator_of(spec)
     if algorithm.fits_baseline:
         baseline = Baseline(
             standardises=algorithm.name == "grpo",
-            equalises_sources=algorithm.name == "grpo" and conventions.baselines_follow_groups,
+            equalises_sources=algorithm.name == "grpo",
             uses_others=not spec.reward.compares_groups,
             prices=prices if spec.allocation.cost == "total" else None,
             seed=algorithm.seed,
@@ -64,7 +62,6 @@ def build_schedule(
     spec: JobSpec,
     estimator: Estimator,
     prices: Prices,
-    conventions: RunConventions = CURRENT,
     *,
     client: RolloutClient,
     environment: Environment,
@@ -77,11 +74,11 @@ def build_schedule(
     is_tuned = spec.allocation.cost == "total"
     focus, tuner = (
         Focus(),
-        Tuner(spec, prices, fitted_baseline(estimator), is_broad=chooses_by_spread(spec, conventions)),
+        Tuner(spec, prices, fitted_baseline(estimator), is_broad=chooses_by_spread(spec)),
     )
     # Checkpoints of gvm_select have the tuner's files even if it is idle, and the focus shares one of them.
     parts: list[Part] = [focus, tuner] if is_tuned or spec.allocation.facts.selects else []
-    measures_spread = spec.algorithm.needs_groups or chooses_by_spread(spec, conventions)
+    measures_spread = spec.algorithm.needs_groups or chooses_by_spread(spec)
     spread = RewardSpread() if spec.allocation.facts.selects and measures_spread else None
     if spread is not None:
         parts.append(spread)
@@ -92,8 +89,7 @@ def build_schedule(
             focus=focus,
             spread=spread,
             tuner=tuner if is_tuned else None,
-            predictor=_prediction(spec, conventions, tuner, PromptReader(collective), reporter),
-            conventions=conventions,
+            predictor=_prediction(spec, tuner, PromptReader(collective), reporter),
         )
     schedule = kind(
         spec=spec,
@@ -107,9 +103,7 @@ def build_schedule(
     return schedule, parts
 
 
-def _prediction(
-    spec: JobSpec, conventions: RunConventions, tuner: Tuner, reader: PromptReader, reporter: Reporter
-) -> Prediction | None:
+def _prediction(spec: JobSpec, tuner: Tuner, reader: PromptReader, reporter: Reporter) -> Prediction | None:
     if not spec.predicts_accept_rates:
         return None
     if spec.allocation.cost != "total":
@@ -117,7 +111,7 @@ def _prediction(
     sources = [source.name for source in spec.dataset.sources]
     predictor = CostAwarePredictor(sources)
     if spec.allocation.predicts_groups:
-        predictor = GroupPredictor(sources, is_broad=chooses_by_spread(spec, conventions))
+        predictor = GroupPredictor(sources, is_broad=chooses_by_spread(spec))
     return BudgetedPrediction(predictor, tuner, reader, reporter, is_colocated=spec.rollout.sleeps)
 
 
@@ -135,7 +129,7 @@ async def open_extensions(
     warn: Callable[[str], None],
 ) -> list[Extension]:
     """The job's extensions, in the order in which they act. Their connections last as long as the stack is open."""
-    extensions: list[Extension] = [] if prices.sharing else [EarlierAccounting(spec)]
+    extensions: list[Extension] = []
     if (baseline := fitted_baseline(estimator)) is not None:  # before replay, whose samples it must not weigh
         extensions.append(BaselineFitting(baseline, warn))
     if spec.replays:

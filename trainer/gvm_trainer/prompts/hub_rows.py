@@ -84,15 +84,23 @@ class HubData:
             files=every if name == "all" else files_of_split(self.files, name), labels=declared_labels(self._builder)
         )
 
-    def rows(self, *, guesses_types: bool) -> Iterator[Row]:
-        """The rows as `datasets` parses them. The cells of a table stay text unless it `guesses_types`."""
+    def rows(self) -> Iterator[Row]:
+        """The rows as `datasets` parses them, except that the cells of a table stay text."""
         from datasets import load_dataset_builder
 
-        builder = self._builder
+        if self._builder.name != "csv":
+            return self.rows_with_guessed_types()
         with _explained(self._data):
-            if builder.name == "csv" and not guesses_types:
-                as_text = dict.fromkeys(range(_MOST_COLUMNS), str)
-                builder = load_dataset_builder(**self._location, converters=as_text, na_filter=False)
+            as_text = dict.fromkeys(range(_MOST_COLUMNS), str)
+            builder = load_dataset_builder(**self._location, converters=as_text, na_filter=False)
+        return self._parsed_by(builder)
+
+    def rows_with_guessed_types(self) -> Iterator[Row]:
+        """The rows as `datasets` parses them."""
+        return self._parsed_by(self._builder)
+
+    def _parsed_by(self, builder: Any) -> Iterator[Row]:
+        with _explained(self._data):
             builder.download_and_prepare()
             dataset = builder.as_dataset(self._data.split)
         tables = dataset.with_format("arrow").iter(batch_size=2**12)

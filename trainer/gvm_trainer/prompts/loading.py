@@ -20,7 +20,6 @@ from gvm_api.run_conventions import CURRENT, RunConventions
 from gvm_api.spec import DatasetSpec, EvaluationDataset, JobSpec
 from gvm_host.model_source import locate
 from gvm_trainer.prompts.evaluation_input import evaluation_input
-from gvm_trainer.prompts.files.formats import format_of
 from gvm_trainer.prompts.job_problems import JobProblems, check_sizes, read_problems
 from gvm_trainer.prompts.lazy_prompts import JoinedPrompts, LazyPrompts
 from gvm_trainer.prompts.lengths import Lengths
@@ -53,15 +52,13 @@ def load_prompts(
 
 def prompts_of(problems: JobProblems, tokenizer: PreTrainedTokenizerBase) -> tuple[PromptSet, dict[str, PromptSet]]:
     """`load_prompts` for data sets that have been read."""
-    spec, adapts_rows, date = problems.spec, problems.conventions.adapts_rows, problems.conventions.template_date
+    spec, date = problems.spec, problems.conventions.template_date
     limit = spec.dataset.max_prompt_tokens
     images = _image_processor(spec, tokenizer) if spec.has_images else None
 
     def renderer_of(dataset: DatasetSpec, problem_set: Problems) -> PromptRenderer:
         dataset_job = spec.model_copy(update={"dataset": dataset})
-        return PromptRenderer(
-            dataset_job, tokenizer, problem_set.placeholders, adapts_rows=adapts_rows, date=date, images=images
-        )
+        return PromptRenderer(dataset_job, tokenizer, problem_set.placeholders, date=date, images=images)
 
     renderers = list(map(renderer_of, spec.dataset.sets, problems.training))
     if spec.dataset.use_chat_template and not renderers[0].has_chat_template:
@@ -76,7 +73,7 @@ def prompts_of(problems: JobProblems, tokenizer: PreTrainedTokenizerBase) -> tup
             at = data.source_in(spec.dataset) if spec.dataset.sources else 0
             renderer = renderer_of(spec.dataset, held_out) if at is None else renderers[at]
             evaluation[data.name] = evaluation_set(spec, data, held_out, renderer, training)
-    if problems.conventions.has_data_defaults and not is_stated(spec, "dataset.maxPromptTokens"):
+    if problems.conventions.is_new and not is_stated(spec, "dataset.maxPromptTokens"):
         # A few held-out rows may be long by chance.
         apart = [
             name
@@ -137,7 +134,6 @@ def _join_sources(sources: Sequence[PromptSet]) -> PromptSet:
         fingerprints=array("q", itertools.chain.from_iterable(source.fingerprints for source in sources)),
         contents=array("I", itertools.chain.from_iterable(source.contents for source in sources)),
         markup=next((source.markup for source in sources if source.markup), ""),
-        adapts_rows=sources[0].adapts_rows,
         with_images={
             name: start + at
             for source, start in zip(sources, starts, strict=False)
@@ -188,9 +184,7 @@ def _prompt_set(problems: Problems, renderer: PromptRenderer, *, limit: int, sou
         template_columns={column: digest.hexdigest() for column, digest in template_columns.items()},
         fingerprints=fingerprints,
         contents=contents,
-        is_typed=format_of(Path(problems.data.path)) in (None, ".parquet"),
         markup=markup,
-        adapts_rows=renderer.adapts_rows,
         warnings=tuple(warnings.values()),
         with_images=with_images,
     )
@@ -210,7 +204,7 @@ def _checked_batches(problems: Problems, renderer: PromptRenderer) -> Iterator[l
 def check_conversations(batch: Sequence[Problem], problems: Problems, renderer: PromptRenderer) -> dict[str, str]:
     """Raise ValueError if the chat template loses a part of a row.
 
-    If the omission may be deliberate, or the run began before it was refused, returns warnings keyed by their fix.
+    If the omission may be deliberate, returns warnings keyed by their fix.
     """
     warnings: dict[str, str] = {}
     for problem in batch:
@@ -229,7 +223,7 @@ def check_conversations(batch: Sequence[Problem], problems: Problems, renderer: 
                 f"{problems.rows.where(problem.number)}: the chat template leaves out {omission.what}",
                 f"{omission.fix}, or set another spec.model.chatTemplate",
             )
-            if renderer.adapts_rows and not omission.may_be_meant:
+            if not omission.may_be_meant:
                 raise warning.error
             warnings.setdefault(omission.fix, warning)
     return warnings

@@ -2,7 +2,6 @@
 
 import hashlib
 import json
-import logging
 import math
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
@@ -13,8 +12,6 @@ from gvm_api.spec import EvaluationDataset, JobSpec
 from gvm_trainer.datatypes.prompt import Prompt
 from gvm_trainer.prompts.lazy_prompts import LazyPrompts, source_parts
 from gvm_trainer.prompts.problems import Problem
-
-logger = logging.getLogger(__name__)
 
 SMALLER_IMAGES = "lower spec.dataset.maxImagePixels (for SmolVLM, set do_image_splitting: false in processorKwargs)"
 
@@ -45,12 +42,10 @@ class PromptSet:
     """`Problems.content` of each prompt."""
     removed: Sequence[int] = ()
     """The indices, among the prompts with which the run began, of those that it continues without. Ascending."""
-    is_typed: bool = False
-    """Whether the rows come from a folder, the hub or Parquet, in which release 0.2.0 misread some answers."""
+    former_checksum: str | None = None
+    """What the run's checkpoint has recorded for the same rows, if its release read them in another way."""
     markup: str = ""
     """A special token that rows contain as text, if there is one."""
-    adapts_rows: bool = True
-    """See `PromptRenderer`. A run keeps the value with which it began."""
     warnings: Sequence[str] = ()
     with_images: Mapping[str, int] = field(default_factory=dict)
     """Index of each prompt that has images, by its ID."""
@@ -81,17 +76,9 @@ class PromptSet:
         """Depends on IDs, answers, questions and their order. Checkpoints record it, so it must never change."""
         return (self.answers or hashlib.sha256(ids_and_answers(self.prompts)).hexdigest()) + self.questions
 
-    def continues(self, checksum: str, *, is_earlier_release: bool = False) -> bool:
-        """Whether a run that recorded `checksum` had these prompts. Old checkpoints have only its start, or nothing.
-
-        A run of an earlier release also continues if only answers differ that it may have misread.
-        """
-        if self.checksum.startswith(checksum):
-            return True
-        is_corrected = is_earlier_release and self.is_typed and checksum.endswith(self.questions)
-        if is_corrected:
-            logger.warning("the run continues with the same questions, but some answers are now read differently")
-        return is_corrected
+    def continues(self, checksum: str) -> bool:
+        """Whether a run that recorded `checksum` had these rows. Old checkpoints have only its start, or nothing."""
+        return self.checksum.startswith(checksum) or checksum == self.former_checksum
 
 
 def decided_sets(held_out: Mapping[str, PromptSet]) -> tuple[EvaluationDataset, ...]:

@@ -37,7 +37,6 @@ _MOST_SHAPES = 10_000
 class PromptRenderer:
     """Converts problems to text, and text to token IDs. Special tokens from rows are marked in between.
 
-    Without `adapts_rows`, the chat template gets messages unchanged and no column `tools`, as up to release 0.4.0.
     `date` is `RunConventions.template_date`.
     """
 
@@ -47,12 +46,10 @@ class PromptRenderer:
         tokenizer: PreTrainedTokenizerBase,
         placeholders: Sequence[Placeholder],
         *,
-        adapts_rows: bool = True,
         date: datetime | None = None,
         images: "ImageProcessor | None" = None,
     ) -> None:
         self._images = images
-        self.adapts_rows = adapts_rows
         self.special = SpecialText(tokenizer)
         self._tokenizer = tokenizer
         self._names = [placeholder.name for placeholder in placeholders]
@@ -109,12 +106,12 @@ class PromptRenderer:
 
     def shown_tools(self, problem: Problem) -> list[Tool]:
         """The row's tools that the chat template gets, without marks."""
-        return [_with_texts(tool, self.special.unmarked) for tool in self._tools(problem) if self.adapts_rows]
+        return [_with_texts(tool, self.special.unmarked) for tool in self._tools(problem)]
 
     def template_cells(self, problem: Problem) -> dict[str, Any]:
         """What a row may give the chat template besides its messages, by column."""
         cells: dict[str, Any] = {VARIABLES_COLUMN: problem.variables}
-        if self.adapts_rows and self._show_tools is not False and not self._has_own_tools:
+        if self._show_tools is not False and not self._has_own_tools:
             cells[TOOLS_COLUMN] = problem.tools
         return cells if self.is_chat else {}
 
@@ -157,7 +154,7 @@ class PromptRenderer:
             return []
         self._checked.add(shape)
         dialect = Dialect(lambda messages, tools: self._apply_chat_template(messages, problem.variables, tools))
-        tools = self._tools(problem) if self.adapts_rows else ()
+        tools = self._tools(problem)
         return list(dialect.omissions(without_prefill(self.conversation(problem))[0], tools))
 
     def remarks(self, row_variables: Mapping[str, Any]) -> Iterator[str]:
@@ -189,13 +186,11 @@ class PromptRenderer:
 
         The text is a prompt for the assistant, unless the conversation `is_finished`. Raises like `text`.
         """
-        tools = self._tools(problem) if self.adapts_rows else ()
+        tools = self._tools(problem)
         return self._apply_chat_template(messages, problem.variables, tools, is_finished=is_finished)
 
     def _for_template(self, message: Message) -> Message:
-        adapted: Message = _with_texts(
-            self._dialect.message(message) if self.adapts_rows else message, self.special.marked
-        )
+        adapted: Message = _with_texts(self._dialect.message(message), self.special.marked)
         return adapted
 
     def _tools(self, problem: Problem) -> list[Tool]:

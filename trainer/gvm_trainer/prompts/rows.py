@@ -215,8 +215,7 @@ def open_rows(
     try:
         hub = None if path.exists() else open_hub(data, conventions)
         local = _FileRows(data, hub, columns or tuple(filter(None, (data.prompt_field, data.answer_field))))
-        guesses_types = not conventions.parses_hub_files
-        all_rows = hub.rows(guesses_types=guesses_types) if hub and (guesses_types or not hub.is_text) else local
+        all_rows = hub.rows() if hub and not hub.is_text else local
         rows = PackedRows(_counting(itertools.islice(all_rows, data.limit), on_progress))
     except ValueError as error:
         raise SpecError.wrapping(error, field=f"{field}.path") from error

@@ -11,7 +11,7 @@ from gvm_host.model_folder import has_tokenizer
 from gvm_host.model_source import locate
 from gvm_host.tokenizer_file import read_tokenizer
 from gvm_host.user_code import mounted_path
-from gvm_trainer.prompts import earlier_tokens, turn_end
+from gvm_trainer.prompts import turn_end
 
 
 def load_tokenizer(model: ModelSpec, conventions: RunConventions = CURRENT) -> PreTrainedTokenizerBase:
@@ -19,42 +19,35 @@ def load_tokenizer(model: ModelSpec, conventions: RunConventions = CURRENT) -> P
     path = mounted_path(model.path)
     is_here = Path(path).is_dir() and has_tokenizer(path)  # so that checking a job needs no hub
     folder = path if is_here else locate(model, with_weights=False).tokenizer
-    tokenizer: PreTrainedTokenizerBase
-    if conventions.follows_tokenizer_file:
-        tokenizer = read_tokenizer(
-            folder, auto=AutoTokenizer, generic=PreTrainedTokenizerFast, trust_remote_code=model.trust_remote_code
-        )
-    else:
-        tokenizer = earlier_tokens.read_tokenizer(folder, trust_remote_code=model.trust_remote_code)
+    tokenizer: PreTrainedTokenizerBase = read_tokenizer(
+        conventions.tokenizer or folder,
+        auto=AutoTokenizer,
+        generic=PreTrainedTokenizerFast,
+        trust_remote_code=model.trust_remote_code,
+    )
+    tokenizer.name_or_path = folder  # a checkpoint is deleted in time
     tokenizer.chat_template = model.chat_template or tokenizer.chat_template
     return tokenizer
 
 
-def response_ending(
-    tokenizer: PreTrainedTokenizerBase, dataset: DatasetSpec, conventions: RunConventions = CURRENT
-) -> list[int]:
+def response_ending(tokenizer: PreTrainedTokenizerBase, dataset: DatasetSpec) -> list[int]:
     """The tokens with which a worked example ends: the chat template's, or the EOS. The servers stop at the last."""
-    find = turn_end.closing_tokens if conventions.follows_tokenizer_file else earlier_tokens.closing_tokens
-    if dataset.use_chat_template and tokenizer.chat_template and (closing := find(tokenizer)):
+    if dataset.use_chat_template and tokenizer.chat_template and (closing := turn_end.closing_tokens(tokenizer)):
         return closing
     return [] if tokenizer.eos_token_id is None else [tokenizer.eos_token_id]
 
 
-def end_of_response(
-    tokenizer: PreTrainedTokenizerBase, dataset: DatasetSpec, conventions: RunConventions = CURRENT
-) -> int | None:
+def end_of_response(tokenizer: PreTrainedTokenizerBase, dataset: DatasetSpec) -> int | None:
     """The last token of `response_ending`."""
-    return next(reversed(response_ending(tokenizer, dataset, conventions)), None)
+    return next(reversed(response_ending(tokenizer, dataset)), None)
 
 
-def end_of_turn(
-    tokenizer: PreTrainedTokenizerBase, dataset: DatasetSpec, conventions: RunConventions = CURRENT
-) -> int | None:
+def end_of_turn(tokenizer: PreTrainedTokenizerBase, dataset: DatasetSpec) -> int | None:
     """The token with which the chat template ends an answer, if it is not the tokenizer's EOS.
 
     Base models often have a chat template that ends answers with <|im_end|>, but end texts with <|endoftext|>.
     """
-    end = end_of_response(tokenizer, dataset, conventions)
+    end = end_of_response(tokenizer, dataset)
     return None if end == tokenizer.eos_token_id else end
 
 

@@ -57,7 +57,8 @@ def complete_inputs(
     """
     inputs = inputs.model_copy(update={"code": code})
     before = (RunInputs.read(checkpoint) if checkpoint else None) or inputs
-    checksums = column_checksums(spec, training, columns, before.columns, rows)
+    recorded = before.columns if training.former_checksum is None else {}  # see `with_former_checksum`
+    checksums = column_checksums(spec, training, columns, recorded, rows)
     inputs = inputs.model_copy(update={"columns": checksums, "sft": before.sft})  # a run keeps its examples
     if not before.initial_model.has_weights_of(inputs.model):
         inputs = inputs.model_copy(update={"replaced_model": before.initial_model})

@@ -19,6 +19,7 @@ from gvm_api.run_directory import RunDirectory
 from gvm_api.run_inputs import RunInputs
 from gvm_api.spec import JobSpec
 from gvm_trainer.checkpoints.inputs import RESTORE
+from gvm_trainer.checkpoints.migrations.prompts import with_former_checksum
 from gvm_trainer.prompts.job_problems import JobProblems
 from gvm_trainer.prompts.loading import prompts_of
 from gvm_trainer.prompts.mixture import largest_draw, unused_prompts
@@ -41,7 +42,8 @@ def resumed_prompts(
     Raises:
         SpecError: it cannot continue. The message names the first row that has changed.
     """
-    if (saved := _newest_state(run)) is None:
+    training = with_former_checksum(spec, run, training, tokenizer, conventions)
+    if training.former_checksum is not None or (saved := _newest_state(run)) is None:
         return training, held_out
     inputs, order = saved
     if training.checksum == inputs.training and training.template_columns == inputs.template_columns:

@@ -26,9 +26,7 @@ def sampling_work(groups: Sequence[Group], sharing: Sharing | None, *, tokens_pr
     return Work(predicted=tokens_predicted, prefilled=prefilled, generated=generated)
 
 
-def training_work(
-    groups: Sequence[Group], updates: Updates, *, measures_grad_norms: bool, counts_sharing: bool = True
-) -> Work:
+def training_work(groups: Sequence[Group], updates: Updates, *, measures_grad_norms: bool) -> Work:
     """What it took to train on an iteration's rollouts, and how many of their tokens were of no use.
 
     Args:
@@ -36,14 +34,12 @@ def training_work(
         updates: all steps, including skipped ones.
         measures_grad_norms: whether gradient norms were measured after the last stage. The accepted rollouts of a pilot
             have then been through that pass twice.
-        counts_sharing: false counts every sequence in full, as in a run without `Prices.sharing`.
     """
     tokens = {False: 0, True: 0}
     for samples, stats in updates:
-        computed = stats.num_computed if counts_sharing else None
-        for sample, num in zip(samples, computed or [sum(s.part_lengths) for s in samples], strict=True):
+        for sample, num in zip(samples, stats.num_computed or [sum(s.part_lengths) for s in samples], strict=True):
             tokens[sample.is_replayed] += num
-    count = partial(_tokens, groups, counts_sharing=counts_sharing)
+    count = partial(_tokens, groups)
     remeasured = count(lambda r: measures_grad_norms and r.stage == "pilot" and r.is_accepted)
     return Work(
         scored=count(lambda r: r.score is not None and r.score.grad_norm is None),
@@ -83,9 +79,9 @@ def _samples_with_gradient(
     return [sample for sample in kept if sample.weight and (not needs_advantage or sample.advantages.any())]
 
 
-def _tokens(groups: Sequence[Group], is_counted: Callable[[Rollout], bool], *, counts_sharing: bool) -> int:
+def _tokens(groups: Sequence[Group], is_counted: Callable[[Rollout], bool]) -> int:
     def tokens(group: Group, rollout: Rollout) -> int:
-        if counts_sharing and rollout.score is not None and rollout.score.num_computed is not None:
+        if rollout.score is not None and rollout.score.num_computed is not None:
             return rollout.score.num_computed
         return len(group.prompt.token_ids) * (0 not in rollout.starts) + len(rollout.token_ids)
 

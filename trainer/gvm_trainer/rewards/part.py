@@ -143,7 +143,7 @@ class Part:
 
     @property
     def _proves_failures(self) -> bool:
-        return self._services is not None and self._services.proves_failures
+        return self._services is not None
 
     async def _judge(self, response: Response) -> Any:
         """`_call`. A failure only counts against the response if it recurs after a control has worked."""

@@ -8,7 +8,7 @@ import numpy as np
 from tokenizers.decoders import DecodeStream
 
 from gvm_api.spec import RewardSpec
-from gvm_trainer.datatypes.frame import NO_FRAME, Frame
+from gvm_trainer.datatypes.frame import Frame
 from gvm_trainer.datatypes.prompt import Prompt
 from gvm_trainer.datatypes.samples import TokenIds
 from gvm_trainer.rewards import thinking
@@ -31,22 +31,12 @@ class ResponseText:
     removed, unless it completes one of the texts in `stop`. If the chat template opens the reasoning, the text begins
     with what it has written of them.
 
-    `keeps_earlier_texts` is for a run without `RunConventions.frames_reward_texts`. All its rewards read the same text,
-    which begins with the bare tag if the prompt ends with one.
-
     Example:
         ResponseText(tokenizer, RewardSpec()).decode(prompt, [19, 2], is_cut_off=False) == "4"
     """
 
-    def __init__(
-        self,
-        tokenizer: "PreTrainedTokenizerBase",
-        reward: RewardSpec,
-        stop: Sequence[str] = (),
-        *,
-        keeps_earlier_texts: bool = False,
-    ) -> None:
-        self._tokenizer, self._stop, self.keeps_earlier_texts = tokenizer, stop, keeps_earlier_texts
+    def __init__(self, tokenizer: "PreTrainedTokenizerBase", reward: RewardSpec, stop: Sequence[str] = ()) -> None:
+        self._tokenizer, self._stop = tokenizer, stop
         self._has_functions = any(part.type == "python" for part in reward.resolved_parts)
         has_template = getattr(tokenizer, "response_template", None) is not None
         self._parses = has_template and reward.skip_special_tokens and find_spec("trl") is not None
@@ -67,8 +57,6 @@ class ResponseText:
         token_ids = np.asarray(token_ids, np.int32)
         written = self._tokens_to_decode(token_ids, is_cut_off)
         text = self._decode_from_table(prompt, written) or self._decode(prompt, written)
-        if self.keeps_earlier_texts:
-            return thinking.opened_by(prompt.text) + text, NO_FRAME
         opening = thinking.opening(prompt.text, prompt.messages)
         frame = Frame(opening.by_row, from_stop(text, self._stop))
         if self._has_functions and len(token_ids):

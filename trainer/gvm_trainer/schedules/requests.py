@@ -5,18 +5,13 @@ from dataclasses import dataclass
 from typing import Literal
 
 from gvm_api import wire
-from gvm_api.run_conventions import CURRENT, RunConventions
 from gvm_api.spec import JobSpec
 from gvm_trainer.schedules.budgets import iteration_budget, main_budget
 
 
-def chooses_by_spread(spec: JobSpec, conventions: RunConventions) -> bool:
+def chooses_by_spread(spec: JobSpec) -> bool:
     """Whether the run chooses broadly among the prompts whose rewards are likely to differ."""
-    if spec.allocation.facts.predicts != "groups":
-        return False
-    if spec.algorithm.fits_baseline:
-        return conventions.baselines_follow_groups
-    return conventions.chooses_by_spread and spec.algorithm.needs_groups
+    return spec.allocation.facts.predicts == "groups" and (spec.algorithm.fits_baseline or spec.algorithm.needs_groups)
 
 
 @dataclass(frozen=True, slots=True)
@@ -26,7 +21,6 @@ class Requests:
     spec: JobSpec
     iteration: int
     policy_version: int
-    conventions: RunConventions = CURRENT
 
     def rules(
         self,
@@ -59,7 +53,7 @@ class Requests:
             costs=costs,
             sources=tuple(sources) if any(sources) else (),
             focus=focus if self.spec.allocation.facts.selects else 1.0,
-            is_broad=chooses_by_spread(self.spec, self.conventions),
+            is_broad=chooses_by_spread(self.spec),
             known_accepted=tuple(map(float, known[0])),
             known_samples=tuple(map(float, known[1])),
         )

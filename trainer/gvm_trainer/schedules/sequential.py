@@ -8,7 +8,6 @@ from pathlib import Path
 
 from gvm_api import wire
 from gvm_api.iteration import EvaluationScore
-from gvm_api.run_conventions import CURRENT, RunConventions
 from gvm_trainer.allocation.focus import Focus
 from gvm_trainer.allocation.reward_spread import JudgedGroup, RewardSpread
 from gvm_trainer.datatypes.prompt import Prompt
@@ -29,7 +28,6 @@ class Sequential(Schedule):
     """None unless prompts are chosen for the differences between their rewards."""
     tuner: Tuning | None = None
     predictor: Prediction | None = None
-    conventions: RunConventions = CURRENT
 
     def anticipate(self, prompts: Sequence[Prompt]) -> None:
         """See `Schedule.anticipate`."""
@@ -47,7 +45,7 @@ class Sequential(Schedule):
         first_score: EvaluationScore | None = None,
     ) -> SamplingPlan:
         """See `Schedule.plan`."""
-        requests = Requests(self.spec, iteration, policy_version, self.conventions)
+        requests = Requests(self.spec, iteration, policy_version)
         settings = self._settings(len(prompts))
         if self.predictor is not None:
             settings = await self.predictor.predict(prompts, settings, iteration)
@@ -82,7 +80,7 @@ class Sequential(Schedule):
             return batch
         sampled = {at: group for at, group in enumerate(batch.groups) if group.rollouts}
         spreads = self.spread.measure([_judged(group) for group in sampled.values()])
-        groups, decides = list(batch.groups), chooses_by_spread(self.spec, self.conventions)
+        groups, decides = list(batch.groups), chooses_by_spread(self.spec)
         for at, (num_better, is_useful) in zip(sampled, spreads, strict=True):
             groups[at] = replace(
                 groups[at],

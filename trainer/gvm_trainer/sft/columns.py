@@ -3,7 +3,7 @@
 import itertools
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
-from functools import cache, partial
+from functools import cache
 from typing import Any, NamedTuple
 
 from gvm_api.errors import SpecError
@@ -71,15 +71,11 @@ class WorkedRow(NamedTuple):
 
 
 class Columns:
-    """Reads the conversations of one data set. `column` is its `response_column`.
+    """Reads the conversations of one data set. `column` is its `response_column`."""
 
-    `believes_marks` is that of the run's `RunConventions`.
-    """
-
-    def __init__(self, spec: JobSpec, source: int, problems: Problems, column: str, *, believes_marks: bool) -> None:
+    def __init__(self, spec: JobSpec, source: int, problems: Problems, column: str) -> None:
         sft = spec.sft
         assert sft is not None
-        self._believes_marks = believes_marks
         self._sft, self._source, self._problems, self._column = sft, source, problems, column
         self._rows, self._prompt_field = problems.rows, problems.data.prompt_field
         self._context = sft.context_fields or ()
@@ -99,7 +95,7 @@ class Columns:
             fix = f"set spec.sft.contextFields to [{', '.join([*self._context, *context])}]"
             self._overlooked |= dict.fromkeys(context, fix)
         self._tools = RowTools(spec, source, untaken)
-        self._marks = RowMarks(self._rows, untaken if believes_marks and column else (), cache(self._some_responses))
+        self._marks = RowMarks(self._rows, untaken if column else (), cache(self._some_responses))
 
     @property
     def schema_columns(self) -> Sequence[str]:
@@ -134,9 +130,7 @@ class Columns:
         assert problem is not None, "rows without an answer are kept"
         self._check_images(number, [*problem.texts, *(turn.message["content"] for turn in turns)])
         before = [] if isinstance(question, str) else question
-        tool_remarks: list[Remark] = []
-        if self._believes_marks:
-            problem, turns, tool_remarks = self._tools.checked(cells, problem, before, turns)
+        problem, turns, tool_remarks = self._tools.checked(cells, problem, before, turns)
         earlier = [turn.is_learned for turn in before[:-1]]
         return WorkedRow(
             self._source,
@@ -217,9 +211,7 @@ class Columns:
         return None if isinstance(cell, dict) else listed_messages(cell)
 
     def _turns(self, number: int, column: str, listed: list[Any]) -> list[Turn]:
-        return self._rows.cell(
-            number, column.partition(".")[0], lambda _: as_turns(listed, believes_marks=self._believes_marks)
-        )
+        return self._rows.cell(number, column.partition(".")[0], lambda _: as_turns(listed))
 
     def _question(self, number: int, response: Turn) -> str | list[Turn]:
         cell = value_of(self._rows.rows[number - 1], self._prompt_field)
@@ -244,7 +236,7 @@ class Columns:
         system, history, additions = list[str](), list[Message](), list[str]()
         for column in self._context:
             if folded(column).rpartition(".")[2] == "history":
-                history += self._rows.cell(number, column, partial(_as_history, believes_marks=self._believes_marks))
+                history += self._rows.cell(number, column, _as_history)
             elif text := self._text(number, column):
                 (system if folded(column).rpartition(".")[2].startswith("system") else additions).append(text)
         if isinstance(question, str) and not (system or history):
@@ -319,10 +311,10 @@ def _as_lines(cell: Any) -> str:
     return "" if is_empty(cell) else as_text(cell)
 
 
-def _as_history(cell: Any, *, believes_marks: bool) -> list[Message]:
+def _as_history(cell: Any) -> list[Message]:
     """Earlier turns, as messages or as Alpaca's pairs of question and response."""
     if listed := listed_messages(cell):
-        return [turn.message for turn in as_turns(listed, believes_marks=believes_marks)]
+        return [turn.message for turn in as_turns(listed)]
     if is_empty(pairs := as_listed(cell)):
         return []
     if not isinstance(pairs, list) or not all(isinstance(pair, list) and len(pair) == 2 for pair in pairs):

@@ -100,11 +100,9 @@ def read_examples(
     return worked_rows(spec, [source.problems for source in by_source(training)], evaluation, conventions, on_progress)
 
 
-def example_tokenizer(
-    spec: JobSpec, tokenizer: PreTrainedTokenizerBase, training: PromptSet, conventions: RunConventions = CURRENT
-) -> ExampleTokenizer:
+def example_tokenizer(spec: JobSpec, tokenizer: PreTrainedTokenizerBase, training: PromptSet) -> ExampleTokenizer:
     """Renders examples with the templates of the training prompts."""
-    return ExampleTokenizer(spec, tokenizer, [source.renderer for source in by_source(training)], conventions)
+    return ExampleTokenizer(spec, tokenizer, [source.renderer for source in by_source(training)])
 
 
 def load_examples(
@@ -185,7 +183,7 @@ def _beyond_limits(example: Example, tokenizer: ExampleTokenizer) -> UnusableErr
     if max(sum(sequence.part_lengths) for sequence in example.sequences) > max_prompt + max_response:
         limits = f"dataset.maxPromptTokens and rollout.maxResponseTokens together, {max_prompt + max_response}"
         return UnusableError(f"for exceeding {limits}", "raise one of them, or shorten the conversations")
-    stops = spec.rollout.stop_token_ids if tokenizer.conventions.renders_whole_examples else ()
+    stops = spec.rollout.stop_token_ids
     if stops and any(np.isin(response[:-2], stops).any() for response in responses):
         fix = "remove it there, or from rollout.stopTokenIds"
         return UnusableError("because text follows a token at which sampling ends", fix)

@@ -9,12 +9,11 @@ from gvm_trainer.prompts.cells import Row, as_text, folded, is_empty, value_of
 from gvm_trainer.prompts.rows import Rows
 from gvm_trainer.sft.unusable import Remark, UnusableError
 
-EARLIER_SWITCHES = {
+SWITCHES = {
     **dict.fromkeys(("weight", "loss", "loss_mask", "loss_scale", "train", "training"), True),
     "masked": False,
+    "loss_weight": True,
 }
-"""The `SWITCHES` of a run without `RunConventions.believes_marks`."""
-SWITCHES = {**EARLIER_SWITCHES, "loss_weight": True}
 """The entries that say whether a message or a part is learned, each with the value for yes."""
 _LIKE_A_SWITCH = re.compile(r"loss|mask|weight|train|learn|ignore|skip|label", re.IGNORECASE)
 
@@ -38,16 +37,16 @@ _UNSIGNED_NUMBER = r"\d[\d.e+-]*"
 _NUM_SEARCHED = 1000
 
 
-def is_on(entries: Mapping[str, Any], *, as_earlier: bool = False) -> bool:
+def is_on(entries: Mapping[str, Any]) -> bool:
     """Whether no switch of a message or a part says that it is not learned.
 
     Raises:
         UnusableError: a switch has another value than 0, 1, false and true.
     """
-    for key, yes in (EARLIER_SWITCHES if as_earlier else SWITCHES).items():
+    for key, yes in SWITCHES.items():
         if is_empty(entries.get(key)):
             continue
-        word = as_text(entries[key]).strip().casefold() if as_earlier else _word(entries[key])
+        word = _word(entries[key])
         if word not in ("0", "false", "1", "true"):
             raise UnusableError(
                 f"because the {key} of a message is neither 0 nor 1", "a turn is learned fully or not at all"

@@ -3,7 +3,7 @@
 A message has `role` and `content`, which are text. An assistant's may also have `REASONING` and `tool_calls`.
 """
 
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from types import MappingProxyType
 from typing import Any, NamedTuple
@@ -12,7 +12,7 @@ from gvm_api.limits import parse_json
 from gvm_trainer.prompts.cells import Message, as_listed, as_written, is_empty
 from gvm_trainer.rewards import thinking
 from gvm_trainer.sft import parts
-from gvm_trainer.sft.marks import EARLIER_SWITCHES, SWITCHES, is_on, unheeded_marks
+from gvm_trainer.sft.marks import SWITCHES, is_on, unheeded_marks
 from gvm_trainer.sft.parts import REASONING, REASONING_KEYS, Content, Piece, is_parts, joined, read_calls
 from gvm_trainer.sft.unusable import UnusableError
 
@@ -64,17 +64,15 @@ def role_of(item: Any) -> str:
     return _ROLES.get(role.strip().casefold(), role) if isinstance(role, str) else ""
 
 
-def as_turns(listed: list[Any], *, believes_marks: bool) -> list[Turn]:
+def as_turns(listed: list[Any]) -> list[Turn]:
     """The turns of `listed_messages`. Those of the assistant are learned, unless they say otherwise.
-
-    `believes_marks` is that of the run's `RunConventions`.
 
     Raises:
         UnusableError: a message cannot be read.
     """
     turns: list[Turn] = []
     for item, written in zip(listed, as_written(listed), strict=True):
-        turn = _turn(item, written) if believes_marks else _turn_as_earlier(item, written)
+        turn = _turn(item, written)
         before = turns[-1] if turns else None
         is_only_call = "tool_calls" in turn.message and not turn.message["content"] and REASONING not in turn.message
         if before and is_only_call and before.message["role"] == "assistant" and before.is_learned == turn.is_learned:
@@ -89,7 +87,7 @@ def as_turns(listed: list[Any], *, believes_marks: bool) -> list[Turn]:
 
 def _turn(item: Any, written: Any) -> Turn:
     """`written` is the item with JSON's types. In `item`, a number still has the digits that the file has."""
-    role, content = _role_and_content(item, written, parts.read_parts, parts.read_text)
+    role, content = _role_and_content(item, written)
     message = _message(role, content, written, read=(*SWITCHES, _DETAILS))
     is_blank = not (message["content"].strip() or content.reasoning or content.calls)
     if is_blank and (unknown := [key for key in _LIKE_CONTENT if key in message and not is_empty(message[key])]):
@@ -124,27 +122,19 @@ def _unheeded_inside(written: Message) -> Iterator[str]:
             yield from unheeded_marks(item, heeded=heeded) if isinstance(item, dict) else ()
 
 
-def _turn_as_earlier(item: Any, written: Any) -> Turn:
-    role, content = _role_and_content(item, written, parts.read_parts_as_earlier, parts.read_text_as_earlier)
-    message = _message(role, content, written, read=tuple(EARLIER_SWITCHES))
-    return Turn(message, role == "assistant" and is_on(written, as_earlier=True))
-
-
-def _role_and_content(
-    item: Any, written: Any, read_parts: Callable[[list[Any]], Content], read_text: Callable[[Any], list[Piece]]
-) -> tuple[str, Content]:
+def _role_and_content(item: Any, written: Any) -> tuple[str, Content]:
     if not (role := role_of(item)):
         raise UnusableError("because an item of the conversation is no message", "give it a role and a content")
     value = item.get("value") if item.get("content") is None else item["content"]
-    reasoning = next((read_text(item[key]) for key in REASONING_KEYS if not is_empty(item.get(key))), [])
+    reasoning = next((parts.read_text(item[key]) for key in REASONING_KEYS if not is_empty(item.get(key))), [])
     calls = [*read_calls(written.get("tool_calls")), *read_calls(written.get(_CALL))]
     if role == _CALL:
         before_calls, value = _split_reasoning(value)
         role, content = "assistant", Content(reasoning=[Piece(before_calls)], calls=read_calls(as_written(value)))
     elif isinstance(value, list) and (role != "tool" or is_parts(value)):
-        content = read_parts(value)
+        content = parts.read_parts(value)
     else:
-        content = Content(read_text(value))
+        content = Content(parts.read_text(value))
     content.reasoning = reasoning if joined(reasoning) else content.reasoning
     content.calls = [*calls, *content.calls]
     return role, content

@@ -118,27 +118,6 @@ def with_details(text: str, details: Any) -> list[Piece]:
     return [Piece(text[at:end], is_learned[at]) for at, end in zip(starts, [*starts[1:], None], strict=False)]
 
 
-def read_parts_as_earlier(parts: list[Any]) -> Content:
-    """`read_parts` for a run without `RunConventions.believes_marks`. Its results must never change."""
-    texts, reasoning, calls = [], [], []
-    for part in parts:
-        kind = _part_type(part)
-        if kind in TEXT_PARTS:
-            texts.append(joined(read_text_as_earlier(part if isinstance(part, str) else part.get("text"))))
-        elif kind in REASONING_KEYS:
-            reasoning.append(joined(read_text_as_earlier(part.get(kind) or part.get("text") or part.get("content"))))
-        elif kind in _CALL_PARTS:
-            calls += read_calls(as_written(part))
-        else:
-            raise _unknown_type(kind)
-    return Content([Piece("\n".join(texts))], [Piece("\n".join(reasoning))], calls)
-
-
-def read_text_as_earlier(value: Any) -> list[Piece]:
-    """`read_text` for such a run."""
-    return read_parts_as_earlier(value).text if is_parts(value) and not is_empty(value) else read_text(value)
-
-
 def _part_type(part: Any) -> str:
     if isinstance(part, dict):
         return str(part.get("type") or ("text" if "text" in part else ""))

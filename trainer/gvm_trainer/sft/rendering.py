@@ -14,7 +14,6 @@ from gvm_api.spec import JobSpec
 from gvm_trainer.prompts.cells import Message
 from gvm_trainer.prompts.rendering import PromptRenderer
 from gvm_trainer.rewards import thinking
-from gvm_trainer.sft import earlier_examples
 from gvm_trainer.sft.columns import WorkedRow
 from gvm_trainer.sft.parts import REASONING
 from gvm_trainer.sft.template import TurnTemplate
@@ -74,12 +73,6 @@ class ConversationRenderer:
             messages[at] = turn.as_history()
             so_far = turn.prompt + response + "".join(map(self.template.spell, ending))
         return rendered
-
-    def render_as_earlier(self, row: WorkedRow) -> RenderedRow:
-        """`render` for a run without `RunConventions.renders_whole_examples`."""
-        prompt, response = self.prompts.text(row.problem), self._without_ending(row.turns[0].message["content"])
-        response = self._unmark_tags(earlier_examples.continuation(row, response, self.prompts, prompt))
-        return RenderedRow([[Exchange(prompt, response, self.template.ending)]], [])
 
     def _conversation(self, row: WorkedRow, later: Sequence[Message]) -> list[Message]:
         """The row's question and these messages after it, as the chat template gets them."""

@@ -6,7 +6,6 @@ from array import array
 from collections import defaultdict
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
-from functools import partial
 
 import numpy as np
 from numpy.typing import NDArray
@@ -19,9 +18,8 @@ from gvm_trainer.prompts.damage import damaged_command
 from gvm_trainer.prompts.held_out import HeldOutQuestions
 from gvm_trainer.prompts.job_problems import sft_problems
 from gvm_trainer.prompts.order import PromptOrder
-from gvm_trainer.prompts.problems import Problems
+from gvm_trainer.prompts.problems import Problem, Problems
 from gvm_trainer.prompts.rows import SFT_DATASET, open_rows
-from gvm_trainer.sft import earlier_examples
 from gvm_trainer.sft.column_names import (
     RESPONSES,
     USUAL_CONVERSATIONS,
@@ -113,14 +111,9 @@ def worked_rows(
     assert sft is not None
     has_own_rows = sft.dataset is not None
     sets, names = _open_sets(sft, training, conventions, on_progress)
-    columns = [
-        Columns(spec, source, *pair, believes_marks=conventions.believes_marks)
-        for source, pair in enumerate(zip(sets, names, strict=True))
-    ]
-    readers: list[Callable[[int], WorkedRow]] = [reader.read for reader in columns]
-    if not conventions.renders_whole_examples:
-        readers = [partial(earlier_examples.read_row, at, sets[at], sft.response_field) for at in range(len(sets))]
-    is_held_out = _held_out_test(evaluation, conventions)
+    columns = [Columns(spec, source, *pair) for source, pair in enumerate(zip(sets, names, strict=True))]
+    readers = [reader.read for reader in columns]
+    is_held_out = _held_out_test(evaluation)
     digest, faults, num_unlearned = hashlib.sha256(), Faults(), [0] * len(sets)
     places, held_out = array("q"), array("q")
     for source, problems in enumerate(sets):
@@ -207,16 +200,24 @@ def _open_sets(
     return [replace(problems, keeps_unanswered=True, held_out=frozenset()) for problems in sets], names
 
 
-def _held_out_test(evaluation: Mapping[str, Problems], conventions: RunConventions) -> Callable[[WorkedRow], bool]:
-    copies = {earlier_examples.question_of(problem) for problems in evaluation.values() for problem in problems}
-    questions = HeldOutQuestions(evaluation.items() if conventions.renders_whole_examples else ())
+def _held_out_test(evaluation: Mapping[str, Problems]) -> Callable[[WorkedRow], bool]:
+    copies = {_question_of(problem) for problems in evaluation.values() for problem in problems}
+    questions = HeldOutQuestions(evaluation.items())
 
     def is_held_out(row: WorkedRow) -> bool:
-        if earlier_examples.question_of(row.problem) in copies:
+        if _question_of(row.problem) in copies:
             return True
         return bool(questions and questions.in_conversation(row.problem, [turn.message for turn in row.turns]))
 
     return is_held_out
+
+
+def _question_of(problem: Problem) -> tuple[str, ...]:
+    """What is asked, regardless of white space, system messages and a prefill."""
+    messages = () if isinstance(problem.question, str) else problem.question
+    others = {message["content"] for message in messages if message["role"] in ("system", "developer")}
+    others |= {message["content"] for message in messages[-1:] if message["role"] == "assistant"}
+    return tuple(" ".join(text.split()) for text in problem.texts if text not in others)
 
 
 def _recorded_form(row: WorkedRow) -> bytes:

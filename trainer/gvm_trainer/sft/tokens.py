@@ -7,7 +7,6 @@ from typing import NamedTuple
 import numpy as np
 from transformers import PreTrainedTokenizerBase
 
-from gvm_api.run_conventions import RunConventions
 from gvm_api.spec import JobSpec
 from gvm_trainer.datatypes.samples import TokenIds, TokenSequence
 from gvm_trainer.prompts.rendering import PromptRenderer
@@ -38,15 +37,9 @@ def parts_of(sequence: TokenSequence) -> Iterator[tuple[TokenIds, bool]]:
 class ExampleTokenizer:
     """Tokenises the rows of all training sets. `prompts` has the renderer of each set."""
 
-    def __init__(
-        self,
-        spec: JobSpec,
-        tokenizer: PreTrainedTokenizerBase,
-        prompts: Sequence[PromptRenderer],
-        conventions: RunConventions,
-    ) -> None:
+    def __init__(self, spec: JobSpec, tokenizer: PreTrainedTokenizerBase, prompts: Sequence[PromptRenderer]) -> None:
         self.renderers = [ConversationRenderer(spec, tokenizer, renderer) for renderer in prompts]
-        self.spec, self.tokenizer, self.conventions = spec, tokenizer, conventions
+        self.spec, self.tokenizer = spec, tokenizer
         self._special = prompts[0].special
 
     def tokenise(self, rows: Sequence[WorkedRow]) -> list[Example | UnusableError]:
@@ -64,7 +57,7 @@ class ExampleTokenizer:
         if not renderer.prompts.is_chat:
             row.problems.require_text([row.before_last_turn])
         try:
-            return renderer.render(row) if self.conventions.renders_whole_examples else renderer.render_as_earlier(row)
+            return renderer.render(row)
         except UnusableError as error:
             return error.with_traceback(None)
 

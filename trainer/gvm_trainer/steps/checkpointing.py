@@ -145,6 +145,8 @@ class Checkpointer:
     """All that the run has learned, besides the policy and the allocator's estimates."""
     sft_fingerprints: Sequence[int] = ()
     """See `Examples.fingerprints`."""
+    repeats_sft: bool = False
+    """Whether the run begins again, although it has a checkpoint from `sft`."""
     saving: BackgroundSave = field(default_factory=BackgroundSave)
     started: float = field(default_factory=time.monotonic)
     """Waiting for the servers counts as time of the run, because the learner holds its GPUs meanwhile."""
@@ -157,7 +159,9 @@ class Checkpointer:
         Raises:
             InvalidInputError: the checkpoint cannot be used. The records and the job file are unchanged then.
         """
-        checkpoint = self.checkpoints.latest()
+        checkpoint = None if self.repeats_sft else self.checkpoints.latest()
+        if self.repeats_sft:
+            self._keep_job(0)
         state = await (self._begin_run() if checkpoint is None else self._resume(checkpoint))
         run, trained = RunDirectory(self.run_dir), [*self.training.fingerprints, *self.sft_fingerprints]
         if checkpoint and self.spec.sft and (recorded := training_fingerprints(run)) is not None:
@@ -280,7 +284,11 @@ class Checkpointer:
         """Load a checkpoint, roll the allocator and the records back to it, and return the loop's state."""
         logger.info("resuming from checkpoint %s", checkpoint)
         saved = await self._load(checkpoint)
-        order = prompt_order(self.spec, self.training.sizes, saved.prompt_order, self.training.removed)
+        # Rows that are read differently may give another number of prompts.
+        is_other = self.training.former_checksum and saved.prompt_order["num_prompts"] != len(self.training.prompts)
+        order = prompt_order(
+            self.spec, self.training.sizes, None if is_other else saved.prompt_order, self.training.removed
+        )
         if saved.iteration == 0:
             self._keep_job(saved.iteration)
             started = self.started - max(saved.elapsed_seconds, self.records.elapsed_seconds())
@@ -330,7 +338,7 @@ class Checkpointer:
         saved = await asyncio.to_thread(self.checkpoints.load, checkpoint)
         # Release 0.1.0 recorded no checksum.
         is_shorter = saved.prompt_order["num_prompts"] > len(self.training.prompts) + len(self.training.removed)
-        if is_shorter or not self.training.continues(saved.data_checksum, is_earlier_release=saved.format < 2):
+        if (is_shorter and not self.training.former_checksum) or not self.training.continues(saved.data_checksum):
             raise InvalidInputError.wrapping(other_prompts(self.spec))
         self.reporter.stage("resuming")
         await self.collective.call(self.collective.engine.load_state, str(checkpoint))
@@ -362,10 +370,9 @@ class Checkpointer:
             base_weights=self.inputs.model.weights,
             training=self.inputs.training,
             sft=self.inputs.sft,
-            is_earlier_run=not self.conventions.follows_tokenizer_file,
-            conventions=self.conventions,
+            pins=self.conventions.recorded(),
         )
         origin.write(directory)
         self.tokenizer.save_pretrained(directory)
-        model_files.complete(directory, turn_end=end_of_turn(self.tokenizer, self.spec.dataset, self.conventions))
+        model_files.complete(directory, turn_end=end_of_turn(self.tokenizer, self.spec.dataset))
         model_files.set_processor(directory, self.spec.model.processor_kwargs or {})

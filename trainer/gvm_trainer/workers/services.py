@@ -26,20 +26,11 @@ class Services:
 
     Args:
         troubles: gets the message of each outage, and an empty string when it ends.
-        confirms_failures: see `Service`.
-        proves_failures: whether a response is only blamed if another one to its prompt works. That also confirms them.
     """
 
     def __init__(
-        self,
-        run_dir: Path,
-        *,
-        deadline_seconds: float,
-        troubles: MutableMapping[LearnerCondition, str],
-        confirms_failures: bool = False,
-        proves_failures: bool = False,
+        self, run_dir: Path, *, deadline_seconds: float, troubles: MutableMapping[LearnerCondition, str]
     ) -> None:
-        self.confirms_failures, self.proves_failures = confirms_failures or proves_failures, proves_failures
         self._file, self._deadline_seconds, self._troubles = run_dir / WORKED, deadline_seconds, troubles
         self._is_of_earlier_release = not self._file.exists() and bool(RunDirectory(run_dir).find_checkpoints())
         self._worked: set[str] = set()
@@ -60,7 +51,7 @@ class Services:
             concurrency=concurrency,
             num_probes=1 if is_http else _NUM_PROBES,
             is_remote=is_http or not self._worked.isdisjoint(with_code),
-            confirms_failures=self.confirms_failures,
+            confirms_failures=True,
             on_first_success=partial(self._remember, name, *with_code),
         )
 
@@ -71,7 +62,7 @@ class Services:
             concurrency=concurrency,
             num_probes=_NUM_PROBES,
             needs_majority=True,
-            confirms_failures=self.confirms_failures,
+            confirms_failures=True,
             on_first_success=partial(self._remember, name),
         )
 

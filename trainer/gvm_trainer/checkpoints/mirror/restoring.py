@@ -220,12 +220,11 @@ class _Restore:
         if (latest := self.checkpoints.latest()) is None:
             return
         try:
-            mirrored = LoopState.model_validate_json(await self._read_text(f"{folder}/loop.json", sizes))
+            mirrored = LoopState.read(await self._read_text(f"{folder}/loop.json", sizes))
         except ValueError:  # reported when the checkpoint is fetched or loaded
             return
         local = self.checkpoints.load(latest)
-        # The checksum has been the same since format 4.
-        is_comparable = (min(mirrored.format, 4), mirrored.adapts_rows) == (min(local.format, 4), local.adapts_rows)
+        is_comparable = mirrored.format == local.format  # another release may read the same rows differently
         if is_comparable and mirrored.data_checksum != local.data_checksum:
             raise InvalidInputError(
                 _REFUSAL["field"], f"{self.bucket.url} holds a run with other prompts", _REFUSAL["fix"]

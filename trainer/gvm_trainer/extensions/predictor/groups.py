@@ -29,7 +29,7 @@ _SPREAD = 1.0
 class GroupPredictor(CostAwarePredictor):
     """The predictor of policy gvm_auto.
 
-    For a broad choice, it also has `length_bands` and selected `TokenCounts`. A saved state is for one kind of choice.
+    For a broad choice, it also has `length_bands` and selected `TokenCounts`.
     """
 
     def __init__(self, sources: Sequence[str], *, is_broad: bool = False) -> None:

@@ -73,6 +73,7 @@ class Predictor:
         The mean over the estimate of w, by the probit approximation: E σ(z) ≈ σ(E z/√(1 + π/8 Var z)). None if nothing
         has been learned yet, or if a feature is NaN.
         """
+        self._forget_other_features(features)
         if self._learnt is None or not np.isfinite(features).all():
             return None
         x = self._learnt.rows(features)
@@ -103,6 +104,7 @@ class Predictor:
         if not np.isfinite(features).all():
             self._start_again("the policy's hidden states are not all numbers")
             return
+        self._forget_other_features(features)
         learnt = self._learnt or _initial_state(features.astype(np.float64), self._spread)
         n, k = judged[is_judged].astype(np.float64), accepted[is_judged].astype(np.float64)
         prior_precision = _precision_after_drift(
@@ -129,6 +131,11 @@ class Predictor:
         """
         arrays = load_arrays(directory / self._file, *_NAMES)
         self._learnt = _FittedState(**arrays) if arrays else None
+
+    def _forget_other_features(self, features: npt.NDArray[np.floating]) -> None:
+        """A checkpoint may have been fitted to other ones."""
+        if self._learnt is not None and self._learnt.centre.size != features.shape[1]:
+            self._learnt = None
 
     def _start_again(self, why: str) -> None:
         self._learnt, self.fault = None, why

@@ -7,7 +7,6 @@ import torch
 from torch import Tensor, nn
 from transformers import PreTrainedTokenizerBase
 
-from gvm_api.run_conventions import CURRENT, RunConventions
 from gvm_api.spec import JobSpec
 from gvm_api.spec.teacher import blaming_the_teacher
 from gvm_host.model_folder import check_teacher_config
@@ -72,9 +71,7 @@ class TeacherHook(ForwardHook):
         return {"divergence": self._teacher.read(batch, num_parts=self._policy.num_head_parts(batch))}
 
 
-def check_loaded_teacher(
-    spec: JobSpec, tokenizer: PreTrainedTokenizerBase, conventions: RunConventions = CURRENT
-) -> list[str]:
+def check_loaded_teacher(spec: JobSpec, tokenizer: PreTrainedTokenizerBase) -> list[str]:
     """Check the teacher in `path`, if the job has one, before its weights are read, and return the warnings.
 
     Raises:
@@ -87,5 +84,5 @@ def check_loaded_teacher(
         config = read_config(model, source.weights)
         check_kind(model, config)
         check_teacher_config(spec, config.to_dict())
-        teacher_tokenizer = load_tokenizer(model, conventions)
+        teacher_tokenizer = load_tokenizer(model)
     return check_tokens(spec, tokenizer, teacher_tokenizer, folders=(locate(spec.model).weights, source.weights))

@@ -14,11 +14,9 @@ from math import comb
 import numpy as np
 
 from gvm_api.iteration import Decision
-from gvm_api.resolved import cache_block_size
 from gvm_api.rounds import selected_width
 from gvm_api.spec import JobSpec
 from gvm_api.spec.policies import GROUP, EstimatorKind
-from gvm_api.spec.roles import RolloutSpec
 from gvm_trainer.extensions.tuning.cost_model import STRENGTH, CostModel, FloatArray
 from gvm_trainer.extensions.tuning.duplicates import common_share
 
@@ -28,8 +26,6 @@ _WORTHWHILE = 1.1
 """Smallest saving that counts. Prompts also differ in what they teach, which the calculation ignores."""
 _FEWEST_PROMPTS = 8
 """Minimum number of prompts per update. With fewer, an update would often have no accepted response."""
-_MOSTLY = 0.5
-"""Minimum fraction of the prompts' tokens that the prefix cache must hold, in a run whose costs ignore the cache."""
 _MOSTLY_ALIKE = 0.5
 """With a smaller chance that two accepted responses are the same, they count as varied."""
 _LEVELS_DIFFER = 0.1
@@ -51,8 +47,6 @@ def choose_width(model: CostModel, spec: JobSpec, *, p_duplicate: float) -> Deci
     saving, width = max((_saving(model, candidate, p_duplicate), candidate) for candidate in widths)
     if saving < _WORTHWHILE:
         saving, width, reason = 1.0, 1, "one sample each of more prompts is the better use of the budget"
-    elif model.prices.sharing is None and _cached_share(model.prompt_tokens, spec.rollout) < _MOSTLY:
-        saving, width, reason = 1.0, 1, "the servers' prefix cache would keep too little of these prompts to share them"
     else:
         reason = f"prompts are long, so it is cheaper to draw {_WIDTHS[width]} samples of each"
     return Decision(value=width, reason=reason, measured={"alike": p_duplicate, "expected_saving": saving})
@@ -104,12 +98,6 @@ def _saving(model: CostModel, width: int, p_duplicate: float) -> float:
     )
     # Groups give hard prompts more weight, which can look like a gain. The choice of prompts has that gain already.
     return min(grouped / single, 1.0) * model.cost / replace(model, width=width).cost
-
-
-def _cached_share(prompt_tokens: FloatArray, rollout: RolloutSpec) -> float:
-    """Fraction of prompt tokens in the prefix cache, which keeps whole blocks."""
-    block = cache_block_size(rollout)
-    return float((prompt_tokens // block * block).sum() / prompt_tokens.sum()) if block else 0.0
 
 
 def information(rates: FloatArray, width: int, common: float, estimator: EstimatorKind) -> float:
