@@ -1,12 +1,16 @@
 """`gvm validate`: check a job file."""
 
 import sys
+from collections.abc import Sequence
+from pathlib import Path
 from typing import Annotated
 
 import typer
 
 from gvm_api.job_file.changes import as_in_job
-from gvm_api.spec import JobSpec, defaults
+from gvm_api.job_file.small_data import fitted
+from gvm_api.spec import GVMTrainingJob, JobSpec, defaults
+from gvm_cli.checks.data_size import training_sizes
 from gvm_cli.checks.job_advice import efficiency_advice
 from gvm_cli.checks.job_checks import STATIC_CHECKS, Static, check_job, is_static, warn
 from gvm_cli.job_argument import JobFile, Overrides, read_here
@@ -33,27 +37,35 @@ def validate(
     Example: gvm validate arithmetic.yaml
     """
     job, warnings = read_here(file, overrides)
-    warn([*warnings, *check_job(job, runs_here=False, static=static, calls_services=call_services)])
-    warn(volume_warnings(job.spec))
+    warnings = [*warnings, *check_job(job, runs_here=False, static=static, calls_services=call_services)]
+    report_valid(file, job, warnings, static=static)
+
+
+def report_valid(file: Path, job: GVMTrainingJob, warnings: Sequence[str], *, static: bool = False) -> None:
+    """Print the warnings, defaults and advice for a job that has passed its checks."""
+    warn([*warnings, *volume_warnings(job.spec)])
     if static or (is_static(static) and sys.stderr.isatty()):  # a script that sets the variable needs no reminder
         cause = "--static" if static else STATIC_CHECKS
         typer.echo(f"not tried: the prompts, rewards and tools, because {cause} skips the dry run", err=True)
-    typer.echo(_derived(job.spec), nl=False)
-    typer.echo(f"{file}: OK ({job.metadata.name})")
     asks_hub = not is_static(static)
+    typer.echo(_derived(job.spec, training_sizes(job.spec, asks_hub=asks_hub)), nl=False)
+    typer.echo(f"{file}: OK ({job.metadata.name})")
     for advice in efficiency_advice(job.spec, asks_hub=asks_hub):
         typer.echo(f"gvm: advice: {advice}", err=True)
 
 
-def _derived(spec: JobSpec) -> str:
-    """The defaults that follow from the job, as it could write them. One line for each section."""
+def _derived(stated: JobSpec, sizes: Sequence[int | None]) -> str:
+    """The defaults that follow from the job and the sizes of its training sets. One line for each section."""
+    from gvm_trainer.prompts.mixture import largest_draw  # the help should not wait for its imports
+
+    spec = fitted(stated, largest_draw(stated, list(filter(None, sizes)))) if all(sizes) else stated
     written = spec.model_dump(mode="json", exclude_none=True)
     written["evaluation"]["datasets"] = [{"name": data.name} for data in spec.evaluation.datasets]
     if spec.allocation.tokens_per_prompt is None:  # also if the job gives its budget per prompt
         batch = spec.algorithm.prompts_per_iteration * spec.allocation.samples_per_prompt
         written["algorithm"].setdefault("samplesPerIteration", round(batch))
     sections: dict[str, list[str]] = {}
-    for section, name in (path.split(".") for path in defaults.unset(spec)):
+    for section, name in (path.split(".") for path in defaults.unset(stated)):
         if name in written[section]:
             sections.setdefault(section, []).append(f"{name}: {as_in_job(written[section][name], quotes=False)}")
     return "".join(f"defaults of {section}: {', '.join(values)}\n" for section, values in sections.items())

@@ -21,6 +21,7 @@ from contextlib import ExitStack, closing, suppress
 from dataclasses import dataclass
 from functools import partial
 
+from gvm_api.errors import refusals
 from gvm_api.iteration import EvaluationScore, IterationRecord, Synced
 from gvm_api.spec import JobSpec
 from gvm_trainer.datatypes.prompt import Prompt
@@ -195,12 +196,15 @@ class TrainingLoop:
 
     async def _start(self, state: RunState) -> None:
         """Give the servers the policy, finish `sft`, and evaluate if the run is new or was stopped doing so."""
+        of_data = remarks(self.training, self.evaluator.held_out)
+        if not (state.iteration or state.sft) and (faults := refusals(of_data)):
+            raise InvalidInputError.wrapping(faults[0])
         sft = None if state.iteration or (state.sft and state.sft.is_finished) else self.sft
         self.reporter.restart_stopwatch()
         with self.reporter.timed("sync", shown_as="sync" if state.iteration else "first sync"):
             await self.sync(state, version=VERSION_BEFORE_SFT if sft else None)
         warnings = [*self.warnings, *self.policy_sync.warnings, *(sft.examples.warnings if sft else ())]
-        self.reporter.running([*warnings, *remarks(self.training, self.evaluator.held_out)])
+        self.reporter.running([*warnings, *of_data])
         if sft is not None:
             await sft.run(state, self.evaluator, self.checkpointer)
             self.policy_sync.forget_served()

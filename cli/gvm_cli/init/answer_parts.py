@@ -9,7 +9,6 @@ from gvm_api.figures.wording import quoted
 from gvm_cli.init.plan import ANSWER_PARTS
 from gvm_cli.init.question import OpenQuestionError
 from gvm_trainer.dry_run.task import Task
-from gvm_trainer.dry_run.task.answer_kinds import AnswerKind
 from gvm_trainer.dry_run.task.labels import as_label, offered_labels
 from gvm_trainer.dry_run.task.parts import are_many, is_array, with_parts
 from gvm_trainer.dry_run.task.sample import TaskRow
@@ -39,9 +38,9 @@ def read_parts(problems: Problems, stated: str) -> tuple[Problems, str]:
 
 def _only_reading(task: Task) -> str:
     rows = task.rows
-    if 2 * sum(row.kind.is_comparable for row in rows) <= len(rows):
+    if 2 * sum(row.kind != "open" for row in rows) <= len(rows):
         return ""  # no built-in reward will judge them
-    is_mathematics = 2 * sum(row.kind == AnswerKind.MATHEMATICS for row in rows) > len(rows)
+    is_mathematics = 2 * sum(row.kind == "mathematics" for row in rows) > len(rows)
     arrays = list(filter(is_array, rows))
     if is_mathematics:
         several = with_parts(rows, is_mathematics=True)
@@ -87,7 +86,7 @@ def _may_be_a_tuple(items: Any) -> bool:
 
 def _is_written(row: TaskRow) -> bool:
     """Whether the answer is one text with separators."""
-    is_text = isinstance(row.problem.answer, str) and row.kind.is_comparable
+    is_text = isinstance(row.problem.answer, str) and row.kind != "open"
     return is_text and bool(re.search(r"[,;]| or ", row.final))
 
 

@@ -9,7 +9,6 @@ from functools import cached_property
 from typing import Literal
 
 from gvm_cli.init.table import Table
-from gvm_trainer.dry_run.task.kind_warnings import CHANCE
 from gvm_trainer.dry_run.task.labels import NEARLY_ALL, as_label, labels_in, offered_labels
 from gvm_trainer.prompts.cells import Row, as_listed, as_text, folded, is_empty, value_of
 from gvm_trainer.prompts.template import OPTIONAL, own_labels
@@ -55,14 +54,6 @@ class Choices:
         fitting = [naming for naming in MEANINGS if counts[naming] == most >= NEARLY_ALL * len(answered) > 0]
         by_picks = {self.picks(naming): naming for naming in reversed(fitting)}
         return [naming for naming in fitting if naming in by_picks.values()]
-
-    @property
-    def are_wrong(self) -> bool:
-        """Whether they have words that are the answers of other rows, and never their own."""
-        answered = list(self.answered())
-        words = {answer for _, answer in answered if answer.isalpha() and not as_label(answer)}
-        has_others = any(words.intersection(self.texts(row)) for row, _ in answered)
-        return has_others and sum(answer in self.texts(row) for row, answer in answered) <= CHANCE * len(answered)
 
     def picks(self, naming: Naming | None = None) -> tuple[int | None, ...]:
         """The position of each answer under a naming, by default the first that fits."""

@@ -9,9 +9,9 @@ from gvm_cli.init.plan import ANSWERS, ONLY_ANSWERS, QUESTIONS
 from gvm_cli.init.question import OpenQuestionError
 from gvm_cli.init.table import Table, is_one_of, text_of, texts_in
 from gvm_trainer.dry_run.task.answer_kinds import final_answer
-from gvm_trainer.dry_run.task.kind_warnings import CHANCE
 from gvm_trainer.dry_run.task.labels import as_label
-from gvm_trainer.prompts.cells import as_listed, plain, value_of
+from gvm_trainer.dry_run.task.sample import CHANCE
+from gvm_trainer.prompts.cells import as_listed, folded, plain, value_of
 from gvm_trainer.rewards.math import is_mathematics
 
 VERL_ANSWER = "reward_model.ground_truth"
@@ -84,12 +84,21 @@ def has_final_answers(table: Table, column: str) -> bool:
 
 
 def may_be_a_solution(table: Table, column: str) -> bool:
-    """Whether the column marks the answers as such, or contains calculated ones. A passage only has their words."""
+    """Whether a text before the question may give its answer away.
+
+    A passage contains its answer too. It only counts as one if it is called so, or serves different answers.
+    """
     rows = [row for row in table.sample if text_of(row, column)] if table.answer else []
     pairs = [(_marked(value_of(row, column)), plain(value_of(row, table.answer))) for row in rows]
     if sum(_contains(marked, final_answer(answer)) for marked, answer in pairs) > CHANCE * len(pairs):
         return True
-    return states_the_answer(table, column) and 2 * sum(is_mathematics(answer) for _, answer in pairs) > len(pairs) > 1
+    first = {(text_of(row, column), text_of(row, table.answer)) for row in table.rows.rows[:1000] if pairs}
+    first = {(text, answer) for text, answer in first if text}
+    if 3 * len({text for text, _ in first}) <= 2 * len(first):
+        return False
+    are_calculated = 2 * sum(is_mathematics(answer) for _, answer in pairs) > len(pairs)
+    is_doubtful = len(pairs) > 1 and (folded(column) in ("context", "body") or are_calculated)
+    return is_doubtful and states_the_answer(table, column)
 
 
 def _marked(cell: Any) -> str:

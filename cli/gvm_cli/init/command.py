@@ -1,5 +1,6 @@
 """The command: it asks for what is missing, writes the file, and says what it has chosen."""
 
+import itertools
 import shlex
 from collections.abc import Sequence
 from dataclasses import replace
@@ -10,7 +11,8 @@ from typing import Annotated
 import typer
 
 from gvm_api.load import InvalidJobError, parse_job
-from gvm_cli.checks.job_checks import warn
+from gvm_api.spec import GVMTrainingJob
+from gvm_cli.checks.job_checks import check_job
 from gvm_cli.files import replace_file
 from gvm_cli.init.machine import choose_machine
 from gvm_cli.init.model import read_model
@@ -20,7 +22,7 @@ from gvm_cli.init.recipe import Recipe
 from gvm_cli.init.sizing import sized_job
 from gvm_cli.plan.gpus import DEFAULT_GPU, GPUS
 from gvm_cli.terminal import printable
-from gvm_cli.validate import validate
+from gvm_cli.validate import report_valid
 from gvm_host.model_folder import is_adapter
 
 
@@ -80,8 +82,8 @@ def init(
     Asks for the settings that are not given as options, and about columns that have
     several readings. Without a terminal, it prints the commands to choose from. On GPUs
     it writes the layout that fits with the fewest GPU hours, as gvm plan estimates them.
-    Then it checks the job as gvm validate does. All other fields have defaults, described
-    in the job reference and by kubectl explain gvmjob.spec.
+    It fails if gvm validate would refuse the job. All other fields have defaults,
+    described in the job reference and by kubectl explain gvmjob.spec.
 
     Example: gvm init --model Qwen/Qwen2.5-Math-1.5B --dataset train.jsonl --gpus 8 --gpu H100
     """
@@ -105,17 +107,24 @@ def init(
             answer_field=answer_field,
             prompt_template=prompt_template,
             answer_parts=answer_parts,
+            reward=reward,
         )
-        planning = partial(
-            plan_data,
-            *read_data(dataset, dataset_config, options),
-            is_compared=":" not in reward,
-            most_held_out=500 if gpus else 64,
-            reads_images=policy.may_read_images,
-        )
-        plan = with_replies(planning, options, _typed_command(context))
+        data, rows = read_data(dataset, dataset_config, options)
         tokenizer = read_tokenizer(policy)
-        chosen = choose_reward(reward, plan, partial(can_take_instruction, tokenizer, plan.task))
+
+        def plan_task(given: DataOptions) -> tuple[DataPlan, RewardPlan]:
+            check_option(given.reward, given.answer_parts)
+            planned = plan_data(
+                data,
+                rows,
+                given,
+                is_compared=":" not in given.reward,
+                most_held_out=500 if gpus else 64,
+                reads_images=policy.may_read_images,
+            )
+            return planned, choose_reward(given.reward, planned, partial(can_take_instruction, tokenizer, planned.task))
+
+        plan, chosen = with_replies(plan_task, options, _typed_command(context))
         if chosen.instruction and not takes_system_prompt(tokenizer, plan.task, chosen.instruction):
             gap = " " if plan.template.endswith("{prompt}") else "\n\n"  # a row may lack the template's last line
             plan = replace(plan, template=plan.template + gap + chosen.instruction)
@@ -133,13 +142,15 @@ def init(
         text, sizes = sized_job(replace(recipe, data=plan), machine)
         job = parse_job(text, source="the new job")
         policy.check_job(job.spec)
-        replace_file(file, text)
+        warnings = _write_if_valid(file, text, job)
+    except InvalidJobError:
+        raise
     except ValueError as error:
         raise InvalidJobError([str(error)]) from error
     _print_choices(file, plan, chosen, sizes)
     if is_adapter(model) and job.spec.model.lora is None:
         typer.echo("The adapter in --model is merged, and all weights are trained. Add --lora to train it further.")
-    _validate(file)
+    report_valid(file, job, warnings)
     _print_next_steps(file, model, dataset)
 
 
@@ -157,12 +168,18 @@ def _typed_command(context: typer.Context) -> list[str]:
     return words
 
 
-def _validate(file: Path) -> None:
-    """A problem does not undo the job, because its fix is in the file, or in files that only the cluster has."""
+def _write_if_valid(file: Path, text: str, job: GVMTrainingJob) -> list[str]:
+    """Returns the job's warnings. One that is refused gets an unused name instead, because its fix may be an edit."""
     try:
-        validate(file)
-    except InvalidJobError as error:
-        warn(f"gvm validate refuses this job until you correct {problem}" for problem in error.errors)
+        warnings = check_job(job, runs_here=False)
+    except InvalidJobError:
+        names = (file.with_stem(f"{file.stem}.refused{number or ''}") for number in itertools.count())
+        draft = next(name for name in names if not name.exists())
+        replace_file(draft, text)
+        typer.echo(printable(f"{file} was not written. The refused job is in {draft}, where you can correct it."))
+        raise
+    replace_file(file, text)
+    return warnings
 
 
 def _print_choices(file: Path, plan: DataPlan, reward: RewardPlan, sizes: Sequence[str]) -> None:

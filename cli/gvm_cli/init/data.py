@@ -15,6 +15,7 @@ from gvm_cli.init.plan import ANSWERS, DEFAULT_DATASET, QUESTIONS, DataOptions, 
 from gvm_cli.init.prompt import with_line_breaks
 from gvm_cli.init.task import read_task
 from gvm_trainer.dry_run.task import Task
+from gvm_trainer.prompts.evaluation_sets import placeholder_answer
 from gvm_trainer.prompts.file_checks import is_here
 from gvm_trainer.prompts.job_problems import evaluation_problems
 from gvm_trainer.prompts.problems import Problems
@@ -182,14 +183,13 @@ def _other_splits(training: Problems, notes: list[str]) -> Iterator[tuple[Proble
         data = EvaluationDataset.model_validate({**same, "name": "heldout", "split": split})
         try:
             problems = evaluation_problems(training, data, field_name="spec.evaluation.datasets[0]")
-            answers = [str(problem.answer) for problem in problems]
+            num_rows = sum(1 for _ in problems)
         except ValueError:  # there is none, or it lacks the answers; its files are then named as left out
             continue
         if problems.rows.files == training.rows.files:
             continue
-        if len(set(answers)) == 1 < len(answers) and len({str(row.problem.answer) for row in Task(training).rows}) > 1:
-            placeholder = quoted(answers[0], 40)
-            notes.append(f"The split {split} is not evaluated on, because all its answers are {placeholder}.")
+        if (answer := placeholder_answer(problems, training)) is not None:
+            notes.append(f"The split {split} is not evaluated on, because all its answers are {quoted(answer, 40)}.")
             continue
-        yield problems, len(answers)
+        yield problems, num_rows
         return

@@ -29,12 +29,13 @@ ANSWER_PARTS = {
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class DataOptions:
-    """The options that say how to read the rows. Those that are not given are empty."""
+    """The options that say how to read and judge the rows. Those that are not given are empty."""
 
     prompt_field: str = ""
     answer_field: str = ""
     prompt_template: str = ""
     answer_parts: str = ""
+    reward: str = ""
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)

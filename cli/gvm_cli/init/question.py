@@ -4,11 +4,14 @@ import shlex
 import sys
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
+from typing import TypeVar
 
 import typer
 
-from gvm_cli.init.plan import DataOptions, DataPlan
+from gvm_cli.init.plan import DataOptions
 from gvm_cli.terminal import printable
+
+Plan = TypeVar("Plan")
 
 
 class OpenQuestionError(Exception):
@@ -23,7 +26,7 @@ class OpenQuestionError(Exception):
         self.is_free = option != "--answer-parts"
 
 
-def with_replies(plan: Callable[[DataOptions], DataPlan], options: DataOptions, command: Sequence[str]) -> DataPlan:
+def with_replies(plan: Callable[[DataOptions], Plan], options: DataOptions, command: Sequence[str]) -> Plan:
     """The plan, once the user has replied to all its questions. `command` is what the user has typed."""
     while True:
         try:

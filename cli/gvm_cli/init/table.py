@@ -91,6 +91,11 @@ def texts_in(cell: Any) -> list[str]:
     return [] if is_empty(cell) else [" ".join(str(cell).split())]
 
 
+def has_word(text: str, word: str) -> bool:
+    """Whether the text contains it, and not only inside a longer word or number."""
+    return word == text or (word in text and bool(re.search(rf"(?a)(?<!\w){re.escape(word)}(?!\w)", text)))
+
+
 def text_of(row: Row, column: str) -> str:
     """All of a cell on one line."""
     return " ".join(texts_in(value_of(row, column)))

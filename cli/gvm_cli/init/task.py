@@ -2,14 +2,14 @@
 
 from gvm_api.figures.wording import quoted
 from gvm_api.spec import DatasetSpec
-from gvm_cli.init.columns import answer_column, question_column, which_answers
+from gvm_cli.init.columns import agrees, answer_column, has_final_answers, question_column, which_answers
+from gvm_cli.init.other_columns import is_in_question, is_metadata
 from gvm_cli.init.plan import ONLY_ANSWERS, DataOptions, DataPlan
 from gvm_cli.init.prompt import Layout, stated_prompt
 from gvm_cli.init.table import Table, is_one_of
-from gvm_trainer.dry_run.task import Task
-from gvm_trainer.dry_run.task.kind_warnings import CHANCE
-from gvm_trainer.dry_run.task.labels import NEARLY_ALL
-from gvm_trainer.dry_run.task.offered import offers_its_answer, with_placeholder, without_labels
+from gvm_trainer.dry_run.task.labels import NEARLY_ALL, offered_labels
+from gvm_trainer.dry_run.task.offered import offers_its_answer
+from gvm_trainer.dry_run.task.sample import CHANCE, Task
 from gvm_trainer.prompts.cells import as_tools
 from gvm_trainer.prompts.image_columns import image_columns
 from gvm_trainer.prompts.problems import TOOLS_COLUMN, VARIABLES_COLUMN, Problems
@@ -39,7 +39,6 @@ def read_task(
     layout = Layout(
         table=table,
         question=question,
-        is_question_named=bool(options.prompt_field),
         is_answer_named=bool(options.answer_field),
         is_compared=is_compared,
         not_text=[*images, *tools, VARIABLES_COLUMN, rates],
@@ -50,23 +49,38 @@ def read_task(
         rows=rows, data=data, field_name="spec.dataset", template=data.prompt_template, placeholders=placeholders
     )
     task, are_classes = Task(problems), bool(answer) and not is_one_of(answer, ONLY_ANSWERS) and table.recurs(answer)
-    rivals = layout.possible_answers(data.prompt_template) if are_classes and not options.answer_field else []
-    if rivals and sum(map(offers_its_answer, task.rows)) < NEARLY_ALL * len(task.rows):
-        reason = f"{answer} has classes that the prompts do not offer, so the answers may be in another column"
-        raise which_answers(table, question, [*rivals, answer], reason)
-    if not (template or images) and layout.unused and (reason := _missing_part(task)):
+    if are_classes and not options.answer_field:
+        _ask_about_rivals(task, layout)
+    conflicts = [] if template or images or not layout.unused else task.repeats.conflicts
+    if conflicts and len(conflicts) > CHANCE * task.repeats.num_rows:
+        reason = "rows {} and {} have the same prompt and different answers".format(*conflicts[0])
         raise layout.question_about(layout.unused, reason)
-    if is_compared and (unanswered := with_placeholder(task, are_classes=are_classes)):
-        raise ValueError(
-            f"column {answer!r} has {quoted(unanswered[0].final, 40)} {task.where(unanswered)}, which usually means "
-            "that a row has no answer; remove those rows or empty their answers. If it is a class, say what it means "
-            "in --prompt-template"
-        )
+    if is_compared:
+        _refuse_placeholder(task, are_classes=are_classes)
     return problems, images
 
 
-def _missing_part(task: Task) -> str:
-    """What shows that the prompts lack something. Empty if nothing does."""
-    if len(task.repeats.conflicts) > CHANCE * task.repeats.num_rows:
-        return "rows {} and {} have the same prompt and different answers".format(*task.repeats.conflicts[0])
-    return "the answers are labels that the prompts do not offer" if without_labels(task.rows) else ""
+def _ask_about_rivals(task: Task, layout: Layout) -> None:
+    """A label may be a row's difficulty, if a column that the prompt leaves out could have the answers."""
+    table, question, shown = layout.table, layout.question, {each.column for each in task.problems.placeholders}
+    left = [name for name in layout.others if name not in shown and table.num_values(name) > 1]
+    left = [name for name in left if has_final_answers(table, name) and not is_metadata(table, name, question)]
+    rivals = [name for name in left if not (is_in_question(table, [name], question) or agrees(table, name, question))]
+    if rivals and sum(map(offers_its_answer, task.rows)) < NEARLY_ALL * len(task.rows):
+        reason = f"{table.answer} has classes that the prompts do not offer, so the answers may be in another column"
+        raise which_answers(table, question, [*rivals, table.answer], reason)
+
+
+def _refuse_placeholder(task: Task, *, are_classes: bool) -> None:
+    """Refuse a sign such as ? among named classes, or -1 among classes or choices that count from 0."""
+    odd = [label for label in task.labels if not any(map(str.isalnum, label))]
+    counts = {*task.labels} == set(map(str, range(-1, len(task.labels) - 1)))
+    if counts and (are_classes or all(offered_labels(row.text) for row in task.rows)):
+        odd = ["-1"]
+    rows = [row for row in task.rows if [row.final] == odd and len(task.labels) > 2]
+    if not all(map(offers_its_answer, rows)):
+        raise ValueError(
+            f"column {task.problems.data.answer_field!r} has {quoted(odd[0], 40)} {task.where(rows)}, which usually "
+            "means that a row has no answer; remove those rows or empty their answers. If it is a class, say what it "
+            "means in --prompt-template"
+        )

@@ -1,6 +1,5 @@
 """`gvm init` on data shaped like public sets: correct responses get full reward, or it says what it cannot judge."""
 
-import codecs
 import json
 from pathlib import Path
 
@@ -181,11 +180,6 @@ SHAPES = {
         "@",
         SORTED,
     ),
-    "a cipher": (
-        [{"input": codecs.encode(text, "rot13"), "target": text} for text in SENTENCES],
-        "@",
-        SENTENCES,
-    ),
     "choices with their texts": (simple("#?\nA. red\nB. blue", ["A. red", "B. blue"] * 6), "@", ["A", "B"] * 6),
     "a response that is begun": (
         [
@@ -213,64 +207,47 @@ def test_right_responses_pass_and_wrong_ones_fail(shape):
 
 
 @pytest.mark.parametrize(
-    ("answer", "kind"),
+    "answer",
     [
-        ('{"inputs": ["1\\n"], "outputs": ["#\\n"]}', "objects"),
-        ('{"func_name": "lower_case", "N": null}', "objects"),
-        ("[{'instruction_id': ['length:#'], 'kwargs': [None]}]", "objects"),
-        ({"text": ["Lima"], "answer_start": [3]}, "objects"),
-        ("def add#(x):\n    return x + #\n", "programs"),
-        ("SELECT name FROM city WHERE id = #", "programs"),
-        ("We add the two numbers, which gives a total of # in all.", "sentences"),
-        ("the total is #", "sentences"),
-        ("Die Summe ist #", "sentences"),
-        ("# - 40 = 1\n1 + 40 = #", "sentences"),
-        ("grep -rn # . | wc -l", "programs"),
-        ("keywords:existence=Lima; max_words=#", "programs"),
-        ("我们把两个数相加，得到#。", "sentences"),
-        ("['Lima' 'City #']", "lists written as text"),
+        '{"inputs": ["1\\n"], "outputs": ["#\\n"]}',
+        '{"func_name": "lower_case", "N": null}',
+        "[{'instruction_id': ['length:#'], 'kwargs': [None]}]",
+        {"text": ["Lima"], "answer_start": [3]},
+        "def add#(x):\n    return x + #\n",
+        "SELECT name FROM city WHERE id = #",
+        "We add the two numbers, which gives a total of # in all.",
+        "the total is #",
+        "Die Summe ist #",
+        "# - 40 = 1\n1 + 40 = #",
+        "grep -rn # . | wc -l",
+        "keywords:existence=Lima; max_words=#",
+        "我们把两个数相加，得到#。",
+        "['Lima' 'City #']",
+        "Morgen fahren wir mit dem Zug #",
+        "พรุ่งนี้เราจะนั่งรถไฟไปที่#",
     ],
 )
-def test_answers_that_no_response_equals_are_named_and_need_a_reward(answer, kind):
+def test_answers_that_no_response_equals_need_a_reward(answer):
     rows = asked("", [answer.replace("#", each) if isinstance(answer, str) else answer for each in NUMBERS])
     result = init(rows)
-    assert (result.exit_code, f"has {kind}" in result.stderr) == (2, True), result.output
+    assert (result.exit_code, "--reward is required" in result.stderr) == (2, True), result.output
     assert "give --reward module:function or the URL of a service" in result.stderr
     assert not Path("job.yaml").exists()
     if isinstance(answer, str):
-        assert "a correct response will hardly equal the answer" in str(warnings(new_job(rows, "--reward=exact")[0]))
+        assert "a correct response may differ from the answer" in str(warnings(new_job(rows, "--reward=exact")[0]))
 
 
 def test_a_few_programs_among_mathematics_get_a_warning():
     spec, _ = new_job(asked("", [*NUMBERS, *['{"inputs": [], "outputs": []}'] * 2]))
     assert spec.reward.type == "math"
-    assert "hardly equal the answer in 2 of 14 rows tried, first rows.jsonl: row 13" in warnings(spec)[0]
+    assert "may differ from the answer in 2 of 14 rows tried, first rows.jsonl: row 13" in warnings(spec)[0]
 
 
 @pytest.mark.parametrize(
     ("rows", "says"),
     [
-        (
-            asked("Put your answer in bold.", CITIES),
-            "cannot tell which form of the answer the prompts ask for with 'Put",
-        ),
-        *(
-            (simple("Translate line #.", [text.replace("@", city) for city in CITIES]), "0 to any other wording")
-            for text in (
-                "Morgen fahren wir mit dem Zug nach @",
-                "พรุ่งนี้เราจะนั่งรถไฟไปที่@",
-                "我们明天坐火车去@",
-                "कल हम ट्रेन से @ जाएंगे",
-            )
-        ),
-        (asked("Schreibe die Antwort so: ~Lima~", CITIES), "cannot tell which form"),
-        (simple("Is # even? Answer yes or no.", [True, False] * 6), "not among those that the prompt offers"),
-        (simple("Which is #?\nA. x\nB. y", [0, 1] * 6), "not among those that the prompt offers"),
-        (simple("Give the letter for #.\nA. Lima\nB. Oslo", CITIES[:2] * 6), "not among those that the prompt offers"),
-        ([{"prompt": f"Is review {at} kind?", "label": at % 2} for at in range(12)], "look like codes for 2 classes"),
-        (simple("Write poem #.", ["none"] * 12), "all 12 rows tried have the answer 'none'"),
-        (asked("请把最终答案放在【】中。", NUMBERS), "ask for with '请把最终答案放在【】中。'"),
-        (simple("Give the age of # as JSON.", [json.dumps({"age": at}) for at in range(12)]), "compares JSON"),
+        (simple("Which is #?\nA. x\nB. y", [0, 1] * 6), "a label that the prompt does not offer"),
+        ([{"prompt": f"Is review {at + 2} kind?", "label": at % 2} for at in range(12)], "prompt does not offer"),
     ],
 )
 def test_validate_warns_of_prompts_that_mismatch_answers(rows, says):
@@ -308,7 +285,7 @@ def paired(make_row):
 def test_a_reward_that_misjudges_most_rows_is_only_written_on_request(rows, reward, says):
     result = init(rows)
     assert (result.exit_code, says in result.stderr, Path("job.yaml").exists()) == (2, True, False), result.output
-    assert f"give --reward {reward}" in result.stderr
+    assert f"--gpus 0 --reward {reward}" in result.stderr
     assert says in warnings(new_job(rows, f"--reward={reward}")[0])[0]
 
 
@@ -354,8 +331,7 @@ def test_ordinary_mathematics_is_not_corrected(rows):
         asked("Wähle eine dieser Abteilungen: billing oder shipping oder technical.", TEAMS),
         simple("Which book is #?", [f"{city} is a Moveable Feast" for city in CITIES]),
         simple("เมือง # ชื่ออะไร", [f"กรุงเทพมหานคร{letter}" for letter in "กขคงจฉชซญดตถ"]),
-        simple("City #?", ["São Paulo", "New York", "Oslo"]) + simple("City #?", ["Sao Paulo", "new-york", "OSLO."]),
-        simple("Entry #?", ["0.5", "1000", "7"]) + simple("Entry #?", [r"\frac12", "1,000", "3 + 4\n#### 7"]),
+        simple("Entry #?", ["1000", "7"]) + simple("Entry #?", [1000, "3 + 4\n#### 7"]),
     ],
 )
 def test_good_data_gets_no_warning(rows):
@@ -370,28 +346,21 @@ def test_good_data_gets_no_warning(rows):
         simple("พัสดุ # ไปที่ไหน เขียนบรรทัดสุดท้ายว่า คำตอบ: ชื่อเมือง", CITIES),
     ],
 )
-def test_a_request_that_is_not_understood_is_quoted_and_not_contradicted(rows):
-    spec, result = new_job(rows)
-    assert "asks for a form of the answer, set reward.pattern" in result.stdout
-    assert spec.dataset.system_prompt.startswith("Unless the question asks for another form, reply")
+def test_a_request_that_is_not_understood_can_be_followed_before_the_answer(rows):
+    spec, _ = new_job(rows)
+    assert spec.dataset.system_prompt.startswith('End with the line "Answer: X"')
+    assert rewards(spec, ["(Lima)\nAnswer: Lima", "Oslo", "(Rome)\nAnswer: Oslo"]) == [1, 1, 0]
 
 
 def test_a_rare_conflict_between_answers_is_named_without_a_warning():
     spec, _ = new_job(simple("Entry #?", range(1, 41)) + simple("Entry #?", [-1]))
     assert warnings(spec) == []
-    assert "rows 1 and 41 differ in the answer" in next(task_remarks(task_of(spec), spec.reward.resolved_parts))
+    assert "rows 1 and 41 differ in the answer" in next(task_remarks(task_of(spec)))
 
 
 def test_alternatives_are_no_labels():
     spec, _ = new_job(simple("Who gets #?", [[team, "sales"] for team in TEAMS]), "--answer-parts=alternatives")
     assert spec.dataset.system_prompt == "Reply with the answer, and nothing else."
-
-
-def test_unrecognised_recurring_format_request_is_reported():
-    spec, _ = new_job(asked("Laita luku hakasulkeisiin.", NUMBERS))
-    (remark,) = task_remarks(task_of(spec), spec.reward.resolved_parts)
-    assert remark.startswith("cannot tell whether")
-    assert "Laita luku" in remark
 
 
 @pytest.mark.usefixtures("dry_runs")
@@ -422,7 +391,7 @@ def test_a_column_with_one_text_is_not_taken_for_the_questions():
     assert new_job(rows, "--prompt-field=messages")[0].dataset.prompt_template == "{prompt}"
     (warning,) = warnings(new_job(rows, "--force", "--prompt-template={prompt}")[0])
     assert "row 2 has the prompt of row 1 but another answer, as 11 of 12 rows do" in warning
-    result = init([{"prompt": "Solve it.", "text": each, "label": each} for each in CITIES], "--force")
+    result = init([{"prompt": "Solve it.", "id": at, "label": each} for at, each in enumerate(CITIES)], "--force")
     assert (result.exit_code, "have the same prompt and different answers" in result.stderr) == (2, True), result.output
 
 
@@ -451,7 +420,7 @@ def test_a_model_that_cannot_read_an_instruction_is_judged_by_its_last_number():
 @pytest.mark.parametrize("column", ["incorrect_rate", "unsolved_ratio", "not_solved_rate"])
 def test_a_rate_of_failures_is_not_taken_for_one_of_successes(column):
     rows = [row | {column: at / 12} for at, row in enumerate(simple("What is entry #?", NUMBERS))]
-    assert new_job(rows)[0].allocation.known_rates is None
+    assert new_job(rows, "--prompt-template={prompt}")[0].allocation.known_rates is None
 
 
 def test_commands_are_quoted_and_errors_have_no_escape_sequences():

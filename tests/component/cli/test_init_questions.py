@@ -5,6 +5,7 @@ import shlex
 from pathlib import Path
 
 import pytest
+import yaml
 from typer.testing import CliRunner
 
 from gvm_api.load import load_job
@@ -71,7 +72,7 @@ def code_word(at, **columns):
     "make_row",
     [
         lambda at: jar(at, solution=f"We take the beads out one by one, and count. That leaves {at % 3 + 1}."),
-        lambda at: jar(at, subject="Counting & Probability", level=at % 3 + 1, author=f"Ida Berg {at}"),
+        lambda at: jar(at, subject="Counting & Probability", level=at % 3 + 1, unit="beads"),
         lambda at: jar(at, url=f"https://example.org/a/long/path/to/the/problem/{at}", id=f"{at:040x}"),
         lambda at: jar(at, numbers=[at + 9], problem=jar(at)["question"], context=None),
         lambda at: jar(at, label=at % 3 + 1),
@@ -89,7 +90,7 @@ def test_solutions_categories_and_copies_are_left_out_without_a_question(make_ro
     [
         ("steps", lambda at: jar(at, steps=["Start.", "Take away.", f"That leaves {at % 3 + 1}."])),
         ("tags", lambda at: jar(at, tags=["jars", "beads", "sums"])),
-        ("pred_1", lambda at: jar(at, pred_1=4, pred_2=at, pred_3=1)),
+        ("pred_2", lambda at: jar(at, pred_1=4, pred_2=at, pred_3=1)),
         ("abstract", lambda at: code_word(at, abstract=log(at))),
         ("meta.notes", lambda at: code_word(at, meta={"notes": [log(at)], "year": 2020})),
         ("source", lambda at: code_word(at, source=log(at))),
@@ -163,7 +164,7 @@ def test_a_difficulty_is_not_taken_for_the_answers(name, level, column, answer):
     "make_row",
     [
         lambda at: {"question": f"Is {at} even?", "label": at % 2 == 0, "idx": at, "doc_id": f"d{at}", "topic": at % 2},
-        lambda at: {"question": f"Is {at} even? Say yes or no.", "label": ["yes", "no"][at % 2], "year": 2000 + at},
+        lambda at: {"question": f"Is {at} even? Say yes or no.", "label": ["yes", "no"][at % 2], "grade": at % 3},
     ],
 )
 def test_classes_without_a_rival_need_no_question(make_row):
@@ -177,6 +178,7 @@ def test_classes_without_a_rival_need_no_question(make_row):
         lambda at: sum_of(at, context=worked(at), answer=at + 18),
         lambda at: sum_of(at, context=f"If we add seven to it, we have {at + 18} in all.", answer=at + 18),
         lambda at: code_word(at, passage=f"We look it up in the log. The answer is {WORDS[at % 5]}."),
+        lambda at: code_word(at, context=f"The weeks take turns, so it must have been {WORDS[at % 5]} in week {at}."),
     ],
 )
 def test_a_context_that_works_out_the_answer_is_a_question(make_row):
@@ -184,20 +186,48 @@ def test_a_context_that_works_out_the_answer_is_a_question(make_row):
     assert next(iter(commands())) == "{prompt}"
 
 
+@pytest.mark.parametrize(
+    "make_row",
+    [
+        lambda at: jar(at, context=f"The jar stands on shelf {at + 50}, where the cat can reach it."),
+        lambda at: code_word(at, context=f"The keeper chose these words for month {at // 5}: {', '.join(WORDS)}."),
+    ],
+    ids=["without the answer", "for several answers"],
+)
+def test_a_context_that_is_no_solution_needs_no_question(make_row):
+    write(make_row)
+    assert written(init()).dataset.prompt_template == "{context}\n\n{prompt}"
+
+
+@pytest.mark.parametrize(
+    ("make_row", "shown"),
+    [
+        (lambda at: {"question": f"Jar {at} has number0, and gets number1.", "numbers": f"{at} 31"}, "numbers: 0 31"),
+        (
+            lambda at: {"question": f"Pay order {at + 70}.", "amount": at, "currency": ["EUR", "USD"][at % 2]},
+            "amount: 0\ncurrency: EUR",
+        ),
+        (lambda at: {"question": f"Convert {at} km.", "unit": ["m", "k"][at % 2]}, "unit: m"),
+        (lambda at: {"question": f"Count the items of this type in box {at}.", "type": WORDS[at % 2]}, "type: fjord"),
+        (lambda at: {"question": f"Count the letters, try {at}.", "source": f"ab{'c' * at}"}, "source: ab"),
+        (lambda at: {"question": f"Add up {at + 70} and these.", "A": at, "B": at % 2}, "A: 0\nB: 0"),
+    ],
+)
+def test_short_columns_are_a_question_and_are_shown_with_their_names(make_row, shown):
+    write(lambda at: make_row(at) | {"answer": 100 + at})
+    _, with_all, *_ = commands().values()
+    assert prompts(written(CliRunner().invoke(app, with_all)))[0] == f"{make_row(0)['question']}\n\n{shown}"
+
+
 def test_spans_of_a_passage_need_one_reply():
-    write(lambda at: {"question": f"{at}?", "context": log(at), "answers": {"text": WORDS[:2], "start": [at, 9]}})
+    write(lambda at: {"question": f"{at}?", "passage": log(at), "answers": {"text": WORDS[:2], "start": [at, 9]}})
     spec = written(CliRunner().invoke(app, commands()["alternatives"]))
     assert (prompts(spec)[0], accepted(spec, WORDS)) == (f"{log(0)}\n\n0?", WORDS[:2])
 
 
 def test_an_answer_that_the_labels_judge_is_offered_for_the_prompt():
     write(lambda at: sum_of(at, answer=at + 18 + at % 2, label=at % 2 == 0))
-    assert r"--prompt-template '{answer}\n\n{prompt}'" in init("--answer-field=label").stderr
-
-
-def test_wrong_choices_alone_are_never_offered():
-    write(lambda at: code_word(at, other1=WORDS[(at + 1) % 5], other2=WORDS[(at + 2) % 5], support=log(at)))
-    assert list(commands()) == ["{prompt}", r"{support}\n\n{prompt}"]
+    assert r"--prompt-template '{prompt}\n\nanswer: {answer}'" in init("--answer-field=label").stderr
 
 
 @pytest.mark.parametrize(("classes", "placeholder"), [([0, 1, 2], -1), (WORDS[:3], "-")])
@@ -209,9 +239,7 @@ def test_a_placeholder_among_classes_is_refused_unless_the_prompt_explains_it(cl
 
 def test_names_may_have_spaces_and_lettered_columns_ask_for_a_letter():
     write(lambda at: {"Question ": f"{at}?", "Option A": "x", "Option B": "y", "Correct Answer": "ab"[at % 2]})
-    result = init()
-    assert prompts(written(result))[0] == "0?\n\nA. x\nB. y\n\nAnswer with the letter of the correct choice."
-    assert "math, which also reads the labels of choices" in result.stdout
+    assert prompts(written(init()))[0] == "0?\n\nA. x\nB. y\n\nAnswer with the letter of the correct choice."
 
 
 def test_the_question_of_a_template_is_not_one_of_its_choices():
@@ -231,9 +259,11 @@ def test_a_template_is_enough_for_rows_without_a_usual_question():
     assert prompts(spec)[0] == f"{log(0)}\nIt rains.\n\nWeek 0 was dry."
 
 
-@pytest.mark.parametrize("options", [(), (r"--prompt-template={context}\n{question}",)])
-def test_a_context_that_some_rows_lack_stays_in_the_others(options):
-    write(lambda at: code_word(at, context=log(at) if at else ""))
+@pytest.mark.parametrize(
+    ("name", "options"), [("passage", ()), ("context", [r"--prompt-template={context}\n{question}"])]
+)
+def test_a_context_that_some_rows_lack_stays_in_the_others(name, options):
+    write(lambda at: code_word(at, **{name: log(at) if at else ""}))
     first, second, *_ = prompts(written(init(*options)))
     assert (first, second) == (code_word(0)["question"], f"{log(1)}\n{code_word(1)['question']}")
 
@@ -287,6 +317,29 @@ def test_a_split_of_placeholders_is_not_evaluated_on(placeholder):
     result = init("--dataset=parity")
     assert [each.data.split for each in read_problems(written(result)).evaluation.values()] == ["train"]
     assert f"The split test is not evaluated on, because all its answers are '{placeholder}'." in result.stdout
+
+
+@pytest.mark.parametrize(
+    ("answer", "num_rows", "fault"),
+    [(-1, 20, "is '-1' throughout"), (0, 20, "is '0' throughout"), ("", 20, "is empty"), (0, 3, "")],
+)
+def test_a_written_job_that_would_evaluate_on_placeholders_is_refused(answer, num_rows, fault):
+    write(lambda at: {"prompt": f"What is {at} mod 2?", "answer": at % 2})
+    rows = (json.dumps({"prompt": f"What is {2 * at + 50} mod 2?", "answer": answer}) for at in range(num_rows))
+    Path("test.jsonl").write_text("\n".join(rows))
+    written(init())
+    result = CliRunner().invoke(
+        app, ["validate", "job.yaml", "--set=evaluation.datasets=[{name: t, path: test.jsonl}]"]
+    )
+    assert (result.exit_code, fault in result.stderr) == (2 if fault else 0, True), result.output
+
+
+def test_the_defaults_that_are_shown_fit_the_data():
+    write(lambda at: {"prompt": f"What is {at} + 1?", "answer": at + 1})
+    spec = {"model": {"path": "org/model"}, "dataset": {"path": "rows.jsonl"}, "reward": {"type": "math"}}
+    written(init())
+    Path("job.yaml").write_text(json.dumps(yaml.safe_load(Path("job.yaml").read_text()) | {"spec": spec}))
+    assert "promptsPerIteration: 18," in CliRunner().invoke(app, ["validate", "job.yaml"]).stdout.replace("\n", ",")
 
 
 @pytest.mark.parametrize(

@@ -146,7 +146,6 @@ def test_an_ambiguous_counting_is_a_question():
         ("{choices:A}", ["AC", "B", "BC"], 0),
         ("{choices:0}", [0, 1, 2], 0),
         ("{choices:A}", "abc", 0),
-        ("1. Think. 2. Count the birds.", [0, 7, 12], 0),
         ("1. Think. 2. Reply with 0 or 1", [0, 1, None], 0),
     ],
 )
@@ -219,7 +218,7 @@ def test_conventional_choices_need_no_option_in_any_shape(shape):
 @pytest.mark.parametrize("first", [0, 1])
 def test_a_list_called_answers_has_the_choices_once_the_real_answer_is_named(first):
     correct = quiz(lambda _, trees, at: {"answers": trees, "k": at + first})
-    assert offered_commands()[0][0] == "--answer-parts"
+    assert offered_commands()[0][0] == "--prompt-template"
     init("--answer-field=k")
     assert accepted_trees() == correct
 

@@ -77,6 +77,15 @@ def test_a_bonus_for_the_form_makes_no_wrong_answer_correct():
     assert (refused.exit_code, "is not set and a response got 2," in refused.stderr) == (2, True)
 
 
+def test_init_fails_with_the_error_of_validate_and_keeps_both_jobs():
+    init(BOX, "only_form")
+    before, words = Path("job.yaml").read_text(), ["--model=org/model", "--gpus=0", "--dataset=rows.jsonl", "--force"]
+    result = CliRunner().invoke(app, ["init", *words, "--reward=own:missing"])
+    assert (result.exit_code, result.stderr.count("gvm: "), "missing" in result.stderr) == (2, 1, True), result.output
+    assert Path("job.yaml").read_text() == before
+    assert load_job(Path("job.refused.yaml")).spec.reward.function == "own:missing"
+
+
 def test_a_function_that_compares_responses_is_refused_without_a_scope():
     init(BOX, "only_form")
     refused = CliRunner().invoke(app, ["validate", "job.yaml", "--set=reward.function=own:shortest"])

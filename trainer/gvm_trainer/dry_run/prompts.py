@@ -66,12 +66,12 @@ def example_of(task: Task, problem: Problem, deciding: RewardPart) -> Example:
     row = task.row(problem)
     right, wrong = right_response(row, deciding), wrong_response(row, deciding, task)
     return Example(problem, prompt, where, right, wrong)._replace(
-        layouts=asked_layouts(row, task),
+        layouts=asked_layouts(row),
         final=row.final,
         other_final=next(
             (other.final for other in task.rows if row.final.casefold() not in other.final.casefold()), ""
         ),
-        is_comparable=row.kind.is_comparable,
+        is_comparable=row.kind != "open",
     )
 
 
@@ -170,7 +170,7 @@ def _examples(
             else shown_messages(first.where, messages)
         )
     for task in tasks[: len(problems.training)]:
-        for remark in task_remarks(task, spec.reward.resolved_parts):
+        for remark in task_remarks(task):
             say(Finding("shown", remark))
     shows_tools = spec.environment is None and spec.dataset.show_tools is not False
     in_examples = spec.sft.columns if spec.sft and spec.sft.dataset is None else ()

@@ -101,7 +101,7 @@ def _confusion(pair: Pair, part: RewardPart, field: str) -> Finding:
     """Only a remark if the reward may need what cannot be made up, such as a program or a form of its own."""
     example = pair.right.attempt.example
     reason = f"a right answer gets no more than a wrong one: {pair.right.text}, and {pair.wrong.text}"
-    if not (example.is_comparable and (example.layouts or part.accepts(pair.wrong.value))):
+    if not (example.is_comparable and (part.accepts(pair.wrong.value) or len(example.layouts) == 1)):
         return Finding("shown", f"among the made-up responses, {reason}; try real ones with gvm score --job")
     fix = "unless it needs more than the row's answer, correct the reward, or ask for its form in the prompt"
     return Finding("warning", reason, field=field, fix=f"{fix}; gvm score --job tries other responses")

@@ -1,6 +1,7 @@
 """Decides what a job leaves open about an evaluation set, from the data: its split, and how many rows to hold out."""
 
 import math
+import random
 from collections import Counter
 from collections.abc import Iterable
 from pathlib import Path
@@ -18,6 +19,7 @@ from gvm_trainer.prompts.rows import check_path, open_hub
 _FOR_EVALUATION = ("validation", "valid", "val", "dev", "test", "eval", "evaluation")
 """Splits in the order of preference. The first set chooses the best model, which is what validation data is for."""
 _ONE_IN = 10
+_NUM_COMPARED, _CHANCE = 200, 0.001
 _MOST_ON_GPUS, _MOST_ON_CPUS, _LEAST_OF_SOURCE = 500, 64, 32
 
 
@@ -88,6 +90,23 @@ def usual_hold_out(spec: JobSpec, source: int, num_rows: int) -> int:
 def _most_held_out(spec: JobSpec, source: int) -> int:
     on_gpus = spec.learner.resources.num_gpus or spec.rollout.resources.num_gpus
     return max(math.ceil((_MOST_ON_GPUS if on_gpus else _MOST_ON_CPUS) * shares(spec)[source]), _LEAST_OF_SOURCE)
+
+
+def placeholder_answer(evaluated: Problems, training: Problems) -> str | None:
+    """The one answer that all rows of a set have, if the training answers make that too unlikely to be chance."""
+    if evaluated.rows is training.rows or not evaluated.data.answer_field:
+        return None
+    answers, usual = (_some_answers(problems) for problems in (evaluated, training))
+    if len(answers) != 1 or len(usual) < 2:
+        return None
+    ((answer, count),) = answers.items()
+    return answer if (usual[answer] / usual.total()) ** (count - 1) < _CHANCE else None
+
+
+def _some_answers(problems: Problems) -> Counter[str]:
+    numbers = problems.rows.numbers
+    spread = random.Random(0).sample(numbers, min(len(numbers), _NUM_COMPARED))
+    return Counter(str(problem.answer) for problem in filter(None, map(problems.at, spread)))
 
 
 def evaluated_questions(spec: JobSpec, sets: Iterable[Problems]) -> frozenset[int]:

@@ -7,13 +7,13 @@ from dataclasses import dataclass, replace
 from typing import TypeVar
 
 from gvm_api.errors import ProvedFault, SpecError, SpecWarning
-from gvm_api.figures.wording import counted
+from gvm_api.figures.wording import counted, quoted
 from gvm_api.job_file.small_data import fits_itself, fitting_warnings, smaller_settings
 from gvm_api.paths import is_stated
 from gvm_api.run_conventions import CURRENT, RunConventions
 from gvm_api.spec import DatasetSpec, DataSpec, EvaluationDataset, JobSpec
 from gvm_api.spec.reward import RewardPart
-from gvm_trainer.prompts.evaluation_sets import default_split, evaluated_questions, rows_to_hold_out
+from gvm_trainer.prompts.evaluation_sets import default_split, evaluated_questions, placeholder_answer, rows_to_hold_out
 from gvm_trainer.prompts.held_out import HeldOutQuestions
 from gvm_trainer.prompts.mixture import largest_draw, shares
 from gvm_trainer.prompts.problems import Problems
@@ -81,7 +81,19 @@ class JobProblems:
                         "or set spec.reward.type: python",
                     )
                 )
-        return list(dict.fromkeys([*warnings, *self._held_out_in_training()]))
+        return list(dict.fromkeys([*warnings, *self._placeholders(), *self._held_out_in_training()]))
+
+    def _placeholders(self) -> Iterator[ProvedFault]:
+        """Public test splits often hide their answers behind one value, such as -1."""
+        for data in self.sets:
+            problems, at = self.evaluation.get(data.name), data.source_in(self.spec.dataset) or 0
+            if problems is not None and (answer := placeholder_answer(problems, self.training[at])) is not None:
+                yield ProvedFault(
+                    problems.field_name,
+                    f"the answer is {quoted(answer, 40)} throughout {problems.rows.source}, unlike in the training "
+                    "data, so it is a placeholder",
+                    "evaluate on a split with real answers, or remove this set to hold out training rows",
+                )
 
     def _held_out_in_training(self) -> Iterator[SpecWarning]:
         """Exact copies are left out. Whether these ask the same, only the user can tell."""

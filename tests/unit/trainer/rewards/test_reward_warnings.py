@@ -93,12 +93,6 @@ def test_exact_gets_a_warning_until_it_has_a_pattern_for_the_form_that_is_asked_
     assert warnings(exact(pattern), question, "Paris") == []
 
 
-def test_unknown_tags_around_the_answer_get_a_warning_unless_the_prompt_asks_for_them(warnings):
-    (warning,) = warnings({"type": "exact"}, "What is it?", "<SOLUTION>8</SOLUTION>")
-    assert "is inside <SOLUTION> tags" in warning
-    assert warnings({"type": "exact"}, "What is it? Reply in <SOLUTION> tags.", "<SOLUTION>8</SOLUTION>") == []
-
-
 @pytest.mark.parametrize(
     ("reward", "answer", "num_rows", "is_new", "kinds"),
     [

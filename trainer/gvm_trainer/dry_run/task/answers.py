@@ -7,11 +7,11 @@ from importlib.util import find_spec
 from gvm_api.errors import SpecWarning
 from gvm_api.figures.wording import quoted
 from gvm_api.spec.reward import RewardPart
+from gvm_trainer.dry_run.task.answer_kinds import are_padded_digits
 from gvm_trainer.dry_run.task.copies import copies_of_question
 from gvm_trainer.dry_run.task.forms import BARE, BOX, HASHES, Form, pattern_for
-from gvm_trainer.dry_run.task.kind_warnings import CHANCE, kind_warnings
 from gvm_trainer.dry_run.task.parts import is_array
-from gvm_trainer.dry_run.task.sample import Task, TaskRow
+from gvm_trainer.dry_run.task.sample import CHANCE, Task, TaskRow
 from gvm_trainer.rewards.built_in import as_one_list, references
 from gvm_trainer.rewards.math.answers import expected_answer
 from gvm_trainer.rewards.math.calculus import has_operation
@@ -27,69 +27,46 @@ def reward_warnings(part: RewardPart, task: Task) -> Iterator[str]:
     """Warnings about rows in which a correct response gets no reward, or a response needs no solving to get it."""
     if task.problems.first_object:  # reading the rows has reported that
         return
-    yield from kind_warnings(part, task)
-    yield from (warning for _, warning in _misjudged_rows(part, task))
+    if len(rows := [row for row in task.rows if row.final and row.kind == "open"]) > CHANCE * len(task.rows):
+        reason = f"a correct response may differ from the answer {task.where(rows)} ({quoted(rows[0].final, 60)})"
+        yield SpecWarning("spec.reward", reason, "unless it must equal that text, use a reward of your own")
+    yield from (SpecWarning("spec.reward", reason, fix) for _, reason, fix in misjudged_rows(part, task))
 
 
-def main_fault(part: RewardPart, task: Task) -> str:
-    """Why the reward misjudges most rows, so that a job cannot learn the task. Empty if it does not."""
-    if task.problems.first_object:
-        return ""
-    faults = (warning.error.reason for rows, warning in _misjudged_rows(part, task) if 2 * len(rows) > len(task.rows))
-    return next(faults, "")
-
-
-def _misjudged_rows(part: RewardPart, task: Task) -> Iterator[tuple[list[TaskRow], SpecWarning]]:
-    rows, reward, forms = judgeable_rows(part, task.rows), build_reward(part), accepted_forms(part)
+def misjudged_rows(part: RewardPart, task: Task) -> Iterator[tuple[list[TaskRow], str, str]]:
+    """Each fault of a built-in reward: its rows, the reason and the fix."""
+    rows, reward, forms = _judgeable_rows(part, task.rows), build_reward(part), accepted_forms(part)
     name = part.type + (f" with the pattern {quoted(part.pattern, 80)}" if part.pattern else "")
-    rejected = [
-        row
-        for row in rows
-        if (forms or _matches(part, references(row.problem.answer)[0]))
-        and not any(reward(text, row.problem.answer) for text in _solutions(row, part, forms))
-    ]
+    if part.type == "math" and are_padded_digits([row.final for row in rows]):
+        yield rows, "math ignores the leading zeros of the answers", "use type exact"
+    words = [row for row in rows if row.kind == "plain" and row.final == references(row.problem.answer)[0]]
+    if part.type == "math" and 2 * len(words) > len(rows):
+        reason = f"type math is for numbers and formulas, but most answers in {task.problems.rows.source} are not"
+        yield words, f"{reason}, such as {words[0].final[:40]!r}", "use type exact, or a function of your own"
+    tried = [row for row in rows if forms or _matches(part, references(row.problem.answer)[0])]
+    rejected = [row for row in tried if not any(reward(t, row.problem.answer) for t in _solutions(row, part, forms))]
     if rejected:
-        yield (
-            rejected,
-            SpecWarning(
-                "spec.reward",
-                f"{name} rejects the row's own answer {task.where(rejected)} "
-                f"({quoted(rejected[0].problem.answer, 60)})",
-                f"keep only the final answer in the column {task.problems.data.answer_field!r}, or change the reward's "
-                "pattern or type",
-            ),
-        )
+        answer = quoted(rejected[0].problem.answer, 60)
+        reason = f"{name} rejects the row's own answer {task.where(rejected)} ({answer})"
+        fix = f"keep only the final answer in the column {task.problems.data.answer_field!r}"
+        yield rejected, reason, f"{fix}, or change the reward's pattern or type"
     asking = [row for row in rows if row.form and not _is_in_pattern(row.form, part) and row not in rejected]
     obeying = [row for row in asking if not reward(right_response(row, part), row.problem.answer)]
     if len(obeying) > CHANCE * len(rows):
+        reason = f"{name} rejects a correct response in the form that the prompt asks for {task.where(obeying)}"
         pattern = pattern_for([row.form or (BOX if part.type == "math" else BARE) for row in rows])
         fix = f"set its pattern to '{pattern}'" if pattern else "remove its pattern"
-        yield (
-            obeying,
-            SpecWarning(
-                "spec.reward",
-                f"{name} rejects a correct response in the form that the prompt asks for {task.where(obeying)} "
-                f"({quoted(right_response(obeying[0], part), 80)})",
-                "change the pattern or the prompt" if part.type == "regex" else fix,
-            ),
-        )
-    copies = [
-        (row, text) for row in rows for text in copies_of_question(row, part, forms) if reward(text, row.problem.answer)
-    ]
+        fix = "change the pattern or the prompt" if part.type == "regex" else fix
+        yield obeying, f"{reason} ({quoted(right_response(obeying[0], part), 80)})", fix
+    copies = [(row, t) for row in rows for t in copies_of_question(row, part, forms) if reward(t, row.problem.answer)]
     copied = list({row.problem.number: row for row, _ in copies}.values())
     if len(copied) > (CHANCE * len(rows) if part.pattern else 0):
-        yield (
-            copied,
-            SpecWarning(
-                "spec.reward",
-                f"{name} accepts a copy of the question {task.where(copied)} ({quoted(copies[0][1], 60)}), so the "
-                "model can learn to repeat it",
-                "use a reward of your own, or type exact with a pattern for a marked answer, or remove such rows",
-            ),
-        )
+        reason = f"{name} accepts a copy of the question {task.where(copied)} ({quoted(copies[0][1], 60)})"
+        fix = "use a reward of your own, or type exact with a pattern for a marked answer, or remove such rows"
+        yield copied, f"{reason}, so the model can learn to repeat it", fix
 
 
-def judgeable_rows(part: RewardPart, rows: Sequence[TaskRow]) -> list[TaskRow]:
+def _judgeable_rows(part: RewardPart, rows: Sequence[TaskRow]) -> list[TaskRow]:
     """The rows that a built-in reward can judge in this process, in which SymPy would have no time limit."""
     rows = [row for row in rows if row.final]
     if part.type != "math":

@@ -5,8 +5,7 @@ from collections.abc import Iterator, Sequence
 from gvm_api.errors import SpecWarning
 from gvm_api.figures.wording import quoted
 from gvm_api.spec.reward import RewardPart
-from gvm_trainer.dry_run.task.kind_warnings import CHANCE
-from gvm_trainer.dry_run.task.sample import Task, TaskRow
+from gvm_trainer.dry_run.task.sample import CHANCE, Task, TaskRow
 from gvm_trainer.prompts.cells import ALTERNATIVES, ITEMS
 from gvm_trainer.rewards.math.references import is_written_list
 

@@ -4,25 +4,19 @@ import re
 from collections.abc import Sequence
 from dataclasses import dataclass
 from functools import cached_property
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
-from gvm_trainer.dry_run.task.answer_kinds import (
-    AnswerKind,
-    answer_kind,
-    are_same_answer,
-    final_answer,
-    recurring_labels,
-)
-from gvm_trainer.dry_run.task.form_requests import recurring_forms, requested_form, unclear_request
+from gvm_trainer.dry_run.task.answer_kinds import AnswerKind, answer_kind, final_answer, recurring_labels
+from gvm_trainer.dry_run.task.form_requests import recurring_forms, requested_form
 from gvm_trainer.dry_run.task.forms import BARE, Form
 from gvm_trainer.prompts.cells import Message
 from gvm_trainer.prompts.problems import Problem, Problems
 from gvm_trainer.prompts.template import apply_template, with_system_prompt
 from gvm_trainer.rewards.math.grammar import split_choice
 
+CHANCE = 0.05
+"""The share of rows in which a rule may apply by chance, as when a question's last number is its answer."""
 _NUM_SAMPLED, _MOST_COUNTED = 500, 100_000
-_MOST_COMPARED = 1000
-"""After this many conflicts, answers are only compared as text, which is faster."""
 _END_CHARACTERS = 3000
 """Instructions stand at the start or the end of a long message."""
 _CHOICE = re.compile(r"(?:^|(?<=\s))\(?([A-J])[.):] *(.+?)(?=,? +\(?[B-J][.):]|\s*$)", re.MULTILINE)
@@ -75,30 +69,15 @@ class Task:
         return recurring_forms([_prompt_text(self._messages(problem)) for problem in self._sample])
 
     @cached_property
-    def written(self) -> list[str]:
-        """The text of each of `rows` without the job's templates."""
-        return [_prompt_text([{"role": "user", "content": text} for text in row.problem.written]) for row in self.rows]
-
-    @cached_property
-    def unclear_request(self) -> str:
-        """A sentence of the rows, or else of the job's templates, that may ask for a form that is not recognised."""
-        in_rows = unclear_request(self.written, self.forms)
-        return in_rows or unclear_request([row.text for row in self.rows], self.forms)
-
-    @cached_property
     def repeats(self) -> Repeats:
         """Repeated prompts among the first rows. With images, which would have to be decoded, only a few are read."""
         numbers = self.problems.rows.numbers[: _NUM_SAMPLED if self.problems.images else _MOST_COUNTED]
-        first_rows: dict[int, tuple[int, int]] = {}
+        first_rows: dict[int, tuple[int, Any]] = {}
         num_rows, conflicts = 0, list[tuple[int, int]]()
         for num_rows, problem in enumerate(filter(None, map(self.problems.at, numbers)), start=1):  # noqa: B007
-            answer = hash(str(problem.answer).strip())
             prompt = hash((problem.texts, repr(problem.tools), repr(problem.variables)))
-            number, first_answer = first_rows.setdefault(prompt, (problem.number, answer))
-            if answer == first_answer:
-                continue
-            first = self.problems.at(number) if len(conflicts) < _MOST_COMPARED else None
-            if first is None or not are_same_answer(first.answer, problem.answer):
+            number, first = first_rows.setdefault(prompt, (problem.number, problem.answer))
+            if first != problem.answer and _result(first) != _result(problem.answer):
                 conflicts.append((number, problem.number))
         return Repeats(num_rows, len(first_rows), conflicts)
 
@@ -111,11 +90,11 @@ class Task:
             form = BARE
         elif form and messages[-1]["role"] == "assistant" and messages[-1]["content"].rstrip().endswith(form.before):
             form = Form("", form.after)  # the response continues that message
-        row = TaskRow(problem, messages, text, form, final, answer_kind(problem.answer, " ".join(problem.texts)))
-        if row.kind == AnswerKind.PROSE and final in self.labels:
-            return row._replace(kind=AnswerKind.PLAIN)
+        kind = answer_kind(problem.answer, " ".join(problem.texts))
+        is_label = kind == "open" and final in self.labels
+        row = TaskRow(problem, messages, text, form, final, "plain" if is_label else kind)
         # Only `math` takes both "B" and "Oslo" for "B. Oslo".
-        return row._replace(kind=AnswerKind.MATHEMATICS) if split_choice(final[:200])[0] in row.choices else row
+        return row._replace(kind="mathematics") if split_choice(final[:200])[0] in row.choices else row
 
     def where(self, rows: Sequence[TaskRow]) -> str:
         """How a message counts some of the sampled rows."""
@@ -145,6 +124,10 @@ class Task:
             for placeholder, value in zip(self.problems.placeholders, problem.values, strict=True)
         }
         return with_system_prompt(apply_template(messages, self.problems.template, values), self.system_prompt)
+
+
+def _result(answer: Any) -> str:
+    return final_answer(answer).casefold() or str(answer)
 
 
 def _prompt_text(messages: Sequence[Message]) -> str:
