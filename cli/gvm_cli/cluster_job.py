@@ -7,7 +7,6 @@ from contextlib import closing, contextmanager
 from dataclasses import dataclass, field
 from typing import Self
 
-import urllib3
 from kubernetes import client
 
 from gvm_api import names
@@ -17,7 +16,6 @@ from gvm_api.spec import KIND, GVMTrainingJob
 from gvm_operator.children.labels import ATTEMPT_LABEL, JOB_LABEL, ROLE_LABEL
 from gvm_operator.clients.cluster import Cluster, ClusterError, Manifest, connect_as_user
 
-_ANSWER_SECONDS = 30
 _RANK_ANNOTATION = "batch.kubernetes.io/job-completion-index"
 _UNKNOWN = re.compile(r'unknown field "(spec\.[^"]+)"|(spec\.\S+): Unsupported value: "([^"]*)"')
 
@@ -38,7 +36,7 @@ class ClusterJob:
     def named(cls, name: str, namespace: str | None = None) -> Self:
         """The job in `namespace`, by default that of the kubeconfig's context."""
         names.check_job_name(name)
-        with _connection() as (_, default):
+        with connection() as (_, default):
             return cls(name, namespace or default)
 
     @classmethod
@@ -49,13 +47,13 @@ class ClusterJob:
         manifest["metadata"]["namespace"] = target.namespace
         if job.metadata.is_generated:
             del manifest["metadata"]["name"]
-        with _connection() as (api, _):
+        with connection() as (api, _):
             created = create_job(Cluster(api), manifest)
         return cls(created["metadata"]["name"], target.namespace, created["metadata"]["resourceVersion"])
 
     def read(self) -> Manifest:
         """The job with its status."""
-        with _connection() as (api, _):
+        with connection() as (api, _):
             return Cluster(api).get(KIND, self.namespace, self.name)
 
     def poll(self) -> Manifest | None:
@@ -69,22 +67,22 @@ class ClusterJob:
 
     def watch(self, version: str, seconds: int) -> Iterator[Manifest]:
         """See `Cluster.watch`."""
-        with _connection() as (api, _):
+        with connection() as (api, _):
             yield from Cluster(api).watch(KIND, self.namespace, self.name, version=version, seconds=seconds)
 
     def has_claim(self) -> bool:
         """Whether the claim with its run directory exists, as a retained one does after the job was deleted."""
-        with _connection() as (api, _):
+        with connection() as (api, _):
             return _has_claim(Cluster(api), self.name, self.namespace)
 
     def suspend(self) -> None:
         """Stop the job's pods, and keep its checkpoints."""
-        with _connection() as (api, _):
+        with connection() as (api, _):
             Cluster(api).patch(KIND, self.namespace, self.name, {"spec": {"suspend": True}})
 
     def delete(self) -> None:
         """Delete the job and its pods."""
-        with _connection() as (api, _):
+        with connection() as (api, _):
             Cluster(api).delete(KIND, self.namespace, self.name)
 
     def learner_log(self) -> str:
@@ -93,38 +91,31 @@ class ClusterJob:
         When one pod fails, Kubernetes deletes those that still run, so the cause may not be in the log of rank 0.
         """
         learners = f"{JOB_LABEL}={self.name},{ROLE_LABEL}={names.LEARNER}"
-        with _connection() as (api, _):
-            core = client.CoreV1Api(api)
+        with connection() as (api, _):
+            cluster = Cluster(api, namespaces=[self.namespace])
             try:
-                pods = core.list_namespaced_pod(
-                    self.namespace, label_selector=learners, _request_timeout=_ANSWER_SECONDS
-                )
-                return "\n".join(filter(None, (_log_of(core, pod) for pod in _last_attempt(pods.items))))
-            except client.ApiException as error:
-                message = f"the learner's log cannot be read: {error.body or error.reason}"
-                raise ClusterError(error.status or 0, "NoLog", one_line(message)) from error
-            except urllib3.exceptions.HTTPError as error:
-                raise ClusterError(0, "Unreachable", f"the learner's log cannot be read: {error}") from error
+                pods = _last_attempt(cluster.list("Pod", learners).items)
+                return "\n".join(filter(None, (_log_of(cluster, self.namespace, pod) for pod in pods)))
+            except ClusterError as error:
+                message = one_line(f"the learner's log cannot be read: {error}")
+                raise ClusterError(error.code, error.reason, message) from error
 
 
-def _last_attempt(pods: Sequence[client.V1Pod]) -> list[client.V1Pod]:
+def _last_attempt(pods: Sequence[Manifest]) -> list[Manifest]:
     """The pods of the learner's last attempt, in the order of their ranks."""
-    attempts = [int(pod.metadata.labels[ATTEMPT_LABEL]) for pod in pods]
+    attempts = [int(pod["metadata"]["labels"][ATTEMPT_LABEL]) for pod in pods]
     newest = [pod for pod, attempt in zip(pods, attempts, strict=True) if attempt == max(attempts)]
-    return sorted(newest, key=lambda pod: int(pod.metadata.annotations[_RANK_ANNOTATION]))
+    return sorted(newest, key=lambda pod: int(pod["metadata"]["annotations"][_RANK_ANNOTATION]))
 
 
-def _log_of(core: client.CoreV1Api, pod: client.V1Pod) -> str:
+def _log_of(cluster: Cluster, namespace: str, pod: Manifest) -> str:
     """The learner's output in a pod. Empty if it has not started, or the pod is gone."""
     try:
-        log = core.read_namespaced_pod_log(
-            pod.metadata.name, pod.metadata.namespace, container=names.LEARNER, _request_timeout=_ANSWER_SECONDS
-        )
-    except client.ApiException as error:
-        if error.status in (400, 404):
-            return ""
-        raise
-    return str(log or "")
+        return cluster.log(namespace, pod["metadata"]["name"], names.LEARNER)
+    except ClusterError as error:
+        if error.code not in (400, 404):
+            raise
+        return ""
 
 
 def create_job(cluster: Cluster, manifest: Manifest, *, dry_run: bool = False) -> Manifest:
@@ -136,7 +127,7 @@ def create_job(cluster: Cluster, manifest: Manifest, *, dry_run: bool = False) -
     try:
         return cluster.create(manifest, dry_run=dry_run)
     except ClusterError as error:
-        if error.reason == "NotJson" and error.code == 404:  # a missing namespace is named in JSON
+        if error.is_unknown_kind:
             message = NO_OPERATOR
         elif unknown := _UNKNOWN.findall(str(error)):
             settings = ", ".join(field or f"{choice}: {value}" for field, choice, value in unknown)
@@ -161,7 +152,7 @@ def jobs_with_labels(cluster: Cluster, selector: str | None) -> list[Manifest]:
 
 def select_jobs(selector: str, namespace: str | None) -> tuple[str, list[Manifest]]:
     """The namespace, by default that of the kubeconfig's context, and its `jobs_with_labels`."""
-    with _connection() as (api, default):
+    with connection() as (api, default):
         return namespace or default, jobs_with_labels(Cluster(api, namespaces=[namespace or default]), selector)
 
 
@@ -187,7 +178,7 @@ def _has_claim(cluster: Cluster, name: str, namespace: str) -> bool:
 
 
 @contextmanager
-def _connection() -> Iterator[tuple[client.ApiClient, str]]:
+def connection() -> Iterator[tuple[client.ApiClient, str]]:
     """A client and its default namespace. It connects anew each time, because a job may outlast a token."""
     logging.getLogger("urllib3").setLevel(logging.ERROR)  # it would log each attempt
     api, namespace = connect_as_user()

@@ -1,7 +1,4 @@
-"""`gvm page`: open the live page of a job in a cluster, through kubectl's port-forward.
-
-kubectl does all communication, with the caller's permissions.
-"""
+"""`gvm page`: open the live page of a job in a cluster, through kubectl's port-forward."""
 
 import base64
 import re
@@ -18,9 +15,10 @@ import typer
 
 from gvm_api import names
 from gvm_api.load import one_line
+from gvm_api.spec import KIND
 from gvm_api.status import TERMINAL
 from gvm_api.tokens import read_token
-from gvm_cli.records.kubectl import ClusterFilesError, Kubectl
+from gvm_cli.records.cluster_session import ClusterFilesError, ClusterSession
 from gvm_cli.status.view import read_status
 from gvm_cli.terminal import printable
 from gvm_host.parent_end import end_with_this_process
@@ -50,7 +48,7 @@ def page(
     """
     # Shells start background jobs with SIGINT ignored.
     signal.signal(signal.SIGINT, signal.default_int_handler)
-    forwarder = _Forwarder(Kubectl(namespace), name, f"{name} -n {namespace}" if namespace else name, port)
+    forwarder = _Forwarder(ClusterSession(namespace), name, f"{name} -n {namespace}" if namespace else name, port)
     try:
         if shutil.which("kubectl") is None:
             raise ValueError("kubectl was not found; install it, because it forwards the port")
@@ -70,7 +68,7 @@ class _NoPageError(ValueError):
 class _Forwarder:
     """Keeps a local port connected to a job's allocator, which is a new pod after each restart."""
 
-    kubectl: Kubectl
+    session: ClusterSession
     name: str
     arguments: str
     """How to name the job in another command."""
@@ -97,7 +95,7 @@ class _Forwarder:
     def _obstacle(self) -> str:
         """What the job waits for, if its allocator is not ready. Raises `_NoPageError`."""
         try:
-            job = self.kubectl.get("gvmtrainingjobs", self.name)
+            job = self.session.get(KIND, self.name)
         except ClusterFilesError:  # forwarding needs no permission to read jobs, and reports its own errors
             return ""
         if job is None:
@@ -119,14 +117,14 @@ class _Forwarder:
         )
 
     def _token(self) -> str:
-        if (secret := self.kubectl.get("secret", names.token_secret(self.name))) is None:
+        if (secret := self.session.get("Secret", names.token_secret(self.name))) is None:
             raise self._no_job_error()
         return read_token(base64.b64decode(secret["data"]["token"]).decode())
 
     def _forward(self, token: str) -> None:
         """Run kubectl once. It only notices that its pod is gone when a browser connects, so the job is checked too."""
         service = f"service/{names.child(self.name, names.ALLOCATOR)}"
-        command = self.kubectl.command("port-forward", "--pod-running-timeout=5s", service, f"{self.port}:8000")
+        command = self.session.kubectl("port-forward", "--pod-running-timeout=5s", service, f"{self.port}:8000")
         before, deadline = self.num_connections, time.monotonic() + _WAIT_SECONDS
         self.last_output = "kubectl does not answer"
         with subprocess.Popen(

@@ -9,7 +9,7 @@ from typing import Any
 
 from gvm_api.load import load_job, validate_job
 from gvm_api.spec import GVMTrainingJob
-from gvm_cli.records.kubectl import ClusterFilesError
+from gvm_cli.records.cluster_session import ClusterFilesError
 from gvm_cli.terminal import progress
 from gvm_cli.upload.copying import extra_warning, upload_code
 from gvm_client.job import Job, JobError

@@ -5,7 +5,7 @@ import json
 import pytest
 
 from gvm_api import env
-from gvm_cli.records import kubectl, reader_pod
+from gvm_cli.records import cluster_session, reader_pod
 from gvm_cli.records.job_files import JobFiles
 
 pytestmark = pytest.mark.slow
@@ -85,20 +85,19 @@ def test_a_reader_starts_after_the_defaults_have_changed(bench, start_operator, 
     bench.kubectl("create", "serviceaccount", "trainer")
     start_operator(JOB_DEFAULTS='{"nodeSelector": {"pool": "new"}, "serviceAccountName": "trainer"}')
 
-    def answer(call, *arguments, **options):
+    def answer(session, kind, name):
         """The scheduler's and the kubelet's part: only a pod that selects `pool` runs."""
-        output = real_call(call, *arguments, **options)
-        if arguments[:2] != ("get", "pod"):
-            return output
-        pod = json.loads(output)
-        pod["status"] = {"conditions": [{"status": "False", "reason": "Unschedulable", "message": "no node matches"}]}
-        if pod["spec"].get("nodeSelector") == pool:
-            pod["status"] = {"containerStatuses": container("allocator", {"running": {}})}
-        return json.dumps(pod)
+        found = real_get(session, kind, name)
+        if kind != "Pod":
+            return found
+        found["status"] = {"conditions": [{"status": "False", "reason": "Unschedulable", "message": "no node matches"}]}
+        if found["spec"].get("nodeSelector") == pool:
+            found["status"] = {"containerStatuses": container("allocator", {"running": {}})}
+        return found
 
-    real_call = kubectl.Kubectl.call
-    monkeypatch.setattr(kubectl.Kubectl, "call", answer)
-    monkeypatch.setattr(kubectl, "_QUIET_SECONDS", 0)
+    real_get = cluster_session.ClusterSession.get
+    monkeypatch.setattr(cluster_session.ClusterSession, "get", answer)
+    monkeypatch.setattr(cluster_session, "_QUIET_SECONDS", 0)
     with JobFiles("a", bench.namespace) as files:
         reader = bench.cluster.get("Pod", bench.namespace, files._start_reader())
         assert (reader["spec"].get("nodeSelector"), reader["spec"]["serviceAccountName"]) == (pool, "trainer")
@@ -109,5 +108,5 @@ def test_a_reader_of_a_folder_on_a_node_never_leaves_the_default_nodes(bench, st
     start_operator(JOB_DEFAULTS='{"nodeSelector": {"disk": "runs"}}')
     bench.apply("a", spec={"storage": {"volume": {"hostPath": {"path": "/data"}}}, "suspend": True})
     with JobFiles("a", bench.namespace) as files:
-        readers = reader_pod.fallbacks(files.job, files.job, files._kubectl)
+        readers = reader_pod.fallbacks(files.job, files.job, files._session)
     assert [reader.spec.allocator.node_selector.get("disk") for reader in readers] == ["runs", "runs"]

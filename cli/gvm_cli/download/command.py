@@ -7,8 +7,8 @@ import typer
 
 from gvm_api import names
 from gvm_cli.download.copying import download_whole, resolve
+from gvm_cli.records.cluster_session import exit_on_transfer_errors
 from gvm_cli.records.job_files import JobFiles
-from gvm_cli.records.kubectl import exit_on_transfer_errors
 from gvm_cli.terminal import progress
 
 

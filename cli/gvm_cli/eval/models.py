@@ -39,8 +39,8 @@ def default_model(run: RunDirectory) -> Model:
 
 def default_in_cluster(name: str, namespace: str | None) -> str:
     """The default model of a job in a cluster, as a path in its run directory."""
+    from gvm_cli.records.cluster_session import exit_on_transfer_errors
     from gvm_cli.records.job_files import JobFiles  # slow to load
-    from gvm_cli.records.kubectl import exit_on_transfer_errors
 
     with exit_on_transfer_errors(), JobFiles(name, namespace) as files, files.models() as models:
         if models is None or not models.iterations:

@@ -88,8 +88,8 @@ def export(
 
 def _export_to_claim(job: Path, target: str, options: list[str], namespace: str | None) -> None:
     from gvm_cli.export.in_cluster import ClaimFolder, export_to_claim  # slow to load
+    from gvm_cli.records.cluster_session import exit_on_transfer_errors
     from gvm_cli.records.job_files import NoSuchJobError
-    from gvm_cli.records.kubectl import exit_on_transfer_errors
 
     folder = ClaimFolder.parse(target)
     if len(job.parts) != 1 or (namespace is None and RunDirectory(job).job.exists()):

@@ -17,8 +17,8 @@ from gvm_api.run_models import RunModels
 from gvm_api.spec import GVMTrainingJob, JobSpec
 from gvm_cli.checks.job_checks import warn
 from gvm_cli.records import reader_pod
+from gvm_cli.records.cluster_session import ClusterFilesError, ClusterSession, Manifest
 from gvm_cli.records.job_files import JobFiles
-from gvm_cli.records.kubectl import ClusterFilesError, Kubectl, Manifest
 from gvm_cli.terminal import printable
 from gvm_host.model_folder import has_model_in_code
 from gvm_operator.children import containers, manifests, placement
@@ -59,16 +59,16 @@ def export_to_claim(name: str, namespace: str | None, target: ClaimFolder, optio
         ClusterFilesError: the cluster refuses something, or the pod does not start.
     """
     recorded, num_parameters = _records(name, namespace)
-    with JobFiles(name, namespace) as files, Kubectl(namespace) as kubectl:
+    with JobFiles(name, namespace) as files, ClusterSession(namespace) as session:
         if not files.has_started:
             raise ValueError(f"{name}: has not written anything; {files.state}; {files.see_status}")
-        job = files.job if files.is_deleted else reader_pod.with_defaults_of(name, files.job, kubectl)
-        images = _images(job, files.owner, kubectl)
-        existing = kubectl.get("persistentvolumeclaims", target.claim)
+        job = files.job if files.is_deleted else reader_pod.with_defaults_of(name, files.job, session)
+        images = _images(job, files.owner, session)
+        existing = session.get("PersistentVolumeClaim", target.claim)
         if existing and target.claim == names.run_claim(name) and existing["metadata"].get("ownerReferences"):
             warn([f"claim {target.claim} is deleted with its job; export to another claim to keep the model"])
         if existing is None:
-            kubectl.create(claim := _claim_like_the_run(job, target.claim, kubectl))
+            session.create(claim := _claim_like_the_run(job, target.claim, session))
             size = claim["spec"]["resources"]["requests"]["storage"]
             sys.stderr.write(f"gvm: created claim {target.claim} of {size}, which stays until you delete it\n")
         if files.is_deleted:  # its claim has only recorded how the allocator mounted it
@@ -77,7 +77,7 @@ def export_to_claim(name: str, namespace: str | None, target: ClaimFolder, optio
         pod = partial(
             exporter, job, images, target, options, owner=files.owner, recorded=recorded, num_parameters=num_parameters
         )
-        code, log = kubectl.run(lambda sets_user_id: pod(sets_user_id=sets_user_id), f"exports job {name}")
+        code, log = session.run(lambda sets_user_id: pod(sets_user_id=sets_user_id), f"exports job {name}")
     log = log.replace(f"{_MOUNT}/{target.folder}", str(target)).replace(cluster_site(job, images).run_dir, name)
     for line in log.splitlines():
         print(printable(line), file=sys.stderr if code or line.startswith("gvm: ") else sys.stdout)
@@ -104,21 +104,21 @@ def recorded_parameters(models: RunModels) -> int | None:
     return inputs.initial_model.num_parameters if inputs is not None else None
 
 
-def _images(job: GVMTrainingJob, owner: Manifest, kubectl: Kubectl) -> Images:
+def _images(job: GVMTrainingJob, owner: Manifest, session: ClusterSession) -> Images:
     """The job's own learner image, or else the one that the operator uses now."""
     status = owner.get("status") or {}
     if not (job.spec.learner.image or status.get("learnerImage")):
-        status = (kubectl.operator_defaults() or {}).get("status", {})
+        status = (session.operator_defaults() or {}).get("status", {})
     if not (image := job.spec.learner.image or status.get("learnerImage")):
         raise ClusterFilesError("no operator has named the learner's container image in that namespace")
     return Images(learner=image, learner_cuda=image, rollout=image, pull_secrets=tuple(status.get("pullSecrets", ())))
 
 
-def _claim_like_the_run(job: GVMTrainingJob, name: str, kubectl: Kubectl) -> Manifest:
+def _claim_like_the_run(job: GVMTrainingJob, name: str, session: ClusterSession) -> Manifest:
     """A claim with the class, the access modes and the size of the one that holds the run."""
     claim = manifests.unowned_claim(job, name, job.spec.storage.size)
     run_claim = placement.claim_in(placement.run_volume(job))
-    if run_claim and (run := kubectl.get("persistentvolumeclaims", run_claim)):
+    if run_claim and (run := session.get("PersistentVolumeClaim", run_claim)):
         kept = ("accessModes", "resources", "storageClassName")
         claim["spec"] = {key: value for key, value in run["spec"].items() if key in kept and value}
     return claim

@@ -1,7 +1,6 @@
 """The files of a job in a cluster, whether it runs, has ended, or has left only its claim.
 
 They are read in the job's allocator while there is one, and otherwise in a pod that exists only for this purpose.
-kubectl does all communication, with the caller's permissions.
 """
 
 import json
@@ -24,10 +23,16 @@ from gvm_api.load import one_line
 from gvm_api.run_directory import RunDirectory, replacing
 from gvm_api.run_inputs import ModelOrigin, RunInputs
 from gvm_api.run_models import RunModels
-from gvm_api.spec import GVMTrainingJob
+from gvm_api.spec import KIND, GVMTrainingJob
 from gvm_api.status import JobStatus
 from gvm_cli.records import pod_program, reader_pod, sender
-from gvm_cli.records.kubectl import ANSWER_SECONDS, ClusterFilesError, Kubectl, PlacementError, is_running
+from gvm_cli.records.cluster_session import (
+    ANSWER_SECONDS,
+    ClusterFilesError,
+    ClusterSession,
+    PlacementError,
+    is_running,
+)
 from gvm_cli.records.local_runs import write_status
 from gvm_cli.records.pod_program import OnRead
 from gvm_cli.terminal import printable
@@ -57,20 +62,18 @@ class JobFiles:
     owner: dict[str, Any]
     """The job as stored, or the claim that it has left."""
 
-    def __init__(
-        self, name: str, namespace: str | None = None, context: str | None = None, *, claim: str | None = None
-    ) -> None:
+    def __init__(self, name: str, namespace: str | None = None, *, claim: str | None = None) -> None:
         self.name = name
         self._claim = claim or names.run_claim(name)
-        self._kubectl = Kubectl(namespace, context)
+        self._session = ClusterSession(namespace)
         self._pod = ""
         self._is_reader = False
 
     def __enter__(self) -> Self:
-        self._kubectl.__enter__()
-        resource = self._kubectl.get("gvmtrainingjobs", self.name)
+        self._session.__enter__()
+        resource = self._session.get(KIND, self.name)
         self.is_deleted, claim = resource is None, self._claim
-        owner = resource or self._kubectl.get("persistentvolumeclaims", claim)
+        owner = resource or self._session.get("PersistentVolumeClaim", claim)
         if owner is None or (self.is_deleted and "deletionTimestamp" in owner["metadata"]):
             raise NoSuchJobError(
                 f"there is no job {self.name!r} in that namespace, and no claim {claim}; gvm status -A lists all jobs"
@@ -86,7 +89,7 @@ class JobFiles:
         return self
 
     def __exit__(self, *_: object) -> None:
-        self._kubectl.__exit__()
+        self._session.__exit__()
 
     @cached_property
     def status(self) -> JobStatus:
@@ -114,7 +117,7 @@ class JobFiles:
         if self._status.progress.iteration or storage.volume:
             return not is_waiting
         try:
-            claim = self._kubectl.get("persistentvolumeclaims", storage.existing_claim or names.run_claim(self.name))
+            claim = self._session.get("PersistentVolumeClaim", storage.existing_claim or names.run_claim(self.name))
         except ClusterFilesError:  # reading the files needs no permission to read claims
             return not is_waiting
         phase: str | None = (claim or {}).get("status", {}).get("phase")
@@ -185,7 +188,7 @@ class JobFiles:
     def _receive(self, action: str, paths: Sequence[str], destination: Path | None, on_read: OnRead) -> dict[str, int]:
         arguments = (action, f"{RUN_DIR}/{self.name}", *paths)
         with pod_program.running(
-            self._kubectl, self._pod, sender, *arguments, silence_seconds=ANSWER_SECONDS, on_read=on_read
+            self._session, self._pod, sender, *arguments, silence_seconds=ANSWER_SECONDS, on_read=on_read
         ) as program:
             try:
                 return _unpack(program, destination)
@@ -198,17 +201,17 @@ class JobFiles:
     def _allocator(self) -> str:
         """The name of the job's running allocator pod, or nothing."""
         selector = f"{JOB_LABEL}={self.name},{ROLE_LABEL}={names.ALLOCATOR}"
-        pods = json.loads(self._kubectl.call("get", "pods", "--selector", selector, "-o", "json"))["items"]
+        pods = self._session.select("Pod", selector)
         return next((pod["metadata"]["name"] for pod in pods if is_running(pod)), "")
 
     def _job_and_images(self) -> tuple[GVMTrainingJob, Images | None]:
         """The job with the operator's defaults, and the image that can read its volume."""
         if not self.is_deleted:
             images = reader_pod.images_of(self.owner)
-            return reader_pod.with_defaults_of(self.name, self.job, self._kubectl), images
+            return reader_pod.with_defaults_of(self.name, self.job, self._session), images
         if image := self.job.spec.allocator.image:  # a retained claim has recorded both, so no operator is needed
             return self.job, Images(allocator=os.environ.get(reader_pod.IMAGE) or image)
-        return reader_pod.as_operator_would_run(self.job, self._kubectl)
+        return reader_pod.as_operator_would_run(self.job, self._session)
 
     def _start_reader(self) -> str:
         if not self.has_started:
@@ -225,7 +228,7 @@ class JobFiles:
         try:
             if name := self._try_reader(job, images, otherwise="with the operator's current jobDefaults"):
                 return name
-            today, anywhere = reader_pod.fallbacks(self.job, job, self._kubectl)
+            today, anywhere = reader_pod.fallbacks(self.job, job, self._session)
             name = self._try_reader(today, images, otherwise="on any node that can mount the volume")
             return name or self._try_reader(anywhere, images)
         except ClusterFilesError as error:
@@ -238,7 +241,7 @@ class JobFiles:
         pod = partial(reader_pod.manifest, job, images, owner=self.owner)
         purpose = f"reads the volume of job {self.name}"
         try:
-            return self._kubectl.start(lambda sets: pod(sets_user_id=sets), purpose, has_fallback=bool(otherwise))
+            return self._session.start(lambda sets: pod(sets_user_id=sets), purpose, has_fallback=bool(otherwise))
         except PlacementError as error:
             if not otherwise:
                 raise

@@ -16,7 +16,7 @@ from types import ModuleType
 from typing import IO
 
 from gvm_api import names
-from gvm_cli.records.kubectl import ANSWER_SECONDS, Kubectl, cause
+from gvm_cli.records.cluster_session import ANSWER_SECONDS, ClusterSession, cause
 
 OnRead = Callable[[int], None]
 """Gets the number of bytes that have been read so far."""
@@ -71,7 +71,7 @@ class PodProgram(RawIOBase):
 
 @contextmanager
 def running(
-    kubectl: Kubectl,
+    session: ClusterSession,
     pod: str,
     module: ModuleType,
     *arguments: str,
@@ -80,7 +80,7 @@ def running(
 ) -> Iterator[PodProgram]:
     """Run the module during the block, in an allocator's pod or in one that was made from its template."""
     program = ["python", "-c", inspect.getsource(module) + _WAIT_FOR_CALLER, *arguments]
-    command = kubectl.command("exec", pod, "--container", names.ALLOCATOR, "--stdin", "--", *program)
+    command = session.kubectl("exec", pod, "--container", names.ALLOCATOR, "--stdin", "--", *program)
     with (
         tempfile.TemporaryFile() as errors,
         subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=errors) as process,

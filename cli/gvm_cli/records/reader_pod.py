@@ -13,7 +13,7 @@ from typing import Any
 from gvm_api import names
 from gvm_api.load import one_line
 from gvm_api.spec import API_VERSION, KIND, GVMTrainingJob
-from gvm_cli.records.kubectl import LIFE_SECONDS, ClusterFilesError, Kubectl
+from gvm_cli.records.cluster_session import LIFE_SECONDS, ClusterFilesError, ClusterSession
 from gvm_operator.children import containers
 from gvm_operator.children.defaults import recorded_in
 from gvm_operator.children.labels import READER_ANNOTATION, ROLE_LABEL, labels
@@ -42,7 +42,7 @@ def job_of_claim(name: str, claim: Manifest) -> GVMTrainingJob:
     return job_of({"metadata": {"name": name, "namespace": claim["metadata"]["namespace"]}, "spec": spec})
 
 
-def as_operator_would_run(job: GVMTrainingJob, kubectl: Kubectl) -> tuple[GVMTrainingJob, Images]:
+def as_operator_would_run(job: GVMTrainingJob, session: ClusterSession) -> tuple[GVMTrainingJob, Images]:
     """A job that need not exist in the cluster with the operator's defaults, and its allocator's image.
 
     Raises:
@@ -52,7 +52,7 @@ def as_operator_would_run(job: GVMTrainingJob, kubectl: Kubectl) -> tuple[GVMTra
     if image := os.environ.get(IMAGE):
         return job, Images(allocator=image)
     try:
-        answer = kubectl.operator_defaults()
+        answer = session.operator_defaults()
     except ClusterFilesError:
         if not job.spec.allocator.image:
             raise
@@ -65,10 +65,12 @@ def as_operator_would_run(job: GVMTrainingJob, kubectl: Kubectl) -> tuple[GVMTra
         raise ClusterFilesError(
             f"no operator has named its container image in that namespace; set {IMAGE} to that of the allocator"
         )
-    return (with_defaults_of(answer["metadata"]["name"], job, kubectl) if answer else job), images
+    return (with_defaults_of(answer["metadata"]["name"], job, session) if answer else job), images
 
 
-def fallbacks(job: GVMTrainingJob, tried: GVMTrainingJob, kubectl: Kubectl) -> tuple[GVMTrainingJob, GVMTrainingJob]:
+def fallbacks(
+    job: GVMTrainingJob, tried: GVMTrainingJob, session: ClusterSession
+) -> tuple[GVMTrainingJob, GVMTrainingJob]:
     """For a reader that cannot be placed as in `tried`: the job with today's defaults, and the job for any node.
 
     A claim leads the scheduler to a node that can mount it. Another volume, such as a hostPath, may hold other files on
@@ -83,8 +85,8 @@ def fallbacks(job: GVMTrainingJob, tried: GVMTrainingJob, kubectl: Kubectl) -> t
         )
     today = job = _with_allocator(job, tolerations=tried.spec.allocator.tolerations)
     try:
-        if answer := kubectl.operator_defaults():
-            today = with_defaults_of(answer["metadata"]["name"], job, kubectl)
+        if answer := session.operator_defaults():
+            today = with_defaults_of(answer["metadata"]["name"], job, session)
     except ClusterFilesError as error:
         sys.stderr.write(f"gvm: continuing without the operator's jobDefaults: {one_line(str(error))}\n")
     if job.spec.storage.volume:
@@ -98,10 +100,10 @@ def _with_allocator(job: GVMTrainingJob, **fields: object) -> GVMTrainingJob:
     return job.model_copy(update={"spec": job.spec.model_copy(update={"allocator": allocator})})
 
 
-def with_defaults_of(name: str, job: GVMTrainingJob, kubectl: Kubectl) -> GVMTrainingJob:
+def with_defaults_of(name: str, job: GVMTrainingJob, session: ClusterSession) -> GVMTrainingJob:
     """`job` with the defaults that the operator has recorded for the job `name`, such as tolerations."""
     try:
-        return recorded_in(kubectl.get("configmaps", names.defaults(name))).applied_to(job)
+        return recorded_in(session.get("ConfigMap", names.defaults(name))).applied_to(job)
     except (ClusterFilesError, ValueError) as error:  # reading files needs no permission to read ConfigMaps
         sys.stderr.write(f"gvm: continuing without the operator's jobDefaults: {one_line(str(error))}\n")
         return job

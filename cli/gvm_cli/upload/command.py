@@ -7,7 +7,7 @@ import typer
 from gvm_api.figures.wording import counted
 from gvm_api.load import load_with_warnings
 from gvm_cli.job_argument import JobFile, Overrides
-from gvm_cli.records.kubectl import exit_on_transfer_errors
+from gvm_cli.records.cluster_session import exit_on_transfer_errors
 from gvm_cli.terminal import printable, progress
 from gvm_cli.upload.copying import extra_warning, upload_code
 from gvm_operator.children.unknown_keys import refuse_unknown_keys

@@ -16,7 +16,7 @@ from gvm_api.errors import SpecError
 from gvm_api.figures.wording import counted
 from gvm_api.spec import GVMTrainingJob
 from gvm_cli.records import pod_program, reader_pod
-from gvm_cli.records.kubectl import ANSWER_SECONDS, ClusterFilesError, Kubectl
+from gvm_cli.records.cluster_session import ANSWER_SECONDS, ClusterFilesError, ClusterSession
 from gvm_cli.upload import receiver
 from gvm_cli.upload.folder import files_in, stream
 from gvm_cli.upload.waiting_job import suspended_during_upload
@@ -70,19 +70,18 @@ def upload_code(
             "spec.code.path", f"{str(folder)!r} has no files, or only hidden ones", "give the folder with yours"
         )
     own_namespace = job.metadata.namespace if "namespace" in job.metadata.model_fields_set else None
-    with Kubectl(namespace or own_namespace) as kubectl, ExitStack() as stack:
-        job, images = reader_pod.as_operator_would_run(job, kubectl)
-        claim = kubectl.get("persistentvolumeclaims", name)
-        stack.enter_context(suspended_during_upload(kubectl, job.metadata.name, claim=name, is_new=claim is None))
+    with ClusterSession(namespace or own_namespace) as session, ExitStack() as stack:
+        job, images = reader_pod.as_operator_would_run(job, session)
+        claim = session.get("PersistentVolumeClaim", name)
+        stack.enter_context(suspended_during_upload(session, job.metadata.name, claim=name, is_new=claim is None))
         if claim is None:
             gibibytes = max(1, math.ceil(2 * sum(file.size for file in files) / 2**30))
-            kubectl.create(unowned_claim(job, name, size or f"{gibibytes}Gi"))
-            claim = json.loads(kubectl.call("get", "persistentvolumeclaims", "-o", "json", "--", name))
-        pod = kubectl.start(
+            claim = session.create(unowned_claim(job, name, size or f"{gibibytes}Gi"))
+        pod = session.start(
             lambda sets_user_id: reader_pod.uploader(job, images, claim=claim, sets_user_id=sets_user_id),
             f"writes to claim {name}",
         )
-        listing = _run(kubectl, pod, "list", ())
+        listing = _run(session, pod, "list", ())
         on_claim: dict[str, list[int]] = listing["files"]
         changed = [file for file in files if on_claim.get(file.path) != [file.size, file.mtime_ns]]
         extra = sorted(on_claim.keys() - {file.path for file in files})
@@ -94,7 +93,7 @@ def upload_code(
                 f"{(num_bytes - freed) / 1e6:,.0f} MB; enlarge it, or name another claim"
             )
         if changed or deleted:
-            _run(kubectl, pod, "receive", stream(changed, deleted, on_progress))
+            _run(session, pod, "receive", stream(changed, deleted, on_progress))
     return UploadResult(
         claim=name,
         num_files=len(changed),
@@ -132,9 +131,9 @@ def _folder_and_claim(job: GVMTrainingJob) -> tuple[Path, str]:
     return folder, name
 
 
-def _run(kubectl: Kubectl, pod: str, action: str, blocks: Iterable[bytes]) -> dict[str, Any]:
+def _run(session: ClusterSession, pod: str, action: str, blocks: Iterable[bytes]) -> dict[str, Any]:
     """Run `receiver` on this input, and return its answer."""
-    with pod_program.running(kubectl, pod, receiver, action, RUN_DIR, silence_seconds=_SILENCE_SECONDS) as program:
+    with pod_program.running(session, pod, receiver, action, RUN_DIR, silence_seconds=_SILENCE_SECONDS) as program:
         line = bytearray()
         try:
             program.send(blocks)

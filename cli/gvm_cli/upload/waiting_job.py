@@ -3,14 +3,14 @@
 Its pods would otherwise start as soon as the claim exists, and could train on a part of the files.
 """
 
-import json
 import sys
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 
+from gvm_api.spec import KIND
 from gvm_api.status import TERMINAL
-from gvm_cli.records.kubectl import ClusterFilesError, Kubectl, Manifest
+from gvm_cli.records.cluster_session import ClusterFilesError, ClusterSession, Manifest
 
 _ANNOTATION = "gvm.rlhflow.dev/waits-for-upload"
 """Names the claim, so that repeating an interrupted upload starts the job."""
@@ -18,26 +18,26 @@ _STOP_SECONDS = 300.0
 
 
 @contextmanager
-def suspended_during_upload(kubectl: Kubectl, name: str, *, claim: str, is_new: bool) -> Iterator[None]:
+def suspended_during_upload(session: ClusterSession, name: str, *, claim: str, is_new: bool) -> Iterator[None]:
     """The job stays suspended if the block fails. A job that its user has suspended is left as it is."""
-    if not _waits_for(kubectl, name, claim, is_new=is_new):
+    if not _waits_for(session, name, claim, is_new=is_new):
         yield
         return
-    _patch(kubectl, name, waits_for=claim)
+    _patch(session, name, waits_for=claim)
     sys.stderr.write(f"gvm: job {name} is suspended until an upload to claim {claim} is complete\n")
     deadline = time.monotonic() + _STOP_SECONDS
-    while (job := kubectl.get("gvmtrainingjobs", name)) and _phase(job) not in ("Suspended", *TERMINAL):
+    while (job := session.get(KIND, name)) and _phase(job) not in ("Suspended", *TERMINAL):
         if time.monotonic() > deadline:
             raise ClusterFilesError(f"job {name} did not stop in {_STOP_SECONDS:g} s; see gvm status, and upload again")
         time.sleep(1)
     yield
-    if kubectl.get("gvmtrainingjobs", name):
-        _patch(kubectl, name, waits_for=None)
+    if session.get(KIND, name):
+        _patch(session, name, waits_for=None)
 
 
-def _waits_for(kubectl: Kubectl, name: str, claim: str, *, is_new: bool) -> bool:
+def _waits_for(session: ClusterSession, name: str, claim: str, *, is_new: bool) -> bool:
     try:
-        job = kubectl.get("gvmtrainingjobs", name)
+        job = session.get(KIND, name)
     except ClusterFilesError as error:  # an upload with its own image needs neither the operator nor access to jobs
         sys.stderr.write(f"gvm: cannot check whether job {name} waits for this upload: {error}\n")
         return False
@@ -53,6 +53,6 @@ def _phase(job: Manifest) -> str:
     return str(job.get("status", {}).get("phase"))
 
 
-def _patch(kubectl: Kubectl, name: str, *, waits_for: str | None) -> None:
+def _patch(session: ClusterSession, name: str, *, waits_for: str | None) -> None:
     patch = {"metadata": {"annotations": {_ANNOTATION: waits_for}}, "spec": {"suspend": waits_for is not None}}
-    kubectl.call("patch", "gvmtrainingjobs", name, "--type=merge", "--patch", json.dumps(patch))
+    session.patch(KIND, name, patch)

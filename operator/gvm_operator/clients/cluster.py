@@ -82,6 +82,11 @@ class ClusterError(RuntimeError):
         self.code = code
         self.reason = reason
 
+    @property
+    def is_unknown_kind(self) -> bool:
+        """Whether the API server has no such kind. A missing object or namespace is named in JSON instead."""
+        return self.code == 404 and self.reason == "NotJson"
+
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Listing:
@@ -230,6 +235,30 @@ class Cluster:
             ClusterError: code 404 if the object does not exist.
         """
         return self._request("GET", "get", kind, _path(kind, namespace, name))
+
+    def find(self, kind: str, namespace: str, name: str) -> Manifest | None:
+        """Like `get`, but None if the object does not exist."""
+        try:
+            return self.get(kind, namespace, name)
+        except ClusterError as error:
+            if error.code != 404 or error.is_unknown_kind:
+                raise
+            return None
+
+    def log(self, namespace: str, pod: str, container: str) -> str:
+        """The output of a container.
+
+        Raises:
+            ClusterError: code 400 if it has not started, and 404 if the pod is gone.
+        """
+        try:
+            response = self._send("GET", f"{_path('Pod', namespace, pod)}/log", {"container": container}, None)
+            content: bytes = response.read()
+        except _NO_ANSWER as error:
+            raise ClusterError(0, "Unreachable", f"get Pod/log: no answer from the API server ({error})") from error
+        if response.status not in (200, 204):  # a pod without a node has no content
+            _answer(response.status, content, "get", "Pod/log")
+        return content.decode(errors="replace")
 
     def watch(self, kind: str, namespace: str, name: str, *, version: str, seconds: int) -> Iterator[Manifest]:
         """The events of one object for some seconds: those after a resource version, or without one from now on.

@@ -1,11 +1,13 @@
-"""`gvm upload`, `gvm download` and the client's counterparts, with a kubectl whose claims are folders."""
+"""`gvm upload`, `gvm download` and the client's counterparts, in a fake cluster whose claims are folders."""
 
 import json
 import os
 import sys
+from functools import partial
 from pathlib import Path
 
 import pytest
+from api_stand_in import api_server
 from cluster_in_memory import FakeCluster, FakeOperator, new_job
 from job_lives import start
 from typer.testing import CliRunner
@@ -15,37 +17,38 @@ from gvm_cli.main import app
 from gvm_cli.upload.folder import files_in, stream
 
 KUBECTL = """#!{python} -IS
-import json, pathlib, subprocess, sys
+import pathlib, subprocess, sys
 folder = pathlib.Path({folder!r})
-verb, *words = [word for word in sys.argv[1:] if not word.startswith("--namespace")]
-KINDS = {{"Pod": "pod", "PersistentVolumeClaim": "persistentvolumeclaims", "GVMTrainingJob": "gvmtrainingjobs"}}
-if verb == "create":
-    made = json.load(sys.stdin)
-    made["metadata"] |= {{"uid": "u", "namespace": "research"}}
-    made["status"] = {{"containerStatuses": [{{"name": "allocator", "state": {{"running": {{}}}}}}]}}
-    made["status"] |= {{"observedGeneration": 1, "allocatorImage": "team/allocator:2"}}
-    (folder / f"{{KINDS[made['kind']]}}.{{made['metadata']['name']}}").write_text(json.dumps(made))
-    (folder / f"last-{{made['kind']}}").write_text(json.dumps(made))
-elif verb == "patch":
-    path, patch = folder / ".".join(words[:2]), json.loads(words[-1])
-    job = json.loads(path.read_text())
-    job |= {{part: job[part] | changes for part, changes in patch.items()}}
-    path.write_text(json.dumps(job | {{"status": {{"phase": "Suspended" if job["spec"]["suspend"] else "Starting"}}}}))
-elif verb == "delete":
-    (folder / ".".join(words[:2])).unlink()
-elif verb == "get" and "--selector" in words:
-    print('{{"items": []}}')
-elif verb == "get":
-    path = folder / f"{{words[0]}}.{{words[-1] if '--' in words else words[1]}}"
-    print(path.read_text() if path.exists() else "")
-else:
-    _, *program = [word.replace("/gvm/run", str(folder / "volume")) for word in words[words.index("--") + 1 :]]
-    cut = folder / "cut"
-    given = sys.stdin.buffer.read(int(cut.read_text())) if cut.exists() and "receive" in words else None
-    sys.exit(subprocess.run([sys.executable, "-IS", *program], input=given).returncode)
+words = sys.argv[1:]
+_, *program = [word.replace("/gvm/run", str(folder / "volume")) for word in words[words.index("--") + 1 :]]
+cut = folder / "cut"
+given = sys.stdin.buffer.read(int(cut.read_text())) if cut.exists() and "receive" in words else None
+sys.exit(subprocess.run([sys.executable, "-IS", *program], input=given).returncode)
 """
 JOB = new_job("sums", code={"path": "task", "volume": {"persistentVolumeClaim": {"claimName": "task"}}})
 FILES = {"a.py": b"pass\n", "data/é 1.jsonl": bytes(range(256)) * 9000, "data/empty": b"", "z.txt": b"z"}
+
+
+def answer(folder, method, resource, name, body):
+    """Each object is a file."""
+    path = folder / f"{resource}.{name}"
+    if method == "POST":
+        body["metadata"] |= {"uid": "u"}
+        body["status"] = {"containerStatuses": [{"name": "allocator", "state": {"running": {}}}]}
+        body["status"] |= {"observedGeneration": 1, "allocatorImage": "team/allocator:2"}
+        for file in (f"{resource}.{body['metadata']['name']}", f"last-{body['kind']}"):
+            (folder / file).write_text(json.dumps(body))
+        return body
+    if not path.exists():
+        return None if name else []
+    stored = json.loads(path.read_text())
+    if method == "PATCH":
+        stored |= {part: stored[part] | changes for part, changes in body.items()}
+        stored["status"] = {"phase": "Suspended" if stored["spec"]["suspend"] else "Starting"}
+        path.write_text(json.dumps(stored))
+    elif method == "DELETE":
+        path.unlink()
+    return stored
 
 
 @pytest.fixture
@@ -58,7 +61,8 @@ def cluster(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     write(tmp_path / "task", {**FILES, ".env": b"KEY=1", "__pycache__/a.pyc": b""})
     Path("job.yaml").write_text(json.dumps(JOB))
-    return tmp_path
+    with api_server(partial(answer, tmp_path), tmp_path, monkeypatch):
+        yield tmp_path
 
 
 def write(folder, files):
@@ -88,7 +92,7 @@ def test_a_folder_is_uploaded_to_a_new_claim_and_nothing_else_stays(cluster):
     assert {"name": "run", "persistentVolumeClaim": {"claimName": "task"}} in pod["volumes"]
     assert pod["containers"][0]["image"] == "team/allocator:2"
     assert last("GVMTrainingJob")["spec"]["suspend"]
-    assert [*cluster.glob("pod.*"), *cluster.glob("gvmtrainingjobs.*")] == []
+    assert [*cluster.glob("pods.*"), *cluster.glob("gvmtrainingjobs.*")] == []
 
 
 def test_an_upload_that_breaks_off_leaves_no_half_file_and_continues(cluster):

@@ -1,12 +1,11 @@
 """A step that is missing before the first job on a cluster is named."""
 
-import subprocess
-
 import pytest
+from api_stand_in import api_server
 from typer.testing import CliRunner
 
 from gvm_cli.main import app
-from gvm_cli.records.kubectl import ClusterFilesError, Kubectl
+from gvm_cli.records.cluster_session import ClusterFilesError, ClusterSession
 
 
 def test_init_says_that_local_data_must_be_uploaded(tmp_path, monkeypatch):
@@ -19,15 +18,8 @@ def test_init_says_that_local_data_must_be_uploaded(tmp_path, monkeypatch):
     assert "cannot read rows.jsonl from this machine; first set spec.code and run gvm upload" in output
 
 
-@pytest.mark.parametrize(
-    "error",
-    [
-        'error: the server doesn\'t have a resource type "gvmtrainingjobs"',
-        'no matches for kind "GVMTrainingJob" in version "gvm.rlhflow.dev/v1alpha1"\nensure CRDs are installed first',
-    ],
-)
-def test_transfers_say_that_the_operator_must_be_installed(error, monkeypatch):
-    monkeypatch.setattr(subprocess, "run", lambda command, **_: subprocess.CompletedProcess(command, 1, "", error))
-
-    with pytest.raises(ClusterFilesError, match="install the operator"):
-        Kubectl().get("gvmtrainingjobs", "a")
+def test_transfers_say_that_the_operator_must_be_installed(tmp_path, monkeypatch):
+    with api_server(lambda *_: (404, None), tmp_path, monkeypatch):
+        with pytest.raises(ClusterFilesError, match="install the operator"):
+            ClusterSession().get("GVMTrainingJob", "a")
+        assert ClusterSession().get("GVMTrainingJob", "../a") is None, "no object can have this name"

@@ -1,4 +1,4 @@
-"""Commands that take a job name, with a fake kubectl that runs the real sender on a folder."""
+"""Commands that take a job name, with a fake API server, and a fake kubectl that runs the real sender on a folder."""
 
 import io
 import json
@@ -11,6 +11,7 @@ from pathlib import Path
 import pyarrow as pa
 import pyarrow.parquet as pq
 import pytest
+from api_stand_in import api_server
 from cluster_in_memory import new_job
 from typer.testing import CliRunner
 
@@ -27,40 +28,22 @@ state = json.loads((folder / "state.json").read_text())
 words = [word for word in sys.argv[1:] if not word.startswith("--namespace")]
 with (folder / "calls").open("a") as file:
     print(json.dumps([word for word in sys.argv[1:] if "import" not in word]), file=file)
-running = {{"containerStatuses": [{{"name": "allocator", "state": {{"running": {{}}}}}}]}}
-if words[:2] == ["get", "gvmtrainingjobs"]:
-    print(json.dumps(state["job"]) if words[-1] == "sums" else "")
-elif words[:2] == ["get", "pods"]:
-    has_one = state["allocator"] and not (folder / "ended").exists()
-    print(json.dumps({{"items": [{{"metadata": {{"name": "sums-allocator-1"}}, "status": running}}] * has_one}}))
-elif words[:2] == ["get", "configmaps"] and words[-1] == "sums-defaults" and "defaults" in state:
-    print(json.dumps({{"data": {{"defaults.json": json.dumps(state["defaults"])}}}}))
-elif words[:2] == ["get", "persistentvolumeclaims"] and "claim" in state:
-    print(json.dumps({{"metadata": {{}}, "status": {{"phase": state["claim"]}}}}))
-elif words[:2] == ["get", "pod"]:
-    print(json.dumps({{"metadata": {{}}, "status": state.get("reader", running)}}))
-elif words[0] == "create":
-    pod = sys.stdin.read()
-    if state.get("refuses", "\\0") in pod:
-        sys.exit(state["refusal"])
-    (folder / "pod.json").write_text(pod)
-elif words[0] == "exec":
-    if state.get("ends") and "allocator-1" in words[1]:
-        (folder / "ended").touch()
-        sys.exit("error: unable to upgrade connection: container not found")
-    _, *program = [word.replace("/gvm/run", str(folder / "volume")) for word in words[words.index("--") + 1 :]]
-    stdin = None if "--stdin" in words else subprocess.DEVNULL
-    process = subprocess.Popen([sys.executable, "-IS", *program], stdin=stdin, stdout=subprocess.PIPE)
-    if state.get("is_slow"):
-        process.stdout.peek()
-        time.sleep(1)
-        if process.poll() is not None:
-            sys.exit("error: error reading from error stream: connection reset by peer")
-    left = state.get("cut", 2**40)
-    while block := process.stdout.read1(min(left, 2**16)):
-        left -= sys.stdout.buffer.write(block)
-        sys.stdout.flush()
-    process.kill()
+if state.get("ends") and "allocator-1" in words[1]:
+    (folder / "ended").touch()
+    sys.exit("error: unable to upgrade connection: container not found")
+_, *program = [word.replace("/gvm/run", str(folder / "volume")) for word in words[words.index("--") + 1 :]]
+stdin = None if "--stdin" in words else subprocess.DEVNULL
+process = subprocess.Popen([sys.executable, "-IS", *program], stdin=stdin, stdout=subprocess.PIPE)
+if state.get("is_slow"):
+    process.stdout.peek()
+    time.sleep(1)
+    if process.poll() is not None:
+        sys.exit("error: error reading from error stream: connection reset by peer")
+left = state.get("cut", 2**40)
+while block := process.stdout.read1(min(left, 2**16)):
+    left -= sys.stdout.buffer.write(block)
+    sys.stdout.flush()
+process.kill()
 """
 
 
@@ -78,6 +61,30 @@ class Cluster:
         usual = {"phase": "Failed", "message": "out of disk", "startTime": "2026-01-01T00:00:00Z"}
         job["status"] = usual | {"allocatorImage": "team/allocator:1", "pullSecrets": ["pull"]} | (status or {})
         (self.folder / "state.json").write_text(json.dumps({"job": job, "allocator": False} | state))
+
+    def answer(self, method, resource, name, body):
+        state = json.loads((self.folder / "state.json").read_text())
+        with (self.folder / "calls").open("a") as file:
+            print(json.dumps([{"POST": "create"}.get(method, method.lower()), resource, name]), file=file)
+        running = {"containerStatuses": [{"name": "allocator", "state": {"running": {}}}]}
+        match method, resource, name:
+            case "GET", "gvmtrainingjobs", "sums":
+                return state["job"]
+            case "GET", "pods", "":
+                has_one = state["allocator"] and not (self.folder / "ended").exists()
+                return [{"metadata": {"name": "sums-allocator-1"}, "status": running}] * has_one
+            case "GET", "pods", _:
+                return {"metadata": {}, "status": state.get("reader", running)}
+            case "GET", "configmaps", "sums-defaults" if "defaults" in state:
+                return {"data": {"defaults.json": json.dumps(state["defaults"])}}
+            case "GET", "persistentvolumeclaims", _ if "claim" in state:
+                return {"metadata": {}, "status": {"phase": state["claim"]}}
+            case "POST", _, _:
+                if "refuses" in state and state["refuses"] in json.dumps(body):
+                    return 403, state["refusal"]
+                (self.folder / "pod.json").write_text(json.dumps(body))
+                return body
+        return None
 
     def calls(self, verb):
         return [call for call in map(json.loads, (self.folder / "calls").read_text().splitlines()) if verb in call[:2]]
@@ -106,7 +113,8 @@ def cluster(tmp_path, monkeypatch):
     (tmp_path / "here").mkdir()
     monkeypatch.chdir(tmp_path / "here")
     made.set()
-    return made
+    with api_server(made.answer, tmp_path, monkeypatch):
+        yield made
 
 
 def gvm(*arguments):
@@ -230,7 +238,7 @@ GONE = {"status": "False", "reason": "Unschedulable", "message": 'persistentvolu
     [
         ({"reader": waiting("ImagePullBackOff")}, "did not start (ImagePullBackOff: why)"),
         ({"reader": {"conditions": [GONE]}}, '"sums-run" not found'),
-        ({"refuses": "Pod", "refusal": "Error from server (Forbidden): exceeded quota"}, "exceeded quota"),
+        ({"refuses": "Pod", "refusal": "exceeded quota"}, "exceeded quota"),
     ],
 )
 def test_a_reader_that_cannot_start_is_explained_and_deleted(cluster, state, words):

@@ -1,4 +1,4 @@
-"""`gvm page` with a fake kubectl: the token, the address, dropped connections and missing jobs."""
+"""`gvm page` with a fake cluster and kubectl: the token, the address, dropped connections and missing jobs."""
 
 import base64
 import json
@@ -7,10 +7,12 @@ import signal
 import stat
 import subprocess
 import sys
+from collections.abc import Iterator
 from pathlib import Path
 
 import psutil
 import pytest
+from api_stand_in import api_server
 from local_runs import is_gone, wait_for
 from typer.testing import CliRunner
 
@@ -23,21 +25,14 @@ import os, pathlib, sys, time
 folder = pathlib.Path({folder!r})
 with (folder / "calls").open("a") as file:
     file.write(" ".join(sys.argv[1:]) + "\\n")
-if "get" in sys.argv:
-    if "absent" in sys.argv:
-        sys.exit()
-    if "forbidden-allocator-token" in sys.argv:
-        sys.exit("Error from server (Forbidden): secrets is forbidden")
-    print('{{"data": {{"token": "{token}"}}}}' if "secret" in sys.argv else (folder / "job.json").read_text())
-else:
-    (folder / "pid").write_text(str(os.getpid()))
-    port = sys.argv[-1].partition(":")[0]
-    print(f"Forwarding from 127.0.0.1:{{port if port != '0' else 40123}} -> 8000", flush=True)
-    print("Forwarding from [::1]:40123 -> 8000", flush=True)
-    if not (folder / "broke").exists():
-        (folder / "broke").touch()
-        sys.exit("error: lost connection to pod")
-    time.sleep(3600)
+(folder / "pid").write_text(str(os.getpid()))
+port = sys.argv[-1].partition(":")[0]
+print(f"Forwarding from 127.0.0.1:{{port if port != '0' else 40123}} -> 8000", flush=True)
+print("Forwarding from [::1]:40123 -> 8000", flush=True)
+if not (folder / "broke").exists():
+    (folder / "broke").touch()
+    sys.exit("error: lost connection to pod")
+time.sleep(3600)
 """
 
 
@@ -48,13 +43,20 @@ def set_job(folder, phase, *, allocators=0, message=""):
 
 
 @pytest.fixture
-def environment(tmp_path: Path) -> dict[str, str]:
-    token = base64.b64encode(b"s3cret").decode()
+def environment(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[dict[str, str]]:
+    def answer(_method, resource, name, _body):
+        if name == "forbidden-allocator-token":
+            return 403, "secrets is forbidden"
+        if resource == "secrets":
+            return {"data": {"token": base64.b64encode(b"s3cret").decode()}}
+        return None if name == "absent" else json.loads((tmp_path / "job.json").read_text())
+
     set_job(tmp_path, "Running", allocators=1)
     kubectl = tmp_path / "kubectl"
-    kubectl.write_text(KUBECTL.format(python=sys.executable, folder=str(tmp_path), token=token))
+    kubectl.write_text(KUBECTL.format(python=sys.executable, folder=str(tmp_path)))
     kubectl.chmod(kubectl.stat().st_mode | stat.S_IXUSR)
-    return {**os.environ, "PATH": f"{tmp_path}:{os.environ['PATH']}"}
+    with api_server(answer, tmp_path, monkeypatch):
+        yield {**os.environ, "PATH": f"{tmp_path}:{os.environ['PATH']}"}
 
 
 def gvm_page(environment: dict[str, str], *args: str) -> subprocess.Popen[str]:
@@ -101,7 +103,9 @@ def test_the_command_ends_with_the_job_although_kubectl_does_not(environment, tm
     ("name", "code", "words"),
     [("absent", 2, "there is no running job 'absent'"), ("forbidden", 1, "secrets is forbidden")],
 )
-def test_kubectl_error_is_reported_in_one_line(environment: dict[str, str], name: str, code: int, words: str) -> None:
+def test_an_error_of_the_cluster_is_reported_in_one_line(
+    environment: dict[str, str], name: str, code: int, words: str
+) -> None:
     process = gvm_page(environment, name)
     output, errors = process.communicate(timeout=30)
     assert (process.returncode, output) == (code, "")

@@ -1,18 +1,19 @@
-"""Calls kubectl with the caller's permissions, and runs the temporary pods through which a volume is reached."""
+"""Works in a namespace with the caller's permissions, and runs the temporary pods through which a volume is reached.
 
-import json
+Objects go through the operator's client. kubectl is only needed to run a program in a pod, and to forward a port.
+"""
+
 import re
 import secrets
 import shutil
 import signal
-import subprocess
 import sys
 import threading
 import time
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from datetime import UTC, datetime
-from typing import Any, Self
+from typing import TYPE_CHECKING, Any, Self
 
 import typer
 
@@ -24,10 +25,13 @@ from gvm_cli.terminal import exit_on_problems, printable
 from gvm_operator.decision import claims
 from gvm_operator.decision.observed import end_of, is_active, runs
 
+if TYPE_CHECKING:
+    from gvm_operator.clients.cluster import Cluster
+
 Manifest = dict[str, Any]
 
 ANSWER_SECONDS = 60.0
-"""How long kubectl may be silent."""
+"""How long the operator or a program in a pod may be silent."""
 _START_SECONDS = 300.0
 """How long a pod may take to get a node, its image and the volume."""
 _PULL_SECONDS = 1800.0
@@ -36,6 +40,7 @@ LIFE_SECONDS = 6 * 3600
 """After this time a pod that nobody has deleted ends by itself."""
 _QUIET_SECONDS = 10.0
 _POLL_SECONDS = 0.5
+_NAME = re.compile(r"[a-z0-9][a-z0-9.-]*")
 _FATAL_REASONS = ("ImagePullBackOff", "ErrImageNeverPull", "InvalidImageName", "CreateContainerConfigError")
 
 
@@ -47,15 +52,14 @@ class PlacementError(ClusterFilesError):
     """A pod asks for nodes, an account or a volume that the cluster does not offer."""
 
 
-class Kubectl:
+class ClusterSession:
     """One namespace, for the duration of a `with` block, after which its temporary objects are deleted.
 
     Entering it and all methods raise `ClusterFilesError`.
     """
 
-    def __init__(self, namespace: str | None = None, context: str | None = None) -> None:
-        options = {"namespace": namespace, "context": context}
-        self._command = ["kubectl", *(f"--{option}={value}" for option, value in options.items() if value)]
+    def __init__(self, namespace: str | None = None) -> None:
+        self._namespace = namespace
         self._stack = ExitStack()
 
     def __enter__(self) -> Self:
@@ -66,35 +70,45 @@ class Kubectl:
     def __exit__(self, *_: object) -> None:
         self._stack.close()
 
-    def command(self, *arguments: str) -> list[str]:
-        """The command line for these arguments."""
-        return [*self._command, *arguments]
-
-    def call(self, *arguments: str, stdin: str = "") -> str:
-        """The output of kubectl, which reads `stdin`."""
-        command = self.command(*arguments)
-        try:
-            process = subprocess.run(
-                command, input=stdin, capture_output=True, text=True, timeout=ANSWER_SECONDS, check=False
-            )
-        except subprocess.TimeoutExpired as error:
-            raise ClusterFilesError(f"kubectl did not answer within {ANSWER_SECONDS:g} s") from error
-        if process.returncode and re.search(
-            f'no matches for kind "{KIND}"|resource type "gvmtrainingjobs"', process.stderr
-        ):
-            raise ClusterFilesError(NO_OPERATOR)
-        if process.returncode:
-            raise ClusterFilesError(f"kubectl {arguments[0]} failed: {cause(process.stderr)}")
-        return process.stdout
+    def kubectl(self, *arguments: str) -> list[str]:
+        """The command line of kubectl with these arguments."""
+        return ["kubectl", *([f"--namespace={self._namespace}"] if self._namespace else []), *arguments]
 
     def get(self, kind: str, name: str) -> Manifest | None:
         """An object, or None if it does not exist."""
-        text = self.call("get", kind, "--ignore-not-found", "-o", "json", "--", name)
-        return json.loads(text) if text.strip() else None
+        with self._connection() as (cluster, namespace):
+            return cluster.find(kind, namespace, name) if _NAME.fullmatch(name) else None
 
-    def create(self, manifest: Manifest) -> None:
-        """Create an object that stays."""
-        self.call("create", "--filename", "-", stdin=json.dumps(manifest))
+    def select(self, kind: str, selector: str) -> list[Manifest]:
+        """The objects of jobs that match a label selector."""
+        with self._connection() as (cluster, _):
+            return cluster.list(kind, selector).items
+
+    def create(self, manifest: Manifest) -> Manifest:
+        """Create an object that stays, and return it as it is stored."""
+        with self._connection() as (cluster, namespace):
+            return cluster.create(manifest | {"metadata": manifest["metadata"] | {"namespace": namespace}})
+
+    def patch(self, kind: str, name: str, change: Manifest) -> None:
+        """Apply a JSON merge patch."""
+        with self._connection() as (cluster, namespace):
+            cluster.patch(kind, namespace, name, change)
+
+    @contextmanager
+    def _connection(self) -> Iterator[tuple["Cluster", str]]:
+        """The cluster and the namespace, for requests whose errors become `ClusterFilesError`."""
+        # Imported here, so that commands on local runs do not have to wait for the Kubernetes client.
+        from gvm_cli.cluster_job import connection
+        from gvm_operator.clients.cluster import Cluster, ClusterError
+
+        try:
+            with connection() as (api, default):
+                namespace = self._namespace or default
+                yield Cluster(api, namespaces=[namespace]), namespace
+        except ClusterError as error:
+            raise ClusterFilesError(NO_OPERATOR if error.is_unknown_kind else one_line(str(error), 1000)) from error
+        except ValueError as error:  # there is no usable kubeconfig
+            raise ClusterFilesError(one_line(str(error), 1000)) from error
 
     def start(self, manifest: Callable[[bool], Manifest], purpose: str, *, has_fallback: bool = False) -> str:
         """Start a temporary pod, and return its name. `manifest` is told whether it may set a user ID.
@@ -110,11 +124,11 @@ class Kubectl:
         name, description = self._create_pod(manifest), f"the pod that {purpose}"
         self._wait_for(name, description, _has_begun, _PULL_SECONDS)
         begun = time.monotonic()
-        while (pod := self.get("pod", name)) is not None and (waited := time.monotonic() - begun) < LIFE_SECONDS:
+        while (pod := self.get("Pod", name)) is not None and (waited := time.monotonic() - begun) < LIFE_SECONDS:
             if (end := end_of(pod, names.LEARNER)) is not None:
                 if end.get("reason") == "OOMKilled":
                     raise ClusterFilesError(f"{description} needs more than the learner's limit of memory")
-                return end["exitCode"], self.call("logs", name, "--container", names.LEARNER)
+                return end["exitCode"], self._log(name)
             if not is_active(pod):
                 break
             time.sleep(min(_POLL_SECONDS + waited / 30, 15))
@@ -123,13 +137,13 @@ class Kubectl:
 
     def _create_pod(self, manifest: Callable[[bool], Manifest]) -> str:
         try:
-            return self._create_temporary("pod", manifest(True))
+            return self._create_temporary("Pod", manifest(True))
         except ClusterFilesError as error:
             if re.search(r"serviceaccount \S+ not found|no PriorityClass", str(error)):
                 raise PlacementError(str(error)) from error
             if "security context constraint" not in str(error):
                 raise
-            return self._create_temporary("pod", manifest(False))  # OpenShift assigns the user itself
+            return self._create_temporary("Pod", manifest(False))  # OpenShift assigns the user itself
 
     def _wait_for(
         self,
@@ -142,7 +156,7 @@ class Kubectl:
     ) -> None:
         """Return when the pod runs. If that takes long, say on standard error what it waits for."""
         begun, reported = time.monotonic(), ""
-        while not is_up(pod := json.loads(self.call("get", "pod", name, "-o", "json"))):
+        while not is_up(pod := self._existing_pod(name, description)):
             (reason, message), waited = _obstacle(pod), time.monotonic() - begun
             is_slow = waited > _QUIET_SECONDS
             if is_slow:
@@ -152,7 +166,7 @@ class Kubectl:
             is_lasting = re.search(r"persistentvolumeclaim \S+ (not found|is being deleted)", message)
             is_misplaced = reason == "Unschedulable" or re.search(r"MountVolume.* not found", message)
             if has_fallback and is_misplaced and (is_slow or is_lasting) and not _lacks_run_claim(pod, message):
-                self._delete("pod", name)
+                self._delete("Pod", name)
                 raise PlacementError(f"{description} did not start ({why})")
             if has_ended or is_lasting or reason in (*_FATAL_REASONS, claims.UNSUPPORTED) or waited > seconds:
                 raise ClusterFilesError(f"{description} did not start ({why})")
@@ -161,11 +175,16 @@ class Kubectl:
                 sys.stderr.write(f"gvm: waiting up to {seconds:g} s for {description} ({printable(why)})\n")
             time.sleep(4 * _POLL_SECONDS if is_slow else _POLL_SECONDS)
 
+    def _existing_pod(self, name: str, description: str) -> Manifest:
+        if (pod := self.get("Pod", name)) is None:
+            raise ClusterFilesError(f"{description} did not start (it was deleted)")
+        return pod
+
     def _claim_problem(self, pod: Manifest) -> tuple[str, str] | None:
         """Reason and message if one of the pod's claims gets no volume."""
         with suppress(ClusterFilesError):  # without the permission to read these, the pod may still start
             for name in claims.claim_names(pod):
-                claim = self.get("persistentvolumeclaims", name)
+                claim = self.get("PersistentVolumeClaim", name)
                 if claim and (trouble := claims.claim_trouble(claim, self._events(claim), pod, datetime.now(UTC))):
                     return trouble.reason, trouble.message
         return None
@@ -178,8 +197,12 @@ class Kubectl:
             return f"its Events cannot be read: {error}"
 
     def _events(self, manifest: Manifest) -> list[Manifest]:
-        selector = f"--field-selector=involvedObject.uid={manifest['metadata']['uid']}"
-        return list(json.loads(self.call("get", "events", selector, "-o", "json"))["items"])
+        with self._connection() as (cluster, _):
+            return list(cluster.events_of(manifest))
+
+    def _log(self, pod: str) -> str:
+        with self._connection() as (cluster, namespace):
+            return cluster.log(namespace, pod, names.LEARNER)
 
     def operator_defaults(self) -> Manifest | None:
         """A temporary job whose status names the operator's image. None if no operator answers.
@@ -189,8 +212,8 @@ class Kubectl:
         spec = {"suspend": True, "model": {"path": "none"}, "dataset": {"path": "none"}}
         metadata = {"name": f"gvm-transfer-{secrets.token_hex(3)}"}
         job = {"apiVersion": API_VERSION, "kind": KIND, "metadata": metadata, "spec": spec}
-        name, deadline = self._create_temporary("gvmtrainingjobs", job), time.monotonic() + ANSWER_SECONDS
-        while (resource := self.get("gvmtrainingjobs", name)) is not None and time.monotonic() < deadline:
+        name, deadline = self._create_temporary(KIND, job), time.monotonic() + ANSWER_SECONDS
+        while (resource := self.get(KIND, name)) is not None and time.monotonic() < deadline:
             if (resource.get("status") or {}).get("observedGeneration", -1) > 0:
                 return resource
             time.sleep(_POLL_SECONDS)
@@ -204,8 +227,9 @@ class Kubectl:
         return name
 
     def _delete(self, kind: str, name: str) -> None:
-        with suppress(ClusterFilesError):  # a pod then ends by itself, and is deleted with its owner
-            self.call("delete", kind, name, "--ignore-not-found", "--wait=false")
+        # A pod that remains ends by itself, and is deleted with its owner.
+        with suppress(ClusterFilesError), self._connection() as (cluster, namespace):
+            cluster.delete(kind, namespace, name)
 
 
 def is_running(pod: Manifest) -> bool:
