@@ -34,7 +34,7 @@ Your own trainer needs three routes. It registers its job once with `PUT /v1/job
 
 - **Token.** Routes under `/v1` need the header `Authorization: Bearer TOKEN`. `GET` requests may use the
   [read token](security.md#tokens) instead of the job's token.
-- **Retries.** A request for rules or a plan, or a report of observations or gradients, is identified by its route,
+- **Retries.** A request for rules or a plan, or a report of observations, is identified by its route,
   `iteration`, `block` and `key`. If you repeat it with the same body, nothing is counted twice, and you get the first
   result. This holds for the newest {KEPT_ITERATIONS} iterations ({KEPT_ITERATIONS_WITH_PLANS} if the job asks for \
 plans). Older iterations are closed.

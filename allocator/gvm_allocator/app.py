@@ -30,8 +30,6 @@ from gvm_api.base import Contract
 from gvm_api.load import describe_problem
 from gvm_api.progress import NOT_REGISTERED, REASON_HEADER, Progress
 from gvm_api.wire import (
-    GradientsRequest,
-    GradientsResponse,
     LedgerTotals,
     ObserveRequest,
     ObserveResponse,
@@ -162,17 +160,12 @@ def _job_routes(jobs: Jobs, metrics: Metrics, bearer: Bearer) -> APIRouter:
 
     @router.post("/rules", response_model=Rules)
     def rules(job: str, body: RulesRequest) -> Response:
-        """Get a stopping rule for each of an iteration's prompts, before sampling them."""
+        """Get the number of samples for each of an iteration's prompts, before sampling them."""
         started = time.perf_counter()
         new_rules, is_repeat = jobs.rules(job, body)
         if not is_repeat:
             metrics.count_rules(job, new_rules, time.perf_counter() - started)
         return _json(new_rules)
-
-    @router.post("/gradients", response_model=GradientsResponse)
-    def gradients(job: str, body: GradientsRequest) -> Response:
-        """Report how much an iteration's gradients vary, after reporting its results."""
-        return _json(jobs.gradients(job, body))
 
     @router.get("/plans/{iteration}/{block}", response_model=Plan)
     def read_plan(job: str, iteration: int, block: int) -> Response:

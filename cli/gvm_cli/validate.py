@@ -61,9 +61,8 @@ def _derived(stated: JobSpec, sizes: Sequence[int | None]) -> str:
     spec = fitted(stated, largest_draw(stated, list(filter(None, sizes)))) if all(sizes) else stated
     written = spec.model_dump(mode="json", exclude_none=True)
     written["evaluation"]["datasets"] = [{"name": data.name} for data in spec.evaluation.datasets]
-    if spec.allocation.tokens_per_prompt is None:  # also if the job gives its budget per prompt
-        batch = spec.algorithm.prompts_per_iteration * spec.allocation.samples_per_prompt
-        written["algorithm"].setdefault("samplesPerIteration", round(batch))
+    batch = spec.algorithm.prompts_per_iteration * spec.allocation.samples_per_prompt
+    written["algorithm"].setdefault("samplesPerIteration", round(batch))  # also if the job gives its budget per prompt
     sections: dict[str, list[str]] = {}
     for section, name in (path.split(".") for path in defaults.unset(stated)):
         if name in written[section]:

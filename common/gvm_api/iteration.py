@@ -573,7 +573,7 @@ class RandomGroups(Figures):
 
     reward_mean_uniform: Annotated[float | None, Gauge("gvm_reward_mean_uniform")] = None
     """Estimate of `reward_mean` if every prompt had been equally likely to be sampled: the mean reward on the whole
-    data set. Only under `gvm_auto` and `gvm_select`, with an `allocation.exploration` of at least 0.01, and since
+    data set. Only under `gvm_auto`, with an `allocation.exploration` of at least 0.01, and since
     release 0.10.0."""
 
     zero_gradient_fraction_uniform: Annotated[float | None, Gauge("gvm_zero_gradient_fraction_uniform")] = None

@@ -127,7 +127,7 @@ class RunDirectory:
         job = load_job(self.job, is_recorded=True)
         # Release 0.2.0 wrote its own defaults into the job file of such a run, and then failed to resume it.
         is_first = any((path / FIRST_RELEASE_RANKS).exists() for path in self.find_checkpoints().values())
-        return as_first_release(job) if is_first and job.spec.allocation.discount_per is None else job
+        return as_first_release(job) if is_first and job.spec.allocation.selects else job
 
     def resumption(self) -> str:
         """What the run does when it is started again, as a phrase that follows "will" or "to"."""

@@ -200,7 +200,7 @@ class JobProgress(Contract):
     """1 − varianceRatio."""
 
     variance_reduction: float | None = None
-    """With schedule two_stage: 1 − the variance that the last plan predicted, divided by that of equal sample sizes."""
+    """With policy gvm_paper: 1 − the variance that the last plan predicted, divided by that of equal sample sizes."""
 
     def updated(self, **figures: Any) -> "JobProgress":
         """A copy with these values changed and the summary updated.

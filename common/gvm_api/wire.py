@@ -11,26 +11,21 @@ from pydantic import BeforeValidator, Field, model_validator
 
 from gvm_api.base import Contract, Count, Items
 from gvm_api.errors import SpecError
+from gvm_api.migrations.allocator import current_rules_request
 from gvm_api.migrations.jobs import upgraded_allocation
 from gvm_api.migrations.new_jobs import checked_allocation
 from gvm_api.spec import MAX_PROMPTS, AllocationSpec, Family
-from gvm_api.spec.policies import EstimatorKind, estimator_kind
 from gvm_api.stopping import StoppingRule
 
 Norm = Annotated[float, Field(ge=0, le=1e100, allow_inf_nan=False)]
 """A norm whose square is finite as well."""
 Rate = Annotated[float, Field(ge=0, le=1)]
-Cost = Annotated[float, Field(gt=0, le=2**53)]
-"""Samples, or generated tokens."""
 PromptId = Annotated[str, Field(min_length=1)]
 Prompts = Annotated[Items[PromptId], Field(min_length=1, max_length=MAX_PROMPTS)]
 PriorSource = Literal["fixed", "population", "predicted"]
 
 Known = Annotated[float, Field(ge=0, le=2**53)]
 """A number of samples from before the run, which need not be whole."""
-
-Square = Annotated[float, Field(ge=0, le=1e200, allow_inf_nan=False)]
-Product = Annotated[float, Field(ge=-1e200, le=1e200, allow_inf_nan=False)]
 
 
 def _omitted_if_default(default: Any) -> Any:
@@ -55,16 +50,11 @@ def _check_known(prompt_id: str, accepted: float, samples: float) -> None:
         )
 
 
-def _with_policy(allocation: Any) -> Any:
-    """A client's loop is written for its policy, so this default does not follow that of jobs."""
-    return {"policy": "gvm"} | allocation if isinstance(allocation, dict) else allocation
-
-
 class RegisterJob(Contract):
     """A job's allocation policy and budget."""
 
-    allocation: Annotated[AllocationSpec, BeforeValidator(checked_allocation), BeforeValidator(_with_policy)]
-    """The policy and its settings. Unlike in a job file, an unset policy is gvm."""
+    allocation: Annotated[AllocationSpec, BeforeValidator(checked_allocation)]
+    """The policy and its settings."""
 
     family: Family | None = None
     """How the samples will be used, as in `RulesRequest`. Later requests need not repeat the family. A policy that does
@@ -228,49 +218,19 @@ class Plan(Contract):
     """Number of prompts that get `allocation.maxSamples`."""
 
 
-class PromptWork(Contract):
-    """The prompt tokens that sampling each prompt adds to an iteration. A shared template adds none."""
-
-    prefilled_once: Items[Count]
-    """Tokens that a server reads for the prompt's first sample only."""
-
-    prefilled_each: Items[Count]
-    """Tokens that a server reads for every sample."""
-
-    trained_once: Items[Count]
-    """Tokens that an update reads once if any of the prompt's responses is trained on."""
-
-    trained_each: Items[Count]
-    """Tokens that an update reads for every response that is trained on."""
-
-
 class SampleCosts(Contract):
-    """What a sample costs besides its generated tokens. The unit is one generated token."""
-
-    prefilled: Annotated[float, Field(ge=0, le=1e6)]
-    """Price of a prompt token on a server."""
-
-    trained: Annotated[float, Field(ge=0, le=1e6)]
-    """Price of a prompt or response token that is trained on."""
-
-    prompt_tokens: Items[Count]
-    """The length of each prompt, in tokens."""
-
-    prompt_work: PromptWork | None = _omitted_if_default(None)
-    """The tokens that each prompt adds if prefixes are shared. If unset, a whole prompt is prefilled once, and trained
-    on with each response."""
+    """What a trainer has concluded from the costs of prefill and training."""
 
     rejected_share: Rate = 1.0
     """With a fitted baseline, the share of rejected responses that are trained on."""
 
     width: Annotated[int, Field(ge=1, le=4096, exclude_if=lambda value: value == 1)] = 1
-    """The group size: `gvm_auto`, `gvm_select` and `gvm` give each prompt that they sample this many samples at once,
-    which share their prefill. `gvm` only does so if its first round would otherwise have one sample, and the budget
-    covers at most half of the prompts. `allocation.maxSamples` limits the group size."""
+    """The group size: `gvm_auto` gives each prompt that it chooses at least this many samples, which share their
+    prefill. `allocation.maxSamples` limits it."""
 
 
 class RulesRequest(Mutation):
-    """A request for the stopping rules of an iteration's prompts, under the sequential schedule."""
+    """A request for the number of samples of each of an iteration's prompts."""
 
     policy_version: Count
     """How often the model that draws the samples has changed."""
@@ -278,46 +238,35 @@ class RulesRequest(Mutation):
     prompt_ids: Prompts
     """The prompts that the iteration considers. Lists with an entry for each prompt follow this order."""
 
-    budget: Cost
-    """What the iteration may cost on average: a number of samples, or of generated tokens if the job sets
-    `allocation.tokensPerPrompt`."""
+    budget: Annotated[float, Field(gt=0, le=2**53)]
+    """How many samples the iteration may draw on average."""
 
     family: Family = "raft"
     """How the samples will be used: `raft` averages accepted responses, and `rloo` compares them with rejected ones, as
     GRPO does. If left out, the job's registered family applies, or `raft` if the job has none."""
 
     seed: Count
-    """Seed of the run. Determines the prompts' price factors and which prompts are explored."""
+    """Seed of the run. Determines the random part of the choice."""
 
     predicted_rates: Items[Rate] = ()
     """The trainer's prediction of each prompt's acceptance rate, made without that prompt's own results. Empty if there
     are no predictions."""
 
     predicted_disagreements: Items[Rate] = _omitted_if_default(())
-    """For policy `gvm_auto`, together with `predictedRates`: the predicted probability that of two samples of a prompt,
-    one is accepted and the other rejected. Similar prompts can have a mean rate of ½ and still never give a mixed
-    group."""
-
-    expected_rate: Rate | None = None
-    """The acceptance rate to expect until there are results, e.g. the accuracy on held-out prompts. Ignored if it is
-    above the rate that the counts in `allocation.prior` imply."""
-
-    response_tokens: Cost = 1.0
-    """Assumed length of a response until one has been seen, in tokens. Only matters for a budget in tokens."""
+    """Together with `predictedRates`: the predicted probability that of two samples of a prompt, one is accepted and
+    the other rejected. Similar prompts can have a mean rate of ½ and still never give a mixed group."""
 
     fits_baseline: bool = _omitted_if_default(False)
     """Whether family `rloo` compares a reward with a fitted baseline, so that a single sample has a gradient."""
 
     costs: SampleCosts | None = _omitted_if_default(None)
-    """The costs of prefill and training. If they are given, a sample's benefit is weighed against its total cost, and
-    otherwise against its generated tokens."""
+    """If left out, groups are as small as the algorithm allows, and all responses count as trained on."""
 
     sources: Items[str] = _omitted_if_default(())
-    """Name of each prompt's source. Each source has its own prior, lengths and exploration. Empty if all prompts have
-    the same source."""
+    """Name of each prompt's source. Each source has its own prior. Empty if all prompts have the same source."""
 
     focus: Rate = _omitted_if_default(1.0)
-    """How strongly `gvm_auto` and `gvm_select` favour the most valuable prompts. 1 suits tasks with free-form
+    """How strongly `gvm_auto` favours the most valuable prompts. 1 suits tasks with free-form
     reasoning, and 0 suits tasks whose accepted responses to a prompt are nearly alike."""
 
     is_broad: bool = _omitted_if_default(False)
@@ -325,16 +274,13 @@ class RulesRequest(Mutation):
     of favouring the likeliest. Recommended for algorithms that compare a group's samples."""
 
     known_accepted: Items[Known] = _omitted_if_default(())
-    """For `gvm_auto` and `gvm_select`: how many of each prompt's `knownSamples` were accepted."""
+    """How many of each prompt's `knownSamples` were accepted."""
 
     known_samples: Items[Known] = _omitted_if_default(())
     """Each prompt's number of samples from before the run, perhaps by another model; 0 if the prompt has none. Empty if
     no prompt has any."""
 
-    @property
-    def estimator(self) -> EstimatorKind:
-        """The family together with its baseline."""
-        return estimator_kind(self.family, fits_baseline=self.fits_baseline)
+    _current = model_validator(mode="before")(staticmethod(current_rules_request))
 
     @model_validator(mode="after")
     def _describes_each_prompt(self) -> Self:
@@ -354,26 +300,7 @@ class RulesRequest(Mutation):
             )
         for known in zip(self.prompt_ids, self.known_accepted, self.known_samples, strict=False):
             _check_known(*known)
-        if (costs := self.costs) is not None:
-            work = costs.prompt_work.model_dump(by_alias=True) if costs.prompt_work else {}
-            columns = {"promptTokens": costs.prompt_tokens} | {f"promptWork.{name}": work[name] for name in work}
-            for name, tokens in columns.items():
-                if len(tokens) != m:
-                    raise SpecError(f"costs.{name}", f"has {len(tokens)} entries for {m} prompts", "give one for each")
         return self
-
-
-class Pacing(Contract):
-    """Compares the actual with the expected cost of earlier iterations, to correct the price of the next one."""
-
-    ratio: float = 1.0
-    """Actual over expected cost so far, where newer iterations count more."""
-
-    expected: float = 0.0
-    """Expected cost of the newest iteration, in the unit of the budget."""
-
-    spent: float = 0.0
-    """Actual cost of all iterations before the newest."""
 
 
 class PolicyMemory(Contract):
@@ -387,220 +314,45 @@ class PolicyMemory(Contract):
 
 
 class Rules(Contract):
-    """A stopping rule for each prompt, and the estimates behind the rules."""
+    """The number of samples for each prompt, and the estimates behind them."""
 
     policy: str
     """Name of the allocation policy."""
-
-    price: float
-    """Benefit per unit of cost below which no sample is drawn, or 0 if the policy has no price."""
 
     prompt_ids: tuple[str, ...]
     """The prompts, in the order that the lists with an entry for each prompt follow."""
 
     first_rounds: tuple[int, ...]
-    """Number of samples in each prompt's first round. 0 skips the prompt."""
-
-    looks: tuple[int, ...]
-    """The numbers of samples after which a rule is applied again, ascending, for all prompts. A further round brings a
-    prompt's number of samples up to the next larger entry; without one, sampling stops."""
-
-    limits: tuple[tuple[int, ...], ...]
-    """A list for each prompt. With k accepted among n samples, the prompt gets another round if n is below entry k of
-    its list, counted from 0. Sampling stops if the list has no such entry."""
-
-    expected_sizes: tuple[float, ...]
-    """Each prompt's expected number of samples under its rule and the current estimate."""
+    """Number of samples to draw for each prompt. 0 skips the prompt."""
 
     accept_rates: tuple[float, ...]
     """Each prompt's estimated acceptance rate p_i before the iteration."""
 
-    grad_norms: tuple[float, ...]
-    """Each prompt's gradient norm G_i from earlier visits."""
-
     num_observed: tuple[int, ...]
     """Each prompt's number of judged samples from earlier visits."""
 
-    predicted_error: float
-    """Expected squared error of the iteration's gradient under the rules, in units of one prompt's ‖δ‖²."""
-
-    predicted_error_uniform: float
-    """The same with equal numbers of samples for every prompt, at the same budget."""
-
     num_explored: Count
-    """Number of prompts that were chosen at random for exploration, although their benefit is below the price."""
-
-    max_samples: Count
-    """Largest number of samples that a prompt can get in this iteration."""
-
-    gradient_noise: float | None = None
-    """r = σ²/‖δ‖² as measured in earlier iterations and used for the price. Null if it has not been measured."""
+    """Number of prompts that were chosen at random for exploration, although they are not worth it."""
 
     prior: PriorSource = "fixed"
-    """Where a prompt's estimate comes from before its own results: `allocation.prior` (`fixed`, also before any
-    result), the distribution over all prompts (`population`), or the predictions (`predicted`)."""
+    """Where a prompt's estimate comes from before its own results: a fixed prior before any result
+    (`fixed`), the distribution over all prompts (`population`), or the predictions (`predicted`)."""
 
     prior_strength: float = 0.0
     """Number of samples that the prior is worth, a + b."""
 
-    pacing: Pacing = Pacing()
-    """The correction used for the price, and this iteration's expected cost."""
-
     bound: str = ""
     """Why the budget cannot be spent. Empty if it is spent on average."""
-
-    is_settled: bool = False
-    """Whether the number of samples is fixed beforehand, so that prompts do not stop by a rule."""
-
-    needs_both_verdicts: bool = False
-    """Whether a prompt whose samples were all accepted or all rejected is left out of the update, and out of the number
-    of prompts that the update averages over."""
 
     memory: PolicyMemory = PolicyMemory()
     """What the policy stored for its next decision."""
 
     chances: tuple[float, ...] = _omitted_if_default(())
-    """Under `gvm_auto` and `gvm_select`, the probability that each prompt had of being chosen. Otherwise empty."""
+    """Under `gvm_auto`, the probability that each prompt had of being chosen. Otherwise empty."""
 
     def rule(self, at: int) -> StoppingRule:
         """The rule of the prompt at this position."""
-        first = self.first_rounds[at]
-        looks = (first, *(size for size in self.looks if size > first)) if first else ()
-        return StoppingRule(looks=looks, limits=self.limits[at])
-
-    def all_rules(self) -> list[StoppingRule]:
-        """The rule of each prompt. Most are equal, and those are built only once."""
-        keys = list(zip(self.first_rounds, self.limits, strict=True))
-        rules = {key: self.rule(at) for key, at in {key: at for at, key in enumerate(keys)}.items()}
-        return [rules[key] for key in keys]
-
-
-class GradientMoments(Contract):
-    """Sums over those responses of a prompt that have the same result.
-
-    g_a is a sketch of the gradient of response a's log-probability.
-    """
-
-    num_responses: Count = 0
-    """Number of measured responses."""
-
-    square_sum: Square = 0.0
-    """Σ_a ‖g_a‖²."""
-
-    num_pairs: Count = 0
-    """Number of compared pairs. Both responses of a pair come from the same policy version."""
-
-    product_sum: Product = 0.0
-    """Σ over pairs of ⟨g_a, g_b⟩. The mean of each is ‖μ‖²."""
-
-    pair_square_sum: Square = 0.0
-    """Σ over pairs of (‖g_a‖² + ‖g_b‖²)/2. The mean of each, minus the product, is σ²."""
-
-    @model_validator(mode="after")
-    def _sums_fit(self) -> Self:
-        # Rounding can make the product of equal gradients slightly larger than their square.
-        if abs(self.product_sum) > self.pair_square_sum * (1.0 + 1e-6):
-            raise SpecError(
-                "productSum",
-                f"{self.product_sum:g} exceeds pairSquareSum {self.pair_square_sum:g}",
-                "a product is at most the mean of both squares",
-            )
-        for number, name, total in (
-            (self.num_responses, "numResponses", self.square_sum),
-            (self.num_pairs, "numPairs", self.pair_square_sum),
-        ):
-            if total and not number:
-                raise SpecError(name, f"is 0 and its sum of squares {total:g}", "count what was added up")
-        return self
-
-
-class PromptGradients(Contract):
-    """Measurements of the gradients of one prompt's responses."""
-
-    id: PromptId
-    """The prompt's ID."""
-
-    accepted: GradientMoments = GradientMoments()
-    """Sums over the accepted responses."""
-
-    rejected: GradientMoments = GradientMoments()
-    """Sums over the rejected responses, if the algorithm trains on them."""
-
-
-class GradientsRequest(Mutation):
-    """Measurements of how much an iteration's gradients vary, under the sequential schedule."""
-
-    policy_version: Count
-    """How often the model that draws the samples has changed."""
-
-    family: Family = "raft"
-    """As in the request for the rules."""
-
-    prompt_ids: Prompts
-    """All prompts of the iteration, including those without samples."""
-
-    num_judged: Items[Count]
-    """Number of judged samples for each prompt, n."""
-
-    num_accepted: Items[Count]
-    """Number of accepted samples for each prompt, k."""
-
-    predicted_rates: Items[Rate] = ()
-    """As in the request for the rules. Empty if there are none."""
-
-    gradients: Annotated[Items[PromptGradients], Field(max_length=2 * MAX_PROMPTS)]
-    """The measurements for the iteration's prompts, and for other prompts whose stored responses were trained on
-    again."""
-
-    fits_baseline: bool = _omitted_if_default(False)
-    """As in the request for the rules."""
-
-    sources: Items[str] = _omitted_if_default(())
-    """As in the request for the rules."""
-
-    @property
-    def estimator(self) -> EstimatorKind:
-        """The family together with its baseline."""
-        return estimator_kind(self.family, fits_baseline=self.fits_baseline)
-
-    @model_validator(mode="after")
-    def _verdicts_fit(self) -> Self:
-        if not len(self.prompt_ids) == len(self.num_judged) == len(self.num_accepted):
-            raise SpecError(
-                "",
-                f"promptIds, numJudged and numAccepted have {len(self.prompt_ids)}, {len(self.num_judged)} and "
-                f"{len(self.num_accepted)} entries",
-                "give one of each for every prompt",
-            )
-        _check_one_each(len(self.prompt_ids), predictedRates=self.predicted_rates, sources=self.sources)
-        for prompt_id, n, k in zip(self.prompt_ids, self.num_judged, self.num_accepted, strict=True):
-            if k > n:
-                raise SpecError(
-                    "numAccepted",
-                    f"{k} of prompt {prompt_id!r} exceeds its {n} judged samples",
-                    "count each sample once",
-                )
-        return self
-
-
-class GradientsResponse(Contract):
-    """What follows from the gradient measurements. Estimates are null until gradients have been compared."""
-
-    is_repeat: bool
-    """Whether this request had already been counted."""
-
-    gradient_noise: float | None
-    """r = σ²/‖δ‖² over all prompts, which determines the price of the next samples."""
-
-    num_pairs: float
-    """Number of compared pairs, where older ones count less."""
-
-    realised_variance: float | None
-    """Squared error of the iteration's gradient, from its results and the measured moments, in units of one prompt's
-    ‖δ‖²."""
-
-    realised_variance_uniform: float | None
-    """The same with equal numbers of samples for every prompt, at the iteration's actual cost."""
+        return StoppingRule(self.first_rounds[at])
 
 
 class PromptPosterior(Contract):
@@ -661,13 +413,15 @@ class LedgerTotals(Contract):
     """Response tokens of all samples."""
 
     budget: float = 0.0
-    """Total budget of all iterations with stopping rules, in the unit of the job's budget."""
-
-    pacing: Pacing = Pacing()
-    """The pacing of the newest iteration."""
+    """Total budget of all iterations with rules, in samples."""
 
     memory: PolicyMemory = PolicyMemory()
     """What the policy stored in the newest iteration."""
+
+    @property
+    def num_samples(self) -> int:
+        """Samples of both stages."""
+        return self.num_pilot + self.num_main
 
 
 class Snapshot(Contract):

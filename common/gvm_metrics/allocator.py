@@ -9,7 +9,7 @@ ALLOCATOR = (
         "gvm_allocation_budget_samples_total",
         "counter",
         "samples",
-        "Planned samples. two_stage: without the pilot. sequential: the expected number.",
+        "Planned samples, without the pilot of gvm_paper.",
     ),
     of_job(
         "gvm_allocation_floor_hits_total",

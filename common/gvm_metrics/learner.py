@@ -81,7 +81,7 @@ LEARNER = (
     of_job("gvm_source_prompt_share", "gauge", "1", "Share of the prompts from one of dataset.sources.", "source"),
     of_job("gvm_source_sample_share", "gauge", "1", "Share of the samples that went to a source.", "source"),
     of_job("gvm_source_accept_rate", "gauge", "1", "Share of a source's judged samples that were accepted.", "source"),
-    # How the newest plan or stopping rules distribute the samples.
+    # How the newest plan distributes the samples.
     of_job(
         "gvm_prior_strength",
         "gauge",
@@ -167,7 +167,7 @@ LEARNER = (
         "gvm_samples_total",
         "counter",
         "samples",
-        "Samples drawn, by stage: pilot (two_stage only), main or evaluate.",
+        "Samples drawn, by stage: pilot (gvm_paper only), main or evaluate.",
         "stage",
     ),
     of_job(

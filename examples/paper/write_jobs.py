@@ -1,4 +1,4 @@
-r"""Writes the job files for two models, two algorithms and four allocations. Nothing else differs.
+r"""Writes the job files for two models, two algorithms and three allocations. Nothing else differs.
 
     python examples/paper/write_jobs.py [--output-dir DIR]
 
@@ -156,7 +156,6 @@ _TITLES = {"raftpp": "RAFT++", "grpo": "GRPO"}
 _FOUR_UPDATES = "updatesPerIteration: 4                  # mini-batches of a quarter of the prompts"
 _UNIFORM = "policy: uniform\nsamplesPerPrompt: 8"
 _PAPER = """policy: gvm_paper
-schedule: two_stage
 samplesPerPrompt: 8                     # on average, including the pilot
 pilotSamples: 4
 gradNorm: {source: current}             # the pilot's own norms
@@ -164,7 +163,6 @@ alpha: 0.001
 beta: 2.0"""
 _TWO_IN_EACH_STAGE = "\nminSamples: 2                           # with fewer, the pilot would not be trained on"
 _REFERENCE = """policy: gvm_paper
-schedule: two_stage
 parity: reference                       # exactly the numbers of the authors' code
 samplesPerPrompt: 8                     # of the second stage, on average
 pilotSamples: 8                         # for every prompt in addition, not trained on
@@ -175,26 +173,19 @@ updatesPerIteration: 32                 # mini-batches of 256 samples; the basel
 weights: token_mean
 oldLogprobs: learner                    # recomputed before the updates
 importanceCap: 0"""
-_SEQUENTIAL = """policy: gvm
-samplesPerPrompt: {samples}                     # on average
-maxSamples: 16                          # per prompt and iteration"""
 
 
 def arms(algorithm: str) -> Iterator[Arm]:
     """The jobs for one algorithm.
 
-    The first three can be compared with each other; the fourth one is what the authors ran.
+    The first two can be compared with each other; the third one is what the authors ran.
     """
     title = _TITLES[algorithm]
-    prompts, samples = {"raftpp": (4096, 2), "grpo": (2048, 4)}[algorithm]
-    with_prompts = "promptsPerIteration: {}               {}\n" + _FOUR_UPDATES
-    narrow = f"promptsPerIteration: 1024\n{_FOUR_UPDATES}"
-    wide = with_prompts.format(prompts, "# considered per iteration; many get no sample")
+    usual = f"promptsPerIteration: 1024\n{_FOUR_UPDATES}"
     paper = _PAPER + (_TWO_IN_EACH_STAGE if algorithm == "grpo" else "")
     of = {
-        "uniform": (f"{title}, the baseline: eight samples to every prompt.", narrow, _UNIFORM),
-        "gvm-paper": (f"GVM-{title}: the paper's two stages, on the baseline's budget.", narrow, paper),
-        "gvm": (f"{title} with samples allocated sequentially.", wide, _SEQUENTIAL.format(samples=samples)),
+        "uniform": (f"{title}, the baseline: eight samples to every prompt.", usual, _UNIFORM),
+        "gvm-paper": (f"GVM-{title}: the paper's two stages, on the baseline's budget.", usual, paper),
     }
     for name, (text, settings, allocation) in of.items():
         yield Arm(name=f"{algorithm}-{name}", title=text, algorithm=algorithm, settings=settings, allocation=allocation)

@@ -90,7 +90,7 @@ def assert_within(wanted: Any, stored: Any, path: str) -> None:
 
 
 def test_invalid_job_is_reported_and_creates_nothing_until_fixed(bench, operator, wait, drop_rules) -> None:
-    allocation = {"policy": "gvm_paper", "schedule": "two_stage", "samplesPerPrompt": 2, "pilotSamples": 4}
+    allocation = {"policy": "gvm_paper", "samplesPerPrompt": 2, "pilotSamples": 4}
     spec = {"allocation": allocation}
     assert bench.is_refused("a", spec, naming="samplesPerPrompt")
     drop_rules()

@@ -123,7 +123,10 @@ def spec(
                 "updatesPerIteration": 4,
                 "klCoefficient": 20.0,
             },
-            "allocation": {"policy": "gvm", "gradNorm": {"parameters": "adapter" if lora and stage else "embeddings"}},
+            "allocation": {
+                "policy": "gvm_auto",
+                "gradNorm": {"parameters": "adapter" if lora and stage else "embeddings"},
+            },
             "rollout": {"maxResponseTokens": 32},
             "learner": {
                 "zeroStage": stage,

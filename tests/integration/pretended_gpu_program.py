@@ -81,7 +81,10 @@ def spec(folder: Path, name: str) -> JobSpec:
         "model": {"path": str(folder / model), "dtype": "bfloat16"},
         "dataset": {"path": "unused", "maxPromptTokens": 8},
         "algorithm": {"name": "grpo", "promptsPerIteration": 8, "updatesPerIteration": 4, "klCoefficient": 0.1},
-        "allocation": {"policy": "gvm", "gradNorm": {"parameters": "adapter" if "model" in changes else "embeddings"}},
+        "allocation": {
+            "policy": "gvm_auto",
+            "gradNorm": {"parameters": "adapter" if "model" in changes else "embeddings"},
+        },
         "rollout": {"maxResponseTokens": 32},
         "learner": {
             "microBatchTokens": 48,

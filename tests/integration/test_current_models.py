@@ -31,7 +31,7 @@ def run(folder: Path, model: dict, *, name: str = "run", iterations: int = 2, le
             "promptsPerIteration": 8,
             "updatesPerIteration": 1,
         },
-        "allocation": {"policy": "gvm", "samplesPerPrompt": 4},
+        "allocation": {"policy": "gvm_auto", "samplesPerPrompt": 4},
         "evaluation": {"datasets": []},
         "rollout": {"maxResponseTokens": 12, "concurrency": 16, "engineArgs": {"max-num-batched-tokens": 256}}
         | rollout,

@@ -130,7 +130,7 @@ def finished():
 
 @pytest.mark.slow
 @pytest.mark.parametrize(
-    ("name", "allocation"), [("grpo", {"samplesPerPrompt": 2}), ("raftpp", {"samplesPerPrompt": 0.5, "cost": "total"})]
+    ("name", "allocation"), [("grpo", {"samplesPerPrompt": 2}), ("raftpp", {"samplesPerPrompt": 0.5})]
 )
 def test_the_weights_are_those_of_the_spelled_out_job(name, allocation):
     """The same steps, with a clip and an epsilon that are smaller by the scale. That is constant if the tokens are."""
@@ -147,7 +147,7 @@ def test_the_weights_are_those_of_the_spelled_out_job(name, allocation):
     weights, lines = trained(
         common | {"allocation": auto | exploration, "learner.maxGradNorm": 0.5, "learner.adamEpsilon": 1e-3}
     )
-    select = {"allocation": {"policy": "gvm_select", "measureVariance": False} | allocation | exploration}
+    select = {"allocation": {"policy": "gvm_auto", "measureVariance": False} | allocation | exploration}
     expected, spelled = trained(common | select | {"learner.maxGradNorm": 0.25, "learner.adamEpsilon": 5e-4})
     assert any((line.grad_norm or 0) > 0.5 for line in lines), "the clip matters"
     assert [line.grad_norm or 0 for line in lines] == pytest.approx(

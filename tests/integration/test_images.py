@@ -25,7 +25,7 @@ def job(folder: Path, kind: str, **changes: dict) -> Path:
         "dataset": {"path": rows, "imageField": "images", "maxPromptTokens": 128},
         "reward": {"type": "regex", "pattern": "[02468]$", "workers": 1},
         "algorithm": {"name": "raftpp", "maxIterations": 2, "promptsPerIteration": 8, "updatesPerIteration": 1},
-        "allocation": {"policy": "gvm", "samplesPerPrompt": 4},
+        "allocation": {"policy": "gvm_auto", "samplesPerPrompt": 4},
         "rollout": {"maxResponseTokens": 12, "concurrency": 16, "engineArgs": {"max-num-batched-tokens": 512}},
         "learner": {"microBatchTokens": 512, "learningRate": 3e-3},
         "weightSync": {"parityTolerance": 0.02 if dtype == "bfloat16" else 1e-4},
@@ -48,7 +48,7 @@ def weights(folder: Path) -> dict[str, torch.Tensor]:
     [
         ("qwen2_vl", {}),
         ("qwen2_5_vl", {"model": {"lora": {}, "processorKwargs": {"max_pixels": 4096, "min_pixels": 1024}}}),
-        ("idefics3", {"allocation": {"policy": "gvm_paper", "schedule": "two_stage", "pilotSamples": 2}}),
+        ("idefics3", {"allocation": {"policy": "gvm_paper", "pilotSamples": 2}}),
         ("qwen3_5", {}),
         ("gemma3", {"algorithm": {"name": "grpo", "klCoefficient": 0.1}}),
     ],

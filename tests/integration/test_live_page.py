@@ -113,10 +113,10 @@ def table_of(page: Any, chart: str) -> list[list[str]]:
 
 
 def test_fewer_samples_than_prompts_are_not_shown_as_a_fraction_of_a_sample(run, open_page):
-    paper = "gvm_paper, schedule: two_stage, samplesPerPrompt: 4, pilotSamples: 2"
-    (run.folder / "job.yaml").write_text(JOB.replace(paper, "gvm_select, samplesPerPrompt: 0.125"))
+    paper = "gvm_paper, samplesPerPrompt: 4, pilotSamples: 2"
+    (run.folder / "job.yaml").write_text(JOB.replace(paper, "gvm_auto, samplesPerPrompt: 0.125"))
     with run.served():
-        expect(open_page(), "#facts", "allocation gvm_select · 1 sample per 8 prompts")
+        expect(open_page(), "#facts", "allocation gvm_auto · 1 sample per 8 prompts")
 
 
 def test_a_run_is_shown_and_a_new_iteration_appears_by_itself(run: Run, open_page: Open) -> None:
@@ -303,8 +303,8 @@ def test_a_variance_ratio_that_is_only_predicted_is_shown_as_such(run: Run, open
 
 
 @pytest.mark.slow
-def test_gvm_select_run_shows_skipped_prompts_and_hides_unused_sections(run: Run, open_page: Open) -> None:
-    (run.folder / "job.yaml").write_text(re.sub(r"allocation: .*", "allocation: {policy: gvm_select}", JOB))
+def test_gvm_auto_run_shows_skipped_prompts_and_hides_unused_sections(run: Run, open_page: Open) -> None:
+    (run.folder / "job.yaml").write_text(re.sub(r"allocation: .*", "allocation: {policy: gvm_auto}", JOB))
     (run.folder / "metrics.jsonl").write_text("".join(json.dumps(selected_line(i)) + "\n" for i in range(3)))
     sizes = {"pilot_sizes": [0] * 128, "sample_sizes": [0] * 96 + [1] * 30 + [2, 8], "grad_norms": [1.0] * 128}
     opened = {"first_judged": [0] * 96 + [1] * 32, "first_accepted": [0] * 112 + [1] * 16, "accept_rates": [0.45] * 128}

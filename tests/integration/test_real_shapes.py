@@ -34,7 +34,7 @@ CASES: dict[str, tuple[dict[str, Any], dict[str, Any]]] = {
     "Qwen2.5-Math-1.5B": (
         {},
         {
-            "allocation": {"policy": "gvm_paper", "schedule": "two_stage", "pilotSamples": 2, "samplesPerPrompt": 4},
+            "allocation": {"policy": "gvm_paper", "pilotSamples": 2, "samplesPerPrompt": 4},
             "learner": {"zeroStage": 0},
         },
     ),
@@ -83,7 +83,7 @@ def write_job(folder: Path, name: str) -> Path:
             "promptsPerIteration": NUM_PROMPTS,
             "updatesPerIteration": 2,
         },
-        "allocation": {"policy": "gvm", "samplesPerPrompt": 2},
+        "allocation": {"policy": "gvm_auto", "samplesPerPrompt": 2},
         "evaluation": {"datasets": []},
         "rollout": {
             "maxResponseTokens": 16,

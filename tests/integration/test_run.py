@@ -109,7 +109,6 @@ def test_grpo_on_two_ranks_and_two_servers_with_filesystem_sync(tmp_path: Path) 
         algorithm={"name": "grpo", "klCoefficient": 0.001, "maxIterations": 2, "promptsPerIteration": 16},
         allocation={
             "policy": "gvm_paper",
-            "schedule": "two_stage",
             "samplesPerPrompt": 4,
             "pilotSamples": 2,
             "minSamples": 2,

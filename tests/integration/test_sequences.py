@@ -261,7 +261,7 @@ def test_a_changed_column_prevents_resuming_only_if_the_reward_reads_it(monkeypa
 def test_a_run_needs_neither_the_source_of_its_known_rates_nor_its_job_file():
     train({"storage.saveSamples": True, "algorithm.name": "raftpp"})
     RUN.path.rename("earlier")
-    select = ["policy=gvm_select", "samplesPerPrompt=0.75", "knownRates.path=earlier"]
+    select = ["policy=gvm_auto", "samplesPerPrompt=0.75", "knownRates.path=earlier"]
     succeeds("run", "job.yaml", *(f"--set=allocation.{each}" for each in select))
     rates = (RUN.checkpoint(2) / "known_rates.safetensors").read_bytes()
     Path("job.yaml").unlink()

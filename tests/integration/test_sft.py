@@ -27,7 +27,7 @@ JOB = {
     "sft": {"dataset": {"path": "sft.jsonl"}, "steps": 5, "batchSize": 4, "learningRate": 0.05},
     "model.lora": {"rank": 2},
     "algorithm.klCoefficient": 0.1,
-    "allocation": {"policy": "gvm_select", "samplesPerPrompt": 3, "cost": "total"},
+    "allocation": {"policy": "gvm_auto", "samplesPerPrompt": 3},
     "storage.saveSamples": True,
 }
 
@@ -178,9 +178,9 @@ def test_probe_samples_from_the_result_of_sft(whole, monkeypatch):
     [
         {"algorithm.teacher": {"path": "./base"}, "allocation": {"policy": "uniform", "samplesPerPrompt": 3}},
         {"algorithm.maxStaleness": 1, "allocation": {"policy": "gvm_auto", "samplesPerPrompt": 2}},
-        {"algorithm.name": "raftpp", "allocation": {"policy": "gvm", "samplesPerPrompt": 1, "cost": "total"}},
+        {"algorithm.name": "raftpp", "allocation": {"policy": "gvm_auto", "samplesPerPrompt": 1}},
         {"algorithm.baseline": "weighted", "evaluation.beforeTraining": False},
-        {"algorithm.name": "raftpp", "allocation": {"policy": "gvm_paper", "schedule": "two_stage"}},
+        {"algorithm.name": "raftpp", "allocation": {"policy": "gvm_paper"}},
     ],
 )
 def test_other_methods_do_not_change_the_steps_and_resume_from_them(changes, whole, tmp_path, monkeypatch):

@@ -34,7 +34,7 @@ COMMON = {
     "algorithm.updatesPerIteration": 2,
     "evaluation.everyIterations": 4,
     "storage": {"checkpointEveryIterations": 4, "keepLast": 1, "saveSamples": False},
-    "allocation": {"policy": "gvm_select", "samplesPerPrompt": 2, "cost": "total"},
+    "allocation": {"policy": "gvm_auto", "samplesPerPrompt": 2},
 }
 JOBS = {
     "grpo": {},
@@ -44,7 +44,7 @@ JOBS = {
     "rare syncs": {"algorithm.maxStaleness": 2},
     "predictor and replay": {
         "algorithm.name": "raftpp",
-        "allocation": {"policy": "gvm", "samplesPerPrompt": 1, "cost": "total"},
+        "allocation": {"policy": "gvm_auto", "samplesPerPrompt": 1},
     },
 }
 STAGES = {

@@ -4,7 +4,7 @@ The parts that are missing (database, repeated requests, snapshots) do not affec
 """
 
 from gvm_allocator.allocation.posterior import Posterior
-from gvm_allocator.allocation.stopping_rules import make_rules
+from gvm_allocator.allocation.rules import make_rules
 from gvm_allocator.allocation.two_stage.planning import make_plan
 from gvm_allocator.service.ledger import Ledger
 from gvm_allocator.service.state import JobState

@@ -44,9 +44,9 @@ COLOCATED = {
     "spec/learner/processesPerNode": 2,
     "spec/learner/resources/limits": {"nvidia.com/gpu": 2, "cpu": 32},
 }
-PAPER = {"policy": "gvm_paper", "schedule": "two_stage"}
+PAPER = {"policy": "gvm_paper"}
 RAFTPP = {"spec/algorithm/name": "raftpp"}
-GVM = {"spec/allocation/policy": "gvm"}
+OWN = {"spec/allocation/policy": "my_policy"}
 FITTED = {"name": "grpo", "baseline": "weighted"}
 GSPO = {"loss": "gspo", "oldLogprobs": "learner"}
 UNIFORM = {"spec/allocation": {"policy": "uniform", "samplesPerPrompt": 1}}
@@ -164,10 +164,10 @@ BAD: list[tuple[Changes, str, str]] = [
         (RAFTPP | {"spec/reward": reward, "spec/allocation": allocation}, "spec", words)
         for reward in (RANKED, {"parts": [RANKED | {"name": "a"}]})
         for allocation, words in (
-            ({"policy": "gvm"}, "may sample a prompt only once or in rounds"),
-            ({"policy": "uniform", "schedule": "two_stage"}, "samples a prompt in two rounds"),
+            ({"policy": "my_policy"}, "may sample a prompt only once or in two stages"),
+            (PAPER, "may sample a prompt only once or in two stages"),
             ({"policy": "uniform", "samplesPerPrompt": 1}, "leaves a reward with scope group nothing"),
-            ({"policy": "gvm_select"}, "draws one sample per prompt"),
+            ({"policy": "gvm_auto"}, "draws one sample per prompt"),
         )
     ),
     ({"spec/reward": {"type": "exact", "parts": [{"name": "a"}]}}, "spec.reward", "parts replace type"),
@@ -182,7 +182,7 @@ BAD: list[tuple[Changes, str, str]] = [
         "updatesPerIteration exceeds",
     ),
     ({"spec/algorithm": {"name": "raft", "loss": "cispo"}}, "spec.algorithm", "but name raft has none"),
-    (GVM | {"spec/algorithm": TAUGHT}, "spec", "algorithm.teacher does not work with "),
+    (OWN | {"spec/algorithm": TAUGHT}, "spec", "algorithm.teacher does not work with "),
     (UNIFORM | {"spec/algorithm": TAUGHT | {"teacher": {}}}, "spec.algorithm.teacher", "path or url is needed"),
     (
         UNIFORM | {"spec/algorithm": TAUGHT | {"teacher": {"url": "http://me:key@teacher"}}},
@@ -212,15 +212,17 @@ BAD: list[tuple[Changes, str, str]] = [
         "spec.algorithm",
         "advantage compares all samples of a prompt",
     ),
-    (GVM | {"spec/algorithm": {"name": "grpo", "advantage": "own:f"}}, "spec", "algorithm.advantage is biased "),
+    (
+        {"spec/allocation": PAPER, "spec/algorithm": {"name": "grpo", "advantage": "own:f"}},
+        "spec",
+        "algorithm.advantage is biased ",
+    ),
     ({"spec/algorithm/loss": "gspo"}, "spec.algorithm", "set oldLogprobs: learner"),
     (RAFTPP | {"spec/algorithm/baseline": "weighted"}, "spec.algorithm", "is for grpo, dr_grpo, rloo"),
     ({"spec/algorithm": FITTED | {"weights": "sequence_mean"}}, "spec.algorithm", "set weights: prompt_mean"),
     ({"spec/algorithm": FITTED | {"maskTruncated": True}}, "spec.algorithm", "is biased with maskTruncated"),
     ({"spec/algorithm": FITTED | GSPO}, "spec.algorithm", "is biased with loss gspo"),
-    ({"spec/algorithm": FITTED, "spec/allocation": PAPER}, "spec", "is biased with allocation.schedule two_stage"),
-    ({"spec/algorithm": FITTED, "spec/allocation/policy": "dapo_filter"}, "spec", "which drops samples"),
-    ({"spec/algorithm/samplesPerIteration": 64, "spec/allocation/tokensPerPrompt": 100}, "spec", "is a second budget"),
+    ({"spec/algorithm": FITTED, "spec/allocation": PAPER}, "spec", "is biased with allocation.policy gvm_paper"),
     (
         {
             "spec/algorithm": {"samplesPerIteration": 64, "promptsPerIteration": 8},
@@ -256,81 +258,12 @@ BAD: list[tuple[Changes, str, str]] = [
         "allocation.samplesPerPrompt 1 leaves",
     ),
     (
-        {"spec/algorithm/name": "rloo", "spec/allocation": {"policy": "gvm", "samplesPerPrompt": 1, "maxSamples": 3}},
-        "spec",
-        "allocation.maxSamples is too low",
-    ),
-    (
-        {"spec/algorithm/name": "grpo", "spec/allocation/policy": "first_accept"},
-        "spec",
-        "does not work with this algorithm: after",
-    ),
-    (
-        RAFTPP | {"spec/allocation/policy": "cures"},
-        "spec",
-        "does not work with this algorithm: it is designed",
-    ),
-    (
-        {"spec/algorithm/name": "raft", "spec/allocation/policy": "bernoulli"},
-        "spec",
-        "does not work with this algorithm: it is designed",
-    ),
-    (RAFTPP | {"spec/allocation/policy": "knapsack"}, "spec", "algorithm.name: grpo"),
-    (
-        {"spec/allocation/policy": "pilot_commit", "spec/algorithm/weights": "token_mean"},
-        "spec",
-        "algorithm.weights token_mean is biased",
-    ),
-    (
-        {"spec/allocation/policy": "my_policy", "spec/algorithm/weights": "token_mean"},
-        "spec",
-        "algorithm.weights token_mean is biased",
-    ),
-    ({"spec/allocation": {"policy": "greso", "maxSamples": 4, "samplesPerPrompt": 2}}, "spec.allocation", "groupSize"),
-    (
-        {"spec/allocation": {"policy": "dapo_filter", "groupSize": 4}},
-        "spec.allocation",
-        "groupSize is the most that",
-    ),
-    (
-        {"spec/allocation": {"policy": "pilot_commit", "pilotSamples": 8}},
-        "spec.allocation",
-        "pilotSamples does not work",
-    ),
-    (
-        {"spec/allocation": {"policy": "pilot_commit", "pilotSamples": 1}},
-        "spec.allocation",
-        "pilotSamples does not work",
-    ),
-    (
-        {"spec/allocation": {"policy": "greso", "schedule": "two_stage"}},
-        "spec.allocation",
-        "does not support schedule two_stage",
-    ),
-    (
-        {"spec/algorithm/name": "grpo", "spec/allocation": {"policy": "bernoulli", "tokensPerPrompt": 100}},
-        "spec.allocation",
-        "tokensPerPrompt",
-    ),
-    (
-        GVM | {"spec/allocation/samplesPerPrompt": 0.5, "spec/algorithm/weights": "token_mean"},
-        "spec",
-        "algorithm.weights token_mean is biased",
-    ),
-    (
         {"spec/allocation": PAPER | {"revisitPilotSamples": 8}},
         "spec.allocation",
         "revisitPilotSamples and minSamples exceed",
     ),
     ({"spec/allocation": {"samplesPerPrompt": 8, "maxSamples": 7}}, "spec.allocation", "exceeds maxSamples"),
-    ({"spec/allocation/tokensPerPrompt": 5, "spec/allocation/policy": "uniform"}, "spec.allocation", "tokensPerPrompt"),
     ({"spec/allocation": {"policy": "uniform", "samplesPerPrompt": 1.5}}, "spec.allocation", "is not a whole number"),
-    ({"spec/allocation/schedule": "two_stage"}, "spec.allocation", "does not support schedule two_stage"),
-    (
-        {"spec/allocation/policy": "gvm_paper"},
-        "spec.allocation",
-        "policy gvm_paper does not support schedule sequential",
-    ),
     (
         {"spec/allocation": PAPER | {"pilotReuse": "pooled", "gradNorm": {"source": "current"}}},
         "spec.allocation",
@@ -399,14 +332,14 @@ BAD: list[tuple[Changes, str, str]] = [
     ({"spec/environment": {"agent": "own:Agent", "class": "own:Tools"}}, "spec.environment", "calls its own tools"),
     ({"spec/environment": {"agent": "own:Agent", "tools": ["own:add"]}}, "spec.environment", "calls its own tools"),
     ({"spec/allocation/knownRates": {}}, "spec.allocation.knownRates", "exactly one of column and path"),
-    (GVM | {"spec/allocation/knownRates": {"column": "rate"}}, "spec.allocation", "set policy: gvm_auto"),
+    (OWN | {"spec/allocation/knownRates": {"column": "rate"}}, "spec.allocation", "set policy: gvm_auto"),
     (
-        {"spec/allocation": {"policy": "gvm_select", "minSamples": 4, "maxSamples": 2}},
+        {"spec/allocation": {"policy": "gvm_auto", "minSamples": 4, "maxSamples": 2}},
         "spec.allocation",
         "is less than minSamples",
     ),
     (
-        {"spec/allocation": {"policy": "gvm_select", "maxSamples": 1}, "spec/algorithm/baseline": "group"},
+        {"spec/allocation": {"policy": "gvm_auto", "maxSamples": 1}, "spec/algorithm/baseline": "group"},
         "spec",
         "nothing to compare a sample with",
     ),
@@ -461,7 +394,7 @@ GOOD_CHANGES: list[Changes] = [
     {"spec/algorithm": {"name": "raft", "loss": "task.own:loss"}},
     {"spec/algorithm": FITTED, "spec/allocation": {"policy": "uniform", "samplesPerPrompt": 1}},
     {"spec/algorithm": FITTED | {"baseline": "weighted", "loss": "cispo"}, "spec/allocation/maxSamples": 1},
-    {"spec/algorithm": GSPO | {"name": "grpo", "partialCredit": True, "maskMismatchAbove": 0.1}},
+    {"spec/algorithm": GSPO | {"name": "grpo", "maskMismatchAbove": 0.1}},
     {"spec/runPolicy/suspend": True},
     {"metadata/name": "a"},
     {"metadata/name": "a-7-b"},
@@ -476,21 +409,11 @@ GOOD_CHANGES: list[Changes] = [
     {"spec/reward": {"type": "regex", "pattern": "{answer}$"}},
     {"spec/allocation": PAPER | {"pilotSamples": 7, "minSamples": 1}},
     {"spec/allocation": {"samplesPerPrompt": 0.5, "maxSamples": 8, "exploration": 0}},
-    {"spec/allocation": {"tokensPerPrompt": 200.5}},
-    {"spec/allocation": {"tokensPerPrompt": 200.5, "maxSamples": 4}},
-    {"spec/allocation": {"policy": "first_accept", "tokensPerPrompt": 200.5}},
-    {"spec/allocation": {"policy": "greso", "samplesPerPrompt": 1.5, "groupSize": 4}},
-    {"spec/allocation": {"policy": "dapo_filter", "samplesPerPrompt": 4}, "spec/algorithm/weights": "token_mean"},
-    {"spec/allocation": {"policy": "pilot_commit", "samplesPerPrompt": 0.5}, "spec/algorithm/name": "rloo"},
-    {"spec/allocation": {"policy": "knapsack", "samplesPerPrompt": 1}, "spec/algorithm/name": "grpo"},
-    {"spec/allocation": {"policy": "cures", "samplesPerPrompt": 16}, "spec/algorithm/name": "maxrl"},
-    {"spec/allocation": {"policy": "bernoulli", "groupSize": 4}, "spec/algorithm/name": "dr_grpo"},
     {"spec/allocation": {"policy": "my_policy", "samplesPerPrompt": 0.5}, "spec/algorithm/name": "grpo"},
     RAFTPP | UNIFORM,
     {"spec/algorithm": {"maxStaleness": 1, "oldLogprobs": "learner", "name": "raft"}},
     {"spec/algorithm": {"maxStaleness": 1, "importanceCap": 0}},
     {"spec/algorithm/maxStaleness": 4},
-    {"spec/allocation": {"policy": "uniform", "samplesPerPrompt": 4, "schedule": "two_stage"}},
     {"spec/algorithm/replay": {"responsesPerIteration": 0, "maxAge": 4}},
     {"spec/allocation": PAPER | {"parity": "reference", "pilotSamples": 8}},
     {"spec/allocation": PAPER | {"parity": "reference", "maxSamples": 8}},

@@ -12,7 +12,7 @@ Settings = dict[str, Any]
 """Values by their path below the spec, as in {"allocation.maxSamples": 4}."""
 
 RAFT_JOB = Path(__file__).with_name("raft_job.yaml")
-"""The arithmetic task with RAFT++, replay and policy gvm, from which many tests and benchmarks derive their jobs."""
+"""The arithmetic task with RAFT++, replay and gvm_auto, from which many tests and benchmarks derive their jobs."""
 
 _MEASURED_WITH: dict[str, dict[str, Any]] = {
     "algorithm": {
@@ -22,7 +22,7 @@ _MEASURED_WITH: dict[str, dict[str, Any]] = {
         "updatesPerIteration": 4,
         "maxStaleness": 0,
     },
-    "allocation": {"policy": "gvm"},
+    "allocation": {"policy": "gvm_auto"},
     "learner": {
         "learningRate": 1e-6,
         "warmupSteps": 0,

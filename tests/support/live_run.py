@@ -25,7 +25,7 @@ spec:
   model: {path: tiny}
   dataset: {path: train.jsonl}
   algorithm: {name: raftpp, maxIterations: 16, promptsPerIteration: 128}
-  allocation: {policy: gvm_paper, schedule: two_stage, samplesPerPrompt: 4, pilotSamples: 2}
+  allocation: {policy: gvm_paper, samplesPerPrompt: 4, pilotSamples: 2}
   evaluation: {everyIterations: 4, datasets: [{name: heldout, path: eval.jsonl}]}
 """
 STAGES = ("pilot", "grad_norms", "plan", "main", "score", "train", "sync", "evaluate", "records", "checkpoint")
@@ -73,7 +73,7 @@ def plan(iteration: int) -> dict[str, Any]:
     num_prompts = 128
     return {
         "iteration": iteration,
-        "policy": "gvm",
+        "policy": "gvm_auto",
         "prompt_ids": [f"train-{i:04}" for i in range(num_prompts)],
         "pilot_sizes": [2] * num_prompts,
         "sample_sizes": [1 + i % 5 for i in range(num_prompts)],
@@ -164,7 +164,7 @@ class Learner:
         )
 
     def __enter__(self) -> "Learner":
-        body = {"allocation": {"policy": "gvm", "samplesPerPrompt": 4}}
+        body = {"allocation": {"policy": "gvm_auto", "samplesPerPrompt": 4}}
         self.http.put(self.url, json=body).raise_for_status()
         return self
 

@@ -21,7 +21,7 @@ spec:
     promptsPerIteration: 1024
     updatesPerIteration: 4
   allocation:
-    policy: gvm
+    policy: gvm_auto
     samplesPerPrompt: 0.125
     maxSamples: 8
   rollout:

@@ -52,7 +52,7 @@ def run(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory
 
 @pytest.fixture(scope="session")
 def gvm_run(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Run]:
-    """RAFT++ with policy gvm, which has a price, a predictor and replay."""
+    """RAFT++ with gvm_auto, which has a predictor and replay."""
     folder = tmp_path_factory.mktemp("gvm")
     yield from _watched_run(request, folder, dataset={}, algorithm={}, allocation={}, is_warm=True)
 

@@ -110,7 +110,6 @@ class TrainingLoop:
             prompts,
             iteration=state.iteration + 1,
             policy_version=state.served_version,
-            first_score=state.first_score,
             after_plan=partial(self._work_beside_sampling, state, iteration=state.iteration + 2),
         )
         full_collections.defer()
@@ -215,7 +214,6 @@ class TrainingLoop:
             self.reporter.sft_step(state.sft, seconds=0.0)
         if state.iteration == 0:
             scores = await self.evaluator.run(0) if self.spec.evaluation.before_training else {}
-            state.first_score = next(iter(scores.values()), None)
             line = IterationRecord.of(iteration=0, step=0, eval=scores, **({"sft": state.sft} if state.sft else {}))
             if scores:
                 state.note_scores(scores, self.spec.evaluation)
@@ -245,9 +243,7 @@ class TrainingLoop:
         are None if a stop has abandoned them.
         """
         order_before, prompts = dict(state.order.state()), await self._next_prompts(state)
-        planning = self.schedule.plan(
-            prompts, iteration=batch.iteration + 1, policy_version=state.served_version, first_score=state.first_score
-        )
+        planning = self.schedule.plan(prompts, iteration=batch.iteration + 1, policy_version=state.served_version)
         plan = await interruptible(planning, when=lambda: self._is_resumable(state) or self._stop_abandons_samples())
         self._work_beside_sampling(state, iteration=batch.iteration + 2)
         started = time.perf_counter()

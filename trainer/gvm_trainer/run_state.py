@@ -23,8 +23,6 @@ class RunState:
     """The iteration whose weights the servers have. At a checkpoint it is the current one."""
     ahead: SampledBatch | None = None
     """The next iteration's rollouts, if they were drawn while the learner trained."""
-    first_score: EvaluationScore | None = None
-    """The initial policy's score on the first held-out set. Not checkpointed, because later results replace it."""
     sft: SftRecord | None = None
     """The supervised steps so far. Only known until the run resumes after an iteration."""
     samples_total: int = 0

@@ -1,4 +1,4 @@
-"""Lets gvm_select or gvm_auto choose the prompts of TRL's GRPOTrainer; see docs/tutorials/other-trainer.md."""
+"""Lets gvm_auto choose the prompts of TRL's GRPOTrainer; see docs/tutorials/other-trainer.md."""
 
 from gvm_trl.trainer import GVMTrainer
 

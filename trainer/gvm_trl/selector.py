@@ -33,7 +33,7 @@ class Selector:
 
     Args:
         known: each row's accepted and all samples, shape (rows, 2).
-        tokenise: with it, rows are chosen as by gvm_auto, and otherwise as by gvm_select.
+        tokenise: with it, similar rows count too, and otherwise only a row's own results.
     """
 
     def __init__(self, known: FloatArray, *, group_size: int, seed: int, tokenise: Tokenise | None = None) -> None:
@@ -68,11 +68,8 @@ class Selector:
             budget=budget,
             a=belief.a,
             b=belief.b,
-            cost=np.ones(len(ids)),
-            grad_norm=belief.grad_norm,
             num_observed=belief.num_observed,
             num_visits=belief.num_visits,
-            num_alike=self._posterior.num_alike(ids),
             judged_share=belief.judged_share,
             seed=(self._seed, self._iteration),
             unpredicted=belief.unpredicted,

@@ -1,7 +1,7 @@
 """How many samples each prompt gets. Nothing here reads or writes a file.
 
-Each of our three methods has a folder that can be read without the others: `select/` (gvm_auto, gvm_select), `rounds/`
-(policy gvm) and `two_stage/` (the paper's plan). They build on `estimates/`, and the first two implement `interface`.
-`policies/` has the public names and the policies of other papers. `stopping_rules` answers a learner's request with a
-policy's decision, and `realised` measures the error afterwards. Both read a job's `posterior`.
+Each of our two methods has a folder that can be read without the other: `select/` (gvm_auto) and `two_stage/`
+(gvm_paper). Both build on `estimates/`. gvm_auto implements `interface`, as do uniform and the policies of installed
+packages, which `policies/` finds and checks. `rules` answers a learner's request with such a policy's decision, from
+the job's `posterior`.
 """

@@ -1,61 +1,60 @@
-"""A job's observations, together with the estimator of acceptance rates that its policy uses."""
+"""A job's observations, together with the fitted model of their acceptance rates."""
 
 from collections.abc import Sequence
+from dataclasses import dataclass
 from typing import Any
 
-from gvm_allocator.allocation.arrays import FloatArray
-from gvm_allocator.allocation.estimates.beliefs import BetaBelief, Hints, RateEstimator
-from gvm_allocator.allocation.estimates.gradient_norms import grad_norms
-from gvm_allocator.allocation.estimates.lengths import lengths_by_source
+from gvm_allocator.allocation.arrays import FloatArray, IntArray
+from gvm_allocator.allocation.estimates.accept_rates import discount_outdated
 from gvm_allocator.allocation.estimates.observations import Observations
 from gvm_allocator.allocation.estimates.rows import source_numbers
-from gvm_allocator.allocation.rounds.priors.visit_log import VisitLog
-from gvm_allocator.allocation.rounds.rates import DiscountedRates
-from gvm_allocator.allocation.select.rates import FittedRates
+from gvm_allocator.allocation.select.predictions import Predictions
+from gvm_allocator.allocation.select.rates import FittedRates, Prior
 from gvm_api.spec import AllocationSpec
-from gvm_api.wire import GradientsRequest, ObserveRequest
+from gvm_api.wire import ObserveRequest
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class BetaBelief:
+    """The estimates for m prompts in the requested order. `interface.Block` describes the arrays."""
+
+    a: FloatArray
+    b: FloatArray
+    num_observed: IntArray
+    num_visits: IntArray
+    judged_share: FloatArray
+    unpredicted: tuple[FloatArray, FloatArray] | None
+    prior: Prior
 
 
 class Posterior(Observations):
-    """The state of all prompts of a job. It keeps the state of both estimators, because a job's policy can change."""
+    """The state of all prompts of a job."""
 
     def __init__(
-        self,
-        ids: Sequence[str] = (),
-        rows: Sequence[Sequence[Any]] = (),
-        visits: Sequence[Sequence[float]] = (),
-        models: Sequence[Sequence[float]] = (),
+        self, ids: Sequence[str] = (), rows: Sequence[Sequence[Any]] = (), models: Sequence[Sequence[float]] = ()
     ) -> None:
-        """Start empty, or from earlier values of `ids`, `rows`, `visit_log.rows` and `models`.
+        """Start empty, or from earlier values of `ids`, `rows` and `models`.
 
         Raises:
             ValueError: they are not a valid state.
         """
-        self.visit_log = VisitLog(visits)
-        self._fitted = FittedRates(models)
+        self._rates = FittedRates(models)
         super().__init__(ids, rows)
 
     def models(self) -> list[list[float]]:
         """One list per source, see `FittedRates.numbers`."""
-        return self._fitted.numbers()
+        return self._rates.numbers()
 
     def observe(self, request: ObserveRequest, allocation: AllocationSpec) -> None:
         """Record results. A prompt may occur twice. Late results count towards the newest visit."""
         at = self._place(request.outcomes)
-        if allocation.predicts_groups:
-            self._fitted.learn_trust(self._rows.subset(at), request)
-        self._rates(allocation).learn_and_discount(self._rows, at, request)
+        if allocation.uses_predictions:
+            self._rates.learn_trust(self._rows.subset(at), request)
+        if allocation.has_two_stages:
+            discount_outdated(self._rows, at, allocation, request.policy_version)
+        else:
+            self._rates.learn_and_discount(self._rows, at, request)
         self._add_results(at, request, allocation)
-
-    def observe_gradients(self, request: GradientsRequest, allocation: AllocationSpec) -> None:
-        """Record gradient measurements: norms for the newest visit, and compared pairs.
-
-        Raises:
-            ValueError: a prompt was never observed.
-        """
-        rows = self.gather([measured.id for measured in request.gradients])
-        a, b, _ = self._rates(allocation).forecast(rows, request.policy_version, Hints())
-        self._add_gradients(request, allocation, a, b)
 
     def believe_beta(
         self,
@@ -65,36 +64,26 @@ class Posterior(Observations):
         policy_version: int,
         predicted_rates: Sequence[float] = (),
         predicted_disagreements: Sequence[float] = (),
-        response_tokens: float = 1.0,
         sources: Sequence[str] = (),
         known: FloatArray | None = None,
     ) -> BetaBelief:
         """Beta estimates for a visit at `policy_version`, from earlier visits alone. Nothing is changed.
 
-        Predictions and `known` are described in `Hints`. `response_tokens` is the expected length until there are
-        responses. With `sources`, one for each prompt, each source has its own prior and usual lengths.
+        `wire.RulesRequest` describes the predictions and `sources`, and `History` describes `known`.
         """
         rows = self.gather(ids)
         rows["source"][:] = source_numbers(sources) if sources else 0
-        rates, unpredicted = self._rates(allocation), None
-        hints = Hints(predicted_rates, known, predicted_disagreements)
-        if allocation.facts.selects and not allocation.uses_predictions:
-            hints = Hints(known=known)
-        elif allocation.facts.selects and predicted_rates:
-            unpredicted = rates.forecast(rows, policy_version, Hints(known=known))[:2]
-        a, b, prior = rates.forecast(rows, policy_version, hints)
+        a, b, prior = self._rates.forecast(rows, policy_version, known)
+        unpredicted = None
+        if allocation.uses_predictions and predicted_rates:
+            unpredicted, predictions = (a, b), Predictions.of(predicted_rates, predicted_disagreements)
+            a, b, prior = self._rates.forecast(rows, policy_version, known, predictions)
         return BetaBelief(
             a=a,
             b=b,
-            lengths=lengths_by_source(rows, self.all_rows, default=response_tokens),
-            grad_norm=grad_norms(rows, self.all_rows, allocation, policy_version, before=None),
             num_observed=rows["num_judged"],
             num_visits=rows["num_visits"],
             judged_share=(rows["accepted"] + rows["rejected"] + 1.0) / (rows["samples"] + 1.0),
-            prior=prior.source,
-            prior_strength=prior.strength,
             unpredicted=unpredicted,
+            prior=prior,
         )
-
-    def _rates(self, allocation: AllocationSpec) -> RateEstimator:
-        return self._fitted if allocation.facts.selects else DiscountedRates(self.visit_log, allocation)

@@ -32,7 +32,7 @@ def view_plan(plan: Mapping[str, Any]) -> PlanView:
     rows = sorted(zip(sizes, rates, norms, ids, strict=True), key=lambda row: (row[0], row[1] or 0.0))
     shown = [rows[at] for at in evenly_spaced(range(len(rows)), min(len(rows), MOST_POINTS))]
     judged, accepted = plan.get("first_judged"), plan.get("first_accepted")
-    first_rounds = () if judged is None or accepted is None else zip(rates, judged, accepted, strict=True)
+    results = () if judged is None or accepted is None else zip(rates, judged, accepted, strict=True)
     return PlanView(
         iteration=plan["iteration"],
         policy=str(plan.get("policy", "")),
@@ -45,6 +45,6 @@ def view_plan(plan: Mapping[str, Any]) -> PlanView:
         histogram=histogram(sizes),
         reliability=tuple(
             ReliabilityBin(believed=rate_bin.estimated, realised=rate_bin.accepted, num_judged=rate_bin.num_judged)
-            for rate_bin in calibration(first_rounds)
+            for rate_bin in calibration(results)
         ),
     )

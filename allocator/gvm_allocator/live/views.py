@@ -89,7 +89,7 @@ class RunView(Contract):
 
 
 class ReliabilityBin(Contract):
-    """Prompts whose estimated p is in the same tenth: their estimates, and the results of their first rounds."""
+    """Prompts whose estimated p is in the same tenth: their estimates, and their results."""
 
     believed: float
     """Mean estimate of p, weighted by each prompt's judged samples."""
@@ -98,7 +98,7 @@ class ReliabilityBin(Contract):
     """Accepted share of these samples."""
 
     num_judged: Count
-    """Number of judged samples in first rounds."""
+    """Number of judged samples."""
 
 
 class PlanView(Contract):
@@ -126,7 +126,7 @@ class PlanView(Contract):
     """Distribution of n over all prompts."""
 
     reliability: tuple[ReliabilityBin, ...] = ()
-    """Estimates compared with results, by tenths of p. Empty with two_stage, where plans already know the pilot."""
+    """Estimates compared with results, by tenths of p. Empty with gvm_paper, where plans already know the pilot."""
 
 
 class SamplesView(Contract):

@@ -8,24 +8,19 @@ import threading
 import time
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
-from dataclasses import replace
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 from gvm_allocator.allocation.policies import check_policy
-from gvm_allocator.allocation.realised import realised_variances
-from gvm_allocator.allocation.stopping_rules import make_rules
+from gvm_allocator.allocation.rules import make_rules
 from gvm_allocator.allocation.two_stage.planning import make_plan
 from gvm_allocator.service.ledger import Kind, Ledger
 from gvm_allocator.service.snapshots import restore_snapshot, take_snapshot
 from gvm_allocator.service.state import JobState
 from gvm_allocator.service.store import Store
-from gvm_api.migrations.jobs import FIRST_DISCOUNT
 from gvm_api.progress import Progress
 from gvm_api.spec import AllocationSpec, Family
 from gvm_api.spec.running import SILENCE_SECONDS
 from gvm_api.wire import (
-    GradientsRequest,
-    GradientsResponse,
     LedgerTotals,
     Mutation,
     ObserveRequest,
@@ -37,8 +32,6 @@ from gvm_api.wire import (
     RulesRequest,
     Snapshot,
 )
-
-_Request = TypeVar("_Request", RulesRequest, GradientsRequest)
 
 
 class _Moment(NamedTuple):
@@ -67,8 +60,6 @@ class Jobs:
         self._states: dict[str, JobState] = {}
         self._started = _Moment(time.monotonic(), time.time())
         self._reported: dict[str, _Moment] = {}
-        self._without_discount: set[str] = set()
-        """Jobs whose registration left the discount to its default."""
         self._lock = threading.RLock()
 
     def ping(self) -> None:
@@ -109,9 +100,6 @@ class Jobs:
             if state is not None:
                 ledger.follow(state.allocation, allocation)
             self._store.save_allocation(name, allocation, ledger.totals, family)
-            self._without_discount.discard(name)
-            if "discount" not in allocation.model_fields_set:
-                self._without_discount.add(name)
 
     def observe(self, name: str, request: ObserveRequest) -> ObserveResponse:
         """Record results, once.
@@ -126,8 +114,7 @@ class Jobs:
                 return ObserveResponse.model_validate_json(first).model_copy(update={"is_repeat": True})
             state.posterior.observe(request, state.allocation)
             state.ledger.count(request)
-            num_samples = state.ledger.totals.num_pilot + state.ledger.totals.num_main
-            response = ObserveResponse(is_repeat=False, num_samples=num_samples)
+            response = ObserveResponse(is_repeat=False, num_samples=state.ledger.totals.num_samples)
             changed = list(dict.fromkeys(outcome.id for outcome in request.outcomes))
             self._record(name, state, "observation", request, response.model_dump_json(), changed)
             return response
@@ -144,14 +131,12 @@ class Jobs:
             first = state.ledger.recall("plan", request)
             if first is not None:
                 return Plan.model_validate_json(first), True
-            if state.allocation.policy == "gvm" and state.allocation.discount_per is None:
-                state = self._as_first_release(name, state)
             plan = make_plan(state.allocation, state.posterior, request)
             self._record(name, state, "plan", request, plan.model_dump_json(), [])
             return plan, False
 
     def rules(self, name: str, request: RulesRequest) -> tuple[Rules, bool]:
-        """The stopping rules, and whether they had already been made.
+        """The rules, and whether they had already been made.
 
         Raises:
             NotFoundError: the job is unknown.
@@ -166,25 +151,6 @@ class Jobs:
             state.ledger.grant(request.budget, rules)
             self._record(name, state, "rules", request, rules.model_dump_json(), [])
             return rules, False
-
-    def gradients(self, name: str, request: GradientsRequest) -> GradientsResponse:
-        """Record an iteration's gradient measurements, once, and return the resulting error of the gradient.
-
-        Raises:
-            NotFoundError: the job is unknown.
-            ConflictError: the mutation was counted with another body, or is too old.
-            ValueError: a prompt was never observed.
-        """
-        with self._mutation(name) as state:
-            first = state.ledger.recall("gradients", request)
-            if first is not None:
-                return GradientsResponse.model_validate_json(first).model_copy(update={"is_repeat": True})
-            complete = _with_family(request, state)
-            state.posterior.observe_gradients(complete, state.allocation)
-            response = realised_variances(state.allocation, state.posterior, complete)
-            changed = list(dict.fromkeys(measured.id for measured in request.gradients))
-            self._record(name, state, "gradients", request, response.model_dump_json(), changed)
-            return response
 
     def read_plan(self, name: str, iteration: int, block: int) -> Plan:
         """The newest plan of a prompt batch.
@@ -285,14 +251,6 @@ class Jobs:
         reported = self._reported.get(name)
         return None if reported is None else time.monotonic() - reported.monotonic
 
-    def _as_first_release(self, name: str, state: JobState) -> JobState:
-        """Discount as release 0.1.0 did, whose clients are the ones that ask policy gvm for plans."""
-        discount = FIRST_DISCOUNT if name in self._without_discount else state.allocation.discount
-        allocation = state.allocation.model_copy(update={"discount": discount, "discount_per": "visit"})
-        self._store.save_allocation(name, allocation, state.ledger.totals)
-        self._states[name] = replace(state, allocation=allocation)
-        return self._states[name]
-
     def _record(
         self, name: str, state: JobState, kind: Kind, request: Mutation, answer: str, changed: list[str]
     ) -> None:
@@ -316,7 +274,7 @@ class Jobs:
                 raise
 
 
-def _with_family(request: _Request, state: JobState) -> _Request:
+def _with_family(request: RulesRequest, state: JobState) -> RulesRequest:
     """The request with the registered family, unless it names one."""
     if state.family is None or "family" in request.model_fields_set:
         return request

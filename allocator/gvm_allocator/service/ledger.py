@@ -7,11 +7,10 @@ import hashlib
 from dataclasses import dataclass
 from typing import Literal, NamedTuple
 
-from gvm_allocator.allocation.stopping_rules import spent_budget
 from gvm_api.spec import AllocationSpec
-from gvm_api.wire import LedgerTotals, Mutation, ObserveRequest, Pacing, Rules
+from gvm_api.wire import LedgerTotals, Mutation, ObserveRequest, Rules
 
-Kind = Literal["observation", "plan", "rules", "gradients"]
+Kind = Literal["observation", "plan", "rules"]
 
 KEPT_ITERATIONS = 4
 """Number of iterations whose changes are remembered and may be repeated. Older ones are closed, which limits the size
@@ -86,7 +85,7 @@ class Ledger:
         """
         identity = identify(kind, mutation)
         entry = self._entries.get(identity)
-        if entry is not None and entry.digest != digest(mutation) and entry.digest != _first_digest(mutation):
+        if entry is not None and entry.digest != digest(mutation):
             raise ConflictError(
                 f"{kind} (iteration {identity.iteration}, block {identity.block}, key {identity.key!r}) was "
                 "counted with another body; repeat the first body, or use another key"
@@ -128,16 +127,13 @@ class Ledger:
         )
 
     def grant(self, budget: float, rules: Rules) -> None:
-        """Add an iteration's budget to the run's total, and store the pacing for the next one."""
-        self.totals = self.totals.model_copy(
-            update={"budget": self.totals.budget + budget, "pacing": rules.pacing, "memory": rules.memory}
-        )
+        """Add an iteration's budget to the run's total, and store what the policy wants to know in the next one."""
+        self.totals = self.totals.model_copy(update={"budget": self.totals.budget + budget, "memory": rules.memory})
 
     def follow(self, before: AllocationSpec, after: AllocationSpec) -> None:
-        """Start a new account of the budget if a job's settings count it in another way. Samples stay counted."""
-        if _account(before) != _account(after):
-            spent = float(spent_budget(self.totals, after))
-            self.totals = self.totals.model_copy(update={"budget": spent, "pacing": Pacing()})
+        """Start a new account of the budget if a job begins or ceases to ask for plans, which do not add to it."""
+        if before.has_two_stages != after.has_two_stages:
+            self.totals = self.totals.model_copy(update={"budget": float(self.totals.num_samples)})
 
     def newest_plan(self, iteration: int, block: int) -> str | None:
         """The newest plan of a prompt batch, as JSON."""
@@ -145,11 +141,6 @@ class Ledger:
             e.answer for i, e in self._entries.items() if (i.kind, i.iteration, i.block) == ("plan", iteration, block)
         ]
         return plans[-1] if plans else None
-
-
-def _account(allocation: AllocationSpec) -> tuple[str, bool]:
-    """What `LedgerTotals.budget` depends on: two-stage plans do not add to it, and it has the unit of the budget."""
-    return allocation.schedule, allocation.tokens_per_prompt is not None
 
 
 def identify(kind: Kind, mutation: Mutation) -> Identity:
@@ -160,8 +151,3 @@ def identify(kind: Kind, mutation: Mutation) -> Identity:
 def digest(mutation: Mutation) -> str:
     """SHA-256 of a request's content, independent of how its JSON was formatted."""
     return hashlib.sha256(mutation.model_dump_json().encode()).hexdigest()
-
-
-def _first_digest(mutation: Mutation) -> str:
-    """The digest that release 0.1.0 stored, whose outcomes had no `predictedRate`."""
-    return hashlib.sha256(mutation.model_dump_json(exclude_none=True).encode()).hexdigest()

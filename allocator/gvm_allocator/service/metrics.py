@@ -48,9 +48,9 @@ class Metrics:
         registry.observe("gvm_plan_seconds", [seconds], *labels)
 
     def count_rules(self, job: str, rules: Rules, seconds: float) -> None:
-        """Count an iteration's stopping rules, which took `seconds`."""
+        """Count an iteration's rules, which took `seconds`."""
         registry, labels = self._registry, (self._namespace, job)
-        registry.add("gvm_allocation_budget_samples_total", sum(rules.expected_sizes), *labels)
+        registry.add("gvm_allocation_budget_samples_total", sum(rules.first_rounds), *labels)
         registry.observe("gvm_plan_seconds", [seconds], *labels)
 
     def count_request(self, method: str, route: str, code: int, seconds: float) -> None:

@@ -7,12 +7,13 @@ from typing import Annotated, Any
 
 from pydantic import BaseModel, ConfigDict, Field, ValidationError
 
-from gvm_allocator.allocation.estimates.rows import COLUMNS, RETIRED_COLUMNS
+from gvm_allocator.allocation.estimates.rows import COLUMNS
 from gvm_allocator.allocation.posterior import Posterior
 from gvm_allocator.service.ledger import Entry, Identity, Kind, Ledger
 from gvm_allocator.service.state import JobState
 from gvm_api.base import Count, Items
 from gvm_api.load import describe_problem
+from gvm_api.migrations.allocator import RETIRED_COLUMNS, current_state
 from gvm_api.spec import Family
 from gvm_api.wire import LedgerTotals, PromptId, Snapshot
 
@@ -28,7 +29,6 @@ class _State(BaseModel):
     columns: Items[str] = COLUMNS
     ids: Items[PromptId] = ()
     rows: Items[Items[_Number]] = ()
-    visits: Items[Items[_Number]] = ()
     models: Items[Items[_Number]] = ()
     entries: Items[tuple[Kind, Count, Count, str, str, str]] = ()
     totals: LedgerTotals | None = Field(default=None)
@@ -42,7 +42,6 @@ def take_snapshot(state: JobState) -> Snapshot:
         "columns": COLUMNS,
         "ids": posterior.ids,
         "rows": posterior.rows(posterior.ids),
-        "visits": posterior.visit_log.rows(),
         "entries": [(*entry.identity, entry.digest, entry.answer) for entry in ledger.entries],
         "totals": ledger.totals.model_dump(),
     }
@@ -60,7 +59,7 @@ def restore_snapshot(snapshot: Snapshot) -> JobState:
         ValueError: `take_snapshot` cannot have returned this state.
     """
     try:
-        content = _State.model_validate(snapshot.state)
+        content = _State.model_validate(current_state(snapshot.state))
     except ValidationError as error:
         first = error.errors(include_url=False)[0]
         problem = describe_problem(_State, {**first, "loc": ("state", *first["loc"])})
@@ -73,5 +72,5 @@ def restore_snapshot(snapshot: Snapshot) -> JobState:
     # Counters that an earlier version did not have start at 0.
     rows = [[row[at[column]] if column in at else 0 for column in COLUMNS] for row in content.rows]
     entries = tuple(Entry(identity=Identity(*e[:4]), digest=e[4], answer=e[5]) for e in content.entries)
-    posterior = Posterior(content.ids, rows, content.visits, content.models)
+    posterior = Posterior(content.ids, rows, content.models)
     return JobState(snapshot.allocation, posterior, Ledger(content.totals, entries), content.family)

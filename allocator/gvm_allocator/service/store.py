@@ -15,11 +15,12 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from gvm_allocator.allocation.estimates.rows import COLUMNS, RETIRED_COLUMNS
+from gvm_allocator.allocation.estimates.rows import COLUMNS
 from gvm_allocator.allocation.posterior import Posterior
 from gvm_allocator.service.ledger import Entry, Identity, Ledger
 from gvm_allocator.service.state import JobState
 from gvm_api.base import IS_RECORDED
+from gvm_api.migrations.allocator import RETIRED_COLUMNS, RETIRED_KINDS, current_totals
 from gvm_api.migrations.jobs import upgraded_allocation
 from gvm_api.progress import Progress
 from gvm_api.spec import AllocationSpec, Family
@@ -27,7 +28,7 @@ from gvm_api.wire import LedgerTotals
 
 logger = logging.getLogger(__name__)
 
-FORMAT = 4
+FORMAT = 5
 """Version of the tables, kept in the file as `user_version`. Raise it with every change to them, and let
 `_update_columns` bring older files up to date."""
 
@@ -38,7 +39,7 @@ _DAMAGED = (sqlite3.SQLITE_CORRUPT, sqlite3.SQLITE_NOTADB)
 _SCHEMA = f"""
 CREATE TABLE IF NOT EXISTS jobs (
     name TEXT PRIMARY KEY, allocation TEXT NOT NULL, totals TEXT NOT NULL, progress TEXT,
-    visits TEXT NOT NULL DEFAULT '[]', models TEXT NOT NULL DEFAULT '[]', family TEXT
+    models TEXT NOT NULL DEFAULT '[]', family TEXT
 ) WITHOUT ROWID;
 CREATE TABLE IF NOT EXISTS mutations (
     job TEXT NOT NULL, kind TEXT NOT NULL, iteration INTEGER NOT NULL, block INTEGER NOT NULL,
@@ -105,7 +106,7 @@ class Store:
 
     def load(self, name: str) -> JobState | None:
         """A job's state, or None if it is not registered."""
-        query = "SELECT allocation, totals, family, visits, models FROM jobs WHERE name = ?"
+        query = "SELECT allocation, totals, family, models FROM jobs WHERE name = ?"
         if (job_row := self._db.execute(query, [name]).fetchone()) is None:
             return None
         prompts = self._db.execute(
@@ -118,8 +119,8 @@ class Store:
         entries = tuple(Entry(identity=Identity(*m[:4]), digest=m[4], answer=m[5]) for m in mutations)
         return JobState(
             _allocation(job_row[0]),
-            Posterior([row[0] for row in prompts], [row[1:] for row in prompts], *map(json.loads, job_row[3:])),
-            Ledger(LedgerTotals.model_validate_json(job_row[1]), entries),
+            Posterior([row[0] for row in prompts], [row[1:] for row in prompts], json.loads(job_row[3])),
+            Ledger(LedgerTotals.model_validate(current_totals(json.loads(job_row[1]))), entries),
             job_row[2],
         )
 
@@ -148,7 +149,7 @@ class Store:
             )
             self._save_totals(name, state.ledger.totals)
             self._upsert_prompts(name, state.posterior, changed)
-            if entry.identity.kind == "observation":  # nothing else adds visits
+            if entry.identity.kind == "observation":  # nothing else changes the models
                 self._save_estimates(name, state.posterior)
 
     def replace(self, name: str, state: JobState) -> None:
@@ -180,8 +181,7 @@ class Store:
         self._db.execute("UPDATE jobs SET totals = ? WHERE name = ?", [totals.model_dump_json(), name])
 
     def _save_estimates(self, name: str, posterior: Posterior) -> None:
-        visits, models = json.dumps(posterior.visit_log.rows()), json.dumps(posterior.models())
-        self._db.execute("UPDATE jobs SET visits = ?, models = ? WHERE name = ?", [visits, models, name])
+        self._db.execute("UPDATE jobs SET models = ? WHERE name = ?", [json.dumps(posterior.models()), name])
 
     def _insert_entries(self, name: str, entries: list[Entry]) -> None:
         self._db.executemany(
@@ -219,11 +219,13 @@ class Store:
             )
         self._db.executescript(_SCHEMA)
         self._update_columns()
+        if version < 5:
+            self._db.executemany("DELETE FROM mutations WHERE kind = ?", [(kind,) for kind in RETIRED_KINDS])
         self._db.execute(f"PRAGMA user_version = {FORMAT}")  # last: a killed update is repeated
 
     def _update_columns(self) -> None:
         """Update a file written by an earlier release. New counters start at 0."""
-        for table, column in (*(("prompts", column) for column in COLUMNS), ("jobs", "visits"), ("jobs", "models")):
+        for table, column in (*(("prompts", column) for column in COLUMNS), ("jobs", "models")):
             if column not in self._columns(table):
                 kind = "TEXT NOT NULL DEFAULT '[]'" if table == "jobs" else "NOT NULL DEFAULT 0"
                 self._db.execute(f"ALTER TABLE {table} ADD COLUMN {column} {kind}")

@@ -864,10 +864,6 @@ spec:
                     - group
                     - weighted
                     - token
-                  partialCredit:
-                    type: boolean
-                    description: 'Whether grpo, dr_grpo and rloo with baseline group learn from the values of rewards under policies that stop by results, such as gvm. false: they only learn from which
-                      responses were accepted. Unset: true with reward.parts, or with your own reward and no acceptThreshold. Otherwise the values always count.'
                   maxIterations:
                     type: integer
                     description: Number of iterations. Each one samples responses, updates the model and sends the new weights to the servers.
@@ -1006,10 +1002,9 @@ spec:
                     properties:
                       responsesPerIteration:
                         type: integer
-                        description: 'Stored responses to train on in each iteration, at most one for each prompt without a new accepted response. 0 turns replay off. Unset: twice the number of new samples,
-                          at most promptsPerIteration, with policy gvm_select, gvm or one of your own, and with gvm_auto and RAFT; otherwise 0, and also with loss gspo or your own advantage. With gvm_auto
-                          or allocation.cost total, the run itself chooses how many of those to replay. Replay costs training but no sampling, and keeps a model from forgetting solved prompts that are no
-                          longer sampled.'
+                        description: 'Stored responses to train on in each iteration, at most one for each prompt without a new accepted response. 0 turns replay off. Unset: with gvm_auto and RAFT, or with
+                          a policy of your own, the run replays as many as repay their cost, up to twice the number of new samples and at most promptsPerIteration. Otherwise 0, and also with loss gspo or
+                          your own advantage. Replay costs training but no sampling, and keeps a model from forgetting solved prompts that are no longer sampled.'
                         minimum: 0
                       maxAge:
                         type: integer
@@ -1033,8 +1028,7 @@ spec:
                     type: integer
                     description: 'How many iterations the policy that drew the samples may be behind when training on them begins. 0: sampling and training take turns. 1: the servers draw the next iteration''s
                       samples while the learner trains, and importance weights correct for the older policy. With a larger value k, the servers get new weights only every k iterations and at evaluations
-                      and checkpoints, which saves time if weight syncs are slow; weightSync.backend nccl skips none. Values above 0 need allocation.schedule sequential. Unset: 1 if servers and learner
-                      have separate GPUs, else 0.'
+                      and checkpoints, which saves time if weight syncs are slow; weightSync.backend nccl skips none. Policy gvm_paper needs 0. Unset: 1 if servers and learner have separate GPUs, else 0.'
                     minimum: 0
                   seed:
                     type: integer
@@ -1042,6 +1036,9 @@ spec:
                     minimum: 0
                     maximum: 4294967295
                     default: 0
+                  partialCredit:
+                    type: boolean
+                    description: Retired.
                 x-kubernetes-validations:
                 - rule: '!(has(self.promptsPerIteration)&&double((has(self.promptsPerIteration)?self.promptsPerIteration:1024)) < double((has(self.updatesPerIteration)?self.updatesPerIteration:1)))'
                   message: updatesPerIteration exceeds promptsPerIteration; lower it, so that every update gets at least one prompt
@@ -1081,7 +1078,6 @@ spec:
                 type: object
                 description: How the sampling budget is divided among the prompts.
                 default:
-                  schedule: sequential
                   groupSize: 8
                   exploration: 0.1
                   pilotSamples: 4
@@ -1101,51 +1097,27 @@ spec:
                     parameters: embeddings
                     smoothing: 0.5
                     source: lagged
+                  measureVariance: true
                   parity: none
                 properties:
                   policy:
                     type: string
                     description: "Unset: gvm_auto, or uniform with a teacher. gvm_auto: choose the prompts that are worth most, by their own results and those of similar prompts, and sample each a few times.\
-                      \ It scales the loss as TRL does. gvm_select: choose prompts by their own results only. gvm: sample in rounds, for as long as one more response is worth its cost. uniform: the same\
-                      \ number for every prompt, the baseline. gvm_paper: the allocation of arXiv 2505.02391, n \u221D G/\u221A(p + \u03B1/p^(\u03B2\u22121)); needs schedule two_stage. Also built in, from\
-                      \ other papers: first_accept, dapo_filter, greso, cures, bernoulli, knapsack and pilot_commit. The name of a policy installed in the allocator's container image works too (entry point\
-                      \ group gvm.policies)."
+                      \ It scales the loss as TRL does. uniform: the same number for every prompt, the baseline. gvm_paper: the two stages of arXiv 2505.02391, a pilot and then n \u221D G/\u221A(p + \u03B1\
+                      /p^(\u03B2\u22121)). The name of a policy installed in the allocator's container image works too (entry point group gvm.policies)."
                     pattern: ^[A-Za-z][A-Za-z0-9_.-]*$
                     maxLength: 63
-                  schedule:
-                    type: string
-                    description: 'sequential: one stream of samples, in which each prompt stops as soon as its results so far say so. two_stage: a pilot, then a plan, then the remaining samples, as in the
-                      paper.'
-                    enum:
-                    - sequential
-                    - two_stage
-                    default: sequential
                   samplesPerPrompt:
                     type: number
                     description: "Average number of samples per considered prompt. Unset: algorithm.samplesPerIteration \xF7 promptsPerIteration if both are set. Otherwise, with policy gvm_auto, enough\
-                      \ for one prompt in eight, which is 0.5 with groups of 4 and 0.125 without; 0.25 with gvm_select, 0.5 with gvm, and 8 with others. uniform and gvm_paper need a whole number, which\
-                      \ includes the pilot."
+                      \ for one prompt in eight, which is 0.5 with groups of 4 and 0.125 without; 8 with other policies. uniform and gvm_paper need a whole number, which includes the pilot."
                     maximum: 4096
                     minimum: 0
                     exclusiveMinimum: true
-                  tokensPerPrompt:
-                    type: number
-                    description: 'Budget as an average number of generated tokens per considered prompt, used instead of samplesPerPrompt. Prompts with long responses then get fewer samples. Unset: the
-                      budget counts samples. Not for gvm_auto, gvm_select, uniform, gvm_paper, cures, bernoulli and knapsack.'
-                    minimum: 0
-                    exclusiveMinimum: true
-                  cost:
-                    type: string
-                    description: 'What policies gvm_select and gvm economise. generated, their default: only responses. total: also prefill and training, at `prices`. Samples then share a prefill if that
-                      pays, responses are only replayed while that pays (unless algorithm.replay.responsesPerIteration is set), and gvm''s predictor reads only as many prompts as pay for it. The budget
-                      still counts samples or generated tokens. It has no effect on GRPO with gvm_select and no replay. gvm_auto always uses total.'
-                    enum:
-                    - generated
-                    - total
                   prices:
                     type: object
-                    description: 'What tokens cost, for `cost: total` and for the cost that every run reports. Unset: calculated from the model''s size and the job, for an H100 if it requests GPUs and otherwise
-                      for a CPU. `gvm report` shows the prices that a run really had.'
+                    description: 'What tokens cost, for the run''s choices of group size, replay and thinning, and for the cost that it reports. Unset: calculated from the model''s size and the job, for
+                      an H100 if it requests GPUs and otherwise for a CPU. `gvm report` shows the prices that a run really had.'
                     properties:
                       prefilled:
                         type: number
@@ -1162,32 +1134,29 @@ spec:
                     - trained
                   groupSize:
                     type: integer
-                    description: 'Samples for each prompt that is sampled at all: exactly as many under the policies dapo_filter and greso, on average under cures, bernoulli and knapsack, at most under
-                      pilot_commit. The budget decides how many prompts are sampled; they are chosen at random.'
+                    description: 'For a policy of your own: samples for each prompt that it samples at all.'
                     minimum: 2
                     default: 8
                   exploration:
                     type: number
-                    description: 'Keeps prompts from being ignored for good. gvm_auto and gvm_select: every prompt is sampled at least this share as often as under a random choice. gvm: this share of the
-                      budget goes to random prompts that would otherwise be skipped.'
+                    description: 'gvm_auto: keeps prompts from being ignored for good. Every prompt is sampled at least this share as often as under a random choice.'
                     minimum: 0
                     maximum: 1
                     exclusiveMaximum: true
                     default: 0.1
                   pilotSamples:
                     type: integer
-                    description: 'two_stage: samples that estimate the acceptance rate and gradient norm when a prompt is first visited; 0 relies on the prior. pilot_commit: samples in the first round of
-                      every prompt.'
+                    description: 'gvm_paper: samples that estimate the acceptance rate and gradient norm when a prompt is first visited; 0 relies on the prior.'
                     minimum: 0
                     default: 4
                   revisitPilotSamples:
                     type: integer
-                    description: 'two_stage: pilot samples when a prompt is visited again. 0, because earlier results usually suffice.'
+                    description: 'gvm_paper: pilot samples when a prompt is visited again. 0, because earlier results usually suffice.'
                     minimum: 0
                     default: 0
                   pilotReuse:
                     type: string
-                    description: 'two_stage: whether pilot samples are trained on. pooled: together with the others, which is unbiased only with gradNorm.source lagged. fixed: with a constant weight for
+                    description: 'gvm_paper: whether pilot samples are trained on. pooled: together with the others, which is unbiased only with gradNorm.source lagged. fixed: with a constant weight for
                       each stage. discard: no, as in the paper''s code. auto: the first of these that is unbiased.'
                     enum:
                     - auto
@@ -1197,13 +1166,13 @@ spec:
                     default: auto
                   minSamples:
                     type: integer
-                    description: 'gvm_auto and gvm_select: minimum number of samples of a chosen prompt, which otherwise gets 1, or 4 with groups. With a fitted baseline, gvm_auto chooses 2 or 4. two_stage:
-                      minimum number of samples per prompt after the pilot.'
+                    description: 'gvm_auto: minimum number of samples of a chosen prompt, which otherwise gets 1, or 4 with groups. With a fitted baseline, gvm_auto chooses 2 or 4. gvm_paper: minimum number
+                      of samples per prompt after the pilot.'
                     minimum: 0
                     default: 1
                   maxSamples:
                     type: integer
-                    description: Maximum number of samples per prompt in an iteration; with two_stage, after the pilot.
+                    description: Maximum number of samples per prompt in an iteration; with gvm_paper, after the pilot.
                     minimum: 1
                     default: 64
                   alpha:
@@ -1226,9 +1195,8 @@ spec:
                     properties:
                       source:
                         type: string
-                        description: 'predicted: a regression predicts each prompt''s rate from the results of similar prompts, as far as that fits better than one prior for all. population: one prior for
-                          all prompts, fitted to the results so far (empirical Bayes). fixed: always the counts below. Only policies that allocate by acceptance rate predict it, except gvm_select. With
-                          gvm_auto, fixed is the same as population.'
+                        description: 'predicted: a regression predicts each prompt''s rate from the results of similar prompts, as far as that has proved true. population or fixed: one prior for all prompts,
+                          fitted to the results so far (empirical Bayes). Policy gvm_paper always uses the counts below.'
                         enum:
                         - predicted
                         - population
@@ -1236,19 +1204,19 @@ spec:
                         default: predicted
                       accepted:
                         type: number
-                        description: How many accepted samples the prior is worth, until enough responses have been judged.
+                        description: 'gvm_paper: how many accepted samples the prior is worth.'
                         minimum: 0
                         exclusiveMinimum: true
                         default: 1.0
                       rejected:
                         type: number
-                        description: How many rejected samples the prior is worth, until enough responses have been judged.
+                        description: 'gvm_paper: how many rejected samples the prior is worth.'
                         minimum: 0
                         exclusiveMinimum: true
                         default: 1.0
                   knownRates:
                     type: object
-                    description: 'Acceptance rates that are known before the run. They may be those of another model: the run learns how far to trust them. Needs policy gvm_auto or gvm_select. Unset: none.'
+                    description: 'Acceptance rates that are known before the run. They may be those of another model: the run learns how far to trust them. Needs policy gvm_auto. Unset: none.'
                     properties:
                       column:
                         type: string
@@ -1272,21 +1240,14 @@ spec:
                       message: 'knownRates needs exactly one of column and path; write e.g. column: pass_rate'
                   discount:
                     type: number
-                    description: Each iteration multiplies the weight of earlier results by this factor. Lower it if the model changes quickly.
+                    description: 'gvm_paper: each iteration multiplies the weight of earlier results by this factor. Lower it if the model changes quickly.'
                     maximum: 1
                     minimum: 0
                     exclusiveMinimum: true
                     default: 0.98
-                  discountPer:
-                    type: string
-                    description: 'What `discount` is applied for. iteration: every iteration since a prompt was last sampled. visit: once whenever it is sampled again, and `memory` does not apply. Unset:
-                      iteration.'
-                    enum:
-                    - iteration
-                    - visit
                   memory:
                     type: number
-                    description: Upper limit on the total weight of a prompt's earlier results, in samples, so that a few new results can outweigh them.
+                    description: 'gvm_paper: upper limit on the total weight of a prompt''s earlier results, in samples, so that a few new results can outweigh them.'
                     minimum: 0
                     exclusiveMinimum: true
                     default: 2.0
@@ -1324,8 +1285,8 @@ spec:
                         default: 0.5
                   measureVariance:
                     type: boolean
-                    description: 'Measure the variance of the gradient, and what it would be if all prompts got the same number of samples. Policy gvm allocates by it. With gvm_select it only provides metrics,
-                      and turning it off shortens the updates. With two_stage, turning it off saves GPU memory on the learner. Unset: true. gvm_auto never measures it.'
+                    description: 'gvm_paper: measure the variance of the gradient, and what it would be if all prompts got the same number of samples. Turning it off saves GPU memory on the learner.'
+                    default: true
                   parity:
                     type: string
                     description: 'reference: reproduce the plans of the paper''s code exactly (no prior, no minimum, its rounding). For comparisons only.'
@@ -1333,44 +1294,43 @@ spec:
                     - none
                     - reference
                     default: none
+                  tokensPerPrompt:
+                    type: number
+                    description: Retired.
+                  schedule:
+                    type: string
+                    description: Retired.
+                  cost:
+                    type: string
+                    description: Retired.
+                  discountPer:
+                    type: string
+                    description: Retired.
                 x-kubernetes-validations:
-                - rule: '!(!(has(self.tokensPerPrompt))&&!(self.parity in [''reference''])&&double(self.maxSamples) < (has(self.samplesPerPrompt)?self.samplesPerPrompt:(!has(self.policy)||self.policy in
-                    [''gvm_auto'',''gvm''])?0.5:(has(self.policy)&&self.policy in [''gvm_select''])?0.25:8.0))'
+                - rule: '!(!(self.parity in [''reference''])&&double(self.maxSamples) < (has(self.samplesPerPrompt)?self.samplesPerPrompt:(!has(self.policy)||self.policy in [''gvm_auto''])?0.5:8.0))||has(self.policy)&&self.policy
+                    in [''gvm'',''gvm_select'',''first_accept'',''dapo_filter'',''greso'',''cures'',''bernoulli'',''knapsack'',''pilot_commit'']'
                   message: samplesPerPrompt exceeds maxSamples; raise maxSamples
-                - rule: '!(has(self.tokensPerPrompt)&&has(self.policy)&&(!has(self.policy)||self.policy in [''gvm_auto'',''gvm_select'',''gvm_paper'',''uniform'',''cures'',''bernoulli'',''knapsack'']))'
-                  message: 'tokensPerPrompt does not work with policy gvm_auto, gvm_select, gvm_paper, uniform, cures, bernoulli, knapsack, which counts samples; remove it, or set policy: gvm'
-                - rule: '!((has(self.samplesPerPrompt)?self.samplesPerPrompt:(!has(self.policy)||self.policy in [''gvm_auto'',''gvm''])?0.5:(has(self.policy)&&self.policy in [''gvm_select''])?0.25:8.0)!=double(int((has(self.samplesPerPrompt)?self.samplesPerPrompt:(!has(self.policy)||self.policy
-                    in [''gvm_auto'',''gvm''])?0.5:(has(self.policy)&&self.policy in [''gvm_select''])?0.25:8.0)))&&(has(self.policy)&&self.policy in [''gvm_paper'',''uniform'']))'
+                - rule: '!((has(self.samplesPerPrompt)?self.samplesPerPrompt:(!has(self.policy)||self.policy in [''gvm_auto''])?0.5:8.0)!=double(int((has(self.samplesPerPrompt)?self.samplesPerPrompt:(!has(self.policy)||self.policy
+                    in [''gvm_auto''])?0.5:8.0)))&&(has(self.policy)&&self.policy in [''gvm_paper'',''uniform'']))||has(self.policy)&&self.policy in [''gvm'',''gvm_select'',''first_accept'',''dapo_filter'',''greso'',''cures'',''bernoulli'',''knapsack'',''pilot_commit'']'
                   message: 'samplesPerPrompt is not a whole number, which policy gvm_paper or uniform needs; round it, or set policy: gvm_auto'
-                - rule: '!(self.parity in [''reference'']&&!((has(self.policy)&&self.policy in [''gvm_paper''])))'
+                - rule: '!(self.parity in [''reference'']&&!((has(self.policy)&&self.policy in [''gvm_paper''])))||has(self.policy)&&self.policy in [''gvm'',''gvm_select'',''first_accept'',''dapo_filter'',''greso'',''cures'',''bernoulli'',''knapsack'',''pilot_commit'']'
                   message: 'parity reference needs policy gvm_paper, not another one; set policy: gvm_paper'
-                - rule: '!(self.schedule in [''two_stage'']&&!((has(self.policy)&&self.policy in [''gvm_paper'',''uniform''])))'
-                  message: 'policy other than gvm_paper or uniform does not support schedule two_stage; set schedule: sequential, or policy: gvm_paper'
-                - rule: '!(self.schedule in [''sequential'']&&(has(self.policy)&&self.policy in [''gvm_paper'']))'
-                  message: 'policy gvm_paper does not support schedule sequential; set schedule: two_stage'
-                - rule: '!(has(self.knownRates)&&!((!has(self.policy)||self.policy in [''gvm_auto'',''gvm_select''])))'
-                  message: 'knownRates does not work with policy other than gvm_auto or gvm_select; set policy: gvm_auto'
-                - rule: '!(((!has(self.policy)||self.policy in [''gvm_auto'',''gvm_select''])||(has(self.policy)&&self.policy in [''gvm_paper''])&&!(self.parity in [''reference'']))&&double(self.maxSamples)
-                    < double(self.minSamples))'
+                - rule: '!(has(self.knownRates)&&!((!has(self.policy)||self.policy in [''gvm_auto''])))||has(self.policy)&&self.policy in [''gvm'',''gvm_select'',''first_accept'',''dapo_filter'',''greso'',''cures'',''bernoulli'',''knapsack'',''pilot_commit'']'
+                  message: 'knownRates does not work with policy other than gvm_auto; set policy: gvm_auto'
+                - rule: '!(((!has(self.policy)||self.policy in [''gvm_auto''])||(has(self.policy)&&self.policy in [''gvm_paper''])&&!(self.parity in [''reference'']))&&double(self.maxSamples) < double(self.minSamples))||has(self.policy)&&self.policy
+                    in [''gvm'',''gvm_select'',''first_accept'',''dapo_filter'',''greso'',''cures'',''bernoulli'',''knapsack'',''pilot_commit'']'
                   message: maxSamples is less than minSamples; raise it
-                - rule: '!((has(self.policy)&&self.policy in [''dapo_filter'',''greso'',''cures'',''bernoulli'',''knapsack'',''pilot_commit''])&&double(self.maxSamples) < double(self.groupSize))'
-                  message: groupSize exceeds maxSamples; lower it, or raise maxSamples
-                - rule: '!((has(self.policy)&&self.policy in [''dapo_filter'',''greso'',''pilot_commit''])&&!(has(self.tokensPerPrompt))&&double(self.groupSize) < (has(self.samplesPerPrompt)?self.samplesPerPrompt:(!has(self.policy)||self.policy
-                    in [''gvm_auto'',''gvm''])?0.5:(has(self.policy)&&self.policy in [''gvm_select''])?0.25:8.0))'
-                  message: groupSize is the most that policy dapo_filter, greso or pilot_commit samples from one prompt, but less than samplesPerPrompt; raise groupSize, or lower samplesPerPrompt
-                - rule: '!((has(self.policy)&&self.policy in [''pilot_commit''])&&!(1.0 < double(self.pilotSamples)&&double(self.pilotSamples) < double(self.groupSize)))'
-                  message: pilotSamples does not work with policy pilot_commit and groupSize as it is; set it to at least 2, and less than groupSize
-                - rule: '!((has(self.policy)&&self.policy in [''gvm_paper''])&&!(self.parity in [''reference''])&&(has(self.samplesPerPrompt)?self.samplesPerPrompt:(!has(self.policy)||self.policy in [''gvm_auto'',''gvm''])?0.5:(has(self.policy)&&self.policy
-                    in [''gvm_select''])?0.25:8.0) < double(self.pilotSamples) + double(self.minSamples))'
+                - rule: '!((has(self.policy)&&self.policy in [''gvm_paper''])&&!(self.parity in [''reference''])&&(has(self.samplesPerPrompt)?self.samplesPerPrompt:(!has(self.policy)||self.policy in [''gvm_auto''])?0.5:8.0)
+                    < double(self.pilotSamples) + double(self.minSamples))||has(self.policy)&&self.policy in [''gvm'',''gvm_select'',''first_accept'',''dapo_filter'',''greso'',''cures'',''bernoulli'',''knapsack'',''pilot_commit'']'
                   message: pilotSamples and minSamples exceed samplesPerPrompt, which includes both; lower them or raise samplesPerPrompt
-                - rule: '!((has(self.policy)&&self.policy in [''gvm_paper''])&&!(self.parity in [''reference''])&&(has(self.samplesPerPrompt)?self.samplesPerPrompt:(!has(self.policy)||self.policy in [''gvm_auto'',''gvm''])?0.5:(has(self.policy)&&self.policy
-                    in [''gvm_select''])?0.25:8.0) < double(self.revisitPilotSamples) + double(self.minSamples))'
+                - rule: '!((has(self.policy)&&self.policy in [''gvm_paper''])&&!(self.parity in [''reference''])&&(has(self.samplesPerPrompt)?self.samplesPerPrompt:(!has(self.policy)||self.policy in [''gvm_auto''])?0.5:8.0)
+                    < double(self.revisitPilotSamples) + double(self.minSamples))||has(self.policy)&&self.policy in [''gvm'',''gvm_select'',''first_accept'',''dapo_filter'',''greso'',''cures'',''bernoulli'',''knapsack'',''pilot_commit'']'
                   message: revisitPilotSamples and minSamples exceed samplesPerPrompt, which includes both; lower them or raise samplesPerPrompt
                 - rule: '!((has(self.policy)&&self.policy in [''gvm_paper''])&&!(self.parity in [''reference''])&&0.0 < double(self.pilotSamples) + double(self.revisitPilotSamples)&&self.pilotReuse in [''pooled'']&&self.gradNorm.source
-                    in [''current''])'
+                    in [''current''])||has(self.policy)&&self.policy in [''gvm'',''gvm_select'',''first_accept'',''dapo_filter'',''greso'',''cures'',''bernoulli'',''knapsack'',''pilot_commit'']'
                   message: 'pilotReuse pooled is biased with gradNorm.source current (n depends on the pooled gradients); set gradNorm.source: lagged or pilotReuse: fixed'
                 - rule: '!((has(self.policy)&&self.policy in [''gvm_paper''])&&!(self.parity in [''reference''])&&0.0 < double(self.pilotSamples) + double(self.revisitPilotSamples)&&self.pilotReuse in [''fixed'']&&self.minSamples
-                    in [0])'
+                    in [0])||has(self.policy)&&self.policy in [''gvm'',''gvm_select'',''first_accept'',''dapo_filter'',''greso'',''cures'',''bernoulli'',''knapsack'',''pilot_commit'']'
                   message: 'pilotReuse fixed needs minSamples of at least 1, not 0; set minSamples: 1'
               rollout:
                 type: object
@@ -2755,77 +2715,56 @@ spec:
               message: algorithm.teacher does not work with images; remove it, or imageField and the fields for it
             - rule: '!(has(self.algorithm.teacher)&&has(self.algorithm.teacher.url)&&!(self.rollout.temperature in [1.0]))'
               message: algorithm.teacher.url scores at temperature 1, but rollout.temperature is different; set it to 1, or use teacher.path
-            - rule: '!(has(self.algorithm.samplesPerIteration)&&has(self.allocation.tokensPerPrompt))'
-              message: algorithm.samplesPerIteration is a second budget beside allocation.tokensPerPrompt; remove one of them
             - rule: '!(has(self.algorithm.samplesPerIteration)&&has(self.algorithm.promptsPerIteration)&&has(self.allocation.samplesPerPrompt)&&((double((has(self.algorithm.promptsPerIteration)?self.algorithm.promptsPerIteration:1024)))
                 * (double(self.allocation.samplesPerPrompt)) + 0.5 < double(self.algorithm.samplesPerIteration)||double(self.algorithm.samplesPerIteration) + 1.0 < (double((has(self.algorithm.promptsPerIteration)?self.algorithm.promptsPerIteration:1024)))
                 * (double(self.allocation.samplesPerPrompt))))'
               message: "algorithm.samplesPerIteration is not promptsPerIteration \xD7 allocation.samplesPerPrompt; set a multiple of samplesPerPrompt, and at most two of the three"
             - rule: '!((has(self.reward.scope)&&self.reward.scope==''group''||self.reward.parts.exists(part,has(part.scope)&&part.scope==''group''))&&!((!has(self.allocation.policy)||self.allocation.policy
-                in [''gvm_auto'',''gvm_select'',''uniform'',''dapo_filter'',''greso''])))'
-              message: 'allocation.policy gvm (or similar) may sample a prompt only once or in rounds, but a reward with scope group needs whole groups; set policy: gvm_auto or uniform'
-            - rule: '!((has(self.reward.scope)&&self.reward.scope==''group''||self.reward.parts.exists(part,has(part.scope)&&part.scope==''group''))&&self.allocation.schedule in [''two_stage''])'
-              message: 'allocation.schedule two_stage samples a prompt in two rounds, but a reward with scope group needs whole groups; set schedule: sequential'
+                in [''gvm_auto'',''uniform''])))||has(self.allocation.policy)&&self.allocation.policy in [''gvm'',''gvm_select'',''first_accept'',''dapo_filter'',''greso'',''cures'',''bernoulli'',''knapsack'',''pilot_commit'']'
+              message: 'allocation.policy gvm_paper (or your own) may sample a prompt only once or in two stages, but a reward with scope group needs whole groups; set policy: gvm_auto or uniform'
             - rule: '!((has(self.reward.scope)&&self.reward.scope==''group''||self.reward.parts.exists(part,has(part.scope)&&part.scope==''group''))&&(has(self.allocation.policy)&&self.allocation.policy
-                in [''gvm_paper'',''uniform''])&&has(self.allocation.samplesPerPrompt)&&self.allocation.samplesPerPrompt in [1.0])'
+                in [''gvm_paper'',''uniform''])&&has(self.allocation.samplesPerPrompt)&&self.allocation.samplesPerPrompt in [1.0])||has(self.allocation.policy)&&self.allocation.policy in [''gvm'',''gvm_select'',''first_accept'',''dapo_filter'',''greso'',''cures'',''bernoulli'',''knapsack'',''pilot_commit'']'
               message: 'allocation.samplesPerPrompt 1 leaves a reward with scope group nothing to compare a sample with; set samplesPerPrompt: 2 or more'
             - rule: '!((has(self.reward.scope)&&self.reward.scope==''group''||self.reward.parts.exists(part,has(part.scope)&&part.scope==''group''))&&(!has(self.allocation.policy)||self.allocation.policy
-                in [''gvm_auto'',''gvm_select''])&&(self.allocation.maxSamples in [1]||((has(self.algorithm.name)&&self.algorithm.name in [''raft'',''raftpp''])||!((!has(self.algorithm.baseline)||self.algorithm.baseline
-                in [''group''])))&&double(self.allocation.minSamples) < 2.0&&!(has(self.allocation.samplesPerPrompt)&&1.0 < double(self.allocation.samplesPerPrompt))))||has(self.algorithm.baseline)&&self.algorithm.baseline
-                in [''token'']'
-              message: 'allocation.policy gvm_auto or gvm_select draws one sample per prompt in this job, which leaves a reward with scope group nothing to compare; set algorithm.baseline: group with grpo,
-                or set allocation.minSamples: 4, with maxSamples at least as high'
-            - rule: '!(has(self.algorithm.teacher)&&(has(self.allocation.policy)&&!((has(self.allocation.policy)&&self.allocation.policy in [''uniform'']))||self.allocation.schedule in [''two_stage'']))'
-              message: 'algorithm.teacher does not work with allocation.policy other than uniform and schedule two_stage, which choose prompts for the reward; set allocation: {policy: uniform, samplesPerPrompt:
-                8}'
-            - rule: '!(has(self.algorithm.advantage)&&(!((!has(self.allocation.policy)||self.allocation.policy in [''gvm_auto'',''gvm_select'',''uniform'',''dapo_filter'',''greso'',''cures'',''bernoulli'',''knapsack'']))||self.allocation.schedule
-                in [''two_stage'']))'
-              message: 'algorithm.advantage is biased with allocation.policy gvm (or similar) and schedule two_stage, under which a prompt''s results decide its number of samples; set policy: gvm_auto or
-                uniform, with schedule: sequential'
+                in [''gvm_auto''])&&(self.allocation.maxSamples in [1]||((has(self.algorithm.name)&&self.algorithm.name in [''raft'',''raftpp''])||!((!has(self.algorithm.baseline)||self.algorithm.baseline
+                in [''group''])))&&double(self.allocation.minSamples) < 2.0&&!(has(self.allocation.samplesPerPrompt)&&1.0 < double(self.allocation.samplesPerPrompt))))||has(self.allocation.policy)&&self.allocation.policy
+                in [''gvm'',''gvm_select'',''first_accept'',''dapo_filter'',''greso'',''cures'',''bernoulli'',''knapsack'',''pilot_commit'']||has(self.algorithm.baseline)&&self.algorithm.baseline in [''token'']'
+              message: 'allocation.policy gvm_auto draws one sample per prompt in this job, which leaves a reward with scope group nothing to compare; set algorithm.baseline: group with grpo, or set allocation.minSamples:
+                4, with maxSamples at least as high'
+            - rule: '!(has(self.algorithm.teacher)&&has(self.allocation.policy)&&!((has(self.allocation.policy)&&self.allocation.policy in [''uniform''])))||has(self.allocation.policy)&&self.allocation.policy
+                in [''gvm'',''gvm_select'',''first_accept'',''dapo_filter'',''greso'',''cures'',''bernoulli'',''knapsack'',''pilot_commit'']'
+              message: 'algorithm.teacher does not work with allocation.policy other than uniform, which chooses prompts for the reward; set allocation: {policy: uniform, samplesPerPrompt: 8}'
+            - rule: '!(has(self.algorithm.advantage)&&(has(self.allocation.policy)&&self.allocation.policy in [''gvm_paper'']))||has(self.allocation.policy)&&self.allocation.policy in [''gvm'',''gvm_select'',''first_accept'',''dapo_filter'',''greso'',''cures'',''bernoulli'',''knapsack'',''pilot_commit'']'
+              message: 'algorithm.advantage is biased with allocation.policy gvm_paper, under which a prompt''s results decide its number of samples; set policy: gvm_auto or uniform'
             - rule: '!(self.allocation.parity in [''reference'']&&self.allocation.pilotSamples in [0])'
               message: 'allocation.parity reference needs a pilot; set allocation.pilotSamples: 8'
-            - rule: '!((has(self.allocation.policy)&&self.allocation.policy in [''gvm''])&&!((((has(self.algorithm.name)&&self.algorithm.name in [''raft'',''raftpp''])||!((!has(self.algorithm.baseline)||self.algorithm.baseline
-                in [''group''])))||has(self.algorithm.rewardWeight)&&self.algorithm.rewardWeight in [0.0]))&&double(self.allocation.maxSamples) < 4.0)||has(self.algorithm.baseline)&&self.algorithm.baseline
+            - rule: '!((!has(self.allocation.policy)||self.allocation.policy in [''gvm_auto''])&&has(self.algorithm.baseline)&&!((((has(self.algorithm.name)&&self.algorithm.name in [''raft'',''raftpp''])||!((!has(self.algorithm.baseline)||self.algorithm.baseline
+                in [''group''])))||has(self.algorithm.rewardWeight)&&self.algorithm.rewardWeight in [0.0]))&&self.allocation.maxSamples in [1])||has(self.allocation.policy)&&self.allocation.policy in [''gvm'',''gvm_select'',''first_accept'',''dapo_filter'',''greso'',''cures'',''bernoulli'',''knapsack'',''pilot_commit'']||has(self.algorithm.baseline)&&self.algorithm.baseline
                 in [''token'']'
-              message: 'allocation.maxSamples is too low: this algorithm compares samples of the same prompt and starts with 4; raise it to 4 or more'
-            - rule: '!((!has(self.allocation.policy)||self.allocation.policy in [''gvm_auto'',''gvm_select''])&&has(self.algorithm.baseline)&&!((((has(self.algorithm.name)&&self.algorithm.name in [''raft'',''raftpp''])||!((!has(self.algorithm.baseline)||self.algorithm.baseline
-                in [''group''])))||has(self.algorithm.rewardWeight)&&self.algorithm.rewardWeight in [0.0]))&&self.allocation.maxSamples in [1])||has(self.algorithm.baseline)&&self.algorithm.baseline in
-                [''token'']'
               message: allocation.maxSamples 1 leaves this algorithm nothing to compare a sample with; raise it to 4
-            - rule: '!((has(self.allocation.policy)&&self.allocation.policy in [''first_accept''])&&has(self.algorithm.name)&&!((has(self.algorithm.name)&&self.algorithm.name in [''raft'',''raftpp''])))'
-              message: 'allocation.policy first_accept does not work with this algorithm: after a first round with equal results, all further samples would have weight 0; set allocation.policy: gvm_auto,
-                or algorithm.name: raftpp'
-            - rule: '!((has(self.allocation.policy)&&self.allocation.policy in [''cures'',''bernoulli'',''knapsack''])&&has(self.algorithm.name)&&(has(self.algorithm.name)&&self.algorithm.name in [''raft'',''raftpp'']))'
-              message: 'allocation.policy cures or bernoulli or knapsack does not work with this algorithm: it is designed for algorithms that compare accepted with rejected samples; set allocation.policy:
-                gvm_auto, or algorithm.name: grpo'
-            - rule: '!(self.algorithm.weights in [''token_mean'']&&!((!has(self.allocation.policy)||self.allocation.policy in [''gvm_auto'',''gvm_select'',''uniform'',''dapo_filter'',''greso'',''cures'',''bernoulli'',''knapsack'']))&&!(self.allocation.schedule
-                in [''two_stage'']))'
-              message: 'algorithm.weights token_mean is biased under policy gvm (or similar), whose sample sizes can depend on the results; set weights: prompt_mean, or allocation.policy: uniform'
             - rule: '!((has(self.allocation.policy)&&self.allocation.policy in [''gvm_paper'',''uniform''])&&has(self.allocation.samplesPerPrompt)&&self.allocation.samplesPerPrompt in [1.0]&&!((((has(self.algorithm.name)&&self.algorithm.name
-                in [''raft'',''raftpp''])||!((!has(self.algorithm.baseline)||self.algorithm.baseline in [''group''])))||has(self.algorithm.rewardWeight)&&self.algorithm.rewardWeight in [0.0]))&&!(has(self.algorithm.advantage))&&!(has(self.algorithm.teacher)))||has(self.algorithm.baseline)&&self.algorithm.baseline
-                in [''token'']'
+                in [''raft'',''raftpp''])||!((!has(self.algorithm.baseline)||self.algorithm.baseline in [''group''])))||has(self.algorithm.rewardWeight)&&self.algorithm.rewardWeight in [0.0]))&&!(has(self.algorithm.advantage))&&!(has(self.algorithm.teacher)))||has(self.allocation.policy)&&self.allocation.policy
+                in [''gvm'',''gvm_select'',''first_accept'',''dapo_filter'',''greso'',''cures'',''bernoulli'',''knapsack'',''pilot_commit'']||has(self.algorithm.baseline)&&self.algorithm.baseline in [''token'']'
               message: 'allocation.samplesPerPrompt 1 leaves this algorithm nothing to compare a sample with, so nothing would be learned; set samplesPerPrompt: 2 or more, algorithm.baseline: weighted,
                 or algorithm.name: raftpp'
             - rule: '!((has(self.allocation.policy)&&self.allocation.policy in [''gvm_paper'',''uniform''])&&has(self.allocation.samplesPerPrompt)&&self.allocation.samplesPerPrompt in [1.0]&&!((((has(self.algorithm.name)&&self.algorithm.name
-                in [''raft'',''raftpp''])||!((!has(self.algorithm.baseline)||self.algorithm.baseline in [''group''])))||has(self.algorithm.rewardWeight)&&self.algorithm.rewardWeight in [0.0]))&&!(has(self.algorithm.advantage))&&has(self.algorithm.teacher))||has(self.algorithm.baseline)&&self.algorithm.baseline
-                in [''token'']'
+                in [''raft'',''raftpp''])||!((!has(self.algorithm.baseline)||self.algorithm.baseline in [''group''])))||has(self.algorithm.rewardWeight)&&self.algorithm.rewardWeight in [0.0]))&&!(has(self.algorithm.advantage))&&has(self.algorithm.teacher))||has(self.allocation.policy)&&self.allocation.policy
+                in [''gvm'',''gvm_select'',''first_accept'',''dapo_filter'',''greso'',''cures'',''bernoulli'',''knapsack'',''pilot_commit'']||has(self.algorithm.baseline)&&self.algorithm.baseline in [''token'']'
               message: 'allocation.samplesPerPrompt 1 leaves this algorithm nothing to compare a sample with, so only the teacher would count; set samplesPerPrompt: 2 or more, or algorithm.rewardWeight:
                 0'
-            - rule: '!(0.0 < double((has(self.algorithm.maxStaleness)?self.algorithm.maxStaleness:0))&&self.allocation.schedule in [''two_stage''])'
-              message: 'algorithm.maxStaleness above 0 draws samples while the learner trains, but allocation.schedule two_stage needs the learner''s gradient norms between its stages; set maxStaleness:
-                0, or schedule: sequential with a policy that supports it'
+            - rule: '!(0.0 < double((has(self.algorithm.maxStaleness)?self.algorithm.maxStaleness:0))&&(has(self.allocation.policy)&&self.allocation.policy in [''gvm_paper'']))||has(self.allocation.policy)&&self.allocation.policy
+                in [''gvm'',''gvm_select'',''first_accept'',''dapo_filter'',''greso'',''cures'',''bernoulli'',''knapsack'',''pilot_commit'']'
+              message: 'algorithm.maxStaleness above 0 draws samples while the learner trains, but allocation.policy gvm_paper needs the learner''s gradient norms between its stages; set maxStaleness: 0,
+                or policy: gvm_auto'
             - rule: '!(self.allocation.pilotReuse in [''fixed'']&&self.algorithm.weights in [''token_mean''])'
               message: 'allocation.pilotReuse fixed does not work with algorithm.weights token_mean; set weights: prompt_mean or pilotReuse: discard'
             - rule: '!(self.allocation.pilotReuse in [''fixed'']&&(has(self.allocation.policy)&&self.allocation.policy in [''gvm_paper''])&&!(((has(self.algorithm.name)&&self.algorithm.name in [''raft'',''raftpp''])||self.allocation.parity
-                in [''reference'']))&&double(self.allocation.minSamples) < 2.0)'
+                in [''reference'']))&&double(self.allocation.minSamples) < 2.0)||has(self.allocation.policy)&&self.allocation.policy in [''gvm'',''gvm_select'',''first_accept'',''dapo_filter'',''greso'',''cures'',''bernoulli'',''knapsack'',''pilot_commit'']'
               message: 'allocation.minSamples is too low for pilotReuse fixed, because this algorithm compares the samples of each stage; set minSamples: 2'
-            - rule: '!(!((!has(self.algorithm.baseline)||self.algorithm.baseline in [''group'']))&&self.allocation.schedule in [''two_stage''])||has(self.algorithm.baseline)&&self.algorithm.baseline in
-                [''token'']'
-              message: 'algorithm.baseline weighted is biased with allocation.schedule two_stage, where the pilot''s own results decide its estimates and sizes; set schedule: sequential with policy gvm_auto
-                or uniform, or baseline: group'
-            - rule: '!(!((!has(self.algorithm.baseline)||self.algorithm.baseline in [''group'']))&&(has(self.allocation.policy)&&self.allocation.policy in [''dapo_filter'']))||has(self.algorithm.baseline)&&self.algorithm.baseline
-                in [''token'']'
-              message: 'algorithm.baseline weighted is biased with allocation.policy dapo_filter, which drops samples because of their results; set policy: gvm_auto or uniform, or baseline: group'
+            - rule: '!(!((!has(self.algorithm.baseline)||self.algorithm.baseline in [''group'']))&&(has(self.allocation.policy)&&self.allocation.policy in [''gvm_paper'']))||has(self.allocation.policy)&&self.allocation.policy
+                in [''gvm'',''gvm_select'',''first_accept'',''dapo_filter'',''greso'',''cures'',''bernoulli'',''knapsack'',''pilot_commit'']||has(self.algorithm.baseline)&&self.algorithm.baseline in [''token'']'
+              message: 'algorithm.baseline weighted is biased with allocation.policy gvm_paper, where the pilot''s own results decide its estimates and sizes; set policy: gvm_auto or uniform, or baseline:
+                group'
             - rule: '!(self.allocation.gradNorm.parameters in [''adapter'']&&!(has(self.model.lora)))'
               message: 'allocation.gradNorm.parameters adapter needs model.lora; add lora: {}, or set parameters: embeddings'
             - rule: '!(has(self.learner.microBatchTokens)&&double((has(self.learner.microBatchTokens)?self.learner.microBatchTokens:16384)) < double((has(self.dataset.maxPromptTokens)?self.dataset.maxPromptTokens:1024))
@@ -3031,7 +2970,7 @@ spec:
                     description: "1 \u2212 varianceRatio."
                   varianceReduction:
                     type: number
-                    description: "With schedule two_stage: 1 \u2212 the variance that the last plan predicted, divided by that of equal sample sizes."
+                    description: "With policy gvm_paper: 1 \u2212 the variance that the last plan predicted, divided by that of equal sample sizes."
               roles:
                 type: array
                 description: 'Pods by role: rollout, allocator and learner.'
@@ -3265,6 +3204,18 @@ spec:
         x-kubernetes-validations:
         - rule: size(self.metadata.name)<=36&&self.metadata.name.matches('^[a-z]([-a-z0-9]*[a-z0-9])?$')
           message: metadata.name is not valid; use at most 36 lower-case letters, digits and '-', starting with a letter
+        - rule: has(self.status)||!has(self.spec.allocation.policy)||!(self.spec.allocation.policy in ['gvm','gvm_select','first_accept','dapo_filter','greso','cures','bernoulli','knapsack','pilot_commit'])
+          message: 'spec.allocation.policy gvm, gvm_select, first_accept, dapo_filter, greso, cures, bernoulli, knapsack, pilot_commit are retired; set policy: gvm_auto'
+        - rule: has(self.status)||!has(self.spec.allocation.tokensPerPrompt)
+          message: spec.allocation.tokensPerPrompt is retired; divide it by the mean response length, and set samplesPerPrompt
+        - rule: has(self.status)||!has(self.spec.allocation.schedule)||self.spec.allocation.schedule=="sequential"||has(self.spec.allocation.policy)&&self.spec.allocation.policy=='gvm_paper'
+          message: spec.allocation.schedule is retired; remove it; policy gvm_paper has two stages
+        - rule: has(self.status)||!has(self.spec.allocation.cost)||self.spec.allocation.cost=="generated"||self.spec.allocation.cost=="total"
+          message: spec.allocation.cost is retired; remove it; prefill and training always count
+        - rule: has(self.status)||!has(self.spec.allocation.discountPer)||self.spec.allocation.discountPer=="iteration"
+          message: spec.allocation.discountPer is retired; remove it; the discount is per iteration
+        - rule: has(self.status)||!has(self.spec.algorithm.partialCredit)
+          message: spec.algorithm.partialCredit is retired; remove it; rewards always count in full
         - rule: has(self.status)||!has(self.spec.algorithm.baseline)||!(self.spec.algorithm.baseline in ['token'])
           message: 'spec.algorithm.baseline token is retired; set baseline: weighted'
         - rule: '!has(oldSelf.status.startTime)||(has(self.spec.environment)==has(oldSelf.spec.environment))'
@@ -3375,8 +3326,6 @@ spec:
           message: spec.algorithm.name cannot be changed after the job has started; change it back or use another name
         - rule: '!has(oldSelf.status.startTime)||(!has(self.spec.algorithm.baseline)||has(oldSelf.spec.algorithm.baseline)&&self.spec.algorithm.baseline==oldSelf.spec.algorithm.baseline)'
           message: spec.algorithm.baseline cannot be changed after the job has started; change it back or use another name
-        - rule: '!has(oldSelf.status.startTime)||(has(self.spec.algorithm.partialCredit)==has(oldSelf.spec.algorithm.partialCredit)&&(!has(self.spec.algorithm.partialCredit)||self.spec.algorithm.partialCredit==oldSelf.spec.algorithm.partialCredit))'
-          message: spec.algorithm.partialCredit cannot be changed after the job has started; change it back or use another name
         - rule: '!has(oldSelf.status.startTime)||(self.spec.algorithm.maxIterations==oldSelf.spec.algorithm.maxIterations)'
           message: spec.algorithm.maxIterations cannot be changed after the job has started; change it back or use another name. To train further, use gvm resume. To start anew, delete the job and its claim
         - rule: '!has(oldSelf.status.startTime)||(!has(self.spec.algorithm.samplesPerIteration)||has(oldSelf.spec.algorithm.samplesPerIteration)&&self.spec.algorithm.samplesPerIteration==oldSelf.spec.algorithm.samplesPerIteration)'

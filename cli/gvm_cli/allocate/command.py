@@ -56,7 +56,7 @@ def allocate(
     """
     if parity not in ("none", "reference"):
         _refuse(f"--parity {parity!r} is unknown; use none or reference")
-    if parity == "reference" and (policy not in ("gvm_paper", "gvm") or prior is not None):
+    if parity == "reference" and (policy != "gvm_paper" or prior is not None):
         _refuse("--parity reference needs --policy gvm_paper and no --prior; remove the other options")
     try:
         settings = TwoStageSettings(alpha=alpha, beta=beta)

@@ -159,38 +159,30 @@ def _job_differences(first: Run, others: Sequence[Run], read: _Read) -> Iterator
 
 
 def _budget_differences(first: Run, others: Sequence[Run]) -> Iterator[SpecWarning]:
-    """Compare the budgets per iteration. Samples and tokens can only be compared as recorded."""
-    budget, unit = _budget(first)
+    """Compare the budgets per iteration."""
+    budget = _budget(first)
     by_budget: dict[tuple[float, str], list[str]] = {}
     for run in others:
-        run_budget, run_unit = _budget(run)
-        if run_unit == unit and not math.isclose(budget, run_budget, rel_tol=_BUDGET_TOLERANCE):
+        run_budget = _budget(run)
+        if not math.isclose(budget, run_budget, rel_tol=_BUDGET_TOLERANCE):
             by_budget.setdefault((run_budget, _as_product(run)), []).append(str(run.directory))
     for (run_budget, product), directories in by_budget.items():
         yield SpecWarning(
             "spec.allocation",
-            f"{budget:,.0f} {unit} per iteration in {first.directory} ({_as_product(first)}) but {run_budget:,.0f} in "
+            f"{budget:,.0f} samples per iteration in {first.directory} ({_as_product(first)}) but {run_budget:,.0f} in "
             f"{', '.join(directories)} ({product})",
-            f"more {unit} are not a better allocation; repeat one run with a promptsPerIteration that makes them equal",
+            "more samples are not a better allocation; repeat one run with a promptsPerIteration that makes them equal",
         )
 
 
-def _budget(run: Run) -> tuple[float, str]:
-    """The average budget of an iteration, and its unit."""
-    per_prompt, unit = _budget_per_prompt(run)
-    return per_prompt * run.job.spec.algorithm.prompts_per_iteration, unit
-
-
-def _budget_per_prompt(run: Run) -> tuple[float, str]:
-    allocation = run.job.spec.allocation
-    if allocation.tokens_per_prompt is not None:
-        return allocation.tokens_per_prompt, "tokens"
-    return allocation.samples_per_prompt, "samples"
+def _budget(run: Run) -> float:
+    """The average number of samples in an iteration."""
+    return run.job.spec.allocation.samples_per_prompt * run.job.spec.algorithm.prompts_per_iteration
 
 
 def _as_product(run: Run) -> str:
-    per_prompt, unit = _budget_per_prompt(run)
-    return f"promptsPerIteration {run.job.spec.algorithm.prompts_per_iteration} × {unit}PerPrompt {per_prompt:g}"
+    num_prompts, size = run.job.spec.algorithm.prompts_per_iteration, run.job.spec.allocation.samples_per_prompt
+    return f"promptsPerIteration {num_prompts} × samplesPerPrompt {size:g}"
 
 
 def _check_averaged(groups: Sequence[Group]) -> None:

@@ -101,9 +101,6 @@ def cpu_faults(spec: JobSpec, shape: ModelShape, room: Room, sequence_tokens: in
 
 
 def _tokens_per_update(spec: JobSpec, sequence_tokens: int) -> int:
-    """With a budget in tokens the number of samples is open, so the micro-batch is taken to be full."""
-    if spec.allocation.tokens_per_prompt:
-        return spec.learner.micro_batch_tokens
     num_samples = math.ceil(spec.algorithm.prompts_per_iteration * spec.allocation.samples_per_prompt)
     num_samples += spec.num_replayed(num_samples=num_samples)
     return math.ceil(num_samples / spec.algorithm.updates_per_iteration) * sequence_tokens

@@ -19,7 +19,7 @@ from gvm_cli.plan.learner import num_trained
 from gvm_cli.plan.model_shape import ModelShape
 from gvm_cli.plan.operations import attention_operations, forward_work, size_of
 from gvm_cli.plan.traffic import bytes_between_ranks, bytes_through_host
-from gvm_cli.plan.workload import Assumptions, Workload, always_reads_prompts
+from gvm_cli.plan.workload import Assumptions, Workload
 
 EFFICIENT_TRAFFIC = 0.25
 """Largest share of the training time for traffic between nodes that is called efficient."""
@@ -116,10 +116,8 @@ def _seconds_of_passes(spec: JobSpec, shape: ModelShape, speed: Speed, work: Wor
     seconds = work.tokens_trained * _seconds_per_token(spec, shape, speed, length)
     seconds -= work.tokens_shared * _seconds_per_token(spec, shape, speed, prompt)
     num_read = 0.0
-    if spec.allocation.measures_grad_norms:  # forwards, and backwards to the embeddings
+    if spec.allocation.has_two_stages:  # forwards, and backwards to the embeddings
         num_read += 2 * assumed.accept_rate * work.num_samples * length
-    if always_reads_prompts(spec):
-        num_read += spec.algorithm.prompts_per_iteration * prompt
     return seconds + num_read * _policy_forward(spec, shape, speed, length).seconds(speed)
 
 

@@ -193,7 +193,7 @@ def _reduction(stage: int, size: int) -> int:
 
 
 def _gradient_sum_bytes(spec: JobSpec, shape: ModelShape) -> int:
-    """Bytes for four sums of the gradients of head or adapter, with which two_stage measures the variance."""
-    is_measured = spec.allocation.schedule == "two_stage" and spec.allocation.measure_variance
+    """Bytes for four sums of the gradients of head or adapter, with which gvm_paper measures the variance."""
+    is_measured = spec.allocation.has_two_stages and spec.allocation.measure_variance
     is_adapter = spec.allocation.grad_norm.parameters == "adapter"
     return 16 * (num_trained(spec, shape) if is_adapter else shape.vocabulary_parameters) if is_measured else 0

@@ -47,7 +47,6 @@ def facts(shape: ModelShape, estimate: Estimate, spec: JobSpec, assumed: Assumpt
     waiting = f", fewer than rollout.concurrency {concurrency}: the others wait if all are long"
     room = "" if at_once >= concurrency else waiting
     offloaded = _gigabytes(estimate.offloaded)
-    rounds = f"A prompt is sampled in up to {work.num_rounds} rounds, one after the other."
     apart = f"{estimate.num_learner_gpus} for the learner, {estimate.num_server_gpus} for servers"
     return [
         f"{counted(estimate.num_gpus, 'GPU')}: {'learner and servers take turns' if estimate.is_shared else apart}. "
@@ -56,7 +55,6 @@ def facts(shape: ModelShape, estimate: Estimate, spec: JobSpec, assumed: Assumpt
         f"about {work.tokens_trained:,}. A weight sync sends {_gigabytes(work.bytes_per_sync)} GB to the servers.",
         *([f"Shared prompts save {work.tokens_shared:,} of the trained tokens."] if work.tokens_shared else []),
         f"A server holds {at_once:,} sequences of full length at once{room}.",
-        *([rounds] if work.num_rounds > 1 else []),
         *([_traffic(estimate, assumed)] if work.bytes_between_nodes else []),
         *([f"Each pod of the learner offloads up to {offloaded} GB to host memory."] if estimate.offloaded else []),
         _storage(shape, spec),

@@ -5,7 +5,7 @@ from dataclasses import dataclass
 
 from gvm_api.gpu_time.lengths import assumed_lengths
 from gvm_api.gpu_time.speed import BANDWIDTH_SHARE, COMPUTE_SHARE
-from gvm_api.rounds import most_rounds, usual_width
+from gvm_api.rounds import num_stages, usual_width
 from gvm_api.spec import JobSpec
 from gvm_cli.plan.learner import num_trained
 from gvm_cli.plan.model_shape import ModelShape
@@ -18,7 +18,7 @@ _RANDOM_PROMPTS, _CHOSEN_PROMPTS = 1.0, 2.0
 """Concentration a + b of the Beta distribution of the sampled prompts' acceptance rates. Policies that estimate rates
 avoid those near 0 and 1. A recorded run of Qwen2.5-Math-1.5B on random prompts has 0.7."""
 _THINNED_SHARE = 0.8
-"""What a fitted baseline trains on under `cost: total`. benchmarks/real_rates.py measures it at GPU prices."""
+"""What a fitted baseline trains on after thinning. benchmarks/real_rates.py measures it at GPU prices."""
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -69,19 +69,16 @@ class Workload:
     """The room that `tokens_trained` take in micro-batches."""
     bytes_per_sync: int
     """Sent to all servers together."""
-    num_rounds: int
-    """Most rounds of one prompt that follow each other."""
     num_hand_overs: int
-    """How often colocated servers give the GPUs to the learner and get them back. 0 with separate GPUs."""
+    """How often colocated servers give the GPUs to the learner and get them back: for the update, and for the
+    gradient norms of a pilot. 0 with separate GPUs."""
     bytes_between_nodes: int
     """Sent by each of the learner's nodes to the others."""
 
 
 def workload(spec: JobSpec, shape: ModelShape, assumed: Assumptions, *, value_bytes: int) -> Workload:
     """Samples, tokens and bytes per iteration."""
-    allocation, num_prompts = spec.allocation, spec.algorithm.prompts_per_iteration
-    tokens = allocation.tokens_per_prompt or allocation.samples_per_prompt * assumed.response_tokens
-    mean_size = tokens / assumed.response_tokens
+    num_prompts, mean_size = spec.algorithm.prompts_per_iteration, spec.allocation.samples_per_prompt
     num_samples = max(1, round(num_prompts * mean_size))
     num_new = num_samples * (assumed.trained_share or _trained_share(spec, mean_size, assumed.accept_rate))
     num_replayed = _num_replayed(spec, num_samples, mean_size, assumed.accept_rate)
@@ -97,14 +94,13 @@ def workload(spec: JobSpec, shape: ModelShape, assumed: Assumptions, *, value_by
     packed = trained - round((1 - COPY_SIZE) * shared)
     return Workload(
         num_samples=num_samples,
-        tokens_generated=round(num_prompts * tokens),
+        tokens_generated=round(num_prompts * (mean_size * assumed.response_tokens)),
         tokens_trained=trained,
         tokens_shared=shared,
         tokens_packed=packed,
         # The workers of a server share one download.
         bytes_per_sync=synced_bytes(spec, shape, value_bytes=value_bytes) * spec.rollout.replicas,
-        num_rounds=most_rounds(spec, mean_size),
-        num_hand_overs=_num_hand_overs(spec, mean_size),
+        num_hand_overs=num_stages(spec.allocation) if spec.rollout.colocate else 0,
         bytes_between_nodes=bytes_between_nodes(spec, shape, tokens_trained=packed, value_bytes=value_bytes),
     )
 
@@ -114,25 +110,12 @@ def synced_bytes(spec: JobSpec, shape: ModelShape, *, value_bytes: int) -> int:
     return 4 * num_trained(spec, shape) if spec.syncs_adapter else value_bytes * shape.num_parameters
 
 
-def always_reads_prompts(spec: JobSpec) -> bool:
-    """Whether the learner reads prompts before each iteration samples. gvm_auto only does so if that repays itself."""
-    return spec.predicts_accept_rates and not spec.allocation.predicts_groups
-
-
-def _num_hand_overs(spec: JobSpec, mean_size: float) -> int:
-    """One for the update, one to read prompts, and one for the gradient norms of a pilot."""
-    if not spec.rollout.colocate:
-        return 0
-    has_pilot = spec.allocation.schedule == "two_stage" and most_rounds(spec, mean_size) > 1
-    return 1 + always_reads_prompts(spec) + has_pilot
-
-
 def _trained_share(spec: JobSpec, mean_size: float, accept_rate: float) -> float:
     """Share of the new samples' tokens that are trained on."""
     algorithm, allocation = spec.algorithm, spec.allocation
-    if algorithm.fits_baseline and allocation.cost == "total":
+    if algorithm.fits_baseline:
         return _THINNED_SHARE
-    if algorithm.trains_on_every_sample or algorithm.advantage is not None or algorithm.fits_baseline:
+    if algorithm.trains_on_every_sample or algorithm.advantage is not None:
         return 1.0
     # The paper's code draws its pilot in addition to the budget.
     discards_pilot = spec.pilot_reuse == "discard" and allocation.parity != "reference"
@@ -142,11 +125,10 @@ def _trained_share(spec: JobSpec, mean_size: float, accept_rate: float) -> float
         _unanimous_probability(spec, accept_rate, width),
         _unanimous_probability(spec, 1 - accept_rate, width),
     )
-    filters = allocation.facts.needs_both_verdicts
     if algorithm.family == "raft":
-        return kept * (accept_rate - filters * all_accepted)
-    is_graded = spec.counts_rewards and (len(spec.reward.parts) > 1 or spec.evaluation.metric == "reward")
-    if is_graded or (algorithm.kl_coefficient > 0 and not filters):
+        return kept * accept_rate
+    is_graded = len(spec.reward.parts) > 1 or spec.evaluation.metric == "reward"
+    if is_graded or algorithm.kl_coefficient > 0:
         return kept
     return kept * max(0.0, 1 - all_accepted - all_rejected)
 
@@ -162,8 +144,7 @@ def _trained_per_prompt(spec: JobSpec, mean_size: float, accept_rate: float) -> 
 
 def _unanimous_probability(spec: JobSpec, rate: float, width: int) -> float:
     """Probability that all samples of a prompt get the verdict whose mean rate is given."""
-    chooses = spec.allocation.facts.uses_rates
-    concentration = _CHOSEN_PROMPTS if chooses else _RANDOM_PROMPTS
+    concentration = _RANDOM_PROMPTS if spec.allocation.samples_every_prompt else _CHOSEN_PROMPTS
     return math.prod((concentration * rate + drawn) / (concentration + drawn) for drawn in range(width))
 
 
@@ -172,7 +153,7 @@ def _num_replayed(spec: JobSpec, num_samples: int, mean_size: float, accept_rate
     replay, num_iterations = spec.algorithm.replay, spec.algorithm.max_iterations
     limit = spec.num_replayed(num_samples=num_samples)
     # The tuner only replays if a prompt's accepted responses are nearly the same, which long ones never are.
-    if not limit or (spec.allocation.cost == "total" and replay.responses_per_iteration is None):
+    if not limit or replay.responses_per_iteration is None:
         return 0.0
     width = usual_width(spec, mean_size)
     num_solved = num_samples / width * (1 - _unanimous_probability(spec, 1 - accept_rate, width))

@@ -34,7 +34,7 @@ class RecordedPlan:
     iteration: int
     prompt_ids: tuple[str, ...]
     main_sizes: tuple[int, ...]
-    """Samples in the main stage. With two_stage, minSamples and maxSamples limit them."""
+    """Samples in the main stage. With gvm_paper, minSamples and maxSamples limit them."""
 
     sample_sizes: tuple[int, ...]
     """n_i over all stages. 0 if a prompt was not worth a sample."""
@@ -46,7 +46,7 @@ class RecordedPlan:
     """Estimates of G_i, NaN if there was none."""
 
     first_judged: tuple[int, ...] | None
-    """Number of judged samples in the first round. None with two_stage, where plans already know the pilot."""
+    """Number of judged samples. None with gvm_paper, where plans already know the pilot."""
 
     first_accepted: tuple[int, ...] | None
     """Number of accepted samples among them, or None likewise."""

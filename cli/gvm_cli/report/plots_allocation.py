@@ -93,7 +93,7 @@ def _at_limits(run: Run) -> Figure:
 
 
 def _reliability(plans: Sequence[RecordedPlan]) -> Figure | None:
-    """How accurate the estimates were. None with two_stage, where plans already know the pilot."""
+    """How accurate the estimates were. None with gvm_paper, where plans already know the pilot."""
     tenths = reliability(plans)
     if not tenths:
         return None

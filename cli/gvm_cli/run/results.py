@@ -129,7 +129,7 @@ def _training_rows(spec: JobSpec, lines: Sequence[IterationRecord], *, has_one_r
             parts.append(f"({caveat})")
         elif has_estimated_reward(lines):
             parts.append("(estimated for the whole data set)")
-        elif not spec.allocation.facts.is_uniform:
+        elif not spec.allocation.is_uniform:
             parts.append("(this also depends on which prompts were sampled)")
     parts += source_facts(lines)
     return {

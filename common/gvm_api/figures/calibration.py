@@ -4,8 +4,8 @@ import math
 from collections.abc import Iterable
 from dataclasses import dataclass
 
-FirstRound = tuple[float | None, int, int]
-"""A prompt's estimated rate, and the numbers of judged and of accepted samples in its first round."""
+Results = tuple[float | None, int, int]
+"""A prompt's estimated rate, and the numbers of judged and of accepted samples."""
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -24,12 +24,8 @@ class Tenth:
     num_judged: int
 
 
-def calibration(prompts: Iterable[FirstRound]) -> list[Tenth]:
-    """Estimated and actual acceptance rates, ascending. Tenths without samples are left out.
-
-    The actual rate is Σk/Σn over first rounds. All samples together would be biased: if a success ends the sampling,
-    harder prompts with the same estimate have more samples, and the k/n of a single prompt is too high.
-    """
+def calibration(prompts: Iterable[Results]) -> list[Tenth]:
+    """Estimated and actual acceptance rates, ascending. Tenths without samples are left out."""
     tenths: dict[int, list[tuple[float, int, int]]] = {}
     for p, n, k in prompts:
         if p is not None and not math.isnan(p) and n:

@@ -156,8 +156,6 @@ def _threshold_warning(spec: JobSpec, lines: Sequence[IterationRecord]) -> str:
 
 def _advice(spec: JobSpec, choice: Choice, *, is_behind: bool, is_graded: bool) -> str:
     allocation = spec.allocation
-    if is_behind and is_graded and allocation.facts.predicts != "groups":
-        return "rewards differ, but gvm_select only sees whether they reach reward.acceptThreshold; use gvm_auto"
     if is_behind and allocation.known_rates is not None:
         return "try it without allocation.knownRates, which may not fit this model"
     if is_behind:
@@ -171,8 +169,8 @@ def _advice(spec: JobSpec, choice: Choice, *, is_behind: bool, is_graded: bool) 
         )
     if choice.random <= _TOO_RARE:
         return "hardly any prompt gives one, so there is nothing to choose"
-    if not allocation.predicts_groups:
-        return "try gvm_auto with its predictions, or allocation.knownRates"
+    if not allocation.uses_predictions:
+        return "try allocation.prior.source: predicted, or allocation.knownRates"
     return (
         "too few prompts may be clearly useless, or their difficulty may not show in their text; "
         "in the second case, allocation.knownRates would help"

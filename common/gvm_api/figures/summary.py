@@ -28,7 +28,7 @@ UNCHANGED_SINCE_SFT = f"{UNCHANGED} since SFT"
 LEGEND = (
     "accuracy or mean reward: on held-out prompts; reward and len (tokens) are means\n"
     "over the training samples; with groups, entropy only covers those trained on;\n"
-    "under gvm_auto and gvm_select, reward is an estimate over all prompts;\n"
+    "under gvm_auto, reward is an estimate over all prompts;\n"
     "gradient: share of sampled prompts that gave one"
 )
 _BEFORE = "before training"

@@ -11,11 +11,10 @@ has_pilot: it plans in two stages, and measures the gradient's variance."""
 
 
 def policy_traits(allocation: AllocationSpec) -> tuple[Trait, ...]:
-    """The traits of a job's policy. A user's own policy has all that its schedule allows."""
-    facts = allocation.facts
+    """The traits of a job's policy. A user's own policy may skip prompts and vary sizes."""
     traits: dict[Trait, bool] = {
-        "skips_prompts": allocation.schedule == "sequential" and not facts.needs_integer_budget,
-        "varies_sizes": not facts.has_one_width,
-        "has_pilot": allocation.schedule == "two_stage",
+        "skips_prompts": not allocation.samples_every_prompt,
+        "varies_sizes": allocation.has_two_stages or allocation.is_installed,
+        "has_pilot": allocation.has_two_stages,
     }
     return tuple(trait for trait, is_present in traits.items() if is_present)

@@ -42,8 +42,6 @@ def gpu_seconds(spec: JobSpec, size: ModelSize, speed: Speed, *, gpu_memory: int
     prompt, response = assumed_lengths(spec)
     allocation, rollout = spec.allocation, spec.rollout
     num_samples = spec.algorithm.prompts_per_iteration * allocation.samples_per_prompt
-    if allocation.tokens_per_prompt:
-        num_samples = spec.algorithm.prompts_per_iteration * allocation.tokens_per_prompt / response
 
     def forward(length: int) -> TokenWork:
         return TokenWork(

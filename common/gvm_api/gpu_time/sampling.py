@@ -9,7 +9,7 @@ from gvm_api.gpu_time.passes import TokenWork
 from gvm_api.gpu_time.server_memory import ServerMemory, pipeline_size
 from gvm_api.gpu_time.speed import STEP_SECONDS, Speed
 from gvm_api.model_size import ModelSize
-from gvm_api.rounds import most_rounds, usual_width
+from gvm_api.rounds import num_stages, usual_width
 from gvm_api.spec import JobSpec
 
 _ALL_REDUCE_SECONDS = 20e-6
@@ -75,24 +75,20 @@ def sampling_time(
     num_steps, num_full_steps = num_tokens / at_once, num_tokens / capacity
 
     mean_size = num_samples / spec.algorithm.prompts_per_iteration
-    longest, num_rounds = lengths.longest(min(num_samples, at_once * num_servers)), most_rounds(spec, mean_size)
-    steps_left = longest - response_tokens
-    if spec.allocation.schedule == "two_stage":  # a stage waits for all prompts
-        steps_left *= num_rounds
-    elif num_rounds > 1:  # a prompt's rounds follow each other, and some prompt has long responses in all of them
-        steps_left = max(steps_left, num_rounds * longest - num_steps)
+    longest = lengths.longest(min(num_samples, at_once * num_servers))
+    steps_left = (longest - response_tokens) * num_stages(spec.allocation)  # a stage waits for all prompts
 
     # With tensor parallelism, each layer sums its hidden states over the GPUs twice.
     latency = 2 * size.num_layers * _ALL_REDUCE_SECONDS * (num_gpus > 1)
     exchange = 4 * size.num_layers * size.width * speed.value_bytes * (1 - 1 / num_gpus) / speed.link
     # A token passes the stages of a pipeline one after the other. They only work at once on different sequences.
-    num_stages = pipeline_size(spec)
-    num_busy = min(num_stages, at_once)
-    step = max(num_stages * server.weights / speed.bandwidth, STEP_SECONDS) + latency
+    depth = pipeline_size(spec)
+    num_busy = min(depth, at_once)
+    step = max(depth * server.weights / speed.bandwidth, STEP_SECONDS) + latency
     matrices = (prompt_token.matrices / (num_gpus * speed.operations) + exchange) / num_busy
     width = usual_width(spec, mean_size)
     num_prefilled = max(1.0, per_server / width) * prompt_tokens  # a group shares its prefill
-    cache = num_tokens * cached * num_stages / num_busy / speed.bandwidth
+    cache = num_tokens * cached * depth / num_busy / speed.bandwidth
     # The last samples that the servers have taken differ in length, and all wait for the server with the longest.
     deviation = lengths.cache_spread * math.sqrt(at_once * (1 + _SAME_PROMPT * (width - 1))) * cache / per_server
     slowest = NormalDist().inv_cdf((num_servers - 0.375) / (num_servers + 0.25))  # Blom's mean of the largest

@@ -37,7 +37,7 @@ def with_recorded_defaults(
         # The API server fills in the defaults of new fields, so in a cluster they only look as if they were set.
         kept += [path for path in ADDED_AFTER_FIRST if _is_default(job.spec, path)]
         kept += [path for path in _OTHER_DEFAULTS if is_written_out and _is_default(job.spec, path)]
-        if (job.spec.allocation.policy, started.spec.allocation.policy) == ("gvm", "gvm_paper"):
+        if (job.spec.allocation.policy, started.spec.allocation.policy) == ("gvm_auto", "gvm_paper"):
             kept.append("allocation.policy")
         earlier = started.spec.allocation
         if started.spec.algorithm.family == "rloo" and earlier.pilot_reuse == "fixed" and earlier.min_samples < 2:

@@ -7,7 +7,6 @@ from collections.abc import Iterator
 
 from gvm_api.errors import SpecError
 from gvm_api.spec import JobSpec
-from gvm_api.spec.training import WITH_BASELINES
 
 
 def undefined_correctness(spec: JobSpec, name: str, value: float, *, trains: bool = True) -> SpecError | None:
@@ -63,8 +62,4 @@ def _training_by_verdicts(spec: JobSpec) -> tuple[str, str] | None:
     algorithm = spec.algorithm
     if spec.counts_rewards or not algorithm.trains_on_reward:
         return None
-    if algorithm.family == "raft":
-        return algorithm.name, "set algorithm.name: grpo"
-    if algorithm.name in WITH_BASELINES:
-        return "algorithm.partialCredit false", "set algorithm.partialCredit: true"
-    return f"{algorithm.name} under policy {spec.allocation.policy}", "set algorithm.name: grpo"
+    return algorithm.name, "set algorithm.name: grpo"

@@ -25,7 +25,7 @@ def fitted(spec: JobSpec, max_prompts: int) -> JobSpec:
     if not fits_itself(spec, max_prompts):
         return spec
     size = spec.allocation.samples_per_prompt
-    has_batch = spec.algorithm.samples_per_iteration is not None and not spec.allocation.facts.needs_integer_budget
+    has_batch = spec.algorithm.samples_per_iteration is not None and not spec.allocation.samples_every_prompt
     if has_batch or size == spec.allocation.default_size(needs_groups=spec.algorithm.needs_groups):
         size = _keeping_size(spec, max_prompts)
     return _resized(spec, max_prompts, size)
@@ -74,8 +74,6 @@ def idle_updates(spec: JobSpec) -> Iterator[str]:
 def _keeping_size(spec: JobSpec, num_prompts: int) -> float:
     """The `samplesPerPrompt` that keeps the batch, as far as that is possible without larger groups."""
     size = spec.allocation.samples_per_prompt
-    if spec.allocation.tokens_per_prompt is not None:
-        return size
     needed = math.ceil(1000 * size * spec.algorithm.prompts_per_iteration / num_prompts) / 1000
     return max(size, min(needed, float(usual_width(spec, size))))
 
@@ -87,24 +85,20 @@ def _resized(spec: JobSpec, num_prompts: int, size: float) -> JobSpec:
 
 
 def _num_groups(spec: JobSpec) -> int:
-    """Prompts that are sampled in an iteration. With a budget in tokens, all may be."""
+    """Prompts that are sampled in an iteration."""
     num_prompts, size = spec.algorithm.prompts_per_iteration, spec.allocation.samples_per_prompt
-    if spec.allocation.tokens_per_prompt is not None:
-        return num_prompts
     return min(max(round(num_prompts * size / usual_width(spec, size)), 1), num_prompts)
 
 
 def _batch(spec: JobSpec) -> str:
     allocation, num_prompts = spec.allocation, spec.algorithm.prompts_per_iteration
-    if allocation.tokens_per_prompt is not None:
-        return counted(round(num_prompts * allocation.tokens_per_prompt), "token")
     return counted(max(math.floor(round(num_prompts * allocation.samples_per_prompt, 6)), 1), "sample")
 
 
 def _keeps_batch(before: JobSpec, after: JobSpec) -> bool:
     """Rounding `samplesPerPrompt` up may add a few samples."""
     old, new = (spec.algorithm.prompts_per_iteration * spec.allocation.samples_per_prompt for spec in (before, after))
-    return _batch(before) == _batch(after) or (before.allocation.tokens_per_prompt is None and new > old)
+    return _batch(before) == _batch(after) or new > old
 
 
 def _batch_change(before: JobSpec, after: JobSpec) -> str:

@@ -12,7 +12,7 @@ from gvm_api.job_file.recommended import (
 )
 from gvm_api.job_file.small_data import idle_updates
 from gvm_api.paths import is_stated
-from gvm_api.rounds import GROUP, selection_uses_prices, usual_width
+from gvm_api.rounds import GROUP, usual_width
 from gvm_api.spec import JobSpec
 from gvm_api.spec.training import MAX_PROMPTS
 
@@ -44,24 +44,20 @@ def allocation_advice(spec: JobSpec, max_prompts: int = MAX_PROMPTS) -> str:
     The data set is known to have at most `max_prompts`.
     """
     algorithm, allocation = spec.algorithm, spec.allocation
-    width = GROUP if algorithm.needs_groups else 1
-    if spec.reward.compares_groups and max(width, allocation.min_samples) == 1:
+    width = max(GROUP if algorithm.needs_groups else 1, allocation.min_samples)
+    if spec.reward.compares_groups and width == 1:
         return ""  # a smaller budget would leave single samples
-    if allocation.facts.selects:
-        width = max(width, allocation.min_samples)
-        if allocation.samples_per_prompt < width and (allocation.cost == "total" or not selection_uses_prices(spec)):
-            return ""
-    elif not allocation.facts.has_price:
+    if not allocation.selects or allocation.samples_per_prompt < width:
         return ""
-    per_prompt = min(width * CHOSEN_SHARE, allocation.samples_per_prompt)
+    per_prompt = width * CHOSEN_SHARE
     num_samples = algorithm.prompts_per_iteration * allocation.samples_per_prompt
     num_prompts = min(round(num_samples / per_prompt), max_prompts, MAX_PROMPTS)
-    if allocation.tokens_per_prompt is None and num_prompts < round(num_samples / per_prompt):
+    if num_prompts < round(num_samples / per_prompt):
         per_prompt = round(num_samples / num_prompts, 3)
-        if allocation.facts.selects and per_prompt >= width:  # every prompt would still be sampled
+        if per_prompt >= width:  # every prompt would still be sampled
             return ""
     fields = f"allocation: {{policy: {POLICY}, samplesPerPrompt: {per_prompt:g}}}"
-    if allocation.tokens_per_prompt is None and num_prompts != algorithm.prompts_per_iteration:
+    if num_prompts != algorithm.prompts_per_iteration:
         condition = "each source has its share of them" if spec.dataset.sources else "the data has that many"
         fields += f" and algorithm.promptsPerIteration: {num_prompts}, if {condition}"
     return f"the recommended settings are {fields}; gvm probe forecasts what they save"
@@ -102,12 +98,12 @@ def _groups_of_one(spec: JobSpec) -> Iterator[str]:
 def _tight_clip(spec: JobSpec) -> Iterator[str]:
     """A limit that was meant for a loss that averages over skipped prompts and the whole response limit."""
     allocation, limit = spec.allocation, spec.learner.max_grad_norm
-    if not allocation.facts.has_trl_scale and spec.algorithm.weighting != "token_mean":
+    if not allocation.selects and spec.algorithm.weighting != "token_mean":
         return
     chosen_share = min(allocation.samples_per_prompt / usual_width(spec, allocation.samples_per_prompt), 1.0)
     if 0 < limit < _TIGHT_CLIP or (chosen_share < 1 and limit == max_grad_norm(chosen_share)):
         cause = "algorithm.weights token_mean"
-        if allocation.facts.has_trl_scale:
+        if allocation.selects:
             cause = f"allocation.policy {allocation.policy}"
         yield SpecWarning(
             "spec.learner.maxGradNorm",

@@ -12,11 +12,10 @@ from pydantic.alias_generators import to_camel
 
 from gvm_api import resolved
 from gvm_api.errors import SpecWarning
-from gvm_api.rounds import selection_uses_prices
-from gvm_api.spec import BUILT_IN, JobSpec, PodSpec
-from gvm_api.spec.training import WITH_BASELINES
+from gvm_api.spec import JobSpec, PodSpec
 
-_OF_TWO_STAGES = "pilotSamples revisitPilotSamples pilotReuse minSamples alpha beta gradNorm"
+_OF_TWO_STAGES = "pilotSamples revisitPilotSamples pilotReuse alpha beta gradNorm measureVariance"
+_OF_FIXED_RATES = "prior.accepted prior.rejected discount memory"
 _ALWAYS_WRITTEN = {"alpha", "beta", "discount", "gradNorm", "maxSamples", "parity", "prior"}
 """If an allocation has all of these, its defaults were written out by the API server or by a run."""
 
@@ -39,9 +38,6 @@ def unused_fields(spec: JobSpec, written: dict[str, Any]) -> list[str]:
     has_defaults = isinstance(written.get("allocation"), dict) and written["allocation"].keys() >= _ALWAYS_WRITTEN
     unreported = set(_set_paths(spec, written, has_defaults=has_defaults))
     warnings: list[str] = []
-    unreported -= {f"allocation.{to_camel(name)}" for name in spec.allocation.facts.fixed_settings}
-    if not has_defaults:
-        warnings += _overruled_by_the_policy(spec, written)
     for group in (*_allocation(spec), *_algorithm(spec), *_model(spec), *_roles(spec), *_storage(spec)):
         paths = [path for name in group.names.split() if (path := f"{group.section}.{name}") in unreported]
         unreported -= {pending for pending in unreported for path in paths if f"{pending}.".startswith(f"{path}.")}
@@ -50,18 +46,6 @@ def unused_fields(spec: JobSpec, written: dict[str, Any]) -> list[str]:
             verb, them = ("has", "it") if len(paths) == 1 else ("have", "them")
             warnings.append(SpecWarning(fields, f"{verb} no effect {group.why}", group.fix or f"remove {them}"))
     return warnings
-
-
-def _overruled_by_the_policy(spec: JobSpec, written: dict[str, Any]) -> Iterator[str]:
-    policy = spec.allocation.policy
-    for name, fixed in spec.allocation.facts.fixed_settings.items():
-        value = (written.get("allocation") or {}).get(to_camel(name))
-        if value not in (fixed, None):
-            yield SpecWarning(
-                f"spec.allocation.{to_camel(name)}",
-                f"{str(value).lower()} has no effect with policy {policy}, which always uses {str(fixed).lower()}",
-                "remove it, or set policy: gvm_select",
-            )
 
 
 def _set_paths(value: Any, written: Any, *, has_defaults: bool) -> Iterator[str]:
@@ -83,73 +67,34 @@ def _set_paths(value: Any, written: Any, *, has_defaults: bool) -> Iterator[str]
 
 def _allocation(spec: JobSpec) -> Iterator[_UnusedFields]:
     allocation = spec.allocation
-    policy, facts = allocation.policy, BUILT_IN.get(allocation.policy)
+    policy = allocation.policy
 
     def unused(names: str, why: str) -> _UnusedFields:
         return _UnusedFields("allocation", names, why)
 
-    if allocation.tokens_per_prompt is not None:
-        yield unused("samplesPerPrompt", "next to tokensPerPrompt, which sets the budget")
-    if allocation.discount_per == "visit":
-        yield unused("memory", "with discountPer visit")
-    if facts is None:
-        return  # a policy of the user's own can read every field
-    if policy == "gvm":
-        yield _UnusedFields(
-            "allocation",
-            _OF_TWO_STAGES,
-            "with policy gvm. This job seems to be written for two stages, as in release 0.1.0, but gvm now samples "
-            f"sequentially ({_budget(spec)})",
-            "for two stages write policy: gvm_paper and schedule: two_stage",
-        )
-    elif facts.selects:
-        prior = "prior" if facts.predicts == "nothing" else "prior.accepted prior.rejected"
-        yield unused(f"{prior} discount discountPer memory", f"with policy {policy}, which fits these to the results")
-        if allocation.cost == "total" and not selection_uses_prices(spec):
-            yield unused("cost", f"with policy {policy}, because this job fixes the group size and the replay")
-    else:
-        yield unused("exploration", f"with policy {policy}, only with gvm_auto, gvm_select and gvm")
-    weighs_costs = facts.has_price or facts.selects or spec.predicts_accept_rates or spec.algorithm.fits_baseline
-    if allocation.cost == "total" and not weighs_costs:
-        yield unused("cost", f"with policy {policy}, which weighs no costs and predicts no acceptance rates here")
-    if not facts.has_group:
-        yield unused("groupSize", f"with policy {policy}, which samples no groups")
-    if policy == "gvm_paper":
+    if allocation.is_installed:
+        return  # it can read every field
+    yield unused("groupSize", f"with policy {policy}, only with a policy of your own")
+    if not allocation.selects:
+        yield unused("exploration", f"with policy {policy}, only with gvm_auto")
+    if allocation.has_two_stages:
         yield from (unused(names, why) for names, why in _paper(spec))
-    else:
-        used = {
-            "pilotSamples": facts.rounds == "pilot",
-            "minSamples": facts.selects,
-            "gradNorm": allocation.measures_grad_norms,
-        }
-        names = " ".join(name for name in _OF_TWO_STAGES.split() if not used.get(name))
-        yield unused(names, f"with policy {policy}, only with gvm_paper")
-    if not facts.uses_rates and policy != "gvm_paper":
-        yield unused("maxSamples" if _is_never_capped(spec) else "", f"with policy {policy}, whose sizes are fixed")
-        # Otherwise earlier results predict the lengths, or the rates from which a baseline starts.
-        if allocation.tokens_per_prompt is None and not spec.algorithm.fits_baseline:
-            yield unused(
-                "prior discount discountPer memory", f"on the sizes of policy {policy}, which uses no acceptance rates"
-            )
-
-
-def _is_never_capped(spec: JobSpec) -> bool:
-    """Whether maxSamples is not needed, not even to allow a size above its default."""
-    allocation = spec.allocation
-    size = allocation.samples_per_prompt if allocation.facts.is_uniform else allocation.group_size
-    return bool(size <= type(allocation).model_fields["max_samples"].default)
-
-
-def _budget(spec: JobSpec) -> str:
-    tokens = spec.allocation.tokens_per_prompt
-    return f"tokensPerPrompt {tokens:g}" if tokens else f"samplesPerPrompt {spec.allocation.samples_per_prompt:g}"
+        return
+    if allocation.is_uniform:
+        needs_cap = allocation.samples_per_prompt > type(allocation).model_fields["max_samples"].default
+        yield unused(
+            "minSamples" if needs_cap else "minSamples maxSamples", "with policy uniform, whose sizes are fixed"
+        )
+        if not spec.algorithm.fits_baseline:  # which starts from the predicted rates
+            yield unused("prior", "with policy uniform, which uses no acceptance rates")
+    yield unused(f"{_OF_TWO_STAGES} {_OF_FIXED_RATES}", f"with policy {policy}, only with gvm_paper")
 
 
 def _paper(spec: JobSpec) -> Iterator[tuple[str, str]]:
     allocation = spec.allocation
     if allocation.parity == "reference":
         yield (
-            "revisitPilotSamples minSamples maxSamples prior discount discountPer memory gradNorm.source "
+            "revisitPilotSamples minSamples maxSamples prior discount memory gradNorm.source "
             "gradNorm.smoothing" + ("" if allocation.pilot_reuse == "discard" else " pilotReuse"),
             "with parity reference, which plans from this iteration's pilot alone, as the paper's code does",
         )
@@ -158,14 +103,14 @@ def _paper(spec: JobSpec) -> Iterator[tuple[str, str]]:
     if allocation.alpha == 0:
         yield "beta", "with alpha 0"
     if allocation.prior.source == "predicted":
-        yield "prior.source", "with schedule two_stage, which predicts no acceptance rates"
+        yield "prior.source", "with policy gvm_paper, which predicts no acceptance rates"
 
 
 def _algorithm(spec: JobSpec) -> Iterator[_UnusedFields]:
     algorithm = spec.algorithm
     name = "grpo" if algorithm.teacher or "loss" in algorithm.own_functions else algorithm.name  # as far as it clips
     if not algorithm.trains_on_reward:
-        yield _UnusedFields("algorithm", "name advantage partialCredit", "with rewardWeight 0")
+        yield _UnusedFields("algorithm", "name advantage", "with rewardWeight 0")
     if algorithm.teacher is not None:
         source_field, unused = ("url", "revision") if algorithm.teacher.url else ("path", "model")
         yield _UnusedFields("algorithm.teacher", unused, f"next to {source_field}")
@@ -179,14 +124,6 @@ def _algorithm(spec: JobSpec) -> Iterator[_UnusedFields]:
         yield _UnusedFields("algorithm", "dualClip", "with loss gspo, which has no second bound")
     if algorithm.weighting != algorithm.weights:
         yield _UnusedFields("algorithm", "weights", f"with loss gspo, which reads it as {algorithm.weighting}")
-    if algorithm.name not in WITH_BASELINES:
-        yield _UnusedFields(
-            "algorithm", "partialCredit", f"with {algorithm.name}, only with {', '.join(WITH_BASELINES)}"
-        )
-    elif algorithm.fits_baseline or not spec.stops_by_verdicts:
-        yield _UnusedFields(
-            "algorithm", "partialCredit", "with this policy and baseline, where rewards always count in full"
-        )
     if name == "raft":
         yield _UnusedFields(
             "algorithm", "clipLow clipHigh dualClip", "with raft, which does not clip", "use name: raftpp"

@@ -1,11 +1,39 @@
 """The fields and values that jobs no longer have. Whoever removes one from the models adds its row here."""
 
-from gvm_api.migrations.conversions import replaced_by
+from gvm_api.migrations.conversions import replaced_by, to_gvm_auto, to_samples
 from gvm_api.migrations.retired import Retired
 
 _OPTIMISER = "remove it, and use learningRate, learningRateSchedule, warmupSteps, weightDecay or adamBetas"
+_POLICIES = (
+    "gvm",
+    "gvm_select",
+    "first_accept",
+    "dapo_filter",
+    "greso",
+    "cures",
+    "bernoulli",
+    "knapsack",
+    "pilot_commit",
+)
+_PAPER = ("allocation.policy", "gvm_paper")
 
 RETIRED: tuple[Retired, ...] = (
+    Retired("allocation.policy", "set policy: gvm_auto", values=_POLICIES, convert=to_gvm_auto),
+    Retired(
+        "allocation.tokensPerPrompt",
+        "divide it by the mean response length, and set samplesPerPrompt",
+        kind="number",
+        convert=to_samples,
+    ),
+    Retired(
+        "allocation.schedule",
+        "remove it; policy gvm_paper has two stages",
+        harmless=("sequential",),
+        harmless_with=_PAPER,
+    ),
+    Retired("allocation.cost", "remove it; prefill and training always count", harmless=("generated", "total")),
+    Retired("allocation.discountPer", "remove it; the discount is per iteration", harmless=("iteration",)),
+    Retired("algorithm.partialCredit", "remove it; rewards always count in full", kind="boolean"),
     Retired("learner.deepspeed.optimizer", _OPTIMISER),
     Retired("learner.deepspeed.scheduler", _OPTIMISER),
     Retired("rollout.engineArgs.enable-lora", "remove it, and use model.lora.serving"),

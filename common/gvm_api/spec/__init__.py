@@ -6,7 +6,7 @@ from gvm_api.spec.job import API_VERSION, KIND, OPERATOR, GVMTrainingJob, JobSpe
 from gvm_api.spec.known_rates import KnownRatesSpec
 from gvm_api.spec.model import LoraSpec, ModelSpec
 from gvm_api.spec.pods import PodSpec, ResourcesSpec
-from gvm_api.spec.policies import BUILT_IN, Family, PolicyFacts
+from gvm_api.spec.policies import BUILT_IN, Family
 from gvm_api.spec.reward import RewardSpec
 from gvm_api.spec.roles import AllocatorSpec, LearnerSpec, RolloutSpec
 from gvm_api.spec.running import RunPolicySpec, StorageSpec, WeightSyncSpec
@@ -37,7 +37,6 @@ __all__ = [
     "Metadata",
     "ModelSpec",
     "PodSpec",
-    "PolicyFacts",
     "PriorSpec",
     "ResourcesSpec",
     "RewardSpec",

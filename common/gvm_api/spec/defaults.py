@@ -40,13 +40,8 @@ def _on_gpus(spec: "JobSpec") -> bool:
 
 
 def _policy(spec: "JobSpec") -> str:
-    if spec.algorithm.teacher is not None:  # its signal does not depend on how often a prompt is solved
-        return "uniform"
-    return POLICY if spec.allocation.tokens_per_prompt is None else "gvm"  # only gvm counts tokens
-
-
-def _algorithm(spec: "JobSpec") -> str:
-    return "grpo" if "rloo" in spec.allocation.facts.families else "raftpp"
+    # A teacher's signal does not depend on how often a prompt is solved.
+    return POLICY if spec.algorithm.teacher is None else "uniform"
 
 
 def _baseline(spec: "JobSpec") -> str:
@@ -56,7 +51,7 @@ def _baseline(spec: "JobSpec") -> str:
 
 def _samples_per_iteration(spec: "JobSpec") -> int | None:
     budget = ("algorithm.promptsPerIteration", "allocation.samplesPerPrompt")
-    if spec.allocation.tokens_per_prompt is not None or any(is_stated(spec, path) for path in budget):
+    if any(is_stated(spec, path) for path in budget):
         return None
     return 512 if _on_gpus(spec) or spec.rollout.resources.num_gpus else 128
 
@@ -137,9 +132,7 @@ DERIVED: Final[Mapping[str, Callable[["JobSpec"], Any]]] = {
     "dataset.maxPromptTokens": lambda spec: spec.dataset.max_prompt_tokens,  # `prompt_limit` checks it, if unset
     "evaluation.datasets": _evaluation_sets,
     "allocation.policy": _policy,
-    "allocation.cost": lambda spec: spec.allocation.facts.fixed_settings.get("cost", "generated"),
-    "allocation.measureVariance": lambda spec: spec.allocation.facts.fixed_settings.get("measure_variance", True),
-    "algorithm.name": _algorithm,
+    "algorithm.name": lambda _: "grpo",
     "algorithm.baseline": _baseline,
     "algorithm.samplesPerIteration": _samples_per_iteration,
     "allocation.samplesPerPrompt": _samples_per_prompt,

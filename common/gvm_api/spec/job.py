@@ -21,7 +21,7 @@ from gvm_api.spec.rules import ACROSS_SECTIONS
 from gvm_api.spec.running import RunPolicySpec, StorageSpec, WeightSyncSpec
 from gvm_api.spec.sft import SftSpec
 from gvm_api.spec.teacher import TEACHER
-from gvm_api.spec.training import WITH_BASELINES, AlgorithmSpec
+from gvm_api.spec.training import AlgorithmSpec
 
 API_VERSION = "gvm.rlhflow.dev/v1alpha1"
 KIND = "GVMTrainingJob"
@@ -150,11 +150,6 @@ class JobSpec(SpecPart):
         return self.sft is not None and self.algorithm.kl_coefficient > 0
 
     @property
-    def sketches_gradients(self) -> bool:
-        """Whether updates sketch each sample's gradient. A sketch cannot show advantages that differ between tokens."""
-        return self.allocation.sketches_gradients and self.algorithm.teacher is None
-
-    @property
     def syncs_adapter(self) -> bool:
         """Whether servers get only an adapter. NCCL sends the merged weights instead."""
         return self.model.lora is not None and self.weight_sync.backend != "nccl"
@@ -182,21 +177,9 @@ class JobSpec(SpecPart):
         return is_due or is_evaluated or self.checkpoints_after(iteration)
 
     @property
-    def stops_by_verdicts(self) -> bool:
-        """Whether a prompt's own results can decide how often it is sampled."""
-        return self.allocation.schedule == "sequential" and not self.allocation.facts.is_settled
-
-    @property
     def counts_rewards(self) -> bool:
         """Whether training follows the values of rewards, and not only which responses were accepted."""
-        algorithm = self.algorithm
-        if algorithm.family == "raft":
-            return False
-        if algorithm.fits_baseline or not self.stops_by_verdicts:
-            return True
-        has_values = bool(self.reward.parts) or not self.reward.deciding.defines_correct
-        is_wanted = has_values if algorithm.partial_credit is None else algorithm.partial_credit
-        return is_wanted and algorithm.name in WITH_BASELINES
+        return self.algorithm.family != "raft"
 
     @property
     def replays(self) -> bool:
@@ -208,7 +191,7 @@ class JobSpec(SpecPart):
         chosen = self.algorithm.replay.responses_per_iteration
         if chosen is not None:
             return chosen
-        if self.algorithm.family not in self.allocation.facts.replays_for:
+        if not (self.allocation.is_installed or (self.allocation.selects and self.algorithm.family == "raft")):
             return 0
         if self.algorithm.loss == "gspo":  # its narrow bounds would clip nearly every stored response
             return 0
@@ -220,11 +203,7 @@ class JobSpec(SpecPart):
     def predicts_accept_rates(self) -> bool:
         """Whether the learner predicts acceptance rates from the prompts, for the policy or for a baseline."""
         allocation = self.allocation
-        return (
-            (allocation.facts.uses_rates or self.algorithm.fits_baseline)
-            and allocation.schedule == "sequential"
-            and allocation.uses_predictions
-        )
+        return allocation.uses_predictions and (self.algorithm.fits_baseline or not allocation.is_uniform)
 
     @property
     def pilot_reuse(self) -> Literal["pooled", "fixed", "discard"]:
@@ -232,7 +211,7 @@ class JobSpec(SpecPart):
         allocation = self.allocation
         if allocation.parity == "reference":
             return "discard"
-        if allocation.schedule == "sequential" or allocation.facts.is_uniform:
+        if not allocation.has_two_stages:
             return "pooled"  # without a pilot, this has no effect
         if allocation.pilot_reuse != "auto":
             return allocation.pilot_reuse

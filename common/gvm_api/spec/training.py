@@ -22,11 +22,10 @@ class ReplaySpec(SpecPart):
 
     responses_per_iteration: Annotated[int, Field(ge=0)] | None = None
     """Stored responses to train on in each iteration, at most one for each prompt without a new accepted response. 0
-    turns replay off. Unset: twice the number of new samples, at most promptsPerIteration, with policy gvm_select, gvm
-    or one of your own, and with gvm_auto and RAFT; otherwise 0, and also with loss gspo or your own advantage. With
-    gvm_auto or allocation.cost total, the run itself chooses how many of those to replay.
-    Replay costs training but no sampling, and keeps a model from forgetting solved prompts that are no longer
-    sampled."""
+    turns replay off. Unset: with gvm_auto and RAFT, or with a policy of your own, the run replays as many as repay
+    their cost, up to twice the number of new samples and at most promptsPerIteration. Otherwise 0, and also with loss
+    gspo or your own advantage. Replay costs training but no sampling, and keeps a model from forgetting solved prompts
+    that are no longer sampled."""
 
     max_age: Positive = 32
     """Iterations after which a stored response is discarded."""
@@ -55,11 +54,6 @@ class AlgorithmSpec(SpecPart):
     reward as predicted from earlier iterations and the prompt's other samples, with accepted and rejected responses
     weighted by their measured gradient norms. It also works with one sample per prompt. Unset: weighted with policy
     gvm_auto, if rollout.maxResponseTokens is at most 512 and the job's other settings allow it; otherwise group."""
-
-    partial_credit: Learning[bool | None] = None
-    """Whether grpo, dr_grpo and rloo with baseline group learn from the values of rewards under policies that stop by
-    results, such as gvm. false: they only learn from which responses were accepted. Unset: true with reward.parts,
-    or with your own reward and no acceptThreshold. Otherwise the values always count."""
 
     max_iterations: Setup[Positive] = 100
     """Number of iterations. Each one samples responses, updates the model and sends the new weights to the servers."""
@@ -141,7 +135,7 @@ class AlgorithmSpec(SpecPart):
     training take turns. 1: the servers draw the next iteration's samples while the learner trains, and importance
     weights correct for the older policy. With a larger value k, the servers get new weights only every k iterations and
     at evaluations and checkpoints, which saves time if weight syncs are slow; weightSync.backend nccl skips none.
-    Values above 0 need allocation.schedule sequential. Unset: 1 if servers and learner have separate GPUs, else 0."""
+    Policy gvm_paper needs 0. Unset: 1 if servers and learner have separate GPUs, else 0."""
 
     seed: Learning[Annotated[int, Field(ge=0, le=2**32 - 1)]] = 0
     """Seed for prompt order, sampling and initialisation."""

@@ -27,7 +27,6 @@ spec:
     maxStaleness: 0                         # as in the paper: no overlap, and no warm-up
   allocation:
     policy: gvm_paper
-    schedule: two_stage
     samplesPerPrompt: 8                     # on average, including the pilot
     pilotSamples: 4
     gradNorm: {source: current}             # the pilot's own norms

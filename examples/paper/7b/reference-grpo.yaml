@@ -30,7 +30,6 @@ spec:
     maxStaleness: 0                         # as in the paper: no overlap, and no warm-up
   allocation:
     policy: gvm_paper
-    schedule: two_stage
     parity: reference                       # exactly the numbers of the authors' code
     samplesPerPrompt: 8                     # of the second stage, on average
     pilotSamples: 8                         # for every prompt in addition, not trained on

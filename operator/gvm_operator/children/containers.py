@@ -44,7 +44,7 @@ def rollout(job: GVMTrainingJob, site: Site) -> dict[str, Any]:
         "weight-transfer-config": json.dumps({"backend": _transfer_backend(spec.weight_sync.backend)}),
         "tensor-parallel-size": spec.rollout.tensor_parallel_size,
         **_image_args(spec, on_gpu=on_gpu),
-        "scheduling-policy": "priority",  # later rounds go first
+        "scheduling-policy": "priority",  # later turns go first
         "uvicorn-log-level": "warning",
         "enforce-eager": True if not on_gpu else None,
         "block-size": None if on_gpu else resolved.CPU_BLOCK_SIZE,

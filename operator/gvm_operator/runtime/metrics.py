@@ -114,8 +114,8 @@ def _series(key: JobKey, manifest: Manifest, status: JobStatus) -> Iterator[tupl
 def _kind(manifest: Manifest) -> tuple[str, str, str]:
     """Policy, algorithm and model, with defaults for those that the job does not name."""
     return (
-        _text(manifest, "allocation", "policy") or "gvm",
-        _text(manifest, "algorithm", "name") or "raftpp",
+        _text(manifest, "allocation", "policy") or "gvm_auto",
+        _text(manifest, "algorithm", "name") or "grpo",
         _text(manifest, "model", "path"),
     )
 

@@ -165,24 +165,19 @@ def test_validate_says_ok_and_names_the_job() -> None:
 @pytest.mark.parametrize(
     ("changes", "lines"),
     [
-        ("allocation.cost=generated", []),
-        ("model.path=org/model allocation.cost=total", []),
-        ("model.path=org/model", ["policy gvm suits RAFT on prompts that rarely come back; set allocation.cost"]),
-        ("algorithm.maxIterations=400", ["the recommended settings are allocation: {policy: gvm_auto, samples"]),
         (
-            "allocation.policy=gvm_select allocation.cost=total",
-            [r"0.31 visits each for 8,192 prompts.*gvm_auto also learns from similar prompts"],
+            "allocation.samplesPerPrompt=1",
+            ["the recommended settings are allocation: {policy: gvm_auto, samplesPerPrompt: 0.125}"],
         ),
+        ("allocation.policy=uniform allocation.samplesPerPrompt=1", []),
         ("allocation.policy=gvm_auto", ["up to 80 tokens, we recommend algorithm.baseline: weighted"]),
         (
             "allocation.policy=gvm_auto allocation.prior.source=population",
             ["we recommend algorithm.baseline: weighted", "too rarely.*remove allocation.prior.source"],
         ),
-        ("dataset.path=org/data", ["unless the data has more than 1,280 rows, the recommended settings are"]),
-        ("algorithm.name=grpo", ["the recommended settings are", "too rarely.*gvm_auto.*knownRates with it$"]),
     ],
 )
-def test_validate_advises_gvm_only_for_raft_on_prompts_that_rarely_come_back(changes, lines) -> None:
+def test_validate_advises_the_recommended_settings_of_gvm_auto(changes, lines) -> None:
     options = [f"--set={change}" for change in changes.split()]
     said = CliRunner().invoke(app, ["validate", str(RAFT_JOB), "--static", *options]).stderr.splitlines()
     advice = [line for line in said if line.startswith("gvm: advice: ")]

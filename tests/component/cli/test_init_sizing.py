@@ -222,7 +222,7 @@ def test_the_command_writes_the_recipe_and_validate_names_what_wastes_it(tmp_pat
     assert "take turns" in turns
     shorter = ("validate", file, "--set", "algorithm.maxIterations=4", "--set", "learner.warmupSteps=1")
     assert gvm(*shorter).stderr == ""
-    assert "visits each for 900 prompts" in gvm(*shorter, "--set", "allocation.policy=gvm_select").stderr
+    assert "visits each for 900 prompts" in gvm(*shorter, "--set", "allocation.prior.source=population").stderr
 
 
 @pytest.mark.parametrize(

@@ -114,7 +114,7 @@ def write_job(folder: Path, **changes: dict[str, Any]) -> Path:
     job["spec"]["model"]["path"] = str(folder)
     on_eight_gpus = {
         "algorithm": {"name": "raftpp", "maxStaleness": 0, "klCoefficient": 0.001, "replay": {}},
-        "allocation": {"policy": "gvm", "samplesPerPrompt": 0.5, "knownRates": None, "cost": "total"},
+        "allocation": {"policy": "gvm_auto", "samplesPerPrompt": 0.5, "knownRates": None},
         "rollout": {"replicas": 4},
         "learner": {
             "processesPerNode": 4,
@@ -598,7 +598,7 @@ def test_gpus_that_take_turns_are_idle_for_half_of_their_hours_and_while_straggl
         ([], 3 / 5),  # with uniformly distributed rates, 0 to 4 accepted samples are equally likely
         (["algorithm.klCoefficient=0.01"], 1),
         (["evaluation.metric=reward"], 1),
-        (["algorithm.name=raftpp", "algorithm.replay=null", "allocation.cost=total"], 0.5),
+        (["algorithm.name=raftpp", "algorithm.replay=null"], 0.5),
         (["algorithm.name=raftpp", "algorithm.replay.responsesPerIteration=512"], 0.5 + 0.25 * 89 / 90),
     ],
 )

@@ -58,8 +58,8 @@ def refusal(what):
         ("0.2.0", {"learner": {"learningRate": 1e-4}, "commonMetadata": {"labels": {"a": "b"}}}, "started"),
         (
             "0.2.0",
-            {"algorithm": {"name": "grpo"}, "allocation": {"policy": "gvm_select"}},
-            refusal("allocation.policy: gvm_select"),
+            {"algorithm": {"name": "grpo"}, "allocation": {"policy": "gvm_auto"}},
+            refusal("allocation.policy: gvm_auto"),
         ),
         ("0.7.0", {"sft": {"steps": 1, "learningRate": 1e-4}}, refusal("sft")),
         ("0.7.0", RANKED, refusal("reward.scope")),
@@ -67,7 +67,7 @@ def refusal(what):
     ],
 )
 def test_an_earlier_learner_refuses_the_settings_that_it_lacks(start_in, release, spec, expected):
-    job = validate_job(new_job(**{"allocation": {"policy": "gvm"}} | spec))
+    job = validate_job(new_job(**{"allocation": {"policy": "gvm_auto"}} | spec))
     assert start_in(release, image_check.learner_command(job.spec)) == expected
 
 
@@ -86,7 +86,7 @@ def test_every_setting_that_affects_results_is_checked_and_this_release_knows_al
     monkeypatch.setattr("runpy.run_module", lambda name, **_: started.append(name))
     exec(image_check.learner_command(spec)[2], variables := {})
     assert started == ["gvm_trainer.launch"]
-    plain = new_job(allocation={"policy": "gvm", "samplesPerPrompt": 1}, learner={"learningRate": 1e-6})
+    plain = new_job(allocation={"policy": "gvm_auto", "samplesPerPrompt": 1}, learner={"learningRate": 1e-6})
     changed = changes.differences(validate_job(plain).spec, spec)
     sections = {".".join(change.field.split(".")[1:3]) for change in changed if change.affects in changes.RESULTS}
     assert sections <= set(variables["settings"])

@@ -8,7 +8,6 @@ from kubernetes.utils import parse_quantity
 from typer.testing import CliRunner
 from validate_output import without_defaults
 
-from gvm_allocator.allocation.rounds.policy import first_size
 from gvm_api import yaml_format
 from gvm_api.load import load_job
 from gvm_api.rounds import selected_width
@@ -128,7 +127,6 @@ def test_the_grpo_example_gives_every_sampled_prompt_a_group() -> None:
 def test_the_arithmetic_example_considers_more_prompts_than_it_draws_samples() -> None:
     spec = spec_of("arithmetic")
     assert samples_per_iteration(spec) == 128
-    assert first_size("raft", spec.allocation.samples_per_prompt, spec.allocation) == 1
     with (ROOT / spec.dataset.path).open() as lines:
         assert spec.algorithm.prompts_per_iteration <= sum(1 for _ in lines)
 

@@ -20,12 +20,15 @@ from validate_output import without_defaults
 
 from gvm_allocator.allocation.policies import Block, Decision, Policy, check_policy, get_policy
 from gvm_allocator.allocation.policies.checking import decide
+from gvm_allocator.allocation.posterior import Posterior
+from gvm_allocator.allocation.rules import make_rules
 from gvm_allocator.app import create_app
+from gvm_allocator.service.ledger import Ledger
 from gvm_allocator.service.store import Store
 from gvm_api import env
 from gvm_api.load import validate_job
 from gvm_api.spec import AllocationSpec, Family
-from gvm_api.wire import Rules, RulesRequest
+from gvm_api.wire import PolicyMemory, Rules, RulesRequest
 from gvm_cli.main import app as command_line
 from gvm_trainer.allocation.client import AllocatorClient
 from gvm_trainer.process.termination import InvalidInputError, termination_message
@@ -94,7 +97,6 @@ def test_the_example_decides_through_the_allocator(install: Install, tmp_path: P
     rules = rules_by(tmp_path, AllocationSpec(policy="least_seen", samples_per_prompt=2, group_size=8))
     assert rules.policy == "least_seen"
     assert rules.first_rounds == (8, 8, 0, 0, 0, 0, 0, 0, 0, 0)
-    assert (rules.is_settled, rules.expected_sizes) == (True, (8.0, 8.0) + (0.0,) * 8)
 
 
 def test_the_example_s_job_is_valid_once_it_is_installed(install: Install, tmp_path: Path) -> None:
@@ -115,11 +117,9 @@ def test_the_example_s_job_is_valid_once_it_is_installed(install: Install, tmp_p
 @pytest.mark.parametrize(
     ("policy", "fix"),
     [
-        ("gmv", "did you mean gvm?"),
-        ("GVM-Paper", "did you mean gvm_paper or gvm?"),
-        ("first_acept", "did you mean first_accept?"),
-        ("greso2", "did you mean greso or cures?"),
-        ("xyzzy", "use one of: bernoulli, cures, dapo_filter, first_accept, greso, gvm, gvm_auto, gvm_paper"),
+        ("gmv_auto", "did you mean gvm_auto"),
+        ("GVM-Paper", "did you mean gvm_paper"),
+        ("xyzzy", "use one of: gvm_auto, gvm_paper, uniform."),
     ],
 )
 def test_a_misspelt_policy_is_one_line_with_the_nearest_names(
@@ -139,7 +139,7 @@ def test_a_misspelt_policy_is_one_line_with_the_nearest_names(
 
 
 def test_a_learner_whose_allocator_lacks_the_policy_ends_before_it_samples(tmp_path: Path) -> None:
-    with pytest.raises(InvalidInputError, match=r"^spec\.allocation\.policy: policy 'gmv' is .*did you mean gvm\?"):
+    with pytest.raises(InvalidInputError, match=r"^spec\.allocation\.policy: policy 'gmv' is neither built in nor "):
         rules_by(tmp_path, AllocationSpec(policy="gmv"))
 
 
@@ -158,7 +158,6 @@ from gvm_allocator.allocation.policies import Block, Decision, Policy
 class Own(Policy):
     name = "own"
     families = ("raft",)
-    counts_tokens = False
 
     def decide(self, block):
         {body}
@@ -169,8 +168,33 @@ def test_a_policy_is_refused_for_algorithms_that_it_is_not_made_for(install: Ins
     install("own", OWN.format(body="raise AssertionError"), {"own": "own:Own"})
     with pytest.raises(InvalidInputError, match="policy own is made for algorithms of the family raft, not rloo; set"):
         rules_by(tmp_path, AllocationSpec(policy="own"), "rloo")
-    with pytest.raises(InvalidInputError, match=r"policy own counts samples; remove allocation\.tokensPerPrompt"):
-        rules_by(tmp_path, AllocationSpec(policy="own", tokens_per_prompt=9))
+
+
+IN_ROUNDS = "return Decision(first_rounds=np.full(10, 2), limits=np.full((10, 1), 4), looks=(4,))"
+
+
+@pytest.mark.parametrize(
+    "source", [OWN.format(body=IN_ROUNDS), OWN.format(body="raise AssertionError") + "    is_settled = False"]
+)
+def test_a_policy_that_samples_in_rounds_gets_one_error(install: Install, tmp_path: Path, source: str) -> None:
+    install("own", source, {"own": "own:Own"})
+    with pytest.raises(InvalidInputError, match=r"policy own samples in rounds, .* return Decision.settled\(sizes\)"):
+        rules_by(tmp_path, AllocationSpec(policy="own"))
+
+
+def test_a_policy_gets_back_its_own_memory_only(install: Install) -> None:
+    body = "return Decision.settled(np.full(block.num_prompts, 2), memory=(*block.memory, 1.0))"
+    install("own", OWN.format(body=body), {"own": "own:Own"})
+    request = RulesRequest(iteration=1, key="rules", policy_version=1, prompt_ids=("a",), budget=2, seed=0)
+    for owner, values in (("own", (0.5, 1.0)), ("other", (1.0,))):
+        totals = Ledger().totals.model_copy(update={"memory": PolicyMemory(policy=owner, values=(0.5,))})
+        assert make_rules(AllocationSpec(policy="own"), Posterior(), totals, request).memory.values == values
+
+
+def test_a_plug_in_cannot_take_a_retired_name(install: Install) -> None:
+    install("own", OWN.format(body="pass").replace('"own"', '"greso"'), {"greso": "own:Own"})
+    with pytest.raises(ValueError, match="policy greso is retired; use gvm_auto"):
+        get_policy("greso")
 
 
 def test_a_policy_that_raises_is_named(install: Install, tmp_path: Path) -> None:
@@ -233,10 +257,10 @@ def test_a_name_that_two_packages_have_is_refused(install: Install) -> None:
 
 
 def test_a_built_in_name_is_always_the_built_in_policy(install: Install) -> None:
-    install("own", OWN.format(body="pass").replace('"own"', '"gvm"'), {"gvm": "own:Own"})
-    assert type(get_policy("gvm")).__module__ == "gvm_allocator.allocation.rounds.policy"
-    with pytest.raises(ValueError, match=r"'gvm' is built in, but also installed here \(gvm: own:Own\); give yours"):
-        check_policy(AllocationSpec(policy="gvm"), "raft")
+    install("own", OWN.format(body="pass").replace('"own"', '"uniform"'), {"uniform": "own:Own"})
+    assert type(get_policy("uniform")).__module__ == "gvm_allocator.allocation.policies.uniform"
+    with pytest.raises(ValueError, match=r"'uniform' is built in, but also installed here \(uniform: own:Own\); give"):
+        check_policy(AllocationSpec(policy="uniform"), "raft")
 
 
 def test_job_validation_accepts_a_custom_policy_name() -> None:
@@ -252,28 +276,24 @@ def block(family_of_it: str = "raft") -> Block:
     m = 3
     return Block(
         prompt_ids=("a", "b", "c"),
-        allocation=AllocationSpec(policy="gvm", max_samples=8, samples_per_prompt=2),
+        allocation=AllocationSpec(policy="gvm_auto", max_samples=8, samples_per_prompt=2),
         family=family_of_it,  # type: ignore[arg-type]
         asked=6.0,
         budget=6.0,
         a=np.ones(m),
         b=np.ones(m),
-        cost=np.ones(m),
-        grad_norm=np.ones(m),
         num_observed=np.zeros(m, dtype=np.int64),
         num_visits=np.zeros(m, dtype=np.int64),
-        num_alike=np.zeros(m, dtype=np.int64),
         seed=(0,),
     )
 
 
-def decided(*, settled: bool = False, family_of_it: str = "raft", **fields: object) -> Decision:
-    whole = {"first_rounds": np.ones(3, dtype=int), "limits": np.zeros((3, 1), dtype=int), "looks": (2, 4, 8)} | fields
+def decided(*, family_of_it: str = "raft", **fields: object) -> Decision:
+    whole = {"first_rounds": np.ones(3, dtype=int)} | fields
 
     class Own(Policy):
         name = "own"
         families = ("raft", "rloo")
-        is_settled = settled
 
         def decide(self, block: Block) -> Decision:
             return Decision(**whole)
@@ -282,50 +302,24 @@ def decided(*, settled: bool = False, family_of_it: str = "raft", **fields: obje
 
 
 BAD = [
-    ({"first_rounds": np.ones(2, dtype=int)}, "first_rounds of shape (2,); give whole numbers of (3,)"),
-    ({"first_rounds": [1, 1, 1]}, "first_rounds of shape list"),
-    ({"first_rounds": np.array([1.0, np.nan, 1.0])}, "first_rounds of prompt 'b' to be nan"),
-    ({"first_rounds": np.array([1.0, 1.0, 0.5])}, "first_rounds of prompt 'c' to be 0.5"),
-    ({"first_rounds": np.ones(3)}, "first_rounds of type float64; give whole numbers (astype(np.int64))"),
+    ({"first_rounds": np.ones(2, dtype=int)}, "sizes of shape (2,); give whole numbers of (3,)"),
+    ({"first_rounds": [1, 1, 1]}, "sizes of shape list"),
+    ({"first_rounds": np.array([1.0, np.nan, 1.0])}, "the size of prompt 'b' to be nan"),
+    ({"first_rounds": np.array([1.0, 1.0, 0.5])}, "the size of prompt 'c' to be 0.5"),
+    ({"first_rounds": np.ones(3)}, "sizes of type float64; give whole numbers (astype(np.int64))"),
     (
         {"first_rounds": np.array([1, -1, 1])},
-        "first_rounds of prompt 'b' to be -1; give whole numbers from 0 to maxSamples 8",
+        "the size of prompt 'b' to be -1; give whole numbers from 0 to maxSamples 8",
     ),
-    ({"first_rounds": np.array([1, 1, 9])}, "first_rounds of prompt 'c' to be 9"),
-    ({"limits": np.zeros(3, dtype=int)}, "limits of shape (3,); give whole numbers of (3, levels)"),
-    ({"limits": np.array([[0], [np.inf], [0]])}, "limits of prompt 'b' to be inf"),
-    ({"limits": np.array([[0], [0], [99]])}, "limits of prompt 'c' to be 99"),
-    ({"limits": np.array([[-2], [0], [0]])}, "limits of prompt 'a' to be -2"),
-    ({"looks": (0, 2)}, "looks (0, 2); give a tuple of ascending whole numbers from 1 to maxSamples 8"),
-    ({"looks": (2, 3.5)}, "looks (2, 3.5); give a tuple of ascending whole numbers"),
-    ({"looks": (4, 2)}, "looks (4, 2); give a tuple of ascending whole numbers"),
-    ({"looks": (4, 9)}, "looks (4, 9); give a tuple of ascending whole numbers from 1 to maxSamples 8"),
-    (
-        {"looks": (3,), "limits": np.array([[0], [4], [0]])},
-        "that prompt 'b' continues below 4 samples, but the last look is at 3; lower its limits or add a look",
-    ),
-    ({"price": None}, "price None"),
+    ({"first_rounds": np.array([1, 1, 9])}, "the size of prompt 'c' to be 9"),
     ({"memory": ("a",)}, "memory ('a',)"),
     ({"is_explored": [True]}, "is_explored of (1,)"),
-    ({"price": float("nan")}, "price nan"),
-    ({"price": -1.0}, "price -1.0"),
-    ({"noise": float("nan")}, "noise nan; give a finite number of at least 0"),
-    ({"noise": -0.1}, "noise -0.1; give a finite number of at least 0"),
-    ({"noise": "much"}, "noise 'much'; give a finite number of at least 0"),
     ({"bound": None}, "bound None; use a string, which may be empty"),
     ({"memory": np.ones(2)}, "memory array([1., 1.]); give a tuple of at most 64 finite numbers"),
     ({"memory": (float("inf"),)}, "memory (inf,); give a tuple of at most 64 finite numbers"),
     ({"memory": (0.0,) * 65}, "memory (0.0, 0.0"),
     ({"is_explored": np.zeros(2, dtype=bool)}, "is_explored of (2,); give booleans of shape (3,)"),
-    (
-        {"settled": True, "limits": np.full((3, 1), 4)},
-        "has is_settled True, but prompt 'a' can continue after its first round",
-    ),
-    (
-        {"family_of_it": "rloo"},
-        "a first round of 1 for prompt 'a'; algorithms that compare accepted with rejected responses need 2 or more",
-    ),
-    ({"settled": True, "family_of_it": "rloo"}, "a single sample for every prompt, but algorithms that compare"),
+    ({"family_of_it": "rloo"}, "a single sample for every prompt, but algorithms that compare"),
 ]
 
 
@@ -338,20 +332,20 @@ def test_invalid_decision_names_the_policy_and_prompt(fields: dict[str, object],
 
 
 def test_valid_decision_is_accepted() -> None:
-    assert decided().max_samples == 8
+    assert decided(limits=np.ones((3, 2), dtype=int), looks=(2, 4)).first_rounds.tolist() == [1, 1, 1]
     some = np.array([1, 2, 0])
-    assert decided(settled=True, family_of_it="rloo", first_rounds=some).first_rounds.tolist() == [1, 2, 0]
+    assert decided(family_of_it="rloo", first_rounds=some).first_rounds.tolist() == [1, 2, 0]
 
 
 def test_numpy_scalars_are_accepted_in_a_decision(install: Install, tmp_path: Path) -> None:
     body = (
         "return Decision(first_rounds=np.full(block.num_prompts, 2, np.int32), limits=np.zeros((block.num_prompts, 1), "
-        "np.int16), looks=(np.int64(2),), price=np.float32(0.5), memory=(np.int64(3),), "
+        "np.int16), looks=(np.int64(2),), memory=(np.int64(3),), "
         "is_explored=np.ones(block.num_prompts, bool))"
     )
     install("own", OWN.format(body=body), {"own": "own:Own"})
     rules = rules_by(tmp_path, AllocationSpec(policy="own", samples_per_prompt=2))
-    assert (rules.price, rules.max_samples, rules.memory.values, rules.num_explored) == (0.5, 2, (3.0,), 10)
+    assert (rules.first_rounds, rules.memory.values, rules.num_explored) == ((2,) * 10, (3.0,), 10)
 
 
 def test_return_value_that_is_not_a_decision_is_refused() -> None:
@@ -391,7 +385,7 @@ def test_policy_that_misses_its_budget_gets_a_remark(install: Install, tmp_path:
 def test_a_policy_that_spends_many_times_its_budget_is_refused(install: Install, tmp_path: Path) -> None:
     body = "return Decision.settled(np.full(block.num_prompts, 64))"
     install("own", OWN.format(body=body), {"own": "own:Own"})
-    with pytest.raises(InvalidInputError, match="policy own expects to spend 640 where the block's budget is 20"):
+    with pytest.raises(InvalidInputError, match="policy own decided on 640 samples where the block's budget is 20"):
         rules_by(tmp_path, AllocationSpec(policy="own", samples_per_prompt=2))
-    with pytest.raises(InvalidInputError, match=r"expects to spend 640 .* is 1; let it decide on no more than 10"):
+    with pytest.raises(InvalidInputError, match=r"decided on 640 .* is 1; let it decide on no more than 10"):
         rules_by(tmp_path, AllocationSpec(policy="own", samples_per_prompt=0.1))

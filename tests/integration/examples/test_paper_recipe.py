@@ -24,7 +24,7 @@ pytestmark = pytest.mark.slow
 ROOT = Path(__file__).parents[3]
 PAPER = ROOT / "examples" / "paper"
 FILES = sorted(path.relative_to(PAPER).as_posix() for path in PAPER.glob("*/*.yaml"))
-ARMS = ("uniform", "gvm-paper", "gvm")
+ARMS = ("uniform", "gvm-paper")
 SETS = ("math500", "minerva_math", "olympiad_bench", "aime24", "amc23")
 
 
@@ -63,7 +63,7 @@ def test_the_jobs_to_compare_differ_in_nothing_but_allocation(folder: str, algor
     for arm in ARMS:
         file = f"{folder}/{algorithm}-{arm}.yaml"
         differing_fields = {key for key in differences(baseline, file) if not key.startswith("allocation.")}
-        assert differing_fields <= {"algorithm.promptsPerIteration"}, file
+        assert differing_fields == set(), file
         spec = spec_of(file)
         assert spec.algorithm.prompts_per_iteration * spec.allocation.samples_per_prompt == 8192
         assert spec.pilot_reuse != "discard", file

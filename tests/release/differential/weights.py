@@ -31,64 +31,41 @@ _SMALL: Settings = {
     "algorithm": {"promptsPerIteration": 128, "updatesPerIteration": 2, "replay": {"responsesPerIteration": 0}},
     "evaluation": {"datasets": []},
 }
-_SELECT: Settings = {
-    "algorithm.name": "grpo",
-    "allocation": {"policy": "gvm_select", "samplesPerPrompt": 0.25, "measureVariance": False},
-}
-_SKETCHES: Settings = {"allocation.measureVariance": True}
 _AUTO: Settings = {"algorithm.name": "grpo", "allocation": {"policy": "gvm_auto", "samplesPerPrompt": 0.25}}
-_GVM: Settings = {
-    "algorithm.name": "raftpp",
-    "allocation": {"policy": "gvm", "samplesPerPrompt": 0.25, "maxSamples": 8, "measureVariance": False},
-    "allocation.prior.source": "population",
-}
+_RAFT: Settings = _AUTO | {"algorithm.name": "raftpp"}
 _UNIFORM: Settings = {
     "algorithm.name": "grpo",
     "algorithm.promptsPerIteration": 8,
     "allocation": {"policy": "uniform", "samplesPerPrompt": 4},
 }
 _REPLAY: Settings = {"algorithm.replay": {}}
-_PREDICTOR: Settings = {"allocation.prior.source": "predicted"}
 _PREFILL_IS_COSTLY: Settings = {
     "allocation.samplesPerPrompt": 0.375,
     "allocation.prices": {"prefilled": 30, "trained": 1},
     "rollout.engineArgs": {"block-size": 1},
 }
-_TOTAL_COST: Settings = {"allocation.cost": "total"}
 
 JOBS: dict[str, Settings] = {
     "auto": _AUTO,
-    "auto_raft": _AUTO | {"algorithm.name": "raftpp"} | _REPLAY | _PREFILL_IS_COSTLY,
-    "select_sketches": _SELECT | _SKETCHES,
-    "select": _SELECT,
-    "select_raft": _SELECT | {"algorithm.name": "raftpp"} | _REPLAY | _PREFILL_IS_COSTLY,
-    "known_rates": _SELECT | {"allocation.knownRates.column": "rate"},
-    "weighted": _SELECT | {"algorithm.baseline": "weighted"},
-    "token": _SELECT | {"algorithm.baseline": "token"},
-    "overlap": _SELECT | {"algorithm.maxStaleness": 1},
-    "gvm": _GVM,
-    "sketches": _GVM | _SKETCHES,
-    "replay": _GVM | _REPLAY,
-    "predictor": _GVM | _PREDICTOR,
-    "tuner": _SELECT | {"algorithm.name": "raftpp"} | _REPLAY | _PREFILL_IS_COSTLY | _TOTAL_COST,
-    "combined": _GVM
-    | _SKETCHES
-    | _PREDICTOR
+    "auto_raft": _RAFT | _REPLAY | _PREFILL_IS_COSTLY,
+    "unpredicted": _AUTO | {"allocation.prior.source": "population"},
+    "known_rates": _AUTO | {"allocation.knownRates.column": "rate"},
+    "weighted": _AUTO | {"algorithm.baseline": "weighted"},
+    "overlap": _AUTO | {"algorithm.maxStaleness": 1},
+    "replay": _RAFT | {"algorithm.replay.responsesPerIteration": 8},
+    "combined": _AUTO
     | _PREFILL_IS_COSTLY
-    | _TOTAL_COST
-    | {"algorithm.name": "grpo", "algorithm.baseline": "weighted", "algorithm.replay.responsesPerIteration": 8},
+    | {"algorithm.baseline": "weighted", "algorithm.replay.responsesPerIteration": 8},
     "uniform": _UNIFORM | {"algorithm.klCoefficient": 0.01, "algorithm.oldLogprobs": "learner"},
     "teacher": _UNIFORM | {"algorithm.teacher.path": "examples/arithmetic/stronger_policy"},
     "two_stage": _UNIFORM
-    | {"algorithm.name": "raftpp", "allocation.policy": "gvm_paper", "allocation.schedule": "two_stage"}
+    | {"algorithm.name": "raftpp", "allocation.policy": "gvm_paper"}
     | {"allocation.pilotSamples": 2},
 }
-"""Changes to `RAFT_JOB`. No two jobs may end with the same weights, except for `_ONLY_MEASURES`."""
+"""Changes to `RAFT_JOB`. No two jobs may end with the same weights."""
 
-_ONLY_MEASURES = "select_sketches"
-"""Under gvm_select, sketches only provide metrics."""
 
-_RESUMED = {"auto", "select_sketches", "known_rates", "token", "overlap", "predictor", "tuner", "combined", "teacher"}
+_RESUMED = {"auto", "known_rates", "weighted", "overlap", "replay", "combined", "teacher"}
 """These jobs end half way, and continue from the checkpoint in a new process."""
 
 
@@ -112,7 +89,7 @@ def main() -> None:
 def _faults(hashes: dict[str, dict[str, str]], expected: dict[str, dict[str, str]] | None) -> Iterator[str]:
     first_with_weights: dict[str, str] = {}
     for name, job_hashes in hashes.items():
-        if name != _ONLY_MEASURES and (twin := first_with_weights.setdefault(job_hashes["weights"], name)) != name:
+        if (twin := first_with_weights.setdefault(job_hashes["weights"], name)) != name:
             yield f"{name}: the same weights as {twin}, so its method had no effect"
         for kind, digest in job_hashes.items():
             if expected is not None and digest != expected.get(name, {}).get(kind):

@@ -39,7 +39,7 @@ RESPONSES, ACCEPTED = ("7", "8", "17", "9"), "7"
 """Tokens of random responses, and the pattern that accepted ones match."""
 
 
-def write_job(folder: Path, *, policy: str = "gvm", checkpoint_every: int = 2, **algorithm: Any) -> Path:
+def write_job(folder: Path, *, policy: str = "gvm_auto", checkpoint_every: int = 2, **algorithm: Any) -> Path:
     """The arithmetic example's job with a few prompts that are repeated.
 
     `algorithm` contains changes to that section of the job file.

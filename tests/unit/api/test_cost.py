@@ -70,8 +70,8 @@ def test_a_hand_over_costs_what_gvm_plan_charges_for_it() -> None:
     [
         ({"policy": "uniform"}, 1),
         ({"policy": "gvm_auto"}, 1),
-        ({"policy": "gvm"}, 2),
-        ({"policy": "gvm_paper", "schedule": "two_stage"}, 2),
+        ({"policy": "gvm_auto"}, 2),
+        ({"policy": "gvm_paper"}, 2),
     ],
 )
 def test_the_plan_counts_a_hand_over_for_each_turn_of_a_colocated_learner(allocation, expected) -> None:

@@ -36,8 +36,6 @@ def spec_of(changes):
         (SHORT | {"spec/algorithm/advantage": "a:b"}, ("grpo", "gvm_auto", "group")),
         (SHORT | {"spec/reward": RANKED}, ("grpo", "gvm_auto", "group")),
         (SHORT | {"spec/algorithm": TAUGHT}, ("grpo", "uniform", "group")),
-        ({POLICY: "first_accept"}, ("raftpp", "first_accept", "group")),
-        ({"spec/allocation/tokensPerPrompt": 100}, ("grpo", "gvm", "group")),
     ],
 )
 def test_the_method_is_the_recommended_one_that_the_job_allows(changes, expected, api_server):
@@ -79,7 +77,6 @@ def test_the_prompts_follow_from_the_batch(changes, num_prompts, num_samples, ap
     [
         {SAMPLES: 128, PROMPTS: 100, PER_PROMPT: 1},
         {SAMPLES: 100, POLICY: "uniform"},
-        {SAMPLES: 128, "spec/allocation/tokensPerPrompt": 100},
     ],
 )
 def test_a_batch_that_the_job_would_not_get_is_refused(changes):

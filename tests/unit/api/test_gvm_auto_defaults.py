@@ -54,22 +54,13 @@ def test_the_api_servers_defaults_change_nothing(name, api_server):
     assert unused_fields(JobSpec.model_validate(stored), stored) == []
 
 
-@pytest.mark.parametrize("allocation", [{"measureVariance": True}, {"cost": "generated"}])
-def test_a_field_that_the_policy_fixes_is_named(allocation):
-    (warning,) = unused_fields(job(**allocation), written(**allocation))
-    assert warning.startswith(f"spec.allocation.{next(iter(allocation))}")
-    assert "policy: gvm_select" in warning
-    agreeing = {"measureVariance": False, "cost": "total"}
-    assert unused_fields(job(**agreeing), written(**agreeing)) == []
-
-
 @pytest.mark.parametrize(
     ("algorithm", "allocation", "limit", "is_named"),
     [
         ({}, {}, 0.031, True),
         ({}, {"samplesPerPrompt": 2}, 0.12, True),
-        ({"weights": "token_mean"}, {"policy": "gvm_select"}, 0.031, True),
-        ({}, {"policy": "gvm_select"}, 0.031, False),
+        ({"weights": "token_mean"}, {"policy": "gvm_auto"}, 0.031, True),
+        ({}, {"policy": "gvm_auto"}, 0.031, False),
         ({}, {}, 0.2, False),
     ],
 )

@@ -5,7 +5,6 @@ from itertools import combinations
 
 import pytest
 from job_cases import BAD, ON_GPUS, job_with
-from tools.crd.rules import declared_rules
 
 from gvm_api import resolved
 from gvm_api.errors import InvalidJobError, SpecError, SpecWarning
@@ -30,9 +29,8 @@ FEATURES = {
     "raftpp": {"spec/algorithm/name": "raftpp"},
     "replay": {"spec/algorithm/replay/responsesPerIteration": 8},
     "kl": {"spec/algorithm/klCoefficient": 0.01},
-    "gvm": {"spec/allocation/policy": "gvm"},
+    "gvm_paper": {"spec/allocation/policy": "gvm_paper"},
     "gvm_auto": {"spec/allocation/policy": "gvm_auto"},
-    "gvm_select": {"spec/allocation/policy": "gvm_select"},
     "zero3": {"spec/learner/zeroStage": 3},
     "offload": {"spec/learner/offload": "optimizer"},
     "nccl": {"spec/weightSync/backend": "nccl"},
@@ -53,17 +51,17 @@ def test_only_these_pairs_of_features_are_refused():
         if errors_of(job_with(FEATURES[one] | FEATURES[other], GRPO)):
             refused.setdefault(one, []).append(other)
     assert refused == {
-        "teacher": ["images", "baseline", "raftpp", "replay", "gvm", "gvm_auto", "gvm_select"],
+        "teacher": ["images", "baseline", "raftpp", "replay", "gvm_paper", "gvm_auto"],
         "images": ["tools"],
-        "advantage": ["baseline", "raftpp", "gvm"],
+        "advantage": ["baseline", "raftpp", "gvm_paper"],
         "baseline": ["token_mean", "raftpp"],
-        "token_mean": ["gvm"],
+        "token_mean": ["gvm_paper"],
         "colocate": ["overlap", "zero3", "nccl"],
     }
 
 
 def test_token_mean_with_gvm_is_refused_for_its_weights_and_not_for_a_pilot():
-    (error,) = errors_of(job_with(FEATURES["token_mean"] | FEATURES["gvm"], GRPO))
+    (error,) = errors_of(job_with(FEATURES["token_mean"] | FEATURES["gvm_paper"], GRPO))
     assert error.field == "spec.algorithm.weights"
 
 
@@ -80,11 +78,6 @@ def test_a_warning_keeps_its_parts_whatever_its_text_contains():
     warning = pickle.loads(pickle.dumps(SpecWarning("spec.dataset.path", "'a; b.csv' repeats the header", "remove it")))
     assert warning == "spec.dataset.path: 'a; b.csv' repeats the header; remove it"
     assert warning.error.args == ("spec.dataset.path", "'a; b.csv' repeats the header", "remove it")
-
-
-def test_policy_gvm_is_only_advised_for_what_the_recommended_policy_cannot_do():
-    advising = [rule.field for _, rule in declared_rules() if "gvm" in rule.fix.replace(",", "").split()]
-    assert advising == ["tokensPerPrompt"]
 
 
 @pytest.mark.parametrize(

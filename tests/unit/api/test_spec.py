@@ -58,7 +58,7 @@ def test_a_minimal_job_takes_the_documented_defaults() -> None:
 LONG_NAME = "a" * 37
 DATASET = {"name": "aime", "path": "a.jsonl"}
 GPU = {"nvidia.com/gpu": 1}
-PAPER = {"policy": "gvm_paper", "schedule": "two_stage"}
+PAPER = {"policy": "gvm_paper"}
 BAD_VALUES: list[tuple[str, Any, str, tuple[str, ...]]] = [
     # where, value, path in the message, parts of the rest
     ("apiVersion", "gvm.rlhflow.dev/v1", "apiVersion", ("'gvm.rlhflow.dev/v1'", "'gvm.rlhflow.dev/v1alpha1'")),
@@ -133,48 +133,14 @@ BAD_VALUES: list[tuple[str, Any, str, tuple[str, ...]]] = [
         "spec.allocation.revisitPilotSamples",
         ("9 and minSamples 1", "raise samplesPerPrompt"),
     ),
-    (
-        "spec/allocation",
-        {"policy": "greso", "groupSize": 4, "samplesPerPrompt": 6},
-        "spec.allocation.groupSize",
-        (
-            "4 is the most that policy greso samples from one prompt, but less than samplesPerPrompt 6",
-            "raise groupSize",
-        ),
-    ),
-    (
-        "spec/allocation",
-        {"policy": "pilot_commit", "pilotSamples": 8},
-        "spec.allocation.pilotSamples",
-        ("8 does not work with policy pilot_commit and groupSize 8", "set it to at least 2, and less than groupSize"),
-    ),
     ("spec/allocation", {"groupSize": 1}, "spec.allocation.groupSize", ("1", "greater than or equal to 2")),
     ("spec/allocation/policy", "my policy", "spec.allocation.policy", ("'my policy'", "match")),
-    (
-        "spec",
-        MINIMAL["spec"] | {"algorithm": {"name": "raftpp"}, "allocation": {"policy": "bernoulli"}},
-        "spec.allocation.policy",
-        ("bernoulli does not work with raftpp: it is designed", "policy: gvm_auto, or algorithm.name: grpo"),
-    ),
     (
         "spec/allocation",
         {"policy": "uniform", "samplesPerPrompt": 0.5},
         "spec.allocation.samplesPerPrompt",
         ("0.5 is not a whole number, which policy uniform needs", "set policy: gvm"),
     ),
-    (
-        "spec/allocation",
-        {"policy": "uniform", "tokensPerPrompt": 40},
-        "spec.allocation.tokensPerPrompt",
-        ("40 does not work with policy uniform, which counts samples", "remove it"),
-    ),
-    (
-        "spec/allocation/policy",
-        "gvm_paper",
-        "spec.allocation.policy",
-        ("does not support schedule sequential", "set schedule: two_stage"),
-    ),
-    ("spec/allocation/schedule", "two_stage", "spec.allocation.policy", ("policy: gvm_paper",)),
     ("spec/allocation/samplesPerPrompt", 0, "spec.allocation.samplesPerPrompt", ("0", "greater than 0")),
     (
         "spec/allocation",
@@ -464,14 +430,13 @@ POSSIBLE = [
     ("no pilot at all", {"pilotSamples": 0, "minSamples": 0}),
     ("reference parity with a pilot as large as the budget", PAPER | {"parity": "reference", "pilotSamples": 8}),
     ("the whole budget in the pilot and the floor", {"pilotSamples": 7, "minSamples": 1}),
-    ("few samples at most, under a budget in tokens", {"tokensPerPrompt": 2000, "maxSamples": 4}),
     ("one sample per prompt, since uniform has no pilot", {"policy": "uniform", "samplesPerPrompt": 1}),
 ]
 
 
 @pytest.mark.parametrize(("name", "allocation"), POSSIBLE, ids=[name for name, _ in POSSIBLE])
 def test_a_possible_combination_is_accepted(name: str, allocation: dict[str, Any]) -> None:
-    validate_job(job_with(("spec/allocation", {"policy": "gvm"} | allocation), ("spec/algorithm/name", "raftpp")))
+    validate_job(job_with(("spec/allocation", {"policy": "gvm_auto"} | allocation), ("spec/algorithm/name", "raftpp")))
 
 
 CROSSED = [
@@ -511,7 +476,6 @@ PILOT_REUSE = [
     (PAPER | {"gradNorm": CURRENT, "minSamples": 0}, {}, "discard"),
     (PAPER | {"pilotReuse": "discard"}, {}, "discard"),
     ({"gradNorm": CURRENT, "samplesPerPrompt": 0.5}, {}, "pooled"),
-    ({"policy": "pilot_commit", "pilotReuse": "fixed", "samplesPerPrompt": 2}, {}, "pooled"),
     (PAPER | {"parity": "reference", "gradNorm": {"source": "lagged"}}, {}, "discard"),
     ({"policy": "uniform", "gradNorm": CURRENT, "samplesPerPrompt": 1}, {}, "pooled"),
 ]
@@ -521,7 +485,7 @@ PILOT_REUSE = [
 def test_pilot_reuse_auto_is_always_a_sound_choice(
     allocation: dict[str, Any], algorithm: dict[str, Any], expected: str
 ) -> None:
-    allocation, algorithm = {"policy": "gvm"} | allocation, {"name": "raftpp"} | algorithm
+    allocation, algorithm = {"policy": "gvm_auto"} | allocation, {"name": "raftpp"} | algorithm
     spec = validate_job(job_with(("spec/allocation", allocation), ("spec/algorithm", algorithm))).spec
     assert spec.pilot_reuse == expected
 

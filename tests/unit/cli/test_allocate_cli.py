@@ -160,12 +160,6 @@ def test_a_long_input_is_not_split_where_a_nested_object_begins_a_line(end: str)
     assert sizes(run(text, "--budget", "4000")) == [("hard", 2)] * 2000
 
 
-@pytest.mark.parametrize("parity", ["none", "reference"])
-def test_policy_gvm_is_the_paper_s_as_in_release_0_1_0(parity: str) -> None:
-    result = run(lines(EASY, HARD), "--budget", "10", "--alpha", "0", "--policy", "gvm", "--parity", parity)
-    assert sizes(result) == [("easy", 2), ("hard", 8)]
-
-
 def test_a_line_beyond_the_limit_is_refused_with_its_number() -> None:
     result = run(lines(EASY, HARD) + json.dumps({**EASY, "note": "x" * MAX_LINE_LENGTH}), "--budget", "4")
     assert (result.exit_code, result.stdout) == (2, "")

@@ -3,7 +3,7 @@
 from types import SimpleNamespace
 
 import pytest
-from job_cases import GVM, ON_GPUS, RAFTPP, job_with
+from job_cases import ON_GPUS, RAFTPP, job_with
 
 from gvm_api.load import parse_job, validate_job
 from gvm_cli.compare.settings import experiment
@@ -20,9 +20,8 @@ SHORT = {"spec/rollout/maxResponseTokens": 64}
         SHORT,
         SHORT | {"spec/algorithm": {"baseline": "group", "updatesPerIteration": 1}, "spec/learner/learningRate": 1e-6},
         ON_GPUS | {"spec/algorithm/maxStaleness": 0, "spec/learner/warmupSteps": 0, "spec/learner/adamEpsilon": 1e-8},
-        RAFTPP | GVM | {"spec/algorithm/promptsPerIteration": 1024},
+        RAFTPP | {"spec/algorithm/promptsPerIteration": 1024},
         {"spec/allocation/policy": "uniform"},
-        {"spec/allocation/tokensPerPrompt": 100},
         {"spec/model/lora": {}, "spec/sft": {"steps": 1, "learningRate": 2e-5}},
     ],
     ids=str,

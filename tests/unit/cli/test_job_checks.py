@@ -17,7 +17,7 @@ FITTING = {
     "spec/model/path": "./model",
     "spec/dataset": {"path": "org/data", "maxPromptTokens": 32},
     "spec/rollout/maxResponseTokens": 96,
-    "spec/allocation": {"policy": "gvm_select", "cost": "total"},
+    "spec/allocation": {"policy": "gvm_auto"},
 }
 
 

@@ -86,7 +86,7 @@ def test_an_evaluation_that_gives_a_comparing_reward_single_samples_is_named(met
         {
             "spec/reward": {"parts": [{"name": "right"}, RANKED | {"name": "rank"}], "acceptBy": "right"},
             "spec/algorithm/name": "grpo",
-            "spec/allocation": {"policy": "gvm_select", "minSamples": 2},
+            "spec/allocation": {"policy": "gvm_auto", "minSamples": 2},
             "spec/evaluation": {"metric": metric, "datasets": [{"name": "test", "path": "org/test", **fields}]},
         }
     )

@@ -4,17 +4,13 @@ from pathlib import Path
 
 import pytest
 import yaml
-from in_memory_allocator import InMemoryAllocator
 
-from gvm_api.gpu_time.speed import STEP_SECONDS
 from gvm_api.load import validate_job
-from gvm_api.rounds import most_rounds
 from gvm_cli.plan import tables
 from gvm_cli.plan.estimate import estimate
 from gvm_cli.plan.model_shape import model_shape
 from gvm_cli.plan.traffic import bytes_between_nodes, bytes_through_host
 from gvm_cli.plan.workload import Assumptions
-from gvm_trainer.schedules.requests import Requests
 
 EXAMPLES = Path(__file__).parents[3] / "examples"
 SHAPE = model_shape(
@@ -39,33 +35,16 @@ def two_nodes(**changes):
     return validate_job(job)
 
 
-@pytest.mark.parametrize(
-    ("algorithm", "policy", "size", "rounds"),
-    [
-        ({"name": "raftpp"}, "gvm", 0.5, 1),
-        ({"name": "raftpp"}, "gvm", 2, 7),
-        ({"name": "grpo", "baseline": "group"}, "gvm", 8, 7),
-        ({"name": "grpo", "baseline": "weighted"}, "gvm", 8, 1),
-        ({"name": "raftpp"}, "first_accept", 1, 8),
-        ({"name": "raftpp"}, "pilot_commit", 2, 2),
-        ({"name": "raftpp"}, "uniform", 8, 1),
-    ],
-)
-def test_rounds_are_those_of_the_allocators_rules(algorithm, policy, size, rounds) -> None:
-    spec = two_nodes(algorithm=algorithm, allocation={"policy": policy, "samplesPerPrompt": size}).spec
-    request = Requests(spec, 1, 0).rules([f"p{at}" for at in range(16)], seed=0, response_tokens=10)
-    assert most_rounds(spec, size) == 1 + len(InMemoryAllocator(spec.allocation).rules(request).looks) == rounds
-
-
-def test_with_many_servers_the_rounds_of_the_last_prompt_decide_how_long_sampling_takes() -> None:
+def test_with_many_servers_each_stage_waits_for_its_longest_response() -> None:
     def sampling(policy):
         allocation = {"policy": policy, "samplesPerPrompt": 8}
         servers = {"replicas": 64, "resources": {"limits": {"nvidia.com/gpu": 1}}}
-        job = two_nodes(algorithm={"promptsPerIteration": 256}, allocation=allocation, rollout=servers)
+        job = two_nodes(
+            algorithm={"promptsPerIteration": 256, "maxStaleness": 0}, allocation=allocation, rollout=servers
+        )
         return estimate(job, SHAPE, "B200", ASSUMED).stages[0]
 
-    assert sampling("gvm").seconds == pytest.approx(7 * 3072 * STEP_SECONDS, rel=0.05)
-    assert sampling("gvm").seconds > 5 * sampling("uniform").seconds
+    assert 1.3 < sampling("gvm_paper").seconds / sampling("uniform").seconds < 2
 
 
 @pytest.mark.parametrize(

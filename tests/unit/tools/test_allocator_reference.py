@@ -53,7 +53,7 @@ def test_fields_have_the_names_that_are_sent_and_received(client):
     rules = client.post("/v1/jobs/demo/rules", json=request).raise_for_status().json()
     assert fields("RulesRequest", only_required=True) == request.keys()
     assert fields("Rules") == rules.keys()
-    assert fields("Pacing") == rules["pacing"].keys()
+    assert fields("PolicyMemory") == rules["memory"].keys()
 
 
 def test_every_object_that_is_named_has_a_section():

@@ -142,7 +142,7 @@ def test_samples_without_a_verdict_that_were_drawn_ahead_end_the_run_before_a_ch
     assert recorder.written == [(3, 4), (4, 4)]
 
 
-def test_a_run_is_running_during_its_first_evaluation_whose_score_reaches_the_schedule() -> None:
+def test_a_run_is_running_during_its_first_evaluation() -> None:
     """Otherwise a long first evaluation would count towards startupDeadlineSeconds."""
     events: list[object] = []
     score = EvaluationScore(accuracy=0.25)
@@ -150,8 +150,8 @@ def test_a_run_is_running_during_its_first_evaluation_whose_score_reaches_the_sc
     def noting(event: str, result: object = None) -> Callable[..., Coroutine[Any, Any, Any]]:
         return lambda *_, **__: events.append(event) or asyncio.sleep(0, result)
 
-    async def sample(*_: Any, first_score: EvaluationScore, **__: Any) -> None:
-        events.append(first_score)
+    async def sample(*_: Any, **__: Any) -> None:
+        events.append("sampling")
         await lose_the_servers()
 
     parts: dict[str, Any] = {
@@ -174,7 +174,7 @@ def test_a_run_is_running_during_its_first_evaluation_whose_score_reaches_the_sc
     )
     with pytest.raises(RolloutError):
         asyncio.run(loop.run())
-    assert events == ["restore", "sync", "Running", "evaluation", score]
+    assert events == ["restore", "sync", "Running", "evaluation", "sampling"]
 
 
 async def lose_the_servers() -> None:

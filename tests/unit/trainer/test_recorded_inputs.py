@@ -15,7 +15,7 @@ from gvm_trainer.prompts.job_problems import read_problems
 JOB = {
     "spec/dataset": {"path": "sums.jsonl"},
     "spec/reward": {"type": "exact"},
-    "spec/allocation": {"policy": "gvm_select", "knownRates": {"column": "rate"}},
+    "spec/allocation": {"policy": "gvm_auto", "knownRates": {"column": "rate"}},
     "spec/evaluation": {"datasets": [{"name": "test", "path": "sums.jsonl", "holdOut": 1}]},
 }
 

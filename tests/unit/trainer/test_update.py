@@ -88,11 +88,7 @@ def trained_on(
                 "replay": {"responsesPerIteration": 8},
                 **algorithm,
             },
-            "allocation": {
-                "policy": "gvm" if "baseline" in algorithm else "dapo_filter",
-                "samplesPerPrompt": 2,
-                "groupSize": 2,
-            },
+            "allocation": {"policy": "uniform", "samplesPerPrompt": 2},
             "rollout": {"maxResponseTokens": 10},
         }
     )

@@ -61,7 +61,7 @@ def _phase() -> panels.Number:
 def _stage() -> panels.Number:
     says = (
         "Current stage of the learner: sft, plan, main, score, train, sync, evaluate, records, checkpoint, and with "
-        "schedule two_stage pilot and grad_norms. While no learner runs, it is the last stage that was scraped."
+        "policy gvm_paper pilot and grad_norms. While no learner runs, it is the last stage that was scraped."
     )
     frame = Frame("Stage", says, "none", width=4, height=4, none="none seen")
     stage = JOB.last_turn("gvm_stage", "stage")
@@ -151,7 +151,7 @@ def _vital_signs() -> tuple[panels.Number, ...]:
             ),
             (
                 "Training reward",
-                "In the last scraped iteration: the estimate for all prompts under gvm_auto and gvm_select, "
+                "In the last scraped iteration: the estimate for all prompts under gvm_auto, "
                 "and otherwise the mean of the samples. Normal: it rises.",
                 "none",
                 f"{JOB.last_known('gvm_reward_mean_uniform')} or on () {JOB.last_known('gvm_reward_mean')}",
@@ -203,7 +203,7 @@ def _outcomes() -> tuple[panels.Lines, ...]:
         lines(
             Frame(
                 "Mean reward",
-                "Of judged training samples. Under gvm_auto and gvm_select, watch the estimate for all prompts. "
+                "Of judged training samples. Under gvm_auto, watch the estimate for all prompts. "
                 "Normal: it rises. The samples' mean and their accepted share need not, because they depend on which "
                 "prompts are sampled. The share is only shown where it differs from the mean.",
                 "none",

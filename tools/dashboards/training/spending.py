@@ -38,8 +38,8 @@ def row() -> Row:
             frame(
                 "Set by the run",
                 "Prompts read to predict their difficulty (predictor), stored responses trained on again (replay), "
-                "samples per chosen prompt (width), and the preference for repeating useful prompts (focus). With "
-                "allocation.cost total, the first two fall to 0 if they do not pay. The learner's log says why.",
+                "samples per chosen prompt (width), and the preference for repeating useful prompts (focus). The "
+                "first two fall to 0 if they do not pay. The learner's log says why.",
                 panels.COUNT,
                 none="none in use",
             ),

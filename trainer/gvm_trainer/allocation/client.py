@@ -1,4 +1,4 @@
-"""The client of the allocator: reports an iteration's results, and gets plans and stopping rules.
+"""The client of the allocator: reports an iteration's results, and gets plans and rules.
 
 It also retries. Every change is identified by (iteration, block, key), so a repeated request counts only once.
 """
@@ -136,7 +136,7 @@ class AllocatorClient:
         return wire.Plan.model_validate(await self._change("/plans", request))
 
     async def rules(self, request: wire.RulesRequest) -> wire.Rules:
-        """Get stopping rules for an iteration's prompts.
+        """Get the numbers of samples for an iteration's prompts.
 
         Raises:
             InvalidInputError: the policy cannot decide, and repeating the request would not help.
@@ -148,11 +148,6 @@ class AllocatorClient:
             return wire.Rules.model_validate(await self._change("/rules", request))
         except RefusedError as error:
             raise InvalidInputError("spec.allocation", error.detail) from error
-
-    async def gradients(self, request: wire.GradientsRequest) -> wire.GradientsResponse | None:
-        """Report how much gradients vary, and get the estimated error of the gradient. Returns None like `observe`."""
-        answer = await self._report("/gradients", request)
-        return None if answer is None else wire.GradientsResponse.model_validate(answer)
 
     async def posterior(self, ids: Sequence[str]) -> dict[str, wire.PromptPosterior]:
         """Estimates for the prompts that have been visited before."""

@@ -1,4 +1,4 @@
-"""Decides how strongly gvm_auto and gvm_select favour the prompts that are worth most.
+"""Decides how strongly gvm_auto favours the prompts that are worth most.
 
 If a prompt's accepted responses vary a lot, each is mostly noise, and the best prompts repay many visits. If they are
 nearly alike, a second one teaches little, and a sharp choice trains worse than a random one. Their entropy measures

@@ -8,7 +8,7 @@ from typing import Literal
 
 from gvm_api.base import Contract
 
-Route = Literal["", "/observations", "/plans", "/rules", "/gradients"]
+Route = Literal["", "/observations", "/plans", "/rules"]
 
 
 class JournalEntry(Contract):

@@ -5,19 +5,19 @@ from typing import NamedTuple, Self
 import numpy as np
 from numpy.typing import ArrayLike, NDArray
 
-from gvm_api import wire
-from gvm_api.cost import Prices, Sharing
-from gvm_api.spec import JobSpec
+from gvm_api.cost import Sharing
 
 Tokens = NDArray[np.float64]
 
 
 class PromptWork(NamedTuple):
-    """`wire.PromptWork` as arrays of one shape."""
+    """The prompt tokens that sampling each prompt adds, as arrays of one shape. A shared template adds none."""
 
     prefilled_once: Tokens
+    """Read by a server for the prompt's first sample only."""
     prefilled_each: Tokens
     trained_once: Tokens
+    """Read by an update once, if any of the prompt's responses is trained on."""
     trained_each: Tokens
 
     @classmethod
@@ -40,19 +40,3 @@ class PromptWork(NamedTuple):
         """Prompt tokens that the learner computes for this many responses."""
         num = np.asarray(num_responses)
         return np.asarray(self.trained_once * (num > 0) + self.trained_each * num)
-
-
-def sample_costs(
-    spec: JobSpec, prices: Prices, lengths: ArrayLike, shared: ArrayLike = 0, *, rejected_share: float, width: int
-) -> wire.SampleCosts:
-    """What the allocator needs to know about the costs of prompts, see `PromptWork.of`."""
-    whole = np.rint(lengths).astype(int)
-    work = PromptWork.of(whole, prices.sharing, shared)._asdict()
-    return wire.SampleCosts(
-        prefilled=prices.prefilled,
-        trained=prices.of(trained=1, prefilled=spec.algorithm.old_logprobs == "learner"),
-        prompt_tokens=whole.tolist(),
-        prompt_work=prices.sharing and wire.PromptWork(**{name: n.astype(int).tolist() for name, n in work.items()}),
-        rejected_share=rejected_share,
-        width=width,
-    )

@@ -174,9 +174,8 @@ class Baseline:
         scale = levels.span * standardising_factor(group.accept_rate) if self._standardises else levels.span
         if self._equalises_sources:
             scale *= self.levels.equalising_factor(group.prompt.source)
-        # Under a stopping rule, a response has a say in how many others there are.
-        others = group.rollouts if self._uses_others and group.rule is None else ()
-        for rollout, reward, divisor in RawReward().grade(group.rollouts, group.rule):
+        others = group.rollouts if self._uses_others else ()
+        for rollout, reward, divisor in RawReward().grade(group.rollouts):
             rewards = [r.reward for r in others if r is not rollout and r.reward is not None]
             expected = (levels.expected(group.accept_rate, rewards) - levels.low) / levels.span
             rate = min(max(expected, 0.0), 1.0)

@@ -148,14 +148,11 @@ def _means(rewards: FloatArray, is_high: NDArray[np.bool_]) -> tuple[float, floa
 
 
 def _rows(groups: Sequence[Group]) -> FloatArray:
-    """[B, 6] each judged response's reward, whether it is accepted, penalised and better, p̂, and 1 for a new prompt.
-
-    Later rounds are left out, because how many there are depends on the results.
-    """
+    """[B, 6] each judged response's reward, whether it is accepted, penalised and better, p̂, and 1 for a new prompt."""
     rows = []
     for group in groups:
         better = {rollout.key for rollout in group.better_rollouts}
-        for position, r in enumerate(rollout for rollout in group.first_round if rollout.is_judged):
+        for position, r in enumerate(rollout for rollout in group.rollouts if rollout.is_judged):
             rows.append((r.reward, r.is_accepted, r.is_penalised, r.key in better, group.accept_rate, position == 0))
     return np.array(rows, np.float64).reshape(-1, 6)
 

@@ -1,4 +1,4 @@
-"""With `allocation.cost: total`, responses are trained on with a probability that grows with their gradient. Pure.
+"""With a fitted baseline, responses are trained on with a probability that grows with their gradient. Pure.
 
 A response is kept with the probability κ and then has the weight 1/κ. That is unbiased for any κ above 0, even one that
 depends on the whole batch. If its gradient has the norm g and training on it costs c, an iteration has

@@ -10,7 +10,6 @@ from typing import Annotated, Any
 import numpy as np
 from pydantic import PlainSerializer, PlainValidator, TypeAdapter
 
-from gvm_api.stopping import StoppingRule
 from gvm_trainer.datatypes.frame import NO_FRAME, Frame
 from gvm_trainer.datatypes.prompt import Prompt
 from gvm_trainer.datatypes.samples import EpisodeRecord, Group, PlanFigures, Rollout, SampledBatch
@@ -34,7 +33,6 @@ def _write_group(group: Group) -> dict[str, Any]:
     return entries | {
         "prompt": {name: getattr(group.prompt, name) for name in _PROMPT_FIELDS}
         | {"token_ids": tuple(group.prompt.token_ids)},
-        "rule": group.rule and group.rule.model_dump(),
         "rollouts": [_write_rollout(rollout) for rollout in group.rollouts],
     }
 
@@ -75,7 +73,6 @@ def _read_group(saved: dict[str, Any]) -> Group:
         | {name: np.nan if saved[name] is None else float(saved[name]) for name in ("accept_rate", "grad_norm")}
         | {
             "prompt": Prompt(**saved["prompt"] | {"token_ids": tuple(saved["prompt"]["token_ids"])}),
-            "rule": saved["rule"] and StoppingRule.model_validate(saved["rule"]),
             "rollouts": tuple(_read_rollout(rollout) for rollout in saved["rollouts"]),
         }
     )

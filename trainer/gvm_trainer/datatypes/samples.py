@@ -18,7 +18,6 @@ import numpy as np
 from numpy.typing import NDArray
 
 from gvm_api.iteration import Decision
-from gvm_api.stopping import StoppingRule
 from gvm_api.wire import PriorSource
 from gvm_trainer.datatypes.frame import NO_FRAME, Frame
 from gvm_trainer.datatypes.prompt import Prompt as Prompt
@@ -169,9 +168,9 @@ class Group:
     """A prompt of the iteration with its rollouts, and what the allocation expected of it.
 
     Example:
-        group = Group(prompt=prompt, accept_rate=0.3, rule=rule)  # planned
-        group = group.with_rollouts(drawn)                        # 10 rollouts, 4 accepted
-        group.num_judged, group.num_accepted                      # 10, 4
+        group = Group(prompt=prompt, accept_rate=0.3)  # planned
+        group = group.with_rollouts(drawn)             # 10 rollouts, 4 accepted
+        group.num_judged, group.num_accepted           # 10, 4
     """
 
     prompt: Prompt
@@ -193,10 +192,6 @@ class Group:
     """See `Spread.is_useful`; None unless prompts are chosen, and a group's samples are compared."""
     planned_size: int = 0
     """Number of rollouts of the main stage."""
-    rule: StoppingRule | None = None
-    """The stopping rule; None if the number of rollouts was fixed beforehand."""
-    needs_both_verdicts: bool = False
-    """Whether the prompt is left out of the update if all its results are alike."""
 
     @property
     def num_judged(self) -> int:
@@ -222,19 +217,10 @@ class Group:
         return sorted(judged, key=lambda rollout: -(rollout.reward or 0.0))[: round(self.num_better)]
 
     @property
-    def first_results(self) -> tuple[int, float]:
-        """What `accept_rate` forecasts: how many rollouts of the first round were judged, and accepted or better."""
-        judged = [rollout for rollout in self.first_round if rollout.is_judged]
+    def results(self) -> tuple[int, float]:
+        """What `accept_rate` forecasts: how many rollouts were judged, and accepted or better."""
+        judged = [rollout for rollout in self.rollouts if rollout.is_judged]
         return len(judged), sum(r.is_accepted for r in judged) if self.num_better is None else self.num_better
-
-    @property
-    def first_round(self) -> tuple[Rollout, ...]:
-        """The rollouts that were drawn before any result could stop sampling.
-
-        Their accepted share estimates p without bias. The share over all rollouts does not: if a success ends the
-        sampling, prompts that fail get more of them, and among prompts with equal estimates these are the harder ones.
-        """
-        return self.rollouts if self.rule is None else self.rollouts[: self.rule.first_round]
 
     def of_stage(self, stage: Stage) -> tuple[Rollout, ...]:
         """The rollouts of one stage."""
@@ -264,18 +250,12 @@ class PlanFigures:
     policy: str
     predicted_variance: Variances | None = None
     """Variance of the gradient."""
-    predicted_error: Variances | None = None
-    """Expected squared error of the gradient, in units of a prompt's ‖δ‖²."""
     num_at_floor: int = 0
     """Prompts that get minSamples."""
     num_at_cap: int = 0
-    """Prompts that get maxSamples, or may get that many."""
-    price: float | None = None
-    """Benefit per unit of cost below which no sample is drawn."""
-    gradient_noise: float | None = None
-    """r = σ²/‖δ‖² as used for the price; None if no gradients have been compared yet."""
+    """Prompts that get maxSamples."""
     num_explored: int = 0
-    """Randomly chosen prompts that are not worth the price."""
+    """Randomly chosen prompts that would not have been chosen for their worth."""
     prior: PriorSource | None = None
     """Source of the initial estimates."""
     prior_strength: float | None = None
@@ -285,7 +265,7 @@ class PlanFigures:
     width: int = 1
     """How many samples were asked for in place of a single one, so that they share a prefill."""
     focus: float = 0.0
-    """See `wire.RulesRequest.focus`; 0 under other policies than gvm_auto and gvm_select."""
+    """See `wire.RulesRequest.focus`; 0 under other policies than gvm_auto."""
     decisions: dict[str, Decision] = field(default_factory=dict)
     """The settings that the run chose for this plan, and why."""
 

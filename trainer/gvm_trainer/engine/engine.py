@@ -80,7 +80,7 @@ class Engine:
         self._loader = ModelLoader(spec, self.config, device=gang.device, dtype=self._dtype)
         self.loss = loss_of(spec.algorithm)
         policy = self._loader.starting_model()
-        if spec.allocation.measures_grad_norms:
+        if spec.allocation.has_two_stages:
             require_closed_form(policy, spec.allocation.grad_norm.parameters)
         self._loader.add_adapter(policy)
         if spec.learner.gradient_checkpointing and policy.model.supports_gradient_checkpointing:

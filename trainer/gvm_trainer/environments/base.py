@@ -1,4 +1,4 @@
-"""The interface of an environment. It knows nothing of servers, stopping rules or training."""
+"""The interface of an environment. It knows nothing of servers, allocation or training."""
 
 from typing import Protocol
 

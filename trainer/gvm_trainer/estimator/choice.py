@@ -4,7 +4,6 @@ from gvm_api.spec import AlgorithmSpec, JobSpec
 from gvm_trainer.estimator.advantages.alone import RawReward
 from gvm_trainer.estimator.advantages.base import Advantage
 from gvm_trainer.estimator.advantages.custom import Custom
-from gvm_trainer.estimator.advantages.partial_credit import PartialCredit
 from gvm_trainer.estimator.algorithms import ALGORITHMS
 from gvm_trainer.estimator.weighting import Estimator
 from gvm_trainer.losses.cispo import CISPO
@@ -26,8 +25,6 @@ def estimator_of(spec: JobSpec) -> Estimator:
     advantage: Advantage = ALGORITHMS[algorithm.name].advantage
     if algorithm.fits_baseline:
         advantage = RawReward()
-    elif spec.stops_by_verdicts and spec.counts_rewards:
-        advantage = PartialCredit(advantage, standardises=algorithm.name == "grpo")
     if algorithm.advantage is not None and algorithm.trains_on_reward:
         advantage = Custom(algorithm.advantage)
     return Estimator(

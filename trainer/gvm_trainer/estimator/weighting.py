@@ -19,7 +19,6 @@ from typing import Literal, Protocol
 from gvm_api.rounds import accepted_weight
 from gvm_api.spec.training import Weighting as Weighting
 from gvm_trainer.datatypes.samples import Group, Rollout, TrainingSample
-from gvm_trainer.estimator.advantages.alone import RawReward
 from gvm_trainer.estimator.advantages.base import Advantage
 
 Strata = list[tuple[float, tuple[Rollout, ...]]]
@@ -69,20 +68,17 @@ def training_samples(groups: Sequence[Group], estimator: Estimator, *, focus: fl
     """The rollouts of a mini-batch to train on, with their advantages and weights.
 
     Args:
-        groups: every prompt of the mini-batch, including those without rollouts, except filtered ones (see
-            `averaged_groups`).
+        groups: every prompt of the mini-batch, including those without rollouts.
         estimator: advantage and weights.
         focus: the plan's focus. Above 0, RAFT's advantages are the `accepted_weight` of their prompt.
     """
     strata = [(group, share, rollouts) for group in groups for share, rollouts in estimator.strata(group)]
-    if estimator.weighting == "token_mean" and any(group.rule is not None for group in groups):
-        raise ValueError("weighting token_mean cannot weigh prompts that stop by a rule: set it to prompt_mean")
     if estimator.weighting == "token_mean" and any(share != 1.0 for _, share, _ in strata):
         raise ValueError("weighting token_mean cannot weigh stages: set pilot_reuse to pooled or discard")
     graded = [
         (group, rollout, advantage, share / len(groups) / divisor)
         for group, share, rollouts in strata
-        for rollout, advantage, divisor in estimator.advantage.grade(rollouts, group.rule)
+        for rollout, advantage, divisor in estimator.advantage.grade(rollouts)
         if not (estimator.masks_truncated and rollout.finish_reason == "length")
     ]
     if focus and not estimator.advantage.trains_on_rejected:
@@ -106,24 +102,6 @@ def training_samples(groups: Sequence[Group], estimator: Estimator, *, focus: fl
         for group, rollout, advantage, weight in graded
         if rollout.num_generated and (advantage != 0.0 or keeps_zero)
     ]
-
-
-def averaged_groups(groups: Sequence[Group], advantage: Advantage) -> list[Group]:
-    """The groups that an update averages over: all, except that policy dapo_filter drops those with equal results.
-
-    If the advantage compares rollouts, the results are their rewards, which can differ although all are accepted or all
-    rejected. Otherwise they are the verdicts.
-    """
-    if isinstance(advantage, RawReward):  # a fitted baseline would be biased without the groups with equal results
-        return list(groups)
-    compares_rewards = advantage.trains_on_rejected
-    return [group for group in groups if not (group.needs_both_verdicts and _are_alike(group, compares_rewards))]
-
-
-def _are_alike(group: Group, compares_rewards: bool) -> bool:
-    if compares_rewards:
-        return len({rollout.reward for rollout in group.rollouts if rollout.is_judged}) < 2
-    return group.num_accepted in (0, group.num_judged)
 
 
 def _training_sample(

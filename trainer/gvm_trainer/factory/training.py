@@ -22,9 +22,8 @@ from gvm_trainer.engine.engine import Engine
 from gvm_trainer.environments.base import Environment
 from gvm_trainer.estimator.choice import estimator_of
 from gvm_trainer.estimator.weighting import Estimator
-from gvm_trainer.extensions.predictor.cost_aware import CostAwarePredictor
 from gvm_trainer.extensions.predictor.groups import GroupPredictor
-from gvm_trainer.extensions.predictor.prediction import BudgetedPrediction, FullPrediction, PromptReader
+from gvm_trainer.extensions.predictor.prediction import BudgetedPrediction, PromptReader
 from gvm_trainer.extensions.random_groups import RandomGroupsEstimate
 from gvm_trainer.extensions.replay.extension import Replay
 from gvm_trainer.extensions.teacher.extension import Distillation
@@ -44,14 +43,14 @@ from gvm_trainer.workers.services import Services
 
 
 def build_estimator(spec: JobSpec, prices: Prices | None = None) -> Estimator:
-    """`estimator_of` with the job's fitted baseline and teacher. `prices` count with `allocation.cost: total` only."""
+    """`estimator_of` with the job's fitted baseline and teacher. `prices` let the baseline thin responses."""
     algorithm, estimator = spec.algorithm, estimator_of(spec)
     if algorithm.fits_baseline:
         baseline = Baseline(
             standardises=algorithm.name == "grpo",
             equalises_sources=algorithm.name == "grpo",
             uses_others=not spec.reward.compares_groups,
-            prices=prices if spec.allocation.cost == "total" else None,
+            prices=prices,
             seed=algorithm.seed,
         )
         estimator = replace(estimator, baseline=baseline)
@@ -71,19 +70,15 @@ def build_schedule(
     known_rates: KnownRates | None = None,
 ) -> tuple[Schedule, list[Part]]:
     """The job's schedule, and the parts to save with it."""
-    is_tuned = spec.allocation.cost == "total"
-    focus, tuner = (
-        Focus(),
-        Tuner(spec, prices, fitted_baseline(estimator), is_broad=chooses_by_spread(spec)),
-    )
-    # Checkpoints of gvm_select have the tuner's files even if it is idle, and the focus shares one of them.
-    parts: list[Part] = [focus, tuner] if is_tuned or spec.allocation.facts.selects else []
-    measures_spread = spec.algorithm.needs_groups or chooses_by_spread(spec)
-    spread = RewardSpread() if spec.allocation.facts.selects and measures_spread else None
+    is_tuned = spec.allocation.selects or spec.predicts_accept_rates
+    focus = Focus()
+    tuner = Tuner(spec, prices, fitted_baseline(estimator), is_broad=chooses_by_spread(spec))
+    parts: list[Part] = [focus, tuner] if is_tuned else []
+    spread = RewardSpread() if chooses_by_spread(spec) else None
     if spread is not None:
         parts.append(spread)
     kind: Callable[..., Schedule] = TwoStage
-    if spec.allocation.schedule == "sequential":
+    if not spec.allocation.has_two_stages:
         kind = partial(
             Sequential,
             focus=focus,
@@ -106,12 +101,8 @@ def build_schedule(
 def _prediction(spec: JobSpec, tuner: Tuner, reader: PromptReader, reporter: Reporter) -> Prediction | None:
     if not spec.predicts_accept_rates:
         return None
-    if spec.allocation.cost != "total":
-        return FullPrediction(reader, reporter)
     sources = [source.name for source in spec.dataset.sources]
-    predictor = CostAwarePredictor(sources)
-    if spec.allocation.predicts_groups:
-        predictor = GroupPredictor(sources, is_broad=chooses_by_spread(spec))
+    predictor = GroupPredictor(sources, is_broad=chooses_by_spread(spec))
     return BudgetedPrediction(predictor, tuner, reader, reporter, is_colocated=spec.rollout.sleeps)
 
 
@@ -139,7 +130,7 @@ async def open_extensions(
     if (teacher := spec.algorithm.teacher) is not None:
         server = await stack.enter_async_context(TeacherServer(spec, tokenizer, services)) if teacher.url else None
         extensions.append(Distillation(spec, engine, server, warn))
-    if spec.allocation.facts.selects and spec.allocation.exploration >= LEAST_EXPLORATION:
+    if spec.allocation.selects and spec.allocation.exploration >= LEAST_EXPLORATION:
         extensions.append(RandomGroupsEstimate(needs_advantage=not spec.algorithm.trains_on_every_sample))
     return extensions
 

@@ -159,8 +159,8 @@ def plan_metrics(plan: PlanFigures, groups: Sequence[Group], realised: Variances
 
 
 def _belief_log_loss(groups: Sequence[Group]) -> float | None:
-    """How far predictions were from the results of first rounds, in nats per judged sample. None if there are none."""
-    results = [(group.accept_rate, *group.first_results) for group in groups if group.num_judged]
+    """How far predictions were from the results, in nats per judged sample. None if there are none."""
+    results = [(group.accept_rate, *group.results) for group in groups if group.num_judged]
     p, judged, accepted = np.array(results, dtype=float).reshape(-1, 3).T
     if not judged.any():
         return None

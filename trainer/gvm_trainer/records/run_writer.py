@@ -154,7 +154,7 @@ class Records:
 
     def write_plan(self, iteration: int, plan: PlanFigures, groups: Sequence[Group]) -> None:
         """Write how many samples each prompt gets, and why."""
-        rounds = [group.first_round for group in groups] if plan.price is not None else None
+        has_results = plan.prior is not None  # a plan of two stages is written before its samples are drawn
         content = {
             "iteration": iteration,
             "policy": plan.policy,
@@ -165,11 +165,8 @@ class Records:
             "grad_norms": [group.grad_norm for group in groups],
             "predicted_variance": plan.predicted_variance and plan.predicted_variance.plan,
             "predicted_variance_uniform": plan.predicted_variance and plan.predicted_variance.uniform,
-            "predicted_error": plan.predicted_error and plan.predicted_error.plan,
-            "predicted_error_uniform": plan.predicted_error and plan.predicted_error.uniform,
-            "price": plan.price,
-            "first_judged": None if rounds is None else [sum(s.is_judged for s in first) for first in rounds],
-            "first_accepted": None if rounds is None else [sum(s.is_accepted for s in first) for first in rounds],
+            "first_judged": [group.num_judged for group in groups] if has_results else None,
+            "first_accepted": [group.num_accepted for group in groups] if has_results else None,
         }
         replace_text(self._run.plan_file(iteration), _strict_json(content))
 

@@ -48,12 +48,6 @@ def episode_fault(rollouts: Sequence[Rollout]) -> str:
     return next((rollout.message for rollout in failed), "")
 
 
-def has_partial_credit(rollouts: Sequence[Rollout]) -> bool:
-    """Whether rewards say more than accepted or rejected."""
-    judged = [rollout for rollout in rollouts if rollout.is_judged]
-    return len({(rollout.is_accepted, rollout.reward) for rollout in judged}) > len({s.is_accepted for s in judged})
-
-
 def negative_fault(rollouts: Sequence[Rollout]) -> str | None:
     """What is wrong if a reward is negative under maxrl, whose advantages are divided by a prompt's mean reward."""
     lowest = min((rollout.reward for rollout in rollouts if rollout.reward is not None), default=0.0)
@@ -94,7 +88,7 @@ class RewardWatch:
         if not self._spec.algorithm.trains_on_reward:  # the job needs no reward, but it still needs episodes
             return self._unjudged_fault(batch, [rollout for rollout in unjudged if rollout.has_failed_episode])
         fault = self._unjudged_fault(batch, unjudged)
-        if fault is None and self._needs_positive_rewards and not _has_stopping_rule(batch):
+        if fault is None and self._needs_positive_rewards:
             return negative_fault(batch.rollouts)
         return fault
 
@@ -116,16 +110,6 @@ class RewardWatch:
             for remark in self._remarks_on(part, f"reward.parts[{index}]" if self._reward.parts else "reward", batch)
         ]
         remarks += self._shortcuts(batch)
-        if batch.iteration != 1:
-            return remarks
-        algorithm = self._spec.algorithm
-        ignores_values = algorithm.family == "rloo" and _has_stopping_rule(batch) and not self._spec.counts_rewards
-        if ignores_values and has_partial_credit(batch.rollouts):
-            fix = "policy: uniform" if algorithm.name == "maxrl" else "algorithm.partialCredit: true"
-            remarks.append(
-                "rewards differ among accepted or among rejected samples, but with allocation.policy "
-                f"{self._spec.allocation.policy} only the outcome counts; set {fix} to train on the rewards themselves"
-            )
         return remarks
 
     def reported(self, batch: SampledBatch) -> SampledBatch:
@@ -241,8 +225,3 @@ class RewardWatch:
 def _example(group: Group, rollout: Rollout) -> str:
     expected = [f"for {excerpt(text)!r}" for text in reference_texts(group.prompt.answer)[:1]]
     return " ".join([repr(excerpt(rollout.text)), *expected])
-
-
-def _has_stopping_rule(batch: SampledBatch) -> bool:
-    """Whether results decided how often prompts were sampled. Then outcomes are trained on, and not rewards."""
-    return any(group.rule for group in batch.groups)

@@ -14,9 +14,7 @@ from pathlib import Path
 import numpy as np
 
 from gvm_api import wire
-from gvm_api.iteration import EvaluationScore
 from gvm_api.spec import JobSpec
-from gvm_api.stopping import StoppingRule
 from gvm_trainer.allocation.client import AllocatorClient
 from gvm_trainer.allocation.known_rates import KnownRates
 from gvm_trainer.datatypes.prompt import Prompt
@@ -27,20 +25,18 @@ from gvm_trainer.estimator.weighting import Strata, single_stratum
 from gvm_trainer.records.reporter import Reporter
 from gvm_trainer.rollouts.client import RolloutClient
 from gvm_trainer.schedules.requests import Requests
-from gvm_trainer.schedules.sampling import sample_by_rules, sample_seed
+from gvm_trainer.schedules.sampling import sample_groups, sample_seed
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class SamplingPlan:
-    """An iteration's prompts with the rules by which they are sampled."""
+    """An iteration's prompts with their numbers of samples."""
 
     iteration: int
     policy_version: int
     groups: list[Group]
-    rules: Sequence[StoppingRule]
-    """One for each group."""
-    expected_sizes: Sequence[float] = ()
-    """Mean number of rollouts under each rule. Empty if rules have a single round."""
+    sizes: Sequence[int]
+    """Number of rollouts to draw for each group."""
     figures: PlanFigures
     sampling_seconds: float = 0.0
     """Time that was spent on sampling to make the plan."""
@@ -64,11 +60,10 @@ class Schedule(ABC):
         *,
         iteration: int,
         policy_version: int,
-        first_score: EvaluationScore | None = None,
         after_plan: Callable[[], None] = lambda: None,
     ) -> SampledBatch:
         """Plan, sample and finish, one after the other."""
-        plan = await self.plan(prompts, iteration=iteration, policy_version=policy_version, first_score=first_score)
+        plan = await self.plan(prompts, iteration=iteration, policy_version=policy_version)
         after_plan()
         with self.reporter.timed("main"):
             batch = await self.sample(plan)
@@ -78,24 +73,13 @@ class Schedule(ABC):
         """Do the work on a later plan's prompts that needs no results. It runs in a thread, beside other methods."""
 
     @abstractmethod
-    async def plan(
-        self,
-        prompts: Sequence[Prompt],
-        *,
-        iteration: int,
-        policy_version: int,
-        first_score: EvaluationScore | None = None,
-    ) -> SamplingPlan:
-        """Decide how the policy of `policy_version` samples the prompts.
-
-        `first_score` is the initial policy's held-out score. Until there are results, the training prompts are
-        expected to be as hard, because a weak policy would otherwise draw twice as many samples as it may.
-        """
+    async def plan(self, prompts: Sequence[Prompt], *, iteration: int, policy_version: int) -> SamplingPlan:
+        """Decide how the policy of `policy_version` samples the prompts."""
 
     async def sample(self, plan: SamplingPlan) -> SampledBatch:
         """Draw the planned rollouts."""
         begun = time.perf_counter()
-        groups = await self._draw(plan.groups, plan.rules, "main", plan.iteration, plan.expected_sizes)
+        groups = await self._draw(plan.groups, plan.sizes, "main", plan.iteration)
         return SampledBatch(
             iteration=plan.iteration,
             policy_version=plan.policy_version,
@@ -118,22 +102,14 @@ class Schedule(ABC):
     def load(self, directory: Path) -> None:  # noqa: B027 (as above)
         """Restore what `save` wrote."""
 
-    async def _draw(
-        self,
-        groups: list[Group],
-        rules: Sequence[StoppingRule],
-        stage: Stage,
-        iteration: int,
-        expected_sizes: Sequence[float] = (),
-    ) -> list[Group]:
-        if not any(rule.first_round for rule in rules):
+    async def _draw(self, groups: list[Group], sizes: Sequence[int], stage: Stage, iteration: int) -> list[Group]:
+        if not any(sizes):
             return groups
-        return await sample_by_rules(
+        return await sample_groups(
             self.client,
             self.environment,
             groups,
-            rules,
-            expected_sizes=expected_sizes,
+            sizes,
             stage=stage,
             seed=sample_seed(self.spec.algorithm.seed, iteration, stage),
             on_progress=partial(self.reporter.fraction, stage),

@@ -17,7 +17,7 @@ class SamplingSettings:
     """What the learner tells the allocator about an iteration, besides its prompts. See `wire.RulesRequest`."""
 
     focus: float = 0.0
-    """0 under other policies than gvm_auto and gvm_select."""
+    """0 under other policies than gvm_auto."""
     width: int = 1
     """How many samples to ask for where the policy would draw a single one."""
     costs: wire.SampleCosts | None = None
@@ -28,7 +28,7 @@ class SamplingSettings:
 
 
 class Tuning(Protocol):
-    """Chooses the width by what samples cost, under `allocation.cost: total`."""
+    """Chooses the width by what samples cost."""
 
     def anticipate(self, prompts: Sequence[Prompt]) -> None:
         """See `Schedule.anticipate`."""
@@ -36,7 +36,7 @@ class Tuning(Protocol):
     def for_sampling(self, num_prompts: int) -> SamplingSettings:
         """The settings that follow from the iterations so far."""
 
-    def costs(self, prompts: Sequence[Prompt], width: int) -> wire.SampleCosts:
+    def costs(self, width: int) -> wire.SampleCosts:
         """The sample costs to send to the allocator."""
 
     def observe_samples(self, groups: Sequence[Group]) -> None:

@@ -6,12 +6,12 @@ from typing import Literal
 
 from gvm_api import wire
 from gvm_api.spec import JobSpec
-from gvm_trainer.schedules.budgets import iteration_budget, main_budget
+from gvm_trainer.schedules.budgets import main_budget
 
 
 def chooses_by_spread(spec: JobSpec) -> bool:
     """Whether the run chooses broadly among the prompts whose rewards are likely to differ."""
-    return spec.allocation.facts.predicts == "groups" and (spec.algorithm.fits_baseline or spec.algorithm.needs_groups)
+    return spec.allocation.selects and (spec.algorithm.fits_baseline or spec.algorithm.needs_groups)
 
 
 @dataclass(frozen=True, slots=True)
@@ -29,30 +29,26 @@ class Requests:
         seed: int,
         predicted_rates: Sequence[float] = (),
         predicted_disagreements: Sequence[float] = (),
-        expected_rate: float | None = None,
-        response_tokens: float,
         costs: wire.SampleCosts | None = None,
         sources: Sequence[str] = (),
         focus: float = 1.0,
         known: tuple[Iterable[float], Iterable[float]] = ((), ()),
     ) -> wire.RulesRequest:
-        """Asks for stopping rules that spend the iteration's budget. `known`: earlier accepted and total counts."""
+        """Asks for rules that spend the iteration's budget. `known`: earlier accepted and total counts."""
         return wire.RulesRequest(
             iteration=self.iteration,
             key="rules",
             policy_version=self.policy_version,
             prompt_ids=tuple(prompt_ids),
-            budget=iteration_budget(len(prompt_ids), self.spec.allocation),
+            budget=self.spec.allocation.samples_per_prompt * len(prompt_ids),
             family=self.spec.algorithm.family,
             seed=seed,
             predicted_rates=tuple(predicted_rates),
             predicted_disagreements=tuple(predicted_disagreements),
-            expected_rate=expected_rate,
-            response_tokens=response_tokens,
             fits_baseline=self.spec.algorithm.fits_baseline,
             costs=costs,
             sources=tuple(sources) if any(sources) else (),
-            focus=focus if self.spec.allocation.facts.selects else 1.0,
+            focus=focus if self.spec.allocation.selects else 1.0,
             is_broad=chooses_by_spread(self.spec),
             known_accepted=tuple(map(float, known[0])),
             known_samples=tuple(map(float, known[1])),

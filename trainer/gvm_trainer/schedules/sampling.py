@@ -1,21 +1,13 @@
-"""Draws rollouts for all prompts in one stream. Each prompt follows its own rule and does not wait for others.
+"""Draws rollouts for all prompts in one stream, in which no prompt waits for another.
 
-Which samples are requested depends on seeds, rules and results, and not on the order in which they are drawn or judged:
-a round is decided when all samples of earlier rounds have been judged, and a sample that was started is never
-abandoned.
-
-The order of sending determines how long sampling takes, because servers are nearly idle while the last prompts draw one
-round after another. Later rounds therefore go before first rounds, and among first rounds those that may be followed by
-the most rounds go first.
+Which samples are requested depends on seeds and sizes, and not on the order in which they are drawn or judged.
 """
 
 import hashlib
 import math
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
-from itertools import repeat
 
-from gvm_api.stopping import StoppingRule
 from gvm_trainer.datatypes.samples import Group, Prompt, Rollout, Stage
 from gvm_trainer.environments.base import Environment
 from gvm_trainer.environments.groups import Groups
@@ -26,24 +18,22 @@ from gvm_trainer.rollouts.client import RolloutClient, SampleStream
 from gvm_trainer.rollouts.messages import Completion, SampleRequest, SamplingParams
 
 
-async def sample_by_rules(
+async def sample_groups(
     client: RolloutClient,
     environment: Environment,
     groups: Sequence[Group],
-    rules: Sequence[StoppingRule],
+    sizes: Sequence[int],
     *,
-    expected_sizes: Sequence[float] = (),
     stage: Stage,
     seed: int,
     on_progress: Callable[[float], None],
     sampling: SamplingParams | None = None,
 ) -> list[Group]:
-    """Draw and judge the rollouts that each group's rule allows.
+    """Draw and judge further rollouts for each group.
 
     Args:
         groups: groups of different prompts, with the rollouts of earlier stages.
-        rules: one stopping rule for each group.
-        expected_sizes: mean number of rollouts under each rule. Empty if rules have a single round.
+        sizes: the number of rollouts to draw for each group.
         stage: the stage to which the new rollouts belong.
         seed: seed of this stage. Each prompt and sample has its own, derived from it, so that a repeated request draws
             the same sample.
@@ -53,76 +43,33 @@ async def sample_by_rules(
     Returns:
         The groups with the new rollouts after the earlier ones, in the order of their index.
     """
-    num_done, num = 0, sum(rule.first_round > 0 for rule in rules)
+    num_done, num = 0, sum(size > 0 for size in sizes)
+    max_tokens = (sampling or client.training).max_tokens
 
-    async def follow(draws: _Draws, rule: StoppingRule) -> tuple[Rollout, ...]:
+    async def draw(stream: SampleStream, prompt: Prompt, size: int) -> tuple[Rollout, ...]:
         nonlocal num_done
-        rollouts = await draws.follow(rule)
+        policies = [_Turns(stream, max_tokens) for _ in range(size)]
+        rollouts = await _rollouts(environment, prompt, policies, seed=sample_seed(seed, prompt.id))
         num_done += 1
         on_progress(num_done / num)
-        return rollouts
-
-    async with client.stream(sampling) as stream:
-        drawn = iter(
-            await gather_or_cancel(
-                follow(
-                    _Draws(
-                        stream=stream,
-                        max_tokens=(sampling or client.training).max_tokens,
-                        environment=environment,
-                        prompt=group.prompt,
-                        stage=stage,
-                        seed=seed,
-                        expected_size=expected_size,
-                    ),
-                    rule,
-                )
-                for group, rule, expected_size in zip(
-                    groups, rules, expected_sizes or repeat(0.0, len(rules)), strict=True
-                )
-                if rule.first_round
-            )
-        )
-    by_rule = zip(groups, rules, strict=True)
-    return with_penalties([group.with_rollouts(next(drawn)) if rule.first_round else group for group, rule in by_rule])
-
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class _Draws:
-    """The rollouts of one prompt."""
-
-    stream: SampleStream
-    max_tokens: int
-    environment: Environment
-    prompt: Prompt
-    stage: Stage
-    seed: int
-    expected_size: float
-
-    async def follow(self, rule: StoppingRule) -> tuple[Rollout, ...]:
-        rollouts: tuple[Rollout, ...] = ()
-        # A sample that could not be judged counts as drawn and not accepted, so that sampling ends even if the reward
-        # fails.
-        while more := rule.next_round(len(rollouts), sum(r.is_accepted for r in rollouts)):
-            rollouts += await self._round(len(rollouts), more)
-        return rollouts
-
-    async def _round(self, start: int, size: int) -> tuple[Rollout, ...]:
-        policies = [
-            _Turns(self.stream, self.max_tokens, math.inf if start else self.expected_size) for _ in range(size)
-        ]
-        seed = sample_seed(self.seed, self.prompt.id) + start
-        if isinstance(self.environment, Groups):
-            assert not start, "the spec's rules allow scope group only with a single round"
-            drawn = await self.environment.group(self.prompt, policies, seed=seed)
-        else:
-            drawn = await gather_or_cancel(
-                self.environment.rollout(self.prompt, generate, seed=seed + at) for at, generate in enumerate(policies)
-            )
         return tuple(
-            replace(rollout, stage=self.stage, index=start + at, server=policies[at].server)
-            for at, rollout in enumerate(drawn)
+            replace(rollout, stage=stage, index=at, server=policies[at].server) for at, rollout in enumerate(rollouts)
         )
+
+    sized = list(zip(groups, sizes, strict=True))
+    async with client.stream(sampling) as stream:
+        drawn = iter(await gather_or_cancel(draw(stream, group.prompt, size) for group, size in sized if size))
+    return with_penalties([group.with_rollouts(next(drawn)) if size else group for group, size in sized])
+
+
+async def _rollouts(
+    environment: Environment, prompt: Prompt, policies: Sequence["_Turns"], *, seed: int
+) -> Sequence[Rollout]:
+    if isinstance(environment, Groups):
+        return await environment.group(prompt, policies, seed=seed)
+    return await gather_or_cancel(
+        environment.rollout(prompt, generate, seed=seed + at) for at, generate in enumerate(policies)
+    )
 
 
 @dataclass(slots=True)
@@ -131,7 +78,7 @@ class _Turns:
 
     stream: SampleStream
     max_tokens: int
-    urgency: float
+    urgency: float = 0.0
     server: str = ""
 
     async def __call__(self, token_ids: ModelInput, seed: int, max_tokens: int | None = None) -> Completion:

@@ -1,17 +1,15 @@
-"""The default schedule: each prompt gets a stopping rule from the allocator, and all are sampled in one stream."""
+"""The default schedule: the allocator gives each prompt a number of samples, and all are drawn in one stream."""
 
 import logging
-import math
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
 
 from gvm_api import wire
-from gvm_api.iteration import EvaluationScore
 from gvm_trainer.allocation.focus import Focus
 from gvm_trainer.allocation.reward_spread import JudgedGroup, RewardSpread
 from gvm_trainer.datatypes.prompt import Prompt
-from gvm_trainer.datatypes.samples import Group, PlanFigures, SampledBatch, Variances
+from gvm_trainer.datatypes.samples import Group, PlanFigures, SampledBatch
 from gvm_trainer.schedules.base import SamplingPlan, Schedule
 from gvm_trainer.schedules.parts import Prediction, SamplingSettings, Tuning
 from gvm_trainer.schedules.requests import Requests, chooses_by_spread
@@ -21,7 +19,7 @@ logger = logging.getLogger(__name__)
 
 @dataclass(kw_only=True)
 class Sequential(Schedule):
-    """Samples by the allocator's rules. Under gvm_auto, gvm_select and uniform, each is a single round."""
+    """Samples by the allocator's rules, in one stage. This is the schedule of every policy but gvm_paper."""
 
     focus: Focus
     spread: RewardSpread | None = None
@@ -36,22 +34,15 @@ class Sequential(Schedule):
         if self.tuner is not None:
             self.tuner.anticipate(prompts)
 
-    async def plan(
-        self,
-        prompts: Sequence[Prompt],
-        *,
-        iteration: int,
-        policy_version: int,
-        first_score: EvaluationScore | None = None,
-    ) -> SamplingPlan:
+    async def plan(self, prompts: Sequence[Prompt], *, iteration: int, policy_version: int) -> SamplingPlan:
         """See `Schedule.plan`."""
         requests = Requests(self.spec, iteration, policy_version)
         settings = self._settings(len(prompts))
         if self.predictor is not None:
             settings = await self.predictor.predict(prompts, settings, iteration)
         if self.tuner is not None:
-            settings = replace(settings, costs=self.tuner.costs(prompts, settings.width))
-        plan = await self._plan(prompts, settings, requests, first_score)
+            settings = replace(settings, costs=self.tuner.costs(settings.width))
+        plan = await self._plan(prompts, settings, requests)
         return plan if self.predictor is None else await self.predictor.follow(plan)
 
     async def finish(self, batch: SampledBatch) -> SampledBatch:
@@ -94,30 +85,21 @@ class Sequential(Schedule):
     def _settings(self, num_prompts: int) -> SamplingSettings:
         """The width and the focus."""
         settings = SamplingSettings() if self.tuner is None else self.tuner.for_sampling(num_prompts)
-        if not self.spec.allocation.facts.selects:
+        if not self.spec.allocation.selects:
             return settings
         decision = self.focus.decide()
         if decision is None:
             return replace(settings, focus=1.0)
         return replace(settings, focus=float(decision.value or 0.0), decisions=settings.decisions | {"focus": decision})
 
-    async def _plan(
-        self,
-        prompts: Sequence[Prompt],
-        settings: SamplingSettings,
-        requests: Requests,
-        first_score: EvaluationScore | None,
-    ) -> SamplingPlan:
-        ids, longest = [prompt.id for prompt in prompts], self.spec.rollout.max_response_tokens
-        expected = first_score or EvaluationScore()
+    async def _plan(self, prompts: Sequence[Prompt], settings: SamplingSettings, requests: Requests) -> SamplingPlan:
+        ids = [prompt.id for prompt in prompts]
         with self.reporter.timed("plan"):
             request = requests.rules(
                 ids,
                 seed=self.spec.algorithm.seed,
                 predicted_rates=settings.predicted_rates,
                 predicted_disagreements=settings.predicted_disagreements,
-                expected_rate=expected.accuracy,
-                response_tokens=min(expected.response_tokens_mean or longest / 2, longest),
                 costs=settings.costs,
                 sources=[prompt.source for prompt in prompts],
                 focus=settings.focus,
@@ -126,13 +108,8 @@ class Sequential(Schedule):
             answer = await self.allocator.rules(request)
         if answer.bound:
             logger.warning("iteration %d: %s", requests.iteration, answer.bound)
-        rules = answer.all_rules()
         figures = PlanFigures(
             policy=answer.policy,
-            predicted_error=Variances(plan=answer.predicted_error, uniform=answer.predicted_error_uniform),
-            num_at_cap=sum(rule.max_samples >= answer.max_samples for rule in rules),
-            price=answer.price,
-            gradient_noise=answer.gradient_noise,
             num_explored=answer.num_explored,
             prior=answer.prior,
             prior_strength=answer.prior_strength,
@@ -143,15 +120,8 @@ class Sequential(Schedule):
         return SamplingPlan(
             iteration=requests.iteration,
             policy_version=requests.policy_version,
-            groups=groups_with_rules(
-                prompts,
-                answer,
-                settings.predicted_rates,
-                settings.predicted_disagreements,
-                has_norms=self.spec.sketches_gradients,
-            ),
-            rules=rules,
-            expected_sizes=answer.expected_sizes,
+            groups=groups_with_rules(prompts, answer, settings.predicted_rates, settings.predicted_disagreements),
+            sizes=answer.first_rounds,
             figures=figures,
         )
 
@@ -168,13 +138,8 @@ def groups_with_rules(
     rules: wire.Rules,
     predicted_rates: Sequence[float] = (),
     predicted_disagreements: Sequence[float] = (),
-    *,
-    has_norms: bool = True,
 ) -> list[Group]:
-    """The prompts with their estimates and stopping rules. The rule is None if sizes are fixed beforehand.
-
-    `has_norms` is false if the job measures no gradients, so that the allocator's norms are only its default.
-    """
+    """The prompts with their estimates."""
     assert [prompt.id for prompt in prompts] == list(rules.prompt_ids), "rules come in the order asked for"
     return [
         Group(
@@ -183,9 +148,6 @@ def groups_with_rules(
             predicted_disagreement=predicted_disagreements[at] if predicted_disagreements else None,
             chance=rules.chances[at] if rules.chances else None,
             accept_rate=rules.accept_rates[at],
-            grad_norm=rules.grad_norms[at] if has_norms else math.nan,
-            rule=None if rules.is_settled else rules.rule(at),
-            needs_both_verdicts=rules.needs_both_verdicts,
         )
         for at, prompt in enumerate(prompts)
     ]

@@ -11,7 +11,6 @@ from gvm_api.figures.early_stop import score_stop_message
 from gvm_api.figures.evaluations import SetResults
 from gvm_api.iteration import EvaluationScore, IterationRecord
 from gvm_api.spec import EvaluationDataset, JobSpec
-from gvm_api.stopping import StoppingRule
 from gvm_trainer.datatypes.samples import Group, Rollout
 from gvm_trainer.environments.base import Environment
 from gvm_trainer.prompts.prompt_set import PromptSet
@@ -23,7 +22,7 @@ from gvm_trainer.rewards.watch import penalty_figures, unjudged_message
 from gvm_trainer.rollouts.client import RolloutClient
 from gvm_trainer.rollouts.messages import SamplingParams
 from gvm_trainer.run_state import RunState
-from gvm_trainer.schedules.sampling import sample_by_rules
+from gvm_trainer.schedules.sampling import sample_groups
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -99,11 +98,11 @@ class Evaluator:
     async def _sample(self, dataset: EvaluationDataset, on_progress: Callable[[float], None]) -> list[Group]:
         prompts = self.held_out[dataset.name].prompts  # tokenised when they are first read
         groups = await asyncio.to_thread(lambda: [Group(prompt=prompt) for prompt in prompts])
-        return await sample_by_rules(
+        return await sample_groups(
             self.client,
             self.environment,
             groups,
-            [StoppingRule(looks=(dataset.samples,))] * len(groups),
+            [dataset.samples] * len(groups),
             stage="main",
             seed=self.spec.algorithm.seed,
             on_progress=on_progress,

@@ -13,7 +13,7 @@ from gvm_trainer.engine.update_gate import UpdateGate
 from gvm_trainer.engine.update_stats import UpdateStats
 from gvm_trainer.engine.update_watch import UpdateWatch, skipped_message
 from gvm_trainer.estimator.scale import trl_scale
-from gvm_trainer.estimator.weighting import Estimator, averaged_groups, training_samples
+from gvm_trainer.estimator.weighting import Estimator, training_samples
 from gvm_trainer.process import stopping
 from gvm_trainer.process.stopping import interruptible
 from gvm_trainer.process.termination import InvalidInputError
@@ -96,7 +96,7 @@ class Updater:
         estimator = self._estimator
         if estimator.old_logprobs == "rollout":
             return groups
-        needed = {sample.key for sample in training_samples(averaged_groups(groups, estimator.advantage), estimator)}
+        needed = {sample.key for sample in training_samples(groups, estimator)}
         unscored = [r for group in groups for r in group.rollouts if r.key in needed and r.score is None]
         if not unscored:
             return groups
@@ -108,11 +108,11 @@ class Updater:
         """Divide the prompts among the updates, and give their rollouts advantages and weights."""
         estimator, mini_batches = self._estimator, []
         for indices in np.array_split(np.arange(len(batch.groups)), self._spec.algorithm.updates_per_iteration):
-            groups = averaged_groups([batch.groups[i] for i in indices], estimator.advantage)
+            groups = [batch.groups[i] for i in indices]
             mini_batches.append(MiniBatch(training_samples(groups, estimator, focus=batch.plan.focus), len(groups)))
         for extension in self._extensions:
             mini_batches = extension.weigh(batch, mini_batches)
-        if not self._spec.allocation.facts.has_trl_scale:
+        if not self._spec.allocation.selects:
             return mini_batches
         replayed = [sample for mini_batch in mini_batches for sample in mini_batch.samples if sample.is_replayed]
         scale = trl_scale(batch.groups, replayed, estimator, width=batch.plan.width)
@@ -147,5 +147,5 @@ class Updater:
             step=self._collective.engine.num_updates,
             updated=update_metrics([stats for _, stats in updates]),
             num_with_gradient=num_with_gradient(updates),
-            work=training_work(batch.groups, updates, measures_grad_norms=self._spec.allocation.measures_grad_norms),
+            work=training_work(batch.groups, updates, measures_grad_norms=self._spec.allocation.has_two_stages),
         )

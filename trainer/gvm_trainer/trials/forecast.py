@@ -30,7 +30,7 @@ FEWEST_PROMPTS = 10
 
 _SHARES = (0.5, 0.25, 0.125)
 _KEPT = (1.0, 0.3, 0.1, 0.03)
-"""Shares of rejected responses that a baseline may train on, as with `allocation.cost: total`."""
+"""Shares of rejected responses that a baseline may train on after thinning."""
 _EXPLORATION = 0.1
 _NUM_RESAMPLES = 300
 _TINY = 1e-30

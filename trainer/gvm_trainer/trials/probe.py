@@ -103,7 +103,7 @@ def _width(spec: JobSpec) -> int:
     """The size of the job's groups, if it samples in groups."""
     size = spec.allocation.samples_per_prompt
     estimator = estimator_kind(spec.algorithm.family, fits_baseline=spec.algorithm.fits_baseline)
-    width = selected_width(estimator, size, spec.allocation) if spec.allocation.facts.selects else round(size)
+    width = selected_width(estimator, size, spec.allocation) if spec.allocation.selects else round(size)
     return width if width > 1 else _USUAL_WIDTH
 
 

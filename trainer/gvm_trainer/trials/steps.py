@@ -7,7 +7,6 @@ from gvm_api.base import Contract
 from gvm_api.figures.health.judgement import findings
 from gvm_api.figures.health.rejections import leading_cause
 from gvm_api.iteration import IterationRecord
-from gvm_api.stopping import StoppingRule
 from gvm_api.trial import as_line
 from gvm_trainer.datatypes.samples import Group, PlanFigures, SampledBatch
 from gvm_trainer.loop import TrainingLoop
@@ -32,7 +31,7 @@ async def sample_evenly(loop: TrainingLoop, state: RunState, *, num_prompts: int
         iteration=1,
         policy_version=0,
         groups=groups,
-        rules=[StoppingRule(looks=(num_samples,))] * len(groups),
+        sizes=[num_samples] * len(groups),
         figures=PlanFigures(policy="uniform"),
     )
     with loop.reporter.timed("main"):

@@ -1,4 +1,4 @@
-"""Acceptance rates from counts of results with a fixed discount."""
+"""Acceptance rates from counts of results with a fixed discount, for plans in two stages."""
 
 import numpy as np
 
@@ -7,27 +7,27 @@ from gvm_allocator.allocation.estimates.rows import Rows
 from gvm_api.spec import AllocationSpec
 
 
-def discount_of(allocation: AllocationSpec) -> float:
-    """What is left of a measurement's weight after one policy version."""
-    return 1.0 if allocation.parity == "reference" else allocation.discount
-
-
 def result_worth(rows: Rows, allocation: AllocationSpec, policy_version: int) -> FloatArray:
     """Weight of results from older policy versions at a visit at `policy_version`, shape (m,).
 
     It decreases with every version, and limits the sum to `memory` samples, because the policy has changed and a few
-    new results must be able to show this. With `discountPer: visit` it is the same for any age.
+    new results must be able to show this.
     """
+    if allocation.parity == "reference":
+        return np.ones(len(rows))
     age = np.where(rows["num_visits"] > 0, np.maximum(policy_version - rows["policy_version"], 0), 0)
-    if allocation.discount_per == "visit":
-        return np.where(age > 0, discount_of(allocation), 1.0)
-    worth = discount_of(allocation) ** age
-    if allocation.parity != "reference":
-        counts = worth * (rows["accepted"] + rows["rejected"])
-        worth = np.where(
-            (age > 0) & (counts > allocation.memory), worth * allocation.memory / np.maximum(counts, 1e-9), worth
-        )
-    return worth
+    worth = allocation.discount**age
+    counts = worth * (rows["accepted"] + rows["rejected"])
+    exceeds_memory = (age > 0) & (counts > allocation.memory)
+    return np.where(exceeds_memory, worth * allocation.memory / np.maximum(counts, 1e-9), worth)
+
+
+def discount_outdated(all_rows: Rows, at: IntArray, allocation: AllocationSpec, policy_version: int) -> None:
+    """Discount the results of older policy versions in the rows `at`. Call it before adding new ones."""
+    visited = np.unique(at)
+    worth = result_worth(all_rows.subset(visited), allocation, policy_version)
+    for column in ("accepted", "rejected", "samples", "tokens"):
+        all_rows[column][visited] *= worth
 
 
 def accept_rates(rows: Rows, allocation: AllocationSpec, policy_version: int) -> FloatArray:
@@ -37,12 +37,3 @@ def accept_rates(rows: Rows, allocation: AllocationSpec, policy_version: int) ->
     rejected = rows["rejected"] * worth + allocation.prior.rejected
     rates: FloatArray = accepted / (accepted + rejected)
     return rates
-
-
-def num_alike(rows: Rows) -> IntArray:
-    """Number of consecutive visits with equal results, including the newest. Visits without judged samples are
-    ignored."""
-    accepted, rejected, earlier = rows["now_accepted"] > 0, rows["now_rejected"] > 0, rows["earlier_alike"]
-    longer = np.where(accepted, np.maximum(earlier, 0) + 1, np.minimum(earlier, 0) - 1)
-    num: IntArray = np.where(accepted & rejected, 0, np.where(accepted | rejected, longer, earlier))
-    return num

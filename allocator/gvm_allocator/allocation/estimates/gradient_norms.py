@@ -3,8 +3,7 @@
 import numpy as np
 
 from gvm_allocator.allocation.arrays import BoolArray, FloatArray
-from gvm_allocator.allocation.estimates.accept_rates import accept_rates, discount_of
-from gvm_allocator.allocation.estimates.moments import tenth
+from gvm_allocator.allocation.estimates.accept_rates import accept_rates
 from gvm_allocator.allocation.estimates.rows import Rows
 from gvm_api.spec import AllocationSpec
 
@@ -36,12 +35,6 @@ def smoothed_squares(rows: Rows, smoothing: float, before: int | None) -> tuple[
     return squares, has_earlier | is_measured
 
 
-def pair_worth(rows: Rows, allocation: AllocationSpec, policy_version: int) -> FloatArray:
-    """Weight of compared pairs from older policy versions at `policy_version`, shape (m,)."""
-    worth: FloatArray = discount_of(allocation) ** np.maximum(policy_version - rows["pairs_version"], 0)
-    return worth
-
-
 def _squares_of_similar(
     rates: FloatArray, rows: Rows, all_rates: FloatArray, all_rows: Rows, smoothing: float
 ) -> FloatArray:
@@ -53,7 +46,7 @@ def _squares_of_similar(
     """
     squares, all_known = smoothed_squares(all_rows, smoothing, None)
     row_squares, is_known = smoothed_squares(rows, smoothing, None)
-    tenths, all_tenths = tenth(rates), tenth(all_rates)
+    tenths, all_tenths = (np.minimum((each * 10).astype(np.int64), 9) for each in (rates, all_rates))
     sums = np.bincount(all_tenths[all_known], weights=squares[all_known], minlength=10)
     counts = np.bincount(all_tenths[all_known], minlength=10)
     excluded = np.where(is_known, row_squares, 0.0)

@@ -1,4 +1,4 @@
-"""Keeps the results and gradient measurements of every prompt, from which all estimates are made.
+"""Keeps the results and gradient norms of every prompt, from which all estimates are made.
 
 One array for each column, and all operations are vectorised. A *visit* is an iteration in which a prompt was sampled;
 its pilot and main results count as one visit.
@@ -12,14 +12,11 @@ import numpy as np
 import numpy.typing as npt
 
 from gvm_allocator.allocation.arrays import FloatArray, IntArray
-from gvm_allocator.allocation.estimates.accept_rates import accept_rates, num_alike
-from gvm_allocator.allocation.estimates.gradient_norms import pair_worth, smoothed_squares
-from gvm_allocator.allocation.estimates.moments import PairSums
+from gvm_allocator.allocation.estimates.gradient_norms import smoothed_squares
 from gvm_allocator.allocation.estimates.rows import COLUMNS, Rows, source_numbers
 from gvm_api.spec import AllocationSpec
-from gvm_api.wire import GradientsRequest, ObserveRequest, PromptOutcome, PromptPosterior
+from gvm_api.wire import ObserveRequest, PromptOutcome, PromptPosterior
 
-_PAIRS = ("pairs", "pair_products", "pair_squares", "pair_shares")
 _SHOWN = ("accepted", "rejected", "samples", "tokens", "num_visits", "policy_version")
 """What `describe` returns of each prompt, in this order."""
 _VISIT_COLUMNS = (
@@ -29,8 +26,6 @@ _VISIT_COLUMNS = (
     "pilot_accepted",
     "pilot_norm_sum",
     "pilot_norms",
-    "now_accepted",
-    "now_rejected",
 )
 
 
@@ -60,12 +55,6 @@ class Observations:
         return self._rows.subset(slice(len(self._position)))
 
     @property
-    def may_measure(self) -> bool:
-        """Whether the job measures gradients. True until the first results."""
-        rows = self.all_rows
-        return not len(rows) or bool(((rows["visit_norms"] > 0) | (rows["earlier_visits"] > 0)).any())
-
-    @property
     def ids(self) -> list[str]:
         """All visited prompts, in the order of their first visit."""
         return list(self._position)
@@ -85,23 +74,6 @@ class Observations:
     def rows(self, ids: Sequence[str]) -> list[tuple[Any, ...]]:
         """The state of these prompts as plain numbers, in the order of ROW's columns."""
         return self.gather(ids).tolist()
-
-    def pair_sums(
-        self, ids: Sequence[str] | None, allocation: AllocationSpec, *, policy_version: int
-    ) -> tuple[PairSums, FloatArray]:
-        """Sums over compared pairs at a policy version, for the given prompts or all of them, and their estimated p."""
-        rows = self.all_rows if ids is None else self.gather(ids)
-        worth = pair_worth(rows, allocation, policy_version)
-        pairs, products, squares, shares = (worth * rows[column] for column in _PAIRS)
-        sums = PairSums(pairs=pairs, products=products, squares=squares, shares=shares)
-        return sums, accept_rates(rows, allocation, policy_version)
-
-    def num_alike(self, ids: Sequence[str]) -> IntArray:
-        """For each prompt, the number of latest visits in a row in which all samples had the same result, shape (m,).
-
-        Positive if all were accepted, negative if all were rejected, 0 after a visit with both results or none.
-        """
-        return num_alike(self.gather(ids))
 
     def describe(self, ids: Sequence[str], allocation: AllocationSpec) -> list[PromptPosterior]:
         """Estimates for each prompt, in a readable form."""
@@ -132,8 +104,6 @@ class Observations:
         self._begin_visits(np.unique(at), request, allocation)
         self._add("accepted", at, better)
         self._add("rejected", at, worse)
-        self._add("now_accepted", at, accepted)
-        self._add("now_rejected", at, judged - accepted)
         self._add("samples", at, samples)
         self._add("tokens", at, np.array([outcome.num_tokens for outcome in outcomes]))
         self._add("num_judged", at, judged)
@@ -147,33 +117,6 @@ class Observations:
             self._add("pilot_norms", at, counts)
             self._add("pilot_norm_sum", np.repeat(at, counts), norms)
 
-    def _add_gradients(
-        self, request: GradientsRequest, allocation: AllocationSpec, a: FloatArray, b: FloatArray
-    ) -> None:
-        """Add gradient measurements of prompts whose acceptance rates have the distributions Beta(a, b)."""
-        ids = [measured.id for measured in request.gradients]
-        at = np.array(self.positions(ids), dtype=np.int64)
-        if (at < 0).any():
-            raise ValueError(
-                f"gradients: prompt {ids[int((at < 0).argmax())]!r} was never observed; post its observation first"
-            )
-        rows, touched = self._rows, np.unique(at)
-        worth = pair_worth(rows.subset(touched), allocation, request.policy_version)
-        for column in _PAIRS:
-            rows[column][touched] *= worth
-        rows["pairs_version"][touched] = np.maximum(rows["pairs_version"][touched], request.policy_version)
-        strength = (a + b) * (a + b + 1.0)
-        for verdict, missed in (("accepted", b), ("rejected", a)):
-            moments = [getattr(measured, verdict) for measured in request.gradients]
-            num_pairs = np.array([m.num_pairs for m in moments], dtype=np.float64)
-            self._add("pairs", at, num_pairs)
-            self._add("pair_products", at, np.array([m.product_sum for m in moments], dtype=np.float64))
-            self._add("pair_squares", at, np.array([m.pair_square_sum for m in moments], dtype=np.float64))
-            self._add("pair_shares", at, num_pairs * missed * (missed + 1.0) / strength)
-        accepted = [measured.accepted for measured in request.gradients]
-        self._add("visit_norms", at, np.array([m.num_responses for m in accepted], dtype=np.int64))
-        self._add("visit_square_sum", at, np.array([m.square_sum for m in accepted], dtype=np.float64))
-
     def _begin_visits(self, at: IntArray, request: ObserveRequest, allocation: AllocationSpec) -> None:
         """Count the visit, and merge the last one's norms into G²."""
         rows = self._rows
@@ -183,7 +126,6 @@ class Observations:
         squares, _ = smoothed_squares(rows.subset(begun), allocation.grad_norm.smoothing, None)
         rows["earlier_square"][begun] = squares
         rows["earlier_visits"][begun] += rows["visit_norms"][begun] > 0
-        rows["earlier_alike"][begun] = num_alike(rows.subset(begun))
         for column in _VISIT_COLUMNS:
             rows[column][begun] = 0
         rows["visit"][begun] = request.iteration

@@ -31,17 +31,6 @@ ROW = np.dtype(
         ("pilot_accepted", np.int64),
         ("pilot_norm_sum", np.float64),
         ("pilot_norms", np.int64),
-        # Judged samples of the newest visit by result, and the number of earlier visits in a row with equal results:
-        # positive if all samples were accepted, negative if all were rejected.
-        ("now_accepted", np.int64),
-        ("now_rejected", np.int64),
-        ("earlier_alike", np.int64),
-        # Sums over compared pairs of responses, see `PairSums`, discounted over policy versions up to `pairs_version`.
-        ("pairs", np.float64),
-        ("pair_products", np.float64),
-        ("pair_squares", np.float64),
-        ("pair_shares", np.float64),
-        ("pairs_version", np.int64),
         ("source", np.int64),  # see `source_numbers`
     ]
 )
@@ -49,14 +38,11 @@ ROW = np.dtype(
 
 COLUMNS = tuple(ROW.names or ())
 
-RETIRED_COLUMNS = ("visit_judged", "visit_accepted")
-"""Columns in files of earlier versions that are no longer used."""
 
 _MOST = 2**53
 """Largest count, up to which float64 is exact."""
-_SIGNED = ("earlier_alike", "pair_products")
-_SUMS = ("earlier_square", "visit_square_sum", "pilot_norm_sum", "pair_products", "pair_squares")
-"""Columns with norms, squares and products, which can be of any size."""
+_SUMS = ("earlier_square", "visit_square_sum", "pilot_norm_sum")
+"""Columns with norms and their squares, which can be of any size."""
 
 
 def source_numbers(names: Sequence[str]) -> IntArray:
@@ -112,12 +98,11 @@ def _check(ids: Sequence[str], numbers: FloatArray) -> None:
     """Check that each column can hold its number, with one row per ID."""
     is_whole = np.array([ROW[column].kind == "i" for column in COLUMNS])
     most = np.where(np.isin(COLUMNS, _SUMS), 1e300, _MOST)
-    least = np.where(np.isin(COLUMNS, _SIGNED), -most, 0)
-    fits = (numbers >= least) & (numbers <= most) & (~is_whole | (numbers == np.floor(numbers)))
+    fits = (numbers >= 0) & (numbers <= most) & (~is_whole | (numbers == np.floor(numbers)))
     if not fits.all():
         row, column = np.argwhere(~fits)[0]
         raise ValueError(
             f"{COLUMNS[column]} of prompt {ids[row]!r} is {numbers[row, column]:g}; it is a "
-            f"{'whole ' if is_whole[column] else ''}number from {least[column]:g} to {most[column]:g}; restore an "
+            f"{'whole ' if is_whole[column] else ''}number from 0 to {most[column]:g}; restore an "
             "unmodified snapshot"
         )

@@ -1,4 +1,4 @@
-"""The public names for allocation policies, and the policies of other papers: one file each, with its formula.
+"""The public names for allocation policies.
 
 A policy of your own subclasses `Policy` and is found through the entry point group `gvm.policies`
 (examples/own_policy).

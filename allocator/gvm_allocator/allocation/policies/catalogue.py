@@ -10,35 +10,15 @@ from contextlib import redirect_stdout
 from importlib.metadata import EntryPoint, entry_points
 
 from gvm_allocator.allocation.interface import Policy
-from gvm_allocator.allocation.policies.bernoulli import Bernoulli
-from gvm_allocator.allocation.policies.cures import Cures
-from gvm_allocator.allocation.policies.dapo_filter import DapoFilter
-from gvm_allocator.allocation.policies.first_accept import FirstAccept
-from gvm_allocator.allocation.policies.greso import Greso
-from gvm_allocator.allocation.policies.knapsack import Knapsack
-from gvm_allocator.allocation.policies.pilot_commit import PilotCommit
+from gvm_allocator.allocation.policies.checking import samples_in_rounds
 from gvm_allocator.allocation.policies.uniform import Uniform
-from gvm_allocator.allocation.rounds.policy import Gvm
-from gvm_allocator.allocation.select.policy import GvmAuto, GvmSelect
+from gvm_allocator.allocation.select.policy import GvmAuto
 from gvm_api.figures.wording import quoted
+from gvm_api.migrations.table import RETIRED_POLICIES
 from gvm_api.spec import BUILT_IN, AllocationSpec, Family
 
 GROUP = "gvm.policies"
 """The entry point group."""
-
-_ALL: tuple[type[Policy], ...] = (
-    GvmAuto,
-    GvmSelect,
-    Gvm,
-    Uniform,
-    FirstAccept,
-    DapoFilter,
-    Greso,
-    Cures,
-    Bernoulli,
-    Knapsack,
-    PilotCommit,
-)
 
 
 def get_policy(name: str) -> Policy:
@@ -47,7 +27,7 @@ def get_policy(name: str) -> Policy:
     Raises:
         ValueError: no such policy exists, or an installed package registers something else under that name.
     """
-    built_in = {policy.name: policy for policy in _ALL}
+    built_in: dict[str, type[Policy]] = {GvmAuto.name: GvmAuto, Uniform.name: Uniform}
     return built_in[name]() if name in built_in else _load_policy(find(name))
 
 
@@ -55,8 +35,10 @@ def find(name: str) -> EntryPoint:
     """The entry point with the given name, not loaded yet.
 
     Raises:
-        ValueError: no installed package has one, or several do.
+        ValueError: the name is retired, no installed package has one, or several do.
     """
+    if name in RETIRED_POLICIES:
+        raise ValueError(f"policy {name} is retired; use gvm_auto, or give a policy of your own another name")
     installed = entry_points(group=GROUP)
     matches = [point for point in installed if point.name == name]
     if not matches:
@@ -86,11 +68,10 @@ def check_policy(allocation: AllocationSpec, family: Family | None) -> None:
         family: how samples become a gradient, if that is known.
 
     Raises:
-        ValueError: there is no such policy, an installed one has the same name, it is not made for the family, or it
-            does not count tokens.
+        ValueError: there is no such policy, an installed one has the same name, or it is not made for the family.
     """
-    if allocation.schedule == "two_stage":
-        return  # its policies are built in, and checked with the job file
+    if allocation.has_two_stages:
+        return  # it makes plans instead of decisions, and is checked with the job file
     policy = get_policy(allocation.policy)
     if policy.name in BUILT_IN and (clashing := entry_points(group=GROUP, name=policy.name)):
         raise ValueError(
@@ -101,10 +82,6 @@ def check_policy(allocation: AllocationSpec, family: Family | None) -> None:
         raise ValueError(
             f"policy {policy.name} is made for algorithms of the family {' and '.join(policy.families)}, not {family}; "
             "set another allocation.policy, or an algorithm.name of that family (raft, raftpp: raft; all others: rloo)"
-        )
-    if allocation.tokens_per_prompt is not None and not policy.counts_tokens:
-        raise ValueError(
-            f"policy {policy.name} counts samples; remove allocation.tokensPerPrompt, or set another allocation.policy"
         )
 
 
@@ -128,6 +105,8 @@ def _load_policy(point: EntryPoint) -> Policy:
         raise ValueError(f"{where} calls itself {policy_class.name!r}; give class and entry point the same name")
     if not policy_class.families or set(policy_class.families) - {"raft", "rloo"}:
         raise ValueError(f"{where} has families {policy_class.families!r}; give ('raft',), ('rloo',) or both")
+    if not policy_class.is_settled:
+        raise ValueError(samples_in_rounds(point.name))
     try:
         return policy_class()
     except (Exception, SystemExit) as error:

@@ -8,13 +8,14 @@ number of samples depends on nothing.
 
 import numpy as np
 
-from gvm_allocator.allocation.interface import Block, BuiltInPolicy, Decision
+from gvm_allocator.allocation.interface import Block, Decision, Policy
 
 
-class Uniform(BuiltInPolicy):
+class Uniform(Policy):
     """The baseline."""
 
     name = "uniform"
+    families = ("raft", "rloo")
 
     def decide(self, block: Block) -> Decision:
         """samplesPerPrompt for every prompt."""

@@ -1,4 +1,4 @@
-"""Turns what similar prompts predict into each prompt's prior, for policy gvm_auto, as far as it has proved true. Pure.
+"""Turns what similar prompts predict into each prompt's prior, as far as it has proved true. Pure.
 
 A Beta prior has a mean and a strength a + b. A weak prior says that prompts of this kind are solved always or never,
 so that a group is rarely mixed whatever the mean. With ℓ for the log odds of the mean and s for the log strength:

@@ -1,11 +1,11 @@
 """Estimates acceptance rates with one `RateModel` for each source of prompts, and with predictions if given."""
 
 from collections.abc import Sequence
+from typing import NamedTuple
 
 import numpy as np
 
 from gvm_allocator.allocation.arrays import FloatArray, IntArray
-from gvm_allocator.allocation.estimates.beliefs import Hints, Prior
 from gvm_allocator.allocation.estimates.observations import judged_results
 from gvm_allocator.allocation.estimates.rows import Rows
 from gvm_allocator.allocation.select.predictions import Predictions, PredictionTrust
@@ -13,8 +13,15 @@ from gvm_allocator.allocation.select.rate_model import PARAMETERS, History, Rate
 from gvm_api.wire import ObserveRequest, PriorSource
 
 
+class Prior(NamedTuple):
+    """Where the estimates come from before a prompt's own results, and how many samples that is worth on average."""
+
+    source: PriorSource
+    strength: float
+
+
 class FittedRates:
-    """The `RateEstimator` of gvm_select and gvm_auto. It starts from `numbers`, a saved state, if given."""
+    """The fitted models of all sources. It starts from `numbers`, a saved state, if given."""
 
     def __init__(self, numbers: Sequence[Sequence[float]] = ()) -> None:
         end = 1 + PARAMETERS.num_numbers
@@ -26,10 +33,11 @@ class FittedRates:
         trusts = {source: trust.numbers() for source, trust in self._trusts.items()}
         return [[source, *model.numbers(), *trusts.get(source, ())] for source, model in self._models.items()]
 
-    def forecast(self, rows: Rows, policy_version: int, hints: Hints) -> tuple[FloatArray, FloatArray, Prior]:
+    def forecast(
+        self, rows: Rows, policy_version: int, known: FloatArray | None, predictions: Predictions | None = None
+    ) -> tuple[FloatArray, FloatArray, Prior]:
         """The two counts of each row's Beta distribution, shape (m,) each, and the prior that they include."""
-        history = _history(rows, policy_version, hints.known)
-        predictions = Predictions.of(hints.predicted_rates, hints.predicted_disagreements)
+        history = _history(rows, policy_version, known)
         counts, prior = np.empty((2, 2, len(rows)))
         for source, members in _by_source(rows):
             model, earlier = self._models.get(source, RateModel()), history.subset(members)
@@ -43,7 +51,7 @@ class FittedRates:
         if predictions is not None:
             origin = "predicted"
         strength = float(prior.sum()) / max(len(rows), 1)
-        return counts[0], counts[1], Prior(source=origin, a=prior[0], b=prior[1], strength=strength)
+        return counts[0], counts[1], Prior(origin, strength)
 
     def learn_trust(self, rows: Rows, request: ObserveRequest) -> None:
         """Fit the trust in predictions to new results of these rows. Call it before `learn_and_discount`."""

@@ -81,13 +81,13 @@ COEFFICIENTS: Final[Mapping[str, Coefficients]] = MappingProxyType({"gvm_paper":
 
 
 def get_coefficients(policy: str) -> Coefficients:
-    """The coefficients of a policy. In two stages, gvm is another name for gvm_paper.
+    """The coefficients of a policy.
 
     Raises:
         ValueError: the policy has none.
     """
     try:
-        return COEFFICIENTS["gvm_paper" if policy == "gvm" else policy]
+        return COEFFICIENTS[policy]
     except KeyError:
         raise ValueError(
             f"policy {policy!r} plans no sizes in two stages; use one of: {', '.join(sorted(COEFFICIENTS))}"

@@ -27,10 +27,8 @@ def make_plan(allocation: AllocationSpec, observations: Observations, request: P
     Raises:
         ValueError: the budget does not fit minSamples and maxSamples, or parity reference has no pilot.
     """
-    if allocation.policy not in (*COEFFICIENTS, "gvm"):
-        raise ValueError(
-            f"policy {allocation.policy} plans no sizes; ask for stopping rules, POST /v1/jobs/{{job}}/rules"
-        )
+    if allocation.policy not in COEFFICIENTS:
+        raise ValueError(f"policy {allocation.policy} has no two stages; ask for rules, POST /v1/jobs/{{job}}/rules")
     is_reference = allocation.parity == "reference"
     belief = _belief(allocation, observations, request)
     pooled = _pooled_sizes(request)

@@ -130,7 +130,7 @@ def _advice_for_failures(spec: JobSpec, share: Share, *, is_explained: bool) -> 
     threshold = spec.reward.deciding.threshold
     return (
         f"Rewards differ ({_rewards(share.lines[-1])}), but only reaching reward.acceptThreshold {threshold:g} counts. "
-        "Lower it, or train on the rewards themselves with grpo and algorithm.partialCredit: true"
+        "Lower it, or train on the rewards themselves with grpo"
     )
 
 

@@ -48,10 +48,10 @@ class TrainingCurve:
     @cached_property
     def speaks_for_all_prompts(self) -> bool:
         """Whether the curve is independent of which prompts the policy prefers."""
-        facts = self.spec.allocation.facts
-        if facts.is_uniform or self.is_estimated:
+        allocation = self.spec.allocation
+        if allocation.is_uniform or self.is_estimated:
             return True
-        return facts.has_one_width and all(line.num_sampled in (None, line.num_prompts) for line in self.lines)
+        return allocation.selects and all(line.num_sampled in (None, line.num_prompts) for line in self.lines)
 
     @cached_property
     def fall(self) -> Decline | None:

@@ -16,7 +16,7 @@ _ENOUGH = 64
 
 def never_accepted(spec: JobSpec, lines: Sequence[IterationRecord]) -> Finding | None:
     """A finding if some sources have had accepted responses, and others enough responses but no accepted one."""
-    if spec.counts_rewards and not spec.allocation.facts.uses_rates:
+    if spec.counts_rewards and spec.allocation.samples_every_prompt:
         is_graded = any(line.reward_mean != line.accept_rate for line in lines)
         if is_graded:  # the source is sampled as usual, and its rewards may still teach
             return None

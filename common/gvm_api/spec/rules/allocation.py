@@ -1,41 +1,26 @@
 """Rules for `allocation`, and for which algorithms work with which policy."""
 
 from gvm_api.rule import Expression, Rule, constant, equals, has, number, stated, value
-from gvm_api.spec.policies import BUILT_IN, INSTALLED, only_for, policies_with
+from gvm_api.spec.policies import CHOSEN_SHARE, GROUP, USUAL_SIZE
 
-
-def _usual_size_in_cel() -> str:
-    """The default of samplesPerPrompt. It depends on the policy, so the API server does not fill it in."""
-    by_size: dict[float, list[str]] = {}
-    for name, facts in BUILT_IN.items():
-        if facts.usual_size != INSTALLED.usual_size:
-            by_size.setdefault(facts.usual_size, []).append(name)
-    cases = (f"{equals('policy', *names).cel} ? {float(size)}" for size, names in by_size.items())
-    return " : ".join([*cases, str(INSTALLED.usual_size)])
-
-
+_SELECTS = equals("policy", "gvm_auto")
+_USUAL_SIZE = f"{_SELECTS.cel} ? {GROUP * CHOSEN_SHARE} : {USUAL_SIZE}"
+"""The default of samplesPerPrompt. It depends on the policy, so the API server does not fill it in."""
 _SIZE = Expression(
-    value("samplesPerPrompt").evaluate, f"(has(self.samplesPerPrompt) ? self.samplesPerPrompt : {_usual_size_in_cel()})"
+    value("samplesPerPrompt").evaluate, f"(has(self.samplesPerPrompt) ? self.samplesPerPrompt : {_USUAL_SIZE})"
 )
 _IS_FRACTION = Expression(lambda part: part.samples_per_prompt % 1, f"{_SIZE.cel} != double(int({_SIZE.cel}))")
 _IS_REFERENCE = equals("parity", "reference")
-_SELECTING = policies_with("selects")
 _HAS_MINIMUM = equals("policy", "gvm_paper") & ~_IS_REFERENCE
 _HAS_PILOT = _HAS_MINIMUM & (number("pilotSamples") + number("revisitPilotSamples") > 0)
-_COUNT_SAMPLES, _WHOLE = policies_with("counts_tokens", value=False), policies_with("needs_integer_budget")
+_WHOLE = ("gvm_paper", "uniform")
 
 ALLOCATION = (
     Rule(
-        ~has("tokensPerPrompt") & ~_IS_REFERENCE & (number("maxSamples") < _SIZE),
+        ~_IS_REFERENCE & (number("maxSamples") < _SIZE),
         "samplesPerPrompt",
         "<samplesPerPrompt> exceeds maxSamples <maxSamples>",
         "raise maxSamples",
-    ),
-    Rule(
-        has("tokensPerPrompt") & stated("policy") & equals("policy", *_COUNT_SAMPLES),
-        "tokensPerPrompt",
-        f"<tokensPerPrompt> does not work with policy <policy|{', '.join(_COUNT_SAMPLES)}>, which counts samples",
-        "remove it, or set policy: gvm",
     ),
     Rule(
         _IS_FRACTION & equals("policy", *_WHOLE),
@@ -50,48 +35,16 @@ ALLOCATION = (
         "set policy: gvm_paper",
     ),
     Rule(
-        equals("schedule", "two_stage") & ~equals("policy", *policies_with("is_two_stage")),
-        "policy",
-        "<policy|other than gvm_paper or uniform> does not support schedule two_stage",
-        "set schedule: sequential, or policy: gvm_paper",
-    ),
-    Rule(
-        equals("schedule", "sequential") & equals("policy", *policies_with("is_sequential", value=False)),
-        "policy",
-        "<policy|gvm_paper> does not support schedule sequential",
-        "set schedule: two_stage",
-    ),
-    Rule(
-        has("knownRates") & ~equals("policy", *_SELECTING),
+        has("knownRates") & ~_SELECTS,
         "knownRates",
-        "does not work with policy <policy|other than gvm_auto or gvm_select>",
+        "does not work with policy <policy|other than gvm_auto>",
         "set policy: gvm_auto",
     ),
     Rule(
-        (equals("policy", *_SELECTING) | _HAS_MINIMUM) & (number("maxSamples") < number("minSamples")),
+        (_SELECTS | _HAS_MINIMUM) & (number("maxSamples") < number("minSamples")),
         "maxSamples",
         "<maxSamples> is less than minSamples <minSamples>",
         "raise it",
-    ),
-    Rule(
-        equals("policy", *policies_with("has_group")) & (number("groupSize") > number("maxSamples")),
-        "groupSize",
-        "<groupSize> exceeds maxSamples <maxSamples>",
-        "lower it, or raise maxSamples",
-    ),
-    Rule(
-        equals("policy", *policies_with("fills_groups")) & ~has("tokensPerPrompt") & (number("groupSize") < _SIZE),
-        "groupSize",
-        "<groupSize> is the most that policy <policy|dapo_filter, greso or pilot_commit> samples from one prompt, but "
-        "less than samplesPerPrompt <samplesPerPrompt>",
-        "raise groupSize, or lower samplesPerPrompt",
-    ),
-    Rule(
-        equals("policy", "pilot_commit")
-        & ~((number("pilotSamples") > 1) & (number("pilotSamples") < number("groupSize"))),
-        "pilotSamples",
-        "<pilotSamples> does not work with policy pilot_commit and groupSize <groupSize|as it is>",
-        "set it to at least 2, and less than groupSize",
     ),
     *(
         Rule(
@@ -125,14 +78,13 @@ KNOWN_RATES = (
 _IS_RAFT = equals("algorithm.name", "raft", "raftpp")
 _FITS_BASELINE = ~equals("algorithm.baseline", "group")
 _NEEDS_GROUPS = ~(_IS_RAFT | _FITS_BASELINE | has("algorithm.rewardWeight") & equals("algorithm.rewardWeight", 0.0))
-_TWO_STAGES = equals("allocation.schedule", "two_stage")
-_IS_SETTLED = equals("allocation.policy", *policies_with("is_settled"))
+_TWO_STAGES = equals("allocation.policy", "gvm_paper")
 _SAMPLES_ONCE = (
     equals("allocation.policy", *_WHOLE)
     & has("allocation.samplesPerPrompt")
     & equals("allocation.samplesPerPrompt", 1.0)
 )
-_SELECTS_SINGLES = equals("allocation.policy", *_SELECTING) & (
+_SELECTS_SINGLES = equals("allocation.policy", "gvm_auto") & (
     equals("allocation.maxSamples", 1)
     | (_IS_RAFT | _FITS_BASELINE)
     & (number("allocation.minSamples") < 2)
@@ -151,12 +103,6 @@ _KNOWS_PRODUCT = _HAS_BATCH & has("algorithm.promptsPerIteration") & has("alloca
 
 ACROSS_SECTIONS = (
     Rule(
-        _HAS_BATCH & has("allocation.tokensPerPrompt"),
-        "algorithm.samplesPerIteration",
-        "<algorithm.samplesPerIteration> is a second budget beside allocation.tokensPerPrompt",
-        "remove one of them",
-    ),
-    Rule(
         _KNOWS_PRODUCT & ((_PRODUCT + constant(0.5) < _BATCH) | (_BATCH + constant(1.0) < _PRODUCT)),
         "algorithm.samplesPerIteration",
         "<algorithm.samplesPerIteration> is not promptsPerIteration <algorithm.promptsPerIteration> × "
@@ -164,17 +110,11 @@ ACROSS_SECTIONS = (
         "set a multiple of <allocation.samplesPerPrompt|samplesPerPrompt>, and at most two of the three",
     ),
     Rule(
-        _COMPARES_GROUPS & ~equals("allocation.policy", *policies_with("has_one_width")),
+        _COMPARES_GROUPS & ~equals("allocation.policy", "gvm_auto", "uniform"),
         "allocation.policy",
-        "<allocation.policy|gvm (or similar)> may sample a prompt only once or in rounds, but a reward with scope "
-        "group needs whole groups",
+        "<allocation.policy|gvm_paper (or your own)> may sample a prompt only once or in two stages, but a reward with "
+        "scope group needs whole groups",
         "set policy: gvm_auto or uniform",
-    ),
-    Rule(
-        _COMPARES_GROUPS & _TWO_STAGES,
-        "allocation.schedule",
-        "two_stage samples a prompt in two rounds, but a reward with scope group needs whole groups",
-        "set schedule: sequential",
     ),
     Rule(
         _COMPARES_GROUPS & _SAMPLES_ONCE,
@@ -185,25 +125,23 @@ ACROSS_SECTIONS = (
     Rule(
         _COMPARES_GROUPS & _SELECTS_SINGLES,
         "allocation.policy",
-        "<allocation.policy|gvm_auto or gvm_select> draws one sample per prompt in this job, which leaves a reward "
+        "<allocation.policy|gvm_auto> draws one sample per prompt in this job, which leaves a reward "
         "with scope group nothing to compare",
         "set algorithm.baseline: group with grpo, or set allocation.minSamples: 4, with maxSamples at least as high",
     ),
     Rule(
-        has("algorithm.teacher")
-        & (stated("allocation.policy") & ~equals("allocation.policy", "uniform") | _TWO_STAGES),
+        has("algorithm.teacher") & stated("allocation.policy") & ~equals("allocation.policy", "uniform"),
         "algorithm.teacher",
-        "does not work with allocation.policy <allocation.policy|other than uniform> and schedule "
-        "<allocation.schedule|two_stage>, which choose prompts for the reward",
+        "does not work with allocation.policy <allocation.policy|other than uniform>, which chooses prompts for the "
+        "reward",
         "set allocation: {policy: uniform, samplesPerPrompt: <size|8>}",
         {"size": lambda spec: 8 if spec.algorithm.trains_on_reward else 1},
     ),
     Rule(
-        has("algorithm.advantage") & (~_IS_SETTLED | _TWO_STAGES),
+        has("algorithm.advantage") & _TWO_STAGES,
         "algorithm.advantage",
-        "is biased with allocation.policy <allocation.policy|gvm (or similar)> and schedule "
-        "<allocation.schedule|two_stage>, under which a prompt's results decide its number of samples",
-        "set policy: gvm_auto or uniform, with schedule: sequential",
+        "is biased with allocation.policy gvm_paper, under which a prompt's results decide its number of samples",
+        "set policy: gvm_auto or uniform",
     ),
     Rule(
         equals("allocation.parity", "reference") & equals("allocation.pilotSamples", 0),
@@ -212,37 +150,13 @@ ACROSS_SECTIONS = (
         "set allocation.pilotSamples: 8",
     ),
     Rule(
-        equals("allocation.policy", "gvm") & _NEEDS_GROUPS & (number("allocation.maxSamples") < 4),
-        "allocation.maxSamples",
-        "<allocation.maxSamples> is too low: <algorithm.name|this algorithm> compares samples of the same prompt and "
-        "starts with 4",
-        "raise it to 4 or more",
-    ),
-    Rule(
-        equals("allocation.policy", *_SELECTING)
+        equals("allocation.policy", "gvm_auto")
         & has("algorithm.baseline")
         & _NEEDS_GROUPS
         & equals("allocation.maxSamples", 1),
         "allocation.maxSamples",
         "1 leaves <algorithm.name|this algorithm> nothing to compare a sample with",
         "raise it to 4",
-    ),
-    *(
-        Rule(
-            equals("allocation.policy", *policies) & has("algorithm.name") & is_other,
-            "allocation.policy",
-            f"<allocation.policy|{' or '.join(policies)}> does not work with <algorithm.name|this algorithm>: "
-            f"{BUILT_IN[policies[0]].why_not}",
-            f"set allocation.policy: gvm_auto, or algorithm.name: {fit}",
-        )
-        for policies, is_other, fit in ((only_for("raft"), ~_IS_RAFT, "raftpp"), (only_for("rloo"), _IS_RAFT, "grpo"))
-    ),
-    Rule(
-        equals("algorithm.weights", "token_mean") & ~_IS_SETTLED & ~_TWO_STAGES,
-        "algorithm.weights",
-        "token_mean is biased under policy <allocation.policy|gvm (or similar)>, whose sample sizes can depend on the "
-        "results",
-        "set weights: prompt_mean, or allocation.policy: uniform",
     ),
     *(
         Rule(
@@ -263,9 +177,9 @@ ACROSS_SECTIONS = (
     Rule(
         (number("algorithm.maxStaleness") > 0) & _TWO_STAGES,
         "algorithm.maxStaleness",
-        "<algorithm.maxStaleness|above 0> draws samples while the learner trains, but allocation.schedule two_stage "
+        "<algorithm.maxStaleness|above 0> draws samples while the learner trains, but allocation.policy gvm_paper "
         "needs the learner's gradient norms between its stages",
-        "set maxStaleness: 0, or schedule: sequential with a policy that supports it",
+        "set maxStaleness: 0, or policy: gvm_auto",
     ),
     Rule(
         equals("allocation.pilotReuse", "fixed") & equals("algorithm.weights", "token_mean"),
@@ -275,7 +189,7 @@ ACROSS_SECTIONS = (
     ),
     Rule(
         equals("allocation.pilotReuse", "fixed")
-        & equals("allocation.policy", "gvm_paper")
+        & _TWO_STAGES
         & ~(_IS_RAFT | equals("allocation.parity", "reference"))
         & (number("allocation.minSamples") < 2),
         "allocation.minSamples",
@@ -286,14 +200,8 @@ ACROSS_SECTIONS = (
     Rule(
         _FITS_BASELINE & _TWO_STAGES,
         "algorithm.baseline",
-        "weighted is biased with allocation.schedule two_stage, where the pilot's own "
+        "weighted is biased with allocation.policy gvm_paper, where the pilot's own "
         "results decide its estimates and sizes",
-        "set schedule: sequential with policy gvm_auto or uniform, or baseline: group",
-    ),
-    Rule(
-        _FITS_BASELINE & equals("allocation.policy", *policies_with("needs_both_verdicts")),
-        "algorithm.baseline",
-        "weighted is biased with allocation.policy dapo_filter, which drops samples because of their results",
         "set policy: gvm_auto or uniform, or baseline: group",
     ),
     Rule(

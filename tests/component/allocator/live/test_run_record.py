@@ -40,7 +40,7 @@ spec:
   model: {path: tiny}
   dataset: {path: train.jsonl}
   algorithm: {name: raftpp, maxIterations: 20, promptsPerIteration: 64}
-  allocation: {policy: gvm, samplesPerPrompt: 4, pilotSamples: 2}
+  allocation: {policy: gvm_auto, samplesPerPrompt: 4, pilotSamples: 2}
   evaluation: {datasets: [{name: heldout, path: eval.jsonl}]}
 """
 
@@ -58,7 +58,7 @@ def lines(*iterations: int) -> str:
 def plan(iteration: int, num_prompts: int = 3, **fields: Any) -> dict[str, Any]:
     return {
         "iteration": iteration,
-        "policy": "gvm",
+        "policy": "gvm_auto",
         "prompt_ids": [f"p{i}" for i in range(num_prompts)],
         "pilot_sizes": [2] * num_prompts,
         "sample_sizes": [1 + i % 7 for i in range(num_prompts)],
@@ -346,7 +346,7 @@ def test_variance_ratio_excludes_rolled_back_iterations(run_dir: Path, file: Met
 
 def test_run_facts_come_from_the_job_file(run_dir: Path) -> None:
     facts = RunRecord(run_dir).facts()
-    assert (facts.namespace, facts.model, facts.algorithm, facts.policy) == ("lab", "tiny", "raftpp", "gvm")
+    assert (facts.namespace, facts.model, facts.algorithm, facts.policy) == ("lab", "tiny", "raftpp", "gvm_auto")
     assert (facts.samples_per_prompt, facts.prompts_per_iteration, facts.max_iterations) == (4, 64, 20)
     assert facts.evaluation_sets == ("heldout",)
 
@@ -378,7 +378,7 @@ def call(store: Store, run_dir: Path) -> Call:
 
 
 def register(call: Call, job: str = "sums") -> None:
-    body = {"allocation": {"policy": "gvm", "samplesPerPrompt": 6}}
+    body = {"allocation": {"policy": "gvm_auto", "samplesPerPrompt": 6}}
     assert call(f"/v1/jobs/{job}", "PUT", json=body).status_code == 200
 
 
@@ -479,7 +479,7 @@ def test_a_job_whose_run_directory_is_elsewhere_has_its_progress_only(call: Call
     (run_dir / "metrics.jsonl").write_text(lines(0, 1))
     register(call, "guest")
     view = call("/v1/jobs/guest/run").json()
-    assert (view["lines"], view["facts"]["policy"], view["facts"]["samplesPerPrompt"]) == ([], "gvm", 6)
+    assert (view["lines"], view["facts"]["policy"], view["facts"]["samplesPerPrompt"]) == ([], "gvm_auto", 6)
     missing = call("/v1/jobs/guest/run/plan")
     assert (missing.status_code, "has its run directory elsewhere" in missing.json()["detail"]) == (404, True)
 

@@ -29,7 +29,7 @@ from gvm_allocator.service.store import HeldError, Store, open_store
 from gvm_api.tokens import read_token
 from gvm_cli.run.ports import free_ports
 
-ALLOCATION = {"policy": "gvm_paper", "schedule": "two_stage", "samplesPerPrompt": 8, "minSamples": 1, "maxSamples": 32}
+ALLOCATION = {"policy": "gvm_paper", "samplesPerPrompt": 8, "minSamples": 1, "maxSamples": 32}
 
 Call = Callable[..., httpx.Response]
 
@@ -82,7 +82,6 @@ def test_a_visit_is_observed_planned_and_read_back(call: Call) -> None:
     assert made.json()["predictedVariance"] < made.json()["predictedVarianceUniform"]
     assert call("GET", "/v1/jobs/sums/plans/0/0").json() == made.json()
     totals = {"numPilot": 16, "numMain": 0, "numAccepted": 9, "numUnjudged": 0, "numTokens": 240, "budget": 0.0}
-    totals["pacing"] = {"ratio": 1.0, "expected": 0.0, "spent": 0.0}
     totals["memory"] = {"policy": "", "values": []}
     assert call("GET", "/v1/jobs/sums/ledger").json() == totals
     hard, unseen = call("GET", "/v1/jobs/sums/posterior?ids=hard&ids=unseen").json()
@@ -223,7 +222,7 @@ def test_a_mutation_that_could_not_be_written_was_not_counted_and_may_be_repeate
 def test_a_snapshot_does_not_outgrow_the_body_limit_with_the_iterations_of_a_run(store: Store) -> None:
     # A thousandth of the limit, and of a block of 100,000 prompts: each answer holds a rule for every prompt.
     call = caller(create_app(store, "secret", max_body_bytes=64 * 2**10))
-    call("PUT", "/v1/jobs/sums", json={"allocation": {"policy": "gvm", "samplesPerPrompt": 0.5}})
+    call("PUT", "/v1/jobs/sums", json={"allocation": {"policy": "gvm_auto", "samplesPerPrompt": 0.5}})
     ids = [f"prompt-{number}" for number in range(100)]
     outcomes = [{"id": name, "numSamples": 8, "numAccepted": at % 8, "numTokens": 900} for at, name in enumerate(ids)]
     seen = {"iteration": 0, "key": "main", "stage": "main", "policyVersion": 0, "outcomes": outcomes}

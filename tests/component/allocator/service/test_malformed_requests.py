@@ -16,7 +16,7 @@ from gvm_allocator.service.snapshots import _State
 from gvm_allocator.service.store import Store
 
 SIZE = 100_000
-ALLOCATION = {"policy": "gvm_paper", "schedule": "two_stage"}
+ALLOCATION = {"policy": "gvm_paper"}
 IDENTITY = {"iteration": 0, "block": 0, "key": "a"}
 UNKNOWN = {str(number): 0 for number in range(SIZE // 9)}
 MALFORMED = {

@@ -8,7 +8,7 @@ from gvm_allocator.app import create_app
 from gvm_allocator.service.store import Store
 from gvm_api.wire import Rules
 
-JOB, ALLOCATION = "/v1/jobs/sums", {"allocation": {"policy": "gvm_select"}}
+JOB, ALLOCATION = "/v1/jobs/sums", {"allocation": {"policy": "gvm_auto"}}
 
 
 def group_sizes(app, key, **fields):

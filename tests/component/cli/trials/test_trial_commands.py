@@ -69,7 +69,7 @@ def test_a_probe_prints_forecast_and_settings_and_leaves_the_run_alone():
     Path("runs/a").mkdir(parents=True)
     Path("runs/a/metrics.jsonl").write_text("mine")
     asked = "import os; assert (os.environ['TRIAL_OF_GVM'], os.environ['TRIAL_OF_GVM_PROMPTS']) == ('probe', '50')\n"
-    spec = {"algorithm": {"name": "raftpp"}, "allocation": {"policy": "gvm", "samplesPerPrompt": 0.5}}
+    spec = {"algorithm": {"name": "raftpp"}, "allocation": {"policy": "gvm_auto", "samplesPerPrompt": 0.5}}
     result = call("probe", "--prompts", "50", spec=spec, learner=asked + saying(probe_of()))
     assert result.exit_code == 0, result.output
     assert "1.30 (1.20 to 1.40)" in result.stdout
@@ -207,23 +207,20 @@ GROUPS = {
     "spec/algorithm/promptsPerIteration": 64,
 }
 GRPO = GROUPS | {"spec/algorithm/name": "grpo"}
-KNOWN = {"policy": "gvm_select", "samplesPerPrompt": 8, "knownRates": {"column": "rate"}}
-PAPER = GROUPS | {"spec/allocation": {"policy": "gvm_paper", "schedule": "two_stage"}}
+KNOWN = {"policy": "gvm_auto", "samplesPerPrompt": 8, "knownRates": {"column": "rate"}}
+PAPER = GROUPS | {"spec/allocation": {"policy": "gvm_paper"}}
 
 
 @pytest.mark.parametrize(
     ("job", "probe", "expected"),
     [
-        (GROUPS, probe_of(), ("gvm", 0.25, 2048, False)),
-        (GROUPS, probe_of(realised=1.05), ("gvm", 0.5, 1024, False)),
-        (GROUPS, probe_of(num_training_prompts=30_000), ("gvm", 0.25, 2048, False)),
+        (GROUPS, probe_of(), ("gvm_auto", 0.125, 4096, False)),
         (GROUPS, probe_of(ceiling=1.05, realised=0.9), ("gvm_auto", 0.125, 4096, False)),
         (GROUPS, probe_of(num_training_prompts=1000), ("gvm_auto", 0.512, 1000, False)),
         (GROUPS, probe_of(num_training_prompts=20_000), ("gvm_auto", 0.125, 4096, False)),
         (GROUPS | {"spec/allocation": KNOWN}, probe_of(), ("gvm_auto", 0.125, 4096, False)),
-        (GROUPS | {"spec/algorithm/weights": "token_mean"}, probe_of(), ("gvm", 0.25, 2048, False)),
-        (GROUPS | {"spec/allocation": {"tokensPerPrompt": 10}}, probe_of(), ("gvm", 0.25, 1280, False)),
-        (PAPER, probe_of(), ("gvm", 0.25, 2048, False)),
+        (GROUPS | {"spec/algorithm/weights": "token_mean"}, probe_of(), ("gvm_auto", 0.125, 4096, False)),
+        (PAPER, probe_of(), ("gvm_auto", 0.125, 4096, False)),
         (GRPO, probe_of(), ("gvm_auto", 0.5, 1024, False)),
         (GRPO | {"spec/rollout/maxResponseTokens": 64}, probe_of(), ("gvm_auto", 0.5, 1024, False)),
         (GRPO | {"spec/algorithm": {"samplesPerIteration": 64}}, probe_of(), ("gvm_auto", 0.5, 128, False)),
@@ -233,7 +230,7 @@ PAPER = GROUPS | {"spec/allocation": {"policy": "gvm_paper", "schedule": "two_st
         (GRPO, probe_of(num_training_prompts=256), ("gvm_auto", 2, 256, False)),
         (GRPO | {"spec/algorithm/weights": "token_mean"}, probe_of(), ("gvm_auto", 0.5, 1024, False)),
         (GRPO | {"spec/algorithm/name": "maxrl"}, probe_of(), ("gvm_auto", 0.5, 1024, False)),
-        (GRPO | {"spec/allocation": {"policy": "gvm_select"}}, probe_of(), ("gvm_auto", 0.5, 32, False)),
+        (GRPO | {"spec/allocation": {"policy": "gvm_auto"}}, probe_of(), ("gvm_auto", 0.5, 32, False)),
         (GRPO | {"spec/algorithm/baseline": "weighted"}, probe_of(), ("gvm_auto", 0.125, 4096, True)),
     ],
 )
@@ -244,7 +241,6 @@ def test_the_advice_follows_the_forecast_keeps_the_budget_and_is_a_valid_job(job
     spec = validate_job(written).spec
     chosen = (spec.allocation.policy, spec.allocation.samples_per_prompt, spec.algorithm.prompts_per_iteration)
     assert (*chosen, spec.algorithm.fits_baseline) == expected
-    assert spec.allocation.cost == "total"
 
 
 @pytest.mark.parametrize("pattern", ["examples/[!q]*.yaml", "examples/paper/1.5b/*.yaml"])

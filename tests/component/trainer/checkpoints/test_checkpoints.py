@@ -17,7 +17,6 @@ import pytest
 from drawn_samples import plain, rollout_of
 
 from gvm_api.spec import AllocationSpec
-from gvm_api.stopping import StoppingRule
 from gvm_api.wire import Snapshot
 from gvm_trainer.checkpoints import FORMAT, Checkpoints, LoopState, write_final
 from gvm_trainer.datatypes.samples import Group, PlanFigures, Prompt, SampledBatch
@@ -75,10 +74,13 @@ def test_samples_that_were_drawn_ahead_come_back_to_the_last_bit(tmp_path: Path)
         rollouts=(rollout, rollout_of("timeout", index=1, message="too slow")),
         accept_rate=0.1 + 0.2,
         grad_norm=1.0,
-        rule=StoppingRule(looks=(1, 2, 3, 5, 8), limits=(8, 4)),
     )
     ahead = SampledBatch(
-        iteration=11, policy_version=9, groups=[group], plan=PlanFigures(policy="gvm", price=0.1), sampling_seconds=1.5
+        iteration=11,
+        policy_version=9,
+        groups=[group],
+        plan=PlanFigures(policy="gvm_auto"),
+        sampling_seconds=1.5,
     )
     store = checkpoints(tmp_path)
     restored = store.load(store.save(loop_state(10).model_copy(update={"ahead": ahead}), write)).ahead

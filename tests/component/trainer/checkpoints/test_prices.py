@@ -30,7 +30,7 @@ def prices_in(run_dir, *overrides, recorded=None):
             best_iteration=None,
             metrics_line={"iteration": 5, "prices": {"prefilled": recorded[0], "trained": recorded[1]}},
             prompt_order={"seed": 3, "epoch": 1, "position": 17, "postponed": []},
-            allocator=Snapshot(allocation=AllocationSpec(policy="gvm"), state={}),
+            allocator=Snapshot(allocation=AllocationSpec(policy="gvm_auto"), state={}),
         )
         checkpoints.save(state, lambda _: None)
     spec = load_with_warnings(JOB, overrides)[0].spec

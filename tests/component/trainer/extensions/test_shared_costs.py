@@ -9,17 +9,13 @@ from drawn_samples import rollout_of
 from safetensors.numpy import load_file, save_file
 from token_prices import DEAR_TRAINING
 
-from gvm_allocator.allocation.estimates.lengths import Lengths
-from gvm_allocator.allocation.rounds.total_cost import total_cost
-from gvm_api import wire
 from gvm_api.cost import Sharing
 from gvm_api.spec import JobSpec
-from gvm_trainer.allocation.prompt_work import sample_costs
 from gvm_trainer.baselines.response_costs import response_costs
 from gvm_trainer.datatypes.samples import Group, PlanFigures, Prompt, SampledBatch, TrainingSample
 from gvm_trainer.estimator.weighting import training_samples
 from gvm_trainer.extensions.replay.extension import Replay
-from gvm_trainer.extensions.tuning.cost_model import CostModel
+from gvm_trainer.extensions.tuning.cost_model import CostModel, Selection
 from gvm_trainer.extensions.tuning.tuner import Tuner
 from gvm_trainer.factory.training import build_estimator
 from gvm_trainer.losses.prefixes import PrefixTree, common_length, expected_shared
@@ -30,7 +26,7 @@ JOB = {
     "model": {"path": "m"},
     "dataset": {"path": "d"},
     "algorithm": {"name": "raftpp", "promptsPerIteration": 512, "updatesPerIteration": 1},
-    "allocation": {"policy": "gvm_select", "cost": "total", "samplesPerPrompt": 0.125},
+    "allocation": {"policy": "gvm_auto", "samplesPerPrompt": 0.125},
 }
 SPEC = JobSpec.model_validate(JOB)
 PRICES = replace(DEAR_TRAINING, sharing=Sharing.of(SPEC, {}, in_training=True))
@@ -56,7 +52,7 @@ def samples_of(groups):
 
 
 @pytest.mark.parametrize(("estimator", "width"), [("raft", 1), ("raft", 4), ("rloo", 4), ("baseline", 2)])
-def test_tuner_and_allocator_expect_the_work_that_a_group_adds(estimator, width):
+def test_the_tuner_expects_the_work_that_a_group_adds(estimator, width):
     lengths, p = {"template": 200, "question": 70}, 0.3
     other = group_of(0, [True], **lengths)
 
@@ -72,7 +68,7 @@ def test_tuner_and_allocator_expect_the_work_that_a_group_adds(estimator, width)
         samples = [sample for sample, is_kept in zip(samples_of([group]), is_trained, strict=True) if is_kept]
         added += p**k * (1 - p) ** (width - k) * counted([other, group], samples_of([other]) + samples)
 
-    choices = {"rejected_share": float(estimator == "baseline"), "width": width}
+    choices = {"rejected_share": float(estimator == "baseline"), "width": width, "selection": Selection(False, 0.1)}
     one = np.ones(1)
     tokens = {
         "prompt_tokens": 270 * one,
@@ -81,11 +77,7 @@ def test_tuner_and_allocator_expect_the_work_that_a_group_adds(estimator, width)
         "rejected_tokens": RESPONSE,
     }
     model = CostModel(rates=p * one, num_samples=width, estimator=estimator, prices=PRICES, **tokens, **choices)
-    responses = Lengths(accepted=RESPONSE * one, rejected=RESPONSE * one)
-    costs = sample_costs(SPEC, PRICES, [270], [200], **choices)
-    cost = total_cost(responses, costs, 1e9 * p * one, 1e9 * (1 - p) * one, estimator=estimator, first_round=width)
     assert model.cost == pytest.approx(added)
-    assert width * (p * cost.accepted[0] + (1 - p) * cost.rejected[0]) == pytest.approx(added)
 
 
 def test_expected_shared_tokens_are_the_mean_over_all_batches():
@@ -125,7 +117,7 @@ def test_a_stored_response_does_not_pay_for_the_template():
         estimator, lengths = build_estimator(SPEC), {"template": 4096, "question": 17}
         replay = Replay(spec=SPEC, estimator=estimator, prices=prices, training=None, code_checksum="")
         replay.buffer.add(1, [group_of(100 + at, [True], **lengths) for at in range(64)])
-        groups, plan = iteration(**lengths), PlanFigures(policy="gvm_select")
+        groups, plan = iteration(**lengths), PlanFigures(policy="gvm_auto")
         batch = SampledBatch(iteration=2, policy_version=1, groups=groups, plan=plan, sampling_seconds=1.0)
         (weighed,) = replay.weigh(batch, [MiniBatch(training_samples(groups, estimator), len(groups))])
         return sum(sample.is_replayed for sample in weighed.samples)
@@ -153,11 +145,3 @@ def test_a_baseline_charges_a_response_its_share_of_the_question():
 def test_the_block_size_is_that_of_the_servers(rollout, config, block_size):
     spec = JobSpec.model_validate(JOB | {"rollout": rollout})
     assert Sharing.of(spec, config, in_training=False) == Sharing(block_size=block_size, longest_trained=0)
-
-
-def test_requests_of_earlier_runs_are_unchanged_and_the_work_must_describe_every_prompt():
-    earlier, costs = (sample_costs(SPEC, prices, [9], rejected_share=1, width=1) for prices in (DEAR_TRAINING, PRICES))
-    assert list(earlier.model_dump(by_alias=True)) == ["prefilled", "trained", "promptTokens", "rejectedShare"]
-    costs = costs.model_copy(update={"prompt_tokens": (9, 9)})
-    with pytest.raises(ValueError, match=r"costs\.promptWork\.prefilledOnce: has 1 entries for 2 prompts"):
-        wire.RulesRequest(iteration=1, key="a", policy_version=0, prompt_ids=("a", "b"), budget=1, seed=0, costs=costs)

@@ -16,7 +16,6 @@ from in_memory_allocator import InMemoryAllocator
 
 from gvm_allocator.allocation.select.policy import levelled, probabilities
 from gvm_api.cost import Prices
-from gvm_api.iteration import EvaluationScore
 from gvm_api.spec import JobSpec
 from gvm_trainer.datatypes.samples import Group, Prompt, SampledBatch
 from gvm_trainer.extensions.predictor.correction import Correction, Evidence
@@ -25,6 +24,7 @@ from gvm_trainer.extensions.tuning.reading import EXPLORATION, LEAST_EXPLORATION
 from gvm_trainer.factory.training import build_estimator, build_schedule
 
 CHEAP, DEAR = Prices(prefilled=0.05, trained=0.4), Prices(prefilled=2.0, trained=0.4)
+SHARP = Selection(is_broad=False, exploration=0.1)
 NUM_CONSIDERED, RESPONSE_TOKENS = 512, 40
 RESPONSES = {
     is_accepted: rollout_of(
@@ -36,10 +36,8 @@ RESPONSES = {
 
 def job(**allocation):
     allocation = {
-        "policy": "gvm",
-        "cost": "total",
+        "policy": "gvm_auto",
         "samplesPerPrompt": 0.25,
-        "measureVariance": False,
         "maxSamples": 1,
     } | allocation
     parts = {
@@ -113,13 +111,10 @@ class Run:
         truth = 1 / (1 + np.exp(1 - self.by_hidden * self.hidden[:, 0] + self.by_length * (lengths - 20) / 6))
         self.tokens_read.append(0)
         self.positions = {prompt.token_ids: at for at, prompt in enumerate(prompts)}
-        first = EvaluationScore(response_tokens_mean=RESPONSE_TOKENS)
-        plan = await self.schedule.plan(
-            prompts, iteration=self.iteration, policy_version=self.iteration - 1, first_score=first
-        )
+        plan = await self.schedule.plan(prompts, iteration=self.iteration, policy_version=self.iteration - 1)
         self.read_before_sampling.append(self.tokens_read[-1])
         self.tokens_counted = plan.figures.tokens_predicted
-        self.rates, sizes = [group.predicted_rate for group in plan.groups], [rule.first_round for rule in plan.rules]
+        self.rates, sizes = [group.predicted_rate for group in plan.groups], list(plan.sizes)
         self.sizes, sampled = set(sizes), np.flatnonzero(sizes)
         self.num_samples.append(sum(sizes))
         is_accepted = np.random.default_rng((self.iteration, 1)).random(NUM_CONSIDERED) < truth
@@ -182,7 +177,7 @@ def test_uninformative_hidden_states_are_rarely_read_until_they_become_predictiv
 
 
 def colocated_job():
-    spec = job(policy="gvm_auto")
+    spec = job()
     resources = spec.rollout.resources.model_copy(update={"limits": {"nvidia.com/gpu": 1}})
     return spec.model_copy(
         update={"rollout": spec.rollout.model_copy(update={"colocate": True, "resources": resources})}
@@ -190,7 +185,7 @@ def colocated_job():
 
 
 def test_a_colocated_learner_makes_the_same_trial_reads_but_only_after_sampling() -> None:
-    apart, colocated = Run(CHEAP, spec=job(policy="gvm_auto")), Run(CHEAP, spec=colocated_job())
+    apart, colocated = Run(CHEAP, spec=job()), Run(CHEAP, spec=colocated_job())
     for _ in range(5):
         assert colocated.iterate() == apart.iterate()
         assert (colocated.rates, colocated.tokens_counted) == (apart.rates, colocated.tokens_read[-1])
@@ -205,10 +200,9 @@ def test_a_colocated_learner_is_only_woken_if_reading_repays_the_hand_over(hand_
     assert (sum(run.read_before_sampling) > 0) == reads
 
 
-@pytest.mark.parametrize("policy", ["gvm_auto", "gvm_select", "gvm"])
-def test_prices_do_not_change_the_number_of_samples(policy) -> None:
+def test_prices_do_not_change_the_number_of_samples() -> None:
     for prices in (Prices(prefilled=0.62, trained=3.1), Prices(prefilled=0.03, trained=0.14), DEAR):
-        run = Run(prices, by_length=1.0, spec=job(policy=policy, maxSamples=64))
+        run = Run(prices, by_length=1.0, spec=job(maxSamples=64))
         run.iterate(6)
         assert np.mean(run.num_samples) == pytest.approx(0.25 * NUM_CONSIDERED, rel=0.03)
 
@@ -236,9 +230,8 @@ def test_resumed_run_makes_the_same_decisions_and_predictions(tmp_path, prices) 
     assert sum(through.tokens_read[:4]) > 0
 
 
-@pytest.mark.parametrize("policy", ["gvm", "gvm_select"])
-def test_expensive_prefill_is_shared_from_the_second_iteration_and_after_resuming(tmp_path, policy) -> None:
-    run = Run(DEAR, spec=job(maxSamples=64, policy=policy))
+def test_expensive_prefill_is_shared_from_the_second_iteration_and_after_resuming(tmp_path) -> None:
+    run = Run(DEAR, spec=job(maxSamples=64))
     run.iterate()
     assert (run.sizes, "width" in run.decisions) == ({0, 1}, False)
     run.resume(tmp_path)
@@ -246,15 +239,15 @@ def test_expensive_prefill_is_shared_from_the_second_iteration_and_after_resumin
     assert run.sizes == {0, run.decisions["width"].value} == {0, 4}
 
 
-def test_gvm_select_reads_no_prompts_and_keeps_single_samples_if_prefill_is_cheap() -> None:
-    run = Run(CHEAP, by_hidden=3.0, spec=job(maxSamples=64, policy="gvm_select"))
+def test_without_predictions_no_prompt_is_read_and_samples_stay_single_if_prefill_is_cheap() -> None:
+    run = Run(CHEAP, by_hidden=3.0, spec=job(maxSamples=64, prior={"source": "population"}))
     run.iterate(3)
     assert (run.sizes, run.tokens_read, list(run.decisions)) == ({0, 1}, [0, 0, 0], ["width", "focus"])
 
 
 @pytest.mark.parametrize(("logprob", "focus"), [(-0.1, 0.0), (-0.625, 0.5), (-2.0, 1.0)])
 def test_the_focus_follows_the_entropy_of_accepted_responses_also_after_resuming(tmp_path, logprob, focus) -> None:
-    run = Run(CHEAP, spec=job(policy="gvm_select", cost="generated"))
+    run = Run(CHEAP, spec=job())
 
     def planned_focus():
         return asyncio.run(run.schedule.plan([prompt], iteration=1, policy_version=0)).figures.focus
@@ -268,9 +261,8 @@ def test_the_focus_follows_the_entropy_of_accepted_responses_also_after_resuming
     assert planned_focus() == focus
 
 
-@pytest.mark.parametrize("allocation", [{"policy": "first_accept"}, {"samplesPerPrompt": 1}])
-def test_no_width_is_chosen_for_another_policy_or_for_several_rounds(allocation) -> None:
-    run = Run(DEAR, spec=job(maxSamples=64, **allocation))
+def test_no_width_is_chosen_for_another_policy() -> None:
+    run = Run(DEAR, spec=job(maxSamples=64, policy="uniform", samplesPerPrompt=1))
     run.iterate(2)
     assert (min(run.sizes - {0}), "width" in run.decisions) == (1, False)
 
@@ -310,6 +302,7 @@ def test_stride_accounts_for_the_share_of_rejected_samples_that_a_baseline_train
             estimator=estimator,
             rejected_share=rejected_share,
             prices=Prices(prefilled=0.62, trained=3.1),
+            selection=SHARP,
         )
         return best_stride(model, 0.35)[0]
 
@@ -320,7 +313,13 @@ def test_stride_accounts_for_the_share_of_rejected_samples_that_a_baseline_train
 def test_small_iterations_reduce_exploration_despite_little_evidence(num_samples, exploration) -> None:
     lengths = {"prompt_tokens": np.full(512, 20.0), "accepted_tokens": 400, "rejected_tokens": 400}
     model = CostModel(
-        rates=np.full(512, 0.3), num_samples=num_samples, estimator="raft", rejected_share=0, prices=CHEAP, **lengths
+        rates=np.full(512, 0.3),
+        num_samples=num_samples,
+        estimator="raft",
+        rejected_share=0,
+        prices=CHEAP,
+        selection=SHARP,
+        **lengths,
     )
     useless = Evidence(products=0.0, information=1e4, squares=1e-3, num_prompts=320)
     assert choose_reading(model, useless).trial_budget == exploration * model.cost

@@ -6,7 +6,6 @@ from dataclasses import replace
 import pytest
 from drawn_samples import rollout_of
 
-from gvm_api.stopping import StoppingRule
 from gvm_trainer.datatypes.samples import Group, Outcome, PlanFigures, Prompt, Rollout, Stage, Variances
 from gvm_trainer.engine.update_stats import UpdateStats
 from gvm_trainer.records.iteration_metrics import plan_metrics, sample_metrics, update_metrics
@@ -22,7 +21,7 @@ def groups_of(samples: dict[str, list[Rollout]], sizes: tuple[int, int] = (0, 0)
 
 
 PLAN = PlanFigures(
-    policy="gvm",
+    policy="gvm_auto",
     predicted_variance=Variances(plan=1.0, uniform=2.0),
     num_at_floor=1,
     num_at_cap=0,
@@ -72,24 +71,19 @@ def test_samples_of_solved_prompts_are_counted_and_skipped_prompts_are_not() -> 
     assert (metrics.realised_variance, metrics.realised_variance_uniform) == (3.0, 4.0)
 
 
-def test_beliefs_are_checked_against_the_first_round_and_no_later_one() -> None:
-    """a: one sample, accepted at p = .8, then two that it asked for. b: two at p = .25, rejected and unjudged."""
+def test_beliefs_are_checked_against_all_judged_samples() -> None:
+    """a: one sample, accepted at p = .8, and two rejected ones. b: two at p = .25, rejected and unjudged."""
     drawn = {
         "a": [sample("a", "main", 0, 2, "accepted"), *(sample("a", "main", i, 2, "rejected") for i in (1, 2))],
         "b": [sample("b", "main", 0, 2, "rejected"), sample("b", "main", 1, 2, "timeout")],
     }
-    believed = [
-        replace(group, accept_rate=p, rule=StoppingRule(looks=(first, 3), limits=(3, 3)))
-        for group, p, first in zip(groups_of(drawn), (0.8, 0.25), (1, 2), strict=True)
-    ]
-    priced = replace(PLAN, prior="predicted", prior_strength=4.0)
-    metrics = plan_metrics(priced, believed, None)
-    assert metrics.belief_log_loss == pytest.approx(-(math.log(0.8) + math.log(0.75)) / 2)
+    believed = [replace(group, accept_rate=p) for group, p in zip(groups_of(drawn), (0.8, 0.25), strict=True)]
+    planned = replace(PLAN, prior="predicted", prior_strength=4.0)
+    metrics = plan_metrics(planned, believed, None)
     assert (metrics.prior, metrics.prior_strength) == ("predicted", 4.0)
-    fixed = [replace(group, rule=None) for group in believed]  # as many for all: every sample counts
     whole = math.log(0.8) + 2 * math.log(0.2) + math.log(0.75)
-    assert plan_metrics(priced, fixed, None).belief_log_loss == pytest.approx(-whole / 4)
-    assert plan_metrics(priced, groups_of({"a": [], "b": []}), None).belief_log_loss is None
+    assert metrics.belief_log_loss == pytest.approx(-whole / 4)
+    assert plan_metrics(planned, groups_of({"a": [], "b": []}), None).belief_log_loss is None
     assert plan_metrics(PLAN, believed, None).belief_log_loss is None, "a plan of two stages has seen the pilot"
 
 

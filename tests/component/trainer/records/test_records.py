@@ -14,7 +14,6 @@ from job_cases import MINIMAL
 
 from gvm_api.iteration import IterationRecord
 from gvm_api.spec import AllocationSpec
-from gvm_api.stopping import StoppingRule
 from gvm_api.wire import Snapshot
 from gvm_trainer.checkpoints import LoopState
 from gvm_trainer.datatypes.samples import Group, Outcome, PlanFigures, Prompt, Rollout, Stage, Variances
@@ -62,7 +61,7 @@ UNSAMPLED = [replace(group, rollouts=()) for group in GROUPS]
 
 def plan(**changes: Any) -> PlanFigures:
     return replace(
-        PlanFigures(policy="gvm", predicted_variance=Variances(plan=0.5, uniform=0.75), num_at_floor=1), **changes
+        PlanFigures(policy="gvm_auto", predicted_variance=Variances(plan=0.5, uniform=0.75), num_at_floor=1), **changes
     )
 
 
@@ -92,7 +91,7 @@ def test_numbers_that_json_does_not_have_become_null(tmp_path: Path) -> None:
     ]
     norms = (1.0, -math.inf, 2.0)
     groups = [replace(group, grad_norm=norm) for group, norm in zip(GROUPS, norms, strict=True)]
-    records.write_plan(1, plan(predicted_variance=Variances(plan=math.inf, uniform=0.75), price=0.125), groups)
+    records.write_plan(1, plan(predicted_variance=Variances(plan=math.inf, uniform=0.75)), groups)
     written = json.loads((tmp_path / "plans" / "000001.json").read_text(), parse_constant=refuse)
     assert written["predicted_variance"] is None
     assert written["grad_norms"] == [1.0, None, 2.0]
@@ -187,7 +186,7 @@ def test_plan_file_records_sample_sizes_and_their_inputs(tmp_path: Path) -> None
     Records(tmp_path, saves_samples=True).write_plan(12, plan(), GROUPS)
     assert json.loads((tmp_path / "plans" / "000012.json").read_text()) == {
         "iteration": 12,
-        "policy": "gvm",
+        "policy": "gvm_auto",
         "prompt_ids": ["a", "b", "c"],
         "pilot_sizes": [1, 0, 0],
         "sample_sizes": [6, 2, 1],
@@ -195,22 +194,9 @@ def test_plan_file_records_sample_sizes_and_their_inputs(tmp_path: Path) -> None
         "grad_norms": [3.0, 1.0, 0.0],
         "predicted_variance": 0.5,
         "predicted_variance_uniform": 0.75,
-        "predicted_error": None,
-        "predicted_error_uniform": None,
-        "price": None,
         "first_judged": None,
         "first_accepted": None,
     }
-
-
-def test_under_a_price_a_plan_has_the_verdicts_of_first_rounds(tmp_path: Path) -> None:
-    """a goes on after its first sample; b has no verdict; c was not sampled."""
-    rules = (StoppingRule(looks=(1, 2, 3, 4), limits=(4, 4)), StoppingRule(looks=(2,)), StoppingRule())
-    groups = [replace(group, rule=rule) for group, rule in zip(GROUPS, rules, strict=True)]
-    Records(tmp_path, saves_samples=True).write_plan(3, plan(price=0.125), groups)
-    written = json.loads((tmp_path / "plans" / "000003.json").read_text())
-    assert written["first_judged"] == [1, 0, 0]
-    assert written["first_accepted"] == [1, 0, 0]
 
 
 def test_samples_are_read_back_with_their_types(tmp_path: Path) -> None:

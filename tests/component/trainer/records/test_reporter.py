@@ -145,7 +145,7 @@ def test_reported_plan_includes_the_pilot(tmp_path: Path) -> None:
         Group(prompt=prompt, rollouts=pilot, accept_rate=0.1, planned_size=5),
         Group(prompt=prompt, accept_rate=0.9, planned_size=1),
     ]
-    asyncio.run(told.reporter.record_plan(1, PlanFigures(policy="gvm"), groups))
+    asyncio.run(told.reporter.record_plan(1, PlanFigures(policy="gvm_auto"), groups))
     assert json.loads((tmp_path / "plans/000001.json").read_text())["pilot_sizes"] == [2, 0]
     assert told.value("gvm_allocation_sample_size_sum") == 8
     assert told.value("gvm_allocation_sample_share", accept_rate="0.0-0.2") == 7 / 8
@@ -304,7 +304,7 @@ def next_record(told: Told, iteration: int) -> IterationRecord:
         prompt=Prompt(id="a", text="", token_ids=(1, 2), answer=""),
         rollouts=(rollout_of("accepted"), rollout_of("rejected", index=1, token_ids=(7, 7, 7))),
     )
-    plan = PlanFigures(policy="gvm", tokens_predicted=6, decisions={"predictor": Decision(value=3)})
+    plan = PlanFigures(policy="gvm_auto", tokens_predicted=6, decisions={"predictor": Decision(value=3)})
     trained = Trained(
         step=iteration,
         updated=Updated(),

@@ -8,7 +8,7 @@ from gvm_trainer.trials.probe import _width
 
 @pytest.mark.parametrize(
     ("algorithm", "policy", "per_prompt", "width"),
-    [("grpo", "gvm_select", 0.5, 4), ("grpo", "uniform", 16, 16), ("raftpp", "gvm_select", 0.125, 8)],
+    [("grpo", "gvm_auto", 0.5, 4), ("grpo", "uniform", 16, 16), ("raftpp", "gvm_auto", 0.125, 8)],
 )
 def test_the_width_is_that_of_the_job_s_groups_or_else_eight(algorithm, policy, per_prompt, width):
     job = {

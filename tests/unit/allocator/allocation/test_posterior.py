@@ -10,8 +10,8 @@ from gvm_allocator.allocation.two_stage import beliefs
 from gvm_api.spec import AllocationSpec, GradNormSpec, PriorSpec
 from gvm_api.wire import ObserveRequest, PromptOutcome
 
-PLAIN = AllocationSpec(policy="gvm", discount=1.0, memory=1e9)
-HALVING = AllocationSpec(policy="gvm", discount=0.5, memory=1e9, grad_norm=GradNormSpec(smoothing=0.5))
+PLAIN = AllocationSpec(policy="gvm_paper", discount=1.0, memory=1e9)
+HALVING = AllocationSpec(policy="gvm_paper", discount=0.5, memory=1e9, grad_norm=GradNormSpec(smoothing=0.5))
 
 
 def observe(
@@ -45,7 +45,7 @@ def believe(
 
 def test_unseen_prompt_has_the_prior_rate_and_norm_1() -> None:
     belief = believe(
-        Posterior(), AllocationSpec(policy="gvm", prior=PriorSpec(accepted=1, rejected=3)), "a", iteration=0
+        Posterior(), AllocationSpec(policy="gvm_paper", prior=PriorSpec(accepted=1, rejected=3)), "a", iteration=0
     )
     assert belief.accept_rate.tolist() == [0.25]
     assert belief.grad_norm.tolist() == [1.0]
@@ -82,8 +82,8 @@ def test_a_plan_before_the_visits_first_sample_already_discounts_and_changes_not
 def test_memory_caps_counts_of_older_policy_versions_but_not_of_the_current_one() -> None:
     """Forty successes of long ago, then four failures: with two samples of memory the failures win."""
     short, long = (
-        AllocationSpec(policy="gvm", discount=1.0, memory=2.0),
-        AllocationSpec(policy="gvm", discount=1.0, memory=1e9),
+        AllocationSpec(policy="gvm_paper", discount=1.0, memory=2.0),
+        AllocationSpec(policy="gvm_paper", discount=1.0, memory=1e9),
     )
     rates = {}
     for name, allocation in (("short", short), ("long", long)):
@@ -96,7 +96,7 @@ def test_memory_caps_counts_of_older_policy_versions_but_not_of_the_current_one(
 
 
 def test_prior_of_a_new_prompt_is_fitted_to_the_other_prompts() -> None:
-    random, allocation = np.random.default_rng(4), AllocationSpec(policy="gvm")
+    random, allocation = np.random.default_rng(4), AllocationSpec(policy="gvm_auto")
     posterior = Posterior()
     solved = random.random(500) < 0.7
     observe(
@@ -108,33 +108,6 @@ def test_prior_of_a_new_prompt_is_fitted_to_the_other_prompts() -> None:
     new = posterior.believe_beta(["new"], allocation, policy_version=1)
     assert new.a[0] / (new.a[0] + new.b[0]) == pytest.approx(0.68, abs=0.08)
     assert new.a[0] + new.b[0] < 1.0, "nearly all prompts are one or the other"
-    fixed = AllocationSpec(policy="gvm", prior=PriorSpec(source="fixed", accepted=1, rejected=3))
-    assert posterior.believe_beta(["new"], fixed, policy_version=1).a.tolist() == [1.0]
-
-
-def test_where_every_prompt_has_one_sample_the_priors_strength_stays_the_defaults() -> None:
-    allocation, posterior = AllocationSpec(policy="gvm"), Posterior()
-    observe(posterior, allocation, 0, *(outcome(f"{i}", 1, int(i % 4 > 0)) for i in range(400)))
-    new = posterior.believe_beta(["new"], allocation, policy_version=1)
-    assert new.a[0] + new.b[0] == pytest.approx(2.0)
-    assert new.a[0] / 2 == pytest.approx(0.75, abs=0.011)
-
-
-def test_a_new_prompts_responses_are_expected_to_be_as_long_as_the_others() -> None:
-    allocation, posterior = AllocationSpec(policy="gvm"), Posterior()
-    assert posterior.believe_beta(["a"], allocation, policy_version=0).tokens.tolist() == [1.0]
-    observe(posterior, allocation, 0, outcome("a", 2, 1, num_tokens=20), outcome("b", 2, 1, num_tokens=60))
-    belief = posterior.believe_beta(["a", "b", "new"], allocation, policy_version=1)
-    assert belief.tokens.tolist() == pytest.approx([12.0, 28.0, 20.0])
-
-
-def test_responses_that_could_not_be_judged_do_not_make_the_next_one_look_longer() -> None:
-    allocation, posterior = AllocationSpec(policy="gvm"), Posterior()
-    others = [outcome(f"{i}", 4, 2, num_tokens=400) for i in range(9)]
-    unjudged = [outcome(name, 4, 0, num_unjudged=n, num_tokens=400) for name, n in (("some", 2), ("all", 4))]
-    observe(posterior, allocation, 0, *others, *unjudged)
-    belief = posterior.believe_beta(["some", "all", "new"], allocation, policy_version=1)
-    assert belief.tokens.tolist() == pytest.approx([100.0, 100.0, 100.0], rel=0.01)
 
 
 def test_pilot_and_main_norms_of_one_visit_are_one_mean_of_squares() -> None:
@@ -194,7 +167,7 @@ def test_duplicate_prompt_adds_both_counts_in_one_visit() -> None:
 
 
 def test_parity_takes_this_iterations_pilot_alone_and_the_mean_of_norms() -> None:
-    parity = AllocationSpec(policy="gvm_paper", schedule="two_stage", parity="reference")
+    parity = AllocationSpec(policy="gvm_paper", parity="reference")
     posterior = Posterior()
     observe(posterior, parity, 0, outcome("a", 8, 8, 9.0))
     observe(posterior, parity, 1, outcome("a", 8, 2, 1.0, 3.0, num_unjudged=1))
@@ -222,7 +195,7 @@ def test_the_discounted_posterior_tracks_a_drifting_rate_as_the_expectation_says
     """p rises from 0.1 to 0.9 in 20 visits of 8 samples; 2000 prompts give the mean to about 0.002."""
     random = np.random.default_rng(3)
     m, rates = 2000, np.linspace(0.1, 0.9, 20)
-    tracking, stubborn = AllocationSpec(policy="gvm", discount=0.7, memory=1e9), PLAIN
+    tracking, stubborn = AllocationSpec(policy="gvm_paper", discount=0.7, memory=1e9), PLAIN
     estimates = {}
     for allocation in (tracking, stubborn):
         posterior = Posterior()
@@ -242,7 +215,7 @@ def test_the_discounted_posterior_tracks_a_drifting_rate_as_the_expectation_says
 def test_g_estimates_the_root_of_the_mean_square_not_the_mean() -> None:
     """Norms are |N(0, 2²)|: E‖g‖² = 4, while the mean of norms is 1.596."""
     random = np.random.default_rng(4)
-    allocation = AllocationSpec(policy="gvm", grad_norm=GradNormSpec(smoothing=0.25))
+    allocation = AllocationSpec(policy="gvm_paper", grad_norm=GradNormSpec(smoothing=0.25))
     m, visits = 1500, 6
     posterior = Posterior()
     for visit in range(visits):

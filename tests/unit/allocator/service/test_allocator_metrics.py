@@ -21,7 +21,7 @@ from gvm_allocator.app import create_app
 from gvm_allocator.service.store import Store
 from gvm_metrics.allocator import ALLOCATOR
 
-ALLOCATION = {"policy": "gvm_paper", "schedule": "two_stage", "samplesPerPrompt": 8, "minSamples": 1, "maxSamples": 32}
+ALLOCATION = {"policy": "gvm_paper", "samplesPerPrompt": 8, "minSamples": 1, "maxSamples": 32}
 Call = Callable[..., httpx.Response]
 
 

@@ -17,10 +17,8 @@ from gvm_api.base import Contract
 from gvm_api.progress import Progress
 
 ALLOCATION = {
-    "policy": "gvm",
-    "schedule": "sequential",
+    "policy": "gvm_auto",
     "samplesPerPrompt": 1,
-    "tokensPerPrompt": 100,
     "maxSamples": 8,
     "prior": {"source": "fixed", "accepted": 1, "rejected": 1},
     "gradNorm": {"parameters": "head", "source": "lagged", "smoothing": 0.5},
@@ -35,7 +33,6 @@ OUTCOME = {
     "gradNorms": [1.0],
     "predictedRate": 0.5,
 }
-MOMENTS = {"numResponses": 1, "squareSum": 1.0, "numPairs": 1, "productSum": 0.5, "pairSquareSum": 1.0}
 BODIES: list[tuple[str, str, type[Contract], dict[str, Any]]] = [
     ("PUT", "", wire.RegisterJob, {"allocation": ALLOCATION, "family": "raft"}),
     ("POST", "/observations", wire.ObserveRequest, {**BLOCK, "stage": "main", "outcomes": [OUTCOME]}),
@@ -56,22 +53,7 @@ BODIES: list[tuple[str, str, type[Contract], dict[str, Any]]] = [
             "family": "raft",
             "seed": 0,
             "predictedRates": [0.5],
-            "expectedRate": 0.5,
-            "responseTokens": 9.0,
-        },
-    ),
-    (
-        "POST",
-        "/gradients",
-        wire.GradientsRequest,
-        {
-            **BLOCK,
-            "family": "raft",
-            "promptIds": ["p"],
-            "numJudged": [4],
-            "numAccepted": [2],
-            "predictedRates": [0.5],
-            "gradients": [{"id": "p", "accepted": MOMENTS, "rejected": {**MOMENTS}}],
+            "costs": {"rejectedShare": 0.5, "width": 2},
         },
     ),
     ("POST", "/posterior", wire.PosteriorRequest, {"promptIds": ["p"]}),
@@ -96,7 +78,7 @@ BODIES: list[tuple[str, str, type[Contract], dict[str, Any]]] = [
 
 def test_a_wrong_value_anywhere_is_refused_in_one_line_that_names_its_field(tmp_path: Path) -> None:
     num_refused = asyncio.run(refuse_all(tmp_path))
-    assert num_refused > 500
+    assert num_refused > 400
 
 
 async def refuse_all(folder: Path) -> int:

@@ -7,7 +7,7 @@ from pydantic import ValidationError
 
 from gvm_allocator.service.ledger import KEPT_ITERATIONS, ConflictError, Ledger
 from gvm_api.spec import AllocationSpec
-from gvm_api.wire import LedgerTotals, ObserveRequest, Pacing, PlanRequest, PromptOutcome
+from gvm_api.wire import LedgerTotals, ObserveRequest, PlanRequest, PromptOutcome
 
 
 def observation(
@@ -91,27 +91,20 @@ def test_impossible_outcomes_are_refused(fields: dict[str, object], message: str
         PromptOutcome.model_validate({"id": "a", "num_samples": 8, **fields})
 
 
-TOKENS = AllocationSpec(policy="gvm", tokens_per_prompt=30.0)
-TWO_STAGE = AllocationSpec(policy="gvm_paper", schedule="two_stage")
+TWO_STAGE = AllocationSpec(policy="gvm_paper")
 
 
 @pytest.mark.parametrize(
     ("before", "after", "budget"),
     [
-        (AllocationSpec(policy="gvm"), AllocationSpec(policy="gvm", samples_per_prompt=2), 512.0),
-        (AllocationSpec(policy="gvm"), TOKENS, 9000.0),
-        (TOKENS, AllocationSpec(policy="gvm"), 300.0),
-        (TWO_STAGE, AllocationSpec(policy="gvm"), 300.0),
+        (AllocationSpec(policy="gvm_auto"), AllocationSpec(policy="gvm_auto", samples_per_prompt=2), 512.0),
+        (TWO_STAGE, AllocationSpec(policy="gvm_auto"), 300.0),
     ],
 )
-def test_changing_the_budget_unit_resets_the_balance_and_pacing(
+def test_leaving_two_stages_starts_a_new_account_of_the_budget(
     before: AllocationSpec, after: AllocationSpec, budget: float
 ) -> None:
-    pacing = Pacing(ratio=0.7, expected=20.0, spent=40.0)
-    totals = LedgerTotals(
-        num_pilot=100, num_main=200, num_accepted=50, num_unjudged=0, num_tokens=9000, budget=512.0, pacing=pacing
-    )
+    totals = LedgerTotals(num_pilot=100, num_main=200, num_accepted=50, num_unjudged=0, num_tokens=9000, budget=512.0)
     ledger = Ledger(totals)
     ledger.follow(before, after)
-    is_new = budget != 512.0
-    assert ledger.totals == totals.model_copy(update={"budget": budget, "pacing": Pacing() if is_new else pacing})
+    assert ledger.totals == totals.model_copy(update={"budget": budget})

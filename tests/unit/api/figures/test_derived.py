@@ -51,11 +51,9 @@ def test_the_kl_to_the_old_policy_is_only_drawn_if_it_is_more_than_rounding_nois
 @pytest.mark.parametrize(
     ("allocation", "traits"),
     [
-        ({"policy": "gvm_select"}, {"skips_prompts"}),
-        ({"policy": "gvm"}, {"skips_prompts", "varies_sizes"}),
+        ({"policy": "gvm_auto"}, {"skips_prompts"}),
         ({"policy": "uniform"}, set()),
-        ({"policy": "knapsack"}, {"skips_prompts", "varies_sizes"}),
-        ({"policy": "gvm_paper", "schedule": "two_stage"}, {"has_pilot", "varies_sizes"}),
+        ({"policy": "gvm_paper"}, {"has_pilot", "varies_sizes"}),
         ({"policy": "my_own"}, {"skips_prompts", "varies_sizes"}),
     ],
 )

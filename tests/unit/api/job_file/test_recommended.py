@@ -19,7 +19,7 @@ EXAMPLES = sorted((Path(__file__).parents[4] / "examples").glob("*.yaml"))
 def test_max_grad_norm_is_the_token_weight_relative_to_trl(num_considered, lengths):
     parts = {
         "algorithm": {"name": "grpo"},
-        "allocation": {"policy": "gvm_select"},
+        "allocation": {"policy": "gvm_auto"},
         "rollout": {"maxResponseTokens": 40},
     }
     spec = JobSpec.model_validate({"model": {"path": "m"}, "dataset": {"path": "d"}, **parts})

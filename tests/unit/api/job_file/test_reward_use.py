@@ -33,7 +33,7 @@ def test_an_own_reward_has_no_threshold_and_ranks_by_its_mean(algorithm, reward,
 
 
 def test_an_own_reward_is_trained_on_under_a_stopping_rule_too():
-    assert job_spec(reward=PYTHON, allocation={"policy": "gvm"}).counts_rewards
+    assert job_spec(reward=PYTHON, allocation={"policy": "gvm_auto"}).counts_rewards
 
 
 def job(spec, **options):
@@ -88,11 +88,9 @@ def test_a_job_that_takes_only_values_needs_no_definition():
     ("algorithm", "policy", "fix"),
     [
         ({"name": "raftpp"}, "uniform", "name: grpo"),
-        ({"name": "maxrl"}, "gvm", "name: grpo"),
-        ({"name": "rloo", "partialCredit": False}, "gvm", "partialCredit: true"),
         ({"name": "maxrl"}, "uniform", None),
-        ({"name": "grpo"}, "gvm", None),
-        ({"name": "grpo", "baseline": "token"}, "gvm", None),
+        ({"name": "grpo"}, "gvm_auto", None),
+        ({"name": "grpo", "baseline": "weighted"}, "gvm_auto", None),
     ],
 )
 def test_a_part_that_would_not_be_trained_on_is_an_error(algorithm, policy, fix):

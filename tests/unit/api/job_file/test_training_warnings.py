@@ -15,11 +15,11 @@ def job(**sections: object) -> JobSpec:
 @pytest.mark.parametrize(
     ("name", "allocation", "advised"),
     [
-        ("raftpp", {"policy": "gvm", "samplesPerPrompt": 0.5}, "0.125} and algorithm.promptsPerIteration: 4096,"),
+        ("raftpp", {"policy": "gvm_auto", "samplesPerPrompt": 0.5}, "0.125} and algorithm.promptsPerIteration: 4096,"),
         ("grpo", {"samplesPerPrompt": 4}, "samplesPerPrompt: 0.5} and algorithm.promptsPerIteration: 8192,"),
-        ("raftpp", {"policy": "gvm_select", "samplesPerPrompt": 0.125}, "gvm_auto, samplesPerPrompt: 0.125};"),
-        ("grpo", {"policy": "gvm_select", "cost": "total", "samplesPerPrompt": 4}, "samplesPerPrompt: 0.5}"),
-        ("grpo", {"policy": "gvm_select", "cost": "total", "samplesPerPrompt": 1}, ""),
+        ("raftpp", {"policy": "gvm_auto", "samplesPerPrompt": 0.125}, "gvm_auto, samplesPerPrompt: 0.125};"),
+        ("grpo", {"policy": "gvm_auto", "samplesPerPrompt": 4}, "samplesPerPrompt: 0.5}"),
+        ("grpo", {"policy": "gvm_auto", "samplesPerPrompt": 1}, ""),
         ("grpo", {"policy": "uniform"}, ""),
     ],
 )
@@ -35,8 +35,8 @@ def test_the_total_cost_is_not_advised_for_groups_without_replay() -> None:
         spec = {"model": {"path": "m"}, "dataset": {"path": "d"}, "algorithm": algorithm, "allocation": allocation}
         return allocation_advice(JobSpec.model_validate(spec))
 
-    assert "{policy: gvm_auto, samplesPerPrompt: 0.5}" in advice(policy="gvm")
-    assert advice(policy="gvm_select", samplesPerPrompt=0.5) == ""
+    assert "{policy: gvm_auto, samplesPerPrompt: 0.5}" in advice(policy="gvm_auto")
+    assert advice(policy="gvm_auto", samplesPerPrompt=0.5) == ""
 
 
 @pytest.mark.parametrize(

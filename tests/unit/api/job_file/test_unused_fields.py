@@ -10,7 +10,7 @@ from gvm_api.load import job_warnings, load_with_warnings, validate_job
 UNIFORM = {"allocation/policy": "uniform"}
 TWO_STAGES = {f"allocation/{name}": value for name, value in PAPER.items()}
 REFERENCE = {**TWO_STAGES, "allocation/parity": "reference"}
-GROUPS = {"algorithm/name": "grpo", "allocation/policy": "gvm_select", "algorithm/replay/responsesPerIteration": 0}
+GROUPS = {"algorithm/name": "grpo", "allocation/policy": "gvm_auto", "algorithm/replay/responsesPerIteration": 0}
 CASES = [
     # the field and its value, a job in which it has no effect, and one in which it has
     ("rollout/image", "a:1", {"rollout/colocate": True}, {"rollout/colocate": True, "learner/image": "a:1"}),
@@ -21,7 +21,7 @@ CASES = [
         {"rollout/colocate": True},
     ),
     ("allocation/pilotSamples", 4, {}, TWO_STAGES),
-    ("allocation/pilotSamples", 2, UNIFORM, {"allocation/policy": "pilot_commit"}),
+    ("allocation/pilotSamples", 2, UNIFORM, TWO_STAGES),
     ("allocation/revisitPilotSamples", 1, {}, TWO_STAGES),
     ("allocation/revisitPilotSamples", 1, REFERENCE, TWO_STAGES),
     ("allocation/pilotReuse", "pooled", {}, TWO_STAGES),
@@ -31,16 +31,11 @@ CASES = [
     ("allocation/maxSamples", 99, REFERENCE, {**UNIFORM, "allocation/samplesPerPrompt": 99}),
     ("allocation/alpha", 0.1, {}, {"allocation/policy": "my_policy"}),
     ("allocation/beta", 3.0, {**TWO_STAGES, "allocation/alpha": 0}, TWO_STAGES),
-    ("allocation/gradNorm", {"parameters": "head"}, UNIFORM, {**UNIFORM, "allocation/schedule": "two_stage"}),
+    ("allocation/gradNorm", {"parameters": "head"}, UNIFORM, {**UNIFORM}),
     ("allocation/exploration", 0.2, TWO_STAGES, {}),
-    ("allocation/cost", "total", GROUPS, {**GROUPS, "algorithm/name": "raftpp"}),
-    ("allocation/cost", "total", GROUPS, {**GROUPS, "algorithm/replay/responsesPerIteration": None}),
-    ("allocation/cost", "total", GROUPS, {**GROUPS, "allocation/policy": "gvm"}),
-    ("allocation/cost", "total", {**GROUPS, "algorithm/name": "raftpp", "allocation/minSamples": 2}, {}),
-    ("allocation/groupSize", 16, {}, {"allocation/policy": "greso"}),
-    ("allocation/samplesPerPrompt", 2, {"allocation/tokensPerPrompt": 100}, {}),
-    ("allocation/discount", 0.5, UNIFORM, {}),
-    ("allocation/memory", 9.0, {"allocation/discountPer": "visit"}, TWO_STAGES),
+    ("allocation/groupSize", 16, {}, {"allocation/policy": "my_own"}),
+    ("allocation/discount", 0.5, UNIFORM, TWO_STAGES),
+    ("allocation/memory", 9.0, {}, TWO_STAGES),
     ("allocation/prior", {"accepted": 2.0}, REFERENCE, TWO_STAGES),
     ("allocation/prior/source", "predicted", TWO_STAGES, {}),
     ("algorithm/clipHigh", 0.28, {"algorithm/name": "raft"}, {}),

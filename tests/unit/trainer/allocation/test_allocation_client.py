@@ -209,7 +209,7 @@ def plan_request(**changes: Any) -> wire.PlanRequest:
     return wire.PlanRequest.model_validate(content | changes)
 
 
-PAPER = AllocationSpec(policy="gvm_paper", schedule="two_stage")
+PAPER = AllocationSpec(policy="gvm_paper")
 
 
 def test_a_whole_iteration_with_the_real_allocator(real_app: FastAPI) -> None:
@@ -259,9 +259,9 @@ def test_a_forgotten_job_can_be_registered_and_counted_anew(real_app: FastAPI) -
     with_client(real_app, again)
 
 
-def test_stopping_rules_from_the_real_allocator(real_app: FastAPI) -> None:
+def test_rules_from_the_real_allocator(real_app: FastAPI) -> None:
     async def ask(client: AllocatorClient) -> None:
-        await client.register(AllocationSpec(policy="gvm", samples_per_prompt=1.0, max_samples=8), "raft")
+        await client.register(AllocationSpec(policy="gvm_auto", samples_per_prompt=1.0, max_samples=8), "raft")
         request = wire.RulesRequest(
             iteration=1, key="rules", policy_version=0, prompt_ids=tuple("abcdefgh"), budget=8.0, seed=1
         )
@@ -269,30 +269,9 @@ def test_stopping_rules_from_the_real_allocator(real_app: FastAPI) -> None:
         assert rules.prompt_ids == tuple("abcdefgh")
         assert await client.rules(request) == rules
         groups = groups_with_rules([replace(PROMPTS[0], id=name) for name in "abcdefgh"], rules)
-        assert [g.rule and g.rule.first_round for g in groups] == list(rules.first_rounds)
-        await client.forget()
-        await client.register(AllocationSpec(policy="greso"), "raft")  # which has no two-stage form
-        with pytest.raises(AllocatorError, match="ask for stopping rules"):
+        assert [(g.accept_rate, g.chance) for g in groups] == list(zip(rules.accept_rates, rules.chances, strict=True))
+        with pytest.raises(AllocatorError, match="ask for rules"):
             await client.plan(plan_request())
-
-    with_client(real_app, ask)
-
-
-@pytest.mark.parametrize(
-    ("policy", "has_rules", "filters"),
-    [("uniform", False, False), ("dapo_filter", False, True), ("greso", False, False), ("pilot_commit", True, False)],
-)
-def test_groups_have_stopping_rules_unless_their_sizes_are_fixed(
-    real_app: FastAPI, policy: str, has_rules: bool, filters: bool
-) -> None:
-    async def ask(client: AllocatorClient) -> None:
-        await client.register(AllocationSpec(policy=policy, samples_per_prompt=4), "raft")
-        rules = await client.rules(
-            wire.RulesRequest(iteration=1, key="rules", policy_version=0, prompt_ids=("a", "b"), budget=8.0, seed=1)
-        )
-        groups = groups_with_rules([replace(PROMPTS[0], id=name) for name in "ab"], rules)
-        assert [group.rule is not None for group in groups] == [has_rules] * 2
-        assert [group.needs_both_verdicts for group in groups] == [filters] * 2
 
     with_client(real_app, ask)
 
@@ -309,7 +288,9 @@ def test_a_plan_that_cannot_be_made_says_why(real_app: FastAPI) -> None:
 def test_a_wrong_token_is_refused_at_once(tmp_path: Path) -> None:
     store = Store(tmp_path / "allocator.db")
     with pytest.raises(AllocatorError, match=r"refused, 401: .*bearer token"):
-        with_client(create_app(store, "another"), lambda client: client.register(AllocationSpec(policy="gvm"), "raft"))
+        with_client(
+            create_app(store, "another"), lambda client: client.register(AllocationSpec(policy="gvm_auto"), "raft")
+        )
     store.close()
 
 
@@ -348,13 +329,11 @@ def posterior(prompt_id: str) -> wire.PromptPosterior:
         ({"policy": "gvm_paper"}, [4, 0, 4], 3 * 8 - 8),
         ({"policy": "gvm_paper", "revisit_pilot_samples": 2}, [4, 2, 4], 3 * 8 - 10),
         ({"policy": "gvm_paper", "pilot_samples": 0}, [0, 0, 0], 3 * 8),
-        ({"policy": "uniform"}, [0, 0, 0], 3 * 8),
-        ({"policy": "uniform", "samples_per_prompt": 1}, [0, 0, 0], 3),
         ({"policy": "gvm_paper", "parity": "reference"}, [4, 4, 4], 3 * 8),
     ],
 )
 def test_pilot_sizes_and_the_remaining_main_budget(settings: dict[str, Any], pilots: list[int], left: int) -> None:
-    spec = AllocationSpec.model_validate({"schedule": "two_stage"} | settings)
+    spec = AllocationSpec.model_validate(settings)
     sizes = pilot_sizes([p.id for p in PROMPTS], {"b": posterior("b"), "elsewhere": posterior("elsewhere")}, spec)
     assert sizes == pilots
     assert main_budget(sizes, spec) == left
@@ -362,7 +341,7 @@ def test_pilot_sizes_and_the_remaining_main_budget(settings: dict[str, Any], pil
 
 def test_plan_is_matched_to_prompts_by_id() -> None:
     plan = wire.Plan(
-        policy="gvm",
+        policy="gvm_auto",
         prompt_ids=("c", "a", "b"),
         sample_sizes=(3, 1, 2),
         accept_rates=(0.3, 0.1, 0.2),

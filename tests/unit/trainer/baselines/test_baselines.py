@@ -13,7 +13,7 @@ from gvm_trainer.baselines.baseline import MOST_RESPONSES, Baseline
 from gvm_trainer.baselines.weighted import Responses
 from gvm_trainer.datatypes.samples import Group, TrainingSample
 from gvm_trainer.estimator.advantages.alone import RawReward
-from gvm_trainer.estimator.weighting import Estimator, averaged_groups, training_samples
+from gvm_trainer.estimator.weighting import Estimator, training_samples
 
 FIRST = 0.25 / (0.25 + 8 * 0.75)
 
@@ -148,8 +148,3 @@ def test_stored_responses_and_those_of_a_skipped_update_are_not_learned_from() -
     measured[0] = np.nan
     baseline.learn(groups, [([new, replace(other, key=("old", "replay", 0))], measured)])
     assert baseline.fit is None
-
-
-def test_a_policy_that_filters_groups_cannot_bias_a_fitted_baseline() -> None:
-    groups = [replace(group, needs_both_verdicts=True) for group in groups_of(np.ones(3))]
-    assert averaged_groups(groups, RawReward()) == groups

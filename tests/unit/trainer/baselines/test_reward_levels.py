@@ -12,7 +12,6 @@ from drawn_samples import named, plain, rollout_of
 from gvm_api.iteration import Updated, Work
 from gvm_api.run_conventions import CURRENT, RunConventions
 from gvm_api.spec import JobSpec
-from gvm_api.stopping import StoppingRule
 from gvm_trainer.baselines.extension import BaselineFitting
 from gvm_trainer.baselines.reward_levels import RewardLevels
 from gvm_trainer.datatypes.samples import Group, PlanFigures, SampledBatch
@@ -124,15 +123,13 @@ def test_a_rare_penalty_changes_neither_the_levels_nor_much_of_the_other_respons
 
 
 def test_other_responses_are_not_used_if_a_response_has_a_say_in_them():
-    def first_advantage(made, other, rule=None):
+    def first_advantage(made, other):
         iterate(made, groups_of([[1, 1], [0, 0]] * 20))
-        return iterate(made, [replace(group, rule=rule) for group in groups_of([[1, other]])])[0]
+        return iterate(made, groups_of([[1, other]]))[0]
 
     ranked = {"reward": {"type": "python", "function": "m:f", "scope": "group"}, "allocation": {"policy": "uniform"}}
-    rule = StoppingRule(looks=(2,), limits=())
     assert first_advantage(estimator(), 1) < first_advantage(estimator(), 0) - 0.5
     assert first_advantage(estimator(**ranked), 1) == first_advantage(estimator(**ranked), 0)
-    assert first_advantage(estimator(), 1, rule) == first_advantage(estimator(), 0, rule)
 
 
 def test_levels_resume_exactly_and_follow_a_change(tmp_path):

@@ -1,4 +1,4 @@
-"""Under `cost: total`, responses are left out at random, as far as training on them does not pay."""
+"""Responses are left out at random, as far as training on them does not pay."""
 
 from dataclasses import replace
 from pathlib import Path
@@ -46,9 +46,9 @@ def test_the_expected_norm_follows_that_of_the_gradient_of_the_logits() -> None:
     assert np.isfinite(expected_norm(np.array([-np.inf, np.nan])))
 
 
-def estimator(prices: Prices = DEAR_TRAINING, cost: str = "total") -> Estimator:
+def estimator(prices: Prices | None = DEAR_TRAINING) -> Estimator:
     spec = {"model": {"path": "m"}, "dataset": {"path": "d"}, "rollout": {"maxResponseTokens": 1}}
-    spec |= {"algorithm": {"name": "rloo", "baseline": "weighted"}, "allocation": {"policy": "gvm", "cost": cost}}
+    spec |= {"algorithm": {"name": "rloo", "baseline": "weighted"}, "allocation": {"policy": "gvm_auto"}}
     return build_estimator(JobSpec.model_validate(spec), prices=prices)
 
 
@@ -80,7 +80,7 @@ def test_the_expected_result_is_rarely_trained_on_whether_it_is_accepted_or_not(
     assert trained[:40] == list(range(40))
     assert 10 < len(trained) - 40 < 120
     assert (dear.baseline.rejected_share() < 0.3) == is_hard
-    unthinned = estimator(FREE_TRAINING), estimator(cost="generated")
+    unthinned = estimator(FREE_TRAINING), estimator(None)
     assert [len(iterate(each, groups)) for each in unthinned] == [400, 400]
 
 
@@ -94,7 +94,7 @@ def test_a_response_that_the_policy_was_sure_of_is_rarely_trained_on() -> None:
 def test_thinning_leaves_the_advantages_as_they_are_and_the_weights_on_average() -> None:
     draw = np.random.default_rng(0)
     groups = groups_of(draw.choice([2.0, -0.5, -1.0], 12).tolist(), 0.4, (-draw.exponential(0.5, 12)).tolist())
-    whole = {sample.key: sample for sample in samples_of(estimator(cost="generated"), groups)}
+    whole = {sample.key: sample for sample in samples_of(estimator(None), groups)}
     made, weights, num_draws = estimator(), {key: [] for key in whole}, 1500
     for version in range(num_draws):
         again = [replace(group, rollouts=(replace(group.rollouts[0], policy_version=version),)) for group in groups]

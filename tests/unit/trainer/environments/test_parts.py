@@ -82,7 +82,7 @@ def test_stored_episodes_keep_their_parts(tmp_path: Path) -> None:
 
 def test_episodes_that_were_sampled_ahead_survive_a_checkpoint() -> None:
     batch = SampledBatch(
-        iteration=2, policy_version=0, groups=[GROUP], plan=PlanFigures(policy="gvm"), sampling_seconds=1.0
+        iteration=2, policy_version=0, groups=[GROUP], plan=PlanFigures(policy="gvm_auto"), sampling_seconds=1.0
     )
     saved: TypeAdapter[SampledBatch] = TypeAdapter(SavedBatch)
     for read, written in zip(saved.validate_json(saved.dump_json(batch)).rollouts, batch.rollouts, strict=True):

@@ -84,7 +84,9 @@ def truth(temperature: float = 1.0) -> Tensor:
 
 def job(**algorithm: object) -> JobSpec:
     spec = {"model": {"path": "m"}, "dataset": {"path": "d"}, "rollout": {"maxResponseTokens": 1}}
-    return JobSpec.model_validate(spec | {"algorithm": {"name": "rloo", **algorithm}, "allocation": {"policy": "gvm"}})
+    return JobSpec.model_validate(
+        spec | {"algorithm": {"name": "rloo", **algorithm}, "allocation": {"policy": "gvm_auto"}}
+    )
 
 
 def rollout(at: int, index: int = 0, *, temperature: float = 1.0, prompt: str = "x") -> Rollout:
@@ -180,13 +182,11 @@ def expected_samples(groups: list[Group], estimator) -> list[TrainingSample]:
     return [replace(sample, weight=sample.weight * chance) for sample, chance in zip(samples, kept, strict=True)]
 
 
-@pytest.mark.parametrize("cost", ["generated", "total"])
 @pytest.mark.parametrize(
     ("sizes", "levels"), [([2], LEVELS), ([2], None), ([1, 1], None)], ids=["pair", "first pair", "first singles"]
 )
-def test_other_responses_and_thinning_leave_the_gradient_unbiased(sizes, levels, cost) -> None:
+def test_other_responses_and_thinning_leave_the_gradient_unbiased(sizes, levels) -> None:
     spec = job(baseline="weighted")
-    spec = spec.model_copy(update={"allocation": spec.allocation.model_copy(update={"cost": cost})})
     samples = every_batch(spec, sizes, levels=levels)
     assert len(samples) > 3 * len(TOKENS), "a response's baseline depends on the others"
     assert_same(estimate(spec, samples, policy()), truth())

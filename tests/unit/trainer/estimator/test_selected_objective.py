@@ -1,4 +1,4 @@
-"""What policy gvm_select optimises, over every choice of prompts and every response of a policy with four of them."""
+"""What policy gvm_auto optimises, over every choice of prompts and every response of a policy with four of them."""
 
 import itertools
 
@@ -21,7 +21,11 @@ ESTIMATES, CHANCES = [0.1, 0.5, 0.7], np.array([0.6, 0.3, 0.1])
 
 def expected_gradient(name, width, focus):
     """By each prompt's logits. One prompt is chosen."""
-    parts = {"algorithm": {"name": name}, "allocation": {"policy": "gvm_select"}, "rollout": {"maxResponseTokens": 1}}
+    parts = {
+        "algorithm": {"name": name, "baseline": "group"},
+        "allocation": {"policy": "gvm_auto"},
+        "rollout": {"maxResponseTokens": 1},
+    }
     estimator = estimator_of(JobSpec.model_validate({"model": {"path": "m"}, "dataset": {"path": "d"}, **parts}))
     total = np.zeros_like(POLICIES)
     for offset, responses in itertools.product(np.arange(0.05, 1, 0.1), itertools.product(range(4), repeat=width)):

@@ -11,7 +11,6 @@ from gvm_trainer.datatypes.samples import Group, Outcome, Prompt, Rollout, Seque
 from gvm_trainer.estimator.algorithms import ALGORITHMS
 from gvm_trainer.estimator.weighting import (
     Estimator,
-    averaged_groups,
     training_samples,
 )
 from gvm_trainer.schedules.two_stage.pilot import Pilot, fixed_pilot_weight
@@ -39,34 +38,6 @@ def test_raft_weighs_accepted_samples_by_prompt_and_counts_prompts_without_any()
     trained = training_samples(groups, Estimator(advantage=ALGORITHMS["raftpp"].advantage, response_length=10))
     assert weights(trained) == pytest.approx([1 / 80, 1 / 80, 1 / 40])
     assert [s.advantages[0] for s in trained] == [1.0, 1.0, 1.0]
-
-
-@pytest.mark.parametrize(("algorithm", "expected"), [("raft", [1 / 10]), ("rloo", [1 / 20, 1 / 20])])
-def test_prompts_with_one_verdict_only_are_left_out_where_that_is_asked_for(
-    algorithm: AlgorithmName, expected: list[float]
-) -> None:
-    groups = [
-        group("mixed", [sample("accepted"), sample("rejected"), sample("timeout")]),
-        group("solved", [sample("accepted"), sample("accepted")]),
-        group("hopeless", [sample("rejected"), sample("rejected")]),
-        group("unjudged", [sample("accepted"), sample("timeout")]),
-        group("left out", []),
-    ]
-    estimator = Estimator(advantage=ALGORITHMS[algorithm].advantage, response_length=10)
-    filtered = averaged_groups([replace(each, needs_both_verdicts=True) for each in groups], estimator.advantage)
-    assert [each.prompt.id for each in filtered] == ["mixed"]
-    assert weights(training_samples(filtered, estimator)) == pytest.approx(expected)
-    assert averaged_groups(groups, estimator.advantage) == groups
-    # Without, the solved and the one without a second verdict count for raft, and all five are averaged over.
-    assert weights(training_samples(groups, estimator))[0] == pytest.approx(expected[0] / 5)
-
-
-def test_a_filter_keeps_prompts_with_partial_credit_if_it_is_trained_on() -> None:
-    """Their advantages differ, although all are rejected."""
-    partial = [replace(sample("rejected", index=at), reward=reward) for at, reward in enumerate((0.1, 0.4))]
-    graded = replace(group("partial", partial), needs_both_verdicts=True)
-    assert averaged_groups([graded], ALGORITHMS["grpo"].advantage) == [graded]
-    assert averaged_groups([graded], ALGORITHMS["raftpp"].advantage) == []
 
 
 def test_sequence_mean_divides_each_response_by_its_own_length() -> None:
@@ -121,7 +92,7 @@ def test_dropping_zero_advantage_samples_does_not_reweight_the_rest() -> None:
 @pytest.mark.parametrize("algorithm", ["grpo", "dr_grpo", "rloo", "maxrl"])
 def test_groups_of_one_and_equal_rewards_have_advantage_zero(algorithm: AlgorithmName, rewards: list[float]) -> None:
     samples = [replace(sample("rejected", index=i), reward=reward) for i, reward in enumerate(rewards)]
-    graded = ALGORITHMS[algorithm].advantage.grade(samples, None)
+    graded = ALGORITHMS[algorithm].advantage.grade(samples)
     assert [advantage for _, advantage, _ in graded] == [0.0] * len(rewards)
 
 

@@ -43,7 +43,7 @@ def chosen(*, rate=0.1, prompt=60, response=50, p_duplicate=0.0, most=64, num_sa
     )
     parts = {
         "algorithm": {"name": "raftpp", "promptsPerIteration": 1024, "updatesPerIteration": 4},
-        "allocation": {"policy": "gvm", "maxSamples": most},
+        "allocation": {"policy": "gvm_auto", "maxSamples": most},
     }
     spec = {"model": {"path": "m"}, "dataset": {"path": "d"}, "rollout": {"engineArgs": engine or {}}, **parts}
     return choose_width(model.chosen(), JobSpec.model_validate(spec), p_duplicate=p_duplicate)

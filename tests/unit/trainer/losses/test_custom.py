@@ -134,9 +134,9 @@ def test_an_advantage_gets_the_judged_responses_of_one_prompt(written):
         rollout_of("timeout", "p", 1),
         rollout_of("rejected", "p", 2, token_ids=(7,), reward=0.25),
     ]
-    graded = Custom(f"{name}:own").grade(rollouts, None)
+    graded = Custom(f"{name}:own").grade(rollouts)
     assert [(each.rollout.index, each.advantage, each.divisor) for each in graded] == [(0, 24.0, 2), (2, 10.5, 2)]
-    assert Custom(f"{name}:own").grade(rollouts[1:2], None) == []
+    assert Custom(f"{name}:own").grade(rollouts[1:2]) == []
 
 
 @pytest.mark.filterwarnings("ignore:invalid value")

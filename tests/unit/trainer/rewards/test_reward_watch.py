@@ -7,9 +7,8 @@ import pytest
 from drawn_samples import named, rollout_of
 
 from gvm_api.spec import JobSpec, RewardSpec
-from gvm_api.stopping import StoppingRule
 from gvm_trainer.datatypes.samples import EpisodeRecord, Group, Outcome, PlanFigures, Rollout, SampledBatch
-from gvm_trainer.rewards.watch import RewardWatch, has_partial_credit, negative_fault, unjudged_message
+from gvm_trainer.rewards.watch import RewardWatch, negative_fault, unjudged_message
 
 PYTHON = RewardSpec(type="python", function="my_rewards:score", accept_threshold=1)
 RAISED = "my_rewards:score raised ValueError: no digits in 'seven'"
@@ -23,14 +22,14 @@ def samples(*, judged: int = 0, errors: int = 0, timeouts: int = 0) -> list[Roll
     return [rollout_of(outcome, "a", i, text="seven", message=message) for i, (outcome, message) in enumerate(outcomes)]
 
 
-def batch(iteration: int, rollouts: list[Rollout], rule: StoppingRule | None = None) -> SampledBatch:
-    groups, plan = [Group(prompt=named("a"), rollouts=tuple(rollouts), rule=rule)], PlanFigures(policy="gvm")
+def batch(iteration: int, rollouts: list[Rollout]) -> SampledBatch:
+    groups, plan = [Group(prompt=named("a"), rollouts=tuple(rollouts))], PlanFigures(policy="gvm_auto")
     return SampledBatch(iteration=iteration, policy_version=0, groups=groups, plan=plan, sampling_seconds=1.0)
 
 
 def watch_of(reward: RewardSpec = PYTHON, algorithm: str = "raftpp") -> RewardWatch:
     fields = {"model": {"path": "m"}, "dataset": {"path": "d"}, "reward": reward, "algorithm": {"name": algorithm}}
-    fields["allocation"] = {"policy": "gvm"}
+    fields["allocation"] = {"policy": "gvm_auto"}
     text = SimpleNamespace(removed_tokens=lambda *_, **__: ())
     return RewardWatch(JobSpec.model_validate(fields), text, needs_positive_rewards=algorithm == "maxrl")
 
@@ -101,13 +100,6 @@ def judged(*rewards: float) -> list[Rollout]:
     ]
 
 
-def test_partial_credit_is_more_than_one_reward_for_the_same_outcome() -> None:
-    assert not has_partial_credit([*judged(0.0, 1.0, 0.0, 1.0), *samples(errors=2)])
-    assert not has_partial_credit(judged(-1.0, 1.0))
-    assert has_partial_credit(judged(0.0, 0.5))
-    assert has_partial_credit(judged(0.0, 1.0, 2.0))
-
-
 def test_the_lowest_negative_reward_is_named() -> None:
     assert negative_fault([*judged(0.0, 1.0), *samples(errors=2)]) is None
     assert negative_fault(samples(errors=2)) is None
@@ -117,9 +109,8 @@ def test_the_lowest_negative_reward_is_named() -> None:
 
 
 def test_a_negative_reward_only_matters_where_the_advantage_divides_by_rewards() -> None:
-    negative, rule = judged(-1.0, 1.0), StoppingRule(looks=(2,))
+    negative = judged(-1.0, 1.0)
     assert "a response got -1" in watch_of(algorithm="maxrl").fault(batch(1, negative))
-    assert watch_of(algorithm="maxrl").fault(batch(1, negative, rule)) is None, "outcomes are trained on"
     assert watch_of(algorithm="grpo").fault(batch(1, negative)) is None
 
 
@@ -145,13 +136,6 @@ def test_a_cut_off_response_can_be_rejected_for_the_form_of_its_answer() -> None
     sampled = replace(batch(1, []), groups=[Group(prompt=named("a", answer="yes"), rollouts=rollouts)])
     assert set(watch_of(RewardSpec(type="exact", pattern=r"^(\w+)")).rejections(sampled)) == {"cut_off", "other_form"}
     assert set(watch_of(RewardSpec(type="exact", pattern=r"#(\w+)")).rejections(sampled)) == {"cut_off"}
-
-
-def test_partial_credit_that_is_not_trained_on_gets_a_warning() -> None:
-    graded, rule = judged(0.0, 0.5, 1.0, 1.0), StoppingRule(looks=(4,))
-    (remark,) = watch_of(algorithm="grpo").remarks(batch(1, graded, rule))
-    assert "with allocation.policy gvm only the outcome counts" in remark
-    assert watch_of(algorithm="grpo").remarks(batch(1, graded)) == []
 
 
 def graded(*rewards: float, **parts: float) -> list[Rollout]:

@@ -111,7 +111,7 @@ def run(
         ]
         version = max(iteration - 1 - lag, 0)
         plan = await schedule.plan(prompts, iteration=iteration, policy_version=version)
-        groups = [sampled(g, rule.first_round, version) for g, rule in zip(plan.groups, plan.rules, strict=True)]
+        groups = [sampled(g, size, version) for g, size in zip(plan.groups, plan.sizes, strict=True)]
         return await schedule.finish(
             SampledBatch(
                 iteration=iteration, policy_version=version, groups=groups, plan=plan.figures, sampling_seconds=1
@@ -211,7 +211,7 @@ def test_a_run_that_an_earlier_release_began_still_goes_by_the_threshold():
         (binary, {"is_mixture": True}),
         (partial_credit, {"lag": 1}),
         (partial_credit, {"conventions": EARLIER}),
-        (binary, {"policy": "gvm_select", "is_mixture": True}),
+        (binary, {"policy": "gvm_auto", "is_mixture": True}),
     ],
 )
 def test_the_estimates_are_those_of_random_groups(reward, options):

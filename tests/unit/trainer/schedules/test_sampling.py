@@ -1,4 +1,4 @@
-"""Sampling by rules with a hand-written stream and verifier that answer in any order."""
+"""Sampling with a hand-written stream and verifier that answer in any order."""
 
 import asyncio
 import random
@@ -11,21 +11,15 @@ from typing import cast
 import pytest
 from drawn_samples import Names, completion_of, named, plain, single_turn
 
-from gvm_api.stopping import StoppingRule
 from gvm_trainer.datatypes.samples import Group, Rollout, Stage
 from gvm_trainer.rewards import Verdict
 from gvm_trainer.rollouts.client import RolloutClient, RolloutError
 from gvm_trainer.rollouts.messages import Completion, SampleRequest, SamplingParams
-from gvm_trainer.schedules.sampling import sample_by_rules, sample_seed
+from gvm_trainer.schedules.sampling import sample_groups, sample_seed
 
 GROUPS = [Group(prompt=named(name, answer=f"answer {name}")) for name in "abc"]
 ACCEPTED, REJECTED = Verdict(reward=1.0, outcome="accepted"), Verdict(reward=0.0, outcome="rejected")
 TIMED_OUT = Verdict(reward=None, outcome="timeout", message="no verdict within 5 s")
-UNTIL_ACCEPTED = StoppingRule(looks=tuple(range(1, 9)), limits=(8,))
-
-
-def fixed(*sizes: int) -> list[StoppingRule]:
-    return [StoppingRule(looks=(size,) if size else ()) for size in sizes]
 
 
 class Servers:
@@ -87,7 +81,7 @@ class RuleVerifier:
 
 def draw(
     servers: Servers,
-    rules: Sequence[StoppingRule],
+    sizes: Sequence[int],
     verifier: RuleVerifier | None = None,
     *,
     groups: Sequence[Group] = GROUPS,
@@ -97,11 +91,11 @@ def draw(
     sampling: SamplingParams | None = None,
 ) -> list[Group]:
     async def run() -> list[Group]:
-        sampled_groups = await sample_by_rules(
+        sampled_groups = await sample_groups(
             cast(RolloutClient, servers),
             single_turn(verifier or RuleVerifier()),
             groups,
-            rules,
+            sizes,
             stage=stage,
             seed=seed,
             on_progress=([] if progress is None else progress).append,
@@ -121,7 +115,7 @@ def drawn(groups: Sequence[Group]) -> list[list[str]]:
 
 def test_every_sample_is_asked_for_once_and_comes_back_in_the_order_of_its_index() -> None:
     servers = Servers(random.Random(0))
-    groups = draw(servers, fixed(3, 0, 2), stage="pilot")
+    groups = draw(servers, [3, 0, 2], stage="pilot")
     asked = [("a", 0), ("a", 1), ("a", 2), ("c", 0), ("c", 1)]
     assert list(map(servers.names.of, servers.requests)) == asked
     assert [r.key for group in groups for r in group.rollouts] == [(name, "pilot", index) for name, index in asked]
@@ -131,45 +125,16 @@ def test_every_sample_is_asked_for_once_and_comes_back_in_the_order_of_its_index
 
 def test_sampling_params_reach_the_stream() -> None:
     servers, greedy = Servers(), SamplingParams(max_tokens=9, temperature=0.0)
-    draw(servers, fixed(1, 1, 1), sampling=greedy)
+    draw(servers, [1, 1, 1], sampling=greedy)
     assert servers.params == [greedy]
 
 
 def test_main_stage_samples_follow_the_pilot_samples() -> None:
-    pilot = draw(Servers(), fixed(2, 0, 1), stage="pilot")
-    groups = draw(Servers(), fixed(1, 2, 0), groups=pilot)
+    pilot = draw(Servers(), [2, 0, 1], stage="pilot")
+    groups = draw(Servers(), [1, 2, 0], groups=pilot)
     keys = [[s.key[1:] for s in group.rollouts] for group in groups]
     assert keys == [[("pilot", 0), ("pilot", 1), ("main", 0)], [("main", 0), ("main", 1)], [("pilot", 0)]]
     assert [group.size("main") for group in groups] == [1, 2, 0]
-
-
-def test_samples_of_an_earlier_stage_do_not_count_for_a_rule() -> None:
-    accepted = draw(Servers(), fixed(2, 2, 2), stage="pilot")
-    rejected = RuleVerifier({"a0": REJECTED})
-    groups = draw(Servers(), [UNTIL_ACCEPTED] * 3, rejected, groups=accepted)
-    assert [group.size("main") for group in groups] == [2, 1, 1]
-
-
-def test_sampling_stops_at_the_first_accepted_sample_or_the_limit() -> None:
-    rejected = {f"a{i}": REJECTED for i in range(3)} | {f"b{i}": REJECTED for i in range(20)}
-    groups = draw(Servers(), [UNTIL_ACCEPTED] * 3, RuleVerifier(rejected))
-    assert [len(group.rollouts) for group in groups] == [4, 8, 1]
-    assert [s.outcome for s in groups[0].rollouts] == ["rejected"] * 3 + ["accepted"]
-
-
-def test_samples_without_a_verdict_count_as_drawn_and_not_as_accepted() -> None:
-    verifier = RuleVerifier({f"{name}{i}": TIMED_OUT for name in "ab" for i in range(20)} | {"b4": ACCEPTED})
-    groups = draw(Servers(), [UNTIL_ACCEPTED] * 3, verifier)
-    assert [len(group.rollouts) for group in groups] == [8, 5, 1]
-    assert groups[0].num_judged == 0
-
-
-def test_next_round_is_decided_after_all_earlier_verdicts_arrive() -> None:
-    rule = StoppingRule(looks=(3, 5, 7, 9), limits=(9, 5))
-    rejected = dict.fromkeys(("a0", "a1", "b0", "b1", "b2", "b4", "c1"), REJECTED)
-    groups = draw(Servers(), [rule] * 3, RuleVerifier(rejected))
-    # a has 1 of 3 and so goes on to 5; b has 0 of 3, then 1 of 5, the limit; c has 2 of 3.
-    assert [len(group.rollouts) for group in groups] == [5, 5, 3]
 
 
 def test_what_is_drawn_does_not_depend_on_the_order_in_which_servers_and_verifiers_answer() -> None:
@@ -177,21 +142,16 @@ def test_what_is_drawn_does_not_depend_on_the_order_in_which_servers_and_verifie
     verdicts = {
         f"{name}{i}": chance.choice([ACCEPTED, REJECTED, REJECTED, TIMED_OUT]) for name in "abc" for i in range(40)
     }
-    rules = [
-        StoppingRule(looks=tuple(range(4, 32, 3)), limits=(31, 25, 19, 13)),
-        StoppingRule(looks=tuple(range(1, 31)), limits=(30, 30, 20)),
-        StoppingRule(looks=tuple(range(2, 41, 2)), limits=(40, 40, 40, 40)),
-    ]
+    sizes = [12, 5, 20]
     expected_servers = Servers()
-    expected = draw(expected_servers, rules, RuleVerifier(verdicts))
-    assert max(len(group.rollouts) for group in expected) > 8
+    expected = draw(expected_servers, sizes, RuleVerifier(verdicts))
 
     orders = set()
     for number in range(20):
         order = random.Random(number)
         servers = Servers(order)
         verifier = RuleVerifier(verdicts, order=order)
-        assert plain(draw(servers, rules, verifier)) == plain(expected)
+        assert plain(draw(servers, sizes, verifier)) == plain(expected)
         assert servers.seeds() == expected_servers.seeds()
         orders.add(tuple(verifier.asked))
     assert len(orders) == 20
@@ -209,13 +169,13 @@ def test_slow_prompt_does_not_block_other_prompts() -> None:
 
     done = asyncio.Event()
     rejected = {f"{name}{i}": REJECTED for name in "abc" for i in range(8)}
-    groups = draw(Stuck(), [UNTIL_ACCEPTED] * 3, RuleVerifier(rejected))
+    groups = draw(Stuck(), [8, 8, 8], RuleVerifier(rejected))
     assert [len(group.rollouts) for group in groups] == [8, 8, 8]
 
 
 def test_each_completion_is_judged_against_its_own_prompts_answer() -> None:
     verifier = RuleVerifier()
-    draw(Servers(), fixed(1, 2, 0), verifier)
+    draw(Servers(), [1, 2, 0], verifier)
     assert sorted(verifier.asked) == [("a0", "answer a"), ("b0", "answer b"), ("b1", "answer b")]
 
 
@@ -226,7 +186,7 @@ def test_every_kind_of_verdict_reaches_its_sample_with_its_message() -> None:
         "b0": Verdict(reward=None, outcome="error", message="the worker died"),
         "b1": Verdict(reward=0.5, outcome="rejected"),
     }
-    a, b, _ = draw(Servers(), fixed(3, 2, 0), RuleVerifier(verdicts))
+    a, b, _ = draw(Servers(), [3, 2, 0], RuleVerifier(verdicts))
 
     def said(samples: Sequence[Rollout]) -> list[tuple[float | None, str, str]]:
         return [(s.reward, s.outcome, s.message) for s in samples]
@@ -241,13 +201,13 @@ def test_every_kind_of_verdict_reaches_its_sample_with_its_message() -> None:
 
 def test_progress_is_the_fraction_of_prompts_that_are_done() -> None:
     progress: list[float] = []
-    draw(Servers(random.Random(0)), fixed(3, 0, 4), progress=progress)
+    draw(Servers(random.Random(0)), [3, 0, 4], progress=progress)
     assert progress == [0.5, 1.0]
 
 
-def test_empty_rules_send_no_request_and_report_no_progress() -> None:
+def test_sizes_of_0_send_no_request_and_report_no_progress() -> None:
     servers, progress = Servers(), list[float]()
-    groups = draw(servers, fixed(0, 0, 0), progress=progress)
+    groups = draw(servers, [0, 0, 0], progress=progress)
     assert (groups, servers.requests, progress) == (GROUPS, [], [])
 
 
@@ -257,11 +217,11 @@ def test_stream_error_propagates_and_cancels_all_tasks(fails_at: str) -> None:
 
     async def run() -> None:
         with pytest.raises(RolloutError, match="http://a: gone"):
-            await sample_by_rules(
+            await sample_groups(
                 cast(RolloutClient, servers),
                 single_turn(RuleVerifier()),
                 GROUPS,
-                fixed(3, 3, 3),
+                [3, 3, 3],
                 stage="main",
                 seed=0,
                 on_progress=lambda _: None,
@@ -272,17 +232,17 @@ def test_stream_error_propagates_and_cancels_all_tasks(fails_at: str) -> None:
     assert servers.num_open == 0
 
 
-def test_seeds_of_a_prompt_are_consecutive_across_rounds() -> None:
+def test_seeds_of_a_prompt_are_consecutive() -> None:
     servers = Servers()
-    draw(servers, [UNTIL_ACCEPTED] * 3, RuleVerifier({f"a{i}": REJECTED for i in range(5)}), seed=5)
+    draw(servers, [6, 1, 1], seed=5)
     start = sample_seed(5, "a")
     assert servers.seeds()["a"] == list(range(start, start + 6))
 
 
 def test_a_sample_has_the_same_seed_whatever_else_is_drawn() -> None:
     few, many = Servers(), Servers()
-    draw(few, fixed(1, 0, 2))
-    draw(many, fixed(4, 4, 4))
+    draw(few, [1, 0, 2])
+    draw(many, [4, 4, 4])
     assert few.seeds()["a"] == many.seeds()["a"][:1]
     assert few.seeds()["c"] == many.seeds()["c"][:2]
 

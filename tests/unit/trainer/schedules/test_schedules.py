@@ -15,13 +15,11 @@ from drawn_samples import Names, completion_of, named, plain, single_turn
 
 from gvm_api import wire
 from gvm_api.cost import GPU_LIKE
-from gvm_api.iteration import EvaluationScore
 from gvm_api.spec import JobSpec
 from gvm_trainer.allocation.client import AllocatorClient
 from gvm_trainer.allocation.known_rates import KnownRates
 from gvm_trainer.datatypes.samples import Group, PlanFigures, SampledBatch, SequenceScore, TokenSequence
 from gvm_trainer.engine.collective import Collective
-from gvm_trainer.extensions.predictor.regression import Predictor
 from gvm_trainer.factory.training import build_estimator, build_schedule
 from gvm_trainer.records.reporter import Reporter
 from gvm_trainer.rewards import Verdict
@@ -38,9 +36,6 @@ class Servers:
 
     training = SamplingParams(max_tokens=8)
 
-    def __init__(self) -> None:
-        self.urgencies: dict[str, float] = {}
-
     @asynccontextmanager
     async def stream(self, params: SamplingParams | None = None) -> AsyncIterator["Servers"]:
         assert params is None
@@ -48,8 +43,7 @@ class Servers:
         yield self
 
     async def draw(self, request: SampleRequest, *, urgency: float) -> Completion:
-        name, index = self.names.of(request)
-        self.urgencies[f"{name}{index}"] = urgency
+        _, index = self.names.of(request)
         return completion_of(request, (index,) * (index + 1), policy_version=4)
 
 
@@ -64,8 +58,7 @@ class EvenVerifier:
 
 
 class Allocator:
-    """Knows prompt b from earlier, and gives 1, 3 and 2 second-stage samples; by rules, four samples for one
-    accepted at most, one, and none."""
+    """Knows prompt b from earlier, and gives 1, 3 and 2 second-stage samples; by rules, three, none and five."""
 
     def __init__(self) -> None:
         self.ruled: list[wire.RulesRequest] = []
@@ -90,7 +83,7 @@ class Allocator:
     async def plan(self, request: wire.PlanRequest) -> wire.Plan:
         self.asked.append(request)
         return wire.Plan(
-            policy="gvm",
+            policy="gvm_auto",
             prompt_ids=request.prompt_ids,
             sample_sizes=(1, 3, 2),
             accept_rates=(0.5, 0.6, 0.1),
@@ -105,20 +98,12 @@ class Allocator:
     async def rules(self, request: wire.RulesRequest) -> wire.Rules:
         self.ruled.append(request)
         return wire.Rules(
-            policy="gvm",
-            price=0.5,
+            policy="gvm_auto",
             prompt_ids=request.prompt_ids,
-            first_rounds=(1, 0, 2),
-            looks=(2, 3, 4, 5),
-            limits=((4, 4), (), (5,)),
-            expected_sizes=(3.0, 0.0, 4.0),
+            first_rounds=(3, 0, 5),
             accept_rates=(0.5, 0.6, 0.1),
-            grad_norms=(1.0, 2.0, 3.0),
             num_observed=(2, 2, 2),
-            predicted_error=0.25,
-            predicted_error_uniform=0.5,
             num_explored=1,
-            max_samples=5,
         )
 
 
@@ -160,7 +145,7 @@ class Listener:
         self.planned_groups = groups
 
 
-TWO_STAGES = {"schedule": "two_stage", "policy": "gvm_paper", "samplesPerPrompt": 4, "pilotSamples": 3}
+TWO_STAGES = {"policy": "gvm_paper", "samplesPerPrompt": 4, "pilotSamples": 3}
 
 
 def run(allocation: dict[str, Any] = TWO_STAGES, **algorithm: Any) -> tuple[SampledBatch, Allocator, Engine, Listener]:
@@ -178,7 +163,7 @@ def schedule_of(allocation: dict[str, Any], **algorithm: Any) -> tuple[Schedule,
             "model": {"path": "policy"},
             "dataset": {"path": "train.jsonl"},
             "algorithm": {"name": "raftpp", "promptsPerIteration": 3, "updatesPerIteration": 1, **algorithm},
-            "allocation": {"policy": "gvm"} | allocation,
+            "allocation": {"policy": "gvm_auto"} | allocation,
         }
     )
     allocator, engine, listener = Allocator(), Engine(), Listener()
@@ -244,7 +229,7 @@ def test_rejected_samples_are_not_measured_even_if_they_are_trained_on() -> None
 SEQUENTIAL = {"samplesPerPrompt": 4}
 
 
-def test_under_rules_each_prompt_draws_until_its_own_rule_stops_it() -> None:
+def test_under_rules_each_prompt_gets_its_number_of_samples() -> None:
     batch, allocator, _, listener = run(SEQUENTIAL)
     assert [[(s.key[1:], s.is_accepted) for s in group.rollouts] for group in batch.groups] == [
         [(("main", 0), True), (("main", 1), False), (("main", 2), True)],
@@ -252,28 +237,12 @@ def test_under_rules_each_prompt_draws_until_its_own_rule_stops_it() -> None:
         [(("main", index), False) for index in range(5)],
     ]
     assert [g.planned_size for g in batch.groups] == [3, 0, 5]
-    assert [(g.accept_rate, g.grad_norm, g.rule and g.rule.limits) for g in batch.groups] == [
-        (0.5, 1.0, (4, 4)),
-        (0.6, 2.0, ()),
-        (0.1, 3.0, (5,)),
-    ]
+    assert [g.accept_rate for g in batch.groups] == [0.5, 0.6, 0.1]
+    assert all(math.isnan(group.grad_norm) for group in batch.groups)
     (asked,) = allocator.ruled
     assert (asked.prompt_ids, asked.budget, asked.iteration, asked.policy_version) == (("a", "b", "c"), 12, 5, 4)
-    assert (batch.plan.price, batch.plan.num_explored, batch.plan.predicted_error.plan) == (0.5, 1, 0.25)
+    assert batch.plan.num_explored == 1
     assert [len(g.rollouts) for g in listener.planned_groups] == [3, 0, 5]
-
-
-def test_a_job_that_measures_no_gradients_records_no_norms() -> None:
-    batch, *_ = run(SEQUENTIAL | {"measureVariance": False})
-    assert [math.isnan(group.grad_norm) for group in batch.groups] == [True] * 3
-
-
-def test_under_rules_prompts_with_the_most_expected_samples_start_first() -> None:
-    schedule, _, _, _ = schedule_of(SEQUENTIAL)
-    iterate(schedule, 5)
-    urgencies = cast(Servers, schedule.client).urgencies
-    assert (urgencies["c0"], urgencies["c1"], urgencies["a0"]) == (4.0, 4.0, 3.0)
-    assert [urgencies[name] for name in ("a1", "a2", "c2", "c3", "c4")] == [math.inf] * 5
 
 
 def test_under_rules_all_outcomes_are_reported_in_one_observation() -> None:
@@ -283,50 +252,17 @@ def test_under_rules_all_outcomes_are_reported_in_one_observation() -> None:
     assert [(o.id, o.num_samples, o.num_accepted) for o in request.outcomes] == [("a", 3, 2), ("c", 5, 0)]
 
 
-def test_without_results_the_allocator_expects_those_of_the_first_evaluation() -> None:
-    schedule, allocator, _, _ = schedule_of(SEQUENTIAL)
-    first_score = EvaluationScore(accuracy=0.1, response_tokens_mean=30.0)
-    asyncio.run(schedule.run(PROMPTS, iteration=1, policy_version=0, first_score=first_score))
-    iterate(schedule, 1)
-    told, untold = allocator.ruled
-    assert (told.expected_rate, told.response_tokens) == (0.1, 30.0)
-    assert (untold.expected_rate, untold.response_tokens) == (None, schedule.spec.rollout.max_response_tokens / 2)
-
-
 def test_rates_are_predicted_from_the_iterations_before_and_travel_with_the_outcomes() -> None:
-    schedule, allocator, engine, _ = schedule_of(SEQUENTIAL)
+    schedule, allocator, _, _ = schedule_of(SEQUENTIAL)
     for iteration in (5, 6):
         iterate(schedule, iteration)
-    assert engine.num_seen == [3, 3], "also of prompts that are not sampled"
     first, second = allocator.ruled
     assert first.predicted_rates == (), "nothing was learnt yet"
     assert len(second.predicted_rates) == 3
-    a, b, c = second.predicted_rates
-    assert a > b > c, "a was accepted, c was not, and b lies between them"
+    a, _, c = second.predicted_rates
+    assert a > c, "a was accepted, and c was not"
     told = [[(o.id, o.predicted_rate) for o in request.outcomes] for request in allocator.observed]
     assert told == [[("a", None), ("c", None)], [("a", a), ("c", c)]]
-
-
-def test_predictor_trains_on_first_rounds_only() -> None:
-    """a has one sample in its first round, accepted, then two more; c two, then three more; all of c's rejected."""
-    schedule, allocator, _, _ = schedule_of(SEQUENTIAL)
-    iterate(schedule, 5)
-    iterate(schedule, 6)
-    expected = Predictor()
-    features = np.array([[0.0, 1.0], [1.0, 1.0], [2.0, 1.0]])
-    expected.observe(features, np.array([1, 0, 2]), np.array([1, 0, 0]))
-    known = expected.predict(features)
-    assert known is not None
-    assert list(allocator.ruled[1].predicted_rates) == known.tolist()
-
-
-def test_predictor_reset_and_its_token_count_are_recorded() -> None:
-    schedule, _, engine, _ = schedule_of(SEQUENTIAL)
-    engine.prompt_features = lambda prompts: np.full((len(prompts), 2), np.nan)
-    plan = iterate(schedule, 5).plan
-    assert plan.tokens_predicted == sum(len(prompt.token_ids) for prompt in PROMPTS)
-    reason = "the predictor starts again, because the policy's hidden states are not all numbers"
-    assert plan.decisions["predictor"].reason == reason
 
 
 def test_a_resumed_run_asks_for_the_same_rules(tmp_path: Path) -> None:
@@ -335,9 +271,11 @@ def test_a_resumed_run_asks_for_the_same_rules(tmp_path: Path) -> None:
         iterate(through, iteration)
     before, _, _, _ = schedule_of(SEQUENTIAL)
     iterate(before, 5)
-    before.save(tmp_path)
+    for part in (before, before.focus, before.tuner):
+        part.save(tmp_path)
     resumed, asked_again, _, _ = schedule_of(SEQUENTIAL)
-    resumed.load(tmp_path)
+    for part in (resumed, resumed.focus, resumed.tuner):
+        part.load(tmp_path)
     iterate(resumed, 6)
     assert asked_again.ruled == asked.ruled[1:]
     assert asked_again.observed == asked.observed[1:]
@@ -362,7 +300,7 @@ def test_predictor_does_not_run_if_the_allocation_does_not_use_it(allocation: di
 
 
 def test_known_rates_go_to_the_allocator_with_the_request_and_with_the_results() -> None:
-    schedule, allocator, engine, _ = schedule_of({"policy": "gvm_select"})
+    schedule, allocator, engine, _ = schedule_of({"policy": "gvm_auto"})
     keys, results = zip(*sorted({key_of("a"): (7.0, 8.0), key_of("b"): (0.5, 2.0)}.items()), strict=True)
     schedule.known_rates = KnownRates(
         keys=np.array(keys, np.uint64), results=np.array(results), summary="", warnings=()

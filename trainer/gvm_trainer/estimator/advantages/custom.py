@@ -4,7 +4,6 @@ from collections.abc import Sequence
 
 import numpy as np
 
-from gvm_api.stopping import StoppingRule
 from gvm_trainer.datatypes.samples import Rollout
 from gvm_trainer.estimator.advantages.base import Advantage, GradedRollout
 from gvm_trainer.losses.user_function import UserFunction
@@ -26,9 +25,8 @@ class Custom(Advantage):
         for rewards in ([1.0, 0.0, 0.0, 1.0], [0.0] * 4, [1.0]):
             self._advantages(rewards, accepted=[reward > 0 for reward in rewards], lengths=[3, 4, 5, 6][: len(rewards)])
 
-    def grade(self, rollouts: Sequence[Rollout], rule: StoppingRule | None) -> list[GradedRollout]:
+    def grade(self, rollouts: Sequence[Rollout]) -> list[GradedRollout]:
         """The judged rollouts, which are averaged."""
-        assert rule is None, "the spec allows no policy that stops by results"
         judged = [rollout for rollout in rollouts if rollout.is_judged]
         if not judged:
             return []

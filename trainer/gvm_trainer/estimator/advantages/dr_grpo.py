@@ -4,17 +4,16 @@
 
 The constant length is T0 = maxResponseTokens, as for every algorithm here. The gradient is RLOO's times (n − 1)/n. This
 makes no difference if all prompts have the same n; otherwise prompts with few samples count less than they should (half
-at n = 2). Under a stopping rule this factor would depend on the results, so it is omitted, which leaves RLOO's exact A,
-E[g] = ∇p.
+at n = 2).
 """
 
 import statistics
 from collections.abc import Sequence
 
-from gvm_trainer.estimator.advantages.rloo import Rloo
+from gvm_trainer.estimator.advantages.base import TwoSided
 
 
-class DrGrpo(Rloo):
+class DrGrpo(TwoSided):
     """The reward minus the group's mean."""
 
     def advantages(self, rewards: Sequence[float]) -> list[float]:

@@ -5,19 +5,12 @@
 For large n this is √(p(1 − p))·∇p/(p(1 − p)) = ∇ 2 arcsin √p. For small n E[A] is below √(p(1 − p)), especially for
 hard prompts: at p = .05 it is .15 of that with n = 2, .50 with 8 and .94 with 64. If n depends on the prompt, prompts
 are therefore reweighted by up to a factor of six, and the objective is something between Σ 2 arcsin √p and Σ p.
-
-√(p(1 − p)) is not a polynomial, so no stopping rule of finite length has an unbiased estimate of it. Under a rule, A is
-the root of RLOO's, √(c10/c). With a fixed n this is GRPO's apart from the constant (n − 1)/n and the 1e-6. Because
-roots are concave, its expectation never exceeds √(p(1 − p)), whereas K and N themselves would overstate prompts that
-stop at a success. The expectation is Σ c·p^K·(1 − p)^(N−K)·√(c10/c) over the results at which the rule can stop.
 """
 
-import math
 import statistics
 from collections.abc import Sequence
 
 from gvm_trainer.estimator.advantages.base import TwoSided
-from gvm_trainer.estimator.path_counts import StoppedPath
 
 
 class Grpo(TwoSided):
@@ -27,7 +20,3 @@ class Grpo(TwoSided):
         """(r − mean)/(std + 1e-6)."""
         mean, std = statistics.fmean(rewards), statistics.stdev(rewards)
         return [(reward - mean) / (std + 1e-6) for reward in rewards]
-
-    def contrast(self, stopped: StoppedPath) -> float:
-        """The root of an unbiased estimate of p(1 − p)."""
-        return math.sqrt(stopped.spread)

@@ -4,8 +4,7 @@
 
 so E[g] = (1 − (1 − p)^(n−1))·∇ log p, the gradient of −Σ_{t=1..n−1} (1 − p)^t/t: between ∇p (n = 2) and ∇ log p. It is
 RAFT's estimate minus the mean score, whose expectation is zero, as a control variate whenever a sample is accepted.
-This costs the series its last term. Under a stopping rule K/N is replaced by the unbiased share of paths that begin
-with an accepted sample, and n is the number of samples that the rule draws if none is accepted.
+This costs the series its last term.
 
 Sources read: the paper's abstract, its project page, and the authors' code, which has the same advantage apart from a
 1e-6 in the denominator, and the same clipped loss. The paper's theorem refers to RAFT's form.
@@ -15,7 +14,6 @@ import statistics
 from collections.abc import Sequence
 
 from gvm_trainer.estimator.advantages.base import TwoSided
-from gvm_trainer.estimator.path_counts import StoppedPath
 
 
 class MaxRl(TwoSided):
@@ -27,7 +25,3 @@ class MaxRl(TwoSided):
         """(r − mean)/mean."""
         mean = statistics.fmean(rewards)
         return [(reward - mean) / mean if mean > 0.0 else 0.0 for reward in rewards]
-
-    def contrast(self, stopped: StoppedPath) -> float:
-        """An unbiased estimate of (1 − p) − (1 − p)ⁿ, because groups without an accepted sample contribute nothing."""
-        return 1.0 - stopped.accept_rate

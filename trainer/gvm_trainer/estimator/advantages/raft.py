@@ -2,15 +2,12 @@
 
     g = 1{K ≥ 1}·s̄⁺
 
-Without a stopping rule E[g] = (1 − (1 − p)ⁿ)·∇ log p, the gradient of −Σ_{t=1..n} (1 − p)^t/t, which is the
-log-likelihood log p cut off after n terms (arXiv 2602.02710). Under a rule the same holds exactly if n is the number of
-samples that the rule draws when none is accepted. Trying a hard prompt for longer therefore maximises more of its
-likelihood.
+E[g] = (1 − (1 − p)ⁿ)·∇ log p, the gradient of −Σ_{t=1..n} (1 − p)^t/t, which is the log-likelihood log p cut off after
+n terms (arXiv 2602.02710). More samples of a hard prompt therefore maximise more of its likelihood.
 """
 
 from collections.abc import Sequence
 
-from gvm_api.stopping import StoppingRule
 from gvm_trainer.datatypes.samples import Rollout
 from gvm_trainer.estimator.advantages.base import Advantage, GradedRollout
 
@@ -20,7 +17,7 @@ class Raft(Advantage):
 
     trains_on_rejected = False
 
-    def grade(self, rollouts: Sequence[Rollout], rule: StoppingRule | None) -> list[GradedRollout]:  # noqa: ARG002 (the same for all)
+    def grade(self, rollouts: Sequence[Rollout]) -> list[GradedRollout]:
         """1/K for each rollout."""
         accepted = [rollout for rollout in rollouts if rollout.is_accepted]
         return [GradedRollout(rollout, 1.0, len(accepted)) for rollout in accepted]

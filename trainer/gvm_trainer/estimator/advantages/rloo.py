@@ -2,10 +2,7 @@
 
     advantage r_i − mean_{j ≠ i} r_j = n/(n − 1)·(r_i − r̄);   A = K(N − K)/(N(N − 1)), and E[A] = p(1 − p)
 
-so E[g] = ∇p exactly, the gradient of the expected reward. Under a stopping rule K(N − K)/(N(N − 1)) would be biased,
-because the rule affects N and K (by a factor of 3.8 at p = .01 if sampling stops at the first accepted sample). A is
-therefore the share of paths that begin with an accepted and a rejected sample: E[A] = p(1 − p) for every rule, and the
-same value if N is fixed.
+so E[g] = ∇p exactly, the gradient of the expected reward.
 
 The paper has no ratio, because it takes one step per batch. Here later mini-batches of an iteration are off-policy, so
 the clipped surrogate is used, as in TRL and verl. At ρ = 1 its gradient is the paper's.
@@ -14,7 +11,6 @@ the clipped surrogate is used, as in TRL and verl. At ρ = 1 its gradient is the
 from collections.abc import Sequence
 
 from gvm_trainer.estimator.advantages.base import TwoSided
-from gvm_trainer.estimator.path_counts import StoppedPath
 
 
 class Rloo(TwoSided):
@@ -24,7 +20,3 @@ class Rloo(TwoSided):
         """r − mean of the others."""
         total, n = sum(rewards), len(rewards)
         return [reward - (total - reward) / (n - 1) for reward in rewards]
-
-    def contrast(self, stopped: StoppedPath) -> float:
-        """An unbiased estimate of p(1 − p)."""
-        return stopped.spread

@@ -27,7 +27,7 @@ _LEAST = 0.02
 class Evidence:
     """Discounted sums for a regression of y − p on e, weighted by 1/(p q).
 
-    p is a given rate, e the proposed change, and y the accepted share of the prompt's first round.
+    p is a given rate, e the proposed change, and y the accepted share of the prompt's samples.
     """
 
     products: float = 0.0
@@ -64,7 +64,7 @@ class Correction:
         return np.clip(rates + self.evidence.trust * self._changes(rates, features), rates / 8.0, (rates + 7.0) / 8.0)
 
     def observe(self, rates: FloatArray, features: FloatArray, judged: FloatArray, accepted: FloatArray) -> None:
-        """Learn from first rounds, see `Predictor.observe`. `rates` are those from before these results."""
+        """Learn from results, see `Predictor.observe`. `rates` are those from before these results."""
         is_judged = judged > 0
         if not is_judged.any():
             return

@@ -111,7 +111,7 @@ class CostAwarePredictor:
         }
 
     def learn(self, forecast: Forecast, judged: FloatArray, accepted: FloatArray) -> str:
-        """Learn from the results, see `first_rounds`. Returns the reason if a fit was abandoned, or an empty string."""
+        """Learn from the results, see `results_of`. Returns the reason if a fit was abandoned, or an empty string."""
         self._outline.observe(forecast.outlines, judged, accepted)
         # The tokens learn what the new fit still misses. If both corrected the same surprise, they would overshoot,
         # and the choice would swing between easy and hard prompts.
@@ -138,7 +138,7 @@ class CostAwarePredictor:
         return outlines(prompts, self._sources)
 
 
-def first_rounds(groups: Sequence[Group]) -> tuple[FloatArray, FloatArray]:
-    """Judged and accepted samples of each prompt, see `Group.first_results`."""
-    judged, accepted = np.array([group.first_results for group in groups], dtype=np.float64).reshape(-1, 2).T
+def results_of(groups: Sequence[Group]) -> tuple[FloatArray, FloatArray]:
+    """Judged and accepted samples of each prompt, see `Group.results`."""
+    judged, accepted = np.array([group.results for group in groups], dtype=np.float64).reshape(-1, 2).T
     return judged, accepted

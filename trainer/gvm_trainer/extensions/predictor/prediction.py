@@ -1,4 +1,4 @@
-"""The two ways in which a schedule predicts: by reading every prompt, or only as many as repay their cost."""
+"""Predicts the results of an iteration's prompts, and lets the model read as many of them as repay their cost."""
 
 from collections.abc import Sequence
 from dataclasses import replace
@@ -10,8 +10,7 @@ from gvm_api.iteration import Decision
 from gvm_trainer.datatypes.prompt import Prompt
 from gvm_trainer.datatypes.samples import SampledBatch
 from gvm_trainer.engine.collective import Collective
-from gvm_trainer.extensions.predictor.cost_aware import CostAwarePredictor, Forecast, first_rounds
-from gvm_trainer.extensions.predictor.regression import Predictor
+from gvm_trainer.extensions.predictor.cost_aware import CostAwarePredictor, Forecast, results_of
 from gvm_trainer.extensions.tuning.reading import Reading
 from gvm_trainer.extensions.tuning.tuner import Tuner
 from gvm_trainer.records.reporter import Reporter
@@ -50,50 +49,6 @@ class PromptReader:
         return replace(plan, figures=figures)
 
 
-class FullPrediction:
-    """Reads every prompt in every iteration."""
-
-    def __init__(self, reader: PromptReader, reporter: Reporter) -> None:
-        self._reader, self._reporter, self._predictor = reader, reporter, Predictor()
-        self._features: np.ndarray = np.empty((0, 0))
-
-    def anticipate(self, prompts: Sequence[Prompt]) -> None:
-        """Does nothing, because hidden states depend on the policy."""
-
-    async def predict(
-        self,
-        prompts: Sequence[Prompt],
-        settings: SamplingSettings,
-        iteration: int,  # noqa: ARG002 (no features are kept)
-    ) -> SamplingSettings:
-        """See `Prediction.predict`."""
-        with self._reporter.timed("score"):
-            self._features = await self._reader.read(prompts)
-            return replace(settings, predicted_rates=_as_tuple(self._predictor.predict(self._features)))
-
-    async def follow(self, plan: SamplingPlan) -> SamplingPlan:
-        """See `Prediction.follow`."""
-        return self._reader.charge(plan)
-
-    def forget(self) -> None:
-        """See `Prediction.forget`."""
-        self._predictor = Predictor()
-
-    async def learn(self, batch: SampledBatch) -> SampledBatch:
-        """See `Prediction.learn`."""
-        with self._reporter.timed("plan", shown_as="main"):
-            self._predictor.observe(self._features, *first_rounds(batch.groups))
-        return _with_fault(batch, self._predictor.fault)
-
-    def save(self, directory: Path) -> None:
-        """See `Part.save`."""
-        self._predictor.save(directory)
-
-    def load(self, directory: Path) -> None:
-        """See `Part.load`."""
-        self._predictor.load(directory)
-
-
 class BudgetedPrediction:
     """Reads as many prompts as the tuner says. `is_colocated`: the learner has no GPUs while the servers sample."""
 
@@ -123,7 +78,7 @@ class BudgetedPrediction:
         with self._reporter.timed("score"):
             forecast = predictor.begin(prompts, iteration)
             if forecast.by_tokens is not None:
-                settings, reading = self._tuner.for_predicted(prompts, settings, forecast.by_tokens, predictor.evidence)
+                reading = self._tuner.reading(prompts, settings.width, forecast.by_tokens, predictor.evidence)
             if reading.stride:
                 positions = forecast.unread(range(len(prompts)))[:: reading.stride]
                 await predictor.read(forecast, positions, self._reader.read)
@@ -139,7 +94,7 @@ class BudgetedPrediction:
         forecast, reading = self._forecast, self._reading
         assert forecast is not None, "predict comes first"
         with self._reporter.timed("score"):
-            unread = forecast.unread([at for at, rule in enumerate(plan.rules) if rule.first_round])
+            unread = forecast.unread([at for at, size in enumerate(plan.sizes) if size])
             tried = unread[: self._tuner.num_trial_reads(reading, [forecast.prompts[at] for at in unread])]
             # They choose no prompt, so a colocated learner makes them when it gets the GPUs for its update.
             if self._is_colocated:
@@ -164,7 +119,7 @@ class BudgetedPrediction:
                 await self._predictor.read(self._forecast, self._postponed, self._reader.hidden_states)
             self._postponed = []
         with self._reporter.timed("plan", shown_as="main"):
-            return _with_fault(batch, self._predictor.learn(self._forecast, *first_rounds(batch.groups)))
+            return _with_fault(batch, self._predictor.learn(self._forecast, *results_of(batch.groups)))
 
     def save(self, directory: Path) -> None:
         """See `Part.save`."""

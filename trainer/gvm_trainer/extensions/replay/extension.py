@@ -15,7 +15,6 @@ from gvm_api.spec import JobSpec
 from gvm_trainer.allocation.prompt_work import PromptWork
 from gvm_trainer.datatypes.samples import Group, SampledBatch, TrainingSample
 from gvm_trainer.estimator.advantages.alone import RawReward
-from gvm_trainer.estimator.advantages.partial_credit import PartialCredit
 from gvm_trainer.estimator.weighting import Estimator
 from gvm_trainer.extensions.replay.buffer import ReplayBuffer, StoredResponse, with_replay
 from gvm_trainer.extensions.replay.size import replay_size
@@ -51,7 +50,7 @@ class Replay(Extension):
     def weigh(self, batch: SampledBatch, mini_batches: list[MiniBatch]) -> list[MiniBatch]:
         """See `Extension.weigh`. A repeated iteration draws the same responses."""
         size = self.spec.num_replayed(num_samples=len(batch.rollouts))
-        if self._has_default_size and self.spec.allocation.cost == "total":
+        if self._has_default_size:
             self._decisions["replay"] = self._worthwhile_size(batch.groups, mini_batches, most=size)
             size = int(self._decisions["replay"].value or 0)
         self._drawn = self.buffer.draw(
@@ -128,7 +127,7 @@ def to_replay(groups: Sequence[Group], estimator: Estimator) -> Sequence[Group]:
     Replay trains on all its responses alike, so it would undo partial credit. Where advantages keep it, replay only
     gets those whose reward reaches the median of their source's accepted ones, which is all if rewards are equal.
     """
-    if not isinstance(estimator.advantage, RawReward | PartialCredit):
+    if not isinstance(estimator.advantage, RawReward):
         return groups
     rewards: dict[str, list[float]] = defaultdict(list)
     for group in groups:

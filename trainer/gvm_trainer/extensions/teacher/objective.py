@@ -16,7 +16,6 @@ from torch import Tensor
 
 from gvm_api.spec import AlgorithmSpec
 from gvm_api.spec.teacher import TeacherSpec
-from gvm_api.stopping import StoppingRule
 from gvm_trainer.datatypes.samples import Rollout
 from gvm_trainer.estimator.advantages.base import Advantage, GradedRollout
 from gvm_trainer.estimator.choice import loss_of
@@ -36,10 +35,9 @@ class WithTeacher(Advantage):
         self._of_reward, self._reward_weight = of_reward, reward_weight
         self.needs_positive_rewards = of_reward.needs_positive_rewards
 
-    def grade(self, rollouts: Sequence[Rollout], rule: StoppingRule | None) -> list[GradedRollout]:
+    def grade(self, rollouts: Sequence[Rollout]) -> list[GradedRollout]:
         """All rollouts, with the advantage 0 where the reward gives none."""
-        assert rule is None, "the spec allows no policy that stops by results"
-        graded = self._of_reward.grade(rollouts, rule) if self._reward_weight else []
+        graded = self._of_reward.grade(rollouts) if self._reward_weight else []
         shares = {term.rollout.key: self._reward_weight * term.advantage / term.divisor for term in graded}
         return [
             GradedRollout(rollout, shares.get(rollout.key, 0.0) * len(rollouts), len(rollouts)) for rollout in rollouts

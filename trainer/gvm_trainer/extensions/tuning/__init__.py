@@ -1,1 +1,1 @@
-"""The settings that a run tunes itself with `allocation.cost: total`. `tuner` applies the pure rules beside it."""
+"""The settings that a run tunes itself by what samples cost. `tuner` applies the pure rules beside it."""

@@ -7,7 +7,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from gvm_api.cost import Prices
-from gvm_api.rounds import FEW, PREDICTED_POWER, broad_weight
+from gvm_api.rounds import PREDICTED_POWER, broad_weight
 from gvm_api.spec.policies import REJECTED_NOISE, EstimatorKind
 from gvm_trainer.allocation.prompt_work import PromptWork
 
@@ -57,9 +57,8 @@ class CostModel:
     """With a fitted baseline, the share of rejected responses that are trained on. With RAFT 0."""
     prices: Prices
     width: int = 1
-    """Samples in a prompt's first round, which share the work on it."""
-    selection: Selection | None = None
-    """None under a policy that draws every sample whose benefit per cost exceeds a price."""
+    """Samples of a chosen prompt, which share the work on it."""
+    selection: Selection
 
     def of_prompts(self, indices: NDArray[np.intp]) -> "CostModel":
         """The model for some of the prompts. Its arrays have the shape of `indices`."""
@@ -83,8 +82,7 @@ class CostModel:
     def benefit(self, rates: FloatArray) -> FloatArray:
         """Benefit of a first sample as the allocator values it, averaged over true rates around the predicted ones."""
         a, b = STRENGTH * rates, STRENGTH * (1.0 - rates)
-        is_broad = self.selection is not None and self.selection.is_broad
-        solved = 1.0 if self.estimator == "rloo" or is_broad else self.rejected_share / REJECTED_NOISE
+        solved = 1.0 if self.estimator == "rloo" or self.selection.is_broad else self.rejected_share / REJECTED_NOISE
         return a * b * (b + 1.0 + solved * (a + 1.0))
 
     @property
@@ -92,26 +90,7 @@ class CostModel:
         """Cost of the iteration's samples if prompts were chosen at random."""
         return self.num_samples * float(self.sample_cost(self.rates).mean())
 
-    def chosen(self) -> "CostModel":
-        """The model for m typical sampled prompts, each included about as often as the allocator would choose it."""
-        rates, m = np.clip(self.rates, 0.01, 0.99), self.rates.size
-        cumulative = np.cumsum(self.sampled_shares(self.benefit(rates), self.sample_cost(rates), np.full(m, 1.0 / m)))
-        indices = np.searchsorted(cumulative, cumulative[-1] * (np.arange(m) + 0.5) / m)
-        return replace(self, rates=rates).of_prompts(indices)
-
-    def sampled_shares(self, benefit: FloatArray, cost: FloatArray, shares: FloatArray) -> FloatArray:
+    def sampled_shares(self, benefit: FloatArray, shares: FloatArray) -> FloatArray:
         """How much of each kind of prompt the allocator samples. `shares` are the kinds' fractions of all prompts."""
         chosen = self.num_samples / self.width / self.rates.size
-        if self.selection is not None:
-            return self.selection.sampled_shares(benefit, shares, chosen=min(chosen, 1.0))
-        return _shares_by_price(benefit / cost, shares, chosen=min(chosen, FEW))  # the rest goes into further rounds
-
-
-def _shares_by_price(worth: FloatArray, shares: FloatArray, *, chosen: float) -> FloatArray:
-    squares = worth**2 / (worth**2).mean()
-    low, high = 1e-7, 1e7
-    for _ in range(16):
-        middle = np.sqrt(low * high)
-        taken: FloatArray = shares * -np.expm1(-middle * squares)
-        low, high = (middle, high) if taken.sum() < chosen else (low, middle)
-    return taken
+        return self.selection.sampled_shares(benefit, shares, chosen=min(chosen, 1.0))

@@ -107,5 +107,5 @@ def _mean_benefit_and_cost(
     benefit, cost = (np.concatenate(pair) for pair in zip(read, unread, strict=True))
     sizes = (read[0].size, unread[0].size)
     shares = np.repeat([share_read / sizes[0], (1.0 - share_read) / sizes[1]], sizes)
-    taken = model.sampled_shares(benefit, cost, shares)
+    taken = model.sampled_shares(benefit, shares)
     return float(np.average(benefit, weights=taken)), float(np.average(cost, weights=taken))

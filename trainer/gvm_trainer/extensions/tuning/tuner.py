@@ -1,4 +1,4 @@
-"""Turns a run's measurements into the settings of `allocation.cost: total`: the width, and the prompts to read."""
+"""Turns a run's measurements into the settings that save cost: the width, and the prompts to read."""
 
 from collections.abc import Sequence
 from dataclasses import replace
@@ -9,10 +9,9 @@ import numpy as np
 from gvm_api import wire
 from gvm_api.cost import Prices
 from gvm_api.iteration import Decision
-from gvm_api.rounds import FEW, GROUP, selected_width
+from gvm_api.rounds import selected_width
 from gvm_api.spec import JobSpec
 from gvm_api.spec.policies import estimator_kind
-from gvm_trainer.allocation.prompt_work import sample_costs
 from gvm_trainer.allocation.saved_arrays import FloatArray, add_arrays, load_arrays, save_arrays
 from gvm_trainer.baselines.baseline import Baseline
 from gvm_trainer.datatypes.samples import Group, Prompt
@@ -38,7 +37,7 @@ class Tuner:
 
     def __init__(self, spec: JobSpec, prices: Prices, baseline: Baseline | None, *, is_broad: bool = False) -> None:
         self._spec, self._prices, self._baseline = spec, prices, baseline
-        self._selection = Selection(is_broad, spec.allocation.exploration) if spec.allocation.facts.selects else None
+        self._selection = Selection(is_broad, spec.allocation.exploration)
         self._estimator = estimator_kind(spec.algorithm.family, fits_baseline=spec.algorithm.fits_baseline)
         self._lengths: FloatArray = np.zeros((2, 2))
         """Discounted tokens and numbers (columns) of accepted and of rejected responses (rows)."""
@@ -57,14 +56,14 @@ class Tuner:
         self._considered_tokens(prompts)
 
     def for_sampling(self, num_prompts: int) -> SamplingSettings:
-        """The settings of a job without a predictor, if the next sampled prompts are like the last ones."""
+        """The settings, if the next sampled prompts are like the last ones."""
         allocation, rates, prompt_tokens = self._spec.allocation, self._sampled[0], self._sampled[1:]
-        if not allocation.facts.selects:
+        if not allocation.selects:
             return SamplingSettings()
         decision = None
         if rates.size and selected_width(self._estimator, allocation.samples_per_prompt, allocation) == 1:
             decision = self._width_by_cost(self._cost_model(np.clip(rates, 0.01, 0.99), prompt_tokens, num_prompts))
-        if self._baseline is not None and allocation.facts.predicts == "groups":
+        if self._baseline is not None:
             total, num_better = self._duplicates.tolist()
             decision = baseline_width(
                 self._spec,
@@ -75,24 +74,15 @@ class Tuner:
             )
         return _with_width(decision)
 
-    def for_predicted(
-        self, prompts: Sequence[Prompt], settings: SamplingSettings, rates: FloatArray, evidence: Evidence
-    ) -> tuple[SamplingSettings, Reading]:
-        """The settings, perhaps with another width, and the prompts to read. `rates` are predicted without reading."""
+    def reading(self, prompts: Sequence[Prompt], width: int, rates: FloatArray, evidence: Evidence) -> Reading:
+        """The prompts to read. `rates` are predicted without reading, and `width` is that of `for_sampling`."""
         allocation = self._spec.allocation
+        if allocation.is_uniform:
+            return Reading(reason="policy uniform does not choose prompts by their rates")
         model = self._cost_model(rates, self._considered_tokens(prompts), len(prompts))
-        if allocation.facts.has_price and self._estimator != "rloo" and model.num_samples <= FEW * len(prompts):
-            settings = _with_width(
-                self._width_by_cost(model.chosen())
-            )  # a budget this small would otherwise buy single samples
-        if not allocation.facts.uses_rates:
-            return settings, Reading(reason=f"policy {allocation.policy} does not choose prompts by their rates")
-        width = GROUP if self._estimator == "rloo" else settings.width
-        if allocation.facts.selects:
-            asked = 1 if self._baseline is None else settings.width
-            width = selected_width(self._estimator, allocation.samples_per_prompt, allocation, asked=asked)
-        model = replace(model, width=width)
-        return settings, choose_reading(model, evidence)
+        asked = 1 if self._baseline is None else width
+        width = selected_width(self._estimator, allocation.samples_per_prompt, allocation, asked=asked)
+        return choose_reading(replace(model, width=width), evidence)
 
     def num_trial_reads(self, reading: Reading, unread: Sequence[Prompt]) -> int:
         """How many of these sampled prompts to read, in their order, to find out what hidden states would predict."""
@@ -102,11 +92,10 @@ class Tuner:
         num, self._reading_budget = trial_reads(costs, self._reading_budget + reading.trial_budget)
         return num
 
-    def costs(self, prompts: Sequence[Prompt], width: int) -> wire.SampleCosts:
+    def costs(self, width: int) -> wire.SampleCosts:
         """The sample costs to send to the allocator."""
-        lengths, shared = self._considered_tokens(prompts)
         rejected_share = 1.0 if self._baseline is None else self._baseline.rejected_share()
-        return sample_costs(self._spec, self._prices, lengths, shared, rejected_share=rejected_share, width=width)
+        return wire.SampleCosts(rejected_share=rejected_share, width=width)
 
     def observe_samples(self, groups: Sequence[Group]) -> None:
         """Measure an iteration's judged rollouts."""
@@ -146,8 +135,7 @@ class Tuner:
         return max(float(tokens.sum() / max(numbers.sum(), 1e-9)), 1.0)
 
     def _num_samples(self, num_prompts: int) -> float:
-        tokens = self._spec.allocation.tokens_per_prompt
-        return (tokens / self._response_tokens if tokens else self._spec.allocation.samples_per_prompt) * num_prompts
+        return self._spec.allocation.samples_per_prompt * num_prompts
 
     def _width_by_cost(self, sampled: CostModel) -> Decision:
         total, num_accepted = self._duplicates.tolist()

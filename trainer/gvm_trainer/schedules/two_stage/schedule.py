@@ -7,8 +7,6 @@ from dataclasses import replace
 import numpy as np
 
 from gvm_api import wire
-from gvm_api.iteration import EvaluationScore
-from gvm_api.stopping import StoppingRule
 from gvm_trainer.datatypes.prompt import Prompt
 from gvm_trainer.datatypes.samples import Group, PlanFigures, SampledBatch
 from gvm_trainer.engine.scoring import score_rollouts
@@ -23,19 +21,12 @@ from gvm_trainer.schedules.two_stage.pilot import Pilot
 class TwoStage(Schedule):
     """Samples a pilot, and divides the rest of the budget by its acceptance rates and gradient norms."""
 
-    async def plan(
-        self,
-        prompts: Sequence[Prompt],
-        *,
-        iteration: int,
-        policy_version: int,
-        first_score: EvaluationScore | None = None,  # noqa: ARG002 (the pilot measures instead)
-    ) -> SamplingPlan:
+    async def plan(self, prompts: Sequence[Prompt], *, iteration: int, policy_version: int) -> SamplingPlan:
         """See `Schedule.plan`."""
         begun, ids = time.perf_counter(), [prompt.id for prompt in prompts]
         with self.reporter.timed("pilot"):
             sizes = pilot_sizes(ids, await self.allocator.posterior(ids), self.spec.allocation)
-            groups = await self._draw([Group(prompt=p) for p in prompts], fixed_rules(sizes), "pilot", iteration)
+            groups = await self._draw([Group(prompt=p) for p in prompts], sizes, "pilot", iteration)
         pilot_seconds = time.perf_counter() - begun
         with self.reporter.timed("grad_norms"):
             if accepted := [r for group in groups for r in group.rollouts if r.is_accepted]:
@@ -56,7 +47,7 @@ class TwoStage(Schedule):
             iteration=iteration,
             policy_version=policy_version,
             groups=groups,
-            rules=fixed_rules([group.planned_size for group in groups]),
+            sizes=[group.planned_size for group in groups],
             figures=figures,
             sampling_seconds=pilot_seconds,
         )
@@ -76,7 +67,7 @@ class TwoStage(Schedule):
         """One pass for gradient norms and the variance of the gradient. Neither depends on rejected rollouts."""
         spec = self.spec
         chosen = [rollout for rollout in batch.rollouts if rollout.is_accepted]
-        if not chosen or not spec.allocation.measures_grad_norms:
+        if not chosen:
             return batch
         coefficients = None
         if spec.allocation.measure_variance:
@@ -97,8 +88,3 @@ def groups_with_plan(groups: Sequence[Group], plan: wire.Plan) -> list[Group]:
         for group in groups
         for accept_rate, grad_norm, size in [by_id[group.prompt.id]]
     ]
-
-
-def fixed_rules(sizes: Sequence[int]) -> list[StoppingRule]:
-    """Rules that draw the given numbers of rollouts, whatever their results."""
-    return [StoppingRule(looks=(size,) if size else ()) for size in sizes]

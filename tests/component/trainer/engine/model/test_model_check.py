@@ -13,7 +13,7 @@ from gvm_trainer.engine.model.model_check import check_model
 
 
 def spec(path: Path | str, **allocation: Any) -> JobSpec:
-    allocation = {"policy": "gvm"} | allocation
+    allocation = {"policy": "gvm_auto"} | allocation
     return JobSpec.model_validate({"model": {"path": str(path)}, "dataset": {"path": "d"}, "allocation": allocation})
 
 
@@ -26,7 +26,7 @@ def model(folder: Path, **config: Any) -> Path:
 def test_model_with_a_valid_config_is_accepted(tmp_path: Path) -> None:
     check_model(spec(model(tmp_path / "qwen", model_type="qwen2")))
     gemma = model(tmp_path / "gemma", model_type="gemma2", final_logit_softcapping=30.0)
-    check_model(spec(gemma, policy="gvm_paper", schedule="two_stage"))
+    check_model(spec(gemma, policy="gvm_paper"))
 
 
 @pytest.mark.parametrize(

@@ -84,13 +84,8 @@ WIDE = by_length(lambda _: [0.999, 0.99, 0.5, 0.01, 0.001])
 
 
 def test_it_finds_the_mixed_groups_among_prompts_that_it_has_never_seen():
-    assert mixed_share(run(WIDE, 12, "gvm_select")[4:]) < 0.2
+    assert mixed_share(run(WIDE, 12, prior={"source": "population"})[4:]) < 0.2
     assert mixed_share(run(WIDE, 12)[4:]) > 0.4
-
-
-def test_without_predictions_it_chooses_what_gvm_select_chooses():
-    for ours, theirs in zip(run(WIDE, 4, prior={"source": "population"}), run(WIDE, 4, "gvm_select"), strict=True):
-        np.testing.assert_array_equal(ours[1], theirs[1])
 
 
 def test_it_tells_a_kind_with_mixed_groups_from_kinds_that_are_solved_always_or_never():

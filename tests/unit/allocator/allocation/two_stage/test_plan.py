@@ -226,7 +226,7 @@ def test_predicted_variance_leaves_out_prompts_without_a_gradient_and_is_infinit
     assert predicted_variance(p, G, np.array([0, 1, 2])) == math.inf
 
 
-PAPER = {"policy": "gvm_paper", "schedule": "two_stage"}
+PAPER = {"policy": "gvm_paper"}
 
 
 def observed(allocation: AllocationSpec) -> Posterior:
@@ -328,7 +328,7 @@ def test_pooled_pilot_samples_count_towards_what_a_prompt_needs() -> None:
 
 
 def test_pooled_sizes_must_be_one_for_each_prompt() -> None:
-    allocation = AllocationSpec(**{"policy": "gvm"} | PAPER)
+    allocation = AllocationSpec(**{"policy": "gvm_auto"} | PAPER)
     request = PlanRequest(
         iteration=0, key="main", policy_version=0, prompt_ids=("hard", "easy"), budget=16, pooled_sizes=(4,)
     )

@@ -90,7 +90,7 @@ def test_a_collapse_keeps_its_date_when_most_records_have_been_dropped():
 def test_harder_prompts_are_no_collapse_unless_nothing_is_solved_any_more():
     chosen = {"num_prompts": 128, "reward_mean_uniform": 0.7}
     assert not find_collapse(job_spec(allocation={"policy": "gvm_auto"}), fall(chosen, chosen))
-    without_estimates = job_spec(allocation={"policy": "gvm"})
+    without_estimates = job_spec(allocation={"policy": "gvm_auto"})
     assert not find_collapse(without_estimates, fall())
     dead = [*iterations(12, accepted=0.7, eval=scores(0.7)), *iterations(8, first=13, accepted=0.0, tied=1.0)]
     assert find_collapse(without_estimates, [line.model_copy(update={"eval": None}) for line in dead])

@@ -1,4 +1,4 @@
-"""Policy gvm_select and its model of the acceptance rates, against simulated truths."""
+"""Policy gvm_auto without predictions, and its model of the acceptance rates, against simulated truths."""
 
 import numpy as np
 import pytest
@@ -14,7 +14,7 @@ from gvm_allocator.service.store import Store
 from gvm_api.spec import AllocationSpec
 from gvm_api.wire import ObserveRequest, PromptOutcome, RulesRequest, SampleCosts, Snapshot
 
-SELECT = AllocationSpec(policy="gvm_select")
+SELECT = AllocationSpec(policy="gvm_auto")
 
 
 def asking(iteration, size, budget, **more):

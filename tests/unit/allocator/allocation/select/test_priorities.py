@@ -1,4 +1,4 @@
-"""Each term of gvm_select's formula, against a numerical integral or the frequencies of its choices."""
+"""Each term of gvm_auto's formula, against a numerical integral or the frequencies of its choices."""
 
 from dataclasses import replace
 
@@ -8,7 +8,7 @@ from in_memory_allocator import InMemoryAllocator
 from scipy.stats import beta
 
 from gvm_allocator.allocation.interface import Block
-from gvm_allocator.allocation.select.policy import GvmSelect, priorities
+from gvm_allocator.allocation.select.policy import GvmAuto, priorities
 from gvm_api.spec import AllocationSpec
 from gvm_api.wire import ObserveRequest, PromptOutcome, RulesRequest, SampleCosts
 
@@ -16,27 +16,24 @@ A, B = np.array([1.0, 2.0, 9.0, 1.5]), np.array([1.0, 7.0, 2.0, 30.0])
 
 
 def block(a=A, b=B, *, budget=4.0, exploration=0.1, **fields):
-    zeros, ones = np.zeros(len(a), dtype=np.int64), np.ones(len(a))
+    zeros = np.zeros(len(a), dtype=np.int64)
     unvisited = Block(
         prompt_ids=tuple(map(str, range(len(a)))),
-        allocation=AllocationSpec(policy="gvm_select", exploration=exploration),
+        allocation=AllocationSpec(policy="gvm_auto", exploration=exploration),
         family="rloo",
         asked=budget,
         budget=budget,
         a=np.array(a, dtype=float),
         b=np.array(b, dtype=float),
-        cost=ones,
-        grad_norm=ones,
         num_observed=zeros,
         num_visits=zeros,
-        num_alike=zeros,
         seed=(0,),
     )
     return replace(unvisited, **fields)
 
 
 def thinned(share):
-    return SampleCosts(prefilled=1, trained=3, prompt_tokens=(9,) * len(A), rejected_share=share)
+    return SampleCosts(rejected_share=share)
 
 
 @pytest.mark.parametrize(
@@ -72,7 +69,7 @@ def test_samples_that_will_not_be_judged_are_worth_nothing():
 
 
 def test_prompts_whose_samples_were_not_judged_are_chosen_only_for_exploration():
-    allocator, ids = InMemoryAllocator(AllocationSpec(policy="gvm_select")), tuple(map(str, range(800)))
+    allocator, ids = InMemoryAllocator(AllocationSpec(policy="gvm_auto")), tuple(map(str, range(800)))
     outcomes = tuple(PromptOutcome(id=name, num_samples=4, num_accepted=0, num_unjudged=4) for name in ids[:400])
     allocator.observe(ObserveRequest(iteration=0, key="main", stage="main", policy_version=0, outcomes=outcomes))
     request = RulesRequest(
@@ -85,23 +82,28 @@ def test_prompts_whose_samples_were_not_judged_are_chosen_only_for_exploration()
 @pytest.mark.parametrize(("focus", "power"), [(0, 2), (0.5, 5.5), (1, 9)])
 def test_the_focus_sets_the_power_of_the_priority(focus, power):
     judged, ones = np.repeat([1.0, 0.8], 2000), np.ones(4000)
-    sizes = GvmSelect().decide(block(ones, ones, budget=4000, judged_share=judged, focus=focus)).first_rounds
+    sizes = GvmAuto().decide(block(ones, ones, budget=4000, judged_share=judged, focus=focus)).first_rounds
     assert sizes[2000:].sum() / sizes[:2000].sum() == pytest.approx(0.8**power, rel=0.01)
 
 
 @pytest.mark.parametrize("exploration", [0.1, 0.4])
 def test_exploration_is_a_share_of_the_chance_under_a_random_choice(exploration):
     solved = np.repeat([1.0, 1000.0], 400)
-    decision = GvmSelect().decide(block(solved, np.ones(800), budget=800, exploration=exploration))
+    decision = GvmAuto().decide(block(solved, np.ones(800), budget=800, exploration=exploration))
     assert decision.is_explored.tolist() == [False] * 400 + (decision.first_rounds[400:] > 0).tolist()
     assert decision.is_explored.sum() == pytest.approx(exploration * 400 / 4, abs=1)
 
 
 def test_equal_prompts_are_chosen_equally_often_over_seeds():
     ones = np.ones(4)
-    choices = [GvmSelect().decide(block(ones, ones, seed=(seed,))).first_rounds > 0 for seed in range(200)]
+    choices = [GvmAuto().decide(block(ones, ones, seed=(seed,))).first_rounds > 0 for seed in range(200)]
     assert np.mean(choices, axis=0) == pytest.approx(0.25, abs=0.1)
 
 
+def test_a_policy_cannot_change_what_it_is_told():
+    with pytest.raises(ValueError, match="read-only"):
+        block().a[0] = 5.0
+
+
 def test_a_budget_below_one_group_still_samples_one():
-    assert all(GvmSelect().decide(block(budget=1.0, seed=(seed,))).first_rounds.sum() == 4 for seed in range(10))
+    assert all(GvmAuto().decide(block(budget=1.0, seed=(seed,))).first_rounds.sum() == 4 for seed in range(10))
