@@ -8,6 +8,7 @@ import asyncio
 import logging
 import re
 import shutil
+from functools import partial
 from pathlib import Path
 
 from gvm_api import yaml_format
@@ -17,8 +18,9 @@ from gvm_api.run_directory import RunDirectory, flush
 from gvm_api.run_history import HISTORY, History
 from gvm_api.spec import GVMTrainingJob
 from gvm_trainer.checkpoints.mirror import layout
-from gvm_trainer.checkpoints.mirror.bucket import Bucket, MirrorError
+from gvm_trainer.checkpoints.mirror.bucket import Bucket
 from gvm_trainer.checkpoints.mirror.fetching import Fetch
+from gvm_trainer.checkpoints.mirror.retrying import retried
 from gvm_trainer.disk.checksums import SUMS, damage
 from gvm_trainer.disk.storage import replace_text, writing
 from gvm_trainer.process.termination import InvalidInputError, as_invalid_input
@@ -83,14 +85,8 @@ async def finish(rewind: Rewind, run: RunDirectory, bucket: Bucket | None, outag
     Raises:
         OutageError: the mirror fails until the deadline.
     """
-    while bucket is not None:
-        try:
-            await _move_in_mirror(rewind, run, bucket)
-        except MirrorError as error:
-            await asyncio.sleep(outage.failed(error.cause, error.transient))
-        else:
-            outage.worked()
-            break
+    if bucket is not None:
+        await retried(partial(_move_in_mirror, rewind, run, bucket), outage)
     with writing(run.abandoned):
         await asyncio.to_thread(_move_on_volume, rewind, run)
     logger.info("went back to iteration %d; the later ones are in %s", rewind.iteration, run.abandoned / rewind.id)

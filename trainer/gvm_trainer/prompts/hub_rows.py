@@ -12,10 +12,11 @@ from pathlib import Path, PurePath
 from typing import Any
 
 from gvm_api.errors import SpecError
+from gvm_api.outages import as_transient
 from gvm_api.spec import DataSpec
 from gvm_trainer.prompts.cells import Row
 from gvm_trainer.prompts.files.arrow import batch_rows
-from gvm_trainer.prompts.files.folders import Split, files_of_split
+from gvm_trainer.prompts.files.folders import Split, files_of_split, label_names
 from gvm_trainer.prompts.files.formats import format_of, one_line
 
 _NO_LAYOUT = {"name", "version", "description", "data_dir", "data_files", "features", "sep", "delimiter"}
@@ -37,7 +38,7 @@ def newest_commit(data: DataSpec) -> str:
 
 
 class HubData:
-    """A configuration of a data set, with all its splits downloaded. Without the hub, a complete download is enough.
+    """A configuration of a data set, with all its splits downloaded. If the hub is down, a complete download will do.
 
     Raises:
         ValueError: it cannot be loaded, here and in all methods. The cause tells whether the hub has failed.
@@ -53,8 +54,9 @@ class HubData:
         with _explained(data):
             try:
                 self._open(data.path, commit)
-            except Exception:  # includes the errors of the hub's HTTP library
-                if not (is_complete.exists() or (constants.HF_HUB_OFFLINE and folder.exists())):
+            except Exception as error:  # includes the errors of the hub's HTTP library
+                is_cached = is_complete.exists() or (constants.HF_HUB_OFFLINE and folder.exists())
+                if as_transient(error) is None or not is_cached:
                     raise
                 self._open(str(folder), None)
             else:
@@ -118,8 +120,7 @@ def has_plain_text(builder: Any, files: Iterable[PurePath]) -> bool:
 
 def declared_labels(builder: Any) -> dict[str, list[str]]:
     """The names of class labels by column, as the data set's card declares them."""
-    features = builder.info.features or {}
-    return {column: feature.names for column, feature in features.items() if hasattr(feature, "names")}
+    return label_names(builder.info.features)
 
 
 @contextmanager

@@ -3,12 +3,14 @@
 import gzip
 import json
 import shutil
+from contextlib import nullcontext
 from pathlib import Path
 
 import pytest
 import yaml
 from datasets import ClassLabel, Dataset, Features
 from flaky_hub import FlakyHub
+from huggingface_hub import HfFileSystem
 from tests.support.lab import run as lab_run
 from tests.support.lab import stand_ins
 
@@ -102,6 +104,26 @@ def test_while_the_hub_is_down_only_a_complete_download_is_used(data_hub, tmp_pa
     assert answers() == ANSWERS * 2
     data_hub.close()
     assert answers() == ANSWERS * 2
+
+
+@pytest.mark.parametrize(("status", "is_used"), [(503, True), (403, False), (404, False)])
+def test_a_download_stands_in_for_a_hub_that_is_down_but_not_for_one_that_refuses(data_hub, tmp_path, status, is_used):
+    pinned = CURRENT.model_copy(update={"data_commits": {ID: publish(data_hub, tmp_path, {"train.csv": TABLE})}})
+    assert answers(pinned) == ANSWERS
+    data_hub.faults = dict.fromkeys(("api", "README.md", "train.csv"), status)
+    HfFileSystem.clear_instance_cache()
+
+    with nullcontext() if is_used else pytest.raises(ValueError, match="cannot be loaded from the Hugging Face hub"):
+        assert answers(pinned) == ANSWERS
+
+
+def test_offline_a_download_is_used(data_hub, tmp_path, monkeypatch) -> None:
+    publish(data_hub, tmp_path, {"train.csv": TABLE})
+    assert answers() == ANSWERS
+    monkeypatch.setattr("huggingface_hub.constants.HF_HUB_OFFLINE", True)
+    monkeypatch.setattr("datasets.config.HF_HUB_OFFLINE", True)
+
+    assert answers() == ANSWERS
 
 
 def train(folder: Path, num_iterations: int) -> RunDirectory:

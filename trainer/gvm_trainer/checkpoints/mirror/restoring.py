@@ -20,6 +20,7 @@ from gvm_trainer.checkpoints.identity import JOB, RUN_ID, Identity, run_id
 from gvm_trainer.checkpoints.mirror import layout
 from gvm_trainer.checkpoints.mirror.bucket import Bucket, MirrorError
 from gvm_trainer.checkpoints.mirror.fetching import Fetch, OnProgress, discard_downloads
+from gvm_trainer.checkpoints.mirror.retrying import retried
 from gvm_trainer.disk.checksums import SUMS, sums_text
 from gvm_trainer.disk.storage import replace_text
 from gvm_trainer.process.termination import InvalidInputError
@@ -57,25 +58,14 @@ async def restore(
         StorageError: the run directory cannot be written.
     """
     attempts = _Restore(bucket, job, inputs, RunDirectory(run_dir), checkpoints, outage, on_progress)
-    while True:
-        try:
-            warning = await attempts.run()
-        except MirrorError as error:
-            may_go_on = checkpoints.latest() is not None and not attempts.has_seen_newer
-            unread = "the run continues from its volume, although the mirror may have a newer checkpoint"
-            if error.is_lasting and not attempts.has_access:
-                if may_go_on:
-                    return f"{error}; {unread}"
-                raise _no_access(error) from None
-            try:
-                await asyncio.sleep(outage.failed(error.cause, error.transient))
-            except OutageError as end:
-                if may_go_on:
-                    return f"{end}; {unread}"
-                raise
-        else:
-            outage.worked()
-            return warning
+    try:
+        return await retried(attempts.run, outage, unless=lambda error: error.is_lasting and not attempts.has_access)
+    except (MirrorError, OutageError) as error:
+        if checkpoints.latest() is not None and not attempts.has_seen_newer:
+            return f"{error}; the run continues from its volume, although the mirror may have a newer checkpoint"
+        if isinstance(error, MirrorError):
+            raise _no_access(error) from None
+        raise
 
 
 async def conventions_in_mirror(bucket: Bucket, outage: Outage) -> RunConventions | None:
@@ -99,21 +89,21 @@ async def job_in_mirror(bucket: Bucket, outage: Outage) -> GVMTrainingJob | None
 
 async def _from_newest(bucket: Bucket, outage: Outage, parse: Callable[..., T], *files: str) -> T | None:
     """Parse these files of the newest checkpoint in which the first is intact. Each of the others may be None."""
-    while True:
-        try:
-            sizes = await bucket.sizes()
-            for iteration in reversed(layout.complete_checkpoints(sizes)):
-                keys = [f"checkpoints/iteration-{iteration:06}/{file}" for file in files]
-                if keys[0] in sizes:
-                    contents = [await bucket.read(key) if key in sizes else None for key in keys]
-                    with suppress(ValueError):  # `restore` reports the damage
-                        return parse(*contents)
-        except MirrorError as error:
-            if error.is_lasting:
-                raise _no_access(error) from None
-            await asyncio.sleep(outage.failed(error.cause, error.transient))
-        else:
-            return None
+
+    async def attempt() -> T | None:
+        sizes = await bucket.sizes()
+        for iteration in reversed(layout.complete_checkpoints(sizes)):
+            keys = [f"checkpoints/iteration-{iteration:06}/{file}" for file in files]
+            if keys[0] in sizes:
+                contents = [await bucket.read(key) if key in sizes else None for key in keys]
+                with suppress(ValueError):  # `restore` reports the damage
+                    return parse(*contents)
+        return None
+
+    try:
+        return await retried(attempt, outage, unless=lambda error: error.is_lasting)
+    except MirrorError as error:
+        raise _no_access(error) from None
 
 
 def _no_access(error: MirrorError) -> InvalidInputError:

@@ -19,6 +19,7 @@ from gvm_trainer.checkpoints import Checkpoints
 from gvm_trainer.checkpoints.mirror import layout
 from gvm_trainer.checkpoints.mirror.bucket import Bucket, MirrorError
 from gvm_trainer.checkpoints.mirror.fetching import Fetch
+from gvm_trainer.checkpoints.mirror.retrying import retried
 from gvm_trainer.checkpoints.public_job import public_content
 from gvm_trainer.disk.checksums import SUMS, sums_text
 from gvm_trainer.disk.storage import replace_text
@@ -114,16 +115,16 @@ class Uploader:
             OutageError: the store fails until the deadline.
         """
         outage = Outage("the mirror", deadline_seconds=self._deadline_seconds, has_worked=True)
-        while True:
+
+        async def attempt() -> None:
             num_before = self._num_bytes
             try:
-                return await self._upload_pass(is_last=True)
-            except TakenError:
-                raise
-            except MirrorError as error:
+                await self._upload_pass(is_last=True)
+            finally:
                 if self._num_bytes > num_before:  # the upload may take longer than the deadline
                     outage.worked()
-                await asyncio.sleep(outage.failed(error.cause, error.transient))
+
+        await retried(attempt, outage, unless=lambda error: isinstance(error, TakenError))
 
     async def _upload_pass(self, *, is_last: bool = False) -> None:
         async with self._one_pass:
