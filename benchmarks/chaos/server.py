@@ -20,7 +20,7 @@ from typing import Any
 import uvicorn
 from benchmarks.chaos.engine import Engine
 from starlette.requests import Request
-from starlette.responses import JSONResponse, PlainTextResponse, Response
+from starlette.responses import PlainTextResponse, Response
 from starlette.routing import Route
 from tests.support.lab import sampler_app
 
@@ -86,12 +86,8 @@ class Server(sampler_app.SamplerApp):
             "/update_weight_version": self._relabel,
         }
         routes = [Route(path, answer, methods=["POST"]) for path, answer in post.items()]
-        routes += [
-            Route("/weight_info", self._info),
-            # It downloads while it is paused, and has no weights that fingerprints could compare.
-            Route("/gvm/v1/prefetch", lambda _: Response(status_code=204), methods=["POST"]),
-            Route("/gvm/v1/fingerprints", lambda _: JSONResponse([[{"parameters": {}}]])),
-        ]
+        # It downloads while it is paused.
+        routes.append(Route("/gvm/v1/prefetch", lambda _: Response(status_code=204), methods=["POST"]))
         super().__init__(max_model_len=2**20, vocab_size=2**20, routes=routes)
 
     @property
@@ -152,9 +148,6 @@ class Server(sampler_app.SamplerApp):
     async def _relabel(self, request: Request) -> Response:
         self._version = (await request.json())["new_version"]
         return PlainTextResponse("")
-
-    async def _info(self, _: Request) -> Response:
-        return JSONResponse({"weight_version": self._version})
 
 
 def main() -> None:

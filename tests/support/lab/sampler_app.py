@@ -31,6 +31,8 @@ class SamplerApp(ABC):
                 Route("/health", lambda _: PlainTextResponse("")),
                 Route("/gvm/v1/info", lambda _: JSONResponse({"cache_tokens": None})),
                 Route("/gvm/v1/samples", self._samples, methods=["POST"]),
+                Route("/weight_info", lambda _: JSONResponse({"weight_version": self.version})),
+                Route("/gvm/v1/fingerprints", lambda _: JSONResponse([[{"parameters": {}}]])),  # nothing to compare
                 *routes,
             ]
         )
