@@ -99,7 +99,7 @@ nav:
 - Reference:
   - Job fields: job-reference.md
   - Rules for worked examples: sft-reference.md
-  - Other policies and options: allocation-options.md
+  - Cost, replay and variance: allocation-options.md
   - Commands: commands.md
   - Chart values: charts/gvm-operator/README.md
   - Prometheus metrics: metrics.md

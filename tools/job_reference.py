@@ -64,7 +64,18 @@ MAIN_FIELDS = {
     "evaluation.datasets": "held-out prompts",
 }
 """The fields that most jobs set, below `spec`."""
-_OF_TWO_STAGES = {"pilotSamples", "revisitPilotSamples", "pilotReuse", "alpha", "beta", "gradNorm", "parity"}
+_OF_TWO_STAGES = {
+    "pilotSamples",
+    "revisitPilotSamples",
+    "pilotReuse",
+    "alpha",
+    "beta",
+    "gradNorm",
+    "parity",
+    "discount",
+    "memory",
+    "measureVariance",
+}
 """The fields of spec.allocation that the recommended policy does not read, because they serve the paper's."""
 
 

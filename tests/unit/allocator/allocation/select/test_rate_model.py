@@ -141,7 +141,7 @@ def test_each_prompt_is_chosen_with_its_probability_and_none_below_the_floor(foc
         ({}, {"family": "rloo", "fits_baseline": True}, 24, 1),
         ({"max_samples": 3}, {"family": "rloo"}, 24, 3),
         ({"min_samples": 8}, {"family": "rloo"}, 24, 8),
-        ({}, {"costs": SampleCosts(prefilled=1, trained=3, prompt_tokens=(9,) * 48, width=2)}, 24, 2),
+        ({}, {"costs": SampleCosts(width=2)}, 24, 2),
         ({}, {}, 120, 3),
     ],
 )
