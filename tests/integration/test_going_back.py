@@ -110,7 +110,7 @@ def test_a_run_that_collapses_at_once_has_no_model_to_export_and_can_start_again
     torch.testing.assert_close(again.weights[0], ruined.weights[0], rtol=0, atol=0)
     assert (list(RUN.find_checkpoints()), list(abandoned().find_checkpoints())) == ([1], [3])
     succeeds("report", RUN.path)
-    assert "iteration 0, and now has learner.learningRate 0.005 instead of 0.1." in RUN.report.read_text()
+    assert "The run went back to iteration 0." in RUN.report.read_text()
     shutil.rmtree(RUN.abandoned)
     succeeds("report", RUN.path)
     assert "went back to iteration 0. " in RUN.report.read_text()

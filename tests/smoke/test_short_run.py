@@ -51,7 +51,7 @@ def test_the_estimates_for_random_groups_begin_with_a_random_choice(run) -> None
 def test_the_displays_are_those_of_the_recommended_job(run) -> None:
     plots = {path.stem for path in (run.run_dir / "plots").iterdir()}
     assert {"groups_with_gradient", "prompts_sampled"} <= plots
-    assert plots.isdisjoint({"floor_and_cap", "kl"})
+    assert "kl" not in plots
     assert max(abs(line["kl"] or 0) for line in metrics(run.run_dir)[1:]) < 1e-6
     assert "KL to old policy" not in run.output
 

@@ -135,7 +135,7 @@ def _at_least_two(groups: Sequence[Group]) -> list[Run]:
     runs = [run for group in groups for run in group.runs]
     if len(runs) < 2:
         raise ValueError(
-            "RUN_DIRS: there is only one run; give at least two, for example one with uniform and one with gvm"
+            "RUN_DIRS: there is only one run; give at least two, for example one with uniform and one with gvm_auto"
         )
     return runs
 

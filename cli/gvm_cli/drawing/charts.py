@@ -9,8 +9,8 @@ from numpy.typing import NDArray
 
 from gvm_api.figures.curves import Curve
 from gvm_api.figures.series import Scale
+from gvm_api.figures.wording import compact
 from gvm_cli.drawing.plots import INK, MUTED, SERIES
-from gvm_cli.records.figures import compact
 from gvm_cli.terminal import printable
 
 FloatArray = NDArray[np.float64]
@@ -94,7 +94,7 @@ def in_percent() -> FuncFormatter:
 
 
 def in_short() -> FuncFormatter:
-    """Writes 20k for 20000."""
+    """Writes 20.0k for 20000."""
     return FuncFormatter(lambda value, _: compact(value))
 
 

@@ -48,7 +48,6 @@ th, td {{ padding: .3rem 1.25rem .3rem 0; text-align: left; border-bottom: 1px s
 thead th {{ color: var(--muted); font-size: .85rem; font-weight: normal; vertical-align: bottom; white-space: normal;
   overflow-wrap: normal; }}
 tbody th {{ font-weight: 600; }}
-.prose td {{ white-space: normal; min-width: 12rem; }}
 pre {{ overflow-x: auto; margin: .5rem 0; padding: .75rem; background: var(--card); border-radius: .5rem;
   font-size: .8rem; line-height: 1.45; }}
 dt {{ font-weight: 600; margin-top: .6rem; }}
@@ -131,7 +130,7 @@ def tiles(facts: Iterable[tuple[str, str, str]]) -> str:
 def table(rows: Sequence[Sequence[str]], *, has_header: bool = True, kind: str = "") -> str:
     """A table whose first column names the row. It scrolls on narrow screens.
 
-    Cells of the kind `numbers` are right-aligned, those of the kind `prose` wrap. Empty if there are no rows.
+    Cells of the kind `numbers` are right-aligned. Empty if there are no rows.
     """
     head, body = (rows[0], rows[1:]) if rows and has_header else ((), rows)
     if not body:

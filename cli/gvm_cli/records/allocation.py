@@ -1,12 +1,10 @@
 """How plans divided samples among prompts of different difficulty. Pure."""
 
-from collections.abc import Sequence
 from dataclasses import dataclass
 
 import numpy as np
 from numpy.typing import NDArray
 
-from gvm_api.figures.calibration import Tenth, calibration
 from gvm_cli.records.figures import Table
 from gvm_cli.records.run import RecordedPlan
 from gvm_metrics.family import DIFFICULTIES, DIFFICULTY_BOUNDS
@@ -46,16 +44,6 @@ def shares_by_difficulty(plan: RecordedPlan) -> Shares:
     )
 
 
-def reliability(plans: Sequence[RecordedPlan]) -> list[Tenth]:
-    """Estimated and actual acceptance rates, over the plans with known results."""
-    return calibration(
-        prompt
-        for plan in plans
-        if plan.first_judged is not None and plan.first_accepted is not None
-        for prompt in zip(plan.accept_rates, plan.first_judged, plan.first_accepted, strict=True)
-    )
-
-
 def difficulty_table(plan: RecordedPlan) -> Table:
     """Header and one row per class: how the budget was divided."""
     shares = shares_by_difficulty(plan)
@@ -72,8 +60,3 @@ def class_name(place: int) -> str:
     """A readable class: 0–20%."""
     low, high = (100 * float(bound) for bound in DIFFICULTIES[place].split("-"))
     return f"{low:.0f}–{high:.0f}%"
-
-
-def share_at(plans: Sequence[RecordedPlan], bound: int) -> list[float]:
-    """Share of the prompts whose second-stage size is at a limit (minSamples or maxSamples), one entry per plan."""
-    return [plan.main_sizes.count(bound) / max(len(plan.main_sizes), 1) for plan in plans]

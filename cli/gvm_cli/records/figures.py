@@ -31,11 +31,6 @@ def total(lines: Sequence[IterationRecord], read: Read) -> float:
     return sum(read(line) or 0 for line in lines)
 
 
-def skips_prompts(lines: Sequence[IterationRecord]) -> bool:
-    """Whether some prompts were considered and got no sample."""
-    return any(line.num_sampled < (line.num_prompts or 0) for line in lines if line.num_sampled is not None)
-
-
 def duration(seconds: float) -> str:
     """A readable duration: 8.2 s, 3 min 20 s, 2 h 05 min."""
     if math.isnan(seconds):
@@ -49,15 +44,6 @@ def duration(seconds: float) -> str:
 def share(part: float, whole: float) -> str:
     """A count and its percentage: 2,048 (25%)."""
     return f"{part:,.0f} ({part / whole:.0%})" if whole else "0"
-
-
-def compact(count: float) -> str:
-    """A count in at most four digits: 412, 354.5k, 8.41M."""
-    for unit, size in (("G", 1e9), ("M", 1e6), ("k", 1e4)):
-        if count >= size:
-            scaled = count / (1e3 if unit == "k" else size)
-            return f"{scaled:.4g}{unit}"
-    return f"{count:,.0f}"
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)

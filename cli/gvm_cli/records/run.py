@@ -11,8 +11,6 @@ from gvm_api.figures.evaluations import values_of
 from gvm_api.finite_json import read_object
 from gvm_api.iteration import METRICS, EvaluationScore, IterationRecord, Metric
 from gvm_api.job_file.small_data import fitted
-from gvm_api.load import InvalidJobError, load_job
-from gvm_api.rewind import Rewind
 from gvm_api.run_directory import RunDirectory
 from gvm_api.run_history import History, Switch, without_skipped_sft
 from gvm_api.run_inputs import RunInputs
@@ -24,7 +22,6 @@ Read = Callable[[IterationRecord], float | None]
 """Reads one value of a record. None if it was not measured."""
 
 _PLAN_LISTS = ("prompt_ids", "pilot_sizes", "sample_sizes", "accept_rates", "grad_norms")
-_FIRST_ROUND_LISTS = ("first_judged", "first_accepted")
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -33,8 +30,6 @@ class RecordedPlan:
 
     iteration: int
     prompt_ids: tuple[str, ...]
-    main_sizes: tuple[int, ...]
-    """Samples in the main stage. With gvm_paper, minSamples and maxSamples limit them."""
 
     sample_sizes: tuple[int, ...]
     """n_i over all stages. 0 if a prompt was not worth a sample."""
@@ -44,12 +39,6 @@ class RecordedPlan:
 
     grad_norms: tuple[float, ...]
     """Estimates of G_i, NaN if there was none."""
-
-    first_judged: tuple[int, ...] | None
-    """Number of judged samples. None with gvm_paper, where plans already know the pilot."""
-
-    first_accepted: tuple[int, ...] | None
-    """Number of accepted samples among them, or None likewise."""
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -72,8 +61,6 @@ class Run:
     inputs: RunInputs | None = None
     """None before release 0.6.0."""
     switches: tuple[Switch, ...] = ()
-    abandoned_rate: float | None = None
-    """If the run went back, the learning rate of the iterations that it gave up."""
 
     @property
     def is_whole(self) -> bool:
@@ -147,18 +134,7 @@ def read_run(run_dir: Path) -> Run:
         num_unreadable=metrics.num_unreadable + plans.count(None),
         inputs=RunInputs.read(run_dir),
         switches=history.switches,
-        abandoned_rate=_abandoned_rate(directory, job),
     )
-
-
-def _abandoned_rate(run: RunDirectory, job: GVMTrainingJob) -> float | None:
-    if (rewind := Rewind.of(job)) is None:
-        return None
-    try:
-        abandoned = load_job(RunDirectory(run.abandoned / rewind.id).job, is_recorded=True, skips_unknown=True)
-    except InvalidJobError:  # the folder was deleted, or not downloaded
-        return None
-    return abandoned.spec.learner.learning_rate
 
 
 def open_run(run_dir: Path) -> RunDirectory:
@@ -187,15 +163,10 @@ def read_plan(path: Path) -> RecordedPlan | None:
     if not all(isinstance(values, list) and len(values) == len(lists[0]) for values in lists):
         return None
     prompt_ids, pilot, main, rates, norms = lists
-    firsts: list[Any] = [(plan or {}).get(key) for key in _FIRST_ROUND_LISTS]
-    is_priced = all(isinstance(values, list) and len(values) == len(prompt_ids) for values in firsts)
     return RecordedPlan(
         iteration=int(path.stem),
         prompt_ids=tuple(prompt_ids),
-        main_sizes=tuple(main),
         sample_sizes=tuple(a + b for a, b in zip(pilot, main, strict=True)),
         accept_rates=tuple(map(or_nan, rates)),
         grad_norms=tuple(map(or_nan, norms)),
-        first_judged=tuple(firsts[0]) if is_priced else None,
-        first_accepted=tuple(firsts[1]) if is_priced else None,
     )

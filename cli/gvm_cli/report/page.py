@@ -92,10 +92,8 @@ def _remarks(run: Run) -> list[str]:
     elif run.status.phase not in TERMINAL and not run.is_whole:
         remarks.append(f"The run has not finished ({run.status.phase}); this report shows its progress so far.")
     if rewind := Rewind.of(run.job):
-        rate, before = run.job.spec.learner.learning_rate, run.abandoned_rate
-        change = "" if before in (None, rate) else f", and now has learner.learningRate {rate:g} instead of {before:g}"
         remarks.append(
-            f"The run went back to iteration {rewind.iteration:,}{change}. The iterations that it gave up are in "
+            f"The run went back to iteration {rewind.iteration:,}. The iterations that it gave up are in "
             f"abandoned/{rewind.id}, and their samples and cost are not counted here."
         )
     remarks += [f"Settings changed {switch.text}." for switch in run.switches]
@@ -164,11 +162,12 @@ def _cost(run: Run, drawn: Plots) -> list[str]:
 
 
 def _allocation(run: Run, drawn: Plots) -> list[str]:
-    parts = [tiles(summary.allocation_tiles(run)), table(spending.decision_table(run), kind="prose")]
+    parts = [tiles(summary.allocation_tiles(run))]
     if run.plans:
         parts.append(paragraph(f"Samples of iteration {run.plans[-1].iteration:,} by difficulty:"))
         parts.append(table(allocation.difficulty_table(run.plans[-1]), kind="numbers"))
-    return [*parts, plots(drawn["allocation"])]
+    inner = "\n".join(filter(None, [*parts, plots(drawn["allocation"])]))
+    return [collapsible("Which prompts got how many samples", inner)] if inner else []
 
 
 def _samples(samples: Sequence[Row], arguments: str) -> list[str]:

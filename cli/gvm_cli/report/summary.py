@@ -18,17 +18,11 @@ from gvm_api.iteration import METRICS, EvaluationScore, IterationRecord, Metric
 from gvm_cli.records.figures import (
     FORMATS,
     Table,
-    compact,
     duration,
-    has_pilot,
-    share,
-    skips_prompts,
-    total,
     total_samples,
     total_tokens,
 )
 from gvm_cli.records.run import Read, Run, or_nan
-from gvm_cli.report import spending
 
 Compared = Mapping[str, BeforeAndAfter]
 """By evaluation set."""
@@ -122,46 +116,18 @@ def _format_number(value: float) -> str:
 
 
 def allocation_tiles(run: Run) -> list[tuple[str, str, str]]:
-    """Tiles (name, value, remark) for what was sampled, and with what effect."""
-    if not run.trained:
+    """The variance ratio (name, value, remark) with its caveat, if the policy measures it."""
+    lines = run.trained
+    if not lines or "has_pilot" not in policy_traits(run.job.spec.allocation):
         return []
-    variance = [_variance_tile(run.trained)] if "has_pilot" in policy_traits(run.job.spec.allocation) else []
-    return [*_spending_tiles(run.lines[-1], run.trained), *spending.tiles(run), *variance]
 
-
-def _spending_tiles(last: IterationRecord, lines: Sequence[IterationRecord]) -> list[tuple[str, str, str]]:
-    """Samples and tokens, with the pilot's share if there was a pilot."""
-    num_samples, num_tokens = total_samples(last), total_tokens(last)
-    if has_pilot(lines):
-        pilot, tokens = (
-            total(lines, lambda line: line.num_samples_pilot),
-            total(lines, lambda line: line.tokens_generated_pilot),
-        )
-        remarks = f"of these pilot {share(pilot, num_samples)}", f"pilot {share(tokens, num_tokens)}"
-    else:
-        sampled = _sampled_share(lines)
-        remarks = (
-            f"{sampled:.0%} of the considered prompts sampled" if sampled < 1 else "",
-            f"{num_tokens / num_samples:.0f} per sample" if num_samples else "",
-        )
-    return [("samples", f"{num_samples:,}", remarks[0]), ("tokens generated", compact(num_tokens), remarks[1])]
-
-
-def _sampled_share(lines: Sequence[IterationRecord]) -> float:
-    """Share of the considered prompts that got a sample. 1 if that was not recorded."""
-    considered = total(lines, lambda line: line.num_prompts)
-    return total(lines, lambda line: line.num_sampled) / considered if skips_prompts(lines) else 1.0
-
-
-def _variance_tile(lines: Sequence[IterationRecord]) -> tuple[str, str, str]:
-    """The variance ratio with its caveat, which the report states only here."""
     realised, predicted = variance_ratio(lines, "realised"), variance_ratio(lines, "predicted")
     remarks = [] if realised is None else [f"{variance_verdict(realised)}, {variance_basis(lines)}"]
     if predicted is not None:
         remarks.append(f"predicted {predicted:.2f}")
     if realised is not None:
         remarks.append(PILOT_CAVEAT)
-    return "variance ratio", "not measured" if realised is None else f"{realised:.2f}", "; ".join(remarks)
+    return [("variance ratio", "not measured" if realised is None else f"{realised:.2f}", "; ".join(remarks))]
 
 
 def accuracy_table(run: Run, compared: Compared = NONE) -> Table:

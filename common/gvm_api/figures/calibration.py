@@ -18,9 +18,6 @@ class Tenth:
     accepted: float
     """Accepted share of these samples."""
 
-    error: float
-    """Standard error of `accepted` over prompts; NaN for a single prompt."""
-
     num_judged: int
 
 
@@ -34,13 +31,9 @@ def calibration(prompts: Iterable[Results]) -> list[Tenth]:
 
 
 def _tenth(prompts: list[tuple[float, int, int]]) -> Tenth:
-    num, num_judged = len(prompts), sum(n for _, n, _ in prompts)
-    accepted = sum(k for _, _, k in prompts) / num_judged
-    # Standard error of a ratio of sums over independent prompts, because the samples of a prompt are correlated.
-    squares = sum((k - accepted * n) ** 2 for _, n, k in prompts)
+    num_judged = sum(n for _, n, _ in prompts)
     return Tenth(
         estimated=sum(p * n for p, n, _ in prompts) / num_judged,
-        accepted=accepted,
-        error=math.sqrt(squares * num / (num - 1)) / num_judged if num > 1 else math.nan,
+        accepted=sum(k for _, _, k in prompts) / num_judged,
         num_judged=num_judged,
     )

@@ -475,7 +475,6 @@ CHARTS = (
 
 SIZES = PlanChart(
     on_page="sizes",
-    in_report="sample_size_by_accept_rate",
     title="Samples by difficulty",
     caption="Prompts of the last iteration. Those that only sometimes get a high reward should be above the mean, and "
     "those that always do below it.",
@@ -484,7 +483,6 @@ SIZES = PlanChart(
 )
 HISTOGRAM = PlanChart(
     on_page="histogram",
-    in_report="sample_size_histogram",
     title="Prompts by their samples",
     caption="Prompts of the last iteration by number of samples; 0 are skipped prompts. Uniform sampling has a single "
     "bar.",
@@ -493,7 +491,6 @@ HISTOGRAM = PlanChart(
 )
 RELIABILITY = PlanChart(
     on_page="reliability",
-    in_report="reliability",
     title="Estimated and actual acceptance",
     caption="Accepted share of the prompts’ first samples, by their estimated acceptance rate in steps of 10 %. It "
     "should be near the dashed line. Below it, prompts are harder than estimated.",

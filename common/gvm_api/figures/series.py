@@ -95,7 +95,6 @@ class PlanChart:
     """A chart of an iteration's prompts. The page and the report each add a remark on the marks that they draw."""
 
     on_page: str
-    in_report: str
     title: str
     caption: str
     x: str

@@ -27,9 +27,9 @@ from gvm_api.iteration import EvaluationScore, IterationRecord
 from gvm_api.load import parse_job
 from gvm_api.run_directory import RunDirectory
 from gvm_api.status import JobStatus
-from gvm_cli.records.allocation import difficulty_table, reliability, share_at, shares_by_difficulty
-from gvm_cli.records.figures import compact, duration
-from gvm_cli.records.run import RecordedPlan, Run, read_run
+from gvm_cli.records.allocation import difficulty_table, shares_by_difficulty
+from gvm_cli.records.figures import duration
+from gvm_cli.records.run import Run, read_run
 from gvm_cli.report.command import write_report
 from gvm_cli.report.cost import cost_table, idle_share, problem_table, sampling_table, stage_table
 from gvm_cli.report.page import render
@@ -158,7 +158,6 @@ PLOTS = [
     "clip_fraction",
     "entropy",
     "failures",
-    "floor_and_cap",
     "generated_tokens",
     "gini",
     "gradient_norm",
@@ -169,8 +168,6 @@ PLOTS = [
     "response_length",
     "reward",
     "sample_size_by_accept_rate",
-    "sample_size_histogram",
-    "sample_sizes",
     "stage_times",
     "throughput",
     "truncated_share",
@@ -284,8 +281,6 @@ def test_the_summary_counts_the_pilot(run: Run) -> None:
     )
     assert [tile[:2] for tile in tiles(run)[1:]] == [("reward", "0.1 → 0.6"), ("wall time", "48.0 s")]
     assert allocation_tiles(run) == [
-        ("samples", "768", "of these pilot 288 (38%)"),
-        ("tokens generated", "6,000", "pilot 1,800 (30%)"),
         (
             "variance ratio",
             "0.80",
@@ -336,10 +331,7 @@ def streamed(tmp_path: Path) -> Path:
 @pytest.mark.usefixtures("no_drawing")
 def test_report_of_a_run_that_skips_prompts_shows_sampled_prompts_and_no_pilot(streamed: Path) -> None:
     run = read_run(streamed)
-    assert allocation_tiles(run) == [
-        ("samples", "768", "25% of the considered prompts sampled"),
-        ("tokens generated", "6,000", "8 per sample"),
-    ]
+    assert allocation_tiles(run) == []
     assert sampling_table(run) == [
         ("", "training", "evaluation"),
         ("samples", "768", "400"),
@@ -354,29 +346,10 @@ def test_report_of_a_run_that_skips_prompts_shows_sampled_prompts_and_no_pilot(s
     assert "nan" not in re.sub(r"<[^>]*>", " ", body).lower().split()
     assert "variance ratio" not in body.lower()
     written = {path.stem for path in (streamed / "plots").glob("*.png")}
-    assert {"prompts_sampled", "replayed_responses", "sample_size_histogram"} <= written
-    assert "floor_and_cap" not in written
-
-
-@pytest.mark.usefixtures("no_drawing")
-def test_reliability_plot_compares_beliefs_with_recent_first_rounds(streamed: Path) -> None:
-    bare = {path.stem for path in write_plots(streamed)}
-    assert "reliability" not in bare, "a run of before has no outcomes in its plans"
-    for file in (streamed / "plans").iterdir():
-        outcomes = {"first_judged": [0] * 10 + [1] * 6, "first_accepted": [0] * 10 + [1, 0] * 3}
-        file.write_text(json.dumps(json.loads(file.read_text()) | outcomes))
-    lines = [each | {"belief_log_loss": 0.5} for each in map(json.loads, open_lines(streamed))]
-    (streamed / "metrics.jsonl").write_text("".join(json.dumps(each) + "\n" for each in lines))
-    assert {path.stem for path in write_plots(streamed)} - bare == {"reliability", "belief_log_loss"}
-    bins = reliability(read_run(streamed).plans)
-    assert [each.estimated for each in bins] == pytest.approx([0.1, 0.9])
-    assert [(each.accepted, each.num_judged) for each in bins] == [(0.0, 18), (1.0, 18)]  # of 6 iterations
+    assert {"prompts_sampled", "replayed_responses", "sample_size_by_accept_rate"} <= written
 
 
 def test_the_plots_of_beliefs_and_variance_can_be_rendered(streamed: Path) -> None:
-    for file in (streamed / "plans").iterdir():
-        outcomes = {"first_judged": [0] * 10 + [1] * 6, "first_accepted": [0] * 10 + [1, 0] * 3}
-        file.write_text(json.dumps(json.loads(file.read_text()) | outcomes))
     measured = {"belief_log_loss": 0.5, "realised_variance": 0.9, "realised_variance_uniform": 1.2}
     lines = [each | (measured if each["iteration"] else {}) for each in map(json.loads, open_lines(streamed))]
     (streamed / "metrics.jsonl").write_text("".join(json.dumps(each) + "\n" for each in lines))
@@ -385,7 +358,7 @@ def test_the_plots_of_beliefs_and_variance_can_be_rendered(streamed: Path) -> No
     drawn = {
         plot.name: plot.png for plot in (*section_plots(run, ChartData(run.lines), "allocation"), *plan_plots(run))
     }
-    assert {"reliability", "belief_log_loss", "gradient_variance"} <= drawn.keys()
+    assert {"belief_log_loss", "gradient_variance"} <= drawn.keys()
     assert all(png.startswith(b"\x89PNG") for png in drawn.values())
 
 
@@ -398,41 +371,6 @@ def open_lines(run_dir: Path) -> list[str]:
     return (run_dir / "metrics.jsonl").read_text().splitlines()
 
 
-def recorded_plan(rates: FloatArray, judged: FloatArray, accepted: FloatArray) -> RecordedPlan:
-    sizes = tuple(judged.astype(int).tolist())
-    return RecordedPlan(
-        iteration=1,
-        prompt_ids=tuple(map(str, range(len(rates)))),
-        main_sizes=sizes,
-        sample_sizes=sizes,
-        accept_rates=tuple(rates.tolist()),
-        grad_norms=(math.nan,) * len(rates),
-        first_judged=sizes,
-        first_accepted=tuple(accepted.astype(int).tolist()),
-    )
-
-
-def test_correct_beliefs_look_calibrated_on_first_rounds_but_not_on_all_samples() -> None:
-    """Each prompt has p = 0 or 1, beliefs are calibrated, and a prompt that fails gets 8 samples."""
-    random = np.random.default_rng(0)
-    rates = random.uniform(size=20_000)
-    is_solved = random.random(20_000) < rates
-    ones = np.ones(20_000)
-    first = reliability([recorded_plan(rates, ones, is_solved)])
-    assert len(first) == 10
-    assert all(abs(each.accepted - each.estimated) < 4 * each.error for each in first)
-    every = reliability([recorded_plan(rates, np.where(is_solved, 1, 8), is_solved)])
-    assert all(each.accepted < each.estimated - 0.15 for each in every[2:8])
-
-
-def test_reliability_interval_accounts_for_correlated_samples_of_a_prompt() -> None:
-    """100 prompts with 4 identical verdicts each have the standard error of 100 samples, not 400."""
-    accepted = np.array([4, 0] * 50)
-    (only_bin,) = reliability([recorded_plan(np.full(100, 0.55), np.full(100, 4), accepted)])
-    assert only_bin.accepted == 0.5
-    assert only_bin.error == pytest.approx(0.05, rel=0.01)
-
-
 @pytest.mark.usefixtures("no_drawing")
 def test_the_recommended_job_shows_what_its_policy_does_and_no_rounding_noise(tmp_path: Path) -> None:
     selected = TODAY | STREAM | {"num_replayed": 0, "kl": 2e-10, "reference_kl": 0.0}
@@ -440,7 +378,7 @@ def test_the_recommended_job_shows_what_its_policy_does_and_no_rounding_noise(tm
     run_dir = write_run(tmp_path / "run", lines, manifest=job("gvm_select", algorithm={"name": "grpo"}))
     written = {path.stem for path in write_plots(run_dir)}
     assert {"groups_with_gradient", "prompts_sampled"} <= written
-    assert written.isdisjoint({"floor_and_cap", "gini", "sample_sizes", "kl"})
+    assert written.isdisjoint({"gini", "kl"})
     shown = {name: value for name, value, _ in tiles(read_run(run_dir))}
     assert shown["prompts with a gradient"] == "60 %"
     assert "KL to old policy" not in shown
@@ -453,10 +391,9 @@ def test_the_recommended_job_shows_what_its_policy_does_and_no_rounding_noise(tm
 def test_a_uniform_run_has_neither_a_price_nor_bounds(tmp_path: Path) -> None:
     even = {**STREAM, "num_sampled": 256, "num_explored": 0, "num_replayed": 0, "replay_age_mean": None}
     run_dir = write_run(tmp_path / "run", [line(1, **TODAY | even)], manifest=job("uniform"))
-    assert allocation_tiles(read_run(run_dir))[0] == ("samples", "128", "")
     write_report(run_dir)
     written = {path.stem for path in (run_dir / "plots").glob("*.png")}
-    assert written.isdisjoint({"prompts_sampled", "replayed_responses", "floor_and_cap"})
+    assert written.isdisjoint({"prompts_sampled", "replayed_responses"})
 
 
 def test_evaluation_table_shows_the_cumulative_cost(run: Run) -> None:
@@ -581,7 +518,6 @@ def test_stage_table_shows_shares_of_iteration_time_and_the_remainder(run: Run) 
 
 def test_plan_sizes_are_those_of_both_stages(run: Run) -> None:
     assert run.plans[0].sample_sizes == (4, 12) * (PROMPTS // 2)
-    assert run.plans[0].main_sizes == (1, 9) * (PROMPTS // 2)
     assert sum(run.plans[0].sample_sizes) == PROMPTS * PER_PROMPT
 
 
@@ -593,8 +529,6 @@ def test_the_budget_by_difficulty_has_both_stages_in_it(run: Run) -> None:
         ("60–80%", "0%", "0%", "–"),
         ("80–100%", "50%", "25%", "4.0"),
     ]
-    assert share_at(run.plans[:1], 1) == [0.5]
-    assert share_at(run.plans[:1], 64) == [0.0]
 
 
 def test_difficulty_bins_include_their_lower_bound_and_the_last_includes_1(run: Run) -> None:
@@ -777,7 +711,7 @@ def test_plans_of_any_shape_can_be_drawn(tmp_path: Path, sizes: list[int]) -> No
     shape = {"pilot_sizes": [0] * 16, "sample_sizes": sizes, "accept_rates": [None] * 15 + [0.5]}
     (run_dir / "plans" / "000001.json").write_text(json.dumps(plan(1) | shape))
     drawn = {plot.name: plot.png for plot in plan_plots(read_run(run_dir))}
-    assert drawn["sample_size_histogram"].startswith(b"\x89PNG")
+    assert drawn["sample_size_by_accept_rate"].startswith(b"\x89PNG")
 
 
 def test_a_directory_without_a_run_is_refused(tmp_path: Path) -> None:
@@ -803,13 +737,6 @@ def test_durations_read_as_a_person_writes_them(seconds: float, text: str) -> No
     assert duration(seconds) == text
 
 
-@pytest.mark.parametrize(
-    ("count", "text"), [(0, "0"), (9999, "9,999"), (20_000, "20k"), (354_502, "354.5k"), (8.4e6, "8.4M"), (2e9, "2G")]
-)
-def test_counts_are_formatted_compactly(count: float, text: str) -> None:
-    assert compact(count) == text
-
-
 @pytest.mark.parametrize("archive", ARCHIVES, ids=release_of)
 def test_the_job_under_how_to_reproduce_is_what_the_run_of_any_release_used(tmp_path: Path, archive: Path) -> None:
     run = read_run(unpack(archive, tmp_path) / "run")
@@ -821,5 +748,5 @@ def test_the_job_under_how_to_reproduce_is_what_the_run_of_any_release_used(tmp_
         (short.algorithm, short.allocation) == (whole.algorithm, whole.allocation) == (used.algorithm, used.allocation)
     )
     if release_of(archive) == "0.1.0":
-        assert (short.allocation.schedule, short.allocation.prior.source) == ("two_stage", "fixed")
+        assert (short.allocation.policy, short.allocation.prior.source) == ("gvm_paper", "fixed")
         assert (short.algorithm.importance_cap, short.replays) == (0.0, False)

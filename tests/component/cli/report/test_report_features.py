@@ -33,7 +33,6 @@ def test_the_cost_and_the_tokens_without_gradient_follow_the_learning():
     )
     page = render(RUN, defaultdict(list), [], arguments="")
     assert page.index(lead) > page.index('id="learning"')
-    assert summary.allocation_tiles(RUN)[2][:2] == ("tokens without gradient", "40 %")
     assert spending.cost_table(RUN)[3][:4] == ("training on new responses", "4,000", "8,000", "44.4%")
 
 
@@ -41,18 +40,8 @@ def test_a_run_of_an_earlier_release_has_an_unknown_cost():
     run = run_of(PLAIN)
     data = ChartData(run.lines)
     assert spending.headline(run) == "Where the cost went is unknown, because an earlier release started this run."
-    assert spending.tiles(run) == spending.cost_table(run) == []
+    assert spending.cost_table(run) == []
     assert [plot for section in ("cost", "task") for plot in plots.section_plots(run, data, section)] == []
-
-
-def test_decisions_are_listed_when_they_change():
-    assert spending.decision_table(RUN)[1:] == [
-        ("stored responses trained on again", "1", "51", "replay pays: worth 71% of a new one"),
-        ("stored responses trained on again", "3", "0", "replay does not pay"),
-        ("baseline for the advantages", "1", "token", "fitted on earlier iterations"),
-    ]
-    restless = run_of({"iteration": i, "decisions": {"replay": {"value": i % 2}}} for i in range(1, 101))
-    assert [row[1] for row in spending.decision_table(restless)[-3:]] == ["11", "…", "100"]
 
 
 def test_sources_pass_at_k_tools_and_the_mirror_have_their_rows():

@@ -85,5 +85,5 @@ def test_the_parts_of_a_whole_are_divided_by_their_sum() -> None:
 def test_every_chart_is_shown_somewhere_under_a_name_of_its_own() -> None:
     assert [chart.title for chart in CHARTS if not chart.on_page and not chart.in_report] == []
     charts = (*CHARTS, *PLAN_CHARTS)
-    for names in ([c.on_page for c in charts if c.on_page], [c.in_report for c in charts if c.in_report]):
+    for names in ([c.on_page for c in charts if c.on_page], [c.in_report for c in CHARTS if c.in_report]):
         assert len(names) == len(set(names))
