@@ -25,16 +25,21 @@ Overrides = Annotated[
 
 
 def read_here(
-    file: Path, overrides: Sequence[str] | None = None, *, may_have_run: bool = False
+    file: Path,
+    overrides: Sequence[str] | None = None,
+    *,
+    may_have_run: bool = False,
+    started: GVMTrainingJob | None = None,
 ) -> tuple[GVMTrainingJob, list[str]]:
     """Read a job and the warnings about its file, and check that its policy is installed on this machine.
 
-    With `may_have_run`, unknown keys in its Kubernetes objects are left to the caller.
+    With `may_have_run`, unknown keys in its Kubernetes objects are left to the caller. `started` is as for
+    `load_with_warnings`.
 
     Raises:
         InvalidJobError: the job is invalid.
     """
-    job, warnings = load_with_warnings(file, overrides or ())
+    job, warnings = load_with_warnings(file, overrides or (), started=started)
     if not may_have_run:
         refuse_unknown_keys(job)
     declare_code(job.spec)

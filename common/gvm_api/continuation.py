@@ -12,6 +12,7 @@ from gvm_api.iteration import IterationRecord
 from gvm_api.job_file.changes import Change, differences
 from gvm_api.job_file.kept import check_fits, with_recorded_defaults
 from gvm_api.load import InvalidJobError, one_line
+from gvm_api.migrations.continuing import is_succession
 from gvm_api.rewind import LEARNING_RATE, may_change_rate, run_arguments
 from gvm_api.run_directory import RunDirectory
 from gvm_api.run_history import History, changes_text, learning_changes
@@ -131,6 +132,7 @@ def check_continuation(job: GVMTrainingJob, run: RunDirectory, inputs: RunInputs
         return  # the scores that stopped the run may no longer count
     trained = history_to_resume(job, run).job
     changes = learning_changes(trained.spec, with_recorded_defaults(job, trained).spec)
+    changes = [change for change in changes if not is_succession(change.field, change.before)]
     changes = [change for change in changes if before is inputs or not _has_same_weights(change, before, inputs)]
     # Files can also change under a job that only has to write its final model.
     edited = _edited_inputs(before, inputs) if RunModels(run, trained.spec).has_finished else []

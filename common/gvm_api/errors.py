@@ -76,3 +76,7 @@ class InvalidJobError(ValueError):
         self.errors = [as_error(problem) for problem in problems]
         self.problems = [str(problem) for problem in problems]
         super().__init__("\n".join(self.problems))
+
+
+class RetiredError(InvalidJobError):
+    """The job has retired fields or values, with which it can only continue a run."""

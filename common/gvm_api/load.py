@@ -13,11 +13,12 @@ from pydantic import BaseModel, ValidationError
 from gvm_api import limits, yaml_format
 from gvm_api.base import IS_RECORDED, section_of
 from gvm_api.errors import InvalidJobError as InvalidJobError
-from gvm_api.errors import SpecError
+from gvm_api.errors import RetiredError, SpecError
 from gvm_api.job_file.overrides import apply_overrides, override_warnings, with_larger_micro_batch
 from gvm_api.job_file.unused_fields import unused_fields
 from gvm_api.migrations import jobs as recorded
 from gvm_api.migrations import new_jobs
+from gvm_api.migrations.continuing import continuing
 from gvm_api.migrations.retired import found_at
 from gvm_api.spec import API_VERSION, KIND, GVMTrainingJob
 from gvm_api.text import decode
@@ -59,16 +60,29 @@ def parse_job(text: str, *, source: str, is_recorded: bool = False, skips_unknow
     return recorded.with_derived_unset(job)
 
 
-def load_with_warnings(path: Path, overrides: Sequence[str] = ()) -> tuple[GVMTrainingJob, list[str]]:
+def load_with_warnings(
+    path: Path, overrides: Sequence[str] = (), *, started: GVMTrainingJob | None = None
+) -> tuple[GVMTrainingJob, list[str]]:
     """The job in a file that a user wrote, with the changes of `--set`, and its `job_warnings`.
+
+    With `started`, the file continues the run which has recorded that job, so it may have retired fields and values.
 
     Raises:
         InvalidJobError: as for `load_job`.
     """
-    manifest = with_overrides(_manifest(_text(path), source=str(path), is_recorded=False), overrides)
+    manifest = _manifest(_text(path), source=str(path), is_recorded=False)
+    manifest = with_overrides(manifest if started is None else continuing(manifest, started), overrides)
     manifest, raised = with_larger_micro_batch(manifest, overrides)
     job = validate_job(manifest)
     return job, [*override_warnings(overrides), *raised, *job_warnings(job, manifest)]
+
+
+def recorded_manifest(path: Path) -> dict[str, Any]:
+    """A job that a run stored, as its release wrote it. Empty if the file cannot be read, which `load_job` explains."""
+    try:
+        return _manifest(_text(path), source=str(path), is_recorded=True)
+    except InvalidJobError:
+        return {}
 
 
 def with_overrides(manifest: dict[str, Any], overrides: Sequence[str]) -> dict[str, Any]:
@@ -129,7 +143,7 @@ def validate_job(manifest: dict[str, Any], *, is_recorded: bool = False, skips_u
     if is_recorded:
         manifest = recorded.upgraded_manifest(manifest)
     elif retired := new_jobs.refusals(manifest.get("spec")):
-        raise InvalidJobError(retired)
+        raise RetiredError(retired)
     elif "spec" in manifest:
         manifest = manifest | {"spec": new_jobs.without_retired(manifest["spec"])}
     manifest = _with_suspend_alias(manifest)

@@ -15,7 +15,8 @@ from typing import Any, NamedTuple, Self
 
 from gvm_api.iteration import IterationRecord
 from gvm_api.job_file.changes import ON_RESUME, Change, as_in_job, differences
-from gvm_api.load import InvalidJobError, load_job, one_line, validate_job
+from gvm_api.load import InvalidJobError, load_job, one_line, recorded_manifest, validate_job
+from gvm_api.migrations.continuing import with_retired_values
 from gvm_api.migrations.jobs import upgraded_job
 from gvm_api.run_directory import RunDirectory
 from gvm_api.run_inputs import RunInputs
@@ -55,7 +56,7 @@ class Switch(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class History:
-    """The jobs that have trained a model."""
+    """The jobs that have trained a model, with the methods that they had, even if those are retired."""
 
     job: GVMTrainingJob
     """The last of them."""
@@ -68,7 +69,7 @@ class History:
         Raises:
             ValueError: history.json is damaged.
         """
-        periods = [*_known_periods(run), Period(job, until)]
+        periods = [*_known_periods(run), Period(_as_recorded_in(run.job, job), until)]
         distinct = [old for old, new in pairwise(periods) if _differ(old.job, new.job)] + periods[-1:]
         last = next(index for index, period in enumerate(distinct) if period.last_iteration >= until)
         return cls(distinct[last].job, tuple(distinct[:last]))
@@ -115,19 +116,22 @@ def _known_periods(run: RunDirectory) -> list[Period]:
 def _checkpoint_jobs(run: RunDirectory) -> Iterator[tuple[int, GVMTrainingJob]]:
     for iteration, checkpoint in run.find_checkpoints().items():
         with suppress(InvalidJobError):  # before release 0.5.0 it has none; damage is reported when it is loaded
-            yield iteration, load_job(checkpoint / _JOB, is_recorded=True, skips_unknown=True)
+            file = checkpoint / _JOB
+            yield iteration, _as_recorded_in(file, load_job(file, is_recorded=True, skips_unknown=True))
+
+
+def _as_recorded_in(file: Path, job: GVMTrainingJob) -> GVMTrainingJob:
+    return with_retired_values(job, recorded_manifest(file).get("spec", {}))
+
+
+def _period(entry: dict[str, Any]) -> Period:
+    job = validate_job(upgraded_job(entry["job"]), is_recorded=True, skips_unknown=True)
+    return Period(with_retired_values(job, entry["job"]["spec"]), int(entry["lastIteration"]), entry["isExact"])
 
 
 def _periods_in(folder: Path) -> list[Period]:
     try:
-        return [
-            Period(
-                validate_job(upgraded_job(entry["job"]), is_recorded=True, skips_unknown=True),
-                int(entry["lastIteration"]),
-                entry["isExact"],
-            )
-            for entry in json.loads((folder / HISTORY).read_bytes())
-        ]
+        return list(map(_period, json.loads((folder / HISTORY).read_bytes())))
     except (FileNotFoundError, NotADirectoryError):
         return []
     except (ValueError, LookupError, TypeError) as error:

@@ -6,13 +6,13 @@ from typing import Annotated
 import typer
 
 from gvm_api.continuation import length_obstacle
-from gvm_api.errors import SpecError
+from gvm_api.errors import RetiredError, SpecError
 from gvm_api.figures.early_stop import recorded_stop_message
 from gvm_api.figures.summary import unchanged_message
 from gvm_api.job_file.changes import Change, as_in_job, settings
 from gvm_api.job_file.kept import kept_settings
 from gvm_api.keys import HIDDEN, has_hidden_key
-from gvm_api.load import InvalidJobError, one_line
+from gvm_api.load import InvalidJobError, load_job, one_line
 from gvm_api.paths import with_value
 from gvm_api.rewind import LEARNING_RATE, asking_for_its_rate, due_rewind
 from gvm_api.run_conventions import CURRENT
@@ -79,12 +79,21 @@ def run(
     """
     if new and resume:
         raise InvalidJobError(["--resume: cannot be combined with --new; remove one of them"])
-    job, warnings = read_here(file, overrides, may_have_run=True)
-    base = run_dir or Path("runs") / job.metadata.name
-    if resume:
-        chosen = local_runs.choose_to_resume(base, job=job, is_named=run_dir is not None)
-    else:
-        chosen = local_runs.choose(base, job=job, fresh=new, is_named=run_dir is not None)
+
+    def choose(job: GVMTrainingJob) -> local_runs.Choice:
+        base = run_dir or Path("runs") / job.metadata.name
+        if resume:
+            return local_runs.choose_to_resume(base, job=job, is_named=run_dir is not None)
+        return local_runs.choose(base, job=job, fresh=new, is_named=run_dir is not None)
+
+    try:
+        job, warnings = read_here(file, overrides, may_have_run=True)
+        chosen = choose(job)
+    except RetiredError:  # the file with which a run began still continues it
+        chosen = choose(load_job(file, is_recorded=True))
+        if not (chosen.resumes and RunDirectory(chosen.path).find_checkpoints()):
+            raise
+        job, warnings = read_here(file, overrides, may_have_run=True, started=local_runs.job_to_resume(chosen.path))
     run_job(
         job,
         chosen,

@@ -19,6 +19,7 @@ from gvm_api.grace_period import stop_seconds
 from gvm_api.job_file.changes import Change
 from gvm_api.job_models import SCHEME
 from gvm_api.load import InvalidJobError, validate_job, with_overrides
+from gvm_api.migrations.jobs import upgraded_manifest
 from gvm_api.rewind import LEARNING_RATE, Rewind, rate_request
 from gvm_api.spec import KIND, GVMTrainingJob
 from gvm_api.status import TERMINAL, JobStatus
@@ -140,6 +141,7 @@ def _successor(
     kept = ("name", "namespace", "labels", "annotations", "ownerReferences")
     metadata = {key: value for key, value in old["metadata"].items() if key in kept}
     same = {"apiVersion": old["apiVersion"], "kind": KIND, "metadata": metadata, "spec": old["spec"]}
+    same = upgraded_manifest(same)
     before = validate_job(same, is_recorded=True)
     retained = ["storage.claimRetentionPolicy=Retain"] if has_volume and _has_own_claim(before) else []
     unsuspended = ["suspend=false"] if before.spec.suspend and read_status(old).phase not in TERMINAL else []

@@ -16,7 +16,7 @@ from gvm_api.job_file import changes, kept
 from gvm_api.job_file.proved_faults import proved_faults
 from gvm_api.job_file.training_warnings import training_warnings
 from gvm_api.load import InvalidJobError, job_warnings, one_line, parse_job, validate_job
-from gvm_api.migrations.jobs import upgraded_manifest
+from gvm_api.migrations.continuing import continuing, successions
 from gvm_api.spec import OPERATOR, GVMTrainingJob
 from gvm_api.spec.affects import Affects
 from gvm_operator.children import model_copy, placement
@@ -62,7 +62,9 @@ def accept(observed: Observed, default_access_modes: tuple[str, ...] = ()) -> Ac
     metadata = {key: value for key, value in observed.job["metadata"].items() if key != "managedFields"}
     manifest = {key: value for key, value in observed.job.items() if key != "status"} | {"metadata": metadata}
     try:
-        wanted = _validated(manifest, started, has_started=bool(started or observed.status.start_time))
+        wanted = _validated(
+            continuing(manifest, started) if started or observed.status.start_time else manifest, started
+        )
         model_copy.refuse_own_model(wanted)
     except InvalidJobError as error:
         if started is not None:  # the user must still be able to stop it
@@ -94,14 +96,14 @@ def accept(observed: Observed, default_access_modes: tuple[str, ...] = ()) -> Ac
     return Acceptance(job=effective, reason=IMMUTABLE_FIELD, message=one_line(f"{worst.field}: {refusal}", 1000))
 
 
-def _validated(manifest: Manifest, started: GVMTrainingJob | None, *, has_started: bool) -> GVMTrainingJob:
+def _validated(manifest: Manifest, started: GVMTrainingJob | None) -> GVMTrainingJob:
     """The job. One that goes on as it has started is not held to rules or defaults that have come since."""
     if started is not None:
         wanted = validate_job(manifest, is_recorded=True)
         continued = kept.with_recorded_defaults(model_copy.with_copies(wanted), started)
         if all(change.affects is Affects.NOTHING for change in changes.differences(started.spec, continued.spec)):
             return wanted
-    return validate_job(upgraded_manifest(manifest) if has_started else manifest)
+    return validate_job(manifest)
 
 
 def with_placement_warnings(observed: Observed, acceptance: Acceptance, defaults: JobDefaults) -> Acceptance:
@@ -145,7 +147,8 @@ def _is_suspended(spec: Manifest) -> bool:
 
 
 def _accept_with_warnings(observed: Observed, job: GVMTrainingJob, manifest: Manifest) -> Acceptance:
-    warnings = [dropped_keys.describe(key) for key in dropped_keys.dropped_keys(manifest)]
+    warnings = [f"{text} once its learner starts again" for text in successions(manifest, job)]
+    warnings += [dropped_keys.describe(key) for key in dropped_keys.dropped_keys(manifest)]
     warnings += kept_claim.unapplied_settings(observed, job)
     warnings += job_warnings(job, manifest, written=dropped_keys.last_applied(manifest).get("spec"))
     return _accepted(job, [*proved_faults(job.spec), *warnings, *training_warnings(job.spec)])

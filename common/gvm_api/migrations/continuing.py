@@ -1,0 +1,54 @@
+"""A run that began with a retired field or value: what it continues with, and what it is said to have had."""
+
+import copy
+from typing import Any
+
+from gvm_api.errors import SpecWarning
+from gvm_api.migrations import table
+from gvm_api.migrations.jobs import upgraded_manifest
+from gvm_api.migrations.new_jobs import without_retired
+from gvm_api.migrations.retired import Spec, found_at
+from gvm_api.paths import value_at, with_value
+from gvm_api.spec import GVMTrainingJob
+
+
+def continuing(manifest: dict[str, Any], started: GVMTrainingJob | None) -> dict[str, Any]:
+    """`upgraded_manifest` for the job with which a run began. `started` is the run's record of it."""
+    return upgraded_manifest(_as_it_was_meant(manifest, started))
+
+
+def _as_it_was_meant(manifest: dict[str, Any], started: GVMTrainingJob | None) -> dict[str, Any]:
+    """Release 0.1.0 called the paper's policy gvm."""
+    policies = found_at(manifest, "spec.allocation.policy"), started and started.spec.allocation.policy
+    if policies == ("gvm", "gvm_paper"):
+        manifest = copy.deepcopy(manifest)
+        manifest["spec"]["allocation"]["policy"] = "gvm_paper"
+    return manifest
+
+
+def successions(manifest: dict[str, Any], started: GVMTrainingJob | None) -> list[str]:
+    """A warning for each retired field or value in the job with which a run began, with what takes its place."""
+    spec, warnings = copy.deepcopy(_as_it_was_meant(manifest, started).get("spec")), list[str]()
+    for row in table.RETIRED:
+        if row.matters_in(spec):
+            section = found_at(spec, row.path.rpartition(".")[0])
+            before, error = dict(section), row.refusal(spec)
+            row.remove_from(spec)
+            new = ", ".join(f"{name}: {value}" for name, value in section.items() if before.get(name) != value)
+            way = f"with {new:.200}" if new else "without it"
+            warnings.append(SpecWarning(error.field, f"{error.reason}, so the run continues {way}"))
+    return warnings
+
+
+def with_retired_values(job: GVMTrainingJob, recorded: Spec) -> GVMTrainingJob:
+    """The job that was read from the `recorded` spec, with the method that it names. It is only for showing."""
+    for row in table.RETIRED:
+        is_retired = row.values and row.matters_in(recorded)
+        if is_retired and value_at(job.spec, row.path) == found_at(without_retired(recorded), row.path):
+            job = with_value(job, f"spec.{row.path}", row.value_in(recorded))
+    return job
+
+
+def is_succession(field: str, before: object) -> bool:
+    """Whether a field, such as spec.algorithm.baseline, has only changed because its value is retired."""
+    return any(field == f"spec.{row.path}" and before in row.values for row in table.RETIRED)
