@@ -11,6 +11,7 @@ from typing import Annotated, Any, Literal, Self
 from pydantic import BaseModel, ConfigDict, Field, StrictInt, ValidationError
 
 from gvm_api.finite_json import read_object, with_nulls
+from gvm_api.migrations.records import current_record
 
 VarianceKind = Literal["realised", "predicted"]
 Metric = Literal["accuracy", "reward"]
@@ -696,8 +697,8 @@ class IterationRecord(Synced, RetryCounts, Updated, Replayed, RandomGroups, Plan
 
     accounting: str | None = None
     """`shared_prefixes` if `work` counts a shared prefix only as often as it is computed. Null if a release before
-    0.8.0 started the run; such a run counts the prefix for every prompt and response. Costs of the two kinds cannot be
-    compared."""
+    0.8.0 started the run; that release counted the prefix for every prompt and response, so the run's totals cannot be
+    compared with others."""
 
     work: Work | None = None
     """Tokens of the iteration by the kind of pass. Null in runs of releases before 0.4.0."""
@@ -796,15 +797,6 @@ def read_record(text: str | bytes) -> IterationRecord | None:
     """Parse a line of metrics.jsonl; None if it is incomplete, for example because it is still being written."""
     value = read_object(text)
     try:
-        return None if value is None else _without_placeholders(IterationRecord.model_validate(value))
-    except ValidationError:
+        return None if value is None else IterationRecord.model_validate(current_record(value))
+    except (TypeError, ValidationError):
         return None
-
-
-def _without_placeholders(line: IterationRecord) -> IterationRecord:
-    """Replace the 0 that releases before 0.3.0 recorded for means over no samples by None."""
-    if line.num_samples_main is None or line.num_judged:
-        return line
-    means = ["accept_rate", "reward_mean"]
-    means += [] if line.num_samples else ["response_tokens_mean", "truncated_fraction", "zero_gradient_fraction"]
-    return line.model_copy(update={name: None for name in means if getattr(line, name) == 0})

@@ -11,12 +11,10 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from gvm_api.iteration import IterationRecord, read_record
-from gvm_api.load import load_job
-from gvm_api.migrations.jobs import as_first_release
+from gvm_api.load import load_job, recorded_manifest, validate_job
+from gvm_api.migrations import first_release
+from gvm_api.migrations.jobs import upgraded_job
 from gvm_api.spec import GVMTrainingJob
-
-FIRST_RELEASE_RANKS = "ranks.pt"
-"""A file that only the checkpoints of release 0.1.0 have."""
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -125,9 +123,11 @@ class RunDirectory:
             InvalidJobError: there is no job file, or it is invalid.
         """
         job = load_job(self.job, is_recorded=True)
-        # Release 0.2.0 wrote its own defaults into the job file of such a run, and then failed to resume it.
-        is_first = any((path / FIRST_RELEASE_RANKS).exists() for path in self.find_checkpoints().values())
-        return as_first_release(job) if is_first and job.spec.allocation.selects else job
+        is_first = any((path / first_release.RANKS).exists() for path in self.find_checkpoints().values())
+        if is_first and job.spec.allocation.selects:  # release 0.2.0 wrote its own defaults into it, and then failed
+            manifest = first_release.as_it_ran(recorded_manifest(self.job))
+            return validate_job(upgraded_job(manifest), is_recorded=True)
+        return job
 
     def resumption(self) -> str:
         """What the run does when it is started again, as a phrase that follows "will" or "to"."""

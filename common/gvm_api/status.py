@@ -3,10 +3,10 @@ machine."""
 
 from typing import Annotated, Any, Literal
 
-from pydantic import Field, SerializerFunctionWrapHandler, model_serializer, model_validator
+from pydantic import Field, model_validator
 
-from gvm_api import names
 from gvm_api.base import UNSET, Contract
+from gvm_api.migrations.records import current_status
 
 Phase = Literal["Pending", "Starting", "Running", "Suspended", "Succeeded", "Failed"]
 TERMINAL: frozenset[str] = frozenset({"Succeeded", "Failed"})
@@ -286,9 +286,6 @@ class QueueStatus(Contract):
 
 ClaimRetention = Literal["Retain", "Delete", "RetainedByUpgrade"]
 
-FLAT_FIGURES = ("iteration", "maxIterations", "step", "accuracy", "acceptRate", "samplesPerSecond", "varianceReduction")
-"""Fields of `progress` that release 0.1.0 had at the top of the status, next to one field for each role."""
-
 
 class JobStatus(Contract):
     """The state of the job, and the reason for it."""
@@ -366,31 +363,7 @@ class JobStatus(Contract):
     message: str = ""
     """What the job is doing or waiting for, in one line."""
 
-    @model_serializer(mode="wrap")
-    def _with_copies(self, dump: SerializerFunctionWrapHandler) -> dict[str, Any]:
-        """Add copies of fields at the top of the status, where programs written for release 0.1.0 expect them."""
-        status: dict[str, Any] = dump(self)
-        figures = {name: value for name, value in status.get("progress", {}).items() if name in FLAT_FIGURES}
-        return status | figures | {name: self.role(name).model_dump() for name in names.ROLES}
-
-    @model_validator(mode="before")
-    @classmethod
-    def _without_copies(cls, written: Any) -> Any:
-        """Remove the copies. They are only read from a status of release 0.1.0, which has nothing else."""
-        if not isinstance(written, dict):
-            return written
-        status = dict(written)
-        figures = {name: status.pop(name) for name in FLAT_FIGURES if name in status}
-        roles = {name: status.pop(name) for name in names.ROLES if name in status}
-        if figures and "progress" not in status:
-            max_iterations = figures.get("maxIterations")
-            status["progress"] = {
-                **figures,
-                "summary": f"{figures.get('iteration', 0)}/{max_iterations}" if max_iterations else "",
-            }
-        if roles and "roles" not in status:
-            status["roles"] = [{"name": name, **role} for name, role in roles.items() if isinstance(role, dict)]
-        return status
+    _current = model_validator(mode="before")(staticmethod(current_status))
 
     @property
     def has_ended_without_model(self) -> bool:

@@ -3,11 +3,10 @@
 Owns names, printed columns and everything around the schema. The validation rules are in `rules`.
 """
 
-from gvm_api import names
-from gvm_api.migrations.jobs import DEADLINES
+from gvm_api.migrations.first_release import DEADLINES
 from gvm_api.spec import API_VERSION, KIND, JobSpec
 from gvm_api.spec.defaults import DERIVED
-from gvm_api.status import FLAT_FIGURES, JobStatus
+from gvm_api.status import JobStatus
 from tools.crd import retired
 from tools.crd.rules import rules
 from tools.crd.structural import Schema, at, structural, without_defaults
@@ -97,7 +96,7 @@ def _remove_derived_defaults(job: Schema) -> None:
 
 
 def _admit_earlier_releases(job: Schema) -> None:
-    """Widen the schema by what stored jobs may have, and by the status fields of 0.1.0."""
+    """Widen the schema by what stored jobs may have, and by the alias `runPolicy.suspend`."""
     policy = at(job, "spec.runPolicy")["properties"]
     policy["suspend"] = {
         "type": "boolean",
@@ -108,9 +107,3 @@ def _admit_earlier_releases(job: Schema) -> None:
     modes = at(job, "spec.storage.accessModes")
     modes["maxItems"] = 3
     modes["items"]["enum"] = [*modes["items"]["enum"], "ReadWriteOncePod"]
-    status = at(job, "status")["properties"]
-    for name in FLAT_FIGURES:
-        status[name] = at(job, f"status.progress.{name}") | {"description": f"The same as progress.{name}."}
-    role = {key: value for key, value in at(job, "status.roles[]").items() if key != "required"}
-    role["properties"] = {name: {"type": field["type"]} for name, field in role["properties"].items()}  # to save space
-    status |= {name: role | {"description": f"The entry {name} of roles."} for name in names.ROLES}

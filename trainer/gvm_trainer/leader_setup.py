@@ -21,6 +21,8 @@ from gvm_api.figures.early_stop import default_model
 from gvm_api.figures.health.finding import Finding
 from gvm_api.figures.health.judgement import findings
 from gvm_api.iteration import IterationRecord
+from gvm_api.load import recorded_manifest
+from gvm_api.migrations.continuing import successions
 from gvm_api.model_size import language_config
 from gvm_api.rewind import run_arguments
 from gvm_api.run_conventions import RunConventions
@@ -76,7 +78,7 @@ class RunData:
     held_out: dict[str, PromptSet]
     examples: Examples | None
     warning: str
-    """From restoring the run directory. Empty if there is nothing to say."""
+    """About restoring and continuing the run. Empty if there is nothing to say."""
 
 
 @dataclass(kw_only=True)
@@ -136,7 +138,9 @@ class LeaderSetup:
             self.records.keep_job(self.settings.job_file)
         elif examples and self.checkpoints.latest() is not None and not self.repeats_sft:
             data = replace(data, held_out=with_recorded_overlap(data.held_out, run_dir))
-        return replace(data, examples=examples)
+        # The record is replaced once the checkpoint has loaded, so later starts find nothing to say.
+        retired = successions(recorded_manifest(RunDirectory(run_dir).job), self.job)
+        return replace(data, examples=examples, warning="; ".join(filter(None, [data.warning, *retired])))
 
     async def _check_inputs(self, held_out: dict[str, PromptSet]) -> tuple[WorkedRows | None, RunData]:
         spec, run, refusal = self.spec, RunDirectory(self.settings.run_dir), None

@@ -3136,69 +3136,6 @@ spec:
               message:
                 type: string
                 description: What the job is doing or waiting for, in one line.
-              iteration:
-                type: integer
-                description: The same as progress.iteration.
-              maxIterations:
-                type: integer
-                description: The same as progress.maxIterations.
-              step:
-                type: integer
-                description: The same as progress.step.
-              accuracy:
-                type: number
-                description: The same as progress.accuracy.
-              acceptRate:
-                type: number
-                description: The same as progress.acceptRate.
-              samplesPerSecond:
-                type: number
-                description: The same as progress.samplesPerSecond.
-              varianceReduction:
-                type: number
-                description: The same as progress.varianceReduction.
-              rollout:
-                type: object
-                description: The entry rollout of roles.
-                properties:
-                  name:
-                    type: string
-                  desired:
-                    type: integer
-                  ready:
-                    type: integer
-                  failed:
-                    type: integer
-                  summary:
-                    type: string
-              allocator:
-                type: object
-                description: The entry allocator of roles.
-                properties:
-                  name:
-                    type: string
-                  desired:
-                    type: integer
-                  ready:
-                    type: integer
-                  failed:
-                    type: integer
-                  summary:
-                    type: string
-              learner:
-                type: object
-                description: The entry learner of roles.
-                properties:
-                  name:
-                    type: string
-                  desired:
-                    type: integer
-                  ready:
-                    type: integer
-                  failed:
-                    type: integer
-                  summary:
-                    type: string
             default:
               observedGeneration: -1
         x-kubernetes-validations:

@@ -17,7 +17,7 @@ from gvm_api.run_directory import RunDirectory
 from gvm_api.spec import GVMTrainingJob, JobSpec
 from gvm_cli.checks.job_checks import warn
 from gvm_cli.records.local_runs import write_job
-from gvm_trainer.disk.checksums import damage
+from gvm_trainer.checkpoints.migrations.checksums import damage
 from gvm_trainer.disk.storage import format_size
 
 

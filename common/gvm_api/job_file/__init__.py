@@ -1,1 +1,1 @@
-"""A job beyond its schema: overrides, earlier releases' spellings and defaults, allowed changes, and warnings."""
+"""A job beyond its schema: overrides, recorded defaults, allowed changes, and warnings."""

@@ -7,15 +7,13 @@ from pydantic import BaseModel
 
 from gvm_api.errors import SpecError
 from gvm_api.job_file.changes import Change, differences
-from gvm_api.migrations.jobs import ADDED_AFTER_FIRST, is_of_first_release
-from gvm_api.paths import section_at, value_at, with_value
+from gvm_api.migrations.first_release import filled_in_later
+from gvm_api.paths import value_at, with_value
 from gvm_api.spec import GVMTrainingJob, JobSpec, defaults
 from gvm_api.spec.affects import Affects, declared_effect
 
 _DECIDED_BY_THE_DATA = re.compile(r"spec\.evaluation\.datasets\.[^.]+\.(holdOut|split)")
 """A job leaves these open, so a new run may well get the same values."""
-_OTHER_DEFAULTS = ("allocation.discount", "algorithm.old_logprobs")
-"""Fields that had another default in 0.1.0."""
 
 
 def with_recorded_defaults(
@@ -32,17 +30,7 @@ def with_recorded_defaults(
     batch = started.spec.algorithm.prompts_per_iteration * started.spec.allocation.samples_per_prompt
     if started.spec.algorithm.samples_per_iteration is None and spec.algorithm.samples_per_iteration == round(batch):
         spec = with_value(spec, "algorithm.samplesPerIteration", None)  # the same batch in other words
-    kept = []
-    if is_of_first_release(started):
-        # The API server fills in the defaults of new fields, so in a cluster they only look as if they were set.
-        kept += [path for path in ADDED_AFTER_FIRST if _is_default(job.spec, path)]
-        kept += [path for path in _OTHER_DEFAULTS if is_written_out and _is_default(job.spec, path)]
-        if (job.spec.allocation.policy, started.spec.allocation.policy) == ("gvm_auto", "gvm_paper"):
-            kept.append("allocation.policy")
-        earlier = started.spec.allocation
-        if started.spec.algorithm.family == "rloo" and earlier.pilot_reuse == "fixed" and earlier.min_samples < 2:
-            kept += ["allocation.min_samples", "allocation.pilot_reuse"]  # a job file gets other values for them now
-    for path in kept:
+    for path in filled_in_later(job.spec, started.spec) if is_written_out else ():
         spec = with_value(spec, path, value_at(started.spec, path))
     return job.model_copy(update={"spec": spec})
 
@@ -93,9 +81,3 @@ def check_fits(continued: JobSpec, started: JobSpec) -> None:
         if error.finding not in tolerated:
             reason = f"{error.reason} (unset fields keep the values that the run recorded)"
             raise SpecError(f"spec.{error.field}", reason, error.fix)
-
-
-def _is_default(spec: JobSpec, path: str) -> bool:
-    part = section_at(spec, path)
-    default = type(part).model_fields[path.rpartition(".")[2]].get_default(call_default_factory=True)
-    return bool(value_at(spec, path) == default)

@@ -62,9 +62,8 @@ def accept(observed: Observed, default_access_modes: tuple[str, ...] = ()) -> Ac
     metadata = {key: value for key, value in observed.job["metadata"].items() if key != "managedFields"}
     manifest = {key: value for key, value in observed.job.items() if key != "status"} | {"metadata": metadata}
     try:
-        wanted = _validated(
-            continuing(manifest, started) if started or observed.status.start_time else manifest, started
-        )
+        has_started = started is not None or observed.status.start_time is not None
+        wanted = _validated(continuing(manifest, started) if has_started else manifest, started)
         model_copy.refuse_own_model(wanted)
     except InvalidJobError as error:
         if started is not None:  # the user must still be able to stop it
@@ -86,7 +85,7 @@ def accept(observed: Observed, default_access_modes: tuple[str, ...] = ()) -> Ac
         return _accept_with_warnings(observed, wanted, manifest)
     if wanted.spec.storage.access_modes == ("ReadWriteMany",):  # also filled in once jobDefaults no longer have any
         wanted = with_access_modes(wanted, started.spec.storage.access_modes)
-    wanted = kept.with_recorded_defaults(wanted, started)
+    wanted = kept.with_recorded_defaults(wanted, started, is_written_out=True)
     allowed = changes.WHILE_SUSPENDED if wanted.spec.suspend or not observed.pod_controllers else Affects.NOTHING
     worst = max(changes.differences(started.spec, wanted.spec), key=lambda change: change.affects, default=None)
     if worst is None or worst.affects <= allowed:
@@ -100,7 +99,7 @@ def _validated(manifest: Manifest, started: GVMTrainingJob | None) -> GVMTrainin
     """The job. One that goes on as it has started is not held to rules or defaults that have come since."""
     if started is not None:
         wanted = validate_job(manifest, is_recorded=True)
-        continued = kept.with_recorded_defaults(model_copy.with_copies(wanted), started)
+        continued = kept.with_recorded_defaults(model_copy.with_copies(wanted), started, is_written_out=True)
         if all(change.affects is Affects.NOTHING for change in changes.differences(started.spec, continued.spec)):
             return wanted
     return validate_job(manifest)

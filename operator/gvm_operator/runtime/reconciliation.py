@@ -59,8 +59,7 @@ def carry_out(
 
 def _write_status(cluster: Cluster, observed: Observed, status: JobStatus, saw: Saw) -> None:
     job = observed.job
-    has_both_forms = {"progress", "iteration"} <= (job.get("status") or {}).keys()  # earlier releases wrote only one
-    if status == observed.status and has_both_forms:
+    if status == observed.status:
         return
     try:
         written = cluster.patch_status(job, status_patch(status))

@@ -17,11 +17,12 @@ from gvm_api.rewind import Rewind
 from gvm_api.run_directory import RunDirectory, flush
 from gvm_api.run_history import HISTORY, History
 from gvm_api.spec import GVMTrainingJob
+from gvm_trainer.checkpoints.migrations.checksums import damage
 from gvm_trainer.checkpoints.mirror import layout
 from gvm_trainer.checkpoints.mirror.bucket import Bucket
 from gvm_trainer.checkpoints.mirror.fetching import Fetch
 from gvm_trainer.checkpoints.mirror.retrying import retried
-from gvm_trainer.disk.checksums import SUMS, damage
+from gvm_trainer.disk.checksums import SUMS
 from gvm_trainer.disk.storage import replace_text, writing
 from gvm_trainer.process.termination import InvalidInputError, as_invalid_input
 

@@ -25,10 +25,11 @@ from gvm_api.run_directory import RunDirectory, flush
 from gvm_api.wire import Snapshot
 from gvm_trainer.allocation.journal import JournalEntry
 from gvm_trainer.checkpoints.identity import record_identity
+from gvm_trainer.checkpoints.migrations.checksums import damage
 from gvm_trainer.checkpoints.migrations.loop_state import upgraded_loop_state
 from gvm_trainer.checkpoints.saved_batch import SavedBatch
 from gvm_trainer.checkpoints.shared_volume import SHARE_IT, missing_files
-from gvm_trainer.disk.checksums import Sums, damage, write_sums
+from gvm_trainer.disk.checksums import Sums, write_sums
 from gvm_trainer.disk.storage import folder_bytes, writing
 from gvm_trainer.process.termination import InvalidInputError, StorageError
 

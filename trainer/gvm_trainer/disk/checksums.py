@@ -1,17 +1,9 @@
-"""Detects changed files. A directory keeps its checksums in SHA256SUMS, in the format of sha256sum.
-
-Checkpoints of release 0.1.0 have no such file. Their state consists of zip archives, which contain checksums.
-"""
+"""Detects changed files. A directory keeps its checksums in SHA256SUMS, in the format of sha256sum."""
 
 import hashlib
-import pickle
-import zipfile
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
-from typing import Any
-
-from gvm_api.run_directory import FIRST_RELEASE_RANKS
 
 SUMS = "SHA256SUMS"
 _NUM_THREADS = 8  # a thread hashes about 1 GB a second
@@ -43,7 +35,7 @@ def damage(directory: Path, on_progress: Callable[[float], None] = lambda _: Non
     """
     file = directory / SUMS
     if not file.exists():
-        return _damage_of_first_release(directory)
+        return None
     # If the checksums are not text, they are damaged themselves.
     written = [line.partition("  ") for line in file.read_text(errors="replace").splitlines()]
     expected = {directory / name: sum_ for sum_, _, name in written if name}
@@ -67,58 +59,6 @@ def changed_file(directory: Path, folder: str, *, copy: Path | None = None) -> s
         if top == folder and not (file.is_file() and sha256(file) == expected):
             return name
     return None
-
-
-def _damage_of_first_release(directory: Path) -> str | None:
-    ranks, state = directory / FIRST_RELEASE_RANKS, sorted(directory.glob("state/*_states.pt"))
-    if not ranks.exists():
-        return f"{ranks.name} is missing" if state else None
-    files = [ranks, *state]
-    with ThreadPoolExecutor(_NUM_THREADS) as threads:
-        verdicts = zip(files, threads.map(_is_intact, files), strict=True)
-        changed = [str(path.relative_to(directory)) for path, is_intact in verdicts if not is_intact]
-    if changed:
-        return f"{', '.join(changed)} has changed since it was written"
-    models = [path for path in state if path.name.endswith("_model_states.pt")]
-    if not models:
-        return "a file state/*_model_states.pt is missing"
-    # Without ZeRO the optimiser is part of the model's file. With it, every rank has a file of its own.
-    num_expected = 0 if _outline(models[0]).get("optimizer") else len(_outline(ranks))
-    return "a file state/*_optim_states.pt is missing" if len(state) - len(models) < num_expected else None
-
-
-def _is_intact(path: Path) -> bool:
-    try:
-        with zipfile.ZipFile(path) as archive:
-            return archive.testzip() is None
-    except (zipfile.BadZipFile, EOFError, NotImplementedError, UnicodeDecodeError):
-        return False
-
-
-def _outline(path: Path) -> Any:
-    """The lists and dictionaries in a file of `torch.save`. Needs no torch, and runs none of the file's code."""
-    with zipfile.ZipFile(path) as archive:
-        name = next(name for name in archive.namelist() if name.endswith("/data.pkl"))
-        with archive.open(name) as content:
-            return _Outliner(content).load()
-
-
-class _Placeholder(dict[Any, Any]):
-    """Stands for any object in a pickle."""
-
-    def __init__(self, *_: object) -> None:
-        super().__init__()
-
-    def __setstate__(self, _: object) -> None:
-        """Ignore the object's attributes."""
-
-
-class _Outliner(pickle.Unpickler):
-    def find_class(self, *_: str) -> type[_Placeholder]:
-        return _Placeholder
-
-    def persistent_load(self, _: object) -> None:
-        """Ignore a tensor's data."""
 
 
 def _sums(paths: list[Path], on_progress: Callable[[float], None] = lambda _: None) -> Sums:

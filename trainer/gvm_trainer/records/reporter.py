@@ -104,6 +104,8 @@ class Reporter:
         """Why episodes of the current iteration failed."""
         self._work_total: Work | None = Work()
         """Total work up to the newest record, which a checkpoint contains. None if an earlier release began the run."""
+        self._accounting: str | None = "shared_prefixes"
+        """None if the total includes work that was counted in another way."""
         self.stopwatch = Stopwatch()
         """Measures the current iteration."""
         self._mirror, self._models, self._troubles = mirror, models, troubles
@@ -274,7 +276,7 @@ class Reporter:
             zero_gradient_fraction=(num_sampled - trained.num_with_gradient) / num_sampled if num_sampled else None,
             samples_total=state.samples_total,
             tokens_total=state.tokens_total,
-            accounting=None if sharing is None else "shared_prefixes",
+            accounting=self._accounting,
             work=work,
             work_total=work_total,
             prices=TokenPrices(prefilled=self._prices.prefilled, trained=self._prices.trained),
@@ -304,6 +306,7 @@ class Reporter:
             self._metrics.recall(earlier)
         self.relevant = relevant_records([*earlier, line])
         self._work_total = line.work_total if line.iteration else Work()
+        self._accounting = line.accounting if line.iteration else "shared_prefixes"
         self._progress = self._progress.model_copy(
             update={
                 **_figures(self._recent),

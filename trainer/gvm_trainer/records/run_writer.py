@@ -17,7 +17,8 @@ from gvm_api.figures.evaluations import SetResults
 from gvm_api.finite_json import with_nulls
 from gvm_api.iteration import IterationRecord
 from gvm_api.job_file.kept import as_learner_continues
-from gvm_api.load import InvalidJobError, load_job
+from gvm_api.load import InvalidJobError, load_job, recorded_manifest
+from gvm_api.migrations.new_jobs import refusals
 from gvm_api.paths import with_value
 from gvm_api.run_directory import RunDirectory
 from gvm_api.run_history import HISTORY, History
@@ -96,7 +97,7 @@ class Records:
         job = resumed or _load(job_file)
         written = job.spec.evaluation.datasets
         sets = written if self._sets is None else tuple(_with_decisions(written, self._sets))
-        if resumed is not None or sets != written:
+        if resumed is not None or sets != written or refusals(recorded_manifest(job_file).get("spec")):
             job = with_value(job, "spec.evaluation.datasets", sets)
             replace_text(recorded, yaml_format.dump(job.model_dump(mode="json", exclude_none=True)))
         elif not recorded.exists() or not recorded.samefile(job_file):

@@ -9,6 +9,7 @@ import numpy as np
 from pydantic.alias_generators import to_snake
 
 from gvm_api.migrations.jobs import upgraded_allocation
+from gvm_api.migrations.retired import found_at
 from gvm_trainer.datatypes.samples import Group, PlanFigures, SampledBatch
 
 _RETIRED = ("bestAccuracy", "adaptsRows")
@@ -24,8 +25,10 @@ def upgraded_loop_state(state: Any) -> Any:
         state = {key: value for key, value in state.items() if key not in _RETIRED}
         if state.get("ahead"):
             state["ahead"] = _batch(state["ahead"])
-        journal = state.get("allocatorJournal", ())
-        state["allocatorJournal"] = [_request(entry) for entry in journal if entry["route"] != "/gradients"]
+        journal, routes = state.get("allocatorJournal", ()), ["/gradients"]
+        if found_at(state, "allocator.allocation.tokensPerPrompt"):  # their budgets would be taken for samples
+            routes.append("/rules")
+        state["allocatorJournal"] = [_request(entry) for entry in journal if entry["route"] not in routes]
     except (AttributeError, KeyError, TypeError) as error:
         raise ValueError(f"this is not the state of a loop: {error!r}") from error
     return state

@@ -7,10 +7,11 @@ from functools import partial
 from pathlib import Path
 
 from gvm_api.run_directory import RunDirectory
+from gvm_trainer.checkpoints.migrations.checksums import damage
 from gvm_trainer.checkpoints.mirror import layout
 from gvm_trainer.checkpoints.mirror.bucket import Bucket
 from gvm_trainer.checkpoints.store import publish
-from gvm_trainer.disk.checksums import SUMS, damage
+from gvm_trainer.disk.checksums import SUMS
 from gvm_trainer.disk.storage import writing
 
 OnProgress = Callable[[str, float], None]

@@ -15,7 +15,7 @@ import numpy as np
 import torch
 from torch import Tensor
 
-from gvm_api.run_directory import FIRST_RELEASE_RANKS
+from gvm_api.migrations import first_release
 from gvm_trainer.process.termination import InvalidInputError
 
 MASTER, MOMENTS = "weight", ("exp_avg", "exp_avg_sq")
@@ -29,7 +29,7 @@ def read_ranks(directory: Path) -> list[dict[str, Any]]:
     Raises:
         InvalidInputError: the file cannot be read.
     """
-    ranks: list[dict[str, Any]] = _load(directory / FIRST_RELEASE_RANKS)
+    ranks: list[dict[str, Any]] = _load(directory / first_release.RANKS)
     return ranks
 
 

@@ -8,7 +8,7 @@ from typing import Any
 
 import torch
 
-from gvm_api.run_directory import FIRST_RELEASE_RANKS
+from gvm_api.migrations import first_release
 from gvm_trainer.disk.checksums import Sums
 from gvm_trainer.disk.storage import writing
 from gvm_trainer.engine.gang import Gang
@@ -48,7 +48,7 @@ def load_state(engine: Any, gang: Gang, directory: Path, reference: TunedReferen
     Raises:
         InvalidInputError: the directory does not contain such a state.
     """
-    if (directory / FIRST_RELEASE_RANKS).exists():
+    if (directory / first_release.RANKS).exists():
         return _load_first_release(engine, gang, directory)
     state = directory / _STATE
     rank_file = state / _rank_file(gang.rank)

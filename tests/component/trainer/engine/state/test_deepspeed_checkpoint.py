@@ -13,7 +13,7 @@ from deepspeed.runtime.zero.config import ZeroStageEnum
 from earlier_releases import FIRST, unpack
 from safetensors.torch import load_file
 
-from gvm_trainer.disk.checksums import damage
+from gvm_trainer.checkpoints.migrations.checksums import damage
 from gvm_trainer.engine.state.deepspeed_checkpoint import read_optimizer, read_ranks
 from gvm_trainer.engine.state.random_states import random_states, set_random_states
 from gvm_trainer.process.termination import InvalidInputError
