@@ -39,7 +39,7 @@ from gvm_trainer.engine.model.dither import dithered
 from gvm_trainer.engine.model.kernels import kernel_warning
 from gvm_trainer.engine.model.policy_model import TokenLogprobs
 from gvm_trainer.engine.model.pretrained import save_pretrained, switch_off_dropout
-from gvm_trainer.engine.optimizer import build_optimizer, forget_gradients, step_if_finite
+from gvm_trainer.engine.optimizer import build_optimizer, step_if_finite
 from gvm_trainer.engine.scatter import Batch, Shard, scatter
 from gvm_trainer.engine.scoring_batch import collate_scoring
 from gvm_trainer.engine.sharding import whole_shape
@@ -160,9 +160,7 @@ class Engine:
             num_computed=shard.num_computed,
             **arrays,
         )
-        if update_stats.is_skipped:
-            forget_gradients(self.engine)
-        else:
+        if not update_stats.is_skipped:
             self.num_updates += 1
         return update_stats
 

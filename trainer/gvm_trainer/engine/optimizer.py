@@ -36,11 +36,3 @@ def step_if_finite(engine: Any) -> float:
     else:
         engine.module.zero_grad(set_to_none=True)
     return float(norm)
-
-
-def forget_gradients(engine: Any) -> None:
-    """With an offloaded optimiser, DeepSpeed 0.19 would add the next gradients to those of a skipped step."""
-    if engine.zero_optimization() and engine.zero_cpu_offload():
-        summed = engine.optimizer.averaged_gradients
-        for group in summed:
-            summed[group] = None
