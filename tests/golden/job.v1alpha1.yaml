@@ -12,9 +12,8 @@ spec:
     chatTemplate: '{{ messages }}'
     responseTemplate:
       version: 1
-    chatTemplateArgs:
-      reasoning_effort: low
     chatTemplateKwargs:
+      reasoning_effort: low
       enable_thinking: false
     lora:
       rank: 16

@@ -204,7 +204,7 @@ def _prompts(spec: JobSpec) -> dict[str, object]:
     form = {
         source.name: source_form for source, source_form in zip(spec.dataset.sources, forms, strict=False)
     } or forms[0]
-    others: dict[str, object] = {"chatTemplateKwargs": spec.model.template_variables, "stop": list(spec.rollout.stop)}
+    others: dict[str, object] = {"chatTemplateKwargs": spec.model.chat_template_kwargs, "stop": list(spec.rollout.stop)}
     if spec.has_images:
         others |= {"maxImagePixels": spec.dataset.image_pixels, "processorKwargs": spec.model.processor_kwargs}
     return {**form, **{key: value for key, value in others.items() if value}}

@@ -30,7 +30,7 @@ def adapt_for_serving(folder: Path, spec: JobSpec) -> list[str]:
     per_request = {
         "systemPrompt": any(data.system_prompt for data in spec.dataset.sets),
         "promptTemplate": any(data.prompt_template != "{prompt}" for data in spec.dataset.sets),
-        "chatTemplateKwargs": spec.model.template_variables,
+        "chatTemplateKwargs": spec.model.chat_template_kwargs,
         "stop texts": spec.rollout.stop,
     }
     if needed := [name for name, is_set in per_request.items() if is_set]:

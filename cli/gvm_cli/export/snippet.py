@@ -91,7 +91,11 @@ def _as_chat(spec: JobSpec, dataset: DatasetSpec, frame: PromptFrame | None, *, 
     if not system and dataset.system_prompt is not None:
         system = [{"role": "system", "content": dataset.system_prompt.removeprefix(repeated)}]
     messages = [*map(repr, system + frame.history), "{'role': 'user', 'content': prompt}", *map(repr, frame.prefill)]
-    variables = {**({"tools": frame.tools} if frame.tools else {}), **spec.model.template_variables, **frame.variables}
+    variables = {
+        **({"tools": frame.tools} if frame.tools else {}),
+        **spec.model.chat_template_kwargs,
+        **frame.variables,
+    }
     options = "continue_final_message=True" if frame.prefill else "add_generation_prompt=True"
     options += ", return_dict=False"
     if variables:

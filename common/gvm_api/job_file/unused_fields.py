@@ -167,7 +167,7 @@ def _model(spec: JobSpec) -> Iterator[_UnusedFields]:
     if not spec.dataset.use_chat_template:
         yield _UnusedFields(
             "model",
-            "chatTemplate chatTemplateKwargs chatTemplateArgs",
+            "chatTemplate chatTemplateKwargs",
             "on training with dataset.useChatTemplate false",
         )
     sets = {f"evaluation.datasets.{index}": data for index, data in enumerate(spec.evaluation.datasets)}

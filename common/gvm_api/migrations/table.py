@@ -1,6 +1,6 @@
 """The fields and values that jobs no longer have. Whoever removes one from the models adds its row here."""
 
-from gvm_api.migrations.conversions import replaced_by, to_gvm_auto, to_samples
+from gvm_api.migrations.conversions import merged_into, replaced_by, to_gvm_auto, to_samples
 from gvm_api.migrations.retired import Retired
 
 _OPTIMISER = "remove it, and use learningRate, learningRateSchedule, warmupSteps, weightDecay or adamBetas"
@@ -34,6 +34,13 @@ RETIRED: tuple[Retired, ...] = (
     Retired("allocation.cost", "remove it; prefill and training always count", harmless=("generated", "total")),
     Retired("allocation.discountPer", "remove it; the discount is per iteration", harmless=("iteration",)),
     Retired("algorithm.partialCredit", "remove it; rewards always count in full", kind="boolean"),
+    Retired(
+        "model.chatTemplateArgs",
+        "write chatTemplateKwargs",
+        kind="object",
+        harmless=({},),
+        convert=merged_into("model.chatTemplateKwargs"),
+    ),
     Retired("learner.deepspeed.optimizer", _OPTIMISER),
     Retired("learner.deepspeed.scheduler", _OPTIMISER),
     Retired("rollout.engineArgs.enable-lora", "remove it, and use model.lora.serving"),

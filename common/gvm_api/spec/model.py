@@ -68,9 +68,6 @@ class ModelSpec(SpecPart):
     """Variables for the chat template, e.g. {enable_thinking: false} for Qwen3. A column chat_template_kwargs overrides
     them for its row."""
 
-    chat_template_args: Learning[dict[str, str | int | float | bool]] = Field(default={}, max_length=32)
-    """Another name for chatTemplateKwargs. If both set a variable, this one counts."""
-
     response_template: Learning[dict[str, Any] | None] = None
     """How tool calls are read from a response, as a `response_template` of transformers. Unset: the tokenizer's own, or
     the one that TRL has for its chat template. Only used with `environment`."""
@@ -83,8 +80,3 @@ class ModelSpec(SpecPart):
     """Train a low-rank adapter (LoRA) instead of all weights; `{}` uses the defaults below. It needs less memory, and
     servers download megabytes instead of gigabytes at each weight sync. It needs a higher learning rate. Unset:
     all weights are trained."""
-
-    @property
-    def template_variables(self) -> dict[str, str | int | float | bool]:
-        """The variables for the chat template, under either name."""
-        return self.chat_template_kwargs | self.chat_template_args

@@ -62,7 +62,7 @@ class ChatFormat:
         if self._why_no_tools and spec.environment.agent is None:
             raise self._why_no_tools
         self._tokenizer = copy.deepcopy(tokenizer)  # other threads change the settings of the original
-        self._date, self._variables = TemplateDate(date), spec.model.template_variables
+        self._date, self._variables = TemplateDate(date), spec.model.chat_template_kwargs
         self._max_result_tokens = spec.environment.max_tool_result_tokens
         self._response_template = templates.compile_response_template(tokenizer.response_template)
         usual = None if spec.model.response_template else trl_template or tokenizer.response_template

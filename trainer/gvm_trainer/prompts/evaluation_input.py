@@ -25,7 +25,7 @@ def evaluation_input(spec: JobSpec, data: EvaluationDataset, problems: Problems)
         [data.samples, data.temperature, data.top_p, data.max_response_tokens or spec.rollout.max_response_tokens],
         [spec.rollout.stop, spec.rollout.stop_token_ids, dataset.max_prompt_tokens, dataset.max_image_pixels],
         [dataset.system_prompt, dataset.prompt_template, dataset.use_chat_template],
-        [spec.model.chat_template, spec.model.template_variables, spec.model.processor_kwargs],
+        [spec.model.chat_template, spec.model.chat_template_kwargs, spec.model.processor_kwargs],
         [problems.rewards, _scoring_settings(spec)],
     ]
     checksum = hashlib.sha256(_encode(settings)).hexdigest()

@@ -28,6 +28,8 @@ from gvm_trainer.prompts.template_date import TemplateDate
 if TYPE_CHECKING:
     from gvm_trainer.images.processor import ImageProcessor
 
+VARIABLES_FIELD = "spec.model.chatTemplateKwargs"
+
 _ARGUMENTS = {"messages", *inspect.signature(PreTrainedTokenizerBase.apply_chat_template).parameters}
 _RESERVED = _ARGUMENTS - {"tools", "documents"}
 """Names that would change what `apply_chat_template` does, instead of reaching the template."""
@@ -54,8 +56,7 @@ class PromptRenderer:
         self._tokenizer = tokenizer
         self._names = [placeholder.name for placeholder in placeholders]
         self._chat_template = spec.model.chat_template
-        self._variables = spec.model.template_variables
-        self.variables_field = f"spec.model.chatTemplate{'Args' if spec.model.chat_template_args else 'Kwargs'}"
+        self._variables = spec.model.chat_template_kwargs
         self._template, self._system = spec.dataset.prompt_template, spec.dataset.system_prompt
         self._date = TemplateDate(date)
         self.has_chat_template = self._chat_template is not None or tokenizer.chat_template is not None
@@ -161,7 +162,7 @@ class PromptRenderer:
         """Names the variables of the job and of a row that the chat template does not know."""
         template = str(self._chat_template or self._tokenizer.chat_template) if self.is_chat else ""
         reason = "the chat template does not use it" if self.is_chat else "no chat template is applied"
-        places = {self.variables_field: self._variables, f"column {VARIABLES_COLUMN}": row_variables}
+        places = {VARIABLES_FIELD: self._variables, f"column {VARIABLES_COLUMN}": row_variables}
         for place, variables in places.items():
             yield from (
                 SpecWarning(place, f"{name} has no effect, because {reason}")
@@ -212,7 +213,7 @@ class PromptRenderer:
         variables: dict[str, Any] = {"tools": tools} if tools else {}
         variables |= {**self._variables, **row_variables}
         if reserved := sorted(_RESERVED.intersection(variables)):
-            place = f"column {VARIABLES_COLUMN}" if reserved[0] in row_variables else self.variables_field
+            place = f"column {VARIABLES_COLUMN}" if reserved[0] in row_variables else VARIABLES_FIELD
             raise SpecError(place, f"{reserved[0]} is not a variable of chat templates that can be set", "remove it")
         has_prefill = messages[-1]["role"] == "assistant" and not is_finished
         variables |= {"add_generation_prompt": not (has_prefill or is_finished), "continue_final_message": has_prefill}

@@ -16,7 +16,7 @@ class RowTools:
     def __init__(self, spec: JobSpec, source: int, columns: Sequence[str]) -> None:
         self.columns = [name for name in columns if folded(name) in SCHEMA_KEYS]
         self._has_own_rows = spec.sft is not None and spec.sft.dataset is not None
-        self._variables = spec.model.template_variables
+        self._variables = spec.model.chat_template_kwargs
         self._system = spec.dataset.sets[source].system_prompt or ""
 
     def checked(

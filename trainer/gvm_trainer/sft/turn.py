@@ -8,6 +8,7 @@ from typing import Any, NamedTuple
 from gvm_api.errors import SpecError
 from gvm_trainer.prompts.cells import Message
 from gvm_trainer.prompts.problems import VARIABLES_COLUMN, Problem
+from gvm_trainer.prompts.rendering import VARIABLES_FIELD
 from gvm_trainer.rewards import thinking
 from gvm_trainer.sft.column_names import RESPONSES
 from gvm_trainer.sft.parts import REASONING
@@ -214,7 +215,7 @@ class LearnedTurn:
         for name in _SWITCHES if self._is_own_turn else ():
             if is_wanted(self._prompt_with({name: is_on})):
                 is_in_row = name in self.problem.variables
-                place = f"the column {VARIABLES_COLUMN}" if is_in_row else self.template.prompts.variables_field
+                place = f"the column {VARIABLES_COLUMN}" if is_in_row else VARIABLES_FIELD
                 return f"set {place} to {{{name}: {str(is_on).lower()}}}"
         return ""
 

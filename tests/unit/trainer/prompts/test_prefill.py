@@ -53,14 +53,14 @@ def test_a_template_that_drops_the_prefill_is_named(tmp_path: Path) -> None:
         load(tmp_path, "Well", chatTemplate=template)
 
 
-@pytest.mark.parametrize("name", ["chatTemplateArgs", "chatTemplateKwargs"])
-def test_variables_reach_the_template_under_both_names(tmp_path: Path, name: str) -> None:
+def test_variables_reach_the_template(tmp_path: Path) -> None:
     template = "{{ enable_thinking }}{% for m in messages %} {{ m.content }}{% endfor %}"
 
-    prompts = load(tmp_path, "Well", chatTemplate=template, **{name: {"enable_thinking": False, "other": 1}})
+    prompts = load(tmp_path, "Well", chatTemplate=template, chatTemplateKwargs={"enable_thinking": False, "other": 1})
 
     assert prompts.prompts[0].text == "False Q: 2+2? Well"
-    assert f"spec.model.{name}: other has no effect, because the chat template does not use it" in prompts.warnings
+    unused = "spec.model.chatTemplateKwargs: other has no effect, because the chat template does not use it"
+    assert unused in prompts.warnings
 
 
 @pytest.mark.parametrize(

@@ -67,7 +67,7 @@ def _prompt(tokenizer: PreTrainedTokenizerBase, spec: JobSpec) -> object:
             CONVERSATION[:1],
             tokenize=False,
             add_generation_prompt=True,
-            **spec.model.template_variables,  # type: ignore[arg-type]  # variables of the template
+            **spec.model.chat_template_kwargs,  # type: ignore[arg-type]  # variables of the template
         )
     except TemplateError as error:
         return str(error)
