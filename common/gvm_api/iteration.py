@@ -499,8 +499,7 @@ class Planned(Figures):
     """Number of samples that this prior counts for."""
 
     belief_log_loss: Annotated[float | None, Gauge("gvm_belief_log_loss_nats", unit="nats")] = None
-    """Log loss of the acceptance rates assumed before sampling, in nats per judged sample of the first rounds. Null
-    under `gvm_paper`."""
+    """Log loss of the acceptance rates assumed before sampling, in nats per judged sample. Null under `gvm_paper`."""
 
     num_samples_solved: int | None = None
     """Samples spent on prompts that are already solved: those with at least two samples, of which more than 80 % were

@@ -18,8 +18,6 @@ from gvm_api.spec.values import WITH_BASELINES
 
 MIN_VISITS = 2
 """With fewer visits per prompt, most choices of a policy without predictions are among unknown prompts."""
-TYPICAL_LENGTH_SHARE = 0.25
-"""Assumed mean length of a response, as a share of `rollout.maxResponseTokens`."""
 
 
 def baseline_advice(spec: JobSpec, response_tokens: int | None = None, *, as_option: bool = False) -> str:
@@ -71,16 +69,3 @@ def is_rate_too_low(spec: JobSpec) -> bool:
 def group_size(algorithm: str) -> int:
     """Samples of each chosen prompt, for grpo or raftpp."""
     return GROUP if algorithm == "grpo" else 1
-
-
-def max_grad_norm(chosen_share: float, length_share: float = TYPICAL_LENGTH_SHARE) -> float:
-    """The `learner.maxGradNorm` that equals TRL's `max_grad_norm` of 1 without policy gvm_auto, to two digits.
-
-    TRL divides the loss by the tokens that were sampled. `weights: prompt_mean` divides it by the tokens that all
-    considered prompts would have at the response limit, so the same gradient is shorter by both shares.
-
-    Args:
-        chosen_share: the share of the considered prompts that are sampled.
-        length_share: the mean length of a response divided by the limit.
-    """
-    return float(f"{chosen_share * length_share:.2g}")

@@ -8,11 +8,10 @@ from gvm_api.job_file.recommended import (
     CHOSEN_SHARE,
     POLICY,
     is_rate_too_low,
-    max_grad_norm,
 )
 from gvm_api.job_file.small_data import idle_updates
 from gvm_api.paths import is_stated
-from gvm_api.rounds import GROUP, usual_width
+from gvm_api.rounds import GROUP
 from gvm_api.spec import JobSpec
 from gvm_api.spec.training import MAX_PROMPTS
 
@@ -96,12 +95,11 @@ def _groups_of_one(spec: JobSpec) -> Iterator[str]:
 
 
 def _tight_clip(spec: JobSpec) -> Iterator[str]:
-    """A limit that was meant for a loss that averages over skipped prompts and the whole response limit."""
+    """A limit that was meant for a loss that averages over the whole response limit."""
     allocation, limit = spec.allocation, spec.learner.max_grad_norm
     if not allocation.selects and spec.algorithm.weighting != "token_mean":
         return
-    chosen_share = min(allocation.samples_per_prompt / usual_width(spec, allocation.samples_per_prompt), 1.0)
-    if 0 < limit < _TIGHT_CLIP or (chosen_share < 1 and limit == max_grad_norm(chosen_share)):
+    if 0 < limit < _TIGHT_CLIP:
         cause = "algorithm.weights token_mean"
         if allocation.selects:
             cause = f"allocation.policy {allocation.policy}"

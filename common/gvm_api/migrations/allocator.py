@@ -45,7 +45,7 @@ def current_totals(totals: Mapping[str, Any]) -> dict[str, Any]:
 
 def current_rules_request(request: Any) -> Any:
     """A request for rules, as the journal of a checkpoint may hold it."""
-    if not isinstance(request, Mapping):
+    if not isinstance(request, Mapping) or not any(key in request for key in (*_REQUEST_KEYS, "costs")):
         return request
     current = _without(request, _REQUEST_KEYS)
     if isinstance(costs := request.get("costs"), Mapping):

@@ -258,8 +258,7 @@ class EvaluationSpec(SpecPart):
     """Iterations between evaluations."""
 
     before_training: Setup[bool] = True
-    """Whether the initial model is evaluated too, and the result of `sft`. Policy gvm plans its first iteration by the
-    score."""
+    """Whether the initial model is evaluated too, and the result of `sft`."""
 
     datasets: Scoring[Annotated[tuple[EvaluationDataset, ...], Field(max_length=32)]] = ()
     """Held-out sets. The first gives the job's accuracy, and decides which checkpoint is best. Unset: rows of the

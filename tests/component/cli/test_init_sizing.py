@@ -215,7 +215,6 @@ def test_the_command_writes_the_recipe_and_validate_names_what_wastes_it(tmp_pat
     assert ("GPU hours" in done.stdout, "samples per prompt" in done.stdout) == (True, True), done.output
     spec = parse_job(file.read_text(), source="job").spec
     assert (spec.algorithm.name, spec.allocation.policy) == (algorithm, "gvm_auto")
-    assert not spec.sketches_gradients
     assert spec.evaluation.datasets[0].temperature == 1
     assert gvm("validate", file).stderr == ""
     (turns,) = gvm("validate", file, "--set", "algorithm.maxStaleness=0").stderr.splitlines()

@@ -34,7 +34,7 @@ def job(*sections, **allocation):
 )
 def test_one_prompt_in_eight_is_sampled_unless_the_job_says_otherwise(algorithm, allocation, per_prompt, replays):
     spec = job(algorithm, **allocation)
-    assert (spec.allocation.samples_per_prompt, spec.replays, spec.sketches_gradients) == (per_prompt, replays, False)
+    assert (spec.allocation.samples_per_prompt, spec.replays) == (per_prompt, replays)
     assert JobSpec.model_validate(spec.model_dump(mode="json")) == spec, "a recorded job keeps its settings"
 
 

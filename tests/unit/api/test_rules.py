@@ -29,7 +29,6 @@ FEATURES = {
     "raftpp": {"spec/algorithm/name": "raftpp"},
     "replay": {"spec/algorithm/replay/responsesPerIteration": 8},
     "kl": {"spec/algorithm/klCoefficient": 0.01},
-    "gvm_paper": {"spec/allocation/policy": "gvm_paper"},
     "gvm_auto": {"spec/allocation/policy": "gvm_auto"},
     "zero3": {"spec/learner/zeroStage": 3},
     "offload": {"spec/learner/offload": "optimizer"},
@@ -51,18 +50,12 @@ def test_only_these_pairs_of_features_are_refused():
         if errors_of(job_with(FEATURES[one] | FEATURES[other], GRPO)):
             refused.setdefault(one, []).append(other)
     assert refused == {
-        "teacher": ["images", "baseline", "raftpp", "replay", "gvm_paper", "gvm_auto"],
+        "teacher": ["images", "baseline", "raftpp", "replay", "gvm_auto"],
         "images": ["tools"],
-        "advantage": ["baseline", "raftpp", "gvm_paper"],
+        "advantage": ["baseline", "raftpp"],
         "baseline": ["token_mean", "raftpp"],
-        "token_mean": ["gvm_paper"],
         "colocate": ["overlap", "zero3", "nccl"],
     }
-
-
-def test_token_mean_with_gvm_is_refused_for_its_weights_and_not_for_a_pilot():
-    (error,) = errors_of(job_with(FEATURES["token_mean"] | FEATURES["gvm_paper"], GRPO))
-    assert error.field == "spec.algorithm.weights"
 
 
 def test_every_broken_rule_carries_field_reason_and_fix_also_to_another_process():

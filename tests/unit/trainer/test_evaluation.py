@@ -45,7 +45,7 @@ class EchoClient:
         self.names = Names()
         yield self
 
-    async def draw(self, request: SampleRequest, *, urgency: float) -> Completion:
+    async def draw(self, request: SampleRequest, *, is_urgent: bool) -> Completion:
         self.calls[-1][1].append(request)
         _, index = self.names.of(request)
         return completion_of(request, (index,) * (index + 1))

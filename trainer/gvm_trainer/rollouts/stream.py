@@ -37,7 +37,7 @@ class Row:
 
     request: SampleRequest
     answer: asyncio.Future[Completion]
-    turn: tuple[float, int]
+    turn: tuple[bool, int]
     """Sort key: the smallest is sent first. It stays the same if the sample is requested again."""
     num_failures: int = field(default=0)
     """Number of calls that accepted the sample but did not draw it."""
@@ -46,8 +46,8 @@ class Row:
 
     @property
     def is_urgent(self) -> bool:
-        """Whether it goes before all samples of finite urgency, also in the server."""
-        return self.turn[0] == -math.inf
+        """Whether it goes before all samples that are not, also in the server."""
+        return not self.turn[0]
 
     def __lt__(self, other: Self) -> bool:
         """Whether this sample is sent before the other."""
@@ -154,18 +154,18 @@ class SampleStream:
         for answer in list(self._answers):
             answer.cancel()
 
-    async def draw(self, request: SampleRequest, *, urgency: float = 0.0) -> Completion:
+    async def draw(self, request: SampleRequest, *, is_urgent: bool = False) -> Completion:
         """Draw the requested sample.
 
         Args:
             request: the sample.
-            urgency: waiting samples with the largest value are sent first, equal ones in the order of the calls.
+            is_urgent: whether it is sent before others, which otherwise go in the order of the calls.
 
         Raises:
             RolloutError: a server rejects it, it failed more than `retries` times, or there was no server for too long.
         """
         self.num_asked += 1
-        row = Row(request, asyncio.get_running_loop().create_future(), turn=(-urgency, self.num_asked))
+        row = Row(request, asyncio.get_running_loop().create_future(), turn=(not is_urgent, self.num_asked))
         self._answers.add(row.answer)
         row.answer.add_done_callback(self._answers.discard)
         self._enqueue(row)

@@ -4,7 +4,6 @@ Which samples are requested depends on seeds and sizes, and not on the order in 
 """
 
 import hashlib
-import math
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
 
@@ -78,13 +77,13 @@ class _Turns:
 
     stream: SampleStream
     max_tokens: int
-    urgency: float = 0.0
     server: str = ""
+    has_begun: bool = False
 
     async def __call__(self, token_ids: ModelInput, seed: int, max_tokens: int | None = None) -> Completion:
         request = SampleRequest(token_ids=token_ids, seed=seed, max_tokens=max_tokens, server=self.server)
-        completion = await self.stream.draw(request, urgency=self.urgency)
-        self.server, self.urgency = completion.server, math.inf
+        completion = await self.stream.draw(request, is_urgent=self.has_begun)
+        self.server, self.has_begun = completion.server, True
         return completion
 
 

@@ -147,7 +147,7 @@ def test_reopened_database_keeps_its_state(tmp_path: Path) -> None:
         first = call("POST", "/v1/jobs/sums/plans", json=plan())
         call("PUT", "/v1/jobs/sums/progress", json={"phase": "Running", "iteration": 3})
         snapshot = call("GET", "/v1/jobs/sums/snapshot").json()
-        assert snapshot["state"]["visits"] == [[0.0, 0.7, 0.0, 0.0, 8.0, 8.0], [0.0, 0.0, 0.0, 0.0, 8.0, 1.0]]
+        assert [row[:2] for row in snapshot["state"]["rows"]] == [[8.0, 0.0], [1.0, 7.0]]
     with contextlib.closing(Store(path)) as store:
         call = caller(create_app(store, "secret"))
         assert call("GET", "/v1/jobs/sums/snapshot").json() == snapshot

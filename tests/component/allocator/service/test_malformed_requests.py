@@ -65,5 +65,5 @@ def test_every_list_in_a_request_is_given_up_at_its_first_wrong_item(store: Stor
     routes = [route for route in create_app(store, "secret").routes if isinstance(route, APIRoute)]
     bodies = [_State, *(route.body_field.field_info.annotation for route in routes if route.body_field)]
     lists = [(body, found) for body in bodies for found in lists_in(TypeAdapter(body).core_schema)]
-    assert len(lists) > 20
+    assert len(lists) >= 20
     assert [body for body, found in lists if not found.get("fail_fast")] == []

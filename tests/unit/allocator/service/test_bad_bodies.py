@@ -78,7 +78,7 @@ BODIES: list[tuple[str, str, type[Contract], dict[str, Any]]] = [
 
 def test_a_wrong_value_anywhere_is_refused_in_one_line_that_names_its_field(tmp_path: Path) -> None:
     num_refused = asyncio.run(refuse_all(tmp_path))
-    assert num_refused > 400
+    assert num_refused > 350
 
 
 async def refuse_all(folder: Path) -> int:

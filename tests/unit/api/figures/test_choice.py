@@ -61,9 +61,8 @@ def test_the_interval_covers_the_truth_if_estimates_are_noisier_than_random_grou
         (job(), run(0.3, 0.3), "no more", "may not show in their text"),
         (job(), [line(at, 0.3, 0.19 + 0.2 * (at % 2)) for at in range(1, 21)], "hardly more", "text"),
         (job(), run(0.93, 0.93), "no more", "little to gain"),
-        (job(policy="gvm_auto"), run(0.3, 0.3), "no more", "try gvm_auto with its predictions"),
+        (job(prior={"source": "population"}), run(0.3, 0.3), "no more", "try allocation.prior.source: predicted"),
         (job(), run(0.2, 0.4, num=5), "fewer", "try a higher allocation.exploration"),
-        (job(policy="gvm_auto"), run(0.2, 0.4, reward_mean=0.7), "fewer", "reward.acceptThreshold"),
         (job(knownRates={"column": "rate"}), run(0.2, 0.4), "fewer", "without allocation.knownRates"),
     ],
 )

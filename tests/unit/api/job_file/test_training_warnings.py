@@ -15,9 +15,8 @@ def job(**sections: object) -> JobSpec:
 @pytest.mark.parametrize(
     ("name", "allocation", "advised"),
     [
-        ("raftpp", {"policy": "gvm_auto", "samplesPerPrompt": 0.5}, "0.125} and algorithm.promptsPerIteration: 4096,"),
+        ("raftpp", {"policy": "gvm_auto", "samplesPerPrompt": 1}, "0.125} and algorithm.promptsPerIteration: 8192,"),
         ("grpo", {"samplesPerPrompt": 4}, "samplesPerPrompt: 0.5} and algorithm.promptsPerIteration: 8192,"),
-        ("raftpp", {"policy": "gvm_auto", "samplesPerPrompt": 0.125}, "gvm_auto, samplesPerPrompt: 0.125};"),
         ("grpo", {"policy": "gvm_auto", "samplesPerPrompt": 4}, "samplesPerPrompt: 0.5}"),
         ("grpo", {"policy": "gvm_auto", "samplesPerPrompt": 1}, ""),
         ("grpo", {"policy": "uniform"}, ""),
@@ -27,16 +26,6 @@ def test_the_recommended_allocation_is_advised_for_the_same_samples(name, alloca
     spec = {"model": {"path": "m"}, "dataset": {"path": "d"}, "algorithm": {"name": name}, "allocation": allocation}
     advice = allocation_advice(JobSpec.model_validate(spec))
     assert advised in advice if advised else not advice
-
-
-def test_the_total_cost_is_not_advised_for_groups_without_replay() -> None:
-    def advice(**allocation):
-        algorithm = {"name": "grpo", "replay": {"responsesPerIteration": 0}}
-        spec = {"model": {"path": "m"}, "dataset": {"path": "d"}, "algorithm": algorithm, "allocation": allocation}
-        return allocation_advice(JobSpec.model_validate(spec))
-
-    assert "{policy: gvm_auto, samplesPerPrompt: 0.5}" in advice(policy="gvm_auto")
-    assert advice(policy="gvm_auto", samplesPerPrompt=0.5) == ""
 
 
 @pytest.mark.parametrize(

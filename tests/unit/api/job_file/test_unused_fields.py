@@ -3,14 +3,13 @@
 import re
 
 import pytest
-from job_cases import GOOD, GVM, ON_GPUS, PAPER, RAFTPP, job_with
+from job_cases import GOOD, ON_GPUS, PAPER, RAFTPP, job_with
 
 from gvm_api.load import job_warnings, load_with_warnings, validate_job
 
 UNIFORM = {"allocation/policy": "uniform"}
 TWO_STAGES = {f"allocation/{name}": value for name, value in PAPER.items()}
 REFERENCE = {**TWO_STAGES, "allocation/parity": "reference"}
-GROUPS = {"algorithm/name": "grpo", "allocation/policy": "gvm_auto", "algorithm/replay/responsesPerIteration": 0}
 CASES = [
     # the field and its value, a job in which it has no effect, and one in which it has
     ("rollout/image", "a:1", {"rollout/colocate": True}, {"rollout/colocate": True, "learner/image": "a:1"}),
@@ -64,7 +63,7 @@ CASES = [
 
 
 def named(changes):
-    manifest = job_with(RAFTPP | GVM | {f"spec/{path}": value for path, value in changes.items()})
+    manifest = job_with(RAFTPP | {f"spec/{path}": value for path, value in changes.items()})
     return named_in(job_warnings(validate_job(manifest), manifest))
 
 

@@ -1,7 +1,6 @@
 """A server gets no more samples than its cache holds, and learns which of them are urgent."""
 
 import asyncio
-import math
 
 import pytest
 from rollout_servers import A, Servers, collect, open_client, requests_for
@@ -45,13 +44,13 @@ def test_the_client_learns_the_size_of_the_cache_from_the_server() -> None:
     assert servers.most_in_flight["a"] == 40
 
 
-def test_later_rounds_come_first_in_a_call_and_are_marked_as_urgent() -> None:
+def test_later_turns_come_first_in_a_call_and_are_marked_as_urgent() -> None:
     servers = Servers()
 
     async def main() -> None:
         async with open_client(servers, [A]) as client, client.stream() as stream:
-            pairs = zip(requests_for("p", 3), (1.0, math.inf, math.inf), strict=True)
-            await asyncio.gather(*(stream.draw(request, urgency=urgency) for request, urgency in pairs))
+            pairs = zip(requests_for("p", 3), (False, True, True), strict=True)
+            await asyncio.gather(*(stream.draw(request, is_urgent=is_urgent) for request, is_urgent in pairs))
 
     asyncio.run(main())
 

@@ -1,7 +1,6 @@
 """A stream over hand-written calls: samples are batched, and each arrives once even if calls fail."""
 
 import asyncio
-import math
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from typing import TypeVar
 
@@ -108,15 +107,15 @@ def test_simultaneous_requests_are_batched_up_to_256() -> None:
 
 def test_requests_are_ordered_by_urgency_then_by_arrival() -> None:
     servers = Servers(16)
-    urgencies = [0.0, 2.0, 1.0, math.inf] * 8
+    urgencies = [False, True] * 16
 
     async def main() -> None:
         async with SampleStream(servers.room, retries=0) as stream:
-            await asyncio.gather(*(stream.draw(r, urgency=u) for r, u in zip(requests(32), urgencies, strict=True)))
+            await asyncio.gather(*(stream.draw(r, is_urgent=u) for r, u in zip(requests(32), urgencies, strict=True)))
 
     run(main)
 
-    assert servers.calls == [[*range(3, 32, 4), *range(1, 32, 4)], [*range(2, 32, 4), *range(0, 32, 4)]]
+    assert servers.calls == [[*range(1, 32, 2)], [*range(0, 32, 2)]]
 
 
 def test_retried_sample_keeps_its_queue_position() -> None:
@@ -135,11 +134,11 @@ def test_urgent_sample_is_batched_with_waiting_samples_or_sent_alone() -> None:
         async with SampleStream(servers.room, retries=0) as stream:
             busy = [asyncio.create_task(stream.draw(request)) for request in requests(260)]
             await until(lambda: len(servers.calls) == 2)
-            busy.append(asyncio.create_task(stream.draw(*requests(1, start=260), urgency=math.inf)))
+            busy.append(asyncio.create_task(stream.draw(*requests(1, start=260), is_urgent=True)))
             await until(lambda: len(servers.calls) == 3)
             busy += [asyncio.create_task(stream.draw(request)) for request in requests(60, start=261)]
             await asyncio.sleep(0.01)  # 39 places are free and taken, 21 samples wait
-            busy.append(asyncio.create_task(stream.draw(*requests(1, start=321), urgency=math.inf)))
+            busy.append(asyncio.create_task(stream.draw(*requests(1, start=321), is_urgent=True)))
             servers.gate.set()
             await asyncio.gather(*busy)
 

@@ -39,7 +39,7 @@ class Servers:
         self.params.append(params)
         yield self
 
-    async def draw(self, request: SampleRequest, *, urgency: float) -> Completion:
+    async def draw(self, request: SampleRequest, *, is_urgent: bool) -> Completion:
         self.requests.append(request)
         prompt_id, index = self.names.of(request)
         name = f"{prompt_id}{index}"
@@ -159,13 +159,13 @@ def test_what_is_drawn_does_not_depend_on_the_order_in_which_servers_and_verifie
 
 def test_slow_prompt_does_not_block_other_prompts() -> None:
     class Stuck(Servers):
-        async def draw(self, request: SampleRequest, *, urgency: float) -> Completion:
+        async def draw(self, request: SampleRequest, *, is_urgent: bool) -> Completion:
             prompt_id, index = self.names.of(request)
             if prompt_id == "a":
                 await done.wait()
             elif index == 7:
                 done.set()
-            return await super().draw(request, urgency=urgency)
+            return await super().draw(request, is_urgent=is_urgent)
 
     done = asyncio.Event()
     rejected = {f"{name}{i}": REJECTED for name in "abc" for i in range(8)}

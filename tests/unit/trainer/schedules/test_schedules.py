@@ -42,7 +42,7 @@ class Servers:
         self.names = Names()
         yield self
 
-    async def draw(self, request: SampleRequest, *, urgency: float) -> Completion:
+    async def draw(self, request: SampleRequest, *, is_urgent: bool) -> Completion:
         _, index = self.names.of(request)
         return completion_of(request, (index,) * (index + 1), policy_version=4)
 

@@ -166,7 +166,7 @@ def test_the_trust_is_saved_with_the_estimates():
     posterior.observe(
         ObserveRequest(iteration=1, key="a", stage="main", policy_version=0, outcomes=outcomes), allocation
     )
-    restored = Posterior(posterior.ids, posterior.rows(posterior.ids), (), posterior.models())
+    restored = Posterior(posterior.ids, posterior.rows(posterior.ids), posterior.models())
     before, after, new = (
         each.believe_beta(["new"], allocation, policy_version=1, predicted_rates=[0.9]).a.item()
         for each in (

@@ -85,11 +85,22 @@ def test_fit_recovers_the_true_parameters():
     assert model.logs == pytest.approx(truth.logs, abs=0.15)
 
 
+def with_fixed_memory(rates, memory):
+    """Forecasts from four samples per iteration, of which earlier ones count as `memory` at most."""
+    rng, counts, forecasts = np.random.default_rng(0), np.zeros((2, rates.shape[1])), []
+    for p in rates:
+        counts *= memory / np.maximum(counts.sum(axis=0), memory)
+        forecasts.append((counts[0] + 0.5) / (counts.sum(axis=0) + 1.0))
+        accepted = rng.binomial(4, p)
+        counts += (accepted, 4 - accepted)
+    return np.array(forecasts)
+
+
 @pytest.mark.parametrize("step", [0.0, 0.3, 1.5])
 def test_one_setting_forecasts_about_as_well_as_the_best_fixed_memory_at_any_speed_of_change(step):
     rates = walk(step)
-    fixed = [AllocationSpec(policy="uniform", samples_per_prompt=4, memory=m, discount=1) for m in (1, 2, 8, 64)]
-    fitted, *others = (log_loss(rates[5:], run(rates, 1200, allocation=each)[1][5:]) for each in (SELECT, *fixed))
+    fitted = log_loss(rates[5:], run(rates, 1200)[1][5:])
+    others = [log_loss(rates[5:], with_fixed_memory(rates, memory)[5:]) for memory in (1, 2, 8, 64)]
     assert fitted < min(others) + 0.005
     assert fitted < max(others) - 0.015
 
