@@ -2,9 +2,9 @@
 
     python -m benchmarks.allocator_load [--json] [--clients 200] [--prompts 1000000] [--seconds 600]
 
-Starts a real allocator with two jobs that know all their prompts, one with stopping rules and one with plans. Each
-client goes through iterations as a learner does: it asks for rules or a plan, and reports results and gradients. The
-next request follows each answer at once. Some requests are sent twice, at the same time or after an answer that was
+Starts a real allocator with two jobs that know all their prompts, one with rules and one with plans. Each
+client goes through iterations as a learner does: it asks for rules or a plan, and reports results. The next
+request follows each answer at once. Some requests are sent twice, at the same time or after an answer that was
 lost. Meanwhile pages are open, which ask every 2 s, and so do the probes of a cluster.
 
 A model in memory counts the same samples. In the end the allocator is killed, and the job's totals and every prompt's
@@ -39,8 +39,8 @@ from gvm_cli.run.ports import free_ports
 Body = dict[str, Any]
 TOKEN = "benchmark"
 JOBS: dict[str, Body] = {
-    "rules": {"policy": "gvm", "samplesPerPrompt": 1},
-    "plans": {"policy": "gvm_paper", "schedule": "two_stage", "samplesPerPrompt": 4, "pilotSamples": 2},
+    "rules": {"policy": "gvm_auto", "samplesPerPrompt": 0.5},
+    "plans": {"policy": "gvm_paper", "samplesPerPrompt": 4, "pilotSamples": 2},
 }
 """Allocation settings of each job."""
 _RECORD = Path(__file__).parents[1] / "tests/golden/metrics.jsonl"
@@ -139,12 +139,10 @@ class Load:
                 budget = {"key": "plan", "budget": 4 * len(ids)}
                 await self._change(http, job, "plans", {**place, **names, **budget}, chance)
             else:
-                budget = {"key": "rules", "budget": len(ids), "seed": 0}
+                budget = {"key": "rules", "budget": len(ids) / 2, "seed": 0}
                 await self._change(http, job, "rules", {**place, **names, **budget}, chance)
             seen = _observation(ids, chance, stage="main", key="main", **place)
             await self._observe(http, job, seen, chance)
-            if job == "rules":
-                await self._change(http, job, "gradients", _gradients(seen, names, place), chance)
             await self._ask(http, "POST", f"/v1/jobs/{job}/posterior", {"promptIds": names["promptIds"]})
             await self._go_on(number)
 
@@ -222,20 +220,6 @@ def _observation(ids: Any, chance: random.Random, **place: Any) -> Body:
         counts = {"numSamples": num, "numAccepted": accepted, "numUnjudged": unjudged, "numTokens": 100 * num}
         outcomes.append({"id": str(prompt), **counts})
     return {**place, "policyVersion": max(place["iteration"] - 1, 0), "outcomes": outcomes}
-
-
-def _gradients(seen: Body, names: Body, place: Body) -> Body:
-    """Measurements for the samples of an observation: gradients of length 1 that are orthogonal to each other."""
-    outcomes = seen["outcomes"]
-    measured = [{"id": o["id"], "accepted": _moments(o["numAccepted"])} for o in outcomes if o["numAccepted"]]
-    judged = [o["numSamples"] - o["numUnjudged"] for o in outcomes]
-    counts = {"numJudged": judged, "numAccepted": [o["numAccepted"] for o in outcomes]}
-    return {**place, **names, "key": "gradients", **counts, "gradients": measured}
-
-
-def _moments(num: int) -> Body:
-    pairs = num * (num - 1) // 2
-    return {"numResponses": num, "squareSum": float(num), "numPairs": pairs, "pairSquareSum": float(pairs)}
 
 
 @contextmanager

@@ -58,7 +58,7 @@ OWN_MODELS: Mapping[str, tuple[str, Mapping[str, Any]]] = {
 NEEDED_GPUS = {"tests": 1, "linear-attention": 1, "colocation": 1, "nccl": 2}
 BENCHMARKS = ("learner_memory", "sampling", "rollout", "weight_sync", "adapter")
 VARIANTS = {
-    "two-stages": ["benchmarks.rollout", "--schedule", "two_stage"],
+    "two-stages": ["benchmarks.rollout", "--two-stages"],
     "download": ["benchmarks.weight_sync", "--folder", "/dev/shm"],  # another disk, so files cannot be linked
 }
 FIRST_HOUR = "first-hour"

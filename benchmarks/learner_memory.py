@@ -3,7 +3,7 @@
     python -m benchmarks.learner_memory [--shape NAME …] [--dtype float32] [--json]
 
 Uses random weights in real architectures with fewer layers. The engine makes a small update to create the optimiser's
-state, and then one with two full micro-batches. Some cases then compute gradient norms, as schedule two_stage does.
+state, and then one with two full micro-batches. Some cases then compute gradient norms, as policy gvm_paper does.
 Memory is what torch allocates, on GPUs according to its allocator, on CPUs according to its profiler. Cases run
 one at a time, because the largest one takes about 18 GB on a CPU. Without AVX-512, bfloat16 is very slow.
 """
@@ -115,11 +115,11 @@ def run(case: Case) -> Result:
 
 
 def job(case: Case, policy: Path) -> JobSpec:
-    two_stage = {"policy": "gvm_paper", "schedule": "two_stage", "gradNorm": {"parameters": case.norms}}
+    two_stage = {"policy": "gvm_paper", "gradNorm": {"parameters": case.norms}}
     return JobSpec.model_validate(
         {
             "model": {"path": str(policy), "dtype": case.dtype, "lora": {} if case.norms == "adapter" else None},
-            "allocation": two_stage if case.norms else {"policy": "gvm"},
+            "allocation": two_stage if case.norms else {"policy": "uniform"},
             "algorithm": {"name": "raftpp", "promptsPerIteration": 1024},
             "dataset": {"path": "none", "maxPromptTokens": PROMPT_TOKENS},
             "rollout": {"maxResponseTokens": case.micro_batch_tokens // NUM_SEQUENCES - PROMPT_TOKENS},
@@ -144,7 +144,7 @@ def measure(job_file: Path, out: Path) -> None:
         length = spec.rollout.max_response_tokens
         samples = [sample(number, length=length) for number in range(2 * NUM_SEQUENCES * gang.size)]
         engine.update(samples)
-        if spec.allocation.schedule == "two_stage":
+        if spec.allocation.has_two_stages:
             engine.score(samples, np.ones((len(samples), 4)), with_norms=True)
 
     peak = peak_on_gpu(train) if gang.device.type == "cuda" else peak_on_cpu(train)

@@ -59,7 +59,7 @@ def _spec(job: str, num_prompts: int) -> JobSpec:
     baseline, policy, per_prompt = _JOBS[job]
     considered = min(int(_SAMPLES / per_prompt), num_prompts - num_prompts // 10)
     algorithm = {"name": "grpo", "baseline": baseline, "promptsPerIteration": considered, "updatesPerIteration": 1}
-    allocation = {"policy": policy, "samplesPerPrompt": round(_SAMPLES / considered, 3), "measureVariance": False}
+    allocation = {"policy": policy, "samplesPerPrompt": round(_SAMPLES / considered, 3)}
     paths = {"model": {"path": "model"}, "dataset": {"path": "data"}}
     return JobSpec.model_validate(paths | {"algorithm": algorithm, "allocation": allocation})
 
@@ -79,9 +79,9 @@ def signal_per_cost(
             Requests(spec, iteration, iteration - 1),
         )
         prompts = [Prompt(id=str(at), text="", answer="", token_ids=_PROMPT) for at in drawn]
-        costs = tuner.costs(prompts, tuner.for_sampling(len(prompts)).width) if baseline else None
+        costs = tuner.costs(tuner.for_sampling(len(prompts)).width) if baseline else None
         ids = [prompt.id for prompt in prompts]
-        rules = allocator.rules(requests.rules(ids, seed=seed, response_tokens=_ACCEPTED_TOKENS, costs=costs))
+        rules = allocator.rules(requests.rules(ids, seed=seed, costs=costs))
         groups = []
         for place in np.flatnonzero(rules.first_rounds).tolist():
             verdicts = (random.random(rules.first_rounds[place]) < rates[drawn[place]]).tolist()

@@ -1,21 +1,20 @@
 """The E-step compared with a plain load of the same samples.
 
-    python -m benchmarks.rollout [--schedule two_stage] [--json]
+    python -m benchmarks.rollout [--two-stages] [--json]
 
-Starts a real vLLM server with the arithmetic example's policy. Ours is the learner's client with its verifier.
-`sequential` draws an iteration of the example by the allocator's rules, which know two earlier samples of each prompt.
-`two_stage` draws two stages with 4 samples for each of 128 prompts. The peer draws the same number of samples for each
-prompt, all requested at once from vLLM's own /v1/completions in lists of 64 prompts with a bare HTTP client, and judges
+Starts a real vLLM server with the arithmetic example's policy. Ours is the learner's client with its verifier. It draws
+an iteration of the example as the allocator chooses it, from two earlier samples of each prompt. `--two-stages` draws
+4 samples for each of 128 prompts twice, as gvm_paper would. The peer draws the same number of samples for each prompt,
+all requested at once from vLLM's own /v1/completions in lists of 64 prompts with a bare HTTP client, and judges
 nothing. Both are repeated in turn on the same server. Prints generated tokens per second, and the ratio ours/peer of
-neighbouring repetitions: smallest, median, largest. `longest_chain` is the largest number of tokens that a prompt's
-rounds took one after another in the median repetition. The server needs at least this many steps in any order.
+neighbouring repetitions: smallest, median, largest.
 """
 
 import argparse
 import asyncio
 import tempfile
 import time
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 
@@ -23,15 +22,13 @@ import httpx
 from benchmarks.devices import add_device
 from benchmarks.figures import spread, tell
 from benchmarks.servers import rollout_server
+from tests.support.in_memory_allocator import InMemoryAllocator
 from tests.support.job_files import RAFT_JOB
 from transformers import AutoTokenizer
 
-from gvm_allocator.allocation.posterior import Posterior
-from gvm_allocator.allocation.stopping_rules import make_rules
-from gvm_api import wire
 from gvm_api.load import load_job
 from gvm_api.spec import GVMTrainingJob
-from gvm_trainer.datatypes.samples import Group, Prompt
+from gvm_trainer.datatypes.samples import Group, Prompt, Stage
 from gvm_trainer.environments.single_turn import SingleTurn
 from gvm_trainer.prompts.loading import load_prompts
 from gvm_trainer.rewards import Verifier
@@ -39,12 +36,11 @@ from gvm_trainer.rewards.response_text import ResponseText
 from gvm_trainer.rollouts.client import RolloutClient
 from gvm_trainer.schedules.base import outcomes
 from gvm_trainer.schedules.requests import Requests
-from gvm_trainer.schedules.sampling import sample_by_rules
-from gvm_trainer.schedules.two_stage.schedule import fixed_rules
+from gvm_trainer.schedules.sampling import sample_groups
 
 PROMPTS_PER_CALL = 64
 SEEN = 2
-"""Number of earlier samples of each prompt, on which the rules are based."""
+"""Number of earlier samples of each prompt, on which the allocator's choice is based."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -54,7 +50,7 @@ class Learner:
     job: GVMTrainingJob
     url: str
     environment: SingleTurn
-    posterior: Posterior = field(default_factory=Posterior)
+    allocator: InMemoryAllocator
 
     def client(self) -> RolloutClient:
         """Connect to the server."""
@@ -69,62 +65,26 @@ class Learner:
 
     async def visit(self, groups: Sequence[Group]) -> None:
         """Draw some samples of each prompt, and report them to the allocator."""
-        async with self.client() as client:
-            seen = await sample_by_rules(
-                client,
-                self.environment,
-                groups,
-                fixed_rules([SEEN] * len(groups)),
-                stage="main",
-                seed=0,
-                on_progress=lambda _: None,
-            )
+        _, seen = await self.draw(groups, {"main": [SEEN] * len(groups)}, seed=0)
         request = Requests(self.job.spec, iteration=0, policy_version=0).observe("main", outcomes(seen, "main"))
-        self.posterior.observe(request, self.job.spec.allocation)
+        self.allocator.observe(request)
 
-    async def two_stages(self, groups: Sequence[Group], repeat: int) -> tuple[float, list[Group]]:
-        """Seconds for a pilot of 4 and a second stage of 4 samples, and the samples."""
-        async with self.client() as client:
-            begun, drawn = time.perf_counter(), list(groups)
-            for stage in ("pilot", "main"):
-                drawn = await sample_by_rules(
-                    client,
-                    self.environment,
-                    drawn,
-                    fixed_rules([4] * len(groups)),
-                    stage=stage,
-                    seed=repeat,
-                    on_progress=lambda _: None,
-                )
-            return time.perf_counter() - begun, drawn
+    def chosen_sizes(self, groups: Sequence[Group], iteration: int) -> Sequence[int]:
+        """The allocator's sample sizes after the earlier samples."""
+        requests = Requests(self.job.spec, iteration, policy_version=1)
+        return self.allocator.rules(requests.rules([group.prompt.id for group in groups], seed=0)).first_rounds
 
-    async def rounds(self, groups: Sequence[Group], repeat: int) -> tuple[float, list[Group]]:
-        """Seconds for the rounds of an iteration, and the samples."""
-        rules = self._rules(groups, repeat)
+    async def draw(
+        self, groups: Sequence[Group], stages: Mapping[Stage, Sequence[int]], *, seed: int
+    ) -> tuple[float, Sequence[Group]]:
+        """Seconds for stages with these sample sizes, and the samples."""
         async with self.client() as client:
             begun = time.perf_counter()
-            drawn = await sample_by_rules(
-                client,
-                self.environment,
-                groups,
-                [rules.rule(at) for at in range(len(groups))],
-                expected_sizes=rules.expected_sizes,
-                stage="main",
-                seed=repeat,
-                on_progress=lambda _: None,
-            )
-            return time.perf_counter() - begun, drawn
-
-    def _rules(self, groups: Sequence[Group], iteration: int) -> wire.Rules:
-        """The allocator's rules after the earlier samples."""
-        spec = self.job.spec
-        request = Requests(spec, iteration, policy_version=1).rules(
-            [group.prompt.id for group in groups],
-            seed=spec.algorithm.seed,
-            response_tokens=spec.rollout.max_response_tokens / 2,
-        )
-        nothing = wire.LedgerTotals(num_pilot=0, num_main=0, num_accepted=0, num_unjudged=0, num_tokens=0)
-        return make_rules(spec.allocation, self.posterior, nothing, request)
+            for stage, sizes in stages.items():
+                groups = await sample_groups(
+                    client, self.environment, groups, sizes, stage=stage, seed=seed, on_progress=lambda _: None
+                )
+            return time.perf_counter() - begun, groups
 
 
 async def plain_load(url: str, calls: Sequence[Sequence[Prompt]], max_tokens: int, seed: int) -> float:
@@ -158,12 +118,15 @@ class Measurements:
     ours: list[float] = field(default_factory=list)
     peer: list[float] = field(default_factory=list)
     num_samples: list[int] = field(default_factory=list)
-    longest_chain: list[int] = field(default_factory=list)
 
-    def measure(self, learner: Learner, groups: Sequence[Group], repeat: int, *, by_rounds: bool) -> None:
+    def measure(self, learner: Learner, groups: Sequence[Group], repeat: int, *, two_stages: bool) -> None:
         """Measure both once, one after the other."""
-        draw = learner.rounds if by_rounds else learner.two_stages
-        seconds, drawn = asyncio.run(draw(groups, repeat))
+        stages: dict[Stage, Sequence[int]] = (
+            {"pilot": [4] * len(groups), "main": [4] * len(groups)}
+            if two_stages
+            else {"main": learner.chosen_sizes(groups, repeat)}
+        )
+        seconds, drawn = asyncio.run(learner.draw(groups, stages, seed=repeat))
         lengths = [[len(s.token_ids) for s in group.rollouts] for group in drawn]
         # All prompts of a call have the same seed, so the copies of a prompt go into different calls.
         most = max(len(group.rollouts) for group in drawn)
@@ -171,7 +134,6 @@ class Measurements:
         calls = [copy[at : at + PROMPTS_PER_CALL] for copy in copies for at in range(0, len(copy), PROMPTS_PER_CALL)]
         self.ours.append(sum(map(sum, lengths)) / seconds)
         self.num_samples.append(sum(map(len, calls)))
-        self.longest_chain.append(max(map(sum, lengths)) if by_rounds else 2 * max(map(max, lengths)))
         longest = learner.job.spec.rollout.max_response_tokens
         self.peer.append(asyncio.run(plain_load(learner.url, calls, longest, 1000 * repeat)))
 
@@ -180,12 +142,11 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--json", action="store_true", help="print one JSON object")
     parser.add_argument("--repeats", type=int, default=7)
-    parser.add_argument("--schedule", choices=("sequential", "two_stage"), default="sequential")
+    parser.add_argument("--two-stages", action="store_true")
     add_device(parser)
     options = parser.parse_args()
     job = load_job(RAFT_JOB)
-    by_rounds = options.schedule == "sequential"
-    num_prompts = job.spec.algorithm.prompts_per_iteration if by_rounds else 128
+    num_prompts = 128 if options.two_stages else job.spec.algorithm.prompts_per_iteration
     tokenizer = AutoTokenizer.from_pretrained(job.spec.model.path)
     training, _ = load_prompts(job.spec, tokenizer)
     groups = [Group(prompt=prompt) for prompt in training.prompts[:num_prompts]]
@@ -195,18 +156,17 @@ def main() -> None:
         Verifier(job.spec.reward) as verifier,
     ):
         environment = SingleTurn(ResponseText(tokenizer, job.spec.reward), verifier)
-        learner = Learner(job=job, url=url, environment=environment)
+        learner = Learner(job=job, url=url, environment=environment, allocator=InMemoryAllocator(job.spec.allocation))
         asyncio.run(learner.visit(groups))  # warms up server and verifier
-        Measurements().measure(learner, groups, 0, by_rounds=by_rounds)  # and the peer's endpoint
+        Measurements().measure(learner, groups, 0, two_stages=options.two_stages)  # and the peer's endpoint
         speeds = Measurements()
         for repeat in range(1, options.repeats + 1):
-            speeds.measure(learner, groups, repeat, by_rounds=by_rounds)
+            speeds.measure(learner, groups, repeat, two_stages=options.two_stages)
     result = {
         "benchmark": "rollout",
-        "schedule": options.schedule,
+        "two_stages": options.two_stages,
         "prompts": len(groups),
         "samples": spread(speeds.num_samples),
-        "longest_chain": spread(speeds.longest_chain),
         "ours_tokens_per_second": spread(speeds.ours),
         "peer": f"vLLM /v1/completions, {PROMPTS_PER_CALL} prompts a call, all calls at once",
         "peer_tokens_per_second": spread(speeds.peer),

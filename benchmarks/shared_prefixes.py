@@ -29,7 +29,7 @@ def measure(options: argparse.Namespace, *, shares: bool) -> tuple[float, float,
             "model": {"path": options.model},
             "dataset": {"path": "unused", "maxPromptTokens": options.prompt},
             "algorithm": {"name": "grpo", "promptsPerIteration": 1024},
-            "allocation": {"policy": "gvm_select", "measureVariance": False},
+            "allocation": {"policy": "gvm_auto"},
             "rollout": {"maxResponseTokens": options.response},
             "learner": {"microBatchTokens": options.group_size * (options.prompt + options.response)},
         }

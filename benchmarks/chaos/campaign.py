@@ -66,6 +66,8 @@ class Campaign:
         """
         recorded = {record["run"]: record["schedule"] for record in self.records() if record["seed"] == self.seed}
         schedule = recorded.get(number, self.schedules[number % len(self.schedules)])
+        if schedule not in SCHEDULES:
+            raise ValueError(f"run {number} of seed {self.seed} had the retired job {schedule}; give another --seed")
         if points is None:
             seed, ranks = self.seed * 10**6 + number, num_ranks(schedule)
             if self.services is None:

@@ -16,57 +16,29 @@ _NUM_TOKENS, _WIDTH = 18, 16
 _ONE_THREAD = [{"name": "OMP_NUM_THREADS", "value": "1"}]  # several threads would add in any order
 
 _SCHEDULES: dict[str, Spec] = {
-    # Schedule sequential, with replay, predicted rates and gradient sketches. Two ranks share the optimiser.
-    "sequential": {
+    # Single samples, replay and predicted rates. Two ranks share the optimiser.
+    "raftpp": {
         "algorithm": {"name": "raftpp"},
-        "allocation": {"policy": "gvm", "samplesPerPrompt": 1, "maxSamples": 8},
+        "allocation": {"policy": "gvm_auto", "samplesPerPrompt": 1},
         "learner": {"processesPerNode": 2, "zeroStage": 2},
     },
-    # Schedule two_stage: a pilot, gradient norms, a plan and a second stage.
+    # A pilot, gradient norms, a plan and a second stage.
     "two_stage": {
         "algorithm": {"name": "grpo"},
-        "allocation": {"policy": "gvm_paper", "schedule": "two_stage", "samplesPerPrompt": 4, "pilotSamples": 2},
-        "learner": {"zeroStage": 0},
-    },
-    # The run decides how much it reads and replays.
-    "total_cost": {
-        "algorithm": {"name": "raftpp", "promptsPerIteration": 64},
-        "allocation": {"policy": "gvm", "cost": "total", "samplesPerPrompt": 0.5},
+        "allocation": {"policy": "gvm_paper", "samplesPerPrompt": 4, "pilotSamples": 2},
         "learner": {"zeroStage": 0},
     },
     # The run decides to sample in groups. Not with vLLM, whose prefix cache holds no prompts as short as these.
-    "costly_prefill": {
+    "dear_prefill": {
         "algorithm": {"name": "raftpp", "promptsPerIteration": 64},
-        "allocation": {
-            "policy": "gvm",
-            "cost": "total",
-            "samplesPerPrompt": 0.5,
-            "prices": {"prefilled": 20.0, "trained": 1.0},
-        },
+        "allocation": {"policy": "gvm_auto", "samplesPerPrompt": 0.5, "prices": {"prefilled": 20.0, "trained": 1.0}},
         "learner": {"zeroStage": 0},
     },
-    # A baseline that is fitted on earlier iterations, and skips rejected responses at random.
-    "fitted_baseline": {
-        "algorithm": {"name": "grpo", "baseline": "weighted", "promptsPerIteration": 64},
-        "allocation": {"policy": "gvm", "cost": "total", "samplesPerPrompt": 0.5},
-        "learner": {"zeroStage": 0},
-    },
-    # gvm_select with single samples and replay, and with known rates.
-    "select_raftpp": {
+    # Rates from a column, which the arithmetic example lacks.
+    "known_rates": {
         "algorithm": {"name": "raftpp", "promptsPerIteration": 96},
-        "allocation": {"policy": "gvm_select", "cost": "total", "samplesPerPrompt": 0.25},
+        "allocation": {"policy": "gvm_auto", "samplesPerPrompt": 0.25},
         "learner": {"zeroStage": 0},
-    },
-    # gvm_select with groups, known rates and overlap.
-    "select_grpo": {
-        "algorithm": {
-            "name": "grpo",
-            "promptsPerIteration": 96,
-            "maxStaleness": 1,
-            "replay": {"responsesPerIteration": 0},
-        },
-        "allocation": {"policy": "gvm_select", "samplesPerPrompt": 0.5, "measureVariance": False},
-        "learner": {"zeroStage": 0, "adamEpsilon": 1e-15, "maxGradNorm": 0.031},
     },
     # As in the GPU examples: GRPO with gvm_auto and predicted rates, and the servers sample while the learner trains.
     "gvm_auto": {
@@ -95,9 +67,9 @@ def write_job(folder: Path, schedule: str, *, iterations: int, on_vllm: bool, se
     spec["algorithm"] = {"maxIterations": iterations, "promptsPerIteration": 16, "updatesPerIteration": 2}
     spec["algorithm"] |= sections["algorithm"]
     spec["allocation"] = sections["allocation"]
-    if sections["allocation"]["policy"] == "gvm_select" and not on_vllm:
+    if schedule == "known_rates" and not on_vllm:
         spec["allocation"] = sections["allocation"] | {"knownRates": {"column": "rate"}}
-    if schedule == "costly_prefill" and not on_vllm:  # groups only save what a prompt does not share with others
+    if schedule == "dear_prefill" and not on_vllm:  # groups only save what a prompt does not share with others
         spec["dataset"]["promptTemplate"] = "{prompt}={prompt}"
     rate = 1e-4 if on_vllm else 1e-3
     spec["learner"] = {"learningRate": rate, "microBatchTokens": 512, "env": _ONE_THREAD} | sections["learner"]

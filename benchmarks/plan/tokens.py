@@ -26,16 +26,16 @@ _SHORT = (
 )
 _GRPO = ("algorithm.name=grpo", "algorithm.replay.responsesPerIteration=0")
 RECIPES = {
-    "GRPO with gvm_select": (
+    "GRPO with gvm_auto": (
         *_GRPO,
         *("algorithm.maxStaleness=1", "learner.warmupSteps=10"),
-        "allocation={policy: gvm_select, cost: total, samplesPerPrompt: 0.5}",
+        "allocation={policy: gvm_auto, samplesPerPrompt: 0.5}",
     ),
     "GRPO, groups of 8": (*_GRPO, "algorithm.promptsPerIteration=32", "allocation={policy: uniform}"),
-    "RAFT++, cost: total at GPU-like prices": (
-        "allocation={policy: gvm_select, cost: total, samplesPerPrompt: 0.25, prices: {prefilled: 0.62, trained: 3.1}}",
+    "RAFT++ at high prices": (
+        "allocation={policy: gvm_auto, samplesPerPrompt: 0.25, prices: {prefilled: 0.62, trained: 3.1}}",
     ),
-    "RAFT++ with replay": ("allocation={policy: gvm_select, samplesPerPrompt: 0.25}",),
+    "RAFT++ with replay": ("allocation={policy: gvm_auto, samplesPerPrompt: 0.25}",),
 }
 
 

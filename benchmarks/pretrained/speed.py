@@ -34,7 +34,7 @@ _STAGES = {"main": "of which sampling", "train": "training", "sync": "weight syn
 def measure(folder: Path, seed: int, iterations: int, trl_iterations: int, release: Path | None) -> dict[str, float]:
     """Seconds per iteration by name."""
     settings: Settings = {"algorithm.seed": seed, "algorithm.maxIterations": iterations}
-    settings["allocation.policy"] = "gvm_auto" if release is None else "gvm_select"
+    settings["allocation.policy"] = "gvm_auto"
     # A run writes a checkpoint after its last iteration.
     job = write_job(folder / "ours.yaml", settings | {"algorithm.maxIterations": iterations + 1})
     seconds = _run(job, folder / "run", ROOT)
@@ -82,9 +82,7 @@ def main() -> None:
         "--trl-iterations", type=int, default=4, help="its iterations all take the same time; 0 skips it"
     )
     parser.add_argument("--seeds", type=int, nargs="+", default=[0, 1, 2])
-    parser.add_argument(
-        "--release", type=Path, help="a clone of another release, to time it too. Both then use gvm_select"
-    )
+    parser.add_argument("--release", type=Path, help="a clone of another release, to time it too")
     options = parser.parse_args()
     runs = []
     for seed in options.seeds:

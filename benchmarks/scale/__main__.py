@@ -4,7 +4,7 @@
     python -m benchmarks.scale idle [--servers 8 32 128] [--repeats 3] [--json]
 
 `intake` runs one iteration of the real loop against servers that answer at once, over HTTP; see `rank0`. `idle` lets
-the real allocator and client sample from a model of H100 servers, on a simulated clock; see `idle`. Figures with three
+the real client sample from a model of H100 servers, on a simulated clock; see `idle`. Figures with three
 values are smallest, median and largest.
 """
 
@@ -22,21 +22,19 @@ def main() -> None:
     parser.add_argument("--servers", type=int, nargs="+", default=[8, 32, 128])
     parser.add_argument("--prompts", type=int, nargs="+", default=[1024])
     parser.add_argument("--model", default="HuggingFaceTB/SmolLM2-135M-Instruct", help="intake: for its tokenizer")
-    parser.add_argument("--designs", nargs="+", choices=idle.DESIGNS, default=list(idle.DESIGNS), help="of idle")
     parser.add_argument("--repeats", type=int, default=1)
     parser.add_argument("--json", action="store_true")
     options = parser.parse_args()
     for num_prompts in options.prompts:
         for num_servers in options.servers:
-            for design in options.designs if options.what == "idle" else ["uniform"]:
-                runs = [
-                    idle.measure(design, num_prompts, num_servers, seed)
-                    if options.what == "idle"
-                    else _apart(options.model, num_prompts, num_servers)
-                    for seed in range(options.repeats)
-                ]
-                about = {"benchmark": options.what, "design": design, "prompts": num_prompts, "servers": num_servers}
-                tell(about | {name: spread([run[name] for run in runs]) for name in runs[0]}, as_json=options.json)
+            runs = [
+                idle.measure(num_prompts, num_servers, seed)
+                if options.what == "idle"
+                else _apart(options.model, num_prompts, num_servers)
+                for seed in range(options.repeats)
+            ]
+            about = {"benchmark": options.what, "prompts": num_prompts, "servers": num_servers}
+            tell(about | {name: spread([run[name] for run in runs]) for name in runs[0]}, as_json=options.json)
 
 
 def _apart(model: str, num_prompts: int, num_servers: int) -> dict[str, float]:

@@ -1,8 +1,8 @@
-"""How much of the servers' time the longest responses and a prompt's later rounds leave unused.
+"""How much of the servers' time the longest responses leave unused.
 
-Stopping rules, the order of sending and the client are real. A server is a model of vLLM with 8B parameters on an H100:
-a step reads the weights and the cache of its samples. With overlap, and a learner that keeps up, one iteration's
-sampling follows the last. The pause between them, prefill, and the time to judge are left out.
+The client is real. A server is a model of vLLM with 8B parameters on an H100: a step reads the weights and the
+cache of its samples. With overlap, and a learner that keeps up, one iteration's sampling follows the last. The pause
+between them, prefill, and the time to judge are left out.
 
     idle_percent    time in which a server has no sample
     unused_percent  time beyond that which the same samples take on servers that are always full
@@ -18,24 +18,15 @@ from typing import Any
 
 import httpx
 import numpy as np
-from benchmarks.scale.instant_servers import MEAN_TOKENS, MOST_TOKENS
-from tests.support.in_memory_allocator import InMemoryAllocator
+from benchmarks.scale.instant_servers import MOST_TOKENS
 
-from gvm_api.spec import JobSpec
 from gvm_trainer.datatypes.samples import Group, Prompt, Rollout
 from gvm_trainer.environments.base import Generate
 from gvm_trainer.rollouts import samples_api
 from gvm_trainer.rollouts.client import RolloutClient
-from gvm_trainer.schedules.base import outcomes
-from gvm_trainer.schedules.requests import Requests
-from gvm_trainer.schedules.sampling import sample_by_rules
+from gvm_trainer.schedules.sampling import sample_groups
 from gvm_vllm.samples_wire import EndLine, SampleLine, pack_logprobs, write_line
 
-DESIGNS: dict[str, dict[str, Any]] = {
-    "uniform": {"policy": "uniform"},
-    "gvm": {"policy": "gvm"},  # up to seven rounds
-    "gvm-weighted": {"policy": "gvm"},  # a fitted baseline, and so one round
-}
 BLOCK = 128
 """Tokens that travel as one."""
 _CACHE_BLOCKS, _MOST_BLOCKS = 370_000 // BLOCK, MOST_TOKENS // BLOCK
@@ -65,7 +56,6 @@ class SimulatedClock(asyncio.SelectorEventLoop):
 @dataclass(eq=False)
 class _Sample:
     length: int
-    is_urgent: bool
     on_end: Callable[[int], None]
     num_drawn: int = 0
 
@@ -86,9 +76,8 @@ class _Server:
             self.stepping = asyncio.create_task(self._step())
 
     async def _step(self) -> None:
-        """As in vLLM, urgent and then earlier samples get the cache. Computing preempted ones again is left out."""
+        """As in vLLM, earlier samples get the cache. Computing preempted ones again is left out."""
         while self.samples:
-            self.samples.sort(key=lambda sample: not sample.is_urgent)
             held = np.cumsum([sample.num_drawn + 1 for sample in self.samples])
             running = self.samples[: np.searchsorted(held, self.cache_blocks, side="right")]
             num_blocks = int(held[len(running) - 1])
@@ -115,7 +104,7 @@ class Servers(httpx.AsyncBaseTransport):
         """Answer like a rollout server."""
         if request.url.path != samples_api.PATH:
             return httpx.Response(200, json={"cache_tokens": self.by_name[request.url.host].cache_blocks})
-        call, num_urgent = json.loads(request.content), int(request.url.params["urgent"])
+        call = json.loads(request.content)
         lines: asyncio.Queue[bytes] = asyncio.Queue()
         for row, (prompt, seed) in enumerate(call["rows"]):
 
@@ -124,7 +113,7 @@ class Servers(httpx.AsyncBaseTransport):
 
             length = self._typical[call["prompts"][prompt][0]] * np.random.default_rng(seed).lognormal(0, 0.55)
             blocks = min(max(round(length / BLOCK), 1), _MOST_BLOCKS)
-            self.by_name[request.url.host].add(_Sample(blocks, row < num_urgent, on_end))
+            self.by_name[request.url.host].add(_Sample(blocks, on_end))
 
         async def answer() -> AsyncIterator[bytes]:
             for _ in call["rows"]:
@@ -134,16 +123,12 @@ class Servers(httpx.AsyncBaseTransport):
         return httpx.Response(200, content=answer())
 
 
-@dataclass(frozen=True)
-class Chance:
-    """An environment that accepts the responses to each prompt at its rate."""
-
-    rates: np.ndarray
+class Rejecting:
+    """An environment that takes no time to judge."""
 
     async def rollout(self, prompt: Prompt, generate: Generate, *, seed: int) -> Rollout:
         """See `Environment.rollout`."""
         drawn = await generate(prompt.token_ids, seed)
-        is_accepted = np.random.default_rng((seed, 1)).random() < self.rates[next(iter(prompt.token_ids))]
         return Rollout(
             prompt_id=prompt.id,
             token_ids=drawn.token_ids,
@@ -152,13 +137,12 @@ class Chance:
             text="",
             finish_reason="stop",
             policy_version=0,
-            reward=float(is_accepted),
-            outcome="accepted" if is_accepted else "rejected",
+            reward=0.0,
+            outcome="rejected",
         )
 
 
 def measure(
-    design: str,
     num_prompts: int,
     num_servers: int,
     seed: int,
@@ -166,37 +150,22 @@ def measure(
     cache_blocks: int = _CACHE_BLOCKS,
     concurrency: int = 256,
 ) -> dict[str, float]:
-    """The second iteration of GRPO, on new prompts.
+    """The second iteration with groups of 8, on new prompts.
 
-    Rates are Beta(0.5, 0.8). Lengths are log-normal with σ = 0.8. Half of that variance belongs to the prompt, and is
-    correlated with its difficulty by 0.5. Prompts have one block.
+    Lengths are log-normal with σ = 0.8. Half of that variance belongs to the prompt. Prompts have one block.
     """
-    baseline = "weighted" if design == "gvm-weighted" else "group"
-    spec = JobSpec.model_validate(
-        {
-            "model": {"path": "org/model"},
-            "dataset": {"path": "org/data"},
-            "algorithm": {"name": "grpo", "promptsPerIteration": num_prompts, "baseline": baseline},
-            "allocation": DESIGNS[design] | {"samplesPerPrompt": 8, "prior": {"source": "population"}},
-            "rollout": {"concurrency": concurrency},
-        }
-    )
+    typical = 6150 * np.random.default_rng(seed).lognormal(0, 0.58, 2 * num_prompts)
+    servers = Servers(num_servers, typical, cache_blocks=cache_blocks, concurrency=concurrency)
     with asyncio.Runner(loop_factory=SimulatedClock) as runner:
-        return runner.run(_measure(spec, num_servers, seed, cache_blocks))
+        return runner.run(_measure(servers, num_prompts, seed, concurrency))
 
 
-async def _measure(spec: JobSpec, num_servers: int, seed: int, cache_blocks: int) -> dict[str, float]:
-    generator, num_prompts = np.random.default_rng(seed), spec.algorithm.prompts_per_iteration
-    length, ease = generator.multivariate_normal([0, 0], [[1, -0.5], [-0.5, 1]], 2 * num_prompts).T
-    environment = Chance(np.sort(generator.beta(0.5, 0.8, ease.size))[ease.argsort().argsort()])
-    servers = Servers(
-        num_servers, 6150 * np.exp(0.58 * length), cache_blocks=cache_blocks, concurrency=spec.rollout.concurrency
-    )
-    allocator, clock = InMemoryAllocator(spec.allocation), asyncio.get_running_loop().time
+async def _measure(servers: Servers, num_prompts: int, seed: int, concurrency: int) -> dict[str, float]:
+    num_servers, clock = len(servers.by_name), asyncio.get_running_loop().time
     async with RolloutClient(
         [f"http://{name}" for name in servers.by_name],
         max_tokens=_MOST_BLOCKS,
-        concurrency=spec.rollout.concurrency,
+        concurrency=concurrency,
         timeout_seconds=1e6,
         retries=0,
         lookup_seconds=1e6,
@@ -205,27 +174,22 @@ async def _measure(spec: JobSpec, num_servers: int, seed: int, cache_blocks: int
         await client.wait_until_ready(1e6)
         for iteration, numbers in enumerate(np.split(np.arange(2 * num_prompts), 2), start=1):
             groups = [Group(prompt=Prompt(id=str(n), text="", token_ids=(n,), answer="")) for n in numbers.tolist()]
-            requests, ids = Requests(spec, iteration, 0), [group.prompt.id for group in groups]
-            rules = allocator.rules(requests.rules(ids, seed=seed, response_tokens=MEAN_TOKENS / BLOCK))
             began = clock()
             client.usage.restart()
             for server in servers.by_name.values():
                 server.busy_seconds = server.full_seconds = 0.0
-            groups = await sample_by_rules(
+            groups = await sample_groups(
                 client,
-                environment,
+                Rejecting(),
                 groups,
-                [rules.rule(at) for at in range(num_prompts)],
-                expected_sizes=rules.expected_sizes,
+                [8] * num_prompts,
                 stage="main",
                 seed=2 * seed + iteration,
                 on_progress=lambda _: None,
             )
-            allocator.observe(requests.observe("main", outcomes(groups, "main")))
         seconds = clock() - began
     return {
         "seconds": seconds,
-        "samples": sum(len(group.rollouts) for group in groups),
         "idle_percent": 100
         - 100 * sum(server.busy_seconds for server in servers.by_name.values()) / num_servers / seconds,
         "unused_percent": 100

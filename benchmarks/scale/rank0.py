@@ -104,7 +104,7 @@ def write_job(folder: Path, model: str, num_prompts: int) -> Path:
         "dataset.maxPromptTokens": 256,
         "reward": {"type": "regex", "pattern": r"\\boxed\{7\}", "workers": 1},
         "algorithm": {"name": "grpo", "maxIterations": 1, "promptsPerIteration": num_prompts, "updatesPerIteration": 4},
-        "allocation": {"policy": "uniform", "samplesPerPrompt": 8, "measureVariance": False},
+        "allocation": {"policy": "uniform", "samplesPerPrompt": 8},
         "rollout.maxResponseTokens": instant_servers.MOST_TOKENS,
         "learner.microBatchTokens": 2 * instant_servers.MOST_TOKENS,
         "evaluation": {"datasets": []},

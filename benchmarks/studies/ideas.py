@@ -25,7 +25,7 @@ def patch(owner: object, name: str, replacement: object) -> None:
 
 
 def full_focus() -> None:
-    """gvm_select has the focus that long responses would give it."""
+    """gvm_auto has the focus that long responses would give it."""
     patch(focus, "choose_focus", lambda *_, **__: Decision(value=1.0))
 
 
@@ -47,6 +47,7 @@ def batch_mean() -> None:
 
     patch(Baseline, "prepare", note_rewards)
     patch(Baseline, "subtract_from", standardised)
+    patch(Baseline, "_thinned", lambda _, responses, *__: responses)
 
 
 def pilot_norms_only() -> None:

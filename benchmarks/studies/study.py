@@ -143,7 +143,7 @@ def sampling(policy: str, per_prompt: float, num_samples: int = NUM_SAMPLES) -> 
     """The fields with which a policy draws `num_samples` per iteration."""
     return {
         "allocation.policy": policy,
-        "allocation.measureVariance": policy == "gvm",  # no other decides by it
+        "allocation.measureVariance": False,  # it decides nothing
         "allocation.samplesPerPrompt": per_prompt,
         "algorithm.promptsPerIteration": round(num_samples / per_prompt),
     }

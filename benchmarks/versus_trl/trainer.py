@@ -32,7 +32,6 @@ from trl.trainer import grpo_trainer
 
 from gvm_api.load import load_job
 from gvm_api.spec import JobSpec, LoraSpec
-from gvm_api.stopping import StoppingRule
 from gvm_trainer.datatypes.samples import Group
 from gvm_trainer.engine.model import adapter
 from gvm_trainer.environments.choice import open_environment
@@ -41,7 +40,7 @@ from gvm_trainer.prompts.prompt_set import PromptSet
 from gvm_trainer.rewards import Verifier
 from gvm_trainer.rewards.response_text import ResponseText
 from gvm_trainer.rollouts.client import RolloutClient
-from gvm_trainer.schedules.sampling import sample_by_rules
+from gvm_trainer.schedules.sampling import sample_groups
 from gvm_trainer.workers.imports import resolve
 
 
@@ -188,11 +187,11 @@ async def accuracies(spec: JobSpec, held_out: PromptSet, policies: list[dict[str
         await stack.enter_async_context(client)
         text, reward = ResponseText(tokenizer, spec.reward), stack.enter_context(Verifier(spec.reward))
         environment = (await open_environment(stack, spec, tokenizer, text, reward)).environment
-        rules = [StoppingRule(looks=(data.samples,))] * len(groups)
+        sizes = [data.samples] * len(groups)
         for weights in policies:
             sampler.load(weights.items(), version=0)
-            drawn = await sample_by_rules(
-                client, environment, groups, rules, stage="main", seed=spec.algorithm.seed, on_progress=lambda _: None
+            drawn = await sample_groups(
+                client, environment, groups, sizes, stage="main", seed=spec.algorithm.seed, on_progress=lambda _: None
             )
             means.append(sum(group.num_accepted for group in drawn) / (len(drawn) * data.samples))
     return means

@@ -28,7 +28,7 @@ print(json.dumps(campaign.disturb(0, points)))
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("schedule", ["sequential", "recommended"])
+@pytest.mark.parametrize("schedule", ["raftpp", "recommended"])
 def test_run_result_is_unchanged_when_any_process_is_killed(schedule: str, tmp_path: Path) -> None:
     variables = {**os.environ, "OMP_NUM_THREADS": "1", "PYTHONPATH": os.pathsep.join([str(ROOT), *sys.path])}
     command = [sys.executable, "-c", PROGRAM, str(tmp_path), schedule]

@@ -15,22 +15,23 @@ import pytest
 from advised_displays import as_watched, check_displays
 from dashboards import Watched, board, rules
 from real_runs import check_records, metrics
-from short_run import gvm_run, other_advised_run
+from short_run import raft_run, weighted_run
 from tools.dashboards.substitution import targets
 
 pytestmark = pytest.mark.slow
 
-__all__ = ["gvm_run", "other_advised_run"]
+__all__ = ["raft_run", "weighted_run"]
 
 OF_OTHER_JOBS = (
     r"gvm_(reward_part|reward_metric|source|episode|mirror|masked|pass_at|teacher|sft|allocation_(floor|cap))"
+    r"|gvm_\w*variance"
 )
 
 
 @pytest.fixture(scope="module")
-def run(gvm_run):
-    """Policy gvm fills more panels than the recommended job, which tests/smoke runs."""
-    return gvm_run
+def run(raft_run):
+    """RAFT++ fills the panels on replay. tests/smoke runs GRPO."""
+    return raft_run
 
 
 def test_the_budget_is_met_on_average_with_replay(run) -> None:
@@ -45,26 +46,19 @@ def seen(run) -> Watched:
     return as_watched(run)
 
 
-def test_no_display_of_an_advised_job_is_empty_or_describes_it_as_a_loss(other_advised_run) -> None:
-    check_displays(other_advised_run)
+def test_no_display_of_an_advised_job_is_empty_or_describes_it_as_a_loss(run, weighted_run) -> None:
+    check_displays(run)
+    check_displays(weighted_run)
 
 
 def test_the_training_dashboard_draws_all_that_was_measured_and_nothing_else(run, seen: Watched) -> None:
-    queries = list(targets(board("training")))
-    # What the samples show of the variance takes compared gradients, which a short run may lack.
-    wanted = [each for each in queries if not re.search(r"realised|gradient_noise", each.expr)]
+    wanted = list(targets(board("training")))
     assert len(wanted) > 80
-    assert 0 < len(queries) - len(wanted) < 7
     # This job has no reward parts, sources, tools, mirror, mask, pass@k, teacher, sft, two stages or operator.
     absent = [each for each in wanted if re.search(OF_OTHER_JOBS, each.expr) or "status" in each.legend]
-    assert len(seen.without_numbers(absent)) == len(absent) == 21
-    absent += [each for each in wanted if "(estimate)" in each.legend]  # policy gvm does not know its chances
     absent += [each for each in wanted if each.legend == "useful groups"]  # RAFT has no groups
     absent += [each for each in wanted if each.legend == "accepted share"]  # it equals the mean reward
-    assert len(seen.without_numbers(absent)) == 26
-    if not metrics(run.run_dir)[1].get("decisions"):  # levers only set themselves with allocation.cost: total
-        absent += [each for each in wanted if "gvm_lever_setting" in each.expr]
-        assert len(seen.without_numbers(absent)) == 27
+    assert len(seen.without_numbers(absent)) == len(absent) == 30
     (empty,) = seen.without_numbers([each for each in wanted if each not in absent])
     assert empty.startswith("KL divergence (to reference): "), "it is not measured without a klCoefficient"
 
@@ -123,7 +117,7 @@ def test_job_alerts_are_silent_on_a_healthy_run(seen: Watched) -> None:
         assert (firing == []) == (rule["alert"] != "GVMOperatorAbsent"), (rule["alert"], firing)
 
 
-LATE = "gvm_realised_variance.*|gvm_variance_.+|gvm_prior_strength|gvm_curve_.+"
+LATE = "gvm_prior_strength|gvm_curve_.+"
 """Series that begin when something was measured, or change their label. Those of the curve have their own limit."""
 
 

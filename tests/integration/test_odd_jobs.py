@@ -24,18 +24,18 @@ ONE = {"promptsPerIteration": 1, "updatesPerIteration": 1}
 WEIGHTED = {"name": "grpo", "baseline": "weighted"}
 STRANGE = "\x00\x1b[2J\u202e\n"
 CASES: dict[str, tuple[str, dict[str, dict[str, Any]], list[tuple[str, str]]]] = {
-    "one-prompt": ("sequential", {"algorithm": ONE}, [("a", "1+2")]),
-    "all-alike": ("sequential", {}, [(str(i), "1+2") for i in range(16)]),
-    "none-accepted": ("sequential", {"reward": {"pattern": "no{answer}"}}, []),
+    "one-prompt": ("raftpp", {"algorithm": ONE}, [("a", "1+2")]),
+    "all-alike": ("raftpp", {}, [(str(i), "1+2") for i in range(16)]),
+    "none-accepted": ("raftpp", {"reward": {"pattern": "no{answer}"}}, []),
     "none-accepted-in-two-stages": ("two_stage", {"reward": {"pattern": "no{answer}"}}, []),
-    "all-accepted": ("sequential", {"reward": {"pattern": ""}}, []),
-    "one-prompt-weighted": ("sequential", {"algorithm": ONE | WEIGHTED}, [("a", "1+2")]),
-    "all-accepted-weighted": ("sequential", {"algorithm": WEIGHTED, "reward": {"pattern": ""}}, []),
-    "replaying": ("sequential", {"algorithm": WEIGHTED | {"replay": {"responsesPerIteration": 4}}}, []),
-    "groups": ("costly_prefill", {"algorithm": {"maxIterations": 3}}, []),
-    "groups-weighted": ("costly_prefill", {"algorithm": WEIGHTED | {"maxIterations": 3}}, []),
-    "no-padding": ("sequential", {}, []),
-    "control-characters": ("sequential", {}, [(f"{STRANGE}{i}", f"1+2{STRANGE}{i}") for i in range(16)]),
+    "all-accepted": ("raftpp", {"reward": {"pattern": ""}}, []),
+    "one-prompt-weighted": ("raftpp", {"algorithm": ONE | WEIGHTED}, [("a", "1+2")]),
+    "all-accepted-weighted": ("raftpp", {"algorithm": WEIGHTED, "reward": {"pattern": ""}}, []),
+    "replaying": ("raftpp", {"algorithm": WEIGHTED | {"replay": {"responsesPerIteration": 4}}}, []),
+    "groups": ("dear_prefill", {"algorithm": {"maxIterations": 3}}, []),
+    "groups-weighted": ("dear_prefill", {"algorithm": WEIGHTED | {"maxIterations": 3}}, []),
+    "no-padding": ("raftpp", {}, []),
+    "control-characters": ("raftpp", {}, [(f"{STRANGE}{i}", f"1+2{STRANGE}{i}") for i in range(16)]),
 }
 
 

@@ -60,7 +60,7 @@ def test_a_killed_run_with_a_damaged_checkpoint_goes_on_from_the_one_before_and_
         "learner": {"processesPerNode": 1},
         "storage": {"checkpointEveryIterations": 1},
     }
-    file = write_job(tmp_path, "sequential", iterations=1000, on_vllm=False, settings=settings)
+    file = write_job(tmp_path, "raftpp", iterations=1000, on_vllm=False, settings=settings)
     kill_damage_and_resume(file, tmp_path / "run", is_warm=True)
 
 
@@ -79,7 +79,7 @@ def test_reward_that_always_raises_exits_2_with_its_message_and_no_restart(tmp_p
     (tmp_path / "my_rewards.py").write_text("def score(completion, answer):\n    raise ValueError('no digits in it')\n")
     run_dir = tmp_path / "run"
     path = os.pathsep.join([str(tmp_path), os.environ.get("PYTHONPATH", "")])
-    file = write_job(tmp_path, "sequential", iterations=3, on_vllm=False)
+    file = write_job(tmp_path, "raftpp", iterations=3, on_vllm=False)
     job = yaml.safe_load(file.read_text())
     job["spec"]["algorithm"]["promptsPerIteration"] = 64
     job["spec"]["allocation"] = {"policy": "uniform", "samplesPerPrompt": 1}

@@ -64,7 +64,7 @@ def pack(folder: Path, archive: Path) -> None:
 
 
 def _usual_job() -> dict[str, Any]:
-    draft = write_job(Path(), "sequential", iterations=1000, on_vllm=False)
+    draft = write_job(Path(), "raftpp", iterations=1000, on_vllm=False)
     job = yaml.safe_load(draft.read_text())
     draft.unlink()
     job["metadata"]["name"] = "golden"

@@ -51,16 +51,16 @@ def run(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory
 
 
 @pytest.fixture(scope="session")
-def gvm_run(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Run]:
+def raft_run(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Run]:
     """RAFT++ with gvm_auto, which has a predictor and replay."""
-    folder = tmp_path_factory.mktemp("gvm")
+    folder = tmp_path_factory.mktemp("raft")
     yield from _watched_run(request, folder, dataset={}, algorithm={}, allocation={}, is_warm=True)
 
 
-@pytest.fixture(params=[{"name": "grpo", "baseline": "weighted"}, {"name": "raftpp"}], ids=lambda each: each["name"])
-def other_advised_run(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Run]:
-    """The jobs of `gvm init` besides that of `run`."""
-    algorithm, allocation = request.param, {"policy": "gvm_auto"}
+@pytest.fixture
+def weighted_run(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Run]:
+    """The recommended job for short responses."""
+    algorithm, allocation = {"name": "grpo", "baseline": "weighted"}, {"policy": "gvm_auto"}
     yield from _watched_run(request, tmp_path, dataset={}, algorithm=algorithm, allocation=allocation, is_warm=True)
 
 

@@ -12,7 +12,6 @@ _JOB: Settings = {
     "dataset": {"path": "$TASK/train.jsonl", "idField": "id", "maxPromptTokens": 32},
     "reward": {"type": "exact", "pattern": r"#(\d+)$", "workers": 1},
     "algorithm": {"maxIterations": 40, "updatesPerIteration": 1, "replay": {"responsesPerIteration": 0}},
-    "allocation": {"cost": "total"},
     "rollout": {"maxResponseTokens": MAX_RESPONSE_TOKENS},
     "learner": {"warmupSteps": 4, "zeroStage": 0},
     "weightSync": {"paritySamples": 1},
@@ -38,7 +37,7 @@ def _overlap() -> Study:
         name: Design({key: v for part in name.split("+") for key, v in options[part].items()}, ideas=["full_focus"])
         for name in ("four", "four+overlap+cispo", "four+overlap", "four+overlap+decoupled", "two+overlap", "two")
     }
-    job = sampling("gvm_select", 0.5, 4 * NUM_SAMPLES) | {
+    job = sampling("gvm_auto", 0.5, 4 * NUM_SAMPLES) | {
         "algorithm.name": "grpo",
         "algorithm.maxIterations": 20,
         "learner.warmupSteps": 10,

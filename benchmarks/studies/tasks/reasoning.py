@@ -1,8 +1,8 @@
 """SmolLM2-135M calculates in steps, as in examples/reasoning.yaml. All runs start from one supervised adapter.
 
 Each seed has its own 160 held-out problems with four samples each. So sampling adds a standard error of at most .02 to
-an evaluation, and the choice of problems averages out over the seeds. Only the uniform widths are tuned. A policy gets
-the learning rate of the width that is closest to its own, so tuning cannot favour it.
+an evaluation, and the choice of problems averages out over the seeds. Only the uniform widths are tuned. gvm_paper gets
+the learning rate of groups of 8, so tuning cannot favour it.
 """
 
 import importlib
@@ -94,7 +94,6 @@ TASK = Study(
 _PAPER = Design(
     sampling("gvm_paper", 8)
     | {
-        "allocation.schedule": "two_stage",
         "allocation.parity": "reference",
         "allocation.pilotSamples": 8,
         "algorithm.weights": "token_mean",
@@ -103,7 +102,6 @@ _PAPER = Design(
     ideas=("pilot_norms_only",),
 )
 """As in the authors' code: a pilot of 8 that is not trained on, then 8 more on average, and the mean over tokens."""
-_GVM = sampling("gvm", 0.5) | {"allocation.cost": "total", "allocation.maxSamples": 16}
 STUDIES = [
     replace(
         TASK,
@@ -112,8 +110,6 @@ STUDIES = [
         designs={
             **{f"uniform-{width}": Design(sampling("uniform", width)) for width in (8, 1, 2)},
             "gvm_paper": _PAPER,
-            "gvm": Design(_GVM, "uniform-1"),
-            "gvm_select": Design(sampling("gvm_select", 0.125), "uniform-1"),
         },
         references=("uniform-1", "uniform-2"),
         baseline="uniform-8",

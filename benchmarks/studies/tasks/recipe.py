@@ -25,7 +25,7 @@ def _recipe(num_samples: int = 128) -> Settings:
 
 
 def _random_pairs(num_samples: int = 128) -> Settings:
-    return _WEIGHTED | sampling("uniform", 2, num_samples) | {"allocation.cost": "total"}
+    return _WEIGHTED | sampling("uniform", 2, num_samples)
 
 
 def _chosen_groups(num_samples: int = 128, num_seeds: int = _RIVAL_SEEDS) -> Design:

@@ -108,11 +108,11 @@ def test_the_learner_s_client_draws_through_the_lab_s_endpoints(
 
 
 def test_settings_reach_fields_that_the_file_does_not_have_yet() -> None:
-    spec = {"allocation": {"policy": "gvm"}}
+    spec = {"allocation": {"policy": "uniform"}}
     texts = ["allocation.maxSamples=4", "algorithm.replay={responsesPerIteration: 0}", "learner.learningRate=1e-4"]
     set_fields(spec, parse_settings(texts))
     assert spec == {
-        "allocation": {"policy": "gvm", "maxSamples": 4},
+        "allocation": {"policy": "uniform", "maxSamples": 4},
         "algorithm": {"replay": {"responsesPerIteration": 0}},
         "learner": {"learningRate": 1e-4},
     }

@@ -1,4 +1,4 @@
-"""The real allocator and client on a simulated clock, at a quarter of the size that the benchmark reports."""
+"""The real client on a simulated clock, at a quarter of the size that the benchmark reports."""
 
 from functools import cache
 
@@ -12,15 +12,14 @@ from gvm_cli.report.balance import Size, seconds_with
 pytestmark = pytest.mark.slow
 
 
-def test_with_a_thousand_samples_each_servers_stay_busy_through_long_responses_and_later_rounds() -> None:
-    measurement = idle.measure("gvm", num_prompts=256, num_servers=2, seed=0)
-    assert measurement["samples"] > 4 * 256, "there were rounds after the first"
+def test_with_a_thousand_samples_each_servers_stay_busy_through_long_responses() -> None:
+    measurement = idle.measure(num_prompts=256, num_servers=2, seed=0)
     assert 0 <= measurement["idle_percent"] < measurement["unused_percent"] < 10
 
 
 @cache
 def with_512_samples(num_servers: int, **server: int) -> dict[str, float]:
-    return idle.measure("uniform", num_prompts=64, num_servers=num_servers, seed=0, **server)
+    return idle.measure(num_prompts=64, num_servers=num_servers, seed=0, **server)
 
 
 @pytest.mark.parametrize("server", [{}, {"cache_blocks": 10**6}], ids=["a cache that fills", "an oversized cache"])
