@@ -42,7 +42,7 @@ class _Expense(NamedTuple):
 
 def baseline_saving(spec: JobSpec, groups: Sequence[Group], pool: Pool, prices: Prices) -> Interval:
     """The expense of groups divided by that of the fitted baseline. `pool` describes the samples of `groups`."""
-    groups = [replace(group, accept_rate=float(pool.accepted.mean()), rule=None) for group in groups]
+    groups = [replace(group, accept_rate=float(pool.accepted.mean())) for group in groups]
     sides = [
         [_expense(_estimator(spec, name, prices, groups, pool), groups, pool, prices, size) for size in _DIVISIONS]
         for name in ("group", "weighted")
