@@ -57,6 +57,7 @@ def check_job(
     runs_here: bool,
     static: bool = False,
     calls_services: bool = False,
+    is_brief: bool = False,
     trains: bool = True,
     resumes: bool = False,
     resumed_run: Path | None = None,
@@ -70,6 +71,7 @@ def check_job(
             because it may exist where the job will run, and the dry run shows what it has tried on standard error.
         static: whether to leave out the dry run, as the variable GVM_STATIC_CHECKS does too.
         calls_services: whether the dry run asks the rewards of type http.
+        is_brief: whether the dry run only shows its prompt and responses as evidence for a problem.
         trains: false for an evaluation, which needs neither the teacher nor the user's loss and advantage.
         resumes: whether it continues a run from a checkpoint, so that a `ProvedFault` is only a warning.
         resumed_run: the directory of a run that must be able to continue with the training prompts.
@@ -122,7 +124,7 @@ def check_job(
             resumed_run=resumed_run,
             conventions=conventions,
         )
-        make(partial(_dry_run, request=request))
+        make(partial(_dry_run, request=request, is_brief=is_brief))
     elif _data not in failed:
         make(_rows)
     if is_new:
@@ -144,15 +146,16 @@ def is_static(option: bool) -> bool:
     return option or os.environ.get(STATIC_CHECKS, "") not in ("", "0", "false")
 
 
-def _dry_run(job: GVMTrainingJob, *, runs_here: bool, request: Request) -> Iterator[str]:
-    problems = []
-    for finding in dry_run(job, request):
+def _dry_run(job: GVMTrainingJob, *, runs_here: bool, request: Request, is_brief: bool) -> Iterator[str]:
+    problems, findings = [], list(dry_run(job, request))
+    shows_all = not is_brief or any(finding.kind == "problem" for finding in findings)
+    for finding in findings:
         if finding.kind == "warning":
             kind = ProvedFault if finding.is_proved and request.trains else SpecWarning
             yield kind(finding.field, finding.text, finding.fix)
         elif finding.kind == "problem":
             problems.append(SpecError(*map(printable, (finding.field, finding.text, finding.fix))))
-        elif finding.kind != "step" and not runs_here:  # a run is about to do all of it
+        elif finding.kind != "step" and not runs_here and (shows_all or finding.kind == "untried"):
             text = f"not tried: {finding.text}" if finding.kind == "untried" else finding.text
             typer.echo(printable(text), err=True)
     if problems:

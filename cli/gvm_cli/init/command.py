@@ -12,7 +12,7 @@ import typer
 
 from gvm_api.load import InvalidJobError, parse_job
 from gvm_api.spec import GVMTrainingJob
-from gvm_cli.checks.job_checks import check_job
+from gvm_cli.checks.job_checks import check_job, warn
 from gvm_cli.files import replace_file
 from gvm_cli.init.machine import choose_machine
 from gvm_cli.init.model import read_model
@@ -21,8 +21,8 @@ from gvm_cli.init.question import with_replies
 from gvm_cli.init.recipe import Recipe
 from gvm_cli.init.sizing import sized_job
 from gvm_cli.plan.gpus import DEFAULT_GPU, GPUS
+from gvm_cli.plan.volume import volume_warnings
 from gvm_cli.terminal import printable
-from gvm_cli.validate import report_valid
 from gvm_host.model_folder import is_adapter
 
 
@@ -51,6 +51,10 @@ def init(
     response_tokens: Annotated[
         int | None,
         typer.Option(min=1, help="Mean length of responses, by which GPUs are divided. Default: half of their limit."),
+    ] = None,
+    max_response_tokens: Annotated[
+        int | None,
+        typer.Option(min=1, help="Their limit. Default on GPUs: 3,072, or up to 32,768 for a model that thinks."),
     ] = None,
     lora: Annotated[bool, typer.Option("--lora", help="Train an adapter even if all weights would fit.")] = False,
     algorithm: Annotated[str, typer.Option(help="grpo (default), or raftpp for GVM-RAFT++.")] = "",
@@ -137,6 +141,7 @@ def init(
             baseline=baseline,
             lora=lora,
             response_tokens=response_tokens,
+            max_response_tokens=max_response_tokens,
         )
         plan = with_token_counts(recipe, tokenizer)
         text, sizes = sized_job(replace(recipe, data=plan), machine)
@@ -150,7 +155,7 @@ def init(
     _print_choices(file, plan, chosen, sizes)
     if is_adapter(model) and job.spec.model.lora is None:
         typer.echo("The adapter in --model is merged, and all weights are trained. Add --lora to train it further.")
-    report_valid(file, job, warnings)
+    warn([*warnings, *volume_warnings(job.spec)])
     _print_next_steps(file, model, dataset)
 
 
@@ -171,7 +176,7 @@ def _typed_command(context: typer.Context) -> list[str]:
 def _write_if_valid(file: Path, text: str, job: GVMTrainingJob) -> list[str]:
     """Returns the job's warnings. One that is refused gets an unused name instead, because its fix may be an edit."""
     try:
-        warnings = check_job(job, runs_here=False)
+        warnings = check_job(job, runs_here=False, is_brief=True)
     except InvalidJobError:
         names = (file.with_stem(f"{file.stem}.refused{number or ''}") for number in itertools.count())
         draft = next(name for name in names if not name.exists())
@@ -192,8 +197,8 @@ def _print_choices(file: Path, plan: DataPlan, reward: RewardPlan, sizes: Sequen
 
 def _print_next_steps(file: Path, model: str, dataset: str) -> None:
     name = printable(shlex.quote(str(file)))
-    typer.echo(f"Run gvm run {name} or kubectl apply -f {name}; after an edit, check it with gvm validate {name}")
+    typer.echo(f"gvm validate {name} shows a prompt as the model reads it, and the defaults.")
+    typer.echo(f"Start with gvm run {name} or kubectl apply -f {name}; before a long run, try gvm doctor {name}.")
     if local := [path for path in (model, dataset) if Path(path).exists()]:
         fix = "set spec.code and run gvm upload (docs/tutorials/cluster.md)"
         typer.echo(printable(f"A cluster's pods cannot read {' and '.join(local)} from this machine; first {fix}"))
-    typer.echo(f"Before a long run, gvm doctor {name} checks the machine, and gvm probe {name} suggests settings")

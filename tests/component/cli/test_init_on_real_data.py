@@ -365,7 +365,9 @@ def test_alternatives_are_no_labels():
 
 @pytest.mark.usefixtures("dry_runs")
 def test_a_wrong_answer_is_shown_in_the_requested_form():
-    said = new_job(asked("Use <answer></answer>.", NUMBERS))[1].stderr
+    _, written = new_job(asked("Use <answer></answer>.", NUMBERS))
+    assert sum(len(line) // 80 + 1 for line in written.output.splitlines()) <= 24, "init's own output fits a screen"
+    said = CliRunner().invoke(app, ["validate", "job.yaml"]).stderr
     assert '"<answer>41</answer>" reward 0, rejected' in " ".join(said.split())
 
 
