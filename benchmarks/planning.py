@@ -1,11 +1,16 @@
-"""How long all GPUs of a job wait for rank 0 and the allocator in each iteration.
+"""How long all GPUs of a job wait for rank 0 and the allocator in each iteration, and how long rank 0 stalls them.
 
     python -m benchmarks.planning JOB_FILE [--gpu H100] [--response-tokens 800] [--iterations 5] [--json]
 
 Loop, data, tokenizer, predictor, allocator and records are real. Learner and servers are stand-ins that take the time
-that `gvm plan` gives their stages, so the model's folder needs no weights. The wait is the time in which neither works,
-from the second iteration's update to the last one's. Hidden states are free, and responses have two tokens. They are
-judged beside sampling in a real run, so the servers count as busy until that is done.
+that `gvm plan` gives their stages, so the model's folder needs no weights. The learner calls tiny torch operations
+without a pause, like one that is bound by launching kernels, so it needs a core of its own. Hidden states are free, and
+responses have two tokens. They are judged beside sampling in a real run, so the servers count as busy until then.
+
+    wait      time in which neither works, from the second iteration's update to the last one's
+    stall     time within the updates of those iterations in which the learner's thread does not run
+    rival     processor time of the other threads meanwhile, including those of the servers' stand-in. A busy machine
+              inflates wait and stall, but hardly this
 """
 
 import argparse
@@ -22,14 +27,16 @@ from typing import Any
 from unittest import mock
 
 import numpy as np
+import torch
 from benchmarks.figures import spread, tell
-from tests.support.job_files import read_job, set_fields
+from tests.support.job_files import set_fields
 from tests.support.lab import stand_ins
 
 from gvm_api import yaml_format
 from gvm_api.cost import prices_of
 from gvm_api.load import load_job
 from gvm_api.run_directory import RunDirectory
+from gvm_cli.plan import remembered
 from gvm_cli.plan.estimate import Estimate, estimate
 from gvm_cli.plan.model_shape import model_shape
 from gvm_cli.plan.workload import default_assumptions
@@ -55,6 +62,7 @@ def measure(file: Path, planned: Estimate, num_iterations: int) -> dict[str, Any
     """The seconds of waiting in each iteration, and what the run itself recorded for its allocation."""
     spec, seconds = load_job(file).spec, {stage.name: stage.seconds for stage in planned.stages}
     busy, updates, drawn = list[Interval](), list[float](), list[float]()
+    hindrances: list[tuple[float, float]] = []
 
     def work(duration: float) -> None:
         began = time.perf_counter()
@@ -67,8 +75,13 @@ def measure(file: Path, planned: Estimate, num_iterations: int) -> dict[str, Any
         work(seconds["weight sync"])
 
     def update() -> None:
-        updates.append(time.perf_counter())
-        work(seconds["training"] / spec.algorithm.updates_per_iteration)
+        began, own, of_all, value = time.perf_counter(), time.thread_time(), time.process_time(), torch.zeros(1)
+        while time.perf_counter() - began < seconds["training"] / spec.algorithm.updates_per_iteration:
+            value.add_(1)
+        ended, own = time.perf_counter(), time.thread_time() - own
+        busy.append((began, ended))
+        updates.append(began)
+        hindrances.append((ended - began - own, time.process_time() - of_all - own))
 
     sample = Sequential.sample
 
@@ -97,10 +110,13 @@ def measure(file: Path, planned: Estimate, num_iterations: int) -> dict[str, Any
         records = RunDirectory(Path(folder, "run")).read_metrics().records[2:-1]
     starts = updates[:: spec.algorithm.updates_per_iteration][1:]
     waits = [_uncovered(iteration, busy) for iteration in pairwise(starts)]
+    stalls, rivals = np.reshape(hindrances, (num_iterations, -1, 2)).sum(axis=1)[1:-1].T
     return {
         "planned_seconds": round(planned.seconds, 1),
         "wait_seconds": spread(waits),
-        "wait_percent": round(100 * float(np.mean(waits)) / planned.seconds, 1),
+        "stall_seconds": spread(stalls.tolist()),
+        "rival_seconds": spread(rivals.tolist()),
+        "wait_and_stall_percent": round(100 * float(np.mean(waits) + stalls.mean()) / planned.seconds, 1),
         "recorded_allocation_seconds": spread([line.stage_seconds("plan") or 0.0 for line in records]),
         "peak_megabytes": resource.getrusage(resource.RUSAGE_SELF).ru_maxrss // 1024,
     }
@@ -115,13 +131,16 @@ def _uncovered(whole: Interval, parts: Sequence[Interval]) -> float:
 
 
 def _job_for_stand_ins(file: Path, folder: Path, num_iterations: int) -> Path:
-    job = read_job(file)
+    """The job with the defaults that it has on GPUs, for one process on a CPU."""
+    job = load_job(file).model_dump(mode="json", exclude_none=True)
     sizes = {"algorithm.maxIterations": num_iterations, "learner.processesPerNode": 1, "rollout.replicas": 1}
+    sizes |= {"learner.replicas": 1, "learner.reduceOncePerUpdate": False}
     without = {
         "evaluation": {"datasets": []},
         "rollout.resources": {},
         "learner.resources": {},
         "rollout.colocate": False,
+        "weightSync": {},
     }
     set_fields(
         job["spec"], sizes | without | {"reward": {"type": "regex", "pattern": stand_ins.ACCEPTED, "workers": 1}}
@@ -133,7 +152,10 @@ def _job_for_stand_ins(file: Path, folder: Path, num_iterations: int) -> Path:
 def _planned(file: Path, gpu: str, response_tokens: int) -> Estimate:
     job = load_job(file)
     shape = model_shape(json.loads(Path(job.spec.model.path, "config.json").read_text()))
-    return estimate(job, shape, gpu, replace(default_assumptions(job.spec), response_tokens=response_tokens))
+    usual = default_assumptions(job.spec)
+    noted = remembered.mean_tokens(job, remembered.PROMPT_TOKENS, limit=job.spec.dataset.max_prompt_tokens)
+    assumed = replace(usual, prompt_tokens=noted or usual.prompt_tokens, response_tokens=response_tokens)
+    return estimate(job, shape, gpu, assumed)
 
 
 def main() -> None:

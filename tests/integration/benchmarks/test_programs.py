@@ -98,7 +98,7 @@ def test_the_wait_of_a_job_for_gpus_is_measured(tmp_path):
     job["spec"] |= changes | {"allocation": {"policy": "gvm_auto"}}
     (file := tmp_path / "job.yaml").write_text(json.dumps(job))
     (result,) = results("planning", file, "--response-tokens=20", "--iterations=4", "--json")
-    assert len(result["wait_seconds"]) == 3
+    assert [len(result[f"{name}_seconds"]) for name in ("wait", "stall", "rival")] == [3, 3, 3]
 
 
 def test_the_recommended_job_is_simulated_on_rates_from_a_file(tmp_path):
