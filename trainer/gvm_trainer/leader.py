@@ -131,7 +131,10 @@ async def _build_loop(
         spec=spec,
         training=setup.training,
         upcoming=UpcomingPrompts(
-            setup.training.prompts, spec.algorithm.prompts_per_iteration, method.schedule.anticipate
+            setup.training.prompts,
+            spec.algorithm.prompts_per_iteration,
+            method.schedule.anticipated,
+            beside_training=spec.algorithm.max_staleness > 0,
         ),
         schedule=method.schedule,
         reward_watch=reward_watch,

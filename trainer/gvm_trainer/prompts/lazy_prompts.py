@@ -11,6 +11,8 @@ from gvm_trainer.datatypes.prompt import Prompt
 from gvm_trainer.prompts.problems import Problem, Problems
 from gvm_trainer.prompts.rendering import PromptRenderer
 
+BATCH = 128
+"""Prompts that are prepared together. Other threads get their turn in between, and a stop is noticed."""
 _MAX_REMEMBERED_TOKENS = 2**21
 """About 100 MB of prompts, which is all of a small data set."""
 
@@ -42,6 +44,10 @@ class LazyPrompts(Sequence[Prompt]):
         self.problems, self.numbers, self.renderer, self._source = problems, numbers, renderer, source
         self._remembered: dict[int, Prompt] = {}
         self._num_tokens = 0
+
+    def __getstate__(self) -> dict[str, object]:
+        """A copy remembers no prompts, to which another thread may be adding."""
+        return vars(self) | {"_remembered": {}, "_num_tokens": 0}
 
     def __len__(self) -> int:
         return len(self.numbers)

@@ -10,6 +10,7 @@ import pyarrow as pa
 
 from gvm_trainer.prompts.cells import Row
 
+_CODEC = pa.Codec("zstd", compression_level=1)
 _BLOCK_ROWS = 64
 """Enough to compress well, and few enough to unpack a block for a single row."""
 _BLOCK_BYTES = 2**20
@@ -20,7 +21,6 @@ class PackedRows(Sequence[Row]):
     """A list of rows that cannot be changed. Reading them in order is fastest."""
 
     def __init__(self, rows: Iterable[Row]) -> None:
-        self._codec = pa.Codec("zstd", compression_level=1)
         self._packed = bytearray()
         self._blocks: list[tuple[int, int, int]] = []
         """Start and end of each block, and its size when unpacked."""
@@ -64,12 +64,12 @@ class PackedRows(Sequence[Row]):
             self._pack(block[: len(block) // 2])
             self._pack(block[len(block) // 2 :])
             return
-        self._packed += self._codec.compress(pickled, asbytes=True)
+        self._packed += _CODEC.compress(pickled, asbytes=True)
         self._blocks.append((start, len(self._packed), len(pickled)))
         self._firsts.append(self._length)
         self._length += len(block)
 
     def _unpack(self, block: int) -> list[Row]:
         start, end, size = self._blocks[block]
-        rows: list[Row] = pickle.loads(self._codec.decompress(self._packed[start:end], size, asbytes=True))
+        rows: list[Row] = pickle.loads(_CODEC.decompress(self._packed[start:end], size, asbytes=True))
         return rows

@@ -63,7 +63,7 @@ class PromptRenderer:
         self.is_chat = spec.dataset.use_chat_template and self.has_chat_template
         self._has_own_tools = spec.environment is not None or "tools" in self._variables
         self._show_tools = spec.dataset.show_tools
-        self._dialect = Dialect(lambda messages, tools: self._apply_chat_template(messages, {}, tools))
+        self._dialect = Dialect(self._without_row_variables)  # a lambda could not be pickled
         self._checked: set[object] = set()
         # Not all that the tokenizer adds: an EOS would tell the model that the text has ended.
         self._before = [] if self.is_chat else self.special.added_before("x")
@@ -201,6 +201,9 @@ class PromptRenderer:
         if self._has_own_tools or all(tool_name(tool) in (self._system or "") for tool in problem.tools):
             return []
         return [_with_texts(tool, self.special.marked) for tool in problem.tools]
+
+    def _without_row_variables(self, messages: list[Message], tools: Sequence[Tool]) -> str:
+        return self._apply_chat_template(messages, {}, tools)
 
     def _apply_chat_template(
         self,

@@ -3,14 +3,17 @@
 import asyncio
 import copy
 from collections.abc import Callable, Sequence
+from typing import Any
 
 from gvm_trainer.datatypes.prompt import Prompt
-from gvm_trainer.prompts.lazy_prompts import prompts_at
+from gvm_trainer.prompts.anticipation import Anticipated
+from gvm_trainer.prompts.lazy_prompts import BATCH, prompts_at
 from gvm_trainer.prompts.mixture import MixtureOrder
 from gvm_trainer.prompts.order import PromptOrder
+from gvm_trainer.prompts.preparing_process import PreparingProcess
 
-_BATCH = 128
-"""Prompts that are tokenised together. The loop's other threads get their turn meanwhile, and a stop is noticed."""
+_WORTH_A_PROCESS = 1024
+"""Fewer prompts are rendered within a quarter of a second."""
 
 
 class UpcomingPrompts:
@@ -19,18 +22,29 @@ class UpcomingPrompts:
     Args:
         prompts: the training set.
         num: how many an iteration considers.
-        anticipate: does the work on an iteration's prompts that needs no results. It is called in a thread.
+        anticipated: returns the functions of an iteration's prompts that can be computed ahead by now.
+        beside_training: whether the learner trains meanwhile, so that many prompts need another process.
     """
 
-    def __init__(self, prompts: Sequence[Prompt], num: int, anticipate: Callable[[Sequence[Prompt]], None]) -> None:
-        self._prompts, self._num, self._anticipate = prompts, num, anticipate
+    def __init__(
+        self,
+        prompts: Sequence[Prompt],
+        num: int,
+        anticipated: Callable[[], Sequence[Anticipated[Any]]],
+        *,
+        beside_training: bool,
+    ) -> None:
+        self._prompts, self._num, self._anticipated = prompts, num, anticipated
+        self._needs_process = beside_training and num >= _WORTH_A_PROCESS
+        self._process: PreparingProcess | None = None
         self._indices: list[int] = []
         self._preparing: asyncio.Task[list[Prompt]] | None = None
 
     def begin(self, order: PromptOrder | MixtureOrder) -> None:
         """Start on the prompts that `order` will draw next, without changing it."""
         self._indices = copy.deepcopy(order).draw(self._num)
-        self._preparing = asyncio.create_task(self._prepare(self._indices))
+        prepare = self._prepare_apart if self._needs_process else self._prepare
+        self._preparing = asyncio.create_task(prepare(self._indices))
 
     async def draw(self, order: PromptOrder | MixtureOrder) -> list[Prompt]:
         """The next prompts of `order`."""
@@ -46,12 +60,23 @@ class UpcomingPrompts:
         preparing, self._preparing = self._preparing, None
         if preparing is not None and not preparing.cancel():
             preparing.exception()
+        process, self._process = self._process, None
+        if process is not None:
+            process.close()
 
     async def _prepare(self, indices: list[int]) -> list[Prompt]:
         ascending, rendered = sorted(indices), dict[int, Prompt]()  # neighbouring rows are unpacked together
-        for start in range(0, len(ascending), _BATCH):
-            batch = ascending[start : start + _BATCH]
+        for start in range(0, len(ascending), BATCH):
+            batch = ascending[start : start + BATCH]
             rendered.update(zip(batch, await asyncio.to_thread(prompts_at, self._prompts, batch), strict=True))
         prompts = [rendered[index] for index in indices]
-        await asyncio.to_thread(self._anticipate, prompts)
+        for function in self._anticipated():
+            await asyncio.to_thread(function, prompts)
+        return prompts
+
+    async def _prepare_apart(self, indices: list[int]) -> list[Prompt]:
+        self._process, functions = self._process or PreparingProcess(self._prompts), self._anticipated()
+        prompts, results = await asyncio.to_thread(self._process.prepare, indices, [each.compute for each in functions])
+        for function, result in zip(functions, results, strict=True):
+            function.remember(prompts, result)
         return prompts

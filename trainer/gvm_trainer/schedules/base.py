@@ -10,6 +10,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
+from typing import Any
 
 import numpy as np
 
@@ -22,6 +23,7 @@ from gvm_trainer.datatypes.samples import Group, PlanFigures, Rollout, SampledBa
 from gvm_trainer.engine.collective import Collective
 from gvm_trainer.environments.base import Environment
 from gvm_trainer.estimator.weighting import Strata, single_stratum
+from gvm_trainer.prompts.anticipation import Anticipated
 from gvm_trainer.records.reporter import Reporter
 from gvm_trainer.rollouts.client import RolloutClient
 from gvm_trainer.schedules.requests import Requests
@@ -69,8 +71,9 @@ class Schedule(ABC):
             batch = await self.sample(plan)
         return await self.finish(batch)
 
-    def anticipate(self, prompts: Sequence[Prompt]) -> None:  # noqa: B027 (a schedule need not have such work)
-        """Do the work on a later plan's prompts that needs no results. It runs in a thread, beside other methods."""
+    def anticipated(self) -> list[Anticipated[Any]]:
+        """The functions of a later plan's prompts that need no results, and so can be computed ahead."""
+        return []
 
     @abstractmethod
     async def plan(self, prompts: Sequence[Prompt], *, iteration: int, policy_version: int) -> SamplingPlan:

@@ -2,13 +2,14 @@
 
 from collections.abc import Sequence
 from dataclasses import dataclass, field
-from typing import Protocol
+from typing import Any, Protocol
 
 from gvm_api import wire
 from gvm_api.iteration import Decision
 from gvm_trainer.checkpoints.parts import Part
 from gvm_trainer.datatypes.prompt import Prompt
 from gvm_trainer.datatypes.samples import Group, SampledBatch
+from gvm_trainer.prompts.anticipation import Anticipated
 from gvm_trainer.schedules.base import SamplingPlan
 
 
@@ -30,8 +31,8 @@ class SamplingSettings:
 class Tuning(Protocol):
     """Chooses the width by what samples cost."""
 
-    def anticipate(self, prompts: Sequence[Prompt]) -> None:
-        """See `Schedule.anticipate`."""
+    def anticipated(self) -> list[Anticipated[Any]]:
+        """See `Schedule.anticipated`."""
 
     def for_sampling(self, num_prompts: int) -> SamplingSettings:
         """The settings that follow from the iterations so far."""
@@ -46,8 +47,8 @@ class Tuning(Protocol):
 class Prediction(Part, Protocol):
     """Predicts the results of prompts. Each iteration calls the methods in this order."""
 
-    def anticipate(self, prompts: Sequence[Prompt]) -> None:
-        """See `Schedule.anticipate`."""
+    def anticipated(self) -> list[Anticipated[Any]]:
+        """See `Schedule.anticipated`."""
 
     async def predict(self, prompts: Sequence[Prompt], settings: SamplingSettings, iteration: int) -> SamplingSettings:
         """The settings with the predictions."""

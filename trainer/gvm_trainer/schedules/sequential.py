@@ -4,12 +4,14 @@ import logging
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
+from typing import Any
 
 from gvm_api import wire
 from gvm_trainer.allocation.focus import Focus
 from gvm_trainer.allocation.reward_spread import JudgedGroup, RewardSpread
 from gvm_trainer.datatypes.prompt import Prompt
 from gvm_trainer.datatypes.samples import Group, PlanFigures, SampledBatch
+from gvm_trainer.prompts.anticipation import Anticipated
 from gvm_trainer.schedules.base import SamplingPlan, Schedule
 from gvm_trainer.schedules.parts import Prediction, SamplingSettings, Tuning
 from gvm_trainer.schedules.requests import Requests, chooses_by_spread
@@ -27,12 +29,9 @@ class Sequential(Schedule):
     tuner: Tuning | None = None
     predictor: Prediction | None = None
 
-    def anticipate(self, prompts: Sequence[Prompt]) -> None:
-        """See `Schedule.anticipate`."""
-        if self.predictor is not None:
-            self.predictor.anticipate(prompts)
-        if self.tuner is not None:
-            self.tuner.anticipate(prompts)
+    def anticipated(self) -> list[Anticipated[Any]]:
+        """See `Schedule.anticipated`."""
+        return [each for part in (self.predictor, self.tuner) if part is not None for each in part.anticipated()]
 
     async def plan(self, prompts: Sequence[Prompt], *, iteration: int, policy_version: int) -> SamplingPlan:
         """See `Schedule.plan`."""

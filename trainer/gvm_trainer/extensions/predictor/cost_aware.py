@@ -5,7 +5,9 @@ The tuner decides which prompts are read.
 
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass, field
+from functools import partial
 from pathlib import Path
+from typing import Any
 
 import numpy as np
 
@@ -13,10 +15,10 @@ from gvm_trainer.allocation.saved_arrays import FloatArray
 from gvm_trainer.datatypes.samples import Group, Prompt
 from gvm_trainer.extensions.predictor.correction import Correction, Evidence
 from gvm_trainer.extensions.predictor.feature_store import FeatureStore
-from gvm_trainer.extensions.predictor.outlines import outlines
+from gvm_trainer.extensions.predictor.outlines import length_bands, outlines
 from gvm_trainer.extensions.predictor.regression import Predictor
 from gvm_trainer.extensions.predictor.token_counts import TokenCounts
-from gvm_trainer.schedules.anticipation import Anticipated
+from gvm_trainer.prompts.anticipation import Anticipated
 
 Read = Callable[[Sequence[Prompt]], Awaitable[np.ndarray]]
 """Lets the model read prompts, and returns their features [m, D]."""
@@ -43,12 +45,15 @@ class Forecast:
 
 
 class CostAwarePredictor:
-    """The three regressions, and the hidden states of recent prompts. `sources` are the names in a mixture."""
+    """The three regressions, and the hidden states of recent prompts. `sources` are the names in a mixture.
 
-    def __init__(self, sources: Sequence[str], *, selects_tokens: bool = False) -> None:
-        self._sources, self._counts = sources, TokenCounts(may_select=selects_tokens)
+    For a broad choice, it also has `length_bands` and selected `TokenCounts`.
+    """
+
+    def __init__(self, sources: Sequence[str], *, is_broad: bool = False) -> None:
+        self._counts = TokenCounts(may_select=is_broad)
         self._store = FeatureStore()
-        self._features = Anticipated(lambda prompts: (self._outlines(prompts), self._counts.of(prompts)))
+        self._features = Anticipated(partial(_features, sources, self._counts, is_broad=is_broad))
         self._new_regressions()
 
     def _new_regressions(self) -> None:
@@ -65,10 +70,9 @@ class CostAwarePredictor:
         """How well hidden states have predicted."""
         return self._hidden.evidence
 
-    def anticipate(self, prompts: Sequence[Prompt]) -> None:
-        """Compute the features that `begin` needs, unless it is still open which tokens are counted."""
-        if self._counts.is_settled:
-            self._features(prompts)
+    def anticipated(self) -> list[Anticipated[Any]]:
+        """The features that `begin` needs, unless it is still open which tokens are counted."""
+        return [self._features] if self._counts.is_settled else []
 
     def begin(self, prompts: Sequence[Prompt], iteration: int) -> Forecast:
         """The predictions that cost nothing."""
@@ -134,8 +138,12 @@ class CostAwarePredictor:
         for part in (self._outline, self._counts, self._tokens, self._hidden, self._store):
             part.load(directory)
 
-    def _outlines(self, prompts: Sequence[Prompt]) -> FloatArray:
-        return outlines(prompts, self._sources)
+
+def _features(
+    sources: Sequence[str], counts: TokenCounts, prompts: Sequence[Prompt], *, is_broad: bool
+) -> tuple[FloatArray, FloatArray]:
+    outline = outlines(prompts, sources)
+    return np.hstack([outline, length_bands(prompts)]) if is_broad else outline, counts.of(prompts)
 
 
 def results_of(groups: Sequence[Group]) -> tuple[FloatArray, FloatArray]:

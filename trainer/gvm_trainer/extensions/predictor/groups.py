@@ -4,16 +4,13 @@ Prompts that look alike are often solved always or never. Their mean rate can th
 a gradient, so a second pair of regressions learns how often two samples of one prompt disagree.
 """
 
-from collections.abc import Sequence
 from pathlib import Path
 
 import numpy as np
 
 from gvm_trainer.allocation.saved_arrays import FloatArray
-from gvm_trainer.datatypes.prompt import Prompt
 from gvm_trainer.extensions.predictor.correction import Correction, log_odds
 from gvm_trainer.extensions.predictor.cost_aware import CostAwarePredictor, Forecast
-from gvm_trainer.extensions.predictor.outlines import length_bands
 from gvm_trainer.extensions.predictor.regression import Predictor
 
 _CORRELATION = 0.5
@@ -27,14 +24,7 @@ _SPREAD = 1.0
 
 
 class GroupPredictor(CostAwarePredictor):
-    """The predictor of policy gvm_auto.
-
-    For a broad choice, it also has `length_bands` and selected `TokenCounts`.
-    """
-
-    def __init__(self, sources: Sequence[str], *, is_broad: bool = False) -> None:
-        super().__init__(sources, selects_tokens=is_broad)
-        self._is_broad = is_broad
+    """The predictor of policy gvm_auto."""
 
     def _new_regressions(self) -> None:
         super()._new_regressions()
@@ -72,10 +62,6 @@ class GroupPredictor(CostAwarePredictor):
         super().load(directory)
         self._pairs_by_outline.load(directory)
         self._pairs_by_tokens.load(directory)
-
-    def _outlines(self, prompts: Sequence[Prompt]) -> FloatArray:
-        outlines = super()._outlines(prompts)
-        return np.hstack([outlines, length_bands(prompts)]) if self._is_broad else outlines
 
     def _disagreements_by_outline(self, forecast: Forecast, rates: FloatArray | None) -> FloatArray | None:
         return None if rates is None else self._pairs_by_outline.predict(forecast.outlines, offsets=_offsets(rates))

@@ -3,6 +3,7 @@
 from collections.abc import Sequence
 from dataclasses import replace
 from pathlib import Path
+from typing import Any
 
 import numpy as np
 
@@ -13,6 +14,7 @@ from gvm_trainer.engine.collective import Collective
 from gvm_trainer.extensions.predictor.cost_aware import CostAwarePredictor, Forecast, results_of
 from gvm_trainer.extensions.tuning.reading import Reading
 from gvm_trainer.extensions.tuning.tuner import Tuner
+from gvm_trainer.prompts.anticipation import Anticipated
 from gvm_trainer.records.reporter import Reporter
 from gvm_trainer.schedules.base import SamplingPlan
 from gvm_trainer.schedules.parts import SamplingSettings
@@ -68,9 +70,9 @@ class BudgetedPrediction:
         self._postponed: list[int] = []
         """Positions of the trial reads that wait for the end of sampling."""
 
-    def anticipate(self, prompts: Sequence[Prompt]) -> None:
-        """See `Schedule.anticipate`."""
-        self._predictor.anticipate(prompts)
+    def anticipated(self) -> list[Anticipated[Any]]:
+        """See `Schedule.anticipated`."""
+        return self._predictor.anticipated()
 
     async def predict(self, prompts: Sequence[Prompt], settings: SamplingSettings, iteration: int) -> SamplingSettings:
         """See `Prediction.predict`."""

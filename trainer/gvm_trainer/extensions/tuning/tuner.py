@@ -2,7 +2,9 @@
 
 from collections.abc import Sequence
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
+from typing import Any
 
 import numpy as np
 
@@ -21,7 +23,7 @@ from gvm_trainer.extensions.tuning.duplicates import duplicate_probability
 from gvm_trainer.extensions.tuning.reading import Reading, choose_reading, trial_reads
 from gvm_trainer.extensions.tuning.width import baseline_width, choose_width
 from gvm_trainer.losses.prefixes import expected_shared
-from gvm_trainer.schedules.anticipation import Anticipated
+from gvm_trainer.prompts.anticipation import Anticipated
 from gvm_trainer.schedules.parts import SamplingSettings
 
 _KEPT = 0.9
@@ -49,11 +51,13 @@ class Tuner:
         """The most samples that the last iteration drew of a prompt."""
         self._reading_budget = 0.0
         """Cost that has been put aside for trial reads, and not spent yet."""
+        per_update = self._num_samples(spec.algorithm.prompts_per_iteration) / spec.algorithm.updates_per_iteration
+        self._prompt_tokens = partial(_prompt_tokens, num_drawn=per_update)
         self._considered_tokens = Anticipated(self._prompt_tokens)
 
-    def anticipate(self, prompts: Sequence[Prompt]) -> None:
-        """See `Schedule.anticipate`."""
-        self._considered_tokens(prompts)
+    def anticipated(self) -> list[Anticipated[Any]]:
+        """See `Schedule.anticipated`."""
+        return [self._considered_tokens]
 
     def for_sampling(self, num_prompts: int) -> SamplingSettings:
         """The settings, if the next sampled prompts are like the last ones."""
@@ -123,12 +127,6 @@ class Tuner:
         sampled = load_arrays(directory / _SAMPLED_FILE, "sampled").get("sampled", self._sampled)
         self._sampled = np.pad(sampled, ((0, 3 - len(sampled)), (0, 0)))  # formats up to 6 have no shared tokens
 
-    def _prompt_tokens(self, prompts: Sequence[Prompt]) -> FloatArray:
-        """The prompts' lengths, and how many of their tokens they will share with others in an update, shape (2, m)."""
-        algorithm, token_ids = self._spec.algorithm, [prompt.token_ids for prompt in prompts]
-        per_update = self._num_samples(algorithm.prompts_per_iteration) / algorithm.updates_per_iteration
-        return np.array([list(map(len, token_ids)), expected_shared(token_ids, num_drawn=per_update)], np.float64)
-
     @property
     def _response_tokens(self) -> float:
         tokens, numbers = self._lengths.T
@@ -162,3 +160,9 @@ def _with_width(decision: Decision | None) -> SamplingSettings:
     if decision is None:
         return SamplingSettings()
     return SamplingSettings(width=int(decision.value or 1), decisions={"width": decision})
+
+
+def _prompt_tokens(prompts: Sequence[Prompt], *, num_drawn: float) -> FloatArray:
+    """The prompts' lengths, and how many of their tokens they will share in an update of `num_drawn`, shape (2, m)."""
+    token_ids = [prompt.token_ids for prompt in prompts]
+    return np.array([list(map(len, token_ids)), expected_shared(token_ids, num_drawn=num_drawn)], np.float64)
