@@ -17,17 +17,16 @@ data:
       name: arithmetic
       namespace: default
       annotations:
-        gvm.rlhflow.dev/derived: allocation.cost allocation.measureVariance algorithm.samplesPerIteration
-          algorithm.maxStaleness algorithm.clipLow algorithm.clipHigh learner.warmupSteps
-          learner.adamEpsilon learner.gradientCheckpointing reward.acceptThreshold evaluation.metric
-          learner.stopOnCollapse storage.size runPolicy.restartAfterSilenceSeconds
+        gvm.rlhflow.dev/derived: algorithm.samplesPerIteration algorithm.maxStaleness
+          algorithm.clipLow algorithm.clipHigh learner.warmupSteps learner.adamEpsilon
+          learner.gradientCheckpointing reward.acceptThreshold evaluation.metric learner.stopOnCollapse
+          storage.size runPolicy.restartAfterSilenceSeconds
     spec:
       model:
         path: examples/arithmetic/policy
         dtype: float32
         trustRemoteCode: false
         chatTemplateKwargs: {}
-        chatTemplateArgs: {}
       dataset:
         path: examples/arithmetic/train.jsonl
         split: train
@@ -73,10 +72,8 @@ data:
         maxStaleness: 0
         seed: 0
       allocation:
-        policy: gvm
-        schedule: sequential
+        policy: gvm_auto
         samplesPerPrompt: 0.125
-        cost: generated
         groupSize: 8
         exploration: 0.1
         pilotSamples: 4
@@ -825,7 +822,7 @@ spec:
               message += '; build it again on the current image'
               pathlib.Path(os.environ.get('GVM_TERMINATION_LOG', '/dev/termination-log')).write_text(message)
               sys.exit(message)
-          settings, policy = ['algorithm', 'algorithm.name', 'algorithm.updatesPerIteration', 'allocation', 'allocation.maxSamples', 'allocation.policy', 'allocation.samplesPerPrompt', 'dataset', 'dataset.idField', 'dataset.maxPromptTokens', 'dataset.path', 'evaluation', 'evaluation.datasets', 'evaluation.datasets.idField', 'evaluation.datasets.name', 'evaluation.datasets.path', 'evaluation.datasets.samples', 'evaluation.datasets.split', 'evaluation.datasets.temperature', 'learner', 'learner.learningRate', 'model', 'model.dtype', 'model.path', 'reward', 'reward.acceptThreshold', 'reward.pattern', 'reward.type', 'rollout', 'rollout.maxResponseTokens'], 'gvm'
+          settings, policy = ['algorithm', 'algorithm.name', 'algorithm.updatesPerIteration', 'allocation', 'allocation.maxSamples', 'allocation.samplesPerPrompt', 'dataset', 'dataset.idField', 'dataset.maxPromptTokens', 'dataset.path', 'evaluation', 'evaluation.datasets', 'evaluation.datasets.idField', 'evaluation.datasets.name', 'evaluation.datasets.path', 'evaluation.datasets.samples', 'evaluation.datasets.split', 'evaluation.datasets.temperature', 'learner', 'learner.learningRate', 'model', 'model.dtype', 'model.path', 'reward', 'reward.acceptThreshold', 'reward.pattern', 'reward.type', 'rollout', 'rollout.maxResponseTokens'], 'gvm_auto'
           from gvm_api.spec import JobSpec
           def fields(kind):
               named = {field.alias: field.annotation for field in getattr(kind, 'model_fields', {}).values()}

@@ -17,12 +17,11 @@ data:
       name: math-7b
       namespace: research
       annotations:
-        gvm.rlhflow.dev/derived: dataset.maxPromptTokens allocation.cost allocation.measureVariance
-          algorithm.baseline algorithm.samplesPerIteration algorithm.promptsPerIteration
-          algorithm.updatesPerIteration algorithm.maxStaleness algorithm.clipLow algorithm.clipHigh
-          learner.learningRate learner.warmupSteps learner.adamEpsilon learner.gradientCheckpointing
-          learner.microBatchTokens reward.acceptThreshold evaluation.metric learner.stopOnCollapse
-          storage.size storage.accessModes runPolicy.restartAfterSilenceSeconds
+        gvm.rlhflow.dev/derived: dataset.maxPromptTokens algorithm.baseline algorithm.samplesPerIteration
+          algorithm.promptsPerIteration algorithm.updatesPerIteration algorithm.maxStaleness
+          algorithm.clipLow algorithm.clipHigh learner.learningRate learner.warmupSteps
+          learner.adamEpsilon learner.gradientCheckpointing learner.microBatchTokens reward.acceptThreshold
+          evaluation.metric learner.stopOnCollapse storage.size storage.accessModes runPolicy.restartAfterSilenceSeconds
     spec:
       model:
         path: Qwen/Qwen2.5-Math-7B
@@ -30,7 +29,6 @@ data:
         dtype: auto
         trustRemoteCode: true
         chatTemplateKwargs: {}
-        chatTemplateArgs: {}
       dataset:
         path: RLHFlow/numia_prompt
         split: train
@@ -77,9 +75,7 @@ data:
         seed: 7
       allocation:
         policy: gvm_paper
-        schedule: two_stage
         samplesPerPrompt: 8.0
-        cost: generated
         groupSize: 8
         exploration: 0.1
         pilotSamples: 4
@@ -895,7 +891,7 @@ spec:
               message += '; build it again on the current image'
               pathlib.Path(os.environ.get('GVM_TERMINATION_LOG', '/dev/termination-log')).write_text(message)
               sys.exit(message)
-          settings, policy = ['algorithm', 'algorithm.seed', 'algorithm.updatesPerIteration', 'allocation', 'allocation.policy', 'allocation.schedule', 'dataset', 'dataset.path', 'dataset.promptTemplate', 'evaluation', 'evaluation.datasets', 'evaluation.datasets.maxResponseTokens', 'evaluation.datasets.name', 'evaluation.datasets.path', 'evaluation.datasets.split', 'learner', 'learner.adamEpsilon', 'learner.warmupSteps', 'model', 'model.path', 'model.revision', 'model.trustRemoteCode', 'reward', 'reward.acceptThreshold', 'rollout', 'rollout.engineArgs'], 'gvm_paper'
+          settings, policy = ['algorithm', 'algorithm.seed', 'algorithm.updatesPerIteration', 'allocation', 'allocation.policy', 'dataset', 'dataset.path', 'dataset.promptTemplate', 'evaluation', 'evaluation.datasets', 'evaluation.datasets.maxResponseTokens', 'evaluation.datasets.name', 'evaluation.datasets.path', 'evaluation.datasets.split', 'learner', 'learner.adamEpsilon', 'learner.warmupSteps', 'model', 'model.path', 'model.revision', 'model.trustRemoteCode', 'reward', 'reward.acceptThreshold', 'rollout', 'rollout.engineArgs'], 'gvm_paper'
           from gvm_api.spec import JobSpec
           def fields(kind):
               named = {field.alias: field.annotation for field in getattr(kind, 'model_fields', {}).values()}

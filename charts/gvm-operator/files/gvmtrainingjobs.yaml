@@ -105,12 +105,6 @@ spec:
                     maxProperties: 32
                     default: {}
                     x-kubernetes-preserve-unknown-fields: true
-                  chatTemplateArgs:
-                    type: object
-                    description: Another name for chatTemplateKwargs. If both set a variable, this one counts.
-                    maxProperties: 32
-                    default: {}
-                    x-kubernetes-preserve-unknown-fields: true
                   responseTemplate:
                     type: object
                     description: 'How tool calls are read from a response, as a `response_template` of transformers. Unset: the tokenizer''s own, or the one that TRL has for its chat template. Only used
@@ -164,6 +158,10 @@ spec:
                     x-kubernetes-validations:
                     - rule: '!(self.serving in [''adapter'']&&512.0 < double(self.rank))'
                       message: 'rank is more than the 512 that vLLM supports with serving adapter; lower it, or set serving: merged'
+                  chatTemplateArgs:
+                    type: object
+                    description: Retired.
+                    x-kubernetes-preserve-unknown-fields: true
                 required:
                 - path
                 x-kubernetes-validations:
@@ -3153,6 +3151,8 @@ spec:
           message: spec.allocation.discountPer is retired; remove it; the discount is per iteration
         - rule: has(self.status)||!has(self.spec.algorithm.partialCredit)
           message: spec.algorithm.partialCredit is retired; remove it; rewards always count in full
+        - rule: has(self.status)||!has(self.spec.model.chatTemplateArgs)||size(dyn(self.spec.model.chatTemplateArgs))==0
+          message: spec.model.chatTemplateArgs is retired; write chatTemplateKwargs
         - rule: has(self.status)||!has(self.spec.algorithm.baseline)||!(self.spec.algorithm.baseline in ['token'])
           message: 'spec.algorithm.baseline token is retired; set baseline: weighted'
         - rule: '!has(oldSelf.status.startTime)||(has(self.spec.environment)==has(oldSelf.spec.environment))'
