@@ -32,7 +32,7 @@ class SamplerApp(ABC):
                 Route("/gvm/v1/info", lambda _: JSONResponse({"cache_tokens": None})),
                 Route("/gvm/v1/samples", self._samples, methods=["POST"]),
                 Route("/weight_info", lambda _: JSONResponse({"weight_version": self.version})),
-                Route("/gvm/v1/fingerprints", lambda _: JSONResponse([[{"parameters": {}}]])),  # nothing to compare
+                Route("/gvm/v1/fingerprints", lambda _: JSONResponse([])),  # no copy of the model to compare
                 *routes,
             ]
         )

@@ -110,7 +110,7 @@ class Arrival:
             for copy, workers in enumerate(copies):
                 self.expected.learn_layout(workers, copy)
             self._knows_layout = True
-        fault = max(self.expected.fault(workers, copy) for copy, workers in enumerate(copies))
+        fault = max((self.expected.fault(workers, copy) for copy, workers in enumerate(copies)), default="")
         return fault and (
             f"rollout server {control.url}: after the sync to version {version}, {fault}: the server does not sample "
             "from the model that is being trained"
