@@ -8,6 +8,7 @@ Prints measured times and memory beside those of `gvm plan`, as Markdown. The pl
 
 import argparse
 import json
+import shutil
 import subprocess
 import sys
 import tempfile
@@ -26,7 +27,6 @@ from tests.support.job_files import Settings, read_job, set_fields
 from gvm_api import yaml_format
 from gvm_api.iteration import IterationRecord
 from gvm_api.run_directory import RunDirectory
-from gvm_cli.checks.local_gpus import query
 from gvm_cli.run.gpus import visible_gpus
 
 MODELS: dict[Device, str] = {"cuda": "Qwen/Qwen2.5-Math-1.5B", "cpu": rehearsal.MODEL}
@@ -130,7 +130,11 @@ def comparison(lines: Sequence[IterationRecord], plan: dict[str, Any], peaks: di
 
 
 def _note_memory(peaks: dict[str, float]) -> None:
-    for index, used in query("index", "memory.used"):
+    if (program := shutil.which("nvidia-smi")) is None:
+        return
+    command = [program, "--query-gpu=index,memory.used", "--format=csv,noheader,nounits"]
+    for line in subprocess.run(command, capture_output=True, text=True, timeout=30, check=False).stdout.splitlines():
+        index, _, used = line.partition(", ")
         if used.isdecimal():  # MIG slices do not tell
             peaks[index] = max(peaks.get(index, 0.0), int(used) * 2**20 / 1e9)
 

@@ -151,7 +151,7 @@ def write(name: str, header: str, packages: Iterable[str], by_machine: Mapping[s
 
 def is_of_cuda(package: str) -> bool:
     """Whether this is one of the libraries that PyPI's torch brings."""
-    return package.startswith(("cuda-", "nvidia-"))
+    return package.startswith(("cuda-", "nvidia-")) and package != "nvidia-ml-py"
 
 
 def main() -> None:

@@ -2,25 +2,31 @@
 
 import os
 import re
-import shutil
-import subprocess
 import sys
+import threading
+from collections.abc import Callable
+from concurrent.futures import Future
 from dataclasses import dataclass, replace
 from functools import cache
 from itertools import takewhile
 from pathlib import Path
+from typing import Any
+
+import pynvml
 
 VARIABLE = "CUDA_VISIBLE_DEVICES"
 DRIVER = 580
 """The oldest NVIDIA driver that runs CUDA 13, for which PyPI's torch and vLLM are built."""
 
-_WSL_PROGRAMS = "/usr/lib/wsl/lib"
-"""Where WSL 2 has nvidia-smi. It is not on the PATH under ssh or sudo."""
 _DEVICE_FILES = Path("/dev")
 _TIMEOUT_SECONDS = 30
-_FIELDS = ("name", "memory.total", "compute_cap", "uuid")
 _DEVICE_NAME = re.compile(r"\d+|(GPU|MIG)-.+")
-_MIG_SLICE = re.compile(r"\s+MIG (\S*?(\d+)gb\S*)\s+Device\s+\d+: \(UUID: (\S+)\)")
+_NOT_TOLD = (
+    pynvml.NVML_ERROR_NOT_SUPPORTED,
+    pynvml.NVML_ERROR_NO_PERMISSION,
+    pynvml.NVML_ERROR_NOT_FOUND,
+    pynvml.NVML_ERROR_FUNCTION_NOT_FOUND,
+)
 _CUDA_13, _BFLOAT16 = (7, 5), (8, 0)
 """The lowest compute capabilities that support CUDA 13 and bfloat16."""
 
@@ -38,7 +44,7 @@ class LocalGpu:
     capability: tuple[int, int] | None = None
     is_mig_slice: bool = False
     is_missing: bool = False
-    """Whether CUDA_VISIBLE_DEVICES gives a number beyond those of the GPUs that nvidia-smi lists."""
+    """Whether CUDA_VISIBLE_DEVICES gives a number beyond those of the GPUs that the driver lists."""
 
     def why_unusable(self, dtype: str) -> str:
         """Why it cannot run a model in this dtype. Empty if it can, or if its compute capability is not known."""
@@ -56,7 +62,7 @@ class LocalGpus:
 
     devices: tuple[LocalGpu, ...] = ()
     driver: str | None = None
-    """Its version. Empty if nvidia-smi does not tell, and None if only CUDA_VISIBLE_DEVICES suggests a driver."""
+    """Its version. Empty if NVML is missing, and None if only CUDA_VISIBLE_DEVICES suggests a driver."""
 
     @property
     def has_old_driver(self) -> bool:
@@ -72,46 +78,77 @@ def detect_gpus() -> LocalGpus:
     names = list(takewhile(_DEVICE_NAME.fullmatch, (name.strip() for name in (named or "").split(","))))
     if named is not None and not names:
         return LocalGpus()
-    drivers = query("driver_version", warns=True)
-    if drivers and (listed := _listed_gpus()):
+    driver, listed = _ask_driver()
+    if listed:
         chosen = sorted(listed, key=lambda gpu: (bool(gpu.why_unusable("bfloat16")), -(gpu.memory or 0)))
-        return LocalGpus(devices=tuple(_named_gpus(names, listed) if names else chosen), driver=drivers[0][0])
-    # A container may have GPUs without nvidia-smi.
+        return LocalGpus(devices=tuple(_named_gpus(names, listed) if names else chosen), driver=driver)
+    # A container may have GPUs without NVML.
     numbers = [str(number) for number, _ in enumerate(_DEVICE_FILES.glob("nvidia[0-9]*"))]
     return LocalGpus(devices=tuple(LocalGpu(id=name) for name in names or numbers), driver="" if numbers else None)
 
 
+def _ask_driver() -> tuple[str, list[LocalGpu]]:
+    """The driver's version and its GPUs. Nothing if it is missing, fails or hangs."""
+    answer: Future[tuple[str, list[LocalGpu]]] = Future()
+
+    def ask() -> None:
+        try:
+            pynvml.nvmlInit()
+            try:
+                result = pynvml.nvmlSystemGetDriverVersion(), _listed_gpus()
+            finally:
+                pynvml.nvmlShutdown()
+        except pynvml.NVMLError as error:
+            answer.set_exception(error)
+        else:
+            answer.set_result(result)
+
+    threading.Thread(target=ask, daemon=True).start()  # a call to a GPU that is stuck never returns
+    try:
+        return answer.result(_TIMEOUT_SECONDS)
+    except TimeoutError:
+        _warn_once(f"NVIDIA's driver did not answer within {_TIMEOUT_SECONDS} s")
+    except pynvml.NVMLError as error:
+        if error.value != pynvml.NVML_ERROR_LIBRARY_NOT_FOUND:
+            _warn_once(f"NVIDIA's driver failed ({error})")
+    return "", []
+
+
 def _listed_gpus() -> list[LocalGpu]:
-    """All GPUs in nvidia-smi's order. One that is divided into MIG slices is replaced by them."""
-    gpus = []
-    rows = query(*_FIELDS) or query(*_FIELDS[:2])  # old drivers refuse compute_cap
-    for number, row in enumerate(rows):
-        name, mebibytes, capability, uuid = (*row, "", "", "")[: len(_FIELDS)]
-        version = re.fullmatch(r"(\d+)\.(\d+)", capability)
-        gpus.append(
-            LocalGpu(
-                id=str(number),
-                name=name,
-                uuid=uuid,
-                memory=int(mebibytes) * 2**20 if mebibytes.isdecimal() else None,
-                capability=(int(version[1]), int(version[2])) if version else None,
+    """All GPUs in the order of NVML and nvidia-smi. One that is divided into MIG slices is replaced by them."""
+    gpus: list[LocalGpu] = []
+    for number in range(pynvml.nvmlDeviceGetCount()):
+        handle = pynvml.nvmlDeviceGetHandleByIndex(number)
+        capability = _if_told(pynvml.nvmlDeviceGetCudaComputeCapability, handle)
+        places = range(_if_told(pynvml.nvmlDeviceGetMaxMigDeviceCount, handle) or 0)
+        slices = list(filter(None, (_if_told(pynvml.nvmlDeviceGetMigDeviceHandleByIndex, handle, at) for at in places)))
+        for device in slices or [handle]:
+            uuid, memory = pynvml.nvmlDeviceGetUUID(device), _if_told(pynvml.nvmlDeviceGetMemoryInfo, device)
+            gpus.append(
+                LocalGpu(
+                    id=uuid if slices else str(number),
+                    name=pynvml.nvmlDeviceGetName(device),
+                    uuid=uuid,
+                    memory=memory.total if memory else None,
+                    capability=capability,
+                    is_mig_slice=bool(slices),
+                )
             )
-        )
-    listings = dict(enumerate(re.split(r"^GPU \d+:", _nvidia_smi("-L"), flags=re.MULTILINE)[1:]))
-    devices = [device for number, gpu in enumerate(gpus) for device in _slices(gpu, listings.get(number, "")) or [gpu]]
-    return [replace(devices[0], id="0")] if len(devices) == 1 else devices
+    return [replace(gpus[0], id="0")] if len(gpus) == 1 else gpus
 
 
-def _slices(gpu: LocalGpu, listing: str) -> list[LocalGpu]:
-    """The MIG slices in a GPU's part of `nvidia-smi -L`. Only their profile, such as 3g.40gb, tells their memory."""
-    return [
-        replace(gpu, id=uuid, uuid=uuid, name=f"MIG {profile} of {gpu.name}", memory=int(gb) * 10**9, is_mig_slice=True)
-        for profile, gb, uuid in _MIG_SLICE.findall(listing)
-    ]
+def _if_told(query: Callable[..., Any], *arguments: object) -> Any:
+    """The answer of NVML, or None if this GPU has none, or does not give it to this container."""
+    try:
+        return query(*arguments)
+    except pynvml.NVMLError as error:
+        if error.value not in _NOT_TOLD:
+            raise
+        return None
 
 
 def _named_gpus(names: list[str], listed: list[LocalGpu]) -> list[LocalGpu]:
-    """The GPUs with these numbers or starts of UUIDs. Nothing is known of those that nvidia-smi does not list."""
+    """The GPUs with these numbers or starts of UUIDs. Nothing is known of those that the driver does not list."""
 
     def find_gpu(name: str) -> LocalGpu:
         matching = [gpu for gpu in listed if gpu.id == name or (not name.isdecimal() and gpu.uuid.startswith(name))]
@@ -120,31 +157,6 @@ def _named_gpus(names: list[str], listed: list[LocalGpu]) -> list[LocalGpu]:
         return LocalGpu(id=name, is_missing=name.isdecimal() and int(name) >= len(listed))
 
     return list(map(find_gpu, names))
-
-
-def query(*fields: str, warns: bool = False) -> list[list[str]]:
-    """A row of values for each GPU."""
-    output = _nvidia_smi(f"--query-gpu={','.join(fields)}", "--format=csv,noheader,nounits", warns=warns)
-    return [[value.strip() for value in line.split(",")] for line in output.splitlines() if line.strip()]
-
-
-def _nvidia_smi(*arguments: str, warns: bool = False) -> str:
-    """nvidia-smi's output. Empty if it is missing, fails or hangs. `warns` is for queries that all drivers know."""
-    if (program := shutil.which("nvidia-smi") or shutil.which("nvidia-smi", path=_WSL_PROGRAMS)) is None:
-        return ""
-    try:
-        process = subprocess.run(
-            [program, *arguments], capture_output=True, text=True, timeout=_TIMEOUT_SECONDS, check=True
-        )
-    except subprocess.TimeoutExpired:
-        _warn_once(f"nvidia-smi did not answer within {_TIMEOUT_SECONDS} s")
-        return ""
-    except (OSError, subprocess.CalledProcessError) as error:
-        output = "" if isinstance(error, OSError) else f"{error.stdout} {error.stderr}"
-        if warns:
-            _warn_once(f"nvidia-smi failed ({' '.join(output.split()) or error})")
-        return ""
-    return process.stdout
 
 
 @cache

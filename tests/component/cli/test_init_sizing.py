@@ -8,7 +8,7 @@ from datetime import UTC, datetime
 import pytest
 import yaml
 from benchmarks.plan.peer import against_peer
-from nvidia_stand_in import nvidia_smi
+from nvidia_stand_in import nvidia_driver
 from tests.support.public_configs import CONFIGS
 from typer.testing import CliRunner
 
@@ -47,7 +47,7 @@ def model_folder(parent, name):
 
 
 def detected(folder, monkeypatch, *gpus, num_gpus=1, **options):
-    nvidia_smi(folder, monkeypatch, *gpus, **options)
+    nvidia_driver(folder, monkeypatch, *gpus, **options)
     return choose_machine(num_gpus, "")
 
 

@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 from flaky_hub import FlakyHub
 from job_cases import ROOT
-from nvidia_stand_in import nvidia_smi
+from nvidia_stand_in import nvidia_driver
 from tests.support.real_shapes import SHAPES
 from transformers import CONFIG_MAPPING
 from typer.testing import CliRunner
@@ -97,9 +97,9 @@ def test_unmeasured_layers_get_gradient_checkpointing_and_a_remark(options):
 
 def test_validate_says_what_missing_kernels_cost(tmp_path, monkeypatch):
     monkeypatch.setattr("gvm_cli.checks.model_support.KERNELS", "a_module_that_is_not_installed")
-    nvidia_smi(tmp_path, monkeypatch)
+    nvidia_driver(tmp_path, monkeypatch)
     assert re.search("not tried: whether the learner has fla-core.*square of the length", validate(QWEN3_5).stderr)
-    nvidia_smi(tmp_path, monkeypatch, "NVIDIA H100, 81559")
+    nvidia_driver(tmp_path, monkeypatch, "NVIDIA H100, 81559")
     assert re.search("warning: .*fla-core is not installed.*square of the length", validate(QWEN3_5).stderr)
     assert "fla-core" not in validate(DENSE).stderr
     monkeypatch.setattr("gvm_cli.checks.model_support.KERNELS", "json")

@@ -1,6 +1,5 @@
 """`gvm setup` and `make setup` decide before they download: the system, the Python, the device, the environment."""
 
-import os
 import shutil
 import subprocess
 import sys
@@ -8,13 +7,13 @@ from dataclasses import replace
 from pathlib import Path
 
 import pytest
-from nvidia_stand_in import nvidia_smi
 
 from gvm_cli.checks.packages import vllm_needs_gpu
 from gvm_cli.setup.system import SetupError, System
 
 ROOT = Path(__file__).parents[3]
 SUPPORTED = System(name="Linux", machine="x86_64", glibc="2.36", python="3.11")
+L4 = "NVIDIA L4, 23034, 8.9"
 IMAGE = "docker build --target quickstart"
 
 
@@ -44,49 +43,50 @@ def test_unsupported_system_error_gives_the_reason_and_suggests_the_image(
     assert expected in str(raised.value)
 
 
-def gvm_setup(path: Path, *options: str, before: str = "") -> subprocess.CompletedProcess[str]:
+def gvm_setup(
+    path: Path, *options: str, gpu: str = "", driver: str = "580.82.07", before: str = ""
+) -> subprocess.CompletedProcess[str]:
     """With only the programs in `path`, and without a Python to run pip, so that it cannot change this environment."""
-    code = f"import sys; sys.executable = '/bin/false'\n{before}\nfrom gvm_cli.main import app; app()"
+    code = f"""
+import pathlib, sys, pytest
+sys.executable = '/bin/false'
+sys.path.append({str(ROOT / "tests/support")!r})
+from nvidia_stand_in import nvidia_driver
+nvidia_driver(pathlib.Path({str(path)!r}), pytest.MonkeyPatch(), *{[gpu] if gpu else []}, version={driver!r})
+{before}
+from gvm_cli.main import app
+app()
+"""
     command = [sys.executable, "-c", code, "setup", *options]
-    variables = {name: value for name, value in os.environ.items() if name != "CUDA_VISIBLE_DEVICES"}
-    variables["PATH"] = str(path)
-    return subprocess.run(command, env=variables, capture_output=True, text=True, check=False)
+    return subprocess.run(command, capture_output=True, text=True, check=False)
 
 
 @pytest.mark.parametrize(
-    ("smi", "options", "expected"),
+    ("gpu", "options", "expected"),
     [
-        (None, [], "CPUs"),
-        ("echo No devices were found; exit 6", [], "CPUs"),
-        ("echo 580.82.07; echo 580.82.07", [], "NVIDIA GPUs"),
-        ("echo 580.82.07", ["--device", "cpu"], "CPUs"),
-        (None, ["--device", "cuda"], "NVIDIA GPUs"),
+        ("", [], "CPUs"),
+        (L4, [], "NVIDIA GPUs"),
+        (L4, ["--device", "cpu"], "CPUs"),
+        ("", ["--device", "cuda"], "NVIDIA GPUs"),
     ],
 )
-def test_device_is_detected_unless_specified(
-    tmp_path: Path, smi: str | None, options: list[str], expected: str
-) -> None:
-    if smi:
-        program(tmp_path, "nvidia-smi", smi)
-    done = gvm_setup(tmp_path, "--dry-run", *options)
+def test_device_is_detected_unless_specified(tmp_path: Path, gpu: str, options: list[str], expected: str) -> None:
+    done = gvm_setup(tmp_path, "--dry-run", *options, gpu=gpu)
     assert done.returncode == 0, done.stderr
     assert f"vLLM for {expected} in {sys.prefix}" in done.stdout.splitlines()[0]
 
 
 def test_a_driver_that_is_too_old_is_named_with_the_ways_out(tmp_path: Path) -> None:
-    program(tmp_path, "nvidia-smi", "echo 535.104.05")
-    done = gvm_setup(tmp_path, "--dry-run")
+    done = gvm_setup(tmp_path, "--dry-run", gpu=L4, driver="535.104.05")
     assert done.returncode == 1
     assert "driver 580 or newer, and this one is 535.104.05; update it, or use --device cpu" in done.stderr
 
 
 def test_setup_names_a_missing_compiler_and_refuses_a_gpu_without_cuda_13(tmp_path: Path, monkeypatch) -> None:
-    nvidia_smi(tmp_path, monkeypatch, "NVIDIA L4, 23034, 8.9")
     monkeypatch.delenv("CC", raising=False)
-    done = gvm_setup(tmp_path, "--dry-run")
+    done = gvm_setup(tmp_path, "--dry-run", gpu=L4)
     assert (done.returncode, "lacks a C compiler (gcc or clang)" in done.stderr) == (0, True), done.stderr
-    nvidia_smi(tmp_path, monkeypatch, "Tesla V100, 32768, 7.0")
-    done = gvm_setup(tmp_path, "--dry-run")
+    done = gvm_setup(tmp_path, "--dry-run", gpu="Tesla V100, 32768, 7.0")
     assert (done.returncode, "CUDA 13 needs 7.5; use --device cpu" in done.stderr) == (1, True), done.stderr
 
 

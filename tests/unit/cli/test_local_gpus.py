@@ -1,10 +1,11 @@
 """The detection of this machine's GPUs, and what is checked before a job starts on them."""
 
-import os
 import re
+import threading
 
+import pynvml
 import pytest
-from nvidia_stand_in import nvidia_smi
+from nvidia_stand_in import nvidia_driver
 
 from gvm_api.load import validate_job
 from gvm_cli.checks.local_gpus import LocalGpus, detect_gpus
@@ -42,7 +43,7 @@ def problem(tmp_path, monkeypatch):
         monkeypatch.delenv(name, raising=False)
 
     def check(*gpus, job=None, **options):
-        nvidia_smi(tmp_path, monkeypatch, *gpus, **options)
+        nvidia_driver(tmp_path, monkeypatch, *gpus, **options)
         return str(installation_problem((job or gpu_job()).spec, has_gpus=True) or "")
 
     return check
@@ -60,14 +61,14 @@ def problem(tmp_path, monkeypatch):
     ],
 )
 def test_gpus_are_those_that_cuda_would_show_and_usable_ones_come_first(tmp_path, monkeypatch, named, expected):
-    nvidia_smi(tmp_path, monkeypatch, T4, L4)
+    nvidia_driver(tmp_path, monkeypatch, T4, L4)
     if named is not None:
         monkeypatch.setenv("CUDA_VISIBLE_DEVICES", named)
     assert [(gpu.id, gpu.name) for gpu in detect_gpus().devices] == expected
 
 
 def test_the_largest_usable_gpus_come_first_unless_the_user_names_them(tmp_path, monkeypatch):
-    nvidia_smi(tmp_path, monkeypatch, "NVIDIA RTX A400, 4094, 8.6", T4, H100, "NVIDIA GB10, [N/A]", H100)
+    nvidia_driver(tmp_path, monkeypatch, "NVIDIA RTX A400, 4094, 8.6", T4, H100, "NVIDIA GB10, [N/A]", H100)
     assert visible_gpus() == ["2", "4", "0", "3", "1"]
     monkeypatch.setenv("CUDA_VISIBLE_DEVICES", "0,2")
     assert visible_gpus() == ["0", "2"]
@@ -75,17 +76,13 @@ def test_the_largest_usable_gpus_come_first_unless_the_user_names_them(tmp_path,
 
 @pytest.mark.parametrize(("named", "passed_on"), [("MIG-1d", "MIG-1def"), ("GPU-10", "GPU-10abc"), ("GPU-1", "GPU-1")])
 def test_a_shortened_uuid_is_completed_unless_it_is_ambiguous(tmp_path, monkeypatch, named, passed_on):
-    nvidia_smi(tmp_path, monkeypatch, *[H100] * 11, slices=["3g.40gb"] * 2)
+    nvidia_driver(tmp_path, monkeypatch, *[H100] * 11, slices=["3g.40gb"] * 2)
     monkeypatch.setenv("CUDA_VISIBLE_DEVICES", named)
     assert visible_gpus() == [passed_on]
 
 
-def test_wsl_has_its_nvidia_smi_outside_the_path_and_a_container_may_have_none(tmp_path, monkeypatch):
-    nvidia_smi(tmp_path, monkeypatch, L4)
-    monkeypatch.setenv("PATH", os.devnull)
-    monkeypatch.setattr("gvm_cli.checks.local_gpus._WSL_PROGRAMS", str(tmp_path))
-    assert (visible_gpus(), detect_gpus().driver) == (["0"], "580.82.07")
-    (tmp_path / "nvidia-smi").unlink()
+def test_a_container_may_have_gpus_without_nvml(tmp_path, monkeypatch):
+    nvidia_driver(tmp_path, monkeypatch)
     assert detect_gpus() == LocalGpus()
     for name in ("nvidia3", "nvidia5", "nvidiactl"):
         (tmp_path / name).touch()
@@ -120,21 +117,34 @@ def test_a_gpu_that_does_not_exist_is_refused_if_the_job_would_get_it(problem, m
     assert ("does not list" in str(installation_problem(gpu_job().spec, has_gpus=True))) == is_refused
 
 
-def test_an_old_driver_gets_a_warning(problem, tmp_path, capsys):
+def test_an_old_driver_gets_a_warning(problem, capsys):
     assert problem(L4) == ""
     exit_unless_installed(gpu_job().spec, has_gpus=True)
     assert capsys.readouterr().err == ""
-    script = tmp_path / "nvidia-smi"
-    script.write_text(script.read_text().replace("580.82.07", "550.54"))
+    assert problem(L4, version="550.54") == ""
     exit_unless_installed(gpu_job().spec, has_gpus=True)
     assert "driver 580 or newer, and this one is 550.54" in capsys.readouterr().err
 
 
-def test_the_error_of_nvidia_smi_is_shown_once(tmp_path, monkeypatch, capsys):
-    nvidia_smi(tmp_path, monkeypatch)
-    program(tmp_path / "nvidia-smi", "echo Driver/library version mismatch; exit 18")
+def test_the_error_of_the_driver_is_shown_once(tmp_path, monkeypatch, capsys):
+    def fail():
+        raise pynvml.NVMLError(pynvml.NVML_ERROR_DRIVER_NOT_LOADED)
+
+    nvidia_driver(tmp_path, monkeypatch)
+    assert (detect_gpus(), capsys.readouterr().err) == (LocalGpus(), ""), "there is no driver"
+    monkeypatch.setattr(pynvml, "nvmlInit", fail)
     assert detect_gpus() == detect_gpus() == LocalGpus()
-    assert capsys.readouterr().err.count("nvidia-smi failed (Driver/library version mismatch)") == 1
+    assert capsys.readouterr().err.count("driver failed (Driver Not Loaded)") == 1
+
+
+def test_a_driver_that_hangs_is_given_up(tmp_path, monkeypatch, capsys):
+    nvidia_driver(tmp_path, monkeypatch, L4)
+    released = threading.Event()
+    monkeypatch.setattr(pynvml, "nvmlShutdown", released.wait)
+    monkeypatch.setattr("gvm_cli.checks.local_gpus._TIMEOUT_SECONDS", 0.1)
+    assert detect_gpus() == LocalGpus()
+    released.set()
+    assert "did not answer within 0.1 s" in capsys.readouterr().err
 
 
 def test_what_triton_lacks_is_named_with_the_command_that_installs_it(problem, tmp_path):
