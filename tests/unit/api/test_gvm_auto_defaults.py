@@ -58,9 +58,8 @@ def test_the_api_servers_defaults_change_nothing(name, api_server):
     ("algorithm", "allocation", "limit", "is_named"),
     [
         ({}, {}, 0.031, True),
-        ({}, {"samplesPerPrompt": 2}, 0.12, True),
-        ({"weights": "token_mean"}, {"policy": "gvm_auto"}, 0.031, True),
-        ({}, {"policy": "gvm_auto"}, 0.031, False),
+        ({"weights": "token_mean"}, {"policy": "uniform"}, 0.031, True),
+        ({}, {"policy": "uniform"}, 0.031, False),
         ({}, {}, 0.2, False),
     ],
 )

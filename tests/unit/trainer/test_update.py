@@ -1,4 +1,4 @@
-"""What an update averages over: the prompts of a mini-batch, without those that are filtered, and the replayed ones."""
+"""What an update averages over: the prompts of a mini-batch, and the replayed ones."""
 
 import asyncio
 from collections.abc import Callable, Sequence
@@ -32,14 +32,14 @@ from gvm_trainer.losses.stats import LossStats
 from gvm_trainer.steps.update import Updater
 
 
-def group(name: str, verdicts: str, *, filters: bool) -> Group:
+def group(name: str, verdicts: str) -> Group:
     """A prompt whose samples were accepted (+) or rejected (-)."""
     samples = tuple(
         rollout_of("accepted" if verdict == "+" else "rejected", name, index, token_ids=(7, 8))
         for index, verdict in enumerate(verdicts)
     )
     prompt = Prompt(id=name, text=name, token_ids=(1, 2), answer="")
-    return Group(prompt=prompt, rollouts=samples, needs_both_verdicts=filters, accept_rate=0.5)
+    return Group(prompt=prompt, rollouts=samples, accept_rate=0.5)
 
 
 class Updates:
@@ -113,24 +113,15 @@ def weights(samples: Sequence[TrainingSample]) -> dict[str, float]:
 VERDICTS = {"mixed": "+-", "solved": "++", "hopeless": "--", "left out": ""}
 
 
-@pytest.mark.parametrize("num_stored", [0, 1, 3])
-def test_filtered_prompts_are_not_averaged_over_beside_replayed_ones(num_stored: int) -> None:
-    groups = [group(name, verdicts, filters=True) for name, verdicts in VERDICTS.items()]
-    stored = [group(f"stored {at}", "+", filters=True) for at in range(num_stored)]
-    each = 1 / (1 + num_stored) / 10  # one prompt is left, and T0 is 10
-    expected = {"mixed": each} | {one.prompt.id: each for one in stored}
-    assert weights(trained_on(groups, stored)) == pytest.approx(expected)
-
-
-def test_without_a_filter_all_are_averaged_over() -> None:
-    groups = [group(name, verdicts, filters=False) for name, verdicts in VERDICTS.items()]
-    stored = [group("stored", "+", filters=False)]
+def test_all_considered_and_replayed_prompts_are_averaged_over() -> None:
+    groups = [group(name, verdicts) for name, verdicts in VERDICTS.items()]
+    stored = [group("stored", "+")]
     expected = {"mixed": 1 / 50, "solved": 1 / 100, "stored": 1 / 50}
     assert weights(trained_on(groups, stored)) == pytest.approx(expected)
 
 
 def test_a_fitted_baseline_begins_with_the_scale_of_the_rewards() -> None:
-    groups = [group(str(at), each, filters=False) for at, each in enumerate("+--+")]
+    groups = [group(str(at), each) for at, each in enumerate("+--+")]
     shifted = [replace(one, rollouts=tuple(replace(r, reward=r.reward - 1) for r in one.rollouts)) for one in groups]
     samples = trained_on(shifted, [], name="rloo", baseline="weighted")
     assert [sample.advantages[0] for sample in samples] == pytest.approx([8 / 9, -1 / 9, -1 / 9, 8 / 9])
@@ -138,8 +129,8 @@ def test_a_fitted_baseline_begins_with_the_scale_of_the_rewards() -> None:
 
 def test_with_a_fitted_baseline_samples_count_the_same_whether_or_not_they_share_a_prefill() -> None:
     def weights_at(verdicts, width):
-        groups = [group(str(at), each, filters=False) for at, each in enumerate(verdicts)]
-        samples = trained_on(groups, [group("stored", "+", filters=False)], width, name="rloo", baseline="weighted")
+        groups = [group(str(at), each) for at, each in enumerate(verdicts)]
+        samples = trained_on(groups, [group("stored", "+")], width, name="rloo", baseline="weighted")
         return [sample.weight for sample in samples]
 
     expected = [1 / 50] * 5
@@ -149,33 +140,27 @@ def test_with_a_fitted_baseline_samples_count_the_same_whether_or_not_they_share
 
 @pytest.mark.parametrize(("focus", "expected"), [(0, [1, 1]), (0.5, [2**0.25, 0.5**0.5]), (1, [2**0.5, 0.5])])
 def test_the_plans_focus_makes_raft_weigh_hard_prompts_more(focus, expected) -> None:
-    groups = [replace(group(str(rate), "+", filters=False), accept_rate=rate) for rate in (0.0, 0.875)]
+    groups = [replace(group(str(rate), "+"), accept_rate=rate) for rate in (0.0, 0.875)]
     assert [np.mean(sample.advantages) for sample in trained_on(groups, focus=focus)] == pytest.approx(expected)
-
-
-def test_fully_filtered_mini_batch_causes_no_update() -> None:
-    assert trained_on([group("solved", "++", filters=True), group("left out", "", filters=True)], []) == []
 
 
 @pytest.mark.parametrize(("whose", "old"), [("learner", -0.25), ("rollout", -0.5)])
 def test_samples_carry_both_rollout_and_old_logprobs(whose: str, old: float) -> None:
-    (sample,) = trained_on([group("a", "+-", filters=False)], oldLogprobs=whose)
+    (sample,) = trained_on([group("a", "+-")], oldLogprobs=whose)
     assert (tuple(sample.old_logprobs), tuple(sample.rollout_logprobs)) == ((old, old), (-0.5, -0.5))
 
 
 @pytest.mark.parametrize(
-    ("algorithm", "filters", "num_trained"),
+    ("algorithm", "num_trained"),
     [
-        ({"name": "grpo"}, False, 2),
-        ({"name": "grpo", "klCoefficient": 0.1}, False, 6),
-        ({"name": "grpo", "klCoefficient": 0.1}, True, 2),
-        ({"name": "raftpp"}, False, 3),
-        ({"name": "raftpp"}, True, 1),
-        ({"name": "rloo", "baseline": "weighted"}, False, 6),
+        ({"name": "grpo"}, 2),
+        ({"name": "grpo", "klCoefficient": 0.1}, 6),
+        ({"name": "raftpp"}, 3),
+        ({"name": "rloo", "baseline": "weighted"}, 6),
     ],
 )
-def test_the_learner_scores_exactly_the_samples_that_it_trains_on(algorithm, filters, num_trained):
-    updates, groups = Updates(), [group(name, verdicts, filters=filters) for name, verdicts in VERDICTS.items()]
+def test_the_learner_scores_exactly_the_samples_that_it_trains_on(algorithm, num_trained):
+    updates, groups = Updates(), [group(name, verdicts) for name, verdicts in VERDICTS.items()]
     samples = trained_on(groups, updates=updates, oldLogprobs="learner", **algorithm)
     assert [tuple(sample.old_logprobs) for sample in samples] == [(-0.25, -0.25)] * num_trained
     assert updates.num_scored == num_trained
@@ -191,7 +176,7 @@ def test_a_teacher_on_a_server_scores_every_sample_and_is_counted_in_the_metrics
     teacher = Distillation(spec, updates.engine, SimpleNamespace(score_samples=scored), pytest.fail)
     listener = SimpleNamespace(timed=nullcontext, fraction=lambda *_: None)
     updater = Updater(spec, build_estimator(spec), [teacher], collective=updates, reporter=listener, parity=AsyncMock())
-    groups, plan = [group("solved", "++", filters=False)], PlanFigures(policy="uniform")
+    groups, plan = [group("solved", "++")], PlanFigures(policy="uniform")
     batch = SampledBatch(iteration=2, policy_version=1, groups=groups, plan=plan, sampling_seconds=1.0)
     trained = asyncio.run(updater.run(batch))
     assert [tuple(sample.teacher_logprobs) for sample in updates.batches[0]] == [(-1.0, -1.0)] * 2

@@ -44,7 +44,7 @@ def cost(app: FastAPI, method: str, path: str, body: Any) -> tuple[int, float]:
 def test_a_malformed_request_takes_no_more_memory_than_a_valid_one(store: Store, case: str) -> None:
     app = create_app(store, "secret")
     assert request(app, "PUT", "/v1/jobs/sums", json={"allocation": ALLOCATION}).status_code == 200
-    valid = IDENTITY | {"policyVersion": 0, "promptIds": [str(number) for number in range(SIZE // 8)], "budget": SIZE}
+    valid = IDENTITY | {"policyVersion": 0, "promptIds": [f"{number:x}" for number in range(SIZE // 7)], "budget": SIZE}
     status, of_valid = cost(app, "POST", "/plans", valid)
     assert status == 200
 

@@ -30,7 +30,7 @@ CASES = [
     ("allocation/maxSamples", 99, REFERENCE, {**UNIFORM, "allocation/samplesPerPrompt": 99}),
     ("allocation/alpha", 0.1, {}, {"allocation/policy": "my_policy"}),
     ("allocation/beta", 3.0, {**TWO_STAGES, "allocation/alpha": 0}, TWO_STAGES),
-    ("allocation/gradNorm", {"parameters": "head"}, UNIFORM, {**UNIFORM}),
+    ("allocation/gradNorm", {"parameters": "head"}, UNIFORM, TWO_STAGES),
     ("allocation/exploration", 0.2, TWO_STAGES, {}),
     ("allocation/groupSize", 16, {}, {"allocation/policy": "my_own"}),
     ("allocation/discount", 0.5, UNIFORM, TWO_STAGES),

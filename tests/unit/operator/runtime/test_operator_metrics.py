@@ -76,7 +76,7 @@ def test_a_job_has_one_phase_at_a_time(metrics: Metrics) -> None:
 def test_a_job_s_kind_is_in_its_labels_with_the_defaults_where_it_names_none(metrics: Metrics) -> None:
     metrics.job(A, job(), is_in("Pending"))
     assert series(metrics, "gvm_job_info") == {
-        '{algorithm="raftpp",job="a",model="m",namespace="default",policy="gvm_auto"}': 1
+        '{algorithm="grpo",job="a",model="m",namespace="default",policy="gvm_auto"}': 1
     }
 
 
@@ -103,7 +103,7 @@ def test_series_of_a_deleted_job_are_removed(metrics: Metrics) -> None:
     metrics.forget(A)
     metrics.forget(("default", "never heard of"))
     assert list(series(metrics, "gvm_job_info")) == [
-        '{algorithm="raftpp",job="a",model="m",namespace="other",policy="gvm_auto"}'
+        '{algorithm="grpo",job="a",model="m",namespace="other",policy="gvm_auto"}'
     ]
     assert all('namespace="other"' in labels for labels in series(metrics, "gvm_job_phase"))
     metrics.job(A, job(), is_in("Pending"))

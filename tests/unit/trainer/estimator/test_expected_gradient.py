@@ -96,7 +96,7 @@ def rollout(at: int, index: int = 0, *, temperature: float = 1.0, prompt: str = 
 
 def each_alone(spec: JobSpec, fit: object, *, temperature: float = 1.0, rate: float = 0.3) -> list[TrainingSample]:
     """Every response as the only sample of the prompt, with its probability as its weight."""
-    estimator, samples = build_estimator(spec, prices=DEAR_TRAINING), []
+    estimator, samples = build_estimator(spec), []
     estimator.baseline.fit = fit
     for at, chance in enumerate(chances(temperature).tolist()):
         groups = [Group(prompt=PROMPT, rollouts=(rollout(at, temperature=temperature),), accept_rate=rate)]

@@ -9,7 +9,7 @@ from gvm_api.cost import GPU_LIKE
 from gvm_api.spec import JobSpec
 from gvm_trainer.baselines.baseline import Baseline
 from gvm_trainer.datatypes.samples import Group
-from gvm_trainer.extensions.tuning.cost_model import STRENGTH, CostModel
+from gvm_trainer.extensions.tuning.cost_model import STRENGTH, CostModel, Selection
 from gvm_trainer.extensions.tuning.tuner import Tuner
 from gvm_trainer.extensions.tuning.width import choose_width, information
 
@@ -40,13 +40,14 @@ def chosen(*, rate=0.1, prompt=60, response=50, p_duplicate=0.0, most=64, num_sa
         estimator="baseline" if kept else "raft",
         rejected_share=kept,
         prices=DEAR_TRAINING,
+        selection=Selection(is_broad=False, exploration=0.1),
     )
     parts = {
         "algorithm": {"name": "raftpp", "promptsPerIteration": 1024, "updatesPerIteration": 4},
         "allocation": {"policy": "gvm_auto", "maxSamples": most},
     }
     spec = {"model": {"path": "m"}, "dataset": {"path": "d"}, "rollout": {"engineArgs": engine or {}}, **parts}
-    return choose_width(model.chosen(), JobSpec.model_validate(spec), p_duplicate=p_duplicate)
+    return choose_width(model, JobSpec.model_validate(spec), p_duplicate=p_duplicate)
 
 
 def test_short_varied_responses_share_a_prefill_and_the_saving_is_no_more_than_that_prefill() -> None:

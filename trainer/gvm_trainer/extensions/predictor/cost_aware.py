@@ -102,10 +102,6 @@ class CostAwarePredictor:
             rates[positions] = self._hidden.correct(rates[positions], features)
         return rates
 
-    def disagreements(self, _forecast: Forecast, /) -> FloatArray | None:
-        """How likely two samples of each prompt are to differ. Only `GroupPredictor` predicts that."""
-        return None
-
     def statistics(self, forecast: Forecast) -> dict[str, float | None]:
         """The predictor's statistics, for the iteration's record."""
         return {

@@ -24,14 +24,14 @@ _SPREAD = 1.0
 
 
 class GroupPredictor(CostAwarePredictor):
-    """The predictor of policy gvm_auto."""
+    """The predictor of rates and of mixed groups."""
 
     def _new_regressions(self) -> None:
         super()._new_regressions()
         self._pairs_by_outline = Predictor("predictor-pairs-outline", spread=_SPREAD)
         self._pairs_by_tokens = Correction("pairs-tokens")
 
-    def disagreements(self, forecast: Forecast, /) -> FloatArray | None:
+    def disagreements(self, forecast: Forecast) -> FloatArray | None:
         """See `wire.RulesRequest.predicted_disagreements`; shape (m,). None until there have been groups."""
         by_outline = self._disagreements_by_outline(forecast, self.rates(forecast))
         return None if by_outline is None else self._pairs_by_tokens.correct(by_outline, forecast.counts)

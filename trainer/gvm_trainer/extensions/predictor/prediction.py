@@ -11,7 +11,8 @@ from gvm_api.iteration import Decision
 from gvm_trainer.datatypes.prompt import Prompt
 from gvm_trainer.datatypes.samples import SampledBatch
 from gvm_trainer.engine.collective import Collective
-from gvm_trainer.extensions.predictor.cost_aware import CostAwarePredictor, Forecast, results_of
+from gvm_trainer.extensions.predictor.cost_aware import Forecast, results_of
+from gvm_trainer.extensions.predictor.groups import GroupPredictor
 from gvm_trainer.extensions.tuning.reading import Reading
 from gvm_trainer.extensions.tuning.tuner import Tuner
 from gvm_trainer.prompts.anticipation import Anticipated
@@ -56,7 +57,7 @@ class BudgetedPrediction:
 
     def __init__(
         self,
-        predictor: CostAwarePredictor,
+        predictor: GroupPredictor,
         tuner: Tuner,
         reader: PromptReader,
         reporter: Reporter,

@@ -172,7 +172,7 @@ def test_the_trust_is_saved_with_the_estimates():
         for each in (
             posterior,
             restored,
-            Posterior(posterior.ids, posterior.rows(posterior.ids), (), [posterior.models()[0][:44]]),
+            Posterior(posterior.ids, posterior.rows(posterior.ids), [posterior.models()[0][:44]]),
         )
     )
     assert before == after != new
