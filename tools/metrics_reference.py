@@ -45,7 +45,9 @@ whatever its size, not counting vLLM's own and the learning curve, which has up 
 - Most of the learner's counters change once per iteration, so `rate()` is only correct over many iterations. See
   [rates in your own queries](monitoring.md#rates-in-your-own-queries). Counters start at 0 when a process restarts.
 - The learner exits after its last iteration, often before Prometheus has seen it. `metrics.jsonl` has all iterations,
-  and the job's status the final accuracy."""
+  and the job's status the final score.
+- A reward with other values than 0 and 1 and no `acceptThreshold` is graded. Its score is the mean reward, and the
+  gauges of accuracy and of accepted samples are absent."""
 
 _KEYS = """\
 These gauges show a [key of `metrics.jsonl`](metrics-jsonl.md) for the last iteration. If the key was not measured, the
@@ -93,7 +95,7 @@ def text() -> str:
 def _section(process: str, families: Sequence[Family]) -> str:
     words = {
         "learner": f" For samples and tokens, `stage` is one of {code_list(STAGES)}.",
-        "allocator": f" `accept_rate` is a range of estimated acceptance rates: {code_list(DIFFICULTIES)}.",
+        "allocator": f" `accept_rate` is a range of estimated shares of high rewards: {code_list(DIFFICULTIES)}.",
     }
     head = f"## {process.capitalize()}\n\n{_SERVED[process]}{words.get(process, '')}\n\n"
     shared = [label for label in families[0].labels if all(label in family.labels for family in families)]

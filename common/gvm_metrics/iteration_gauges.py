@@ -47,7 +47,7 @@ _CALCULATED = (
     _Calculated(
         "gvm_solved_sample_fraction",
         "1",
-        "Share of samples spent on prompts that got at least two and of which more than 80 % were accepted.",
+        "Share of samples spent on prompts that got at least two and of which more than 80 % got a high reward.",
         lambda line: share(line.num_samples_solved, line.num_samples),
     ),
     _Calculated(

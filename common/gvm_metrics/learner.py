@@ -41,7 +41,7 @@ LEARNER = (
         "gauge",
         "1",
         "1 for the curve's metric, and 0 for the other. It is reward if evaluation.metric is, and the mean reward "
-        "differs from the accuracy.",
+        "differs from the accuracy or is graded.",
         "metric",
     ),
     of_job("gvm_curve_bound", "gauge", "1", "Low and high end of that metric's 95 % interval.", "iteration", "bound"),
@@ -68,7 +68,7 @@ LEARNER = (
         "iteration",
     ),
     # Convergence, for the last iteration.
-    of_job("gvm_accuracy", "gauge", "1", "Latest accuracy on a held-out set.", "set"),
+    of_job("gvm_accuracy", "gauge", "1", "Latest accuracy on a held-out set; absent for graded rewards.", "set"),
     of_job("gvm_eval_reward", "gauge", "1", "Latest mean reward on a held-out set.", "set"),
     of_job("gvm_eval_reward_bound", "gauge", "1", "Low and high end of that mean's 95 % interval.", "set", "bound"),
     of_job("gvm_pass_at", "gauge", "1", "Latest pass@k on a held-out set, if the job asks for it.", "set", "k"),
@@ -80,14 +80,20 @@ LEARNER = (
     of_job("gvm_reward_metric_mean", "gauge", "1", "Mean of a further number that the reward returned.", "metric"),
     of_job("gvm_source_prompt_share", "gauge", "1", "Share of the prompts from one of dataset.sources.", "source"),
     of_job("gvm_source_sample_share", "gauge", "1", "Share of the samples that went to a source.", "source"),
-    of_job("gvm_source_accept_rate", "gauge", "1", "Share of a source's judged samples that were accepted.", "source"),
+    of_job(
+        "gvm_source_accept_rate",
+        "gauge",
+        "1",
+        "Share of a source's judged samples that were accepted; absent for graded rewards.",
+        "source",
+    ),
     # How the newest plan distributes the samples.
     of_job(
         "gvm_prior_strength",
         "gauge",
         "samples",
-        "Number of samples that the prior on a prompt's acceptance rate counts for. The label source is predicted, "
-        "population or fixed. Absent under two_stage.",
+        "Number of samples that the prior on a prompt's share of high rewards counts for. The label source is "
+        "predicted, population or fixed. Absent under two_stage.",
         "source",
     ),
     of_job(
@@ -101,14 +107,14 @@ LEARNER = (
         "gvm_allocation_sample_share",
         "gauge",
         "1",
-        "Share of the last iteration's samples that went to prompts in a class of estimated acceptance rates.",
+        "Share of the last iteration's samples that went to prompts in a class of estimated shares of high rewards.",
         "accept_rate",
     ),
     of_job(
         "gvm_allocation_prompt_share",
         "gauge",
         "1",
-        "Share of the last iteration's prompts in a class of estimated acceptance rates.",
+        "Share of the last iteration's prompts in a class of estimated shares of high rewards.",
         "accept_rate",
     ),
     # Variance of the gradient, for the last iteration over all stages.

@@ -35,7 +35,7 @@ OPERATOR = (
         "gvm_job_accuracy",
         "gauge",
         "1",
-        "Held-out accuracy according to the job's status; absent before the first evaluation.",
+        "Held-out accuracy according to the job's status; absent before the first evaluation, and for graded rewards.",
     ),
     of_job("gvm_job_eval_reward", "gauge", "1", "Held-out mean reward according to the job's status."),
     of_job("gvm_job_restarts", "gauge", "1", "How often the learner has been restarted."),

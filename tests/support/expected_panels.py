@@ -573,8 +573,8 @@ TRAINING = {
     "Age of responses": [field("replay_age_mean"), field("staleness")],
     "Log loss of the estimates": [field("belief_log_loss")],
     "Strength of the prior": [line(lambda each: {each.prior: each.prior_strength})],
-    "Samples by acceptance rate": [now(of_latest("plan", _sample_shares))],
-    "Prompts by acceptance rate": [now(of_latest("plan", _prompt_shares))],
+    "Samples by share of high rewards": [now(of_latest("plan", _sample_shares))],
+    "Prompts by share of high rewards": [now(of_latest("plan", _prompt_shares))],
     "Inequality of n_i (Gini)": [
         field("sample_size_gini"),
         line(lambda each: each.num_samples_solved / each.num_samples),
@@ -685,7 +685,10 @@ FLEET = _OF_BOTH | {
     "Jobs in trouble": [_troubled],
     "Restarts": [peak(of_jobs(lambda state: state.restarts))],
     "Completed iterations": [jobs(lambda state: state.iteration / MAX_ITERATIONS)],
-    "Accuracy": [jobs(lambda state: state.accuracy)],
+    "Held-out score": [
+        jobs(lambda state: state.accuracy),
+        jobs(lambda state: _reward(state) if state.accuracy is None else None),
+    ],
     "Tokens by job": [_tokens_by_job],
     "GPUs by namespace": [_over_jobs(_gpus)],
     "GPUs by job": [jobs(_gpus)],

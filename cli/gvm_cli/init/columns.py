@@ -98,7 +98,7 @@ def may_be_a_solution(table: Table, column: str) -> bool:
         return False
     are_calculated = 2 * sum(is_mathematics(answer) for _, answer in pairs) > len(pairs)
     is_doubtful = len(pairs) > 1 and (folded(column) in ("context", "body") or are_calculated)
-    return is_doubtful and states_the_answer(table, column)
+    return is_doubtful and states_the_answer(table, column, least=0.2)
 
 
 def _marked(cell: Any) -> str:
@@ -115,8 +115,8 @@ def which_column(table: Table, option: str, columns: Sequence[str]) -> Exception
     return OpenQuestionError(option, doubt, dict.fromkeys(columns, f"if this has the {kind}"))
 
 
-def states_the_answer(table: Table, column: str) -> bool:
-    """Whether most of the column's cells contain their row's answer, as worked solutions do, and not by chance.
+def states_the_answer(table: Table, column: str, *, least: float = 0.5) -> bool:
+    """Whether more than the share `least` of the cells contain their row's answer, and not by chance.
 
     Any long text has a 0 or a 1. An explanation of choices, however, may name the letters of all of them.
     """
@@ -125,8 +125,8 @@ def states_the_answer(table: Table, column: str) -> bool:
     finals = [final_answer(plain(value_of(row, table.answer))).removesuffix(".0").strip("$") for row in rows]
     others = [next((other for other in finals[at : at + 20] if other != final), "") for at, final in enumerate(finals)]
     num_own = sum(map(_contains, texts, finals))
-    num_by_chance = 0 if all(as_label(final).isalpha() for final in finals) else sum(map(_contains, texts, others))
-    return 2 * num_own > len(rows) and num_own > 1.5 * num_by_chance
+    names_all = least >= 0.5 and all(as_label(final).isalpha() for final in finals)
+    return num_own > max(least * len(rows), 0 if names_all else 1.5 * sum(map(_contains, texts, others)))
 
 
 def _contains(text: str, answer: str) -> bool:

@@ -3,7 +3,7 @@
 import re
 
 from gvm_cli.init.columns import agrees, has_long_texts, states_the_answer
-from gvm_cli.init.plan import ANSWERS, ONLY_ANSWERS
+from gvm_cli.init.plan import ANSWERS
 from gvm_cli.init.table import Table, has_word, is_one_of, text_of, texts_in
 from gvm_trainer.prompts.cells import value_of
 
@@ -20,7 +20,7 @@ def cannot_matter(table: Table, column: str, question: str) -> bool:
     if is_short and table.num_values(column) == 1 and not table.has_gaps(column):
         return True
     if is_one_of(column, SOLUTIONS) and not is_one_of(column, ["answers"]):
-        is_class = is_short and table.recurs(column) and not is_one_of(column, ONLY_ANSWERS)
+        is_class = is_short and table.recurs(column) and is_one_of(column, ["label"])
         return is_class or states_the_answer(table, column) or (is_short and agrees(table, column, question))
     return is_metadata(table, column, question) or is_in_question(table, [column], question)
 
@@ -30,15 +30,17 @@ def is_metadata(table: Table, column: str, question: str) -> bool:
 
     It is neither if the questions refer to it, as in "Name an animal of this type".
     """
-    words = re.findall(r"[A-Z]?[a-z]+|[A-Z]+", column.replace("__index_level_0__", "index"))
-    name, cells = "".join(words[-1:]).lower(), [texts_in(cell) for cell in table.filled(column)]
-    if name not in _IDS | _CATEGORIES or any(len(texts) != 1 or len(texts[0]) > 200 for texts in cells):
+    words = re.findall(r"[A-Z]?[a-z]+|[A-Z]+", re.sub(r"[ _]?name$|_level_0__$", "", column) or column)
+    name, texts = "".join(words[-1:]).lower(), texts_in(table.filled(column))
+    if name not in _IDS | _CATEGORIES or any(len(text) > 200 for text in texts):
         return False
     if question and 2 * sum(has_word(text_of(row, question).lower(), name) for row in table.sample) > len(table.sample):
         return False
-    are_codes = all(" " not in text and (name in _IDS or re.search(r"\d", text)) for (text,) in cells)
-    are_few = table.recurs(column) or (table.num_values(column) <= 10 and not has_long_texts(table, column))
-    return are_codes or (name in _CATEGORIES and are_few)
+    are_codes = all(
+        not re.search(r"[^\W\d] [a-z]", text) and (name in _IDS or re.search(r"\d", text)) for text in texts
+    )
+    are_few = 3 * len(set(texts)) <= len(texts) or (len(set(texts)) <= 10 and not has_long_texts(table, column))
+    return (are_codes and len(texts) == len(table.filled(column))) or (name in _CATEGORIES and are_few)
 
 
 def is_in_question(table: Table, columns: list[str], question: str) -> bool:

@@ -8,7 +8,7 @@ from functools import cached_property
 from gvm_cli.init.choices import MEANINGS, Choices, Naming, lists_and_series, placeholder
 from gvm_cli.init.columns import VERL_ANSWER, has_long_texts, may_be_a_solution, which_column
 from gvm_cli.init.other_columns import SOLUTIONS, cannot_matter, is_in_question
-from gvm_cli.init.plan import ANSWERS
+from gvm_cli.init.plan import ANSWERS, ONLY_ANSWERS
 from gvm_cli.init.question import OpenQuestionError
 from gvm_cli.init.table import Table, is_one_of, text_of, texts_in
 from gvm_trainer.dry_run.task.labels import NEARLY_ALL, labels_in, offered_labels
@@ -61,7 +61,10 @@ class Layout:
         """The template of the only reading. Raises OpenQuestionError if there is another."""
         if self.table.answer == VERL_ANSWER and self.question == "prompt":  # verl shows the model nothing else
             return "{prompt}"
-        doubtful = [name for name in self.unused if not cannot_matter(self.table, name, self.question)]
+        table, question = self.table, self.question
+        named = [each.columns for each in self._lists if each.is_conventional]
+        choices = [name for columns in named if not is_in_question(table, columns, question) for name in columns]
+        doubtful = [name for name in self.unused if name in choices or not cannot_matter(table, name, question)]
         if not self.question:
             raise self.question_about(doubtful, "no column has a usual name for the questions")
         if doubtful:
@@ -71,13 +74,15 @@ class Layout:
     def question_about(self, doubtful: Sequence[str], reason: str) -> Exception:
         """Offers the prompt with and without these columns. Solutions need answers that may judge them."""
         may_judge = self.is_answer_named and self.table.recurs(self.table.answer)
-        offered = [name for name in doubtful if may_judge or not is_one_of(name, set(SOLUTIONS) - {"answers"})]
+        solutions = [name for name in doubtful if is_one_of(name, SOLUTIONS) and has_long_texts(self.table, name)]
+        solutions += self.table.named(set(ONLY_ANSWERS) - {"answers"})
+        offered = [name for name in doubtful if may_judge or name not in solutions]
         fitting = (each for each in self._lists if each.namings and set(each.columns) <= set(offered))
         choices = next(fitting, self._choices)
         listed, namings = (choices.columns, choices.namings) if choices else ([], [])
         texts = [name for name in offered if name not in listed]
         replies = {self._joined([], self._choices): "without them"} if self.question else {}
-        for part in [texts, *([name] for name in texts)] if self.question else filter(None, [texts]):
+        for part in [texts, *([name] for name in texts)] if texts or self.question else []:
             meaning = f"with {', '.join([*part, *listed])}"
             for naming in namings:
                 replies.setdefault(self._joined(part, choices, naming), f"{meaning}; an answer is {MEANINGS[naming]}")

@@ -56,10 +56,12 @@ def samples(
         Stage | None, typer.Option(help="pilot: samples of the first stage under two_stage. main: all others.")
     ] = None,
     min_accept_rate: Annotated[
-        float | None, typer.Option(min=0.0, max=1.0, help="Only prompts with at least this estimated acceptance rate.")
+        float | None,
+        typer.Option(min=0.0, max=1.0, help="Only prompts with at least this estimated share of high rewards."),
     ] = None,
     max_accept_rate: Annotated[
-        float | None, typer.Option(min=0.0, max=1.0, help="Only prompts with at most this estimated acceptance rate.")
+        float | None,
+        typer.Option(min=0.0, max=1.0, help="Only prompts with at most this estimated share of high rewards."),
     ] = None,
     search: Annotated[
         str, typer.Option("--search", "-s", help="Text in the prompt, answer, completion or episode, ignoring case.")
@@ -67,8 +69,8 @@ def samples(
     sort: Annotated[
         SortKey | None,
         typer.Option(
-            help="Sort, largest first. Of the prompt: n_i is its number of samples, p its estimated acceptance rate, "
-            "G its gradient norm. Default: in the order of sampling."
+            help="Sort, largest first. Of the prompt: n_i is its number of samples, p its estimated share of high "
+            "rewards, G its gradient norm. Default: in the order of sampling."
         ),
     ] = None,
     ascending: Annotated[bool, typer.Option("--ascending", help="Sort in ascending order.")] = False,
@@ -82,10 +84,10 @@ def samples(
     """Print samples of a run.
 
     Each is shown with its prompt, answer, completion and result, and with what was
-    known about the prompt before the iteration: its estimated acceptance rate and
-    gradient norm. An episode is shown turn by turn. Filters can be combined; with
-    --eval they choose prompts by the last evaluation. Invisible characters are
-    printed as escapes.
+    known about the prompt before the iteration: its gradient norm and estimated share
+    of high rewards, which is its acceptance rate if rewards are 0 or 1. An episode
+    is shown turn by turn. Filters can be combined; with --eval they choose prompts
+    by the last evaluation. Invisible characters are printed as escapes.
 
     The first ten of the last iteration:
 

@@ -150,7 +150,7 @@ def worked(at):
         ("label", "solution", worked),
         ("label", "work", worked),
         ("label", "final", lambda at: at + 18),
-        ("Target", "gold", lambda at: at + 18),
+        ("Label", "gold", lambda at: at + 18),
     ],
 )
 def test_a_difficulty_is_not_taken_for_the_answers(name, level, column, answer):

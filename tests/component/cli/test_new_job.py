@@ -208,7 +208,8 @@ def test_init_replaces_a_file_only_when_told_to(tmp_path: Path) -> None:
 
 def test_init_fits_the_job_to_a_small_data_set_and_a_short_model(tmp_path: Path) -> None:
     (tmp_path / "model").mkdir()
-    (tmp_path / "model/config.json").write_text('{"max_position_embeddings": 128}')
+    (tmp_path / "model/config.json").write_text('{"model_type": "llama", "max_position_embeddings": 128}')
+    (tmp_path / "model/model.safetensors").touch()
     (tmp_path / "data").mkdir()
     (tmp_path / "data/train.csv").write_text("Question,Answer\n1+1,2\n2+2,4\n3+3,6\n")
     code, said = init(tmp_path, "--model", str(tmp_path / "model"), "--gpus", "0", "--dataset", str(tmp_path / "data"))
@@ -280,7 +281,7 @@ LETTER, NUMBER = (f"\n\nAnswer with the {kind} of the correct choice." for kind 
         ({"choices": ["x", "y"], "answer": ["A"]}, "{prompt}\n\n{choices:A}" + LETTER),
         ({"choices": "['x', 'y']", "answer": 0}, "{prompt}\n\n{choices:0}" + NUMBER),
         ({"A": "x", "B": "z", "answer": "B"}, "{prompt}\n\nA. {A}\nB. {B}" + LETTER),
-        ({"context": "many", "a": "How", "b": "?", "answer": 1}, "{prompt}"),
+        ({"context": "many", "a": "How", "b": "many?", "answer": 1}, "{prompt}"),
     ],
 )
 def test_init_uses_the_other_parts_of_a_question(tmp_path: Path, columns: dict[str, Any], template: str) -> None:
@@ -343,12 +344,12 @@ def rows_with(*answers: Any, question: str = "?") -> list[dict[str, Any]]:
 @pytest.mark.parametrize(
     ("answers", "kind", "told", "says"),
     [
-        ((3, r"\frac{1}{2}", "x^2+1", "B"), "math", r"within \boxed{}.", "math, because the answers are mathematics"),
-        ((1, 2, "Evelyn"), "math", r"within \boxed{}.", "although 1 of 3 answers are not numbers or formulas"),
+        ((3, r"\frac{1}{2}", "x^2+1", "B"), "math", r"within \boxed{}.", "math, for answers such as '3'"),
+        ((1, 2, "Evelyn"), "math", r"within \boxed{}.", "The reward is math"),
         (("positive", "negative") * 2, "exact", "nothing else: negative, positive", "such as 'positive'"),
         (("yes", "no") * 2, "exact", "nothing else: no, yes", "The reward is exact"),
         ((True, False) * 2, "exact", "nothing else: false, true", "The reward is exact"),
-        (("Oslo", "Rome"), "exact", "the answer, and nothing else.", "--reward math, exact or module:function"),
+        (("Oslo", "Rome"), "exact", "the answer, and nothing else.", "The reward is exact"),
     ],
 )
 def test_init_chooses_the_reward_by_the_answers_and_says_so(
@@ -415,7 +416,11 @@ def test_init_says_how_to_name_a_function(tmp_path: Path, given: str, meant: str
     ],
 )
 def test_init_finds_known_rates(tmp_path: Path, name: str, values: list[Any], is_used: bool) -> None:
-    spec, said = init_for(tmp_path, [{"prompt": f"{at}?", "answer": 1, name: rate} for at, rate in enumerate(values)])
+    spec, said = init_for(
+        tmp_path,
+        [{"prompt": f"{at}?", "answer": 1, name: rate} for at, rate in enumerate(values)],
+        "--prompt-template={prompt}",
+    )
     assert (spec.allocation.known_rates and spec.allocation.known_rates.column) == (name if is_used else None)
     assert ("is not used for allocation.knownRates" in said) == (name == "pass_rate")
 
@@ -468,7 +473,7 @@ def test_init_does_not_guess_a_reward_for_unit_tests(tmp_path: Path, tests: Any)
     (data := tmp_path / "tests.jsonl").write_text(json.dumps(rows_with(tests)[0]))
     code, said = init(tmp_path, "--dataset", str(data), "--model", "org/model", "--gpus", "0")
     assert code != 0
-    assert "column 'label' has unit tests" in said
+    assert "--reward is required" in said
     assert not (tmp_path / "job.yaml").exists()
     assert init_for(tmp_path, rows_with(tests), "--reward", "exact")[0].reward.type == "exact"
 

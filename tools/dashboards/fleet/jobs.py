@@ -71,7 +71,7 @@ def every_job() -> panels.Table:
     frame = Frame(
         "Jobs",
         "All jobs with their status. A job's name opens its training dashboard. Accuracy and reward are those of "
-        "the first evaluation set, and empty before the first evaluation.",
+        "the first evaluation set, and empty before the first evaluation. A graded reward has no accuracy.",
         "none",
         width=24,
         height=10,
@@ -179,7 +179,8 @@ def troubled() -> panels.Table:
 
 
 def progress() -> tuple[panels.Lines, ...]:
-    """Iterations, accuracy and speed of each job."""
+    """Iterations, score and speed of each job."""
+    accuracy = JOBS.newest("gvm_job_accuracy", *EACH_JOB)
     done = f"{JOBS.newest('gvm_job_iteration', *EACH_JOB)} / {JOBS.newest('gvm_job_max_iterations', *EACH_JOB)}"
     return (
         lines(
@@ -195,14 +196,14 @@ def progress() -> tuple[panels.Lines, ...]:
         ),
         lines(
             Frame(
-                "Accuracy",
-                "Held-out accuracy of each job on its first evaluation set. Compare only jobs with the same set.",
-                panels.SHARE,
+                "Held-out score",
+                "Each job's accuracy on its first evaluation set, or its mean reward if that is graded. Compare only "
+                "jobs with the same set and reward.",
+                "none",
                 none="no evaluation yet",
             ),
-            Query(JOBS.newest("gvm_job_accuracy", *EACH_JOB), JOB_NAME),
-            low=0,
-            high=1,
+            Query(accuracy, f"{JOB_NAME} accuracy"),
+            Query(f"{JOBS.newest('gvm_job_eval_reward', *EACH_JOB)} unless {accuracy}", f"{JOB_NAME} mean reward"),
         ),
         lines(
             Frame(

@@ -35,9 +35,9 @@ def _choice() -> tuple[panels.Lines, ...]:
         ),
         stacked(
             Frame(
-                "Samples by acceptance rate",
-                "Share of the last iteration's samples by the prompts' estimated acceptance rate p. Compare with the "
-                "next panel.",
+                "Samples by share of high rewards",
+                "The last iteration's samples by p, the estimated share of a prompt's responses that get a high "
+                "reward. With rewards of 0 and 1, that is its acceptance rate. Compare with the next panel.",
                 panels.SHARE,
             ),
             Query(samples, "p {{accept_rate}}"),
@@ -45,8 +45,8 @@ def _choice() -> tuple[panels.Lines, ...]:
         ),
         stacked(
             Frame(
-                "Prompts by acceptance rate",
-                "Share of the last iteration's prompts by their estimated acceptance rate p. Normal: the upper ranges "
+                "Prompts by share of high rewards",
+                "The last iteration's prompts by their estimated share p of high rewards. Normal: the upper ranges "
                 "grow as the model learns.",
                 panels.SHARE,
             ),
@@ -61,7 +61,7 @@ def _accounts() -> tuple[panels.Lines | panels.Bars | panels.Number, ...]:
         lines(
             Frame(
                 "Log loss of the estimates",
-                "How well acceptance rates were estimated before sampling, per judged sample. Lower is better; a coin "
+                "How well high rewards were predicted before sampling, per judged sample. Lower is better; a coin "
                 "toss has 0.69. Normal: it falls, and is lower with allocation.prior.source predicted than with "
                 "population.",
                 "none",
@@ -123,7 +123,7 @@ def _sizes() -> tuple[panels.Buckets | panels.Lines, ...]:
                 "How unequal sample sizes are: 0 if all prompts get equally many, near 1 if a few get them all. 0 with "
                 "a policy other than uniform means that limits or missing results leave it no choice. The other "
                 "line is the share of samples for prompts that got at least two, of which more than 80 % were "
-                "accepted.",
+                "rewarded highly.",
                 "none",
                 width=12,
             ),
@@ -135,7 +135,7 @@ def _sizes() -> tuple[panels.Buckets | panels.Lines, ...]:
         lines(
             Frame(
                 "Strength of the prior",
-                "Number of samples that the prior on a prompt's acceptance rate counts for, by its source. Normal: "
+                "Number of samples that the prior on a prompt's p counts for, by its source. Normal: "
                 "predicted after the first iterations, and well above 1. Population means that predictions were no "
                 "better than the average of all prompts.",
                 "none",

@@ -17,6 +17,7 @@ _KL = (
     f"or ({JOB.newest('gvm_sample_staleness_iterations')} > 0 unless {_SCORING_SECONDS} > 0))"
 )
 """Absent where it is only rounding noise, see `has_moved_since_sampling`."""
+_GRADED = "A graded reward has none: its score is the mean reward, in the next panel."
 _IN_STATUS = "first set, in the job's status"
 
 
@@ -128,7 +129,7 @@ def _standing() -> tuple[panels.Number, ...]:
             Query(_time_left()),
         ),
         number(
-            small("Accuracy", f"Held-out accuracy {held_out}", panels.SHARE),
+            small("Accuracy", f"Held-out accuracy {held_out} {_GRADED}", panels.SHARE),
             Query(_from_status("accuracy", "set"), "{{set}}"),
         ),
         number(
@@ -178,9 +179,9 @@ def _outcomes() -> tuple[panels.Lines, ...]:
             Frame(
                 "Accuracy by set",
                 "Held-out accuracy at each evaluation. Normal: it rises and then stays. If it falls while the "
-                "training reward still rises, the model is memorising the training prompts.",
+                f"training reward still rises, the model is memorising the training prompts. {_GRADED}",
                 panels.SHARE,
-                none="no evaluation yet",
+                none="no evaluation yet, or a graded reward",
             ),
             Query(JOB.newest("gvm_accuracy", "set"), "{{set}}"),
             Query(JOB.newest("gvm_pass_at", "set", "k"), "{{set}} pass@{{k}}"),

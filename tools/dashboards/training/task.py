@@ -31,7 +31,7 @@ def _sources() -> tuple[panels.Lines, ...]:
             Query(JOB.newest("gvm_source_sample_share", "source"), "{{source}}"),
         ),
         lines(
-            frame("Acceptance by source", "Accepted share of each source's judged samples in the last iteration."),
+            frame("Acceptance by source", "Accepted share of each source's judged samples. A graded reward has none."),
             Query(JOB.newest("gvm_source_accept_rate", "source"), "{{source}}"),
             low=0,
             high=1,
