@@ -11,8 +11,8 @@ from pydantic import Field, ValidationError
 
 from gvm_api.base import UNSET, Contract
 from gvm_api.migrations.pins import earlier_pins
-from gvm_api.run_conventions import RunConventions
 from gvm_api.run_directory import RunDirectory, replace_file
+from gvm_api.run_pins import RunPins
 from gvm_api.spec.job import POLICY_PATH, TEACHER_PATH
 
 
@@ -45,7 +45,7 @@ class ModelOrigin(_File):
     """`RunInputs.training` of the run."""
     sft: str | None = UNSET
     """`RunInputs.sft` of the run."""
-    pins: RunConventions | None = UNSET
+    pins: RunPins | None = UNSET
     """None before release 0.13.0."""
 
 
@@ -67,8 +67,8 @@ class SourceJob(_File):
         return f"the {self.role} model" if self.role else "the model"
 
 
-def conventions_of_checkpoint(loop_state: bytes, origin: bytes | None) -> RunConventions:
-    """The conventions that a checkpoint shows, given its loop.json and the `ModelOrigin` of its model, if it has one.
+def pins_of_checkpoint(loop_state: bytes, origin: bytes | None) -> RunPins:
+    """The pins that a checkpoint shows, given its loop.json and the `ModelOrigin` of its model, if it has one.
 
     Raises:
         ValueError: one of the files is damaged.
@@ -76,29 +76,29 @@ def conventions_of_checkpoint(loop_state: bytes, origin: bytes | None) -> RunCon
     state, model = json.loads(loop_state), json.loads(origin or "{}")
     if not (isinstance(state, dict) and isinstance(model, dict)):
         raise ValueError("a file contains no object")
-    pins = RunConventions.model_validate(model.get("pins") or earlier_pins(state, model), extra="ignore")
+    pins = RunPins.model_validate(model.get("pins") or earlier_pins(state, model), extra="ignore")
     return pins.model_copy(update={"is_new": False})
 
 
-def conventions_of_run(run: RunDirectory) -> RunConventions | None:
-    """The conventions of the newest checkpoint that has readable ones. None if there is no such checkpoint."""
+def pins_of_run(run: RunDirectory) -> RunPins | None:
+    """The pins of the newest checkpoint that has readable ones. None if there is no such checkpoint."""
     for checkpoint in reversed(run.find_checkpoints().values()):
         origin = checkpoint / "model" / ModelOrigin.FILE
         with suppress(OSError, ValueError):  # the checkpoint's checksums show the damage
             loop_state = (checkpoint / "loop.json").read_bytes()
-            pins = conventions_of_checkpoint(loop_state, origin.read_bytes() if origin.exists() else None)
+            pins = pins_of_checkpoint(loop_state, origin.read_bytes() if origin.exists() else None)
             return pins.model_copy(update={"tokenizer": str(origin.parent)}) if pins.has_own_tokenizer else pins
     return None
 
 
-def conventions_of_model(path: str) -> RunConventions:
-    """The conventions for evaluating a model. Nothing is trained then, so any rows may be asked."""
+def pins_of_model(path: str) -> RunPins:
+    """The pins for evaluating a model. Nothing is trained then, so any rows may be asked."""
     model = Path(path)
     is_result = (model / ModelOrigin.FILE).is_file() or any(
         folder.name == "checkpoints" and RunDirectory(folder.parent).job.is_file()
         for folder in model.absolute().parents[:2]
     )
-    return RunConventions(left_out=(), is_new=not is_result)
+    return RunPins(left_out=(), is_new=not is_result)
 
 
 class PromptFrame(Contract):

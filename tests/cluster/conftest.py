@@ -423,16 +423,23 @@ def _has_rules() -> bool:
 
 
 @pytest.fixture
-def drop_rules(crd: None) -> Iterator[Callable[[], None]]:
-    """Call it to make the API server admit what one before Kubernetes 1.25 does, which knows no validation rules."""
+def drop_rules(crd: None) -> Iterator[Callable[[], Callable[[], None]]]:
+    """Call it to make the API server admit what one before Kubernetes 1.25 does, which knows no validation rules.
 
-    def drop() -> None:
+    The call returns a function that restores them before the test ends.
+    """
+
+    def restore() -> None:
+        kubectl("apply", "-f", str(DEFINITION))
+        eventually(_has_rules, what="the rules are back")
+
+    def drop() -> Callable[[], None]:
         kubectl("apply", "-f", "-", stdin=json.dumps(_without_rules(yaml.safe_load(DEFINITION.read_text()))))
         eventually(lambda: not _has_rules(), what="the rules are gone")
+        return restore
 
     yield drop
-    kubectl("apply", "-f", str(DEFINITION))
-    eventually(_has_rules, what="the rules are back")
+    restore()
 
 
 @pytest.fixture(scope="session")

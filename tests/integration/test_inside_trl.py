@@ -122,17 +122,16 @@ def test_a_script_that_sets_the_order_trains_as_usual_and_is_warned_once(run, tm
     assert named == ["shuffle_dataset", "_get_train_sampler"]
 
 
-def test_a_run_that_began_with_the_earlier_rule_keeps_it(run, tmp_path, caplog) -> None:
+def test_a_run_that_began_with_the_earlier_rule_continues_with_today_s(run, tmp_path, caplog) -> None:
     """By that rule, no sample is accepted. The new one does not ask."""
     earlier = shutil.copytree(run[1], tmp_path / "checkpoint-10", ignore=shutil.ignore_patterns("gvm_predictor"))
     state = json.loads((earlier / "gvm_selection.json").read_text())
-    del state["chooses_by_spread"]
-    (earlier / "gvm_selection.json").write_text(json.dumps(state | {"accept_threshold": 2}))
+    (earlier / "gvm_selection.json").write_text(json.dumps(state | {"accept_threshold": 2, "chooses_by_spread": False}))
 
     train(tmp_path, resume=earlier, accept_threshold=2, config={"save_steps": 16})
 
-    assert "2 does not separate the rewards so far, 0 to 1" in caplog.text
-    assert json.loads((tmp_path / "checkpoint-16/gvm_selection.json").read_text())["chooses_by_spread"] is False
+    assert "accept_threshold" not in caplog.text
+    assert "chooses_by_spread" not in json.loads((tmp_path / "checkpoint-16/gvm_selection.json").read_text())
 
 
 def test_the_sum_of_the_rewards_decides_by_default_whatever_the_threshold(run, tmp_path, caplog) -> None:

@@ -20,7 +20,6 @@ from warm_python import warm_python
 
 from gvm_api.paths import with_value
 from gvm_api.run_directory import RunDirectory
-from gvm_api.run_inputs import conventions_of_result
 from gvm_trainer.checkpoints import FORMAT
 
 pytestmark = pytest.mark.servers
@@ -85,9 +84,6 @@ def test_a_run_of_an_earlier_release_is_resumed_and_finishes(
     assert [line["iteration"] for line in after] == list(range(done + 4)), "each iteration stands once"
     assert after[:done] == before[:done]
     assert {line["accounting"] for line in after[done + 1 :]} == {before[-1].get("accounting")}
-    assert conventions_of_result(run_dir / "checkpoints/final") == conventions_of_result(newest / "model")
-    if after[-1]["accounting"] is None:
-        assert after[-1]["work"]["prefilled"] == after[-1]["tokens_prompt_pilot"] + after[-1]["tokens_prompt_main"]
     with closing(sqlite3.connect(run_dir / "allocator.sqlite")) as db:
         totals = json.loads(db.execute("SELECT totals FROM jobs").fetchone()[0])
     counted = (totals["numPilot"] + totals["numMain"], totals["numTokens"])

@@ -574,3 +574,14 @@ MUTABLE_VALUES: Changes = {
     "spec/storage/claimRetentionPolicy": "Retain",
     "spec/runPolicy": {"backoffLimit": 7, "cleanupPolicy": "None", "ttlSecondsAfterFinished": 60},
 }
+
+
+RETIRED_SPECS: list[tuple[dict[str, Any], str]] = [
+    ({"allocation": {"policy": "gvm"}}, "retired; set policy: gvm_auto"),
+    ({"allocation": {"tokensPerPrompt": 200.5}}, "and set samplesPerPrompt"),
+    ({"allocation": {"policy": "uniform", "schedule": "two_stage"}}, "policy gvm_paper has two stages"),
+    ({"algorithm": {"partialCredit": False}}, "rewards always count in full"),
+    ({"algorithm": {"baseline": "token"}}, "set baseline: weighted"),
+    ({"model": {"chatTemplateArgs": {"enable_thinking": False}}}, "chatTemplateKwargs"),
+]
+"""Sections with a retired field or value, and words of the refusal."""

@@ -10,13 +10,13 @@ from gvm_api import env
 from gvm_api.cost import Prices
 from gvm_api.job_file.small_data import fitted
 from gvm_api.paths import with_value
-from gvm_api.run_conventions import RunConventions
 from gvm_api.run_inputs import RunInputs
+from gvm_api.run_pins import RunPins
 from gvm_api.spec import GVMTrainingJob
-from gvm_trainer.checkpoints.conventions import date_warnings
 from gvm_trainer.checkpoints.mirror.uploading import Uploader
 from gvm_trainer.checkpoints.model_record import ModelRecord
 from gvm_trainer.checkpoints.parts import Part
+from gvm_trainer.checkpoints.pins import date_warnings
 from gvm_trainer.engine.collective import Collective
 from gvm_trainer.environments.base import Environment
 from gvm_trainer.estimator.weighting import Estimator
@@ -66,7 +66,7 @@ async def lead(
     tokenizer: PreTrainedTokenizerBase,
     training: PromptSet,
     held_out: dict[str, PromptSet],
-    conventions: RunConventions,
+    pins: RunPins,
     connect: Connect = connect_to_peers,
 ) -> None:
     """Rank 0: connect to the servers and the allocator, and run the loop."""
@@ -84,7 +84,7 @@ async def lead(
             job=job,
             spec=spec,
             settings=settings,
-            conventions=conventions,
+            pins=pins,
             tokenizer=tokenizer,
             training=training,
             collective=collective,
@@ -139,7 +139,13 @@ async def _build_loop(
         schedule=method.schedule,
         reward_watch=reward_watch,
         updater=Updater(
-            spec, method.estimator, method.extensions, collective=collective, reporter=reporter, parity=parity
+            spec,
+            method.estimator,
+            method.extensions,
+            collective=collective,
+            reporter=reporter,
+            parity=parity,
+            has_plain_scale=bool(setup.pins.has_plain_scale),
         ),
         policy_sync=PolicySync(
             spec=spec, sync=setup.peers.sync, client=client, collective=collective, metrics=measures, parity=parity
@@ -163,7 +169,7 @@ async def _build_loop(
         warnings=[
             *filter(None, [data.warning]),
             *input_warnings,
-            *date_warnings(setup.conventions, setup.settings.run_dir),
+            *date_warnings(setup.pins, setup.settings.run_dir),
             *collective.engine.warnings,
             *(data.examples.changes if data.examples else ()),
         ],
@@ -222,7 +228,7 @@ def _checkpointer(
         run_dir=setup.settings.run_dir,
         checkpoints=setup.checkpoints,
         inputs=inputs,
-        conventions=setup.conventions,
+        pins=setup.pins,
         repeats_sft=setup.repeats_sft,
         mirror=mirror,
         records=setup.records,

@@ -25,9 +25,9 @@ from gvm_api.load import recorded_manifest
 from gvm_api.migrations.continuing import successions
 from gvm_api.model_size import language_config
 from gvm_api.rewind import run_arguments
-from gvm_api.run_conventions import RunConventions
 from gvm_api.run_directory import RunDirectory
 from gvm_api.run_inputs import RunInputs
+from gvm_api.run_pins import RunPins
 from gvm_api.spec import GVMTrainingJob, JobSpec
 from gvm_api.status import LearnerCondition
 from gvm_api.trial import TRIAL
@@ -78,7 +78,7 @@ class RunData:
     held_out: dict[str, PromptSet]
     examples: Examples | None
     warning: str
-    """About restoring and continuing the run. Empty if there is nothing to say."""
+    """From restoring the run directory. Empty if there is nothing to say."""
 
 
 @dataclass(kw_only=True)
@@ -89,7 +89,7 @@ class LeaderSetup:
     spec: JobSpec
     """The job's spec, fitted to the size of its data."""
     settings: env.LearnerEnv
-    conventions: RunConventions
+    pins: RunPins
     tokenizer: PreTrainedTokenizerBase
     training: PromptSet
     collective: Collective
@@ -118,7 +118,7 @@ class LeaderSetup:
     def repeats_sft(self) -> bool:
         """Whether the run was stopped during `sft`, with examples that cannot be found again."""
         checkpoint = self.checkpoints.latest()
-        return bool(self.conventions.earlier_examples and checkpoint) and not self._has_finished_sft()
+        return bool(self.pins.earlier_examples and checkpoint) and not self._has_finished_sft()
 
     async def prepare_run(self, held_out: dict[str, PromptSet]) -> RunData:
         """Read the examples of `sft`, and check that the run directory can begin or continue with these inputs."""
@@ -138,21 +138,19 @@ class LeaderSetup:
             self.records.keep_job(self.settings.job_file)
         elif examples and self.checkpoints.latest() is not None and not self.repeats_sft:
             data = replace(data, held_out=with_recorded_overlap(data.held_out, run_dir))
-        # The record is replaced once the checkpoint has loaded, so later starts find nothing to say.
-        retired = successions(recorded_manifest(RunDirectory(run_dir).job), self.job)
-        return replace(data, examples=examples, warning="; ".join(filter(None, [data.warning, *retired])))
+        return replace(data, examples=examples)
 
     async def _check_inputs(self, held_out: dict[str, PromptSet]) -> tuple[WorkedRows | None, RunData]:
         spec, run, refusal = self.spec, RunDirectory(self.settings.run_dir), None
         try:
             self.training, held_out = await asyncio.to_thread(
-                resumed_prompts, self.job.spec, run, self.training, held_out, self.tokenizer, self.conventions
+                resumed_prompts, self.job.spec, run, self.training, held_out, self.tokenizer, self.pins
             )
         except ValueError as error:
             refusal = error
         with as_invalid_input():
             rows = await self._worked_rows(held_out)
-            checksum = (self.conventions.earlier_examples or rows.checksum) if rows else None
+            checksum = (self.pins.earlier_examples or rows.checksum) if rows else None
             inputs = await asyncio.to_thread(describe_inputs, spec, run.path, self.training, held_out, sft=checksum)
         warning = await prepare(self.job, run.path, self.checkpoints, self._startup, inputs)
         if refusal is not None:  # only now, because a changed field is the better reason
@@ -213,7 +211,7 @@ class LeaderSetup:
             reward,
             self.services,
             warn=reporter.warn,
-            date=self.conventions.template_date,
+            date=self.pins.template_date,
         )
         return await self._when_available(start, "the environment", "EnvironmentWorking")
 
@@ -235,9 +233,10 @@ class LeaderSetup:
             )
             if inputs.code and self.checkpoints.until is None:
                 await asyncio.to_thread(check_continuation, self.job, RunDirectory(self.settings.run_dir), inputs)
-        if data.examples and self.conventions.earlier_examples:  # from now on, edits are noticed in today's reading
+        if data.examples and self.pins.earlier_examples:  # from now on, edits are noticed in today's reading
             inputs = inputs.model_copy(update={"sft": data.examples.rows.checksum})
-        return inputs, warnings
+        # The record is replaced once the checkpoint has loaded, so later starts find nothing to say.
+        return inputs, [*successions(recorded_manifest(RunDirectory(self.settings.run_dir).job), self.job), *warnings]
 
     async def known_rates(self, reporter: Reporter) -> StoredRates | None:
         """The job's `allocation.knownRates`, or those with which the run began."""
@@ -275,13 +274,13 @@ class LeaderSetup:
         if not self.spec.sft:
             return None
         outage = self._startup.outage(hub.HUB, has_worked=self.checkpoints.latest() is not None)
-        read = partial(read_examples, self.spec, self.training, held_out, self.conventions, self._startup.stage)
+        read = partial(read_examples, self.spec, self.training, held_out, self.pins, self._startup.stage)
         return await asyncio.to_thread(hub.patiently, read, outage)
 
     def _examples(self, rows: WorkedRows, tokenizer: ExampleTokenizer) -> Examples:
         """The examples with which the run began. Only a run without a record of them tokenises any."""
         checkpoint = self.checkpoints.latest()
-        if checkpoint is not None and self.conventions.earlier_examples is None and (checkpoint / FILE).exists():
+        if checkpoint is not None and self.pins.earlier_examples is None and (checkpoint / FILE).exists():
             return resumed_examples(rows, tokenizer, checkpoint, is_finished=self._has_finished_sft())
         if self._has_finished_sft():  # training_prompts.bin has all that is still needed
             return Examples(rows=rows, tokenizer=tokenizer, used=rows.places[:0])

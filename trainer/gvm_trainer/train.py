@@ -15,8 +15,8 @@ from transformers import PreTrainedTokenizerBase
 from gvm_api import env
 from gvm_api.continuation import check_settings
 from gvm_api.outages import Outage
-from gvm_api.run_conventions import RunConventions
 from gvm_api.run_directory import RunDirectory
+from gvm_api.run_pins import RunPins
 from gvm_api.spec import GVMTrainingJob, JobSpec
 from gvm_api.spec.teacher import blaming_the_teacher
 from gvm_api.trial import TRIAL
@@ -24,9 +24,9 @@ from gvm_host import hub
 from gvm_host.model_source import locate
 from gvm_host.starting_model import check_start
 from gvm_host.user_code import with_code
-from gvm_trainer.checkpoints.conventions import find_conventions, with_mirrored_settings
 from gvm_trainer.checkpoints.mirror.bucket import connect
 from gvm_trainer.checkpoints.mirror.layout import OWNER
+from gvm_trainer.checkpoints.pins import find_pins, with_mirrored_settings
 from gvm_trainer.checkpoints.shared_volume import check_shared
 from gvm_trainer.engine.collective import open_collective
 from gvm_trainer.engine.gang import Gang
@@ -76,8 +76,8 @@ def _run() -> None:
         job = with_code(job)
         if job.spec.storage.mirror:  # takes its credentials away before a model's own code runs
             connect(job.spec.storage.mirror)
-        conventions = find_conventions(job.spec, settings.run_dir, partial(_mirror_outage, job, settings))
-        _check_starting_models(job.spec, is_new=conventions.is_new)
+        pins = find_pins(job.spec, settings.run_dir, partial(_mirror_outage, job, settings))
+        _check_starting_models(job.spec, is_new=pins.is_new)
         remarks = check_model(job.spec, folder=locate(job.spec.model).weights)
     gang = Gang(collective_timeout_seconds=job.spec.learner.collective_timeout_seconds)
     for remark in remarks if gang.is_leader else ():
@@ -92,11 +92,9 @@ def _run() -> None:
     if job.spec.learner.replicas > 1:
         _log_bandwidth(gang)
     with as_invalid_input():
-        tokenizer = load_tokenizer(job.spec.model, conventions)
-        conventions = with_date(conventions, job.spec.model, tokenizer)
-        training, held_out, conventions = (
-            _load_prompts(job, tokenizer, settings, conventions) if gang.is_leader else (None, {}, conventions)
-        )
+        tokenizer = load_tokenizer(job.spec.model, pins)
+        pins = with_date(pins, job.spec.model, tokenizer)
+        training, held_out, pins = _load_prompts(job, tokenizer, settings, pins) if gang.is_leader else (None, {}, pins)
         for warning in check_auxiliary_models(job.spec, tokenizer) if gang.is_leader else ():
             logger.warning("%s", warning)
         gang.wait_for_startup()
@@ -113,7 +111,7 @@ def _run() -> None:
             gang.follow(engine)
     else:
         with open_collective(gang, engine) as collective, suppress(stopping.StoppedError):
-            asyncio.run(lead(job, settings, collective, measures, tokenizer, training, held_out, conventions))
+            asyncio.run(lead(job, settings, collective, measures, tokenizer, training, held_out, pins))
         gang.dismiss()
     if stopping.is_requested():
         stopping.end_process()
@@ -148,12 +146,12 @@ def _without_teacher(job: GVMTrainingJob) -> GVMTrainingJob:
 
 
 def _load_prompts(
-    job: GVMTrainingJob, tokenizer: PreTrainedTokenizerBase, settings: env.LearnerEnv, conventions: RunConventions
-) -> tuple[PromptSet, dict[str, PromptSet], RunConventions]:
+    job: GVMTrainingJob, tokenizer: PreTrainedTokenizerBase, settings: env.LearnerEnv, pins: RunPins
+) -> tuple[PromptSet, dict[str, PromptSet], RunPins]:
     """Load the training and held-out prompts, waiting out any outage of the hub. Also records the data's commits."""
 
-    def load() -> tuple[PromptSet, dict[str, PromptSet], RunConventions]:
-        with_commits = with_data_commits(conventions, job.spec)
+    def load() -> tuple[PromptSet, dict[str, PromptSet], RunPins]:
+        with_commits = with_data_commits(pins, job.spec)
         return *load_prompts(job.spec, tokenizer, with_commits), with_commits
 
     return load_with_progress(job, settings, partial(hub.patiently, load))

@@ -13,7 +13,7 @@ from gvm_api.errors import ProvedFault, SpecError, SpecWarning, as_error, refusa
 from gvm_api.job_file.proved_faults import proved_faults
 from gvm_api.job_file.training_warnings import training_warnings
 from gvm_api.load import InvalidJobError, one_line
-from gvm_api.run_conventions import CURRENT, RunConventions
+from gvm_api.run_pins import NEW_RUN, RunPins
 from gvm_api.spec import GVMTrainingJob, JobSpec
 from gvm_api.spec.teacher import TEACHER, blaming_the_teacher
 from gvm_cli.checks.dry_run import dry_run
@@ -61,7 +61,7 @@ def check_job(
     trains: bool = True,
     resumes: bool = False,
     resumed_run: Path | None = None,
-    conventions: RunConventions = CURRENT,
+    pins: RunPins = NEW_RUN,
 ) -> list[str]:
     """Check everything that the job names and this machine has, and return the warnings about it.
 
@@ -75,7 +75,7 @@ def check_job(
         trains: false for an evaluation, which needs neither the teacher nor the user's loss and advantage.
         resumes: whether it continues a run from a checkpoint, so that a `ProvedFault` is only a warning.
         resumed_run: the directory of a run that must be able to continue with the training prompts.
-        conventions: those of the run that it resumes or evaluates.
+        pins: those of the run that it resumes or evaluates.
 
     Raises:
         InvalidJobError: the job cannot start.
@@ -102,7 +102,7 @@ def check_job(
                 problems.append(SpecError.wrapping(error))
 
     make(
-        partial(_model, is_new=conventions.is_new),
+        partial(_model, is_new=pins.is_new),
         *([_teacher] if trains else []),
         _chat_template,
         _data,
@@ -122,7 +122,7 @@ def check_job(
             trains=trains,
             resumes=resumes,
             resumed_run=resumed_run,
-            conventions=conventions,
+            pins=pins,
         )
         make(partial(_dry_run, request=request, is_brief=is_brief))
     elif _data not in failed:

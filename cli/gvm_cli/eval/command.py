@@ -12,7 +12,7 @@ import typer
 from gvm_api.errors import SpecWarning
 from gvm_api.load import InvalidJobError, validate_job
 from gvm_api.run_directory import RunDirectory
-from gvm_api.run_inputs import conventions_of_model
+from gvm_api.run_inputs import pins_of_model
 from gvm_api.spec import GVMTrainingJob
 from gvm_api.trial import EVAL_LIMIT, EVAL_RUN, Evaluated
 from gvm_cli.checks.job_checks import check_job, warn
@@ -216,7 +216,7 @@ def _execute(plan: _Plan, variables: dict[str, str], *, timeout: int, keep: bool
 def _check(job: GVMTrainingJob) -> list[str]:
     """Run `check_job`, and drop its warnings about training."""
     try:
-        remarks = check_job(job, runs_here=True, trains=False, conventions=conventions_of_model(job.spec.model.path))
+        remarks = check_job(job, runs_here=True, trains=False, pins=pins_of_model(job.spec.model.path))
     except InvalidJobError as error:
         errors = [problem.at("--model") if problem.field == "spec.model.path" else problem for problem in error.errors]
         raise InvalidJobError(errors) from error

@@ -15,10 +15,10 @@ from gvm_api.keys import HIDDEN, has_hidden_key
 from gvm_api.load import InvalidJobError, load_job, one_line
 from gvm_api.paths import with_value
 from gvm_api.rewind import LEARNING_RATE, asking_for_its_rate, due_rewind
-from gvm_api.run_conventions import CURRENT
 from gvm_api.run_directory import RunDirectory
-from gvm_api.run_inputs import conventions_of_run
+from gvm_api.run_inputs import pins_of_run
 from gvm_api.run_models import RunModels
+from gvm_api.run_pins import NEW_RUN
 from gvm_api.spec import GVMTrainingJob
 from gvm_api.spec.affects import Affects
 from gvm_api.spec.defaults import conflicts
@@ -138,7 +138,7 @@ def run_job(
             )
     _refuse_hidden_keys(job)
     files = RunDirectory(chosen.path)
-    conventions = conventions_of_run(files) or CURRENT
+    pins = pins_of_run(files) or NEW_RUN
     checked = without_known_rates(job) if files.find_checkpoints() else job
     with exit_on_problems():
         prompts = recorded_prompts(job, files)
@@ -148,7 +148,7 @@ def run_job(
         static=static,
         resumes=bool(files.find_checkpoints()),
         resumed_run=files.path if prompts else None,
-        conventions=conventions,
+        pins=pins,
     )
     exit_unless_installed(job.spec, has_gpus=bool(visible_gpus()))
     if not chosen.resumes:

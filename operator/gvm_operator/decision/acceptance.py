@@ -23,7 +23,7 @@ from gvm_operator.children import model_copy, placement
 from gvm_operator.children.defaults import JobDefaults, with_access_modes, with_default_access_modes
 from gvm_operator.children.site import JOB_FILE_NAME
 from gvm_operator.children.unknown_keys import unknown_keys
-from gvm_operator.decision import dropped_keys, kept_claim
+from gvm_operator.decision import conditions, dropped_keys, kept_claim
 from gvm_operator.decision.observed import Manifest, Observed
 
 VALID = "the spec is valid"
@@ -62,8 +62,9 @@ def accept(observed: Observed, default_access_modes: tuple[str, ...] = ()) -> Ac
     metadata = {key: value for key, value in observed.job["metadata"].items() if key != "managedFields"}
     manifest = {key: value for key, value in observed.job.items() if key != "status"} | {"metadata": metadata}
     try:
-        has_started = started is not None or observed.status.start_time is not None
-        wanted = _validated(continuing(manifest, started) if has_started else manifest, started)
+        status = observed.status
+        was_accepted = started or status.start_time or conditions.is_true(status.conditions, conditions.ACCEPTED)
+        wanted = _validated(continuing(manifest, started) if was_accepted else manifest, started)
         model_copy.refuse_own_model(wanted)
     except InvalidJobError as error:
         if started is not None:  # the user must still be able to stop it
@@ -146,7 +147,7 @@ def _is_suspended(spec: Manifest) -> bool:
 
 
 def _accept_with_warnings(observed: Observed, job: GVMTrainingJob, manifest: Manifest) -> Acceptance:
-    warnings = [f"{text} once its learner starts again" for text in successions(manifest, job)]
+    warnings = [f"{text} from the next start of its learner" for text in successions(manifest, job)]
     warnings += [dropped_keys.describe(key) for key in dropped_keys.dropped_keys(manifest)]
     warnings += kept_claim.unapplied_settings(observed, job)
     warnings += job_warnings(job, manifest, written=dropped_keys.last_applied(manifest).get("spec"))

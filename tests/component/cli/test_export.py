@@ -18,8 +18,8 @@ from transformers import AutoModelForCausalLM, AutoTokenizer
 from typer.testing import CliRunner, Result
 from upload_hub import TOKEN, UploadHub
 
-from gvm_api.run_conventions import CURRENT
 from gvm_api.run_directory import RunDirectory
+from gvm_api.run_pins import RunPins
 from gvm_api.spec import LoraSpec, ModelSpec
 from gvm_cli.main import app
 from gvm_trainer.engine.model.adapter import adapter_parameters, add_adapter, weights, write_adapter
@@ -200,7 +200,7 @@ def test_the_cards_program_asks_as_training_did_and_ends_at_a_stop_text(run: Non
     settings["dataset"]["maxPromptTokens"] = 32
     record({}, **settings, rollout={"stop": list("0123456789+=;#"), "maxResponseTokens": 30})
     spec = RunDirectory(Path("run")).read_job().spec
-    with_overlap = CURRENT.model_copy(update={"leaves_out_evaluated": False})
+    with_overlap = RunPins(left_out=())
     training, _ = load_prompts(spec, tokenizer := load_tokenizer(spec.model), with_overlap)
     (LAST / "SHA256SUMS").unlink()
     tokenizer.save_pretrained(LAST / "model")  # as the learner does

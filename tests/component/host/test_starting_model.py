@@ -13,7 +13,7 @@ from safetensors.torch import load_file, save_file
 from transformers import AutoModelForCausalLM
 
 from gvm_api.load import InvalidJobError
-from gvm_api.run_conventions import CURRENT, RunConventions
+from gvm_api.run_pins import NEW_RUN, RunPins
 from gvm_api.spec import GVMTrainingJob, JobSpec, LoraSpec, ModelSpec
 from gvm_cli.checks.job_checks import check_job
 from gvm_host import adapter_fields
@@ -37,7 +37,7 @@ def edit(file: Path, **settings: object) -> None:
     file.write_text(json.dumps(json.loads(file.read_text()) | settings))
 
 
-def validate(folder: Path, *, conventions: RunConventions = CURRENT, **rollout: object) -> str:
+def validate(folder: Path, *, pins: RunPins = NEW_RUN, **rollout: object) -> str:
     """The warnings of validate's checks of a model, or "refused: " and its problems."""
     spec = {"model": {"path": str(folder)}, "dataset": {"path": "org/data", "maxPromptTokens": 32}}
     spec["rollout"] = {"maxResponseTokens": 32, **rollout}
@@ -45,11 +45,11 @@ def validate(folder: Path, *, conventions: RunConventions = CURRENT, **rollout: 
         {"apiVersion": "gvm.rlhflow.dev/v1alpha1", "kind": "GVMTrainingJob", "metadata": {"name": "a"}, "spec": spec}
     )
     try:
-        warnings = check_job(job, runs_here=False, static=True, conventions=conventions)
+        warnings = check_job(job, runs_here=False, static=True, pins=pins)
     except InvalidJobError as error:
         return f"refused: {error}"
     found = []
-    resumes = conventions != CURRENT
+    resumes = pins != NEW_RUN
     try_weights(Request(spec=job.spec, runs_here=resumes, has_code=True, calls_services=False), found.append)
     said = ["refused: " * (each.kind == "problem") + each.text for each in found if each.kind != "step"]
     return " ".join(said + [text for text in warnings if text.startswith(("spec.model", "spec.rollout.engineArgs"))])
@@ -183,7 +183,7 @@ def test_the_advice_for_pissa_gives_the_trained_model_and_an_earlier_run_goes_on
     assert "AutoPeftModelForCausalLM.from_pretrained(PATH).merge_and_unload()" in validate(tmp_path)
     merged = AutoPeftModelForCausalLM.from_pretrained(tmp_path, dtype=torch.float32).merge_and_unload()
     torch.testing.assert_close(merged(IDS).logits, trained(IDS).logits, atol=1e-3, rtol=1e-3)
-    assert validate(tmp_path, conventions=RunConventions()) == ""
+    assert validate(tmp_path, pins=RunPins(is_new=False)) == ""
 
 
 def test_an_unknown_field_is_ignored_with_a_warning_as_in_peft(tmp_path: Path, plain: Path) -> None:

@@ -8,7 +8,7 @@ import pytest
 from tokenizers import Tokenizer, decoders, models, normalizers, pre_tokenizers, processors
 from transformers import AutoTokenizer
 
-from gvm_api.run_conventions import RunConventions
+from gvm_api.run_pins import RunPins
 from gvm_api.spec import ModelSpec
 from gvm_trainer.checkpoints import model_files
 from gvm_trainer.prompts.tokenizer import load_tokenizer
@@ -126,7 +126,8 @@ def test_the_configuration_adds_tokens_but_does_not_change_the_files(tmp_path: P
     assert tokenizer.encode("<new>") == [size + 1]
 
 
-def test_a_run_of_an_earlier_release_keeps_the_tokens_of_the_class(tmp_path: Path) -> None:
+def test_a_run_from_before_0_8_0_keeps_its_tokens_through_the_tokenizer_in_its_checkpoint(tmp_path: Path) -> None:
     model = write(tmp_path, FILES["digits"](), "llama", "GPT2Tokenizer")
-    earlier = load_tokenizer(model, RunConventions())(TEXTS).input_ids
-    assert earlier == AutoTokenizer.from_pretrained(tmp_path)(TEXTS).input_ids != load_tokenizer(model)(TEXTS).input_ids
+    (used := AutoTokenizer.from_pretrained(tmp_path)).save_pretrained(tmp_path / "checkpoint")
+    resumed = load_tokenizer(model, RunPins(tokenizer=str(tmp_path / "checkpoint")))
+    assert resumed(TEXTS).input_ids == used(TEXTS).input_ids != load_tokenizer(model)(TEXTS).input_ids

@@ -18,7 +18,7 @@ from typing import Any
 import pytest
 from app_requests import request
 from cluster_in_memory import FakeCluster, FakeOperator
-from earlier_releases import ADVICE, ARCHIVES, FIRST, NEWEST, release_of, unpack
+from earlier_releases import ADVICE, ARCHIVES, KINDS, NEWEST, release_of, unpack
 from job_lives import DONE, fail_gang, told
 from rendered_chart import objects
 from typer.testing import CliRunner
@@ -26,7 +26,7 @@ from typer.testing import CliRunner
 from gvm_allocator.app import create_app
 from gvm_allocator.service.store import FORMAT, NewerError, Store
 from gvm_api import yaml_format
-from gvm_api.load import load_job, parse_job
+from gvm_api.load import load_with_warnings, parse_job
 from gvm_api.run_directory import RunDirectory
 from gvm_api.spec import GVMTrainingJob
 from gvm_cli.main import app
@@ -77,7 +77,7 @@ def test_a_database_of_a_later_release_is_refused_and_left_as_it_is(tmp_path: Pa
     assert file.read_bytes() == before
 
 
-@RELEASES
+@pytest.mark.parametrize("archive", [*ARCHIVES, *KINDS], ids=release_of)
 @pytest.mark.usefixtures("no_drawing")
 def test_every_command_reads_an_earlier_run(archive: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.chdir(unpack(archive, tmp_path))
@@ -89,13 +89,15 @@ def test_every_command_reads_an_earlier_run(archive: Path, tmp_path: Path, monke
     ):
         done = CliRunner().invoke(app, command)
         assert done.exit_code == 0, f"gvm {' '.join(command)}: {done.output}"
-    assert "accuracy" in Path("run/report.html").read_text()
+    report, recorded = Path("run/report.html").read_text(), yaml_format.load_all(Path("run/job.yaml").read_text())[0]
+    assert "accuracy" in report
+    assert ("gvm_auto" in report) <= (recorded["spec"]["allocation"]["policy"] == "gvm_auto")
 
 
 @RELEASES
 def test_gvm_run_would_resume_an_earlier_run(archive: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.chdir(unpack(archive, tmp_path))
-    job = load_job(Path("job.yaml"))
+    job, _ = load_with_warnings(Path("job.yaml"), started=RunDirectory(Path("run")).read_job())
     choice = local_runs.choose(Path("run"), job=job, fresh=False)
     assert (choice.path, choice.resumes) == (Path("run"), True)
     assert local_runs.check_same_job(job, Path("run")).spec == RunDirectory(Path("run")).read_job().spec
@@ -132,8 +134,7 @@ def test_a_job_that_an_earlier_operator_started_goes_on(archive: Path, tmp_path:
     assert cluster.status()["phase"] == "Running"
     assert cluster.condition("Accepted")["status"] == "True"
     method = started_job(cluster).spec.allocation
-    assert (method.policy, method.schedule) == ("gvm_paper", "two_stage")
-    assert method.discount_per == ("visit" if archive == FIRST else None)
+    assert method.policy == "gvm_paper"
     fail_gang(cluster, operator)
     cluster.wait(10)
     operator.run(3)

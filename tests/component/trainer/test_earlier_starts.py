@@ -1,4 +1,4 @@
-"""A run keeps the conventions of the release with which it began, on its volume, in a mirror and in its models."""
+"""What a run of an earlier release has fixed is found on its volume, in a mirror and in its models."""
 
 import json
 import shutil
@@ -11,22 +11,12 @@ from earlier_releases import NEWEST, ROOT, unpack
 from transformers import AutoModelForCausalLM
 
 from gvm_api.outages import Outage
-from gvm_api.run_conventions import CURRENT, RunConventions
 from gvm_api.run_directory import RunDirectory
-from gvm_api.run_inputs import ModelOrigin
+from gvm_api.run_pins import NEW_RUN, RunPins
 from gvm_api.spec import GVMTrainingJob
 from gvm_api.trial import TRIAL
 from gvm_cli.checks.job_checks import check_job
-from gvm_trainer.checkpoints.conventions import find_conventions
-
-UP_TO_0_8_0 = [
-    "adaptsRows",
-    "followsTokenizerFile",
-    "checksStartingModels",
-    "framesRewardTexts",
-    "countsSharedPrefixes",
-]
-NEW_ORIGIN = ModelOrigin(iteration=4, base_weights="", training="", is_earlier_run=False, conventions=CURRENT)
+from gvm_trainer.checkpoints.pins import find_pins
 
 
 @pytest.fixture
@@ -50,50 +40,44 @@ def job_of(model: Path, **storage: object) -> GVMTrainingJob:
     )
 
 
-def conventions(job: GVMTrainingJob, run_dir: Path) -> RunConventions:
-    return find_conventions(job.spec, run_dir, lambda: nullcontext(Outage("the mirror", deadline_seconds=1)))
+def pins(job: GVMTrainingJob, run_dir: Path) -> RunPins:
+    return find_pins(job.spec, run_dir, lambda: nullcontext(Outage("the mirror", deadline_seconds=1)))
 
 
 @pytest.mark.parametrize(
-    ("release", "expected"),
-    [
-        ("0.4.0", []),
-        ("0.5.0", ["adaptsRows"]),
-        ("0.7.0", ["adaptsRows"]),
-        ("0.8.0", UP_TO_0_8_0),
-        ("0.9.0", [*UP_TO_0_8_0, "rendersWholeExamples"]),
-        ("0.10.0", [*UP_TO_0_8_0, "rendersWholeExamples", "believesMarks", "choosesBySpread", "countsHandOvers"]),
-    ],
+    ("archive", "has_own_tokenizer", "has_plain_scale"),
+    [("0.4.0", True, True), ("0.7.0", True, True), ("0.8.0", None, True), ("kinds/0.12.0-gvm_auto", None, None)],
 )
-def test_the_checkpoints_of_each_release_show_its_conventions(tmp_path: Path, release, expected) -> None:
-    run_dir = unpack(NEWEST.with_name(f"{release}.tar.gz"), tmp_path) / "run"
-    switches = conventions(job_of(tmp_path), run_dir).model_dump(by_alias=True)
-    assert {name for name, value in switches.items() if value is True} == set(expected)
-    assert conventions(job_of(tmp_path), tmp_path / "empty") == CURRENT
+def test_the_checkpoints_of_each_release_show_what_it_fixed(
+    tmp_path: Path, archive, has_own_tokenizer, has_plain_scale
+):
+    run_dir = unpack(NEWEST.parent / f"{archive}.tar.gz", tmp_path) / "run"
+    tokenizer = has_own_tokenizer and str(run_dir / "checkpoints/iteration-000004/model")
+    assert pins(job_of(tmp_path), run_dir) == RunPins(
+        left_out=(),
+        has_own_tokenizer=has_own_tokenizer,
+        has_plain_scale=has_plain_scale,
+        is_new=False,
+        tokenizer=tokenizer,
+    )
+    assert pins(job_of(tmp_path), tmp_path / "empty") == NEW_RUN
 
 
 def test_the_mirror_decides_on_an_empty_volume(tmp_path: Path, adapter: Path, earlier: RunDirectory) -> None:
     job = job_of(adapter, mirror={"url": (mirror := tmp_path / "mirror").as_uri()})
     assert any("lora_alpha: 0" in warning for warning in check_job(job, runs_here=True, static=True))
-    assert conventions(job, tmp_path) == CURRENT
+    assert pins(job, tmp_path) == NEW_RUN
 
     shutil.copytree(earlier.path, mirror, dirs_exist_ok=True)
-    assert not conventions(job, tmp_path).checks_starting_models
-
-    for checkpoint in RunDirectory(mirror).find_checkpoints().values():
-        NEW_ORIGIN.write(checkpoint / "model")
-    assert conventions(job, tmp_path) == CURRENT
+    assert pins(job, tmp_path) == pins(job, earlier.path).recorded()
 
 
 def test_its_checkpoints_can_be_evaluated(tmp_path: Path, adapter: Path, earlier: RunDirectory, monkeypatch) -> None:
     model = max(earlier.find_checkpoints().values()) / "model"
     (model / "model.safetensors").unlink(missing_ok=True)
     job = job_of(shutil.copytree(adapter, model, dirs_exist_ok=True))
-    assert conventions(job, tmp_path) == CURRENT
+    assert pins(job, tmp_path) == NEW_RUN
 
     monkeypatch.setenv(TRIAL, "eval")
-    assert not conventions(job, tmp_path).checks_starting_models
-    evaluating = CURRENT.model_copy(update={"leaves_out_evaluated": False})
-    assert conventions(job_of(adapter), tmp_path) == evaluating
-    NEW_ORIGIN.write(model)
-    assert conventions(job, tmp_path) == evaluating
+    assert pins(job, tmp_path) == RunPins(left_out=(), is_new=False)
+    assert pins(job_of(adapter), tmp_path) == RunPins(left_out=())

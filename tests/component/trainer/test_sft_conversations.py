@@ -1,6 +1,5 @@
 """What `sft` learns from conversations as people write them, and that its advice about them works."""
 
-import hashlib
 import json
 import re
 
@@ -11,9 +10,8 @@ import safetensors.torch
 import torch
 import yaml
 from safetensors.numpy import save_file
-from worked_examples import chat, examples_of, said, spec_of, spelled, tokenizer_with, write
+from worked_examples import chat, examples_of, said, spec_of, spelled, tokenizer_with
 
-from gvm_api.run_conventions import CURRENT
 from gvm_trainer.prompts.loading import load_prompts
 from gvm_trainer.sft.end_token import end_token_warnings
 from gvm_trainer.sft.examples import choose_examples, example_tokenizer, read_examples
@@ -258,11 +256,11 @@ def test_a_faulty_row_is_named(row, changes, warning):
     assert "row 2" in text
 
 
-def loaded(rows, changes=None, template=None, conventions=CURRENT):
+def loaded(rows, changes=None, template=None):
     spec, tokenizer = spec_of(rows, changes), tokenizer_with(template)
     training, held_out = load_prompts(spec, tokenizer)
-    rows = read_examples(spec, training, held_out, conventions)
-    return rows, example_tokenizer(spec, tokenizer, training, conventions)
+    rows = read_examples(spec, training, held_out)
+    return rows, example_tokenizer(spec, tokenizer, training)
 
 
 def test_a_token_without_an_embedding_is_refused():
@@ -313,41 +311,6 @@ def test_any_change_of_an_example_is_refused_and_named(tmp_path, changes, is_in_
         resumed_examples(rows, tokenizer, tmp_path, is_finished=False)
     checksum = loaded([other, conversation(**changes)], template=WHOLE)[0].checksum
     assert (checksum != begun.rows.checksum) == is_in_checksum
-
-
-@pytest.mark.parametrize(
-    ("prompts", "responses", "is_clear"),
-    [("qqqq", "1234", True), ("abcd", ["1", "2", "too long", "4"], True), ("qqqr", ["1", "2", "too long", "4"], False)],
-)
-def test_rows_that_release_0_9_0_recorded_by_number_are_found_after_they_have_moved(
-    tmp_path, prompts, responses, is_clear
-):
-    rows = [{"prompt": prompt, "response": response} for prompt, response in zip(prompts, responses, strict=True)]
-    job, empty = {"spec/rollout/maxResponseTokens": 2}, {"prompt": "e", "response": ""}
-    begun = choose_examples(*loaded([empty, *rows], job))
-    np.save(tmp_path / "sft_examples.npy", begun.used[:, :3])
-
-    def learned(examples):
-        return [example.responses[0].tolist() for example in examples]
-
-    assert learned(resumed_examples(*loaded([empty, *rows], job), tmp_path, is_finished=False)) == learned(begun)
-    if is_clear:
-        assert learned(resumed_examples(*loaded(rows, job), tmp_path, is_finished=False)) == learned(begun)
-    else:
-        with pytest.raises(ValueError, match="2 have been moved, and cannot be told from others"):
-            resumed_examples(*loaded(rows, job), tmp_path, is_finished=False)
-
-
-def test_a_run_of_release_0_8_0_keeps_its_examples():
-    write("test.jsonl", [{"prompt": "What is 2 + 3?", "answer": "1"}])
-    replies = [A | {"reasoning_content": "r"}, A | {"weight": 0}]
-    rows = [{"messages": [said("user", "Hi! What is 2 + 3?"), reply]} for reply in replies]
-    job = LAST_TURN | {"spec/evaluation/datasets": [{"name": "test", "path": "test.jsonl"}]}
-    earlier = CURRENT.model_copy(update={"renders_whole_examples": False})
-    examples = choose_examples(*loaded(rows, job, SWITCHED, earlier))
-    assert spelled(examples) == ["u:Hi! What is 2 + 3?<turn>\na:<think>⟦7<turn>⟧"] * 2
-    recorded = json.dumps([["Hi! What is 2 + 3?"], "7"]).encode()
-    assert examples.rows.checksum == hashlib.sha256(recorded * 2).hexdigest()
 
 
 @pytest.mark.parametrize(("alike", "lora", "warns"), [("a", {}, True), ("a", None, False), ("<eos>", {}, False)])

@@ -27,7 +27,7 @@ from gvm_api.outages import Outage
 from gvm_api.spec import GVMTrainingJob, JobSpec
 from gvm_cli.run.ports import free_ports
 from gvm_trainer.allocation.client import AllocatorClient
-from gvm_trainer.checkpoints.conventions import find_conventions
+from gvm_trainer.checkpoints.pins import find_pins
 from gvm_trainer.engine.collective import open_collective
 from gvm_trainer.engine.engine import Engine
 from gvm_trainer.engine.gang import Gang
@@ -123,14 +123,14 @@ def run_around(
         learner_id="lab",
     )
     outage = Outage("the mirror", deadline_seconds=job.spec.run_policy.outage_seconds)
-    conventions = find_conventions(job.spec, run_dir, lambda: nullcontext(outage))
-    tokenizer = load_tokenizer(job.spec.model, conventions)
-    conventions = with_data_commits(with_date(conventions, job.spec.model, tokenizer), job.spec)
-    training, held_out = load_prompts(job.spec, tokenizer, conventions)
+    pins = find_pins(job.spec, run_dir, lambda: nullcontext(outage))
+    tokenizer = load_tokenizer(job.spec.model, pins)
+    pins = with_data_commits(with_date(pins, job.spec.model, tokenizer), job.spec)
+    training, held_out = load_prompts(job.spec, tokenizer, pins)
     with open_collective(gang, engine) as collective:
         peers = partial(_in_this_process, sampler, tokenizer)
         metrics = LearnerMetrics(job)
-        asyncio.run(lead(job, settings, collective, metrics, tokenizer, training, held_out, conventions, peers))
+        asyncio.run(lead(job, settings, collective, metrics, tokenizer, training, held_out, pins, peers))
 
 
 async def _in_this_process(

@@ -8,7 +8,7 @@ from pydantic import BaseModel, ValidatorFunctionWrapHandler, field_serializer, 
 from gvm_api.errors import ProvedFault, as_error
 from gvm_api.grace_period import GRACE_KEY
 from gvm_api.paths import value_at, with_default
-from gvm_api.run_conventions import CURRENT, RunConventions
+from gvm_api.run_pins import NEW_RUN, RunPins
 from gvm_api.spec import JobSpec, defaults
 from gvm_trainer.workers.text import UserCodeError
 
@@ -31,8 +31,8 @@ class Request(BaseModel, frozen=True):
     """Whether the job continues a run from a checkpoint."""
     resumed_run: Path | None = None
     """The directory of a run that must be able to continue with the training prompts."""
-    conventions: RunConventions = CURRENT
-    """The conventions of the run that the job resumes or evaluates."""
+    pins: RunPins = NEW_RUN
+    """The pins of the run that the job resumes or evaluates."""
 
     @field_serializer("spec")
     def _with_unset(self, spec: JobSpec) -> dict[str, Any]:

@@ -101,7 +101,7 @@ def _examples(
     request: Request, tokenizer: "PreTrainedTokenizerBase | None", say: Callable[[Finding], None]
 ) -> list[Example]:
     spec = request.spec
-    problems = read_problems(spec, request.conventions, is_wanted=is_here)
+    problems = read_problems(spec, request.pins, is_wanted=is_here)
     sets = [*problems.training, *problems.evaluation.values()]
     chosen: list[list[tuple[Problem, Prompt]]] = []
     if tokenizer is None:
@@ -125,7 +125,7 @@ def _examples(
         # A set on the hub is not read here, and may hold out training prompts.
         is_complete = all(data.name in held_out for data in spec.evaluation.datasets if data.hold_out)
         if is_complete and request.resumed_run is not None:
-            resumed_prompts(spec, RunDirectory(request.resumed_run), training, held_out, tokenizer, request.conventions)
+            resumed_prompts(spec, RunDirectory(request.resumed_run), training, held_out, tokenizer, request.pins)
         if (num_vocab := num_embeddings(spec.model, tokenizer)) is not None:
             check_tokens([training, *held_out.values()], tokenizer, num_vocab=num_vocab)
         warnings = remarks(training, held_out)

@@ -42,7 +42,7 @@ def find_tokenizer(request: Request, say: Callable[[Finding], None]) -> "PreTrai
         folder = tokenizer_folder(model.path, model.revision)
         from gvm_trainer.prompts.tokenizer import load_tokenizer
 
-        return load_tokenizer(model.model_copy(update={"path": folder}), request.conventions)
+        return load_tokenizer(model.model_copy(update={"path": folder}), request.pins)
     except Exception as error:  # noqa: BLE001 - `tokenizers` raises a bare Exception, the hub's client many kinds
         cause = one_line(error)[:200]
         may_need_torch = isinstance(error, ImportError | NameError | AttributeError)

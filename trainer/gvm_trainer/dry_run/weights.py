@@ -63,7 +63,7 @@ def _load(model: ModelSpec) -> None:
 
 def _try_hub_adapters(request: Request, say: Callable[[Finding], None]) -> None:
     """Check the settings of adapters on the hub, which are downloaded with their tokenizer."""
-    if not request.conventions.is_new or (request.runs_here and request.spec.storage.mirror):
+    if not request.pins.is_new or (request.runs_here and request.spec.storage.mirror):
         return  # only the learner can tell whether the mirror has a run
     for field, model in request.spec.models.items():
         if not is_hub_id(model.path):

@@ -43,7 +43,7 @@ async def open_environment(
 ) -> OpenEnvironment:
     """The job's environment, for as long as the stack is open. With `services`, episodes wait during outages.
 
-    `date` is `RunConventions.template_date`.
+    `date` is `RunPins.template_date`.
 
     Raises:
         ValueError: the user's code or the model cannot be used. The message names the spec's field.

@@ -8,7 +8,7 @@ from pathlib import Path
 
 from gvm_api.errors import SpecError
 from gvm_api.job_file.small_data import fits_itself
-from gvm_api.run_conventions import RunConventions
+from gvm_api.run_pins import RunPins
 from gvm_api.spec import DataSpec, EvaluationDataset, JobSpec
 from gvm_trainer.prompts.files.folders import named_splits
 from gvm_trainer.prompts.files.formats import reading_error
@@ -23,7 +23,7 @@ _NUM_COMPARED, _CHANCE = 200, 0.001
 _MOST_ON_GPUS, _MOST_ON_CPUS, _LEAST_OF_SOURCE = 500, 64, 32
 
 
-def default_split(spec: JobSpec, data: EvaluationDataset, conventions: RunConventions, *, field: str) -> str:
+def default_split(spec: JobSpec, data: EvaluationDataset, pins: RunPins, *, field: str) -> str:
     """The split of a set that names none. It is only one for training if `holdOut` takes the set's rows out of that.
 
     Raises:
@@ -32,7 +32,7 @@ def default_split(spec: JobSpec, data: EvaluationDataset, conventions: RunConven
     trained = [each.split for each in spec.dataset.sets if _place(each) == _place(data)]
     if trained and data.hold_out is not None:
         return trained[0]
-    names = _split_names(data, conventions, field=field)
+    names = _split_names(data, pins, field=field)
     spare = [name for name in names if not name.startswith("train") and name not in trained]
     if usual := [name for name in _FOR_EVALUATION if name in spare]:
         return usual[0]
@@ -51,12 +51,12 @@ def _place(data: DataSpec) -> tuple[Path, str | None]:
     return Path(data.path).expanduser().resolve(), data.config
 
 
-def _split_names(data: EvaluationDataset, conventions: RunConventions, *, field: str) -> list[str]:
+def _split_names(data: EvaluationDataset, pins: RunPins, *, field: str) -> list[str]:
     check_path(data, field=field)
     path = Path(data.path).expanduser()
     try:
         if not path.exists():
-            return list(open_hub(data, conventions).files)
+            return list(open_hub(data, pins).files)
         return named_splits(path, config=data.config) if path.is_dir() else []
     except (OSError, ValueError) as error:
         raise SpecError.wrapping(

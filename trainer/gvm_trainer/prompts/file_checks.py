@@ -4,7 +4,7 @@ from importlib.util import find_spec
 from pathlib import Path
 
 from gvm_api.errors import SpecError
-from gvm_api.run_conventions import CURRENT
+from gvm_api.run_pins import NEW_RUN
 from gvm_api.spec import DataSpec, EvaluationDataset, JobSpec, ModelSpec
 from gvm_trainer.prompts.evaluation_sets import default_split
 from gvm_trainer.prompts.files.formats import one_line
@@ -73,7 +73,7 @@ def is_here(data: DataSpec) -> bool:
 def _check_alone(spec: JobSpec, data: DataSpec, field: str) -> list[str]:
     """Check a data set without the template, whose placeholders depend on the training set's columns."""
     if isinstance(data, EvaluationDataset) and not data.split:
-        data = data.model_copy(update={"split": default_split(spec, data, CURRENT, field=field)})
+        data = data.model_copy(update={"split": default_split(spec, data, NEW_RUN, field=field)})
     rows = open_rows(data, field=field)
     rows.require_columns(data, field=field)
     problems = Problems(rows=rows, data=data, field_name=field, template="{prompt}", placeholders=())

@@ -10,7 +10,7 @@ from gvm_api.errors import ProvedFault, SpecError, SpecWarning
 from gvm_api.figures.wording import counted, quoted
 from gvm_api.job_file.small_data import fits_itself, fitting_warnings, smaller_settings
 from gvm_api.paths import is_stated
-from gvm_api.run_conventions import CURRENT, RunConventions
+from gvm_api.run_pins import NEW_RUN, RunPins
 from gvm_api.spec import DatasetSpec, DataSpec, EvaluationDataset, JobSpec
 from gvm_api.spec.reward import RewardPart
 from gvm_trainer.prompts.evaluation_sets import default_split, evaluated_questions, placeholder_answer, rows_to_hold_out
@@ -29,7 +29,7 @@ class JobProblems:
     """The problems of a job: those to train on, and those of each evaluation set by its name."""
 
     spec: JobSpec
-    conventions: RunConventions
+    pins: RunPins
     training: Sequence[Problems]
     """One for each of `spec.dataset.sets`."""
     evaluation: Mapping[str, Problems]
@@ -120,7 +120,7 @@ def _parts_for(problems: Problems, spec: JobSpec) -> list[RewardPart]:
 
 
 def read_problems(
-    spec: JobSpec, conventions: RunConventions = CURRENT, *, is_wanted: Callable[[DataSpec], bool] = lambda _: True
+    spec: JobSpec, pins: RunPins = NEW_RUN, *, is_wanted: Callable[[DataSpec], bool] = lambda _: True
 ) -> JobProblems:
     """Read the training set and the evaluation sets that are wanted, and check their columns.
 
@@ -129,7 +129,7 @@ def read_problems(
     """
     is_optional = not spec.algorithm.trains_on_reward
     training = [
-        _read(spec, conventions, data, data, name, keeps_unanswered=is_optional)
+        _read(spec, pins, data, data, name, keeps_unanswered=is_optional)
         for name, data in training_by_field(spec).items()
     ]
     for problems, source in zip(training, spec.dataset.sources, strict=False):
@@ -138,10 +138,10 @@ def read_problems(
     for index, written in enumerate(spec.evaluation.datasets):
         data, field_name = written, f"spec.evaluation.datasets[{index}]"
         if written.is_from_training or is_wanted(written.located(spec.dataset)):
-            if (decided := _decided(spec, conventions, training, written, field_name, decisions.append)) is None:
+            if (decided := _decided(spec, pins, training, written, field_name, decisions.append)) is None:
                 continue
             data = decided
-            evaluation[data.name] = _evaluation_set(spec, conventions, training, data, field_name)
+            evaluation[data.name] = _evaluation_set(spec, pins, training, data, field_name)
         sets.append(data)
     for problem_set in (*training, *evaluation.values()):
         needs_answers = not problem_set.keeps_unanswered and any(
@@ -151,18 +151,16 @@ def read_problems(
             raise SpecError(
                 f"{problem_set.field_name}.answerField", "is empty, but the reward needs answers", "name their column"
             )
-    left_out = evaluated_questions(spec, evaluation.values()) if conventions.leaves_out_evaluated else frozenset()
+    left_out = evaluated_questions(spec, evaluation.values()) if pins.left_out is None else frozenset(pins.left_out)
     held_out = frozenset(problem.texts for problems in evaluation.values() if problems.chosen for problem in problems)
     for problems in training:
         problems.held_out, problems.left_out = held_out, left_out
-    return JobProblems(
-        spec=spec, conventions=conventions, training=training, evaluation=evaluation, sets=sets, decisions=decisions
-    )
+    return JobProblems(spec=spec, pins=pins, training=training, evaluation=evaluation, sets=sets, decisions=decisions)
 
 
 def _decided(
     spec: JobSpec,
-    conventions: RunConventions,
+    pins: RunPins,
     training: Sequence[Problems],
     data: EvaluationDataset,
     field_name: str,
@@ -170,7 +168,7 @@ def _decided(
 ) -> EvaluationDataset | None:
     """The set with its split, or with the number of rows to hold out. None for a default set that can have no rows."""
     if data.path and not data.split:
-        split = default_split(spec, data, conventions, field=field_name)
+        split = default_split(spec, data, pins, field=field_name)
         say(f"the evaluation set {data.name} has the split {split} of {data.path}")
         return data.model_copy(update={"split": split})
     if not data.path and spec.dataset.sources and data.source_in(spec.dataset) is None:
@@ -178,8 +176,6 @@ def _decided(
     if not data.is_from_training or data.hold_out is not None:
         return data
     is_default, at = not is_stated(spec, "evaluation.datasets"), data.source_in(spec.dataset) or 0
-    if is_default and not conventions.has_data_defaults:
-        return None
     source = replace(training[at], keeps_unanswered=False)
     can_be_judged = source.data.answer_field or not any(part.needs_answer for part in _parts_for(source, spec))
     if can_be_judged and (num_rows := rows_to_hold_out(spec, at, source)):
@@ -194,15 +190,15 @@ def _decided(
 
 
 def _evaluation_set(
-    spec: JobSpec, conventions: RunConventions, training: Sequence[Problems], data: EvaluationDataset, field_name: str
+    spec: JobSpec, pins: RunPins, training: Sequence[Problems], data: EvaluationDataset, field_name: str
 ) -> Problems:
     at, located = data.source_in(spec.dataset), data.located(spec.dataset)
     if not data.path and not training[at or 0].data.answer_field:  # a teacher needs none
         located = _with_optional_answers(located, training[at or 0].rows)
     if spec.dataset.sources and at is None:
-        problems = _read(spec, conventions, located, spec.dataset, field_name)
+        problems = _read(spec, pins, located, spec.dataset, field_name)
     else:
-        problems = evaluation_problems(training[at or 0], located, field_name=field_name, conventions=conventions)
+        problems = evaluation_problems(training[at or 0], located, field_name=field_name, pins=pins)
     # Accuracy needs only the part that decides, and must not fall because another one fails.
     parts = tuple(data.rewards or problems.rewards or spec.reward.deciding_first)
     problems.rewards = parts if spec.evaluation.metric == "reward" else parts[:1]
@@ -213,7 +209,7 @@ def _evaluation_set(
 
 def _read(
     spec: JobSpec,
-    conventions: RunConventions,
+    pins: RunPins,
     data: DataSpec,
     dataset: DatasetSpec,
     field_name: str,
@@ -221,7 +217,7 @@ def _read(
     keeps_unanswered: bool = False,
 ) -> Problems:
     """The problems in `data`, for the template of `dataset`."""
-    rows = open_rows(data, field=field_name, conventions=conventions)
+    rows = open_rows(data, field=field_name, pins=pins)
     data = _with_optional_answers(data, rows) if keeps_unanswered else data
     rows.require_columns(data, field=field_name)
     placeholders = find_placeholders(dataset.model_copy(update={"answer_field": data.answer_field}), rows)
@@ -248,11 +244,11 @@ def sft_problems(training: Problems, rows: Rows, data: DataSpec) -> Problems:
 
 
 def evaluation_problems(
-    training: Problems, data: EvaluationDataset, *, field_name: str, conventions: RunConventions = CURRENT
+    training: Problems, data: EvaluationDataset, *, field_name: str, pins: RunPins = NEW_RUN
 ) -> Problems:
     """All problems of an evaluation set, for the template of the training set."""
     is_same = all(getattr(data, name) == getattr(training.data, name) for name in ("path", "config", "split", "limit"))
-    rows = training.rows if is_same else open_rows(data, field=field_name, conventions=conventions)
+    rows = training.rows if is_same else open_rows(data, field=field_name, pins=pins)
     return _like_training(training, rows, data, field_name)
 
 

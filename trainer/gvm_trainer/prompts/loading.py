@@ -16,7 +16,7 @@ from transformers import PreTrainedTokenizerBase
 
 from gvm_api.errors import SpecError, SpecWarning
 from gvm_api.paths import is_stated
-from gvm_api.run_conventions import CURRENT, RunConventions
+from gvm_api.run_pins import NEW_RUN, RunPins
 from gvm_api.spec import DatasetSpec, EvaluationDataset, JobSpec
 from gvm_host.model_source import locate
 from gvm_trainer.prompts.evaluation_input import evaluation_input
@@ -37,7 +37,7 @@ _BATCH = 256
 
 
 def load_prompts(
-    spec: JobSpec, tokenizer: PreTrainedTokenizerBase, conventions: RunConventions = CURRENT
+    spec: JobSpec, tokenizer: PreTrainedTokenizerBase, pins: RunPins = NEW_RUN
 ) -> tuple[PromptSet, dict[str, PromptSet]]:
     """The training prompts, and the evaluation prompts by name of their set, all rendered in the same way.
 
@@ -47,12 +47,12 @@ def load_prompts(
         ValueError: a data set cannot be read or rendered, or is smaller than an iteration. The message names the spec's
             field and the fix.
     """
-    return prompts_of(read_problems(spec, conventions), tokenizer)
+    return prompts_of(read_problems(spec, pins), tokenizer)
 
 
 def prompts_of(problems: JobProblems, tokenizer: PreTrainedTokenizerBase) -> tuple[PromptSet, dict[str, PromptSet]]:
     """`load_prompts` for data sets that have been read."""
-    spec, date = problems.spec, problems.conventions.template_date
+    spec, date = problems.spec, problems.pins.template_date
     limit = spec.dataset.max_prompt_tokens
     images = _image_processor(spec, tokenizer) if spec.has_images else None
 
@@ -73,7 +73,7 @@ def prompts_of(problems: JobProblems, tokenizer: PreTrainedTokenizerBase) -> tup
             at = data.source_in(spec.dataset) if spec.dataset.sources else 0
             renderer = renderer_of(spec.dataset, held_out) if at is None else renderers[at]
             evaluation[data.name] = evaluation_set(spec, data, held_out, renderer, training)
-    if problems.conventions.is_new and not is_stated(spec, "dataset.maxPromptTokens"):
+    if problems.pins.is_new and not is_stated(spec, "dataset.maxPromptTokens"):
         # A few held-out rows may be long by chance.
         apart = [
             name

@@ -39,7 +39,7 @@ _MOST_SHAPES = 10_000
 class PromptRenderer:
     """Converts problems to text, and text to token IDs. Special tokens from rows are marked in between.
 
-    `date` is `RunConventions.template_date`.
+    `date` is `RunPins.template_date`.
     """
 
     def __init__(

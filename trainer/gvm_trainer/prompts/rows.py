@@ -13,7 +13,7 @@ import numpy as np
 
 from gvm_api import env
 from gvm_api.errors import SpecError, SpecWarning
-from gvm_api.run_conventions import CURRENT, RunConventions
+from gvm_api.run_pins import NEW_RUN, RunPins
 from gvm_api.spec import DatasetSpec, DataSpec, JobSpec
 from gvm_host.model_folder import is_hub_id
 from gvm_host.user_code import is_in_code
@@ -189,7 +189,7 @@ def open_rows(
     data: DataSpec,
     *,
     field: str,
-    conventions: RunConventions = CURRENT,
+    pins: RunPins = NEW_RUN,
     columns: Collection[str] = (),
     on_progress: Callable[[int], None] = lambda _: None,
 ) -> Rows:
@@ -201,7 +201,7 @@ def open_rows(
     Args:
         data: the data set, as in the spec.
         field: the spec's field that contains `data`, e.g. "spec.dataset", for messages.
-        conventions: those of the run, with the commits of its data sets.
+        pins: those of the run, with the commits of its data sets.
         columns: names by which the header of a table is recognised. By default those in `data`.
         on_progress: gets the number of rows so far, every thousand rows.
 
@@ -213,7 +213,7 @@ def open_rows(
     if path.is_file():
         _check_file(path, data, field)
     try:
-        hub = None if path.exists() else open_hub(data, conventions)
+        hub = None if path.exists() else open_hub(data, pins)
         local = _FileRows(data, hub, columns or tuple(filter(None, (data.prompt_field, data.answer_field))))
         all_rows = hub.rows() if hub and not hub.is_text else local
         rows = PackedRows(_counting(itertools.islice(all_rows, data.limit), on_progress))
@@ -231,21 +231,21 @@ def open_rows(
     )
 
 
-def open_hub(data: DataSpec, conventions: RunConventions) -> HubData:
+def open_hub(data: DataSpec, pins: RunPins) -> HubData:
     """A data set on the hub, at the commit that the run has recorded, or else at the newest."""
-    return HubData(data, (conventions.data_commits or {}).get(data.path) or newest_commit(data))
+    return HubData(data, (pins.data_commits or {}).get(data.path) or newest_commit(data))
 
 
-def with_data_commits(conventions: RunConventions, spec: JobSpec) -> RunConventions:
-    """The conventions with a commit for each of the job's data sets on the hub. Raises like `open_rows`."""
-    commits = dict(conventions.data_commits or {})
+def with_data_commits(pins: RunPins, spec: JobSpec) -> RunPins:
+    """The pins with a commit for each of the job's data sets on the hub. Raises like `open_rows`."""
+    commits = dict(pins.data_commits or {})
     for field, data in by_field(spec).items():
         if data.path not in commits and not Path(data.path).expanduser().exists() and not is_missing(data):
             try:
                 commits[data.path] = newest_commit(data)
             except ValueError as error:
                 raise SpecError.wrapping(error, field=f"{field}.path") from error
-    return conventions.model_copy(update={"data_commits": commits or None})
+    return pins.model_copy(update={"data_commits": commits or None})
 
 
 def _counting(rows: Iterable[Row], on_progress: Callable[[int], None]) -> Iterator[Row]:

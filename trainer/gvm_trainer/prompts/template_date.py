@@ -3,7 +3,7 @@
 from datetime import datetime
 from typing import Any
 
-from gvm_api.run_conventions import RunConventions
+from gvm_api.run_pins import RunPins
 from gvm_api.spec import ModelSpec
 
 _DIRECTIVES = [flag + letter for letter in "aAbBcCdDeFfgGhHIjklmMnpPrRsStTuUVwWxXyYzZ" for flag in ("", "-", "_")]
@@ -21,13 +21,11 @@ _MACRO = """\
 """Takes the place of transformers' function. Since newer releases only pass plain data to a template, it is Jinja."""
 
 
-def with_date(conventions: RunConventions, model: ModelSpec, tokenizer: Any) -> RunConventions:
-    """The conventions with today's date, if the chat template asks for one and the run has not recorded any."""
-    if conventions.template_date is not None or "strftime_now" not in str(
-        model.chat_template or tokenizer.chat_template
-    ):
-        return conventions
-    return conventions.model_copy(update={"template_date": datetime.now()})
+def with_date(pins: RunPins, model: ModelSpec, tokenizer: Any) -> RunPins:
+    """The pins with today's date, if the chat template asks for one and the run has not recorded any."""
+    if pins.template_date is not None or "strftime_now" not in str(model.chat_template or tokenizer.chat_template):
+        return pins
+    return pins.model_copy(update={"template_date": datetime.now()})
 
 
 class TemplateDate:

@@ -5,7 +5,7 @@ from pathlib import Path
 
 from transformers import AutoTokenizer, PreTrainedTokenizerBase, PreTrainedTokenizerFast
 
-from gvm_api.run_conventions import CURRENT, RunConventions
+from gvm_api.run_pins import NEW_RUN, RunPins
 from gvm_api.spec import DatasetSpec, ModelSpec
 from gvm_host.model_folder import has_tokenizer
 from gvm_host.model_source import locate
@@ -14,13 +14,13 @@ from gvm_host.user_code import mounted_path
 from gvm_trainer.prompts import turn_end
 
 
-def load_tokenizer(model: ModelSpec, conventions: RunConventions = CURRENT) -> PreTrainedTokenizerBase:
+def load_tokenizer(model: ModelSpec, pins: RunPins = NEW_RUN) -> PreTrainedTokenizerBase:
     """The model's tokenizer with the job's chat template, so that it is saved with the trained model."""
     path = mounted_path(model.path)
     is_here = Path(path).is_dir() and has_tokenizer(path)  # so that checking a job needs no hub
     folder = path if is_here else locate(model, with_weights=False).tokenizer
     tokenizer: PreTrainedTokenizerBase = read_tokenizer(
-        conventions.tokenizer or folder,
+        pins.tokenizer or folder,
         auto=AutoTokenizer,
         generic=PreTrainedTokenizerFast,
         trust_remote_code=model.trust_remote_code,

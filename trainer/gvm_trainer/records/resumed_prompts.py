@@ -14,9 +14,9 @@ from transformers import PreTrainedTokenizerBase
 
 from gvm_api.errors import SpecError, SpecWarning
 from gvm_api.figures.wording import counted
-from gvm_api.run_conventions import RunConventions
 from gvm_api.run_directory import RunDirectory
 from gvm_api.run_inputs import RunInputs
+from gvm_api.run_pins import RunPins
 from gvm_api.spec import JobSpec
 from gvm_trainer.checkpoints.inputs import RESTORE
 from gvm_trainer.checkpoints.migrations.prompts import with_former_checksum
@@ -35,14 +35,14 @@ def resumed_prompts(
     training: PromptSet,
     held_out: dict[str, PromptSet],
     tokenizer: PreTrainedTokenizerBase,
-    conventions: RunConventions,
+    pins: RunPins,
 ) -> tuple[PromptSet, dict[str, PromptSet]]:
     """The sets with which the run continues: the given ones, unless rows were removed or it has no record of them.
 
     Raises:
         SpecError: it cannot continue. The message names the first row that has changed.
     """
-    training = with_former_checksum(spec, run, training, tokenizer, conventions)
+    training = with_former_checksum(spec, run, training, tokenizer, pins)
     if training.former_checksum is not None or (saved := _newest_state(run)) is None:
         return training, held_out
     inputs, order = saved
@@ -50,8 +50,8 @@ def resumed_prompts(
         return training, held_out
     record = RowRecord.read(run.training_rows, inputs.training)
     if training.checksum != inputs.training:
-        problems = _with_recorded_hold_outs(spec, conventions, inputs, training, held_out)
-        if conventions.leaves_out_evaluated or any(data.held_out for data in inputs.evaluation.values()):
+        problems = _with_recorded_hold_outs(spec, pins, inputs, training, held_out)
+        if pins.left_out is None or any(data.held_out for data in inputs.evaluation.values()):
             training, held_out = prompts_of(problems, tokenizer)
             training = replace(training, warnings=[*training.warnings, *_trained_questions(problems)])
     if training.checksum != inputs.training:
@@ -75,7 +75,7 @@ def _newest_state(run: RunDirectory) -> tuple[RunInputs, dict[str, object]] | No
 
 def _with_recorded_hold_outs(
     spec: JobSpec,
-    conventions: RunConventions,
+    pins: RunPins,
     inputs: RunInputs,
     training: PromptSet,
     held_out: Mapping[str, PromptSet],
@@ -94,9 +94,7 @@ def _with_recorded_hold_outs(
         texts.update(problem.texts for problem in (problems if problems.chosen else ()))
         evaluation[name] = problems if problems.chosen else replace(problems, left_out=trained)
     sources = [replace(source.problems, held_out=frozenset(texts), left_out=left_out) for source in by_source(training)]
-    return JobProblems(
-        spec=spec, conventions=conventions, training=sources, evaluation=evaluation, sets=decided_sets(held_out)
-    )
+    return JobProblems(spec=spec, pins=pins, training=sources, evaluation=evaluation, sets=decided_sets(held_out))
 
 
 def _trained_questions(problems: JobProblems) -> Iterator[SpecWarning]:

@@ -12,7 +12,7 @@ from transformers import PreTrainedTokenizerBase
 
 from gvm_api.errors import SpecError
 from gvm_api.figures.wording import counted
-from gvm_api.run_conventions import CURRENT, RunConventions
+from gvm_api.run_pins import NEW_RUN, RunPins
 from gvm_api.spec import JobSpec, SftSpec
 from gvm_trainer.datatypes.samples import TokenSequence
 from gvm_trainer.prompts.loading import check_conversations
@@ -92,12 +92,12 @@ def read_examples(
     spec: JobSpec,
     training: PromptSet,
     held_out: Mapping[str, PromptSet],
-    conventions: RunConventions = CURRENT,
+    pins: RunPins = NEW_RUN,
     on_progress: OnProgress = lambda *_: None,
 ) -> WorkedRows:
     """`worked_rows` for a job whose prompts have been loaded."""
     evaluation = {name: part.problems for name, prompts in held_out.items() for part in by_source(prompts)}
-    return worked_rows(spec, [source.problems for source in by_source(training)], evaluation, conventions, on_progress)
+    return worked_rows(spec, [source.problems for source in by_source(training)], evaluation, pins, on_progress)
 
 
 def example_tokenizer(spec: JobSpec, tokenizer: PreTrainedTokenizerBase, training: PromptSet) -> ExampleTokenizer:

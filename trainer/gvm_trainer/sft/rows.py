@@ -12,7 +12,7 @@ from numpy.typing import NDArray
 
 from gvm_api.errors import SpecError, SpecWarning
 from gvm_api.figures.wording import counted
-from gvm_api.run_conventions import CURRENT, RunConventions
+from gvm_api.run_pins import NEW_RUN, RunPins
 from gvm_api.spec import JobSpec, SftSpec
 from gvm_trainer.prompts.damage import damaged_command
 from gvm_trainer.prompts.held_out import HeldOutQuestions
@@ -99,7 +99,7 @@ def worked_rows(
     spec: JobSpec,
     training: Sequence[Problems],
     evaluation: Mapping[str, Problems],
-    conventions: RunConventions = CURRENT,
+    pins: RunPins = NEW_RUN,
     on_progress: OnProgress = lambda *_: None,
 ) -> WorkedRows:
     """Check every row of `sft.dataset`, or else of the training sets.
@@ -110,7 +110,7 @@ def worked_rows(
     sft = spec.sft
     assert sft is not None
     has_own_rows = sft.dataset is not None
-    sets, names = _open_sets(sft, training, conventions, on_progress)
+    sets, names = _open_sets(sft, training, pins, on_progress)
     columns = [Columns(spec, source, *pair) for source, pair in enumerate(zip(sets, names, strict=True))]
     readers = [reader.read for reader in columns]
     is_held_out = _held_out_test(evaluation)
@@ -170,7 +170,7 @@ def rows_warning(rows: Sequence[str], fault: str, fix: str = "") -> list[SpecWar
 
 
 def _open_sets(
-    sft: SftSpec, training: Sequence[Problems], conventions: RunConventions, on_progress: OnProgress
+    sft: SftSpec, training: Sequence[Problems], pins: RunPins, on_progress: OnProgress
 ) -> tuple[list[Problems], list[str]]:
     """The data sets with the examples, and the `response_column` of each."""
     sets = list(training)
@@ -178,7 +178,7 @@ def _open_sets(
         rows = open_rows(
             data,
             field=SFT_DATASET,
-            conventions=conventions,
+            pins=pins,
             columns=(data.prompt_field, sft.response_field, *USUAL_CONVERSATIONS),
             on_progress=lambda num_rows: on_progress(f"reading the examples, row {num_rows:,}", None),
         )

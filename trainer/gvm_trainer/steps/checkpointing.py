@@ -19,10 +19,10 @@ from gvm_api.figures.variance import RECENT_ITERATIONS
 from gvm_api.iteration import IterationRecord
 from gvm_api.outages import Outage
 from gvm_api.rewind import Rewind, due_rewind
-from gvm_api.run_conventions import RunConventions
 from gvm_api.run_directory import RunDirectory
 from gvm_api.run_inputs import ModelOrigin, RunInputs
 from gvm_api.run_models import RunModels
+from gvm_api.run_pins import RunPins
 from gvm_api.spec import GVMTrainingJob, JobSpec
 from gvm_api.status import LearnerCondition
 from gvm_api.wire import Snapshot
@@ -139,7 +139,7 @@ class Checkpointer:
     tokenizer: PreTrainedTokenizerBase
     training: PromptSet
     inputs: RunInputs
-    conventions: RunConventions
+    pins: RunPins
     mirror: Uploader | None
     parts: Sequence[Part]
     """All that the run has learned, besides the policy and the allocator's estimates."""
@@ -370,7 +370,7 @@ class Checkpointer:
             base_weights=self.inputs.model.weights,
             training=self.inputs.training,
             sft=self.inputs.sft,
-            pins=self.conventions.recorded(),
+            pins=self.pins.recorded(),
         )
         origin.write(directory)
         self.tokenizer.save_pretrained(directory)

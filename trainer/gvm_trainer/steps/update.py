@@ -26,7 +26,7 @@ from gvm_trainer.weight_sync.probes import Sampled, sampled_in
 
 
 class Updater:
-    """Trains on an iteration's rollouts."""
+    """Trains on an iteration's rollouts. `has_plain_scale` is that of the run's `RunPins`."""
 
     def __init__(
         self,
@@ -37,7 +37,9 @@ class Updater:
         collective: Collective,
         reporter: Reporter,
         parity: ParityCheck,
+        has_plain_scale: bool = False,
     ) -> None:
+        self._has_trl_scale = spec.allocation.selects and not has_plain_scale
         self._spec, self._estimator, self._extensions = spec, estimator, extensions
         self._collective, self._reporter, self._parity = collective, reporter, parity
         self._watch = UpdateWatch(has_own_loss="loss" in spec.algorithm.own_functions)
@@ -112,7 +114,7 @@ class Updater:
             mini_batches.append(MiniBatch(training_samples(groups, estimator, focus=batch.plan.focus), len(groups)))
         for extension in self._extensions:
             mini_batches = extension.weigh(batch, mini_batches)
-        if not self._spec.allocation.selects:
+        if not self._has_trl_scale:
             return mini_batches
         replayed = [sample for mini_batch in mini_batches for sample in mini_batch.samples if sample.is_replayed]
         scale = trl_scale(batch.groups, replayed, estimator, width=batch.plan.width)

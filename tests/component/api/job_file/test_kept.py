@@ -31,7 +31,7 @@ from gvm_api.run_directory import RunDirectory
 from gvm_cli.main import app
 from gvm_cli.records import local_runs
 from gvm_operator.children.manifests import job_file
-from gvm_trainer.checkpoints.conventions import with_mirrored_settings
+from gvm_trainer.checkpoints.pins import with_mirrored_settings
 from gvm_trainer.records.run_writer import job_to_run
 
 RUN, JOB = RunDirectory(Path("run")), Path("job.yaml")

@@ -8,7 +8,7 @@ import yaml
 from earlier_releases import ARCHIVES, FIRST, release_of, unpack
 from typer.testing import CliRunner
 
-from gvm_api.load import InvalidJobError, load_job
+from gvm_api.load import InvalidJobError, load_job, load_with_warnings
 from gvm_api.run_directory import RunDirectory
 from gvm_cli.main import app
 from gvm_cli.records import local_runs
@@ -17,16 +17,20 @@ from gvm_trainer.checkpoints import Checkpoints
 from gvm_trainer.records.run_writer import Records, job_to_run
 
 RUN, JOB = Path("run"), Path("job.yaml")
-USED = ("gvm_paper", "two_stage", 8, 0.8, "visit", "fixed", "learner", 0, False)
+USED = ("gvm_paper", 8, 0.8, "fixed", "learner", 0, False)
 
 
 def method(job):
     allocation, algorithm = job.spec.allocation, job.spec.algorithm
     return (
-        *(allocation.policy, allocation.schedule, allocation.samples_per_prompt),
-        *(allocation.discount, allocation.discount_per, allocation.prior.source),
+        *(allocation.policy, allocation.samples_per_prompt),
+        *(allocation.discount, allocation.prior.source),
         *(algorithm.old_logprobs, algorithm.importance_cap, job.spec.replays),
     )
+
+
+def job_file():
+    return load_with_warnings(JOB, started=RunDirectory(RUN).read_job())[0]
 
 
 def edit(file, **sections):
@@ -47,11 +51,12 @@ def first(tmp_path, monkeypatch):
 
 @pytest.mark.usefixtures("first")
 def test_the_job_file_of_0_1_0_resumes_its_run_with_that_release_s_meaning_every_time():
-    assert method(load_job(JOB))[:3] == ("gvm", "sequential", 0.5), "a new run has today's meaning"
+    with pytest.raises(InvalidJobError, match="gvm is retired"):
+        load_job(JOB)
     for length in (7, 9):
         edit(JOB, algorithm={"maxIterations": length})
         before = (RUN / "job.yaml").read_bytes()
-        local_runs.write_job(RUN, local_runs.check_same_job(load_job(JOB), RUN))
+        local_runs.write_job(RUN, local_runs.check_same_job(job_file(), RUN))
         assert (RUN / "job.yaml").read_bytes() == before, "until the learner has loaded the checkpoint"
         assert method(job_to_run(local_runs.job_file(RUN), RUN)) == USED
         Records(RUN, saves_samples=True).keep_job(local_runs.job_file(RUN))
@@ -63,6 +68,7 @@ def test_the_job_file_of_0_1_0_resumes_its_run_with_that_release_s_meaning_every
 @pytest.mark.usefixtures("first")
 def test_a_job_that_is_created_again_on_the_run_s_volume_gets_the_recorded_settings():
     mounted = Path("mounted.yaml")
+    edit(JOB, allocation={"policy": "gvm_paper"})
     mounted.write_text(manifests.job_file(load_job(JOB)))  # with today's defaults written out
     for _ in range(2):
         assert method(job_to_run(mounted, RUN)) == USED
@@ -72,10 +78,10 @@ def test_a_job_that_is_created_again_on_the_run_s_volume_gets_the_recorded_setti
 
 @pytest.mark.usefixtures("first")
 def test_a_run_whose_job_file_release_0_2_0_rewrote_is_read_as_it_ran():
-    edit(JOB, algorithm={"oldLogprobs": "learner"}, allocation={"discount": 0.8, "samplesPerPrompt": 8})
-    (RUN / "job.yaml").write_text(manifests.job_file(load_job(JOB)))
+    of_0_2_0 = {"schedule": "sequential", "prior": {"source": "predicted", "accepted": 1.0, "rejected": 1.0}}
+    edit(RUN / "job.yaml", algorithm={"importanceCap": 2.0, "replay": {"maxAge": 32}}, allocation=of_0_2_0)
     assert method(RunDirectory(RUN).read_job()) == USED
-    assert method(local_runs.check_same_job(load_job(JOB), RUN)) == USED
+    assert method(local_runs.check_same_job(job_file(), RUN)) == USED
 
 
 @pytest.mark.usefixtures("first")
@@ -88,7 +94,7 @@ def test_a_run_whose_job_file_release_0_2_0_rewrote_is_read_as_it_ran():
 def test_runs_with_other_settings_of_0_1_0_resume_as_they_were(written):
     for file in (JOB, RUN / "job.yaml"):
         edit(file, **written)
-    resumed = local_runs.check_same_job(load_job(JOB), RUN)
+    resumed = local_runs.check_same_job(job_file(), RUN)
     assert resumed.spec.allocation == RunDirectory(RUN).read_job().spec.allocation
     assert (method(resumed)[1:], resumed.spec.allocation.min_samples) == (USED[1:], 1)
 
@@ -99,7 +105,7 @@ def test_runs_with_other_settings_of_0_1_0_resume_as_they_were(written):
     [
         ("allocation", "discount", 0.98),
         ("allocation", "policy", "uniform"),
-        ("allocation", "samplesPerPrompt", 0.5),
+        ("allocation", "samplesPerPrompt", 16),
         ("algorithm", "oldLogprobs", "rollout"),
         ("algorithm", "importanceCap", 3.0),
     ],
@@ -107,7 +113,7 @@ def test_runs_with_other_settings_of_0_1_0_resume_as_they_were(written):
 def test_a_changed_method_is_still_refused(section, field, value):
     edit(JOB, **{section: {field: value}})
     with pytest.raises(InvalidJobError, match=rf"spec\.{section}\.{field}: {value!r} differs from"):
-        local_runs.check_same_job(load_job(JOB), RUN)
+        local_runs.check_same_job(job_file(), RUN)
 
 
 @pytest.mark.parametrize("archive", ARCHIVES, ids=release_of)

@@ -6,7 +6,6 @@ from tests.support.public_configs import CONFIGS
 
 from gvm_api.cost import prices_of
 from gvm_api.load import load_with_warnings
-from gvm_api.run_conventions import CURRENT
 from gvm_api.spec import AllocationSpec
 from gvm_api.wire import Snapshot
 from gvm_trainer.checkpoints import FORMAT, Checkpoints, LoopState
@@ -34,7 +33,7 @@ def prices_in(run_dir, *overrides, recorded=None):
         )
         checkpoints.save(state, lambda _: None)
     spec = load_with_warnings(JOB, overrides)[0].spec
-    prices = run_prices(spec, CONFIG, checkpoints, CURRENT, shares_prefixes=True)
+    prices = run_prices(spec, CONFIG, checkpoints, shares_prefixes=True)
     return prices.prefilled, prices.trained
 
 
@@ -50,17 +49,13 @@ def test_more_servers_change_the_prices_of_a_new_run_only(tmp_path):
     assert prices_in(tmp_path, "rollout.replicas=32", recorded=began_with) == began_with
 
 
-def test_only_a_run_that_began_with_them_pays_for_hand_overs(tmp_path):
-    spec, checkpoints = (
-        load_with_warnings(JOB, ["rollout.colocate=true"])[0].spec,
-        Checkpoints(tmp_path, keep_last=2, keep_best=False),
-    )
-    new, earlier = (
-        run_prices(spec, CONFIG, checkpoints, conventions, shares_prefixes=True).hand_over
-        for conventions in (CURRENT, CURRENT.model_copy(update={"counts_hand_overs": False}))
-    )
-    assert new > earlier == 0
-
-
 def test_prices_that_the_job_sets_come_first(tmp_path):
     assert prices_in(tmp_path, "allocation.prices={prefilled: 1, trained: 2}", recorded=OF_RELEASE_0_9) == (1, 2)
+
+
+def test_a_colocated_job_pays_for_hand_overs(tmp_path):
+    spec = load_with_warnings(JOB, ["rollout.colocate=true"])[0].spec
+    assert (
+        run_prices(spec, CONFIG, Checkpoints(tmp_path, keep_last=2, keep_best=False), shares_prefixes=True).hand_over
+        > 0
+    )

@@ -8,13 +8,14 @@ from typing import Any
 
 import pytest
 import yaml
+from earlier_releases import as_written_by_0_12_0
 from tests.support.lab import stand_ins
 from typer.testing import CliRunner
 
 from gvm_api.load import load_job
-from gvm_api.run_conventions import RunConventions
 from gvm_api.run_directory import RunDirectory
 from gvm_api.run_inputs import RunInputs
+from gvm_api.run_pins import RunPins
 from gvm_cli.eval.job import with_sets
 from gvm_cli.main import app
 from gvm_operator.children.manifests import job_file
@@ -92,8 +93,9 @@ def test_a_run_on_tiny_data_records_that_it_has_no_set(tmp_path: Path) -> None:
 def test_a_run_of_an_earlier_release_keeps_its_overlap_and_its_dropped_prompts(tmp_path: Path, monkeypatch) -> None:
     write(tmp_path / "train.jsonl", [*range(20), *["1" * 2000] * 10])
     with monkeypatch.context() as earlier_release:
-        earlier_release.setattr("gvm_trainer.checkpoints.conventions.CURRENT", RunConventions(adapts_rows=True))
+        earlier_release.setattr("gvm_trainer.checkpoints.pins.NEW_RUN", RunPins(left_out=(), is_new=False))
         began = train(tmp_path, 2, sets=[{"name": "test", "path": str(tmp_path), "split": "train"}])
+    as_written_by_0_12_0(tmp_path / ".run")
     assert train(tmp_path, 4, sets=[{"name": "test", "path": str(tmp_path)}]) == (began[0], {"test": 20})
 
 

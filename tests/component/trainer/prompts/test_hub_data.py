@@ -9,19 +9,20 @@ from pathlib import Path
 import pytest
 import yaml
 from datasets import ClassLabel, Dataset, Features
+from earlier_releases import as_written_by_0_12_0
 from flaky_hub import FlakyHub
 from huggingface_hub import HfFileSystem
-from tests.support.lab import run as lab_run
 from tests.support.lab import stand_ins
 
 from gvm_api.outages import Outage, OutageError
-from gvm_api.run_conventions import CURRENT, RunConventions
 from gvm_api.run_directory import RunDirectory
-from gvm_api.run_inputs import conventions_of_run
+from gvm_api.run_inputs import pins_of_run
+from gvm_api.run_pins import NEW_RUN, RunPins
 from gvm_api.spec import DataSpec
 from gvm_cli.checks.hub_data import preview
 from gvm_host.hub import patiently
 from gvm_trainer.prompts.cells import as_answer
+from gvm_trainer.prompts.hub_rows import HubData
 from gvm_trainer.prompts.rows import Rows, open_rows
 
 ID = "org/model"
@@ -30,7 +31,6 @@ TABLE = "prompt,answer\n" + "".join(f"q{at},{answer}\n" for at, answer in enumer
 LINES = "".join(json.dumps({"prompt": f"q{at}", "answer": answer}) + "\n" for at, answer in enumerate(ANSWERS))
 LINES = LINES.replace('"1.50"', "1.50").replace(f'"{ANSWERS[2]}"', ANSWERS[2])
 PADDED = "prompt,answer\n" + "".join(f"{number}+1=,{number + 1:03}\n" for number in range(40))
-GUESSING = CURRENT.model_copy(update={"parses_hub_files": False})
 
 
 def publish(hub: FlakyHub, tmp_path: Path, files: dict[str, str]) -> str:
@@ -44,8 +44,8 @@ def answers_in(rows: Rows) -> list[object]:
     return [rows.cell(number, "answer", as_answer) for number in rows.numbers]
 
 
-def answers(conventions: RunConventions = CURRENT, **fields: object) -> list[object]:
-    return answers_in(open_rows(DataSpec(path=ID, **fields), field="spec.dataset", conventions=conventions))
+def answers(pins: RunPins = NEW_RUN, **fields: object) -> list[object]:
+    return answers_in(open_rows(DataSpec(path=ID, **fields), field="spec.dataset", pins=pins))
 
 
 @pytest.mark.parametrize(
@@ -86,7 +86,7 @@ def test_parquet_keeps_its_types_and_its_commit(data_hub, tmp_path) -> None:
         made = Dataset.from_dict({"answer": [label]}, Features({"answer": ClassLabel(names=["no", "yes"])}))
         made.to_parquet(tmp_path / name / "train.parquet")
         data_hub.publish(tmp_path / name)
-    pinned = CURRENT.model_copy(update={"data_commits": {ID: next(iter(data_hub.commits))}})
+    pinned = NEW_RUN.model_copy(update={"data_commits": {ID: next(iter(data_hub.commits))}})
 
     assert (answers(pinned), answers()) == (["yes"], ["no"])
     data_hub.close()
@@ -108,7 +108,7 @@ def test_while_the_hub_is_down_only_a_complete_download_is_used(data_hub, tmp_pa
 
 @pytest.mark.parametrize(("status", "is_used"), [(503, True), (403, False), (404, False)])
 def test_a_download_stands_in_for_a_hub_that_is_down_but_not_for_one_that_refuses(data_hub, tmp_path, status, is_used):
-    pinned = CURRENT.model_copy(update={"data_commits": {ID: publish(data_hub, tmp_path, {"train.csv": TABLE})}})
+    pinned = NEW_RUN.model_copy(update={"data_commits": {ID: publish(data_hub, tmp_path, {"train.csv": TABLE})}})
     assert answers(pinned) == ANSWERS
     data_hub.faults = dict.fromkeys(("api", "README.md", "train.csv"), status)
     HfFileSystem.clear_instance_cache()
@@ -143,18 +143,28 @@ def test_a_run_resumes_on_an_empty_cache_after_the_owner_has_changed_a_row(data_
 
     run = train(tmp_path, 4)
 
-    assert (max(run.find_checkpoints()), conventions_of_run(run).data_commits) == (4, {ID: commit})
+    assert (max(run.find_checkpoints()), pins_of_run(run).data_commits) == (4, {ID: commit})
 
 
-def test_a_run_that_began_with_guessed_types_keeps_them_and_gets_a_commit(data_hub, tmp_path, monkeypatch) -> None:
-    commit = publish(data_hub, tmp_path, {"train.csv": PADDED})
-    assert (answers(GUESSING)[6], answers()[6]) == ("7", "007")
+@pytest.mark.parametrize("is_edited", [False, True])
+def test_a_run_that_began_with_guessed_types_continues_without_them_unless_a_row_was_edited(
+    data_hub, tmp_path, monkeypatch, caplog, is_edited
+) -> None:
+    table = PADDED + "no answer then,NA\n"
+    commit = publish(data_hub, tmp_path, {"train.csv": table})
     with monkeypatch.context() as earlier_release:
-        earlier_release.setattr("gvm_trainer.checkpoints.conventions.CURRENT", GUESSING)
-        earlier_release.setattr(lab_run, "with_data_commits", lambda conventions, _: conventions)
-        train(tmp_path, 2)
+        earlier_release.setattr(HubData, "is_text", False)
+        earlier_release.setattr(HubData, "rows", HubData.rows_with_guessed_types)
+        assert answers()[6] != "007"
+        as_written_by_0_12_0(train(tmp_path, 2).path)
 
-    run = train(tmp_path, 4)
-
-    assert max(run.find_checkpoints()) == 4
-    assert conventions_of_run(run) == GUESSING.model_copy(update={"data_commits": {ID: commit}})
+    if is_edited:
+        publish(data_hub, tmp_path, {"train.csv": table.replace(",007", ",070")})
+        HfFileSystem.clear_instance_cache()
+        with pytest.raises(Exception, match="are not those with which this run started"):
+            train(tmp_path, 4)
+        return
+    train(tmp_path, 4)
+    run = train(tmp_path, 6)
+    assert (max(run.find_checkpoints()), pins_of_run(run).data_commits) == (6, {ID: commit})
+    assert caplog.text.count("this release reads some of them differently") == 1

@@ -8,9 +8,8 @@ from tokenizers import Tokenizer, decoders, models, pre_tokenizers
 from transformers import PreTrainedTokenizerFast
 from trl import chat_template_utils
 
-from gvm_api.run_conventions import RunConventions
-from gvm_api.spec import DatasetSpec, ModelSpec
-from gvm_trainer.prompts.tokenizer import end_of_response, end_of_turn, load_tokenizer, response_ending
+from gvm_api.spec import DatasetSpec
+from gvm_trainer.prompts.tokenizer import end_of_response, response_ending
 
 DATASET = DatasetSpec(path="d")
 TEMPLATES = sorted(Path(chat_template_utils.__file__).with_name("chat_templates").glob("*.jinja"))
@@ -76,11 +75,3 @@ def template_with(*, thoughts: str = "", turn: str = "", answer: str = "", conve
 def test_tokens_within_a_turn_or_after_it_do_not_end_it(parts: dict[str, str], ending: str) -> None:
     tokenizer = tokenizer_for(template_with(**parts))
     assert tokenizer.decode(response_ending(tokenizer, DATASET)) == ending
-
-
-def test_only_a_run_of_an_earlier_release_keeps_the_first_token_after_the_answer(tmp_path: Path) -> None:
-    tokenizer_for(template_with(thoughts="<done>", answer="<done><eos>")).save_pretrained(tmp_path)
-    earlier = load_tokenizer(ModelSpec(path=str(tmp_path)), RunConventions())
-    assert earlier.decode([end_of_turn(earlier, DATASET, RunConventions())]) == "<done>"
-    earlier.save_pretrained(tmp_path)
-    assert end_of_turn(load_tokenizer(ModelSpec(path=str(tmp_path))), DATASET) is None

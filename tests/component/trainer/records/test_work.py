@@ -67,13 +67,12 @@ def test_what_tools_return_is_prefilled_and_a_prompt_that_an_agent_never_sent_is
     assert sampling_work([anew], sharing) == Work(prefilled=4, generated=1)
 
 
-def test_the_learner_is_charged_what_it_computed_unless_the_run_began_before_that_was_counted():
+def test_the_learner_is_charged_what_it_computed():
     new, other, stored = samples_of("raftpp")
     updates = [([new, other, replace(stored, key=("a", "replay", 0))], replace(STEP, num_computed=[3, 7, 8]))]
     groups = [group("a", ("accepted", 10), score=SequenceScore(np.zeros(10), None, num_computed=0))]
-    now, before = (training_work(groups, updates, measures_grad_norms=False, counts_sharing=c) for c in (True, False))
+    now = training_work(groups, updates, measures_grad_norms=False)
     assert (now.trained, now.replayed, now.scored) == (10, 8, 0)
-    assert (before.trained, before.replayed, before.scored) == (4 + 11, 19, 13)
 
 
 @pytest.mark.parametrize(

@@ -105,7 +105,7 @@ def test_an_episode_that_makes_its_tool_hang_or_crash_gets_the_failure_reward(tm
 
     async def run():
         async with AsyncExitStack() as stack:
-            services = Services(tmp_path, deadline_seconds=120, troubles={}, proves_failures=True)
+            services = Services(tmp_path, deadline_seconds=120, troubles={})
             text = ResponseText(tokenizer, spec.reward)
             environment = (await open_environment(stack, spec, tokenizer, text, Accepting(), services)).environment
 
@@ -129,7 +129,7 @@ def test_an_episode_is_only_at_fault_if_its_prompt_works_with_other_turns(tmp_pa
 
     async def run():
         async with AsyncExitStack() as stack:
-            services = Services(tmp_path, deadline_seconds=120, troubles={}, proves_failures=True)
+            services = Services(tmp_path, deadline_seconds=120, troubles={})
             text = ResponseText(tokenizer, spec.reward)
             environment = (await open_environment(stack, spec, tokenizer, text, Accepting(), services)).environment
 

@@ -34,7 +34,7 @@ def _in_a_folder(tmp_path, monkeypatch):
 
 def verifier_of(troubles, **fields):
     spec = RewardSpec.model_validate({"failureReward": -1, "workers": 1, "timeoutSeconds": 60} | fields)
-    return Verifier(spec, services=Services(Path(), deadline_seconds=120, troubles=troubles, proves_failures=True))
+    return Verifier(spec, services=Services(Path(), deadline_seconds=120, troubles=troubles))
 
 
 def results(verifier, *texts):

@@ -8,7 +8,6 @@ from judging import part_of
 from scripted_episodes import tokenizer_with
 
 from gvm_api.spec import JobSpec, RewardSpec
-from gvm_trainer.datatypes.frame import NO_FRAME
 from gvm_trainer.datatypes.prompt import Prompt
 from gvm_trainer.dry_run.episodes import made_up_attempts
 from gvm_trainer.dry_run.findings import Request
@@ -79,10 +78,6 @@ def test_thoughts_that_a_prefill_has_opened_are_no_answer(prefill, written, rewa
     text, frame = read(written, prefill=prefill)
     assert (text, built_in({"type": "exact"}, "7", text, frame)) == (written, reward)
     assert PythonReward("operator:eq", include_thinking=False)(text, "7", Context(frame=frame)) == reward
-
-
-def test_a_run_of_an_earlier_release_keeps_its_texts():
-    assert read("7;", [";"], "<think>\n", keeps_earlier_texts=True) == ("<think>7;", NO_FRAME)
 
 
 def test_score_reads_stop_texts_and_prefills_like_a_run():

@@ -13,7 +13,6 @@ from gvm_cli.main import app
 from gvm_cli.records import local_runs
 from gvm_cli.run import command
 from gvm_cli.run.resuming import schedule_warnings
-from gvm_trainer.checkpoints import Checkpoints
 
 SPEC = {"model": {"path": "m"}, "dataset": {"path": "d"}, "evaluation": {"datasets": [{"name": "test", "path": "t"}]}}
 
@@ -58,14 +57,6 @@ def test_resume_is_refused_if_nothing_would_be_trained(started: list, arguments:
     result = gvm_run("--resume", *arguments)
     assert (result.exit_code, started) == (2, [])
     assert message in result.stderr
-
-
-def test_resume_skips_the_dry_run_if_prompts_are_rendered_as_in_an_earlier_release(started: list, monkeypatch) -> None:
-    skipped, checkpoints = [], Checkpoints(Path("run"), keep_last=1, keep_best=False)
-    monkeypatch.setattr(command, "check_job", lambda *_, static, **__: skipped.append(static) or [])
-    state = checkpoints.load(checkpoints.latest())
-    assert (gvm_run().exit_code, gvm_run("--resume").exit_code) == (0, 0)
-    assert (skipped, state.adapts_rows) == ([False, True], False)
 
 
 def test_resume_never_starts_over_in_a_run_whose_checkpoints_were_deleted(started: list) -> None:

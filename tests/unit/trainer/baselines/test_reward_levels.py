@@ -10,7 +10,6 @@ import pytest
 from drawn_samples import named, plain, rollout_of
 
 from gvm_api.iteration import Updated, Work
-from gvm_api.run_conventions import CURRENT, RunConventions
 from gvm_api.spec import JobSpec
 from gvm_trainer.baselines.extension import BaselineFitting
 from gvm_trainer.baselines.reward_levels import RewardLevels
@@ -33,9 +32,9 @@ def groups_of(rewards, *, threshold=0.5, source="", rates=0.5):
     return groups
 
 
-def estimator(name="rloo", conventions=CURRENT, **spec):
+def estimator(name="rloo", **spec):
     spec |= {"model": {"path": "m"}, "dataset": {"path": "d"}, "algorithm": {"name": name, "baseline": "weighted"}}
-    return build_estimator(JobSpec.model_validate(spec), conventions=conventions)
+    return build_estimator(JobSpec.model_validate(spec))
 
 
 def iterate(made, groups):
@@ -107,12 +106,11 @@ def test_correct_responses_of_every_source_are_ahead_from_the_first_iteration(lo
         assert judged == pytest.approx((high - low) * checked)
 
 
-@pytest.mark.parametrize(("conventions", "ratio"), [(CURRENT, 1), (RunConventions(), 100)], ids=["new", "resumed"])
-def test_grpo_gives_sources_the_same_weight_whatever_the_scale_of_their_rewards(conventions, ratio):
-    made, (groups, _) = estimator("grpo", conventions), mixture(0, 100)
+def test_grpo_gives_sources_the_same_weight_whatever_the_scale_of_their_rewards():
+    made, (groups, _) = estimator("grpo"), mixture(0, 100)
     iterate(made, groups)
     checked, judged = iterate(made, groups).reshape(2, -1)
-    assert judged == pytest.approx(ratio * checked)
+    assert judged == pytest.approx(checked)
 
 
 def test_a_rare_penalty_changes_neither_the_levels_nor_much_of_the_other_responses_baseline():

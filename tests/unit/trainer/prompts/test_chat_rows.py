@@ -11,9 +11,6 @@ from tokenizers import Tokenizer, decoders, models, pre_tokenizers
 from transformers import PreTrainedTokenizerFast
 from trl import chat_template_utils
 
-from gvm_api.run_conventions import CURRENT
-from gvm_api.run_directory import RunDirectory
-from gvm_api.run_inputs import conventions_of_run
 from gvm_api.spec import JobSpec
 from gvm_trainer.prompts.loading import load_prompts
 from gvm_trainer.prompts.prompt_set import PromptSet
@@ -51,8 +48,7 @@ def loaded(file: Path, rows: list[dict[str, Any]], template: str = QWEN, **datas
         "dataset": {"path": str(file), **dataset},
         "algorithm": {"promptsPerIteration": 1, "updatesPerIteration": 1},
     }
-    conventions = conventions_of_run(RunDirectory(file.parent)) or CURRENT
-    return load_prompts(JobSpec.model_validate(spec), tokenizer, conventions)[0]
+    return load_prompts(JobSpec.model_validate(spec), tokenizer)[0]
 
 
 @pytest.fixture
@@ -138,27 +134,6 @@ def test_a_part_that_the_template_may_mean_to_leave_out_gets_one_warning(file: P
 )
 def test_tools_that_are_described_already_or_are_no_functions_add_nothing(file: Path, row: Any, dataset: Any) -> None:
     assert "# Tools" not in loaded(file, [row], **dataset).prompts[0].text
-
-
-@pytest.mark.parametrize(
-    ("row", "warning"),
-    [
-        ({"prompt": "3+4?", "tools": [WEATHER]}, None),
-        (
-            {"prompt": [said("developer", "Use digits."), said("user")]},
-            "leaves out message 1, with the role 'developer'",
-        ),
-        ({"prompt": [said("human", "x is 3."), said("user")]}, "leaves out message 1, with the role 'human'"),
-    ],
-)
-def test_a_run_of_an_earlier_release_keeps_its_prompts(file: Path, row: Any, warning: str | None) -> None:
-    (checkpoint := RunDirectory(file.parent).checkpoint(3)).mkdir(parents=True)
-    (checkpoint / "loop.json").write_text('{"format": 3}')
-    plain, resumed = (loaded(file, [each], maxPromptTokens=300) for each in ({"prompt": "3+4?"}, row))
-    assert (resumed.prompts[0].text, resumed.adapts_rows, plain.warnings) == (plain.prompts[0].text, False, ())
-    assert [warning in each for each in resumed.warnings] == [True] * bool(warning)
-    (checkpoint / "loop.json").write_text('{"adaptsRows": true}')
-    assert "# Tools" in loaded(file, [{"prompt": "3+4?", "tools": [WEATHER]}]).prompts[0].text
 
 
 def test_a_rows_tools_count_towards_its_length(file: Path) -> None:

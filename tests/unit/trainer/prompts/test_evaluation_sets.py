@@ -7,8 +7,8 @@ from typing import Any
 
 import pytest
 
-from gvm_api.run_conventions import CURRENT, RunConventions
 from gvm_api.run_directory import RunDirectory
+from gvm_api.run_pins import NEW_RUN, RunPins
 from gvm_api.spec import API_VERSION, KIND, EvaluationDataset, JobSpec
 from gvm_trainer.prompts.file_checks import check_files
 from gvm_trainer.prompts.job_problems import check_sizes, read_problems
@@ -30,9 +30,9 @@ def job(dataset: Any, sets: Any = None, **sections: Any) -> JobSpec:
     return JobSpec.model_validate({"model": {"path": "m"}, "dataset": dataset, **evaluation, **sections})
 
 
-def divided(spec: JobSpec, conventions: RunConventions = CURRENT) -> tuple[int, dict[str, int]]:
+def divided(spec: JobSpec, pins: RunPins = NEW_RUN) -> tuple[int, dict[str, int]]:
     """The numbers of rows for training and in each set."""
-    problems = read_problems(spec, conventions)
+    problems = read_problems(spec, pins)
     trained = [problem.texts for source in problems.training for problem in source]
     evaluated = {name: [problem.texts for problem in each] for name, each in problems.evaluation.items()}
     assert [data.name for data in problems.sets] == list(evaluated)
@@ -144,8 +144,7 @@ def test_a_question_is_left_out_in_any_case_and_spacing_except_by_earlier_runs(t
     test = write(tmp_path / "test.jsonl", ["one", "TWO", "three  more", "none"], answer="other")
     spec = job(write(tmp_path / "a.jsonl", ["one", "two", "three more", "four", "one"]), [{"name": "t", "path": test}])
     assert divided(spec) == (1, {"t": 4})
-    assert divided(spec, RunConventions()) == (5, {"t": 4})
-    assert divided(job(write(tmp_path / "a.jsonl", range(100))), RunConventions()) == (100, {})
+    assert divided(spec, RunPins(left_out=())) == (5, {"t": 4})
 
 
 def test_evaluating_on_the_training_file_is_refused(tmp_path) -> None:

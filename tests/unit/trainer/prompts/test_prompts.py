@@ -10,8 +10,10 @@ from tokenizers import Regex, Tokenizer, models, normalizers, pre_tokenizers, pr
 from transformers import PreTrainedTokenizerFast
 
 from gvm_api.errors import refusals
-from gvm_api.run_conventions import CURRENT
+from gvm_api.run_directory import RunDirectory
+from gvm_api.run_pins import NEW_RUN, RunPins
 from gvm_api.spec import DatasetSpec, JobSpec
+from gvm_trainer.checkpoints.migrations.prompts import with_former_checksum
 from gvm_trainer.prompts.file_checks import check_files
 from gvm_trainer.prompts.loading import load_prompts, overlap
 from gvm_trainer.prompts.order import PromptOrder
@@ -267,7 +269,7 @@ def test_evaluation_prompts_are_rendered_as_training_prompts_and_left_out_of_tra
     )
     train, evaluations = load_prompts(spec, tokenizer)
     assert ([prompt.question for prompt in train.prompts], remarks(train, evaluations)) == (["3+4="], [])
-    train, evaluations = load_prompts(spec, tokenizer, CURRENT.model_copy(update={"leaves_out_evaluated": False}))
+    train, evaluations = load_prompts(spec, tokenizer, RunPins(left_out=()))
     assert text(tokenizer, evaluations["held-out"], 1) == "<s>[system]Add.[user]5+5=?[assistant]"
     assert overlap(train, evaluations["held-out"]) == 2
     assert overlap(evaluations["held-out"], train) == 1
@@ -411,16 +413,19 @@ def test_ids_order_and_checksum_are_those_of_release_0_2_0(tokenizer: PreTrained
 def test_a_run_of_an_earlier_release_continues_with_answers_that_it_misread(
     tokenizer: PreTrainedTokenizerFast, tmp_path: Path
 ) -> None:
+    run = RunDirectory(tmp_path / ".run")
+
     def loaded(path: Path, **row: str) -> PromptSet:
-        spec = job(tmp_path, {**ROW, **row})
-        return render(tokenizer, spec.model_copy(update={"dataset": DatasetSpec(path=str(path))}))
+        spec = job(tmp_path, {**ROW, **row}).model_copy(update={"dataset": DatasetSpec(path=str(path))})
+        return with_former_checksum(spec, run, render(tokenizer, spec), tokenizer, NEW_RUN)
 
     recorded = loaded(tmp_path, answer="110").checksum
-    assert loaded(tmp_path, answer="110").continues(recorded)
-    assert loaded(tmp_path, answer="0110").continues(recorded, is_earlier_release=True)
     assert not loaded(tmp_path, answer="0110").continues(recorded)
-    assert not loaded(tmp_path, answer="0110", prompt="Other").continues(recorded, is_earlier_release=True)
-    assert not loaded(tmp_path / "train.jsonl", answer="0110").continues(recorded, is_earlier_release=True)
+    run.checkpoint(1).mkdir(parents=True)
+    (run.checkpoint(1) / "loop.json").write_text(json.dumps({"format": 1, "dataChecksum": recorded}))
+    assert loaded(tmp_path, answer="0110").continues(recorded)
+    assert not loaded(tmp_path, answer="0110", prompt="Other").continues(recorded)
+    assert not loaded(tmp_path / "train.jsonl", answer="0110").continues(recorded)
 
 
 @pytest.fixture

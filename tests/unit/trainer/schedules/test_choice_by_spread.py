@@ -12,7 +12,6 @@ import pytest
 from in_memory_allocator import InMemoryAllocator
 
 from gvm_api.cost import GPU_LIKE
-from gvm_api.run_conventions import CURRENT
 from gvm_api.spec import JobSpec
 from gvm_trainer.datatypes.prompt import Prompt
 from gvm_trainer.datatypes.samples import Rollout, SampledBatch
@@ -21,7 +20,6 @@ from gvm_trainer.extensions.random_groups import RandomGroupsEstimate
 from gvm_trainer.factory.training import build_estimator, build_schedule
 from gvm_trainer.records.iteration_metrics import Trained
 
-EARLIER = CURRENT.model_copy(update={"chooses_by_spread": False})
 RATES = (1.0, 0.75, 0.5, 0.25, 0.0)
 """By kind. A prompt's length gives its kind away."""
 
@@ -44,9 +42,7 @@ async def _nothing(*_):
     pass
 
 
-def run(
-    reward, *, conventions=CURRENT, policy="gvm_auto", num_iterations=14, is_mixture=False, lag=0, baseline="group"
-):
+def run(reward, *, policy="gvm_auto", num_iterations=14, is_mixture=False, lag=0, baseline="group"):
     """Each iteration's batch and estimates. With `lag`, results are reported an iteration late, as with overlap."""
     sources = [{"name": str(kind), "path": f"{kind}.jsonl"} for kind in range(len(RATES))]
     spec = JobSpec.model_validate(
@@ -66,7 +62,6 @@ def run(
         spec,
         estimator,
         GPU_LIKE,
-        conventions,
         client=None,
         environment=None,
         allocator=SimpleNamespace(
@@ -177,19 +172,6 @@ def test_the_focus_is_measured_even_if_no_sample_reaches_the_threshold():
     assert batches[1].plan.focus == 0
 
 
-def test_a_fitted_baseline_also_chooses_by_the_spread_unless_an_earlier_release_began_the_run():
-    def share_with_a_gradient(conventions):
-        batches, _ = run(partial_credit, baseline="weighted", conventions=conventions)
-        kinds = [group.prompt.answer for batch in batches[7:] for group in batch.groups if group.rollouts]
-        return np.isin(kinds, (1, 2, 3)).mean(), {
-            group.num_better is None for group in batches[0].groups if group.rollouts
-        }
-
-    share, goes_by_threshold = share_with_a_gradient(CURRENT)
-    assert (share > 0.85, goes_by_threshold) == (True, {False})
-    assert share_with_a_gradient(CURRENT.model_copy(update={"baselines_follow_groups": False}))[1] == {True}
-
-
 @pytest.mark.parametrize("baseline", ["group", "weighted"])
 def test_a_graded_reward_that_never_reaches_1_chooses_the_prompts_and_gives_gradients(baseline):
     batches, estimates = run(lambda rng, kind: 0.05 + 0.6 * partial_credit(rng, kind), baseline=baseline)
@@ -198,19 +180,11 @@ def test_a_graded_reward_that_never_reaches_1_chooses_the_prompts_and_gives_grad
     assert estimates[-1].zero_gradient_fraction_uniform < 0.7
 
 
-def test_a_run_that_an_earlier_release_began_still_goes_by_the_threshold():
-    batches, _ = run(partial_credit, conventions=EARLIER, num_iterations=3)
-    assert {group.num_better for batch in batches for group in batch.groups} == {None}
-    beliefs = [group.accept_rate for group in batches[-1].groups if group.prompt.answer == 3]
-    assert np.mean(beliefs) < 0.1
-
-
 @pytest.mark.parametrize(
     ("reward", "options"),
     [
         (binary, {"is_mixture": True}),
         (partial_credit, {"lag": 1}),
-        (partial_credit, {"conventions": EARLIER}),
         (binary, {"policy": "gvm_auto", "is_mixture": True}),
     ],
 )
@@ -225,3 +199,10 @@ def test_the_estimates_are_those_of_random_groups(reward, options):
     ):
         values = np.array([getattr(estimate, f"{name}_uniform") for estimate in estimates])
         assert abs(values.mean() - truth) < min(3 * values.std() / np.sqrt(len(values)) + 0.005, 0.06), name
+
+
+def test_a_fitted_baseline_also_chooses_by_the_spread():
+    batches, _ = run(partial_credit, baseline="weighted")
+    kinds = [group.prompt.answer for batch in batches[7:] for group in batch.groups if group.rollouts]
+    assert np.isin(kinds, (1, 2, 3)).mean() > 0.85
+    assert all(group.num_better is not None for group in batches[0].groups if group.rollouts)

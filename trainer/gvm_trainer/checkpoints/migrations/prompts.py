@@ -14,9 +14,9 @@ from transformers import PreTrainedTokenizerBase
 
 from gvm_api.errors import SpecWarning
 from gvm_api.paths import with_value
-from gvm_api.run_conventions import RunConventions
 from gvm_api.run_directory import RunDirectory
 from gvm_api.run_inputs import RunInputs
+from gvm_api.run_pins import RunPins
 from gvm_api.spec import JobSpec
 from gvm_trainer.prompts.columns import column_checksums
 from gvm_trainer.prompts.files.formats import format_of
@@ -35,7 +35,7 @@ _READ_DIFFERENTLY = SpecWarning(
 
 
 def with_former_checksum(
-    spec: JobSpec, run: RunDirectory, training: PromptSet, tokenizer: PreTrainedTokenizerBase, pins: RunConventions
+    spec: JobSpec, run: RunDirectory, training: PromptSet, tokenizer: PreTrainedTokenizerBase, pins: RunPins
 ) -> PromptSet:
     """The prompts, with `former_checksum` if they are the rows of the run's newest checkpoint but are read differently.
 
@@ -76,18 +76,18 @@ def _had_typed_answers(spec: JobSpec) -> bool:
 
 
 def _earlier_readings(
-    spec: JobSpec, training: PromptSet, pins: RunConventions, *, may_have_hidden_tools: bool
+    spec: JobSpec, training: PromptSet, pins: RunPins, *, may_have_hidden_tools: bool
 ) -> Iterator[JobProblems]:
     today = [source.problems for source in by_source(training)]
     sources = [_with_guessed_types(problems, pins) for problems in today]
-    problems = JobProblems(spec=spec, conventions=pins, training=sources, evaluation={}, sets=())
+    problems = JobProblems(spec=spec, pins=pins, training=sources, evaluation={}, sets=())
     if any(old is not new for old, new in zip(sources, today, strict=True)):
         yield problems
     if may_have_hidden_tools:  # before 0.5.0, so prompts that are too long with them were kept
         yield replace(problems, spec=with_value(spec, "dataset.showTools", False))
 
 
-def _with_guessed_types(problems: Problems, pins: RunConventions) -> Problems:
+def _with_guessed_types(problems: Problems, pins: RunPins) -> Problems:
     """Up to 0.12.0, `datasets` guessed the types in JSON and tables from the hub, and made 7 of 007."""
     data = problems.data
     if Path(data.path).expanduser().exists():

@@ -11,9 +11,9 @@ from typing import TypeVar
 
 from gvm_api.load import parse_job
 from gvm_api.outages import Outage, OutageError
-from gvm_api.run_conventions import RunConventions
 from gvm_api.run_directory import RunDirectory
-from gvm_api.run_inputs import ModelOrigin, RunInputs, conventions_of_checkpoint
+from gvm_api.run_inputs import ModelOrigin, RunInputs, pins_of_checkpoint
+from gvm_api.run_pins import RunPins
 from gvm_api.spec import GVMTrainingJob
 from gvm_trainer.checkpoints import Checkpoints, LoopState
 from gvm_trainer.checkpoints.identity import JOB, RUN_ID, Identity, run_id
@@ -68,18 +68,18 @@ async def restore(
         raise
 
 
-async def conventions_in_mirror(bucket: Bucket, outage: Outage) -> RunConventions | None:
-    """The conventions of the mirror's newest checkpoint that has readable ones. None if there is no such checkpoint.
+async def pins_in_mirror(bucket: Bucket, outage: Outage) -> RunPins | None:
+    """The pins of the mirror's newest checkpoint that has readable ones. None if there is no such checkpoint.
 
     Raises:
         InvalidInputError: the store refuses.
         OutageError: it fails until the deadline.
     """
-    return await _from_newest(bucket, outage, conventions_of_checkpoint, "loop.json", f"model/{ModelOrigin.FILE}")
+    return await _from_newest(bucket, outage, pins_of_checkpoint, "loop.json", f"model/{ModelOrigin.FILE}")
 
 
 async def job_in_mirror(bucket: Bucket, outage: Outage) -> GVMTrainingJob | None:
-    """The job that wrote the mirror's newest checkpoint. Returns and raises like `conventions_in_mirror`."""
+    """The job that wrote the mirror's newest checkpoint. Returns and raises like `pins_in_mirror`."""
 
     def parse(content: bytes) -> GVMTrainingJob:
         return parse_job(content.decode(), source=JOB, is_recorded=True, skips_unknown=True)

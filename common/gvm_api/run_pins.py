@@ -6,7 +6,7 @@ from typing import Self
 from gvm_api.base import UNSET, Contract
 
 
-class RunConventions(Contract):
+class RunPins(Contract):
     """The learner reads them once from the checkpoint that it resumes, and records them with every model."""
 
     template_date: datetime | None = UNSET
@@ -27,20 +27,10 @@ class RunConventions(Contract):
     earlier_examples: str | None = UNSET
     """`RunInputs.sft` as recorded, if the run has read the rows of `sft` in another way than we do."""
 
-    @property
-    def leaves_out_evaluated(self) -> bool:
-        """Whether the evaluation sets decide what is left out."""
-        return self.left_out is None
-
-    @property
-    def has_data_defaults(self) -> bool:
-        """See `is_new`."""
-        return self.is_new
-
     def recorded(self) -> Self:
         """Without what only holds for this start."""
         return self.model_copy(update={"is_new": False, "tokenizer": None, "earlier_examples": None})
 
 
-CURRENT = RunConventions()
-"""Those of a new run, before it has fixed anything."""
+NEW_RUN = RunPins()
+"""The pins of a run that has fixed nothing yet."""

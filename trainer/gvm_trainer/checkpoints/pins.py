@@ -1,4 +1,4 @@
-"""Finds the conventions of the run that a learner is about to begin or resume, before anything depends on them."""
+"""Finds the pins of the run that a learner is about to begin or resume, before anything depends on them."""
 
 import asyncio
 import os
@@ -8,36 +8,34 @@ from pathlib import Path
 
 from gvm_api.job_file.kept import as_learner_continues
 from gvm_api.outages import Outage
-from gvm_api.run_conventions import CURRENT, RunConventions
 from gvm_api.run_directory import RunDirectory
-from gvm_api.run_inputs import conventions_of_model, conventions_of_run
+from gvm_api.run_inputs import pins_of_model, pins_of_run
+from gvm_api.run_pins import NEW_RUN, RunPins
 from gvm_api.spec import GVMTrainingJob, JobSpec
 from gvm_api.trial import TRIAL
 from gvm_trainer.checkpoints.mirror.bucket import connect
-from gvm_trainer.checkpoints.mirror.restoring import conventions_in_mirror, job_in_mirror
+from gvm_trainer.checkpoints.mirror.restoring import job_in_mirror, pins_in_mirror
 
 
-def find_conventions(
-    spec: JobSpec, run_dir: Path, mirror_outage: Callable[[], AbstractContextManager[Outage]]
-) -> RunConventions:
-    """The conventions in the run's checkpoint, or in its mirror if the volume was lost. A new run has today's.
+def find_pins(spec: JobSpec, run_dir: Path, mirror_outage: Callable[[], AbstractContextManager[Outage]]) -> RunPins:
+    """The pins in the run's checkpoint, or in its mirror if the volume was lost. A new run has none yet.
 
     Raises:
-        InvalidInputError, OutageError: see `conventions_in_mirror`.
+        InvalidInputError, OutageError: see `pins_in_mirror`.
     """
     if os.environ.get(TRIAL) == "eval":
-        return conventions_of_model(spec.model.path)
-    recorded = conventions_of_run(RunDirectory(run_dir))
+        return pins_of_model(spec.model.path)
+    recorded = pins_of_run(RunDirectory(run_dir))
     if recorded is None and spec.storage.mirror is not None:
         with mirror_outage() as outage:
-            recorded = asyncio.run(conventions_in_mirror(connect(spec.storage.mirror), outage))
-    return recorded or CURRENT
+            recorded = asyncio.run(pins_in_mirror(connect(spec.storage.mirror), outage))
+    return recorded or NEW_RUN
 
 
 def with_mirrored_settings(
     job: GVMTrainingJob, run_dir: Path, mirror_outage: Callable[[], AbstractContextManager[Outage]]
 ) -> GVMTrainingJob:
-    """The job as it continues a run that only its mirror has. Raises like `find_conventions`."""
+    """The job as it continues a run that only its mirror has. Raises like `find_pins`."""
     if job.spec.storage.mirror is None or RunDirectory(run_dir).find_checkpoints():
         return job
     with mirror_outage() as outage:
@@ -45,9 +43,9 @@ def with_mirrored_settings(
     return job if started is None else as_learner_continues(job, started)
 
 
-def date_warnings(conventions: RunConventions, run_dir: Path) -> list[str]:
+def date_warnings(pins: RunPins, run_dir: Path) -> list[str]:
     """A warning if the chat template gets a date that the checkpoint to resume from has not recorded."""
-    recorded, date = conventions_of_run(RunDirectory(run_dir)), conventions.template_date
+    recorded, date = pins_of_run(RunDirectory(run_dir)), pins.template_date
     if recorded is None or date is None or recorded.template_date == date:
         return []
     return [
