@@ -718,11 +718,11 @@ def test_mere_progress_waits_for_its_turn_but_a_warning_does_not(cluster, make_j
         await scene.until_phase("Running", step=True)
         await report()
         await report(iteration=4)
-        assert cluster.status()["iteration"] == 3
+        assert cluster.status()["progress"]["iteration"] == 3
         await scene.controller._write_next_figures()
-        await scene.until(lambda: cluster.status()["iteration"] == 4)
+        await scene.until(lambda: cluster.status()["progress"]["iteration"] == 4)
         await report(iteration=5, message="the disk is nearly full")
-        await scene.until(lambda: cluster.status()["iteration"] == 5)
+        await scene.until(lambda: cluster.status()["progress"]["iteration"] == 5)
 
     play(Scene(cluster, FakeReader(WORKING)), story)
 
