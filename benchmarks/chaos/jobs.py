@@ -70,7 +70,7 @@ def write_job(folder: Path, schedule: str, *, iterations: int, on_vllm: bool, se
     if schedule == "known_rates" and not on_vllm:
         spec["allocation"] = sections["allocation"] | {"knownRates": {"column": "rate"}}
     if schedule == "dear_prefill" and not on_vllm:  # groups only save what a prompt does not share with others
-        spec["dataset"]["promptTemplate"] = "{prompt}={prompt}"
+        spec["dataset"] |= {"promptTemplate": "{prompt}={prompt}", "maxPromptTokens": 9}
     rate = 1e-4 if on_vllm else 1e-3
     spec["learner"] = {"learningRate": rate, "microBatchTokens": 512, "env": _ONE_THREAD} | sections["learner"]
     spec["storage"] = {"checkpointEveryIterations": 2}
