@@ -67,14 +67,8 @@ def answer_column(table: Table, given: str, *, question: str, is_needed: bool) -
     rivals = [name for name in others if not agrees(answered, name, question)]
     if rivals := [name for name in rivals if has_final_answers(table, name) or not is_one_of(names[0], ONLY_ANSWERS)]:
         reason = f"{' and '.join([first, *rivals])} are usual names for the answers, and their values differ"
-        raise which_answers(table, question, [first, *rivals], reason)
+        raise which_column(table, "--answer-field", [first, *rivals], reason)
     return first
-
-
-def which_answers(table: Table, question: str, columns: Sequence[str], reason: str) -> OpenQuestionError:
-    """The question for several columns that may have the answers."""
-    doubt = [f"{reason}:", *table.shown([*filter(None, [question]), *columns[:_MOST_LISTED]])]
-    return OpenQuestionError("--answer-field", doubt, dict.fromkeys(columns[:_MOST_LISTED], "if this has the answers"))
 
 
 def has_final_answers(table: Table, column: str) -> bool:
@@ -106,12 +100,13 @@ def _marked(cell: Any) -> str:
     return final if isinstance(cell, str) and (final := final_answer(cell)) != cell.strip() else ""
 
 
-def which_column(table: Table, option: str, columns: Sequence[str]) -> Exception:
-    """The question for a column that has no conventional name."""
+def which_column(table: Table, option: str, columns: Sequence[str], reason: str = "") -> Exception:
+    """The question for the column that `option` names. Without a `reason`, none has a conventional name."""
     kind, columns = "answers" if option == "--answer-field" else "questions", columns[:_MOST_LISTED]
-    if table.rows.hint or not columns:
+    if not reason and (table.rows.hint or not columns):
         return ValueError(f"{option} is required here; {_listing(table)}")
-    doubt = [f"no column has a usual name for the {kind}:", *table.shown(columns)]
+    shown = table.shown([*table.named(QUESTIONS)[:1], *columns] if reason else columns)
+    doubt = [f"{reason or f'no column has a usual name for the {kind}'}:", *shown]
     return OpenQuestionError(option, doubt, dict.fromkeys(columns, f"if this has the {kind}"))
 
 

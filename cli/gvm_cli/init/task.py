@@ -2,7 +2,7 @@
 
 from gvm_api.figures.wording import quoted
 from gvm_api.spec import DatasetSpec
-from gvm_cli.init.columns import agrees, answer_column, has_final_answers, question_column, which_answers
+from gvm_cli.init.columns import agrees, answer_column, has_final_answers, question_column, which_column
 from gvm_cli.init.other_columns import is_in_question, is_metadata
 from gvm_cli.init.plan import ONLY_ANSWERS, DataOptions, DataPlan
 from gvm_cli.init.prompt import Layout, stated_prompt
@@ -68,7 +68,7 @@ def _ask_about_rivals(task: Task, layout: Layout) -> None:
     rivals = [name for name in left if not (is_in_question(table, [name], question) or agrees(table, name, question))]
     if rivals and sum(map(offers_its_answer, task.rows)) < NEARLY_ALL * len(task.rows):
         reason = f"{table.answer} has classes that the prompts do not offer, so the answers may be in another column"
-        raise which_answers(table, question, [*rivals, table.answer], reason)
+        raise which_column(table, "--answer-field", [*rivals, table.answer], reason)
 
 
 def _refuse_placeholder(task: Task, *, are_classes: bool) -> None:

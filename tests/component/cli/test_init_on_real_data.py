@@ -223,6 +223,7 @@ def test_right_responses_pass_and_wrong_ones_fail(shape):
         "keywords:existence=Lima; max_words=#",
         "我们把两个数相加，得到#。",
         "['Lima' 'City #']",
+        "<SOLUTION>#</SOLUTION>",
         "Morgen fahren wir mit dem Zug #",
         "พรุ่งนี้เราจะนั่งรถไฟไปที่#",
     ],
@@ -247,6 +248,7 @@ def test_a_few_programs_among_mathematics_get_a_warning():
     ("rows", "says"),
     [
         (simple("Which is #?\nA. x\nB. y", [0, 1] * 6), "a label that the prompt does not offer"),
+        (simple("Write poem #.", ["none"] * 12), "all 12 rows tried have the answer 'none'"),
         ([{"prompt": f"Is review {at + 2} kind?", "label": at % 2} for at in range(12)], "prompt does not offer"),
     ],
 )
@@ -356,6 +358,11 @@ def test_a_rare_conflict_between_answers_is_named_without_a_warning():
     spec, _ = new_job(simple("Entry #?", range(1, 41)) + simple("Entry #?", [-1]))
     assert warnings(spec) == []
     assert "rows 1 and 41 differ in the answer" in next(task_remarks(task_of(spec)))
+
+
+def test_booleans_need_a_prompt_that_offers_them():
+    spec, _ = new_job(simple("Is # even? Answer yes or no.", [True, False] * 6), "--reward=exact")
+    assert "the prompt does not offer in 12 of 12 rows" in warnings(spec)[0]
 
 
 def test_alternatives_are_no_labels():

@@ -2,6 +2,7 @@
 
 import json
 import re
+import shutil
 from contextlib import suppress
 from pathlib import Path
 from typing import Any
@@ -207,9 +208,9 @@ def test_init_replaces_a_file_only_when_told_to(tmp_path: Path) -> None:
 
 
 def test_init_fits_the_job_to_a_small_data_set_and_a_short_model(tmp_path: Path) -> None:
-    (tmp_path / "model").mkdir()
-    (tmp_path / "model/config.json").write_text('{"model_type": "llama", "max_position_embeddings": 128}')
-    (tmp_path / "model/model.safetensors").touch()
+    model = shutil.copytree(Path(__file__).parents[3] / "examples/arithmetic/policy", tmp_path / "model")
+    config = json.loads((model / "config.json").read_text())
+    (model / "config.json").write_text(json.dumps(config | {"max_position_embeddings": 128}))
     (tmp_path / "data").mkdir()
     (tmp_path / "data/train.csv").write_text("Question,Answer\n1+1,2\n2+2,4\n3+3,6\n")
     code, said = init(tmp_path, "--model", str(tmp_path / "model"), "--gpus", "0", "--dataset", str(tmp_path / "data"))

@@ -16,9 +16,9 @@ AnswerKind = Literal["mathematics", "plain", "open"]
 
 _SYNTAX = re.compile(
     r"""^[{\[]+\s*["']|```|^(?:def|import|return) |\bassert\w*\b.*\(|[a-z]{2}_[a-z]{2,} ?=| \| [a-z]{2}|\w\(.*\);"""
-    r"|(?i:^select .+ from )"
+    r"|(?i:^select .+ from )|</\w+>$"
 )
-"""Signs of an object or a program, which no formula has."""
+"""Signs of an object, a program or markup, which no formula has."""
 _TERM = re.compile(r"[\u3040-\u9fff]|[^\W_\u3040-\u9fff]+")
 _WORD = re.compile(r"[\u3040-\u9fff]{2}|[\u0e00-\u109f\u1780-\u17ff]{5}|[^\s\u0e00-\u109f\u1780-\u17ff\u3040-\u9fff]+")
 """A word, or about as much of a script that has no spaces, such as Chinese or Thai."""

@@ -20,6 +20,7 @@ from gvm_trainer.rewards.regex import PLACEHOLDER
 from gvm_trainer.rewards.worker import build_reward
 
 USUAL_FORMS = (BARE, BOX, HASHES, Form("<answer>", "</answer>"), Form("Answer: "))
+_FEWEST_ROWS = 10
 _CAPTURING_GROUP = re.compile(r"(?<!\\)\((?!\?[^P])(?:\\.|[^()\\]|\((?:\\.|[^()\\])*\))*\)")
 
 
@@ -30,6 +31,9 @@ def reward_warnings(part: RewardPart, task: Task) -> Iterator[str]:
     if len(rows := [row for row in task.rows if row.final and row.kind == "open"]) > CHANCE * len(task.rows):
         reason = f"a correct response may differ from the answer {task.where(rows)} ({quoted(rows[0].final, 60)})"
         yield SpecWarning("spec.reward", reason, "unless it must equal that text, use a reward of your own")
+    if len(task.rows) >= _FEWEST_ROWS and len(finals := {row.final for row in task.rows}) == 1:
+        reason = f"all {len(task.rows)} rows tried have the answer {quoted(finals.pop(), 60)}"
+        yield SpecWarning(f"{task.problems.field_name}.answerField", reason, "check the column")
     yield from (SpecWarning("spec.reward", reason, fix) for _, reason, fix in misjudged_rows(part, task))
 
 

@@ -17,6 +17,8 @@ def offers_its_answer(row: TaskRow) -> bool:
 
 def with_unoffered_labels(task: Task) -> list[TaskRow]:
     """The rows whose answers stand for a choice or a class that the prompt does not show, or labels otherwise."""
+    if [label.lower() for label in task.labels] == ["false", "true"]:
+        return [row for row in task.rows if not offers_its_answer(row)]
     rows = [row for row in task.rows if labels_in(row.final) and not row.problem.images]
     labels = sorted({label for row in rows for label in labels_in(row.final)})
     if len(labels) < 2 or len(rows) < NEARLY_ALL * len(task.rows):

@@ -91,8 +91,8 @@ class Task:
         elif form and messages[-1]["role"] == "assistant" and messages[-1]["content"].rstrip().endswith(form.before):
             form = Form("", form.after)  # the response continues that message
         kind = answer_kind(problem.answer, " ".join(problem.texts))
-        is_label = kind == "open" and final in self.labels
-        row = TaskRow(problem, messages, text, form, final, "plain" if is_label else kind)
+        is_given = kind == "open" and (final in self.labels or (form == BARE and not final.startswith("{")))
+        row = TaskRow(problem, messages, text, form, final, "plain" if is_given else kind)
         # Only `math` takes both "B" and "Oslo" for "B. Oslo".
         return row._replace(kind="mathematics") if split_choice(final[:200])[0] in row.choices else row
 
