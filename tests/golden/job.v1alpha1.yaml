@@ -61,7 +61,6 @@ spec:
   algorithm:
     name: raftpp
     baseline: group
-    partialCredit: false
     maxIterations: 90
     promptsPerIteration: 4096
     updatesPerIteration: 4
@@ -83,8 +82,7 @@ spec:
     maxStaleness: 0
     seed: 0
   allocation:
-    policy: gvm
-    schedule: sequential
+    policy: gvm_auto
     samplesPerPrompt: 2.0
     groupSize: 8
     exploration: 0.1
@@ -100,7 +98,6 @@ spec:
       accepted: 1.0
       rejected: 1.0
     discount: 0.98
-    discountPer: iteration
     memory: 2.0
     gradNorm:
       parameters: embeddings
@@ -108,8 +105,6 @@ spec:
       smoothing: 0.5
     measureVariance: true
     parity: none
-    tokensPerPrompt: 2048.0
-    cost: total
     prices:
       prefilled: 0.62
       trained: 3.1

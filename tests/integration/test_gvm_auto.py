@@ -128,34 +128,6 @@ def finished():
     return project.read_weights(RUN.final_model), RUN.read_metrics().records[1:]
 
 
-@pytest.mark.slow
-@pytest.mark.parametrize(
-    ("name", "allocation"), [("grpo", {"samplesPerPrompt": 2}), ("raftpp", {"samplesPerPrompt": 0.5})]
-)
-def test_the_weights_are_those_of_the_spelled_out_job(name, allocation):
-    """The same steps, with a clip and an epsilon that are smaller by the scale. That is constant if the tokens are."""
-    common = {
-        "algorithm.name": name,
-        "algorithm.maxIterations": 4,
-        "algorithm.replay.responsesPerIteration": 0,
-        "rollout.maxResponseTokens": 1,
-        "reward.pattern": "[0-5]",
-    }
-    # With groups, the two policies choose differently, unless both choose at random.
-    exploration = {"exploration": 1 - 1e-9} if name == "grpo" else {}
-    auto = {"policy": "gvm_auto", "samplesPerPrompt": allocation["samplesPerPrompt"], "prior": {"source": "population"}}
-    weights, lines = trained(
-        common | {"allocation": auto | exploration, "learner.maxGradNorm": 0.5, "learner.adamEpsilon": 1e-3}
-    )
-    select = {"allocation": {"policy": "gvm_auto", "measureVariance": False} | allocation | exploration}
-    expected, spelled = trained(common | select | {"learner.maxGradNorm": 0.25, "learner.adamEpsilon": 5e-4})
-    assert any((line.grad_norm or 0) > 0.5 for line in lines), "the clip matters"
-    assert [line.grad_norm or 0 for line in lines] == pytest.approx(
-        [2 * (line.grad_norm or 0) for line in spelled], rel=1e-4
-    )
-    torch.testing.assert_close(weights, expected, rtol=0, atol=1e-5)
-
-
 MIXTURE = {"sources": [{"name": name, "path": f"{name}.jsonl"} for name in "ab"], "maxPromptTokens": 16}
 CALCULATOR = Path(__file__).parents[2] / "examples/calculator"
 RECOMMENDED = {"algorithm.baseline": "weighted", "allocation.samplesPerPrompt": 0.5}

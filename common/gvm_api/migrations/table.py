@@ -21,7 +21,7 @@ RETIRED: tuple[Retired, ...] = (
     Retired("allocation.policy", "set policy: gvm_auto", values=_POLICIES, convert=to_gvm_auto),
     Retired(
         "allocation.tokensPerPrompt",
-        "divide it by the mean response length, and set samplesPerPrompt",
+        "set samplesPerPrompt to it divided by the mean response length",
         kind="number",
         convert=to_samples,
     ),

@@ -167,7 +167,7 @@ def test_an_evaluation_costs_as_much_as_sampling_its_responses_on_all_gpus(tmp_p
     assert plan["gpu_hours"] == pytest.approx(8 * seconds / 3600)
 
 
-@pytest.mark.parametrize("name", ["7b-two-nodes", "paper/7b/raftpp-gvm-paper", "paper/7b/grpo-gvm"])
+@pytest.mark.parametrize("name", ["7b-two-nodes", "paper/7b/raftpp-gvm-paper", "paper/7b/grpo-gvm-paper"])
 def test_the_7b_examples_fit_gpus_of_80_gb_but_not_without_gradient_checkpointing(tmp_path: Path, name: str) -> None:
     (tmp_path / "config.json").write_text(json.dumps(QWEN_7B))
     file, options = ROOT / f"examples/{name}.yaml", ("--gpu", "A100-80", "--model", str(tmp_path))

@@ -67,12 +67,12 @@ def refusal(what):
     ],
 )
 def test_an_earlier_learner_refuses_the_settings_that_it_lacks(start_in, release, spec, expected):
-    job = validate_job(new_job(**{"allocation": {"policy": "gvm_auto"}} | spec))
+    job = validate_job(new_job(**{"allocation": {"policy": "uniform"}} | spec))
     assert start_in(release, image_check.learner_command(job.spec)) == expected
 
 
 def test_the_last_release_refuses_a_policy_that_is_newer(start_in, monkeypatch):
-    monkeypatch.setattr(image_check, "BUILT_IN", {**BUILT_IN, "later": None})
+    monkeypatch.setattr(image_check, "BUILT_IN", (*BUILT_IN, "later"))
     spec = validate_job(new_job(allocation={"policy": "later"})).spec
     assert start_in("0.8.0", image_check.learner_command(spec)) == refusal("allocation.policy: later")
 

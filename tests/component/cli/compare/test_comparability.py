@@ -171,17 +171,6 @@ def test_unequal_budgets_of_an_iteration_are_refused(tmp_path: Path) -> None:
     ]
 
 
-def test_token_budgets_are_compared_directly_and_with_sample_budgets_by_recorded_tokens(tmp_path: Path) -> None:
-    a = write_run(tmp_path / "a", allocation={"tokensPerPrompt": 40})
-    b = write_run(tmp_path / "b", policy="uniform", tokens=2000, allocation={"tokensPerPrompt": 20})
-    (problem,) = [text for text in problems(a, f"b={b}") if text.startswith("spec.allocation:")]
-    assert "40,960 tokens per iteration" in problem
-    u = write_run(tmp_path / "u", policy="uniform")
-    assert not problems(u, a)
-    (problem,) = problems(u, write_run(tmp_path / "c", tokens=2000, allocation={"tokensPerPrompt": 20}))
-    assert problem.startswith("generated tokens at iteration 4")
-
-
 def test_runs_that_are_averaged_consider_as_many_prompts(tmp_path: Path) -> None:
     a = write_run(tmp_path / "a", algorithm={"promptsPerIteration": 512}, allocation={"samplesPerPrompt": 1})
     b = write_run(tmp_path / "b", seed=1, **WIDE)

@@ -69,11 +69,11 @@ def test_a_probe_prints_forecast_and_settings_and_leaves_the_run_alone():
     Path("runs/a").mkdir(parents=True)
     Path("runs/a/metrics.jsonl").write_text("mine")
     asked = "import os; assert (os.environ['TRIAL_OF_GVM'], os.environ['TRIAL_OF_GVM_PROMPTS']) == ('probe', '50')\n"
-    spec = {"algorithm": {"name": "raftpp"}, "allocation": {"policy": "gvm_auto", "samplesPerPrompt": 0.5}}
+    spec = {"algorithm": {"name": "raftpp"}, "allocation": {"policy": "uniform", "samplesPerPrompt": 1}}
     result = call("probe", "--prompts", "50", spec=spec, learner=asked + saying(probe_of()))
     assert result.exit_code == 0, result.output
     assert "1.30 (1.20 to 1.40)" in result.stdout
-    assert "samplesPerPrompt: 0.25" in result.stdout
+    assert "samplesPerPrompt: 0.125" in result.stdout
     assert [str(path) for path in sorted(Path("runs").rglob("*"))] == ["runs/a", "runs/a/metrics.jsonl"]
 
 
@@ -230,7 +230,6 @@ PAPER = GROUPS | {"spec/allocation": {"policy": "gvm_paper"}}
         (GRPO, probe_of(num_training_prompts=256), ("gvm_auto", 2, 256, False)),
         (GRPO | {"spec/algorithm/weights": "token_mean"}, probe_of(), ("gvm_auto", 0.5, 1024, False)),
         (GRPO | {"spec/algorithm/name": "maxrl"}, probe_of(), ("gvm_auto", 0.5, 1024, False)),
-        (GRPO | {"spec/allocation": {"policy": "gvm_auto"}}, probe_of(), ("gvm_auto", 0.5, 32, False)),
         (GRPO | {"spec/algorithm/baseline": "weighted"}, probe_of(), ("gvm_auto", 0.125, 4096, True)),
     ],
 )

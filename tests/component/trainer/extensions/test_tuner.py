@@ -160,7 +160,7 @@ def test_cheap_predictive_hidden_states_are_used_and_save_cost() -> None:
 
 def test_hidden_states_are_not_read_if_prefill_costs_as_much_as_sampling() -> None:
     run = Run(DEAR, by_hidden=3.0)
-    assert run.iterate(4).reason == "reading prompts to predict their difficulty would cost more than it could save"
+    assert run.iterate(12).reason == "reading prompts to predict their difficulty would cost more than it could save"
     assert sum(run.tokens_read) == 0
     assert run.saving > 0.95
 

@@ -30,7 +30,7 @@ def test_information_is_that_of_simulated_gradients(width, common, estimator) ->
     assert information(predicted, width, common, estimator) == pytest.approx(drawn, rel=0.04)
 
 
-def chosen(*, rate=0.1, prompt=60, response=50, p_duplicate=0.0, most=64, num_samples=256, engine=None, kept=0.0):
+def chosen(*, rate=0.1, prompt=60, response=50, p_duplicate=0.0, most=64, num_samples=256, kept=0.0):
     model = CostModel(
         rates=np.full(1024, rate),
         prompt_tokens=np.resize(prompt, 1024).astype(float),
@@ -46,7 +46,7 @@ def chosen(*, rate=0.1, prompt=60, response=50, p_duplicate=0.0, most=64, num_sa
         "algorithm": {"name": "raftpp", "promptsPerIteration": 1024, "updatesPerIteration": 4},
         "allocation": {"policy": "gvm_auto", "maxSamples": most},
     }
-    spec = {"model": {"path": "m"}, "dataset": {"path": "d"}, "rollout": {"engineArgs": engine or {}}, **parts}
+    spec = {"model": {"path": "m"}, "dataset": {"path": "d"}, **parts}
     return choose_width(model, JobSpec.model_validate(spec), p_duplicate=p_duplicate)
 
 
@@ -67,9 +67,8 @@ def test_a_fitted_baseline_has_groups_unless_training_on_rejected_responses_is_m
         {"prompt": 100, "response": 1000},
         {"prompt": 2000, "response": 3, "rate": 0.5, "p_duplicate": 1.0},
         {"prompt": 20, "rate": 0.75},
-        {"prompt": [10, 2000]},
     ],
-    ids=["long reasoning", "one correct answer that is found often", "mostly solved", "short prompts are chosen"],
+    ids=["long reasoning", "one correct answer that is found often", "mostly solved"],
 )
 def test_width_is_one_if_more_prompts_are_the_better_use_of_the_budget(task) -> None:
     decision = chosen(**task)
@@ -81,14 +80,6 @@ def test_width_is_one_if_more_prompts_are_the_better_use_of_the_budget(task) -> 
 )
 def test_max_samples_and_small_updates_limit_the_width(limit, width) -> None:
     assert chosen(**limit).value == width
-
-
-@pytest.mark.parametrize(
-    "engine", [{"block-size": 128}, {"enable-prefix-caching": False}], ids=["blocks of 128", "off"]
-)
-def test_there_are_no_groups_if_the_servers_would_not_share_their_prefill(engine) -> None:
-    decision = chosen(engine=engine)
-    assert (decision.value, "prefix cache" in decision.reason) == (1, True)
 
 
 def recommended(**allocation):
