@@ -73,9 +73,15 @@ def test_compare_works_without_learner_packages(tmp_path: Path) -> None:
     assert done.returncode == 0, done.stderr[-2000:]
 
 
-@pytest.mark.parametrize("arguments", [["run", ARITHMETIC, "--run-dir"], ["score", "--reward", "math", "--pattern"]])
-def test_commands_that_need_learner_packages_suggest_gvm_setup(tmp_path: Path, arguments: list[object]) -> None:
-    done = gvm(*arguments, tmp_path / "run", stdin='{"completion": "1", "answer": "1"}')
+@pytest.mark.parametrize("command", ["run", "score", "init"])
+def test_commands_that_need_learner_packages_suggest_gvm_setup(tmp_path: Path, command: str) -> None:
+    (tmp_path / "train-0.jsonl").write_text('{"question": "1+1", "answer": "2"}')  # `datasets` would find this file
+    arguments = {
+        "run": [ARITHMETIC, "--run-dir", tmp_path / "run"],
+        "score": ["--reward", "math"],
+        "init": ["--model", "examples/arithmetic/policy", "--dataset", tmp_path, "--gpus", 0, tmp_path / "job.yaml"],
+    }
+    done = gvm(command, *arguments[command], stdin='{"completion": "1", "answer": "1"}')
     assert done.returncode in (1, 2)
     said = done.stderr.splitlines()[-1]
     assert said.startswith("gvm: ")
