@@ -1,6 +1,5 @@
 """Fits a recipe to the machine, and says what was chosen. Pure, except that transformers may count the parameters."""
 
-import bisect
 from collections.abc import Iterator
 from dataclasses import replace
 from operator import attrgetter
@@ -19,8 +18,7 @@ from gvm_cli.init.plan import Fields
 from gvm_cli.init.recipe import Recipe, recipe_fields
 from gvm_cli.init.resources import sized_resources
 from gvm_cli.plan import remembered
-from gvm_cli.plan.estimate import Estimate, estimate
-from gvm_cli.plan.gpus import GPUS
+from gvm_cli.plan.estimate import estimate
 from gvm_cli.plan.learner import PROCESS_MEMORY
 from gvm_cli.plan.model_shape import ModelShape
 from gvm_cli.plan.remarks import unmeasured_remarks
@@ -29,6 +27,9 @@ from gvm_cli.plan.workload import Assumptions, default_assumptions
 
 _MUCH_CHEAPER = 0.8
 """Fewer GPUs are suggested if they need at most this share of the GPU hours."""
+_TRAINING = attrgetter(
+    "model.lora", "rollout.max_response_tokens", "algorithm.prompts_per_iteration", "allocation.samples_per_prompt"
+)
 _UNLIMITED = 2**60
 _PROCESS_MEMORIES = (PROCESS_MEMORY, PROCESS_MEMORY // 2, PROCESS_MEMORY // 4, 0)
 """The allowance for a process is not measured, so it shrinks before a job is refused."""
@@ -41,6 +42,7 @@ def sized_job(recipe: Recipe, machine: Machine) -> tuple[str, list[str]]:
         ValueError: nothing fits, and the message says what would. Or the mean length of a response is invalid.
     """
     _check_response_tokens(recipe, machine)
+    recipe = replace(recipe, lora=recipe.lora or recipe.model.needs_adapter)
     fields, notes = _on_gpus(recipe, machine) if machine.num_gpus else _on_cpus(recipe, machine)
     spec = job_of(fields).spec
     sized_for = {
@@ -58,12 +60,8 @@ def _as_it_runs(fields: Fields, recipe: Recipe) -> GVMTrainingJob:
     return job.model_copy(update={"spec": fitted(job.spec, recipe.data.num_prompts)})
 
 
-def _with_needed_adapter(recipe: Recipe) -> Recipe:
-    return replace(recipe, lora=recipe.lora or recipe.model.needs_adapter)
-
-
 def _on_cpus(recipe: Recipe, machine: Machine) -> tuple[Fields, list[str]]:
-    fields = recipe_fields(_with_needed_adapter(recipe), 0)
+    fields = recipe_fields(recipe, 0)
     try:
         shape = recipe.model.shape()
     except ValueError as error:
@@ -91,14 +89,14 @@ def _on_gpus(recipe: Recipe, machine: Machine) -> tuple[Fields, list[str]]:
 
 
 def _unsized_job(recipe: Recipe, machine: Machine, explanation: str) -> tuple[Fields, list[str]]:
-    fields = recipe_fields(_with_needed_adapter(recipe), machine.num_gpus)
+    fields = recipe_fields(recipe, machine.num_gpus)
     note = f"The job is unsized, and may not fit its GPUs: {explanation}"
     return fields | unsized_layout(job_of(fields), machine), [note]
 
 
 def _variants(recipe: Recipe) -> Iterator[Recipe]:
     """All weights first, then LoRA, and last less room to think, because truncated responses destabilise training."""
-    if not (recipe.lora or recipe.model.needs_adapter):
+    if not recipe.lora:
         yield recipe
     yield replace(recipe, lora=True)
     if recipe.model.thinks and recipe.max_response_tokens is None:
@@ -144,35 +142,21 @@ def _check_response_tokens(recipe: Recipe, machine: Machine) -> None:
         )
 
 
-def _least_host_gibibytes(recipe: Recipe, shape: ModelShape, machine: Machine, *, enough: int) -> int:
-    """The smallest --host-memory that gets a job, found by bisection."""
-
-    def fits(gibibytes: int) -> bool:
-        return bool(_first_that_fits(recipe, shape, replace(machine, host_memory=gibibytes * 2**30, process_memory=0)))
-
-    return bisect.bisect_left(range(enough), True, lo=machine.node_memory // 2**30 + 1, key=fits)
-
-
 def _nothing_fits(recipe: Recipe, shape: ModelShape, machine: Machine) -> str:
     """The refusal, with the memory that is the limit and a machine that would do."""
     refusal = (
         f"--gpus {machine.num_gpus}: nothing fits {shape.num_parameters / 1e9:.1f}B parameters into "
         f"{_describe_machine(machine)}, not even LoRA"
     )
-    roomy, with_lora = replace(machine, host_memory=_UNLIMITED), replace(recipe, lora=True)
-    if fields := _first_that_fits(with_lora, shape, roomy):
-        usual = node_gibibytes(job_of(fields).spec, shape, roomy)
-        least = _least_host_gibibytes(with_lora, shape, machine, enough=usual)
+    roomy = replace(machine, host_memory=_UNLIMITED)
+    if fields := _first_that_fits(replace(recipe, lora=True), shape, roomy):
         return (
             f"{refusal}, because host memory is the limit: the weights and their copies alone exceed "
-            f"{machine.described_memory}; it would fit with {least} GiB ({usual} GiB to be safe), or a smaller model"
+            f"{machine.described_memory}; it would fit with {node_gibibytes(job_of(fields).spec, shape, roomy)} GiB"
         )
-    counts = [count for count in (2, 4, 8, 16, 32) if count > machine.num_gpus]
-    more = [Machine(num_gpus=count, gpu=machine.gpu) for count in counts]
-    larger = [Machine(num_gpus=count, gpu=gpu) for count in (machine.num_gpus, *counts) for gpu in GPUS]
-    fitting = (next((m for m in options if _first_that_fits(recipe, shape, m)), None) for options in (more, larger))
-    flags = dict.fromkeys(f"--gpus {candidate.num_gpus} --gpu {candidate.gpu}" for candidate in fitting if candidate)
-    return f"{refusal}, because GPU memory is the limit; it would fit with {', or '.join([*flags, 'a smaller model'])}"
+    more = (Machine(num_gpus=count, gpu=machine.gpu) for count in (2, 4, 8, 16, 32) if count > machine.num_gpus)
+    fitting = (f"--gpus {each.num_gpus} --gpu {each.gpu}" for each in more if _first_that_fits(recipe, shape, each))
+    return f"{refusal}, because GPU memory is the limit; it would fit with {next(fitting, 'larger GPUs')}"
 
 
 def _describe_machine(machine: Machine) -> str:
@@ -186,20 +170,10 @@ def _layout_notes(recipe: Recipe, fields: Fields, shape: ModelShape, machine: Ma
     split = f"sampling on {counted(planned.num_server_gpus, 'GPU')} overlaps training on {planned.num_learner_gpus}"
     if planned.is_shared:
         split = f"servers and learner share {counted(planned.num_gpus, 'GPU')}"
-    why = "vLLM can only receive an adapter for this type"
-    if spec.model.lora and not (recipe.lora or recipe.model.needs_adapter):
-        with_room = _first_that_fits(recipe, shape, replace(machine, host_memory=_UNLIMITED))
-        fits_gpus = with_room is not None and "model.lora" not in with_room
-        why = f"all weights do not fit in {'host' if fits_gpus else 'GPU'} memory"
-    settings = {
-        "all weights": spec.model.lora is None,
-        "LoRA" if recipe.lora else f"LoRA, because {why}": spec.model.lora is not None,
-        f"ZeRO {spec.learner.zero_stage}": True,
-        f"offload {spec.learner.offload}": spec.learner.offload != "none",
-        f"weight sync by {spec.weight_sync.backend}": True,
-    }
-    applied = "; ".join(text for text, applies in settings.items() if applies)
-    yield f"Sized for {_describe_machine(machine)}: {split}; {applied}."
+    trained = "all weights"
+    if spec.model.lora is not None:
+        trained = "LoRA" if recipe.lora else "LoRA, because all weights do not fit in GPU and host memory"
+    yield f"Sized for {_describe_machine(machine)}: {split}; {trained}."
     yield (
         f"It needs a {spec.storage.size} volume, and {node_gibibytes(spec, shape, machine)} GiB of memory on a node, "
         f"of {machine.described_memory}."
@@ -214,28 +188,22 @@ def _layout_notes(recipe: Recipe, fields: Fields, shape: ModelShape, machine: Ma
         f"This assumes prompts of {assumed.prompt_tokens:,} tokens and responses of {assumed.response_tokens:,}"
         f"{'' if recipe.response_tokens else ' (give their mean with --response-tokens)'}."
     )
-    yield from _cheaper_fleet(recipe, job.spec, planned, shape, machine)
+    yield from _cheaper_fleet(recipe, job, shape, machine)
     yield from unmeasured_remarks(spec, shape)
 
 
-def _cheaper_fleet(recipe: Recipe, spec: JobSpec, planned: Estimate, shape: ModelShape, machine: Machine) -> list[str]:
-    """A note if half of the GPUs, or a quarter and so on, would train the same job in far fewer GPU hours."""
-    training = attrgetter("model.lora", "rollout.max_response_tokens", "algorithm.prompts_per_iteration")
-    plans, num_gpus = [], machine.num_gpus
-    while (num_gpus := num_gpus // 2) and (
-        fields := _first_that_fits(recipe, shape, replace(machine, num_gpus=num_gpus))
-    ):
-        job = _as_it_runs(fields, recipe)
-        plan = estimate(job, shape, machine.gpu, _assumptions(recipe, job.spec))
-        if training(job.spec) != training(spec) or plan.work.num_samples != planned.work.num_samples:
-            break
-        if plan.gpu_hours <= _MUCH_CHEAPER * (plans[-1][1] if plans else planned).gpu_hours:
-            plans.append((num_gpus, plan))
-    return [
-        f"With --gpus {num} it would cost {1 - plan.gpu_hours / planned.gpu_hours:.0%} less, and take "
-        f"{plan.run_seconds / planned.run_seconds:.1f} times as long."
-        for num, plan in plans[-2:]
-    ]
+def _cheaper_fleet(recipe: Recipe, job: GVMTrainingJob, shape: ModelShape, machine: Machine) -> Iterator[str]:
+    """Notes if half of the GPUs, or a quarter and so on, would train the same job in far fewer GPU hours."""
+    assumed = _assumptions(recipe, job.spec)
+    best = planned = estimate(job, shape, machine.gpu, assumed)
+    while (machine := replace(machine, num_gpus=machine.num_gpus // 2)).num_gpus:
+        fields = _first_that_fits(recipe, shape, machine)
+        if not fields or _TRAINING((smaller := _as_it_runs(fields, recipe)).spec) != _TRAINING(job.spec):
+            return
+        plan = estimate(smaller, shape, machine.gpu, assumed)
+        if plan.gpu_hours <= _MUCH_CHEAPER * best.gpu_hours:
+            best, saved, time = plan, 1 - plan.gpu_hours / planned.gpu_hours, plan.run_seconds / planned.run_seconds
+            yield f"With --gpus {machine.num_gpus} it would cost {saved:.0%} less, and take {time:.1f} times as long."
 
 
 def _budget_notes(recipe: Recipe, spec: JobSpec, machine: Machine) -> Iterator[str]:

@@ -5,7 +5,6 @@ constant, and it gives about the shares of truncated responses that published ru
 """
 
 import math
-import statistics
 from dataclasses import dataclass
 from functools import cache
 
@@ -36,24 +35,12 @@ class ResponseLengths:
         truncated_share = math.exp(-self.limit / scale)
         return scale - self.limit * truncated_share / -math.expm1(-self.limit / scale)
 
-    @property
-    def cache_spread(self) -> float:
-        """Standard deviation over mean of a response's reads of the cache, which grow with the square of its length."""
-        return _spread_of_squares(self.limit / _scale(self.mean, self.limit))
-
     def longest(self, num_responses: float) -> float:
         """About how long the longest of so many is."""
         if num_responses <= 1:
             return self.mean
         harmonic = math.log(num_responses) + _EULER + 1 / (2 * num_responses)
         return min(self.limit, harmonic * _scale(self.mean, self.limit))
-
-
-@cache
-def _spread_of_squares(limit: float) -> float:
-    """For a standard exponential distribution that is cut off at `limit`, from 1,000 of its quantiles."""
-    squares = [min(-math.log((rank + 0.5) / 1000), limit) ** 2 for rank in range(1000)]
-    return statistics.pstdev(squares) / statistics.fmean(squares)
 
 
 @cache

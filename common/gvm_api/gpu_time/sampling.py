@@ -74,7 +74,6 @@ def sampling_time(
     at_once = min(capacity, per_server)
     num_steps, num_full_steps = num_tokens / at_once, num_tokens / capacity
 
-    mean_size = num_samples / spec.algorithm.prompts_per_iteration
     longest = lengths.longest(min(num_samples, at_once * num_servers))
     steps_left = (longest - response_tokens) * num_stages(spec.allocation)  # a stage waits for all prompts
 
@@ -86,11 +85,13 @@ def sampling_time(
     num_busy = min(depth, at_once)
     step = max(depth * server.weights / speed.bandwidth, STEP_SECONDS) + latency
     matrices = (prompt_token.matrices / (num_gpus * speed.operations) + exchange) / num_busy
-    width = usual_width(spec, mean_size)
+    width = usual_width(spec, num_samples / spec.algorithm.prompts_per_iteration)
     num_prefilled = max(1.0, per_server / width) * prompt_tokens  # a group shares its prefill
     cache = num_tokens * cached * depth / num_busy / speed.bandwidth
-    # The last samples that the servers have taken differ in length, and all wait for the server with the longest.
-    deviation = lengths.cache_spread * math.sqrt(at_once * (1 + _SAME_PROMPT * (width - 1))) * cache / per_server
+    # All wait for the server whose last samples are longest. Reads of the cache grow with the square of a length, whose
+    # relative spread falls almost linearly, from √5 without a limit to 0 if all responses reach it.
+    spread = math.sqrt(5) * (1 - lengths.mean / lengths.limit)
+    deviation = spread * math.sqrt(at_once * (1 + _SAME_PROMPT * (width - 1))) * cache / per_server
     slowest = NormalDist().inv_cdf((num_servers - 0.375) / (num_servers + 0.25))  # Blom's mean of the largest
     return SamplingTime(
         steps=num_full_steps * step,

@@ -179,8 +179,9 @@ def test_a_node_with_only_servers_must_have_memory_for_them(tmp_path):
     ],
 )
 def test_lora_is_used_if_asked_or_if_nothing_else_fits(tmp_path, name, machine, options, has_lora):
-    spec = parse_job(sized(tmp_path, name, machine, **options)[0], source="job").spec
-    assert (spec.model.lora is not None) == has_lora
+    text, notes = sized(tmp_path, name, machine, **options)
+    assert (parse_job(text, source="job").spec.model.lora is not None) == has_lora
+    assert ("all weights do not fit" in " ".join(notes)) == (has_lora and not options)
 
 
 def test_a_fitted_baseline_is_planned_with_its_thinning_and_groups_of_four(tmp_path):
@@ -286,19 +287,10 @@ def test_little_host_memory_gets_a_warning_and_is_refused_only_for_calculated_by
     assert "host memory is tight" in " ".join(notes)
     with pytest.raises(ValueError, match=r"host memory is the limit: .* the 4 GiB of --host-memory") as raised:
         sized(tmp_path, "Qwen2.5-1.5B", choose_machine(1, "RTX-4090", "4Gi"))
-    least, enough = re.search(r"would fit with (\d+) GiB \((\d+) GiB", str(raised.value)).groups()
-    assert "tight" in " ".join(sized(tmp_path, "Qwen2.5-1.5B", choose_machine(1, "RTX-4090", least))[1])
-    with pytest.raises(ValueError, match=f"would fit with {least} GiB"):
-        sized(tmp_path, "Qwen2.5-1.5B", choose_machine(1, "RTX-4090", str(int(least) - 1)))
+    enough = re.search(r"would fit with (\d+) GiB", str(raised.value))[1]
     assert "tight" not in " ".join(sized(tmp_path, "Qwen2.5-1.5B", choose_machine(1, "RTX-4090", enough))[1])
     with pytest.raises(ValueError, match="GPU memory is the limit"):
         sized(tmp_path, "Qwen2.5-14B", choose_machine(1, "RTX-4090", "1Ti"))
-
-
-@pytest.mark.parametrize(("gpu", "host_memory", "limit"), [("H100", "128Gi", "host"), ("RTX-4090", "1Ti", "GPU")])
-def test_the_memory_that_forces_lora_is_named(tmp_path, gpu, host_memory, limit):
-    _, notes = sized(tmp_path, "Qwen2-7B", choose_machine(1, gpu, host_memory))
-    assert f"all weights do not fit in {limit} memory" in " ".join(notes)
 
 
 @pytest.mark.parametrize("num_gpus", [1, 4])
