@@ -44,7 +44,7 @@ def test_it_says_so_once_takes_no_larger_steps_and_is_shown_as_it_ran(
     assert (value_at(before.job.spec, field), before.switches) == (retired, ())
     assert f"{retired} is retired; set" in gvm("run", "job.yaml", "--run-dir", "new").stderr
 
-    logs = [gvm("run", "job.yaml", "--run-dir", "run", "--set", "algorithm.maxIterations=6", kill_at=0).log]
+    logs = [gvm("run", "job.yaml", "--run-dir", "run", "--set", "algorithm.maxIterations=6", kill_at=1).log]
     assert max(RUN.find_checkpoints()) == 4
     for length in (6, 8):
         outcome = gvm("resume", "run", "--set", f"algorithm.maxIterations={length}")

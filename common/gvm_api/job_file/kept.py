@@ -30,6 +30,8 @@ def with_recorded_defaults(
     batch = started.spec.algorithm.prompts_per_iteration * started.spec.allocation.samples_per_prompt
     if started.spec.algorithm.samples_per_iteration is None and spec.algorithm.samples_per_iteration == round(batch):
         spec = with_value(spec, "algorithm.samplesPerIteration", None)  # the same batch in other words
+    if not started.spec.allocation.has_two_stages:  # without an effect, and gvm_auto has recorded another default
+        spec = with_value(spec, "allocation.measureVariance", started.spec.allocation.measure_variance)
     for path in filled_in_later(job.spec, started.spec) if is_written_out else ():
         spec = with_value(spec, path, value_at(started.spec, path))
     return job.model_copy(update={"spec": spec})

@@ -23,7 +23,8 @@ from gvm_api import yaml_format
 from gvm_api.continuation import check_settings
 from gvm_api.errors import SpecError
 from gvm_api.job_file.kept import check_fits, kept_settings, with_recorded_defaults
-from gvm_api.load import InvalidJobError, load_job, load_with_warnings, parse_job, validate_job
+from gvm_api.load import InvalidJobError, load_with_warnings, parse_job, validate_job
+from gvm_api.migrations.jobs import upgraded_manifest
 from gvm_api.outages import Outage
 from gvm_api.paths import value_at
 from gvm_api.rewind import asking_for_its_rate
@@ -52,15 +53,16 @@ def continued(now, before):
 def test_the_file_of_an_earlier_run_resumes_it_with_its_settings(archive, tmp_path, monkeypatch):
     monkeypatch.chdir(unpack(archive, tmp_path))
     recorded = RUN.read_job().spec
-    assert load_job(JOB).spec != recorded, "a new run would get other defaults"
-    assert local_runs.check_same_job(load_job(JOB), RUN.path).spec == recorded
+    written, _ = load_with_warnings(JOB, started=RUN.read_job())
+    assert written.spec != recorded, "a new run would get other defaults"
+    assert local_runs.check_same_job(written, RUN.path).spec == recorded
 
 
 @EVERY_KIND
 def test_a_job_that_is_created_again_continues_with_the_run_s_settings(archive, tmp_path, monkeypatch, api_server):
     monkeypatch.chdir(unpack(archive, tmp_path))
     (written,) = yaml_format.load_all(JOB.read_text())
-    job = as_the_learner_runs(validate_job(api_server.defaulted(written)))
+    job = as_the_learner_runs(validate_job(upgraded_manifest(api_server.defaulted(written))))
     check_settings(job, RUN)
     recorded = RUN.read_job().spec
     for section in ("algorithm", "allocation", "dataset", "evaluation", "learner", "model", "reward"):

@@ -105,7 +105,7 @@ def test_runs_with_other_settings_of_0_1_0_resume_as_they_were(written):
     [
         ("allocation", "discount", 0.98),
         ("allocation", "policy", "uniform"),
-        ("allocation", "samplesPerPrompt", 16),
+        ("allocation", "samplesPerPrompt", 16.0),
         ("algorithm", "oldLogprobs", "rollout"),
         ("algorithm", "importanceCap", 3.0),
     ],
