@@ -13,7 +13,7 @@ import gvm_client
 from gvm_api import env
 from gvm_cli import page
 from gvm_cli.main import app
-from gvm_cli.records import kubectl
+from gvm_cli.records import cluster_session
 
 READERS = ("report a", "samples a", "compare a b", "download a model", "export a model")
 NEXT_STEPS = {
@@ -49,7 +49,7 @@ def test_each_command_answers_or_names_the_next_step(bench, operator, gvm, monke
             assert next_step in result.stderr, (phase, command, result.exception)
 
     monkeypatch.setattr(page, "_WAIT_SECONDS", 0)
-    monkeypatch.setattr(kubectl, "_QUIET_SECONDS", 0)
+    monkeypatch.setattr(cluster_session, "_QUIET_SECONDS", 0)
     bench.apply("a", spec={"storage": {"storageClassName": "absent"}, "runPolicy": {"backoffLimit": 0}})
     bench.wait_for_pods("a", "learner", 1)
     check("Pending", READERS)
@@ -80,7 +80,7 @@ def test_a_command_that_waits_for_a_claim_gives_its_cause_and_remedy(
         spec["code"] = {"path": ".", "volume": {"persistentVolumeClaim": {"claimName": "task"}}}
     job = {"apiVersion": "gvm.rlhflow.dev/v1alpha1", "kind": "GVMTrainingJob", "metadata": {"name": "a"}, "spec": spec}
     (tmp_path / "job.yaml").write_text(json.dumps(job))
-    monkeypatch.setattr(kubectl, "_QUIET_SECONDS", 0)
+    monkeypatch.setattr(cluster_session, "_QUIET_SECONDS", 0)
     monkeypatch.setattr("signal.signal", lambda *_: None)
     result = gvm(command)
     assert result.exit_code == 1, result.output
