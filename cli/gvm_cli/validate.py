@@ -47,10 +47,10 @@ def report_valid(file: Path, job: GVMTrainingJob, warnings: Sequence[str], *, st
     if static or (is_static(static) and sys.stderr.isatty()):  # a script that sets the variable needs no reminder
         cause = "--static" if static else STATIC_CHECKS
         typer.echo(f"not tried: the prompts, rewards and tools, because {cause} skips the dry run", err=True)
-    asks_hub = not is_static(static)
-    typer.echo(_derived(job.spec, training_sizes(job.spec, asks_hub=asks_hub)), nl=False)
+    sizes = training_sizes(job.spec, asks_hub=not is_static(static))
+    typer.echo(_derived(job.spec, sizes), nl=False)
     typer.echo(f"{file}: OK ({job.metadata.name})")
-    for advice in efficiency_advice(job.spec, asks_hub=asks_hub):
+    for advice in efficiency_advice(job.spec, sizes):
         typer.echo(f"gvm: advice: {advice}", err=True)
 
 

@@ -1,6 +1,6 @@
 """What `gvm validate` says about a valid job that would waste GPU hours or samples."""
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 
 from gvm_api.job_file.recommended import MIN_VISITS, baseline_advice
 from gvm_api.job_file.small_data import fitted
@@ -8,13 +8,13 @@ from gvm_api.job_file.training_warnings import allocation_advice
 from gvm_api.rounds import usual_width
 from gvm_api.spec import JobSpec
 from gvm_api.spec.training import MAX_PROMPTS
-from gvm_cli.checks.data_size import training_sizes
 
 
-def efficiency_advice(spec: JobSpec, *, asks_hub: bool) -> Iterator[str]:
-    """One line each if policy or baseline are not as recommended, GPUs take turns, or prompts come back too rarely."""
-    needs_size = _needs_repeats(spec) or allocation_advice(spec)
-    counts = training_sizes(spec, asks_hub=asks_hub) if needs_size else []
+def efficiency_advice(spec: JobSpec, counts: Sequence[int | None]) -> Iterator[str]:
+    """One line each if policy or baseline are not as recommended, GPUs take turns, or prompts come back too rarely.
+
+    `counts` are the job's `training_sizes`.
+    """
     num_prompts = sum(filter(None, counts))
     is_counted = bool(num_prompts) and None not in counts
     spec = fitted(spec, num_prompts) if is_counted else spec

@@ -16,6 +16,7 @@ from gvm_api.job_file.training_warnings import allocation_advice, training_warni
 from gvm_api.job_file.unused_fields import unused_fields
 from gvm_api.load import load_job, load_with_warnings, validate_job
 from gvm_api.spec.defaults import unset
+from gvm_cli.checks.data_size import training_sizes
 from gvm_cli.checks.job_advice import efficiency_advice
 from gvm_cli.main import COMMANDS, load
 
@@ -51,7 +52,9 @@ def test_a_job_that_a_page_shows_draws_no_advice_or_training_warning(job: dict[s
     spec = validate_job(job).spec
     monkeypatch.chdir(ROOT)
     has_data = Path(spec.dataset.path).is_file()  # gvm validate then advises by the number of its rows
-    advice = "".join(efficiency_advice(spec, asks_hub=False)) if has_data else allocation_advice(spec)
+    advice = (
+        "".join(efficiency_advice(spec, training_sizes(spec, asks_hub=False))) if has_data else allocation_advice(spec)
+    )
     assert spec.allocation.policy == "uniform" or (advice, training_warnings(spec)) == ("", [])
 
 
@@ -63,7 +66,7 @@ def test_a_job_that_a_page_shows_draws_no_advice_or_training_warning(job: dict[s
 def test_an_example_draws_no_advice_or_training_warning(path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.chdir(ROOT)
     spec = load_with_warnings(path)[0].spec
-    assert [*efficiency_advice(spec, asks_hub=False), *training_warnings(spec)] == []
+    assert [*efficiency_advice(spec, training_sizes(spec, asks_hub=False)), *training_warnings(spec)] == []
 
 
 def num_settings(value: Any) -> int:

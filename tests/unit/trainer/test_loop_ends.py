@@ -15,6 +15,7 @@ from unittest.mock import AsyncMock, MagicMock
 import pytest
 from drawn_samples import rollout_of
 
+from gvm_api.errors import ProvedFault
 from gvm_api.iteration import EvaluationScore, Synced
 from gvm_api.spec import JobSpec, ModelSpec
 from gvm_host.model_fingerprint import describe_model
@@ -140,6 +141,17 @@ def test_samples_without_a_verdict_that_were_drawn_ahead_end_the_run_before_a_ch
     with pytest.raises(InvalidInputError, match="4 of 4 samples of iteration 4"):
         third_iteration(recorder, max_staleness=1, updater=UpdaterThat(at_once))
     assert recorder.written == [(3, 4), (4, 4)]
+
+
+def test_a_new_run_is_not_started_with_a_proved_fault_of_its_data() -> None:
+    loop = MagicMock(sft=None, evaluator=SimpleNamespace(held_out={}))
+    fault = ProvedFault("spec.evaluation.datasets[0]", "has placeholders", "remove it")
+    loop.training = PromptSet(prompts=(PROMPT,), num_dropped=0, warnings=(fault,))
+    with pytest.raises(InvalidInputError, match="has placeholders"):
+        asyncio.run(TrainingLoop._start(loop, RunState(order=PromptOrder(num_prompts=1, seed=0))))
+    loop.sync = AsyncMock()
+    asyncio.run(TrainingLoop._start(loop, RunState(order=PromptOrder(num_prompts=1, seed=0), iteration=2)))
+    assert fault in loop.reporter.running.call_args.args[0]
 
 
 def test_a_run_is_running_during_its_first_evaluation() -> None:
