@@ -269,4 +269,4 @@ def test_init_says_that_a_configuration_alone_cannot_be_trained():
     for file in Path("model").glob("*.safetensors"):
         file.unlink()
     done = init(DENSE)
-    assert (done.exit_code, "'model' has no weights" in done.stderr) == (0, True)
+    assert (done.exit_code, "'model' has no weights" in done.stderr) == (2, True)

@@ -144,12 +144,12 @@ def test_samples_without_a_verdict_that_were_drawn_ahead_end_the_run_before_a_ch
 
 
 def test_a_new_run_is_not_started_with_a_proved_fault_of_its_data() -> None:
-    loop = MagicMock(sft=None, evaluator=SimpleNamespace(held_out={}))
+    loop = MagicMock(sft=None, evaluator=MagicMock(held_out={}, **{"is_overdue.return_value": False}))
     fault = ProvedFault("spec.evaluation.datasets[0]", "has placeholders", "remove it")
     loop.training = PromptSet(prompts=(PROMPT,), num_dropped=0, warnings=(fault,))
     with pytest.raises(InvalidInputError, match="has placeholders"):
         asyncio.run(TrainingLoop._start(loop, RunState(order=PromptOrder(num_prompts=1, seed=0))))
-    loop.sync = AsyncMock()
+    loop.sync, loop.guard.wants_evaluation.return_value = AsyncMock(), False
     asyncio.run(TrainingLoop._start(loop, RunState(order=PromptOrder(num_prompts=1, seed=0), iteration=2)))
     assert fault in loop.reporter.running.call_args.args[0]
 
