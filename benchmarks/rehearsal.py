@@ -32,6 +32,7 @@ from gvm_api.paths import value_at
 from gvm_api.rounds import GROUP
 from gvm_api.run_directory import RunDirectory
 from gvm_api.spec import defaults
+from gvm_cli.checks.job_checks import STATIC_CHECKS
 from gvm_cli.main import app
 from gvm_cli.records.local_runs import read_status
 
@@ -76,7 +77,8 @@ def small_job(name: str, device: Device, *, dataset: Path = DATASET, model: str 
         Path(folder, "config.json").write_text(json.dumps(config))
         for empty in ("model.safetensors", "vocab.json"):
             Path(folder, empty).touch()
-        _gvm("init", file := Path(folder, "job.yaml"), "--model", folder, "--dataset", dataset, *JOBS[name].split())
+        file, options = Path(folder, "job.yaml"), JOBS[name].split()
+        _gvm("init", file, "--model", folder, "--dataset", dataset, *options, env={STATIC_CHECKS: "1"})  # no weights
         job = written_out(file)
     job["metadata"]["name"], job["spec"]["model"]["path"] = name, model
     shrink(job["spec"], device)
@@ -204,8 +206,8 @@ def _flat(model: torch.nn.Module) -> torch.Tensor:
     return torch.cat([parameter.detach().flatten() for parameter in model.parameters()])
 
 
-def _gvm(*arguments: object) -> None:
-    result = CliRunner().invoke(app, list(map(str, arguments)), catch_exceptions=False)
+def _gvm(*arguments: object, env: dict[str, str] | None = None) -> None:
+    result = CliRunner().invoke(app, list(map(str, arguments)), env=env, catch_exceptions=False)
     assert result.exit_code == 0, result.output
 
 
