@@ -19,10 +19,12 @@ def continuing(manifest: dict[str, Any], started: GVMTrainingJob | None) -> dict
 
 def _as_it_was_meant(manifest: dict[str, Any], started: GVMTrainingJob | None) -> dict[str, Any]:
     """Release 0.1.0 called the paper's policy gvm."""
-    policies = found_at(manifest, "spec.allocation.policy"), started and started.spec.allocation.policy
-    if policies == ("gvm", "gvm_paper"):
+    used = started and started.spec.allocation
+    if used and used.has_two_stages and found_at(manifest, "spec.allocation.policy") == "gvm":
         manifest = copy.deepcopy(manifest)
-        manifest["spec"]["allocation"]["policy"] = "gvm_paper"
+        # Releases up to 0.12.0 changed the other two where they would have given grpo groups of one.
+        meant = {"policy": used.policy, "minSamples": used.min_samples, "pilotReuse": used.pilot_reuse}
+        manifest["spec"]["allocation"] |= meant
     return manifest
 
 

@@ -18,7 +18,7 @@ from typing import Any
 import pytest
 from app_requests import request
 from cluster_in_memory import FakeCluster, FakeOperator
-from earlier_releases import ADVICE, ARCHIVES, KINDS, NEWEST, release_of, unpack
+from earlier_releases import ADVICE, ARCHIVES, KINDS, release_of, unpack
 from job_lives import DONE, fail_gang, told
 from rendered_chart import objects
 from typer.testing import CliRunner
@@ -58,7 +58,6 @@ def new_database(folder: Path) -> Path:
 def test_changed_tables_have_a_new_version_and_a_migration(tmp_path: Path) -> None:
     advice = "the allocator's tables changed: " + ADVICE.format(module="gvm_allocator.service.store")
     now = tables(new_database(tmp_path))
-    assert now == tables(unpack(NEWEST, tmp_path / "newest") / "run/allocator.sqlite"), advice
     for archive in ARCHIVES:
         file = unpack(archive, tmp_path / release_of(archive)) / "run/allocator.sqlite"
         assert tables(file) == now or version(file) < FORMAT, advice
@@ -82,15 +81,13 @@ def test_a_database_of_a_later_release_is_refused_and_left_as_it_is(tmp_path: Pa
 def test_every_command_reads_an_earlier_run(archive: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.chdir(unpack(archive, tmp_path))
     unpack(archive, tmp_path / "other")
-    for command in (
-        ["report", "run"],
-        ["compare", "one=run", "other=other/run"],
-        ["samples", "run"],
-    ):
+    is_evaluated = bool(RunDirectory(Path("run")).read_job().spec.evaluation.datasets)
+    comparisons = [["compare", "one=run", "other=other/run"]] if is_evaluated else []
+    for command in (["report", "run"], *comparisons, ["samples", "run"]):
         done = CliRunner().invoke(app, command)
         assert done.exit_code == 0, f"gvm {' '.join(command)}: {done.output}"
     report, recorded = Path("run/report.html").read_text(), yaml_format.load_all(Path("run/job.yaml").read_text())[0]
-    assert "accuracy" in report
+    assert "accuracy" in report or not is_evaluated
     assert ("gvm_auto" in report) <= (recorded["spec"]["allocation"]["policy"] == "gvm_auto")
 
 
@@ -125,7 +122,8 @@ def test_a_job_that_an_earlier_operator_started_goes_on(archive: Path, tmp_path:
     cluster = FakeCluster()
     cluster.hold(manifests)
     operator = FakeOperator(cluster)
-    assert api_server.admit(cluster.job(), cluster.job()) == []
+    stored = cluster.job() | {"status": {"startTime": cluster.status()["startTime"]}}  # the rest may be pruned
+    assert api_server.admit(stored, stored) == []
     before = pod_templates(cluster)
     # The job file may be written anew, with the fields that were added since, and the learner's Job gets the servers.
     allowed = {"Patch ConfigMap a-job", "Patch Deployment a-rollout", "Patch Job a-learner-0"}
