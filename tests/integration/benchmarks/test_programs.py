@@ -65,7 +65,7 @@ def test_sampling_is_compared_with_the_plain_endpoint():
     assert min(shape["ratio"][1] for shape in result["shapes"]) > 0
 
 
-def test_rollouts_are_drawn_in_rounds():
+def test_rollouts_are_drawn_for_the_chosen_prompts():
     (result,) = results("rollout", "--repeats=1", "--json")
     assert 0 < result["samples"][1] < result["prompts"]
 
@@ -117,7 +117,7 @@ def test_planned_tokens_are_compared_with_counted_ones():
 
 
 def test_idle_servers_are_simulated():
-    (result,) = results("scale", "idle", "--servers=2", "--prompts=16", "--designs=uniform", "--json")
+    (result,) = results("scale", "idle", "--servers=2", "--prompts=16", "--json")
     assert 0 <= result["idle_percent"][1] <= result["unused_percent"][1] < 100
 
 
