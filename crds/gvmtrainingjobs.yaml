@@ -2368,7 +2368,7 @@ spec:
                     default: 5
                   beforeTraining:
                     type: boolean
-                    description: Whether the initial model is evaluated too, and the result of `sft`. Policy gvm plans its first iteration by the score.
+                    description: Whether the initial model is evaluated too, and the result of `sft`.
                     default: true
                   datasets:
                     type: array
@@ -3142,7 +3142,7 @@ spec:
         - rule: has(self.status)||!has(self.spec.allocation.policy)||!(self.spec.allocation.policy in ['gvm','gvm_select','first_accept','dapo_filter','greso','cures','bernoulli','knapsack','pilot_commit'])
           message: 'spec.allocation.policy gvm, gvm_select, first_accept, dapo_filter, greso, cures, bernoulli, knapsack, pilot_commit are retired; set policy: gvm_auto'
         - rule: has(self.status)||!has(self.spec.allocation.tokensPerPrompt)
-          message: spec.allocation.tokensPerPrompt is retired; divide it by the mean response length, and set samplesPerPrompt
+          message: spec.allocation.tokensPerPrompt is retired; set samplesPerPrompt to it divided by the mean response length
         - rule: has(self.status)||!has(self.spec.allocation.schedule)||self.spec.allocation.schedule=="sequential"||has(self.spec.allocation.policy)&&self.spec.allocation.policy=='gvm_paper'
           message: spec.allocation.schedule is retired; remove it; policy gvm_paper has two stages
         - rule: has(self.status)||!has(self.spec.allocation.cost)||self.spec.allocation.cost=="generated"||self.spec.allocation.cost=="total"

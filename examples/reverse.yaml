@@ -11,8 +11,8 @@ spec:
     maxPromptTokens: 64
     promptTemplate: "Reverse the words.\npen hill cup => cup hill pen\nsea fox => fox sea\nant bell car day => day car bell ant\n{prompt} =>"
   reward: {type: exact}
-  algorithm: {name: grpo, baseline: group, maxIterations: 48, promptsPerIteration: 128, updatesPerIteration: 1}
-  allocation: {policy: gvm_auto, samplesPerPrompt: 0.5}   # 16 of the 128 prompts get four samples
+  algorithm: {name: grpo, maxIterations: 48, promptsPerIteration: 128, updatesPerIteration: 1}
+  allocation: {policy: gvm_auto, samplesPerPrompt: 0.5}   # 64 samples for the best of 128 prompts
   rollout: {maxResponseTokens: 8, stop: ["\n"], resources: {requests: {cpu: 500m, memory: 4Gi}, limits: {memory: 6Gi}}}
   learner: {learningRate: 2.0e-4, adamEpsilon: 1.0e-15, resources: {requests: {cpu: 500m, memory: 3Gi}, limits: {memory: 6Gi}}}
   allocator: {resources: {requests: {cpu: 100m, memory: 256Mi}, limits: {memory: 1Gi}}}

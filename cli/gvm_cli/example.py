@@ -17,7 +17,7 @@ EXAMPLES = {
     "distillation": "a tiny model learns to add numbers from a stronger one",
     "first": "SmolLM2-135M, downloaded from the Hugging Face hub, learns to reverse words; start here",
     "reasoning": "SmolLM2-135M, downloaded from the Hugging Face hub, learns to calculate step by step",
-    "reverse": "the task of first with longer lists, and with groups of four",
+    "reverse": "the task of first with longer lists",
     "shapes": "SmolVLM-256M, downloaded from the Hugging Face hub, learns to count shapes in pictures",
     "skills": "a tiny model learns when to use which of five operations",
     "sorting": "a tiny model learns to sort by swapping, with a reward in Python",

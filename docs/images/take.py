@@ -36,7 +36,7 @@ DASHBOARDS = Path("charts/gvm-operator/dashboards")
 ARITHMETIC: dict[str, Settings] = {
     "plain-grpo": {
         "algorithm": {"name": "grpo", "weights": "token_mean", "promptsPerIteration": 16, "maxIterations": 30},
-        "allocation": {"policy": "uniform", "samplesPerPrompt": 8, "measureVariance": False},
+        "allocation": {"policy": "uniform", "samplesPerPrompt": 8},
         "learner.learningRate": 5e-5,
     },
     "chosen-groups": {

@@ -114,7 +114,7 @@ def test_without_staleness_each_stage_waits_for_the_one_before(tmp_path: Path) -
 
         return happen
 
-    file = write_job(tmp_path, policy="uniform", maxIterations=2, maxStaleness=0)
+    file = write_job(tmp_path, policy="uniform", maxIterations=2, maxStaleness=0, promptsPerIteration=40)
     run(file, tmp_path / "run", update=happening("trained"), draw=happening("drawn"), load=happening("loaded"))
     assert events == ["loaded", *["drawn", "trained", "trained", "loaded"] * 2]
 

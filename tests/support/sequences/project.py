@@ -25,7 +25,7 @@ SOLVING = {
     "dataset": {"path": str(ARITHMETIC / "tune.jsonl"), "maxPromptTokens": 10},
     "reward": {"type": "exact", "pattern": r"#(\d+)$", "workers": 1},
     "algorithm": {"name": "raftpp", "maxIterations": 12, "promptsPerIteration": 16, "updatesPerIteration": 1},
-    "allocation": {"policy": "uniform", "samplesPerPrompt": 1, "measureVariance": False},
+    "allocation": {"policy": "uniform", "samplesPerPrompt": 1},
     "rollout.maxResponseTokens": 44,
     "learner.stopOnCollapse": True,
     "evaluation": {"datasets": []},

@@ -22,7 +22,7 @@ _PLAN = TypeAdapter(PlanFigures)
 def _write(batch: SampledBatch) -> dict[str, Any]:
     assert batch.realised is None, "nothing that needs the learner is measured ahead"
     groups = [_write_group(group) for group in batch.groups]
-    return _entries(batch) | {"groups": groups, "plan": _PLAN.dump_python(batch.plan)}
+    return _entries(batch) | {"groups": groups, "plan": _PLAN.dump_python(batch.plan, exclude_unset=True)}
 
 
 def _write_group(group: Group) -> dict[str, Any]:
