@@ -13,7 +13,7 @@ from transformers import AutoTokenizer
 from gvm_api import yaml_format
 from gvm_api.job_file.overrides import apply_overrides
 from gvm_api.load import load_job
-from gvm_api.rounds import usual_width
+from gvm_api.selection import usual_width
 from gvm_api.spec import JobSpec
 from gvm_cli.checks.model_configuration import read_configuration
 from gvm_cli.plan.model_shape import model_shape

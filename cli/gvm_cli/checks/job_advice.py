@@ -5,7 +5,7 @@ from collections.abc import Iterator, Sequence
 from gvm_api.job_file.recommended import MIN_VISITS, baseline_advice
 from gvm_api.job_file.small_data import fitted
 from gvm_api.job_file.training_warnings import allocation_advice
-from gvm_api.rounds import usual_width
+from gvm_api.selection import usual_width
 from gvm_api.spec import JobSpec
 from gvm_api.spec.training import MAX_PROMPTS
 

@@ -5,7 +5,7 @@ from dataclasses import dataclass
 
 from gvm_api.gpu_time.lengths import assumed_lengths
 from gvm_api.gpu_time.speed import BANDWIDTH_SHARE, COMPUTE_SHARE
-from gvm_api.rounds import num_stages, usual_width
+from gvm_api.selection import num_stages, usual_width
 from gvm_api.spec import JobSpec
 from gvm_cli.plan.learner import num_trained
 from gvm_cli.plan.model_shape import ModelShape

@@ -9,7 +9,7 @@ from gvm_api.gpu_time.passes import TokenWork
 from gvm_api.gpu_time.server_memory import ServerMemory, pipeline_size
 from gvm_api.gpu_time.speed import STEP_SECONDS, Speed
 from gvm_api.model_size import ModelSize
-from gvm_api.rounds import num_stages, usual_width
+from gvm_api.selection import num_stages, usual_width
 from gvm_api.spec import JobSpec
 
 _ALL_REDUCE_SECONDS = 20e-6

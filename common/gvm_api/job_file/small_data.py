@@ -8,7 +8,7 @@ from collections.abc import Iterator
 
 from gvm_api.errors import SpecWarning
 from gvm_api.figures.wording import counted
-from gvm_api.rounds import usual_width
+from gvm_api.selection import usual_width
 from gvm_api.spec import JobSpec
 from gvm_api.spec.defaults import USUAL_PROMPTS
 

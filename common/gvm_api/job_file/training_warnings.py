@@ -11,7 +11,7 @@ from gvm_api.job_file.recommended import (
 )
 from gvm_api.job_file.small_data import idle_updates
 from gvm_api.paths import is_stated
-from gvm_api.rounds import GROUP
+from gvm_api.selection import GROUP
 from gvm_api.spec import JobSpec
 from gvm_api.spec.training import MAX_PROMPTS
 

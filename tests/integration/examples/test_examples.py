@@ -10,7 +10,7 @@ from validate_output import without_defaults
 
 from gvm_api import yaml_format
 from gvm_api.load import load_job
-from gvm_api.rounds import selected_width
+from gvm_api.selection import selected_width
 from gvm_api.spec import JobSpec
 from gvm_cli.main import app
 

@@ -22,7 +22,7 @@ from safetensors.numpy import load_file, save_file
 
 from gvm_api.cost import Prices
 from gvm_api.iteration import Decision
-from gvm_api.rounds import standardising_factor
+from gvm_api.selection import standardising_factor
 from gvm_trainer.baselines.response_costs import response_costs
 from gvm_trainer.baselines.reward_levels import Levels, RewardLevels, low_and_span
 from gvm_trainer.baselines.thinning import Floats, expected_norm, kept_chances, noise_price

@@ -9,7 +9,7 @@ from importlib.util import find_spec
 
 from gvm_api.figures.unjudged import failure_advice
 from gvm_api.job_file.reward_use import undefined_correctness
-from gvm_api.rounds import usual_width
+from gvm_api.selection import usual_width
 from gvm_api.spec import JobSpec, RewardSpec
 from gvm_api.spec.reward import RewardPart, is_verdict
 from gvm_trainer.dry_run.episodes import EVASIVE, Attempt

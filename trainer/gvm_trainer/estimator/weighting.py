@@ -16,7 +16,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
 from typing import Literal, Protocol
 
-from gvm_api.rounds import accepted_weight
+from gvm_api.selection import accepted_weight
 from gvm_api.spec.training import Weighting as Weighting
 from gvm_trainer.datatypes.samples import Group, Rollout, TrainingSample
 from gvm_trainer.estimator.advantages.base import Advantage

@@ -10,7 +10,7 @@ from numpy.typing import NDArray
 from gvm_api import env
 from gvm_api.cost import Sharing, prices_of
 from gvm_api.model_size import language_config
-from gvm_api.rounds import selected_width
+from gvm_api.selection import selected_width
 from gvm_api.spec import JobSpec
 from gvm_api.spec.policies import estimator_kind
 from gvm_api.trial import PROBE_PROMPTS, PROBE_SAMPLES, Probe, Quantiles, Responses

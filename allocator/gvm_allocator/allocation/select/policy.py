@@ -25,7 +25,7 @@ import numpy as np
 
 from gvm_allocator.allocation.arrays import BoolArray, FloatArray
 from gvm_allocator.allocation.interface import Block, Decision, Policy
-from gvm_api.rounds import PREDICTED_POWER, broad_weight, selected_width
+from gvm_api.selection import PREDICTED_POWER, broad_weight, selected_width
 from gvm_api.spec.policies import REJECTED_NOISE, estimator_kind
 
 DIMINISHING = 2 / 3

@@ -7,7 +7,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from gvm_api.cost import Prices
-from gvm_api.rounds import PREDICTED_POWER, broad_weight
+from gvm_api.selection import PREDICTED_POWER, broad_weight
 from gvm_api.spec.policies import REJECTED_NOISE, EstimatorKind
 from gvm_trainer.allocation.prompt_work import PromptWork
 

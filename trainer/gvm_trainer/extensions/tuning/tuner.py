@@ -11,7 +11,7 @@ import numpy as np
 from gvm_api import wire
 from gvm_api.cost import Prices
 from gvm_api.iteration import Decision
-from gvm_api.rounds import selected_width
+from gvm_api.selection import selected_width
 from gvm_api.spec import JobSpec
 from gvm_api.spec.policies import estimator_kind
 from gvm_trainer.allocation.saved_arrays import FloatArray, add_arrays, load_arrays, save_arrays

@@ -14,7 +14,7 @@ from math import comb
 import numpy as np
 
 from gvm_api.iteration import Decision
-from gvm_api.rounds import selected_width
+from gvm_api.selection import selected_width
 from gvm_api.spec import JobSpec
 from gvm_api.spec.policies import GROUP, EstimatorKind
 from gvm_trainer.extensions.tuning.cost_model import STRENGTH, CostModel, FloatArray
