@@ -26,8 +26,8 @@ from tests.support.job_files import Settings, read_job, set_fields
 
 from gvm_api import yaml_format
 from gvm_api.iteration import IterationRecord
-from gvm_api.run_directory import RunDirectory
 from gvm_cli.run.gpus import visible_gpus
+from gvm_runs.directory import RunDirectory
 
 MODELS: dict[Device, str] = {"cuda": "Qwen/Qwen2.5-Math-1.5B", "cpu": rehearsal.MODEL}
 BASELINES = ("group", "weighted")

@@ -31,7 +31,7 @@ from tests.support.job_files import Settings, set_fields, with_fixed_defaults
 from tests.support.real_shapes import write_policy
 
 from gvm_api.spec import API_VERSION, KIND
-from gvm_cli.checks.local_gpus import VARIABLE
+from gvm_checks.local_gpus import VARIABLE
 from gvm_cli.run import gpus
 
 ROOT = Path(__file__).parents[1]

@@ -23,9 +23,9 @@ from tests.support.real_shapes import write_policy
 from torch.profiler import ProfilerActivity, profile
 
 from gvm_api.spec import JobSpec
-from gvm_cli.plan.learner import learner_memory
-from gvm_cli.plan.model_shape import model_shape
-from gvm_trainer.datatypes.samples import TrainingSample
+from gvm_checks.plan.learner import learner_memory
+from gvm_checks.plan.model_shape import model_shape
+from gvm_tasks.datatypes.samples import TrainingSample
 from gvm_trainer.engine.gang import Gang
 from gvm_trainer.engine.grad_norms.gradients import NormParameters
 from gvm_trainer.factory.engine import build_engine

@@ -25,12 +25,12 @@ from torch import Tensor
 from transformers import AutoTokenizer, PreTrainedTokenizerBase
 
 from gvm_api.spec import GVMTrainingJob
-from gvm_trainer.datatypes.prompt import Prompt
-from gvm_trainer.datatypes.samples import TrainingSample
+from gvm_tasks.datatypes.prompt import Prompt
+from gvm_tasks.datatypes.samples import TrainingSample
+from gvm_tasks.prompts.loading import load_prompts
+from gvm_tasks.prompts.prompt_set import PromptSet
 from gvm_trainer.engine.collective import Collective, open_collective
 from gvm_trainer.factory.engine import build_engine
-from gvm_trainer.prompts.loading import load_prompts
-from gvm_trainer.prompts.prompt_set import PromptSet
 from gvm_trainer.records.prometheus import LearnerMetrics
 from gvm_trainer.rollouts.client import RolloutClient
 from gvm_trainer.weight_sync import FilesystemWeightSync, SyncResult, WeightSyncError

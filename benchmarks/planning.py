@@ -35,13 +35,13 @@ from tests.support.lab import stand_ins
 from gvm_api import yaml_format
 from gvm_api.cost import prices_of
 from gvm_api.load import load_job
-from gvm_api.run_directory import RunDirectory
-from gvm_cli.plan import remembered
-from gvm_cli.plan.estimate import Estimate, estimate
-from gvm_cli.plan.model_shape import model_shape
-from gvm_cli.plan.workload import default_assumptions
+from gvm_checks.plan import remembered
+from gvm_checks.plan.estimate import Estimate, estimate
+from gvm_checks.plan.model_shape import model_shape
+from gvm_checks.plan.workload import default_assumptions
+from gvm_runs.directory import RunDirectory
+from gvm_tasks.datatypes.samples import TrainingSample
 from gvm_trainer.checkpoints import prices
-from gvm_trainer.datatypes.samples import TrainingSample
 from gvm_trainer.engine.update_stats import UpdateStats
 from gvm_trainer.schedules.sequential import Sequential
 

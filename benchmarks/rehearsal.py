@@ -29,12 +29,12 @@ from typer.testing import CliRunner
 
 from gvm_api.load import load_job
 from gvm_api.paths import value_at
-from gvm_api.run_directory import RunDirectory
 from gvm_api.selection import GROUP
 from gvm_api.spec import defaults
-from gvm_cli.checks.job_checks import STATIC_CHECKS
+from gvm_checks.job_checks import STATIC_CHECKS
 from gvm_cli.main import app
 from gvm_cli.records.local_runs import read_status
+from gvm_runs.directory import RunDirectory
 
 MODEL = "HuggingFaceTB/SmolLM2-135M-Instruct"
 DATASET = Path(__file__).parents[1] / "examples/word-problems/train.jsonl"

@@ -28,11 +28,11 @@ from transformers import AutoTokenizer
 
 from gvm_api.load import load_job
 from gvm_api.spec import GVMTrainingJob
-from gvm_trainer.datatypes.samples import Group, Prompt, Stage
+from gvm_tasks.datatypes.samples import Group, Prompt, Stage
+from gvm_tasks.prompts.loading import load_prompts
+from gvm_tasks.rewards import Verifier
+from gvm_tasks.rewards.response_text import ResponseText
 from gvm_trainer.environments.single_turn import SingleTurn
-from gvm_trainer.prompts.loading import load_prompts
-from gvm_trainer.rewards import Verifier
-from gvm_trainer.rewards.response_text import ResponseText
 from gvm_trainer.rollouts.client import RolloutClient
 from gvm_trainer.schedules.base import outcomes
 from gvm_trainer.schedules.requests import Requests

@@ -18,8 +18,8 @@ from pathlib import Path
 from typing import Any
 
 from gvm_api.spec import JobSpec
-from gvm_trainer.prompts.loading import load_prompts
-from gvm_trainer.prompts.tokenizer import load_tokenizer
+from gvm_tasks.prompts.loading import load_prompts
+from gvm_tasks.prompts.tokenizer import load_tokenizer
 from gvm_trainer.sft.examples import choose_examples, example_tokenizer, read_examples
 from gvm_trainer.sft.resuming import resumed_examples
 

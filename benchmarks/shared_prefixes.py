@@ -18,7 +18,7 @@ from tests.support.lab.run import one_rank
 from transformers import AutoConfig
 
 from gvm_api.spec import JobSpec
-from gvm_trainer.datatypes.samples import TrainingSample
+from gvm_tasks.datatypes.samples import TrainingSample
 from gvm_trainer.factory.engine import build_engine
 
 

@@ -135,7 +135,7 @@ def golden(request: pytest.FixtureRequest) -> Callable[[str, str], None]:
 @pytest.fixture
 def dry_runs(monkeypatch: pytest.MonkeyPatch) -> None:
     """Commands try their jobs as they do for users, but without the hub, and with time for a busy machine."""
-    from gvm_cli.checks import dry_run
+    from gvm_checks.dry_run import starting as dry_run
 
     finding = dry_run.Finding
     monkeypatch.setattr(

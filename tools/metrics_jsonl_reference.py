@@ -7,8 +7,8 @@ from collections.abc import Iterable, Iterator
 
 from gvm_api import iteration
 from gvm_api.base import field_docstrings
-from gvm_api.figures.health.rejections import CAUSES
 from gvm_api.iteration import Figures, IterationRecord
+from gvm_runs.verdicts.rejections import CAUSES
 from tools.markdown import table, type_name
 
 _HEAD = """\

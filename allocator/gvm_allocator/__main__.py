@@ -10,7 +10,7 @@ import uvicorn
 from gvm_allocator.app import create_app
 from gvm_allocator.service.store import open_store
 from gvm_api import env
-from gvm_api.run_directory import RunDirectory
+from gvm_runs.directory import RunDirectory
 
 
 def main() -> None:

@@ -25,7 +25,6 @@ from gvm_allocator.service.ledger import ConflictError
 from gvm_allocator.service.metrics import Metrics
 from gvm_allocator.service.request_times import RequestTimes
 from gvm_allocator.service.store import FullError, Store
-from gvm_api import hub_commits
 from gvm_api.base import Contract
 from gvm_api.load import describe_problem
 from gvm_api.progress import NOT_REGISTERED, REASON_HEADER, Progress
@@ -43,6 +42,7 @@ from gvm_api.wire import (
     RulesRequest,
     Snapshot,
 )
+from gvm_runs import hub_commits
 
 _MOST_REQUESTS = 1000
 """Number of requests that are served at the same time. Further ones wait."""

@@ -20,9 +20,9 @@ from benchmarks.chaos.points import FIRST_SYNC, JUDGE, RUNNER, SAVING, STORE, VI
 from benchmarks.chaos.services import Services
 from benchmarks.chaos.victims import family, strike
 
-from gvm_api.run_directory import RunDirectory
 from gvm_cli.records import local_runs
 from gvm_cli.run import shared_memory
+from gvm_runs.directory import RunDirectory
 
 T = TypeVar("T")
 

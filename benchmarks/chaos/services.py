@@ -20,9 +20,9 @@ from benchmarks.chaos.points import JUDGE, LONGEST_OUTAGE_SECONDS, STORE, Blow
 from obstore.store import S3Store
 from tests.support.s3_server import BUCKET, KEYS
 
-from gvm_api.run_directory import RunDirectory, replace_file
 from gvm_api.spec.running import SILENCE_SECONDS
 from gvm_cli.run.ports import free_ports
+from gvm_runs.directory import RunDirectory, replace_file
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)

@@ -14,10 +14,10 @@ from statistics import median
 
 from tests.support.job_files import with_fixed_defaults
 
-from gvm_api.figures.health.collapse import COLLAPSED
-from gvm_api.figures.health.judgement import findings
 from gvm_api.iteration import IterationRecord
 from gvm_api.spec import JobSpec
+from gvm_runs.verdicts.collapse import COLLAPSED
+from gvm_runs.verdicts.judgement import findings
 
 _SPEC = JobSpec.model_validate(
     with_fixed_defaults({"model": {"path": "m"}, "dataset": {"path": "d"}, "allocation": {"policy": "uniform"}})

@@ -17,11 +17,11 @@ from benchmarks.studies.runner import in_new_process, prepare_task
 from benchmarks.studies.study import Design, Study, Trial, sampling
 from benchmarks.studies.tasks import examples
 
-from gvm_api.figures.evaluations import values_of
-from gvm_api.figures.health.collapse import collapse_finding
-from gvm_api.figures.health.good_models import GoodModels
-from gvm_api.rewind import ANNOTATION, Rewind
-from gvm_api.run_directory import RunDirectory
+from gvm_runs.directory import RunDirectory
+from gvm_runs.figures.evaluations import values_of
+from gvm_runs.rewind import ANNOTATION, Rewind
+from gvm_runs.verdicts.collapse import collapse_finding
+from gvm_runs.verdicts.good_models import GoodModels
 
 _TASKS = {task.name: task for task in (examples.ARITHMETIC, examples.SORTING, examples.FIRST)}
 _GROUPS = Design({"algorithm.name": "grpo"} | sampling("gvm_auto", 0.5, 128))

@@ -12,7 +12,7 @@ from benchmarks.plan import accuracy
 from benchmarks.plan.peer import against_peer
 from benchmarks.plan.records import read_records
 
-from gvm_cli.plan.workload import Assumptions
+from gvm_checks.plan.workload import Assumptions
 
 
 def main() -> None:

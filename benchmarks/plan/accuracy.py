@@ -18,10 +18,10 @@ from tests.support.public_configs import CONFIGS
 from gvm_api.gpu_time.prices import gpu_seconds, priced_gpu
 from gvm_api.gpu_time.speed import BANDWIDTH_SHARE, COMPUTE_SHARE, Speed
 from gvm_api.model_size import ModelSize
-from gvm_cli.plan.accuracy import RANGE
-from gvm_cli.plan.duration import sampling, training
-from gvm_cli.plan.servers import server_memory
-from gvm_cli.plan.workload import Assumptions, workload
+from gvm_checks.plan.accuracy import RANGE
+from gvm_checks.plan.duration import sampling, training
+from gvm_checks.plan.servers import server_memory
+from gvm_checks.plan.workload import Assumptions, workload
 
 _INFINIBAND = 1600e9 / 8
 """Bytes per second between the nodes of the runs. An assumption."""

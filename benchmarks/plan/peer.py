@@ -9,13 +9,13 @@ from gvm_api import yaml_format
 from gvm_api.job_file.overrides import apply_overrides
 from gvm_api.load import validate_job
 from gvm_api.spec import GVMTrainingJob
+from gvm_checks.plan.estimate import Estimate, estimate
+from gvm_checks.plan.workload import Assumptions
 from gvm_cli.init.machine import Machine
 from gvm_cli.init.model import Model
 from gvm_cli.init.plan import DataPlan, RewardPlan
 from gvm_cli.init.recipe import Recipe
 from gvm_cli.init.sizing import sized_job
-from gvm_cli.plan.estimate import Estimate, estimate
-from gvm_cli.plan.workload import Assumptions
 
 
 def against_peer(model: str, num_gpus: int, assumed: Assumptions, *, recomputes: bool = True) -> tuple[Estimate, float]:

@@ -17,7 +17,7 @@ from gvm_api.cost import Prices
 from gvm_api.gpu_time.gpus import GB, GPUS, Gpu
 from gvm_api.load import validate_job
 from gvm_api.spec import JobSpec
-from gvm_cli.plan.model_shape import ModelShape, model_shape
+from gvm_checks.plan.model_shape import ModelShape, model_shape
 
 _CARDS = GPUS | {
     "RTX-4080": Gpu(memory=16 * GB, bandwidth=717e9, bfloat16=97e12, float32=49e12),

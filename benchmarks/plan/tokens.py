@@ -15,9 +15,9 @@ from gvm_api.job_file.overrides import apply_overrides
 from gvm_api.load import load_job
 from gvm_api.selection import usual_width
 from gvm_api.spec import JobSpec
-from gvm_cli.checks.model_configuration import read_configuration
-from gvm_cli.plan.model_shape import model_shape
-from gvm_cli.plan.workload import Assumptions, workload
+from gvm_checks.model_configuration import read_configuration
+from gvm_checks.plan.model_shape import model_shape
+from gvm_checks.plan.workload import Assumptions, workload
 from gvm_trainer.factory.engine import build_engine
 
 _SHORT = (

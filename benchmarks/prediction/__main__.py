@@ -13,8 +13,8 @@ from benchmarks.prediction.record import GROUP_SIZE, RECORD, SampledProblem, rea
 from benchmarks.prediction.replay import Problems
 from benchmarks.prediction.table import feature_table
 
+from gvm_tasks.datatypes.prompt import Prompt
 from gvm_trainer.allocation.saved_arrays import FloatArray
-from gvm_trainer.datatypes.prompt import Prompt
 
 _MONEY = re.compile(r"\$|\b(dollars?|cents?|costs?|pays?|buys?|bought|money)\b")
 

@@ -8,7 +8,7 @@ import torch
 from benchmarks.prediction.record import MODEL, SampledProblem
 from transformers import AutoModel
 
-from gvm_trainer.datatypes.samples import TokenSequence
+from gvm_tasks.datatypes.samples import TokenSequence
 from gvm_trainer.engine.model.prompt_features import pool_hidden_states, projection
 from gvm_trainer.losses.batching import collate_sequences
 

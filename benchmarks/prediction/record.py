@@ -5,7 +5,7 @@ from pathlib import Path
 
 from pydantic import BaseModel
 
-from gvm_trainer.rewards.math.reward import MathReward
+from gvm_tasks.rewards.math.reward import MathReward
 
 MODEL = "ibm-granite/granite-4.0-350m"
 GROUP_SIZE = 4

@@ -10,8 +10,8 @@ from tests.support.in_memory_allocator import InMemoryAllocator
 
 from gvm_api.spec import AllocationSpec
 from gvm_api.wire import ObserveRequest, PromptOutcome, RulesRequest
+from gvm_tasks.datatypes.prompt import Prompt
 from gvm_trainer.allocation.saved_arrays import FloatArray
-from gvm_trainer.datatypes.prompt import Prompt
 from gvm_trainer.extensions.predictor.groups import GroupPredictor
 
 NUM_BATCHES = 8

@@ -21,7 +21,7 @@ from transformers import AutoModelForCausalLM, AutoTokenizer
 
 from gvm_api.load import load_job
 from gvm_api.spec import JobSpec
-from gvm_trainer.prompts.loading import load_prompts
+from gvm_tasks.prompts.loading import load_prompts
 
 Attend = Callable[[int, Tensor, Tensor, Tensor], Tensor]
 """From a layer's number, its queries [N, H, d] and its keys and values [N, h, d] to the result [N, H, d]."""

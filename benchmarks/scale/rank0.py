@@ -31,9 +31,9 @@ from tests.support.lab.run import run_around
 from transformers import AutoConfig, AutoTokenizer
 
 from gvm_api import yaml_format
-from gvm_api.run_directory import RunDirectory
 from gvm_cli.run.ports import free_ports
-from gvm_trainer.datatypes.samples import TrainingSample
+from gvm_runs.directory import RunDirectory
+from gvm_tasks.datatypes.samples import TrainingSample
 from gvm_trainer.engine.gang import Gang
 from gvm_trainer.engine.scatter import scatter
 from gvm_trainer.engine.update_stats import UpdateStats

@@ -9,10 +9,10 @@ from unittest import mock
 import numpy as np
 
 from gvm_api.iteration import Decision
+from gvm_tasks.datatypes.samples import Group, SampledBatch, TokenSequence, TrainingSample
 from gvm_trainer.allocation import focus
 from gvm_trainer.baselines.baseline import Baseline
 from gvm_trainer.baselines.weighted import WeightedFit
-from gvm_trainer.datatypes.samples import Group, SampledBatch, TokenSequence, TrainingSample
 from gvm_trainer.engine.engine import Engine
 from gvm_trainer.records.work import training_work
 from gvm_trainer.schedules.two_stage.schedule import TwoStage

@@ -24,13 +24,13 @@ from transformers import AutoTokenizer
 
 from gvm_api import yaml_format
 from gvm_api.cost import Prices
-from gvm_api.figures.spending import cost_of
 from gvm_api.iteration import EvaluationScore, IterationRecord, Work
 from gvm_api.load import load_job
 from gvm_api.spec import EvaluationDataset, JobSpec
 from gvm_host.model_source import locate
+from gvm_runs.figures.spending import cost_of
+from gvm_tasks.datatypes.samples import Group
 from gvm_trainer import leader
-from gvm_trainer.datatypes.samples import Group
 from gvm_trainer.factory.engine import build_engine
 from gvm_trainer.loop import TrainingLoop
 from gvm_trainer.run_state import RunState

@@ -8,7 +8,7 @@ from typing import Any, cast
 import yaml
 
 from gvm_api.spec import RewardSpec
-from gvm_trainer.rewards.worker import build_reward
+from gvm_tasks.rewards.worker import build_reward
 
 WIDTH = 4
 """Number of samples per prompt if it is fixed."""

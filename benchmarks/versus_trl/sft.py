@@ -20,9 +20,9 @@ from typing import Any
 
 from gvm_api.load import load_with_warnings
 from gvm_api.spec import JobSpec
-from gvm_trainer.datatypes.samples import TokenSequence
-from gvm_trainer.prompts.loading import load_prompts
-from gvm_trainer.prompts.tokenizer import load_tokenizer
+from gvm_tasks.datatypes.samples import TokenSequence
+from gvm_tasks.prompts.loading import load_prompts
+from gvm_tasks.prompts.tokenizer import load_tokenizer
 from gvm_trainer.sft.examples import load_examples
 
 OnStep = Callable[[float, float], None]

@@ -32,16 +32,16 @@ from trl.trainer import grpo_trainer
 
 from gvm_api.load import load_job
 from gvm_api.spec import JobSpec, LoraSpec
-from gvm_trainer.datatypes.samples import Group
+from gvm_tasks.datatypes.samples import Group
+from gvm_tasks.prompts.loading import load_prompts
+from gvm_tasks.prompts.prompt_set import PromptSet
+from gvm_tasks.rewards import Verifier
+from gvm_tasks.rewards.response_text import ResponseText
+from gvm_tasks.workers.imports import resolve
 from gvm_trainer.engine.model import adapter
 from gvm_trainer.environments.choice import open_environment
-from gvm_trainer.prompts.loading import load_prompts
-from gvm_trainer.prompts.prompt_set import PromptSet
-from gvm_trainer.rewards import Verifier
-from gvm_trainer.rewards.response_text import ResponseText
 from gvm_trainer.rollouts.client import RolloutClient
 from gvm_trainer.schedules.sampling import sample_groups
-from gvm_trainer.workers.imports import resolve
 
 
 class Instant(NamedTuple):

@@ -18,9 +18,9 @@ from transformers import AutoTokenizer
 
 from gvm_api.load import load_job
 from gvm_api.spec import JobSpec
-from gvm_trainer.datatypes.samples import TrainingSample
+from gvm_tasks.datatypes.samples import TrainingSample
+from gvm_tasks.prompts.loading import load_prompts
 from gvm_trainer.factory.engine import build_engine
-from gvm_trainer.prompts.loading import load_prompts
 
 
 def compare_updates(options: argparse.Namespace, file: Path) -> dict[str, Any]:

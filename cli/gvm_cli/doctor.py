@@ -9,12 +9,12 @@ from rich.table import Table
 from rich.text import Text
 
 from gvm_api.errors import InvalidJobError, SpecError, as_error
-from gvm_api.figures.wording import counted
 from gvm_api.spec import GVMTrainingJob
 from gvm_api.trial import Check, Refusal, read_findings
-from gvm_cli.checks.job_checks import check_job
-from gvm_cli.checks.packages import driver_warning, installation_problem
+from gvm_api.wording import counted
+from gvm_checks.job_checks import check_job
 from gvm_cli.job_argument import JobFile, Overrides, read_here
+from gvm_cli.packages import driver_warning, installation_problem
 from gvm_cli.run.gpus import visible_gpus
 from gvm_cli.terminal import exit_on_problems, new_console, printable
 from gvm_cli.trials.running import AsJson, InCluster, Namespace, Outcome, RunDir, Timeout, run_here, trial_job

@@ -7,7 +7,7 @@ from typing import Annotated
 
 import typer
 
-from gvm_cli.checks.packages import bundled_folder, vllm_needs_gpu
+from gvm_cli.packages import bundled_folder, vllm_needs_gpu
 from gvm_cli.terminal import exit_on_problems
 
 EXAMPLES = {

@@ -2,7 +2,7 @@
 
 from pathlib import Path
 
-from gvm_api import run_directory
+from gvm_runs import directory as run_directory
 
 
 def check_page_name(path: Path) -> None:

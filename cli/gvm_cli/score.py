@@ -13,9 +13,9 @@ from pydantic import ValidationError
 from gvm_api.load import load_with_warnings, spec_error
 from gvm_api.spec import RewardSpec
 from gvm_api.text import read_lines
-from gvm_cli.checks.job_inputs import learner_variables
-from gvm_cli.checks.packages import missing_package
+from gvm_checks.job_inputs import learner_variables
 from gvm_cli.job_argument import Overrides
+from gvm_cli.packages import missing_package
 
 
 def score(
@@ -49,7 +49,7 @@ def score(
 
     Example: echo '{"completion": "so \\\\boxed{1/2}", "answer": "0.5"}' | gvm score --reward math
     """
-    from gvm_trainer.rewards import Verifier, score_lines  # other commands need not wait for this
+    from gvm_tasks.rewards import Verifier, score_lines  # other commands need not wait for this
 
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))  # so that the workers end too
     try:

@@ -10,11 +10,11 @@ import typer
 from gvm_api.job_file.changes import as_in_job
 from gvm_api.job_file.small_data import fitted
 from gvm_api.spec import GVMTrainingJob, JobSpec, defaults
-from gvm_cli.checks.data_size import training_sizes
-from gvm_cli.checks.job_advice import efficiency_advice
-from gvm_cli.checks.job_checks import STATIC_CHECKS, Static, check_job, is_static, warn
+from gvm_checks.data_size import training_sizes
+from gvm_checks.job_advice import efficiency_advice
+from gvm_checks.job_checks import STATIC_CHECKS, Static, check_job, is_static, warn
+from gvm_checks.plan.volume import volume_warnings
 from gvm_cli.job_argument import JobFile, Overrides, read_here
-from gvm_cli.plan.volume import volume_warnings
 
 
 def validate(
@@ -56,7 +56,7 @@ def report_valid(file: Path, job: GVMTrainingJob, warnings: Sequence[str], *, st
 
 def _derived(stated: JobSpec, sizes: Sequence[int | None]) -> str:
     """The defaults that follow from the job and the sizes of its training sets. One line for each section."""
-    from gvm_trainer.prompts.mixture import largest_draw  # the help should not wait for its imports
+    from gvm_tasks.prompts.mixture import largest_draw  # the help should not wait for its imports
 
     spec = fitted(stated, largest_draw(stated, list(filter(None, sizes)))) if all(sizes) else stated
     written = spec.model_dump(mode="json", exclude_none=True)

@@ -6,7 +6,6 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Self
 
-from gvm_api.run_models import RunModels
 from gvm_api.spec import GVMTrainingJob
 from gvm_api.status import TERMINAL, JobStatus
 from gvm_cli.cluster_job import ClusterJob
@@ -18,6 +17,7 @@ from gvm_client.watch import EndWatch
 from gvm_operator.children.unknown_keys import refuse_unknown_keys
 from gvm_operator.clients.cluster import ClusterError, Manifest
 from gvm_operator.decision import claims, source_models
+from gvm_runs.models import RunModels
 
 _NEED_THE_USER = (*claims.REASONS, *source_models.DEAD_ENDS)
 

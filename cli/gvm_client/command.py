@@ -11,9 +11,9 @@ import typer
 
 from gvm_api.spec import API_VERSION, KIND, GVMTrainingJob
 from gvm_api.status import JobStatus
-from gvm_cli.checks.job_checks import Static, check_job, warn
+from gvm_checks.job_checks import Static, check_job, warn
+from gvm_checks.plan.volume import volume_warnings
 from gvm_cli.job_argument import JobFile, Overrides, read_here
-from gvm_cli.plan.volume import volume_warnings
 from gvm_cli.status.hints import next_steps
 from gvm_cli.terminal import exit_on_problems, printable
 from gvm_client import submitting

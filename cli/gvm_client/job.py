@@ -11,11 +11,11 @@ from contextlib import AbstractContextManager
 from pathlib import Path
 from typing import Any
 
-from gvm_api.run_directory import RunDirectory
-from gvm_api.run_models import NoSuchModelError, RunModels
 from gvm_api.status import JobStatus
 from gvm_cli.download.copying import download_whole, resolve
 from gvm_cli.terminal import progress
+from gvm_runs.directory import RunDirectory
+from gvm_runs.models import NoSuchModelError, RunModels
 
 
 class JobError(RuntimeError):

@@ -16,14 +16,14 @@ import psutil
 from gvm_api.errors import SpecError
 from gvm_api.grace_period import stop_seconds
 from gvm_api.load import InvalidJobError
-from gvm_api.run_directory import RunDirectory
-from gvm_api.run_models import RunModels
 from gvm_api.spec import GVMTrainingJob
 from gvm_api.status import TERMINAL, JobStatus
 from gvm_cli.main import ERRORS_FILE
 from gvm_cli.records import local_runs
 from gvm_cli.run.processes import is_running, runner_of
 from gvm_client.job import Job, JobError
+from gvm_runs.directory import RunDirectory
+from gvm_runs.models import RunModels
 
 _START_SECONDS, _CLEANUP_SECONDS = 300.0, 60.0
 

@@ -37,6 +37,10 @@ class SpecError(ValueError):
         return SpecError(field, self.reason, self.fix)
 
 
+class InvalidInputError(SpecError):
+    """The run's input cannot be used: model, data, reward, or the checkpoint to resume from."""
+
+
 class SpecWarning(str):
     """The text of a warning about a setting. `error` has its field, reason and fix."""
 

@@ -29,7 +29,7 @@ RejectionCause = Literal[
     "no_match",
     "undeclared",
 ]
-"""Why a response may have been rejected, other than for a wrong answer. See `gvm_api.figures.health.rejections`."""
+"""Why a response may have been rejected, other than for a wrong answer. See `gvm_runs.verdicts.rejections`."""
 
 
 @dataclass(frozen=True, slots=True)

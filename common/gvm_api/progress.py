@@ -5,7 +5,7 @@ from typing import Literal
 from pydantic import Field
 
 from gvm_api.base import Contract, Count, Items
-from gvm_api.figures.health.finding import Finding
+from gvm_api.finding import Finding
 from gvm_api.status import DefaultModel, MeanReward, Resumed, SftProgress
 
 REASON_HEADER, NOT_REGISTERED = "Gvm-Reason", "NotRegistered"

@@ -13,9 +13,9 @@ from functools import partial
 from pathlib import Path
 from typing import NamedTuple
 
-from gvm_api.run_inputs import ModelInput, ModelOrigin
 from gvm_api.spec import ModelSpec
 from gvm_host.model_source import locate
+from gvm_runs.inputs import ModelInput, ModelOrigin
 
 # Runs record fingerprints, so these numbers must never change.
 _BLOCK_BYTES, _NUM_BLOCKS = 2**16, 2**13

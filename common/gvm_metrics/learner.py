@@ -1,8 +1,8 @@
 """The learner's metrics. Those that show a single number of an iteration come from `iteration_gauges`."""
 
-from gvm_api.figures.learning_curve import MAX_POINTS
 from gvm_metrics.family import of_job
 from gvm_metrics.iteration_gauges import ITERATION_GAUGES
+from gvm_runs.figures.learning_curve import MAX_POINTS
 
 _SIZES = (0, 1, 2, 4, 8, 16, 32, 64, 128, 256)
 _LENGTHS = (16, 32, 64, 128, 256, 512, 1024, 2048, 4096, 8192, 16384, 32768)

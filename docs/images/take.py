@@ -28,7 +28,7 @@ from tools.dashboards.substitution import View
 from gvm_allocator.app import create_app
 from gvm_allocator.service.store import Store
 from gvm_api import yaml_format
-from gvm_api.run_directory import RunDirectory
+from gvm_runs.directory import RunDirectory
 
 RUNS = Path("runs/pictures")
 IMAGES = Path(__file__).parent

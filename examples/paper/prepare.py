@@ -20,8 +20,8 @@ import httpx
 from tenacity import retry, retry_if_exception_type, stop_after_attempt, wait_exponential
 
 from gvm_api.spec import DataSpec
-from gvm_trainer.prompts.rows import read_rows
-from gvm_trainer.rewards.math.answers import expected_answer
+from gvm_tasks.prompts.rows import read_rows
+from gvm_tasks.rewards.math.answers import expected_answer
 
 SOURCE = "ScaleML-RLHF/numina_math_15_all"
 EVALUATION = "https://raw.githubusercontent.com/RLHFlow/GVM/d640a754d8a4e6122a26503792710a345f16e924/eval/data"

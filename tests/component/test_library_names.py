@@ -76,7 +76,7 @@ IN_RELEASES = {
 OF_PYTHON = {"_Hash", "_asdict", "_exit", "_fields", "_make", "_replace", "__func__", "errno"}
 IN_MODEL_FILES = {"auto_map", "quantization_config"}
 SET_BY_US = {"_loaded_values", "_snapshot_data", "_utf8", "video_processor"}
-ON_LIBRARIES = re.compile(r"gvm_trainer/(engine|export|images|weight_sync)/|gvm_vllm/|gvm_trl/")
+ON_LIBRARIES = re.compile(r"gvm_trainer/(engine|export|weight_sync)/|gvm_tasks/images/|gvm_vllm/|gvm_trl/")
 """The code in which `getattr` and `hasattr` look at libraries' objects. Elsewhere those are mostly the user's."""
 is_private = re.compile(r"_[A-Za-z]").match
 

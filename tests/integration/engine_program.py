@@ -19,7 +19,7 @@ import torch
 import torch.distributed as dist
 
 from gvm_api.spec import JobSpec
-from gvm_trainer.datatypes.samples import TokenSequence, TrainingSample
+from gvm_tasks.datatypes.samples import TokenSequence, TrainingSample
 from gvm_trainer.engine.engine import Engine
 from gvm_trainer.engine.gang import Gang
 from gvm_trainer.engine.model.policy_model import TokenLogprobs

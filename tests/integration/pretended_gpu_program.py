@@ -27,13 +27,13 @@ from torch.multiprocessing.reductions import StorageWeakRef
 from transformers.modeling_layers import GradientCheckpointingLayer
 
 from gvm_api.spec import JobSpec
-from gvm_trainer.datatypes.samples import TrainingSample
+from gvm_tasks.datatypes.samples import TrainingSample
+from gvm_tasks.images.image import Image
+from gvm_tasks.images.processor import ImageProcessor
 from gvm_trainer.engine.engine import Engine
 from gvm_trainer.engine.gang import Gang
 from gvm_trainer.engine.sketches import HeadSketch
 from gvm_trainer.factory.engine import build_engine
-from gvm_trainer.images.image import Image
-from gvm_trainer.images.processor import ImageProcessor
 from gvm_trainer.weight_sync.fingerprints import Fingerprinted
 from gvm_trainer.weight_sync.shards import Staging, write_shards
 

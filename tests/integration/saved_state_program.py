@@ -14,7 +14,7 @@ import psutil
 import torch
 from safetensors import safe_open
 
-from gvm_trainer.disk.checksums import sha256
+from gvm_runs.disk.checksums import sha256
 from gvm_trainer.engine.gang import Gang
 from gvm_trainer.engine.state import file_writer, optimizer_state
 from gvm_trainer.engine.state.random_states import random_states

@@ -7,11 +7,11 @@ from pathlib import Path
 import numpy as np
 
 from gvm_api.load import load_job
-from gvm_trainer.datatypes.samples import TrainingSample
+from gvm_tasks.datatypes.samples import TrainingSample
+from gvm_tasks.prompts.loading import load_prompts
+from gvm_tasks.prompts.tokenizer import load_tokenizer
 from gvm_trainer.engine.gang import Gang
 from gvm_trainer.factory.engine import build_engine
-from gvm_trainer.prompts.loading import load_prompts
-from gvm_trainer.prompts.tokenizer import load_tokenizer
 from gvm_trainer.sft.examples import load_examples
 
 SAMPLE = TrainingSample(

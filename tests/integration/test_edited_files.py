@@ -18,10 +18,10 @@ import torch
 from tests.support.sequences import project
 from tests.support.sequences.commands import gvm
 
-from gvm_api.run_directory import RunDirectory
-from gvm_api.run_inputs import RunInputs
+from gvm_runs.directory import RunDirectory
+from gvm_runs.inputs import RunInputs
+from gvm_tasks.prompts import template_date
 from gvm_trainer.process import stopping
-from gvm_trainer.prompts import template_date
 from gvm_trainer.records.reporter import Reporter
 
 RUN = RunDirectory(Path("runs/sums"))

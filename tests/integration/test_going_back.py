@@ -18,12 +18,12 @@ from tests.support.sequences.project import ARITHMETIC, SOLVING
 from gvm_api import env
 from gvm_api.load import load_job
 from gvm_api.progress import Progress
-from gvm_api.rewind import Rewind
-from gvm_api.run_directory import RunDirectory
-from gvm_api.run_models import NoSuchModelError, RunModels
 from gvm_cli.download.copying import resolve
 from gvm_cli.records.recorded_job import with_changes
 from gvm_operator.children.manifests import job_file
+from gvm_runs.directory import RunDirectory
+from gvm_runs.models import NoSuchModelError, RunModels
+from gvm_runs.rewind import Rewind
 from gvm_trainer.checkpoints import rewinding
 from gvm_trainer.checkpoints.mirror.bucket import Bucket
 from gvm_trainer.steps.collapse_guard import task_fingerprint

@@ -12,7 +12,7 @@ from real_runs import metrics
 from tests.support.job_files import read_job, set_fields
 from warm_python import warm_python
 
-from gvm_api.run_directory import RunDirectory
+from gvm_runs.directory import RunDirectory
 
 pytestmark = pytest.mark.slow
 

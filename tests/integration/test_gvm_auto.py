@@ -12,9 +12,9 @@ from safetensors.numpy import load_file
 from tests.support.sequences import project
 from tests.support.sequences.commands import gvm
 
-from gvm_api.run_directory import RunDirectory
 from gvm_api.spec import JobSpec
-from gvm_trainer.datatypes.samples import Group, PlanFigures, Prompt, SampledBatch
+from gvm_runs.directory import RunDirectory
+from gvm_tasks.datatypes.samples import Group, PlanFigures, Prompt, SampledBatch
 from gvm_trainer.estimator.choice import estimator_of
 from gvm_trainer.extensions.predictor import token_counts
 from gvm_trainer.extensions.tuning import tuner

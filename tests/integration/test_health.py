@@ -11,8 +11,8 @@ import yaml
 from tests.support.job_files import RAFT_JOB, read_job, set_fields
 from warm_python import warm_python
 
-from gvm_api.figures.health.judgement import findings
-from gvm_api.run_directory import RunDirectory
+from gvm_runs.directory import RunDirectory
+from gvm_runs.verdicts.judgement import findings
 
 pytestmark = pytest.mark.slow
 

@@ -23,9 +23,9 @@ from image_models import encoded, picture
 from live_run import JOB, TOKEN, Learner, Run, metrics_line, plan, sample
 from needed import CHROMIUM, NO_CHROMIUM, NO_PLAYWRIGHT
 
-from gvm_api.figures.transcript import transcript
 from gvm_cli.run.ports import free_ports
-from gvm_trainer.images.image import Image
+from gvm_runs.display.transcript import transcript
+from gvm_tasks.images.image import Image
 
 playwright_api = pytest.importorskip("playwright.sync_api", reason=NO_PLAYWRIGHT)
 

@@ -14,10 +14,10 @@ from needed import HAS_S3, NO_S3
 from s3_server import BUCKET, KEYS, READ_ONLY_KEYS, s3_server
 from tests.support.job_files import RAFT_JOB
 
+from gvm_api.errors import InvalidInputError
 from gvm_api.outages import OutageError
 from gvm_cli.run.ports import free_ports
 from gvm_trainer.checkpoints.mirror import layout
-from gvm_trainer.process.termination import InvalidInputError
 
 pytestmark = pytest.mark.skipif(not HAS_S3, reason=NO_S3)
 

@@ -18,10 +18,10 @@ from tests.support.sequences.commands import gvm, learner_pod
 
 from gvm_api import env
 from gvm_api.load import validate_job
-from gvm_api.rewind import rate_request
 from gvm_api.spec import KIND
 from gvm_cli.records.run import read_run
 from gvm_operator.children.defaults import JobDefaults
+from gvm_runs.rewind import rate_request
 
 CLAIM = ("PersistentVolumeClaim", "default", "a-run")
 RATE, LENGTH = "learner.learningRate", "algorithm.maxIterations"

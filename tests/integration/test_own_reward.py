@@ -6,7 +6,7 @@ import pytest
 from tests.support.sequences import project
 from tests.support.sequences.commands import gvm
 
-from gvm_api.run_directory import RunDirectory
+from gvm_runs.directory import RunDirectory
 
 RUN = RunDirectory(Path("runs/sums"))
 REWARDS = """

@@ -11,7 +11,7 @@ from tests.support.sequences import project
 from tests.support.sequences.commands import gvm
 from transformers import AutoModelForCausalLM
 
-from gvm_api.run_directory import RunDirectory
+from gvm_runs.directory import RunDirectory
 from gvm_trainer.weight_sync.parity import ParityCheck
 
 RUN = RunDirectory(Path("runs/sums"))

@@ -15,8 +15,8 @@ from current_models import write_adapter, write_model
 from image_models import write_image_model
 from transformers import AutoConfig, AutoModelForCausalLM
 
-from gvm_cli.plan.model_shape import model_shape
-from gvm_cli.plan.traffic import bytes_between_ranks, bytes_through_host
+from gvm_checks.plan.model_shape import model_shape
+from gvm_checks.plan.traffic import bytes_between_ranks, bytes_through_host
 from gvm_cli.run.ports import free_ports
 
 PROGRAM = Path(__file__).with_name("pretended_gpu_program.py")

@@ -19,7 +19,7 @@ from safetensors import safe_open
 from warm_python import warm_python
 
 from gvm_api.paths import with_value
-from gvm_api.run_directory import RunDirectory
+from gvm_runs.directory import RunDirectory
 from gvm_trainer.checkpoints import FORMAT
 
 pytestmark = pytest.mark.servers

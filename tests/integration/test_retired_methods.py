@@ -10,8 +10,8 @@ from tests.support.sequences import project
 from tests.support.sequences.commands import gvm
 
 from gvm_api.paths import value_at
-from gvm_api.run_directory import RunDirectory
 from gvm_cli.records.run import read_run
+from gvm_runs.directory import RunDirectory
 
 RUN = RunDirectory(Path("run"))
 

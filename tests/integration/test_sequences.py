@@ -16,10 +16,10 @@ from tests.support.sequences.commands import gvm
 from tests.support.sequences.machine import Machine
 from typer.testing import CliRunner
 
-from gvm_api.run_directory import RunDirectory
-from gvm_cli.checks.job_checks import STATIC_CHECKS
+from gvm_checks.job_checks import STATIC_CHECKS
 from gvm_cli.main import app
-from gvm_trainer.disk.checksums import SUMS, write_sums
+from gvm_runs.directory import RunDirectory
+from gvm_runs.disk.checksums import SUMS, write_sums
 
 RUN = RunDirectory(Path("runs/sums"))
 JUDGE = {"reward": {"type": "python", "function": "judge:score", "workers": 1, "timeoutSeconds": 60}}
@@ -94,14 +94,14 @@ def test_a_random_sequence_does_not_notice_new_commits_of_its_data(seed, tmp_pat
             "not the weights of",
         ),
         (
-            "gvm_api.figures.best.values_of",
+            "gvm_runs.verdicts.best.values_of",
             lambda lines, *_: {line.iteration: -line.iteration for line in lines},
             ["extend"] * 3,
             "the default is iteration",
         ),
         ("gvm_cli.export.command.check_base", lambda *_, **__: [], ["change_base"], "not refused with 'other weights'"),
         (
-            "gvm_trainer.prompts.prompt_set.PromptSet.checksum",
+            "gvm_tasks.prompts.prompt_set.PromptSet.checksum",
             "the same for all prompts",
             ["append_rows", "extend"],
             "not refused with 'are not those",

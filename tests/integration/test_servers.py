@@ -35,12 +35,12 @@ from gvm_api.resolved import CPU_BLOCK_SIZE
 from gvm_api.spec import JobSpec, LoraSpec, RewardSpec
 from gvm_cli.run.ports import free_ports
 from gvm_operator.children.containers import ADAPTER_MIDDLEWARE
-from gvm_trainer.datatypes.samples import Group, Prompt, Rollout, TrainingSample
+from gvm_tasks.datatypes.samples import Group, Prompt, Rollout, TrainingSample
+from gvm_tasks.rewards.response_text import ResponseText
 from gvm_trainer.engine.fingerprint import fingerprint
 from gvm_trainer.engine.model.adapter import add_adapter, weights
 from gvm_trainer.extensions.teacher.server import TeacherServer
 from gvm_trainer.records.prefix_cache import tokens_prefilled
-from gvm_trainer.rewards.response_text import ResponseText
 from gvm_trainer.rollouts import samples_api
 from gvm_trainer.rollouts.client import RolloutClient, RolloutError, SampleRequest, SamplingParams
 from gvm_trainer.rollouts.messages import Completion, NotDrawn, Stop

@@ -17,7 +17,7 @@ from tests.support.sequences import project
 from tests.support.sequences.commands import gvm
 from warm_python import warm_python
 
-from gvm_api.run_directory import RunDirectory
+from gvm_runs.directory import RunDirectory
 from gvm_trainer.process import stopping
 from gvm_trainer.records.reporter import Reporter
 from gvm_trainer.sft import phase

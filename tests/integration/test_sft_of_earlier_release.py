@@ -10,7 +10,7 @@ from earlier_releases import ROOT, unpack
 from tests.support.sequences import project
 from tests.support.sequences.commands import gvm
 
-from gvm_api.run_directory import RunDirectory
+from gvm_runs.directory import RunDirectory
 from gvm_trainer.sft.tokens import ExampleTokenizer
 
 

@@ -17,7 +17,7 @@ from tests.support.sequences import project
 from tests.support.sequences.commands import gvm
 
 from gvm_api.progress import Waiting
-from gvm_api.run_directory import RunDirectory
+from gvm_runs.directory import RunDirectory
 from gvm_trainer.allocation import client
 from gvm_trainer.loop import TrainingLoop
 from gvm_trainer.process import stopping

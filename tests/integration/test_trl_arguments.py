@@ -16,10 +16,10 @@ from trl import GRPOConfig, GRPOTrainer
 from trl.chat_template_utils import add_response_schema
 
 from gvm_api.spec import JobSpec, RewardSpec
+from gvm_tasks.prompts.loading import load_prompts
+from gvm_tasks.rewards import Verifier
+from gvm_tasks.rewards.response_text import ResponseText
 from gvm_trainer.environments.choice import open_environment
-from gvm_trainer.prompts.loading import load_prompts
-from gvm_trainer.rewards import Verifier
-from gvm_trainer.rewards.response_text import ResponseText
 from gvm_trainer.rollouts.messages import Completion, SampleRequest
 
 SPY = """

@@ -9,7 +9,7 @@ import pytest
 from advised_displays import check_displays
 from real_runs import check_final_checkpoint, check_records, ledger, metrics, processes_of
 
-from gvm_api.figures.wording import percent
+from gvm_api.wording import percent
 
 
 def test_the_terminal_and_the_log_follow_the_run(run) -> None:

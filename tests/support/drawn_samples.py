@@ -7,8 +7,8 @@ from typing import Any, cast
 
 import numpy as np
 
-from gvm_trainer.datatypes.frame import Frame
-from gvm_trainer.datatypes.samples import Outcome, Prompt, Rollout, TrainingSample
+from gvm_tasks.datatypes.frame import Frame
+from gvm_tasks.datatypes.samples import Outcome, Prompt, Rollout, TrainingSample
 from gvm_trainer.environments.single_turn import SingleTurn
 from gvm_trainer.rollouts.messages import Completion, SampleRequest
 

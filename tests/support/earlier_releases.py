@@ -4,7 +4,7 @@ import json
 import tarfile
 from pathlib import Path
 
-from gvm_trainer.disk.checksums import SUMS, write_sums
+from gvm_runs.disk.checksums import SUMS, write_sums
 
 ROOT = Path(__file__).parents[2]
 ARCHIVES = sorted(

@@ -2,9 +2,9 @@
 
 import json
 
-from gvm_api.figures.evaluations import EvaluationResults, SetResults
 from gvm_api.iteration import EvaluationScore, IterationRecord
-from gvm_api.run_directory import RunDirectory
+from gvm_runs.directory import RunDirectory
+from gvm_runs.figures.evaluations import EvaluationResults, SetResults
 
 NUM_PROMPTS = 40
 

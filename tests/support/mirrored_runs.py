@@ -8,11 +8,11 @@ from unittest import mock
 from job_cases import job_with
 
 from gvm_api.load import validate_job
-from gvm_api.run_inputs import ModelInput, RunInputs
 from gvm_api.spec import AllocationSpec, GVMTrainingJob, ModelSpec
 from gvm_api.wire import Snapshot
 from gvm_host.model_fingerprint import describe_model
 from gvm_operator.children.manifests import job_file
+from gvm_runs.inputs import ModelInput, RunInputs
 from gvm_trainer.checkpoints import Checkpoints, LoopState, write_final
 from gvm_trainer.checkpoints.mirror.bucket import connect
 from gvm_trainer.checkpoints.mirror.uploading import Uploader

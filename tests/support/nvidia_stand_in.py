@@ -56,4 +56,4 @@ def nvidia_driver(
         monkeypatch.setattr(pynvml, f"nvml{name}", function)
     monkeypatch.setenv("PATH", str(folder))
     monkeypatch.delenv("CUDA_VISIBLE_DEVICES", raising=False)
-    monkeypatch.setattr("gvm_cli.checks.local_gpus._DEVICE_FILES", folder)
+    monkeypatch.setattr("gvm_checks.local_gpus._DEVICE_FILES", folder)

@@ -11,7 +11,7 @@ from transformers import PreTrainedTokenizerFast
 from trl import chat_template_utils
 
 from gvm_api.spec import JobSpec
-from gvm_trainer.datatypes.prompt import Prompt
+from gvm_tasks.datatypes.prompt import Prompt
 from gvm_trainer.rollouts.messages import Completion, SampleRequest
 
 END = "<|im_end|>"

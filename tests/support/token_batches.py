@@ -4,7 +4,7 @@ from collections.abc import Sequence
 
 import numpy as np
 
-from gvm_trainer.datatypes.samples import TokenSequence
+from gvm_tasks.datatypes.samples import TokenSequence
 from gvm_trainer.losses.batching import TokenBatch, collate_sequences
 
 

@@ -9,7 +9,7 @@ from tokenizers import Tokenizer, decoders, models, pre_tokenizers
 from transformers import PreTrainedTokenizerFast
 
 from gvm_api.load import validate_job
-from gvm_trainer.prompts.loading import load_prompts
+from gvm_tasks.prompts.loading import load_prompts
 from gvm_trainer.sft.examples import load_examples
 from gvm_trainer.sft.tokens import parts_of
 

@@ -14,7 +14,7 @@ import torch
 from torch import Tensor
 
 from gvm_api.spec import JobSpec, ModelSpec
-from gvm_trainer.datatypes.samples import TrainingSample
+from gvm_tasks.datatypes.samples import TrainingSample
 from gvm_trainer.engine.fingerprint import Fingerprint, fingerprints_of
 from gvm_trainer.engine.gang import Gang
 from gvm_trainer.engine.model.policy_model import TokenLogprobs

@@ -3,7 +3,7 @@
 import sys
 from pathlib import Path
 
-from gvm_api.run_directory import replace_file
+from gvm_runs.directory import replace_file
 from tools.dashboards import convergence, fleet, operator, training
 
 BOARDS = {

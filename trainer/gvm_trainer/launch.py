@@ -12,7 +12,6 @@ from pathlib import Path
 
 from gvm_api import env
 from gvm_api.grace_period import stop_seconds
-from gvm_api.hub_commits import OF_TEACHER, recorded_commits
 from gvm_api.load import load_job
 from gvm_api.outages import Outage
 from gvm_api.spec import JobSpec, LearnerSpec
@@ -22,6 +21,7 @@ from gvm_host.model_folder import ambiguous_model
 from gvm_host.model_source import ModelSource, hand_on, locate
 from gvm_host.parent_end import signal_at_parent_end
 from gvm_host.user_code import declare_code
+from gvm_runs.hub_commits import OF_TEACHER, recorded_commits
 from gvm_trainer.checkpoints import fence
 from gvm_trainer.process.pod_files import keep_output
 from gvm_trainer.process.shared_pod import run_with_servers

@@ -10,9 +10,15 @@ from gvm_api import env
 from gvm_api.cost import Prices
 from gvm_api.job_file.small_data import fitted
 from gvm_api.paths import with_value
-from gvm_api.run_inputs import RunInputs
-from gvm_api.run_pins import RunPins
 from gvm_api.spec import GVMTrainingJob
+from gvm_runs.inputs import RunInputs
+from gvm_runs.pins import RunPins
+from gvm_tasks.prompts.mixture import largest_draw
+from gvm_tasks.prompts.prompt_set import PromptSet, decided_sets
+from gvm_tasks.prompts.tokenizer import end_of_turn
+from gvm_tasks.prompts.upcoming import UpcomingPrompts
+from gvm_tasks.rewards.response_text import ResponseText
+from gvm_tasks.rewards.watch import RewardWatch
 from gvm_trainer.checkpoints.mirror.uploading import Uploader
 from gvm_trainer.checkpoints.model_record import ModelRecord
 from gvm_trainer.checkpoints.parts import Part
@@ -25,15 +31,9 @@ from gvm_trainer.leader_setup import LeaderSetup
 from gvm_trainer.loop import TrainingLoop
 from gvm_trainer.peers import Connect, Wake, connect_to_peers
 from gvm_trainer.process.termination import as_invalid_input
-from gvm_trainer.prompts.mixture import largest_draw
-from gvm_trainer.prompts.prompt_set import PromptSet, decided_sets
-from gvm_trainer.prompts.tokenizer import end_of_turn
-from gvm_trainer.prompts.upcoming import UpcomingPrompts
 from gvm_trainer.records.prometheus import LearnerMetrics
 from gvm_trainer.records.reporter import Reporter
 from gvm_trainer.records.run_writer import Records
-from gvm_trainer.rewards.response_text import ResponseText
-from gvm_trainer.rewards.watch import RewardWatch
 from gvm_trainer.schedules.base import Schedule
 from gvm_trainer.sft.examples import Examples
 from gvm_trainer.sft.phase import SftPhase

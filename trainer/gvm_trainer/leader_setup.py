@@ -13,26 +13,32 @@ from typing import TypeVar
 from transformers import PreTrainedTokenizerBase
 
 from gvm_api import env
-from gvm_api.continuation import check_continuation
 from gvm_api.cost import Prices
-from gvm_api.errors import SpecWarning
-from gvm_api.figures.choice import choice_warning
-from gvm_api.figures.early_stop import default_model
-from gvm_api.figures.health.finding import Finding
-from gvm_api.figures.health.judgement import findings
+from gvm_api.errors import InvalidInputError, SpecWarning
+from gvm_api.finding import Finding
 from gvm_api.iteration import IterationRecord
 from gvm_api.load import recorded_manifest
 from gvm_api.migrations.continuing import successions
 from gvm_api.model_size import language_config
-from gvm_api.rewind import run_arguments
-from gvm_api.run_directory import RunDirectory
-from gvm_api.run_inputs import RunInputs
-from gvm_api.run_pins import RunPins
 from gvm_api.spec import GVMTrainingJob, JobSpec
 from gvm_api.status import LearnerCondition
 from gvm_api.trial import TRIAL
 from gvm_host import hub
 from gvm_host.model_source import locate
+from gvm_runs.continuation import check_continuation
+from gvm_runs.directory import RunDirectory
+from gvm_runs.display.choice import choice_warning
+from gvm_runs.inputs import RunInputs
+from gvm_runs.pins import RunPins
+from gvm_runs.rewind import run_arguments
+from gvm_runs.verdicts.early_stop import default_model
+from gvm_runs.verdicts.judgement import findings
+from gvm_tasks.prompts.prompt_set import PromptSet, by_source
+from gvm_tasks.prompts.row_record import RowRecord
+from gvm_tasks.rewards import Verifier
+from gvm_tasks.rewards.response_text import ResponseText
+from gvm_tasks.workers.services import Services
+from gvm_tasks.workers.setup import when_available
 from gvm_trainer.allocation.stored_rates import StoredRates
 from gvm_trainer.checkpoints import Checkpoints
 from gvm_trainer.checkpoints.mirror.uploading import Uploader
@@ -41,9 +47,7 @@ from gvm_trainer.engine.collective import Collective
 from gvm_trainer.environments.base import Environment
 from gvm_trainer.environments.choice import open_environment
 from gvm_trainer.peers import Peers
-from gvm_trainer.process.termination import InvalidInputError, as_invalid_input
-from gvm_trainer.prompts.prompt_set import PromptSet, by_source
-from gvm_trainer.prompts.row_record import RowRecord
+from gvm_trainer.process.termination import as_invalid_input
 from gvm_trainer.records.inputs import complete_inputs, describe_inputs, with_recorded_overlap
 from gvm_trainer.records.prometheus import LearnerMetrics
 from gvm_trainer.records.reporter import Reporter
@@ -51,16 +55,12 @@ from gvm_trainer.records.resumed_prompts import resumed_prompts
 from gvm_trainer.records.run_writer import Records
 from gvm_trainer.records.startup import Startup
 from gvm_trainer.records.trackers import open_trackers
-from gvm_trainer.rewards import Verifier
-from gvm_trainer.rewards.response_text import ResponseText
 from gvm_trainer.sft.end_token import end_token_warnings
 from gvm_trainer.sft.examples import FILE, Examples, choose_examples, example_tokenizer, read_examples
 from gvm_trainer.sft.resuming import resumed_examples
 from gvm_trainer.sft.rows import WorkedRows
 from gvm_trainer.sft.tokens import ExampleTokenizer
 from gvm_trainer.steps.checkpointing import go_back, prepare, uploader_of
-from gvm_trainer.workers.services import Services
-from gvm_trainer.workers.setup import when_available
 
 logger = logging.getLogger(__name__)
 

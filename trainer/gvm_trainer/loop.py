@@ -21,21 +21,20 @@ from contextlib import ExitStack, closing, suppress
 from dataclasses import dataclass
 from functools import partial
 
-from gvm_api.errors import refusals
+from gvm_api.errors import InvalidInputError, refusals
 from gvm_api.iteration import EvaluationScore, IterationRecord, Synced
 from gvm_api.spec import JobSpec
-from gvm_trainer.datatypes.prompt import Prompt
-from gvm_trainer.datatypes.samples import Group, SampledBatch
+from gvm_tasks.datatypes.prompt import Prompt
+from gvm_tasks.datatypes.samples import Group, SampledBatch
+from gvm_tasks.prompts.mixture import prompt_order
+from gvm_tasks.prompts.prompt_set import PromptSet, remarks
+from gvm_tasks.prompts.upcoming import UpcomingPrompts
+from gvm_tasks.rewards.watch import RewardWatch
 from gvm_trainer.process import full_collections, stopping
 from gvm_trainer.process.stopping import StoppedError, interruptible
 from gvm_trainer.process.tasks import beside
-from gvm_trainer.process.termination import InvalidInputError
-from gvm_trainer.prompts.mixture import prompt_order
-from gvm_trainer.prompts.prompt_set import PromptSet, remarks
-from gvm_trainer.prompts.upcoming import UpcomingPrompts
 from gvm_trainer.records.iteration_metrics import Trained
 from gvm_trainer.records.reporter import Reporter
-from gvm_trainer.rewards.watch import RewardWatch
 from gvm_trainer.run_state import RunState
 from gvm_trainer.schedules.base import Schedule
 from gvm_trainer.sft.phase import VERSION_BEFORE_SFT, SftPhase

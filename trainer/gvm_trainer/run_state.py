@@ -3,13 +3,13 @@
 import time
 from dataclasses import dataclass, field
 
-from gvm_api.figures.best import best_of
-from gvm_api.figures.evaluations import scores_of
 from gvm_api.iteration import EvaluationScore, IterationRecord, SftRecord
 from gvm_api.spec import EvaluationSpec
-from gvm_trainer.datatypes.samples import SampledBatch
-from gvm_trainer.prompts.mixture import MixtureOrder
-from gvm_trainer.prompts.order import PromptOrder
+from gvm_runs.figures.evaluations import scores_of
+from gvm_runs.verdicts.best import best_of
+from gvm_tasks.datatypes.samples import SampledBatch
+from gvm_tasks.prompts.mixture import MixtureOrder
+from gvm_tasks.prompts.order import PromptOrder
 
 
 @dataclass(kw_only=True, slots=True)

@@ -13,10 +13,7 @@ import torch.distributed as dist
 from transformers import PreTrainedTokenizerBase
 
 from gvm_api import env
-from gvm_api.continuation import check_settings
 from gvm_api.outages import Outage
-from gvm_api.run_directory import RunDirectory
-from gvm_api.run_pins import RunPins
 from gvm_api.spec import GVMTrainingJob, JobSpec
 from gvm_api.spec.teacher import blaming_the_teacher
 from gvm_api.trial import TRIAL
@@ -24,6 +21,15 @@ from gvm_host import hub
 from gvm_host.model_source import locate
 from gvm_host.starting_model import check_start
 from gvm_host.user_code import with_code
+from gvm_runs.continuation import check_settings
+from gvm_runs.directory import RunDirectory
+from gvm_runs.pins import RunPins
+from gvm_tasks.prompts.loading import load_prompts
+from gvm_tasks.prompts.prompt_set import PromptSet
+from gvm_tasks.prompts.rows import with_data_commits
+from gvm_tasks.prompts.template_date import with_date
+from gvm_tasks.prompts.tokenizer import load_tokenizer
+from gvm_tasks.prompts.vocabulary import check_tokens
 from gvm_trainer.checkpoints.mirror.bucket import connect
 from gvm_trainer.checkpoints.mirror.layout import OWNER
 from gvm_trainer.checkpoints.pins import find_pins, with_mirrored_settings
@@ -37,12 +43,6 @@ from gvm_trainer.leader import lead
 from gvm_trainer.process import stopping
 from gvm_trainer.process.hardware import survey
 from gvm_trainer.process.termination import as_invalid_input, termination_message
-from gvm_trainer.prompts.loading import load_prompts
-from gvm_trainer.prompts.prompt_set import PromptSet
-from gvm_trainer.prompts.rows import with_data_commits
-from gvm_trainer.prompts.template_date import with_date
-from gvm_trainer.prompts.tokenizer import load_tokenizer
-from gvm_trainer.prompts.vocabulary import check_tokens
 from gvm_trainer.records import prometheus
 from gvm_trainer.records.prometheus import LearnerMetrics
 from gvm_trainer.records.run_writer import job_to_run

@@ -20,7 +20,7 @@ from transformers.trainer_utils import PREFIX_CHECKPOINT_DIR, has_length
 from trl import GRPOTrainer
 
 from gvm_allocator.allocation.arrays import FloatArray
-from gvm_trainer.prompts.rate_cells import as_results
+from gvm_tasks.prompts.rate_cells import as_results
 from gvm_trl.acceptance import Acceptance
 from gvm_trl.loader import ChoosingLoader, is_replaceable
 from gvm_trl.row_identity import Row, RowFinder

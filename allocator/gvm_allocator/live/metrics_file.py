@@ -11,10 +11,10 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from gvm_api.figures.derived import Derived, derive
-from gvm_api.figures.health.relevant import relevant_records
-from gvm_api.figures.variance import RECENT_ITERATIONS
 from gvm_api.iteration import IterationRecord, read_record
+from gvm_runs.figures.derived import Derived, derive
+from gvm_runs.figures.variance import RECENT_ITERATIONS
+from gvm_runs.verdicts.relevant import relevant_records
 
 _PARSED_AT_ONCE = 200
 _TAIL_BYTES = 256

@@ -5,8 +5,8 @@ from typing import Any
 
 from gvm_allocator.live.metrics_file import evenly_spaced
 from gvm_allocator.live.views import PlanView, ReliabilityBin
-from gvm_api.figures.calibration import calibration
-from gvm_api.figures.histogram import histogram
+from gvm_runs.figures.calibration import calibration
+from gvm_runs.figures.histogram import histogram
 
 MOST_POINTS = 2000
 

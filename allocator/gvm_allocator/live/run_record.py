@@ -15,17 +15,17 @@ from gvm_allocator.live.kept_file import KeptFile, version_of
 from gvm_allocator.live.metrics_file import Line, MetricsFile, thin_out
 from gvm_allocator.live.plan_points import view_plan
 from gvm_allocator.live.views import EvaluationsView, RunFacts, SamplesView, SetView
-from gvm_api.figures.before_and_after import BeforeAndAfter, before_and_after
-from gvm_api.figures.decisions import decision_text
-from gvm_api.figures.evaluations import superseded
-from gvm_api.figures.health.judgement import findings
-from gvm_api.figures.score_limits import limits_in_run
-from gvm_api.figures.traits import policy_traits
-from gvm_api.figures.variance import RECENT_ITERATIONS, variance_verdict
 from gvm_api.finite_json import read_object
 from gvm_api.job_file.small_data import fitted
-from gvm_api.run_directory import RunDirectory
 from gvm_api.spec import GVMTrainingJob
+from gvm_runs.directory import RunDirectory
+from gvm_runs.display.before_and_after import BeforeAndAfter, before_and_after
+from gvm_runs.display.traits import policy_traits
+from gvm_runs.figures.decisions import decision_text
+from gvm_runs.figures.evaluations import superseded
+from gvm_runs.figures.score_limits import limits_in_run
+from gvm_runs.figures.variance import RECENT_ITERATIONS, variance_verdict
+from gvm_runs.verdicts.judgement import findings
 
 MOST_LINES = 2000
 """Largest number of records in one answer."""

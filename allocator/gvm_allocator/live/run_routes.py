@@ -11,8 +11,8 @@ from gvm_allocator.live.run_record import Excerpt, RunRecord
 from gvm_allocator.live.views import EvaluationsView, JobList, PlanView, RunFacts, RunView, SamplesView
 from gvm_allocator.service.bearer import Bearer
 from gvm_allocator.service.jobs import Jobs, NotFoundError
-from gvm_api.figures.traits import policy_traits
 from gvm_api.progress import Progress
+from gvm_runs.display.traits import policy_traits
 
 _NOTHING = Excerpt(
     lines=(),

@@ -5,10 +5,10 @@ from typing import Any
 from pydantic import Field
 
 from gvm_api.base import Contract, Count
-from gvm_api.figures.derived import Derived
-from gvm_api.figures.histogram import SizeBin
-from gvm_api.figures.traits import Trait
 from gvm_api.progress import Progress
+from gvm_runs.display.traits import Trait
+from gvm_runs.figures.derived import Derived
+from gvm_runs.figures.histogram import SizeBin
 
 
 class JobList(Contract):
@@ -76,7 +76,7 @@ class RunView(Contract):
     """The newest line's `decisions` in words."""
 
     finding_texts: tuple[str, ...] = ()
-    """What is wrong with the run, each with its evidence and what to try. See `gvm_api.figures.health`."""
+    """What is wrong with the run, each with its evidence and what to try. See `gvm_runs.verdicts`."""
 
     plan_version: str | None
     """Changes with every new plan. None if there is none."""

@@ -7,8 +7,8 @@ import msgspec
 import numpy as np
 
 from gvm_allocator.allocation.arrays import FloatArray
-from gvm_trainer.prompts.cells import Row
-from gvm_trainer.prompts.files.json_text import read_json
+from gvm_tasks.prompts.cells import Row
+from gvm_tasks.prompts.files.json_text import read_json
 
 _WANTED = {
     "id": "a string or a whole number",

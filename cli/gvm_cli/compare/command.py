@@ -108,7 +108,7 @@ def compare(
 
 def _with_selected_jobs(named: list[str], selector: str, namespace: str | None) -> tuple[str, list[str]]:
     """The namespace, and the named jobs followed by the selected ones. Those without an iteration are left out."""
-    from gvm_cli.checks.job_checks import warn
+    from gvm_checks.job_checks import warn
     from gvm_cli.cluster_job import select_jobs  # its client is slow to load
     from gvm_operator.clients.cluster import ClusterError
     from gvm_operator.decision.observed import read_status

@@ -7,11 +7,11 @@ from itertools import accumulate, pairwise
 from typing import Literal
 
 from gvm_api.cost import GPU_LIKE
-from gvm_api.figures.learning_curve import comparable_cost, training_seconds
-from gvm_api.figures.spending import EARLIER_ACCOUNTING
 from gvm_api.iteration import IterationRecord
 from gvm_cli.compare.groups import Group
 from gvm_cli.records.figures import total_tokens
+from gvm_runs.figures.learning_curve import comparable_cost, training_seconds
+from gvm_runs.figures.spending import EARLIER_ACCOUNTING
 
 CostName = Literal["tokens", "price", "seconds"]
 Spent = Callable[[Sequence[IterationRecord]], Sequence[float]]

@@ -6,14 +6,14 @@ from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
 from gvm_api.errors import SpecWarning
-from gvm_api.figures.sft import sft_progress
-from gvm_api.figures.wording import counted
 from gvm_api.iteration import IterationRecord
 from gvm_api.spec.job import POLICY_PATH
+from gvm_api.wording import counted
 from gvm_cli.compare import settings
 from gvm_cli.compare.groups import Group
 from gvm_cli.records.figures import total_tokens
 from gvm_cli.records.run import Run, or_nan
+from gvm_runs.figures.sft import sft_progress
 
 _STEP_TOLERANCE = 0.05
 """Share of the larger number of steps. Mini-batches without a gradient are skipped, which depends on allocation and

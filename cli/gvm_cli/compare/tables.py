@@ -3,7 +3,6 @@
 import math
 from collections.abc import Mapping, Sequence
 
-from gvm_api.figures.score_limits import limits_in_run, score_limits
 from gvm_api.iteration import EvaluationScore, Metric
 from gvm_cli.compare.comparison import Comparison, Result, costs_of_evaluations, is_interpolated
 from gvm_cli.compare.costs import COSTS, CostName, accounting_conflict
@@ -13,6 +12,7 @@ from gvm_cli.compare.seed_statistics import FEWEST_SEEDS, Interval
 from gvm_cli.compare.verdicts import both_pairs, bounds, listed
 from gvm_cli.records.figures import FORMATS, MetricFormat, Table, total_samples, total_tokens
 from gvm_cli.records.run import Run
+from gvm_runs.figures.score_limits import limits_in_run, score_limits
 
 _NEAR = 0.9
 """Share of an evaluation's cost from which an interpolated accuracy is close to the measured one."""

@@ -5,7 +5,7 @@ from collections.abc import Callable
 from contextlib import AbstractContextManager
 from pathlib import Path, PurePosixPath
 
-from gvm_api.run_models import NoSuchModelError, RunModels, model_named_by
+from gvm_runs.models import NoSuchModelError, RunModels, model_named_by
 
 FINAL_MODEL = "checkpoints/final"
 

@@ -7,11 +7,11 @@ from matplotlib.axes import Axes
 from matplotlib.ticker import FuncFormatter, MaxNLocator, NullLocator
 from numpy.typing import NDArray
 
-from gvm_api.figures.curves import Curve
-from gvm_api.figures.series import Scale
-from gvm_api.figures.wording import compact
+from gvm_api.wording import compact
 from gvm_cli.drawing.plots import INK, MUTED, SERIES
 from gvm_cli.terminal import printable
+from gvm_runs.display.curves import Curve
+from gvm_runs.display.series import Scale
 
 FloatArray = NDArray[np.float64]
 

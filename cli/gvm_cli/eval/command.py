@@ -11,16 +11,14 @@ import typer
 
 from gvm_api.errors import SpecWarning
 from gvm_api.load import InvalidJobError, validate_job
-from gvm_api.run_directory import RunDirectory
-from gvm_api.run_inputs import pins_of_model
 from gvm_api.spec import GVMTrainingJob
 from gvm_api.trial import EVAL_LIMIT, EVAL_RUN, Evaluated
-from gvm_cli.checks.job_checks import check_job, warn
-from gvm_cli.checks.packages import exit_unless_installed
+from gvm_checks.job_checks import check_job, warn
 from gvm_cli.eval import results as eval_results
 from gvm_cli.eval.job import with_model, with_sets
 from gvm_cli.eval.models import Model, default_in_cluster, default_model, model_here, model_in_cluster
 from gvm_cli.job_argument import Overrides, read_here
+from gvm_cli.packages import exit_unless_installed
 from gvm_cli.records.local_runs import find_run
 from gvm_cli.records.recorded_job import in_working_directory, with_changes
 from gvm_cli.records.run import open_run
@@ -37,6 +35,8 @@ from gvm_cli.trials.running import (
     trial_job,
 )
 from gvm_operator.children.site import RUN_DIR
+from gvm_runs.directory import RunDirectory
+from gvm_runs.inputs import pins_of_model
 
 
 @exit_on_problems()

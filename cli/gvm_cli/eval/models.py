@@ -5,14 +5,14 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from gvm_api.load import InvalidJobError
-from gvm_api.run_directory import RunDirectory
-from gvm_api.run_inputs import ModelOrigin, RunInputs
-from gvm_api.run_models import RunModels, run_of_model
 from gvm_api.spec import ModelSpec
-from gvm_cli.checks.job_checks import warn
+from gvm_checks.job_checks import warn
 from gvm_host.model_fingerprint import describe_model
 from gvm_host.model_folder import is_adapter, is_hub_id, read_adapter_config
 from gvm_operator.children.site import RUN_DIR
+from gvm_runs.directory import RunDirectory
+from gvm_runs.inputs import ModelOrigin, RunInputs
+from gvm_runs.models import RunModels, run_of_model
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)

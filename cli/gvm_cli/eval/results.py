@@ -6,14 +6,14 @@ from dataclasses import asdict, dataclass
 
 from rich.console import Console
 
-from gvm_api.figures.evaluations import SetResults
-from gvm_api.figures.health.constant_answer import verdict_on
-from gvm_api.figures.intervals import Estimate, accuracy_estimate, score_text
-from gvm_api.figures.score_limits import score_limits
-from gvm_api.figures.wording import counted
 from gvm_api.iteration import EvaluationScore, Metric
 from gvm_api.trial import Evaluated, EvaluatedSet
+from gvm_api.wording import counted
 from gvm_cli.terminal import print_table, printable
+from gvm_runs.figures.constant_answer import verdict_on
+from gvm_runs.figures.evaluations import SetResults
+from gvm_runs.figures.intervals import Estimate, accuracy_estimate, score_text
+from gvm_runs.figures.score_limits import score_limits
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)

@@ -7,15 +7,15 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from gvm_api.job_models import JobModel
-from gvm_api.run_directory import RunDirectory
-from gvm_api.run_inputs import ModelOrigin, RunInputs, SourceJob
-from gvm_api.run_models import ChosenModel
 from gvm_api.spec import JobSpec, ModelSpec
 from gvm_cli.records.recorded_job import working_directory
 from gvm_host.model_fingerprint import changed_files, settings_checksums, weights_fingerprint
 from gvm_host.model_folder import base_of, is_adapter, is_hub_id, read_adapter_config
 from gvm_host.model_source import locate
 from gvm_host.user_code import declare_code, mounted_path
+from gvm_runs.directory import RunDirectory
+from gvm_runs.inputs import ModelOrigin, RunInputs, SourceJob
+from gvm_runs.models import ChosenModel
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)

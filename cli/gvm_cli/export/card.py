@@ -8,26 +8,26 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 
 from gvm_api import resolved, yaml_format
-from gvm_api.figures.evaluations import change, code_change, scores_of, scoring_change, superseded, values_of
-from gvm_api.figures.health.collapse import REWARD_FALLING
-from gvm_api.figures.health.good_models import GoodModels
-from gvm_api.figures.health.judgement import findings
-from gvm_api.figures.intervals import score_text
-from gvm_api.figures.score_limits import limits_in_run
-from gvm_api.figures.sft import score_before_sft, sft_summary, start_label
-from gvm_api.figures.summary import unchanged_message
 from gvm_api.iteration import METRICS, IterationRecord
 from gvm_api.job_models import JobModel, as_written
 from gvm_api.keys import HIDDEN, keys_in
-from gvm_api.run_directory import RunDirectory
-from gvm_api.run_history import Switch, changes_text
-from gvm_api.run_inputs import RunInputs, SourceJob
-from gvm_api.run_models import ChosenModel
 from gvm_api.spec import DataSpec, JobSpec
 from gvm_api.spec.teacher import TeacherSpec
 from gvm_cli.export.base import Base, source_job
 from gvm_cli.export.writing import Format
 from gvm_host.model_folder import is_adapter, is_hub_id, read_adapter_config
+from gvm_runs.directory import RunDirectory
+from gvm_runs.figures.evaluations import change, code_change, scores_of, scoring_change, superseded, values_of
+from gvm_runs.figures.intervals import score_text
+from gvm_runs.figures.score_limits import limits_in_run
+from gvm_runs.figures.sft import score_before_sft, sft_summary, start_label
+from gvm_runs.figures.summary import unchanged_message
+from gvm_runs.history import Switch, changes_text
+from gvm_runs.inputs import RunInputs, SourceJob
+from gvm_runs.models import ChosenModel
+from gvm_runs.verdicts.collapse import REWARD_FALLING
+from gvm_runs.verdicts.good_models import GoodModels
+from gvm_runs.verdicts.judgement import findings
 
 
 def model_card(

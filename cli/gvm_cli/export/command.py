@@ -8,23 +8,23 @@ import typer
 from gvm_api import names
 from gvm_api.job_models import COPIES, RUN_DIR, JobModel
 from gvm_api.outages.policy import OutageError
-from gvm_api.run_directory import RunDirectory
-from gvm_api.run_history import History, without_skipped_sft
-from gvm_api.run_inputs import RunInputs, SourceJob
-from gvm_api.run_models import ChosenModel, NoSuchModelError, RunModels
 from gvm_api.spec import GVMTrainingJob, JobSpec
 from gvm_api.spec.job import POLICY_PATH
-from gvm_cli.checks.job_checks import warn
-from gvm_cli.checks.packages import missing_package
+from gvm_checks.job_checks import warn
 from gvm_cli.export import card, hub, writing
 from gvm_cli.export.base import Base, check_base, find_base
 from gvm_cli.export.serving import adapt_for_serving
 from gvm_cli.export.snippet import frame_notes, snippet
 from gvm_cli.export.writing import Format
+from gvm_cli.packages import missing_package
 from gvm_cli.records.location import NAMESPACE_HELP, Location, RunArgument, open_location
 from gvm_cli.records.run import open_run
 from gvm_cli.terminal import exit_on_problems, printable
 from gvm_host.model_folder import is_adapter
+from gvm_runs.directory import RunDirectory
+from gvm_runs.history import History, without_skipped_sft
+from gvm_runs.inputs import RunInputs, SourceJob
+from gvm_runs.models import ChosenModel, NoSuchModelError, RunModels
 
 
 @exit_on_problems()

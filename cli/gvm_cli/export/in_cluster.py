@@ -12,10 +12,8 @@ from typing import Self
 from kubernetes.utils import parse_quantity
 
 from gvm_api import names, resolved
-from gvm_api.run_inputs import RunInputs
-from gvm_api.run_models import RunModels
 from gvm_api.spec import GVMTrainingJob, JobSpec
-from gvm_cli.checks.job_checks import warn
+from gvm_checks.job_checks import warn
 from gvm_cli.records import reader_pod
 from gvm_cli.records.cluster_session import ClusterFilesError, ClusterSession, Manifest
 from gvm_cli.records.job_files import JobFiles
@@ -24,6 +22,8 @@ from gvm_host.model_folder import has_model_in_code
 from gvm_operator.children import containers, manifests, placement
 from gvm_operator.children.pods import helper_template
 from gvm_operator.children.site import Images, cluster_site
+from gvm_runs.inputs import RunInputs
+from gvm_runs.models import RunModels
 
 _ROLE = "exporter"
 _MOUNT = "/gvm/export"

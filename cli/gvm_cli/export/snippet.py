@@ -5,10 +5,10 @@ from contextlib import suppress
 from pathlib import Path
 
 from gvm_api import resolved
-from gvm_api.run_inputs import PromptFrame
 from gvm_api.spec import DatasetSpec, JobSpec
 from gvm_cli.export.serving import read_settings
 from gvm_host.model_folder import is_adapter
+from gvm_runs.inputs import PromptFrame
 
 _COLUMN = re.compile(r"(?<![\w^}]){[^\W\d]\w+(?::[A01])?}")
 """Looks like a placeholder for a column, and not like an argument in LaTeX."""
@@ -153,7 +153,7 @@ def _adapter_defaults(folder: Path, spec: JobSpec) -> list[str]:
 
 def _turn_end(folder: Path, spec: JobSpec) -> int | None:
     with suppress(ModuleNotFoundError):  # copying an adapter needs none of the learner's packages
-        from gvm_trainer.prompts.tokenizer import end_of_turn, load_tokenizer
+        from gvm_tasks.prompts.tokenizer import end_of_turn, load_tokenizer
 
         model = spec.model.model_copy(update={"path": str(folder)})
         return end_of_turn(load_tokenizer(model), spec.dataset)

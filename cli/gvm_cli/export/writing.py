@@ -8,12 +8,12 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Literal
 
-from gvm_api.run_inputs import ModelOrigin
-from gvm_api.run_models import ChosenModel
 from gvm_api.spec import JobSpec
 from gvm_cli.export.base import Base, checkpoint_format
 from gvm_host.model_folder import ADAPTER_CONFIG, is_adapter
-from gvm_trainer.disk.checksums import SUMS, changed_file
+from gvm_runs.disk.checksums import SUMS, changed_file
+from gvm_runs.inputs import ModelOrigin
+from gvm_runs.models import ChosenModel
 
 Format = Literal["merged", "adapter"]
 

@@ -3,10 +3,10 @@
 import re
 from collections import Counter
 
-from gvm_trainer.dry_run.task.forms import BARE, BOX, Form, pattern_for
-from gvm_trainer.dry_run.task.parts import is_array
-from gvm_trainer.dry_run.task.sample import CHANCE, Task
-from gvm_trainer.rewards.math.answers import readings
+from gvm_checks.dry_run.task.forms import BARE, BOX, Form, pattern_for
+from gvm_checks.dry_run.task.parts import is_array
+from gvm_checks.dry_run.task.sample import CHANCE, Task
+from gvm_tasks.rewards.math.answers import readings
 
 IN_A_BOX = r"Please reason step by step, and put your final answer within \boxed{}."
 _OTHERWISE = "Unless the question asks for another form,"

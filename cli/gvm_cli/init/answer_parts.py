@@ -5,17 +5,17 @@ from collections.abc import Sequence
 from dataclasses import replace
 from typing import Any
 
-from gvm_api.figures.wording import quoted
+from gvm_api.wording import quoted
+from gvm_checks.dry_run.task import Task
+from gvm_checks.dry_run.task.labels import as_label, offered_labels
+from gvm_checks.dry_run.task.parts import are_many, is_array, with_parts
+from gvm_checks.dry_run.task.sample import TaskRow
 from gvm_cli.init.plan import ANSWER_PARTS
 from gvm_cli.init.question import OpenQuestionError
-from gvm_trainer.dry_run.task import Task
-from gvm_trainer.dry_run.task.labels import as_label, offered_labels
-from gvm_trainer.dry_run.task.parts import are_many, is_array, with_parts
-from gvm_trainer.dry_run.task.sample import TaskRow
-from gvm_trainer.prompts.cells import ALTERNATIVES, ITEMS, as_listed
-from gvm_trainer.prompts.problems import Problems
-from gvm_trainer.rewards.built_in import references
-from gvm_trainer.rewards.math.references import decimal_comma_example
+from gvm_tasks.prompts.cells import ALTERNATIVES, ITEMS, as_listed
+from gvm_tasks.prompts.problems import Problems
+from gvm_tasks.rewards.built_in import references
+from gvm_tasks.rewards.math.references import decimal_comma_example
 
 
 def read_parts(problems: Problems, stated: str) -> tuple[Problems, str]:

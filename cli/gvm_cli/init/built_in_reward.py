@@ -4,17 +4,17 @@ import re
 from collections.abc import Callable
 from dataclasses import replace
 
-from gvm_api.figures.wording import quoted
 from gvm_api.spec import RewardSpec
 from gvm_api.spec.reward import Difference
+from gvm_api.wording import quoted
+from gvm_checks.dry_run.task.answers import misjudged_rows
+from gvm_checks.dry_run.task.sample import Task
 from gvm_cli.init.answer_form import IN_A_BOX, exact_form, marked_pattern, math_form, requested_forms
 from gvm_cli.init.plan import ANSWER_PARTS, DataPlan, RewardPlan
 from gvm_cli.init.question import OpenQuestionError
-from gvm_trainer.dry_run.task.answers import misjudged_rows
-from gvm_trainer.dry_run.task.sample import Task
-from gvm_trainer.rewards.built_in import references
-from gvm_trainer.rewards.exact import comparable, expected_texts
-from gvm_trainer.rewards.math.answers import single_letter
+from gvm_tasks.rewards.built_in import references
+from gvm_tasks.rewards.exact import comparable, expected_texts
+from gvm_tasks.rewards.math.answers import single_letter
 
 _NUMBER, _LAST_NUMBER = re.compile(r"-?\d+(?:\.\d*[1-9])?"), r"(-?\d+(?:\.\d+)?)\D*$"
 _SYMBOLS = re.compile(r"[a-z][A-Z]|^\S*[A-Za-z][\d()=#@+[\]]+[A-Za-z]\S*$")

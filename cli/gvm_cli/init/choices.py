@@ -8,10 +8,10 @@ from dataclasses import dataclass
 from functools import cached_property
 from typing import Literal
 
+from gvm_checks.dry_run.task.labels import NEARLY_ALL, as_label, labels_in, offered_labels
 from gvm_cli.init.table import Table
-from gvm_trainer.dry_run.task.labels import NEARLY_ALL, as_label, labels_in, offered_labels
-from gvm_trainer.prompts.cells import Row, as_listed, as_text, folded, is_empty, value_of
-from gvm_trainer.prompts.template import OPTIONAL, own_labels
+from gvm_tasks.prompts.cells import Row, as_listed, as_text, folded, is_empty, value_of
+from gvm_tasks.prompts.template import OPTIONAL, own_labels
 
 Naming = Literal["text", "own", "A", "0", "1", "column"]
 MEANINGS: dict[Naming, str] = {

@@ -4,15 +4,15 @@ import re
 from collections.abc import Sequence
 from typing import Any
 
+from gvm_checks.dry_run.task.answer_kinds import final_answer
+from gvm_checks.dry_run.task.labels import as_label
+from gvm_checks.dry_run.task.sample import CHANCE
 from gvm_cli.init.choices import conventional_choices
 from gvm_cli.init.plan import ANSWERS, ONLY_ANSWERS, QUESTIONS
 from gvm_cli.init.question import OpenQuestionError
 from gvm_cli.init.table import Table, is_one_of, text_of, texts_in
-from gvm_trainer.dry_run.task.answer_kinds import final_answer
-from gvm_trainer.dry_run.task.labels import as_label
-from gvm_trainer.dry_run.task.sample import CHANCE
-from gvm_trainer.prompts.cells import as_listed, folded, plain, value_of
-from gvm_trainer.rewards.math import is_mathematics
+from gvm_tasks.prompts.cells import as_listed, folded, plain, value_of
+from gvm_tasks.rewards.math import is_mathematics
 
 VERL_ANSWER = "reward_model.ground_truth"
 _LONG = re.compile(

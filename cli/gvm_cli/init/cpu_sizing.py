@@ -3,13 +3,13 @@
 from collections.abc import Iterator
 
 from gvm_api.spec import JobSpec
+from gvm_checks.plan.cpus import estimate_on_cpus
+from gvm_checks.plan.model_shape import ModelShape
 from gvm_cli.init.layout import with_fields
 from gvm_cli.init.machine import Machine
 from gvm_cli.init.model import Model
 from gvm_cli.init.plan import Fields
 from gvm_cli.init.resources import disk_requests
-from gvm_cli.plan.cpus import estimate_on_cpus
-from gvm_cli.plan.model_shape import ModelShape
 
 _FEWEST_TOKENS = 512
 """Smaller micro-batches would save little memory, and cost time."""

@@ -5,22 +5,22 @@ import random
 from collections.abc import Iterator
 from dataclasses import replace
 
-from gvm_api.figures.wording import counted, quoted
 from gvm_api.spec import DatasetSpec, EvaluationDataset
-from gvm_cli.checks.hub_data import UnknownConfigError, preview
-from gvm_cli.checks.packages import missing_package
+from gvm_api.wording import counted, quoted
+from gvm_checks.dry_run.task import Task
+from gvm_checks.hub_data import UnknownConfigError, preview
 from gvm_cli.init.answer_parts import read_parts
 from gvm_cli.init.known_rates import rates_column
 from gvm_cli.init.plan import ANSWERS, DEFAULT_DATASET, QUESTIONS, DataOptions, DataPlan
 from gvm_cli.init.prompt import with_line_breaks
 from gvm_cli.init.task import read_task
-from gvm_trainer.dry_run.task import Task
-from gvm_trainer.prompts.evaluation_sets import placeholder_answer
-from gvm_trainer.prompts.file_checks import is_here
-from gvm_trainer.prompts.job_problems import evaluation_problems
-from gvm_trainer.prompts.problems import Problems
-from gvm_trainer.prompts.row_images import RowImages
-from gvm_trainer.prompts.rows import Rows, check_path, open_rows
+from gvm_cli.packages import missing_package
+from gvm_tasks.prompts.evaluation_sets import placeholder_answer
+from gvm_tasks.prompts.file_checks import is_here
+from gvm_tasks.prompts.job_problems import evaluation_problems
+from gvm_tasks.prompts.problems import Problems
+from gvm_tasks.prompts.row_images import RowImages
+from gvm_tasks.prompts.rows import Rows, check_path, open_rows
 
 _NUM_ANSWERS = 1000
 _NUM_TOKENISED = 1000

@@ -5,13 +5,13 @@ from dataclasses import replace
 
 from gvm_api.grace_period import DEFAULT_GRACE_SECONDS, GRACE_KEY, MIN_STOP_SECONDS
 from gvm_api.spec import JobSpec
+from gvm_checks.plan.duration import training
+from gvm_checks.plan.gpus import GPUS
+from gvm_checks.plan.learner import checkpoint_bytes
+from gvm_checks.plan.model_shape import ModelShape
+from gvm_checks.plan.workload import Assumptions, default_assumptions, workload
 from gvm_cli.init.plan import Fields
 from gvm_cli.init.resources import VALUE_BYTES
-from gvm_cli.plan.duration import training
-from gvm_cli.plan.gpus import GPUS
-from gvm_cli.plan.learner import checkpoint_bytes
-from gvm_cli.plan.model_shape import ModelShape
-from gvm_cli.plan.workload import Assumptions, default_assumptions, workload
 
 
 def grace_period(spec: JobSpec, shape: ModelShape, gpu: str, expected: Assumptions) -> Fields:

@@ -4,9 +4,9 @@ import re
 from collections.abc import Collection
 from functools import partial
 
-from gvm_trainer.prompts.cells import value_of
-from gvm_trainer.prompts.rate_cells import as_results
-from gvm_trainer.prompts.rows import Rows
+from gvm_tasks.prompts.cells import value_of
+from gvm_tasks.prompts.rate_cells import as_results
+from gvm_tasks.prompts.rows import Rows
 
 _RATE = re.compile(
     r"(pass|solve|success|accept|correct|known)[a-z]*[ _-]?(rate|ratio|frac|percent|prob)"

@@ -10,15 +10,15 @@ from pydantic import BaseModel
 from pydantic.alias_generators import to_snake
 
 from gvm_api.spec import GVMTrainingJob, JobSpec
+from gvm_checks.plan.duration import training
+from gvm_checks.plan.estimate import estimate, learner_parts
+from gvm_checks.plan.gpus import GPUS, GPUS_PER_NODE
+from gvm_checks.plan.learner import learner_memory
+from gvm_checks.plan.model_shape import ModelShape
+from gvm_checks.plan.workload import Assumptions, workload
 from gvm_cli.init.machine import Machine
 from gvm_cli.init.plan import Fields
 from gvm_cli.init.resources import VALUE_BYTES, pod_gibibytes, resources
-from gvm_cli.plan.duration import training
-from gvm_cli.plan.estimate import estimate, learner_parts
-from gvm_cli.plan.gpus import GPUS, GPUS_PER_NODE
-from gvm_cli.plan.learner import learner_memory
-from gvm_cli.plan.model_shape import ModelShape
-from gvm_cli.plan.workload import Assumptions, workload
 
 Part = TypeVar("Part", bound=BaseModel)
 

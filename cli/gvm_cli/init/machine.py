@@ -3,10 +3,10 @@
 import re
 from dataclasses import dataclass, replace
 
-from gvm_cli.checks.local_gpus import LocalGpu, detect_gpus
+from gvm_checks.local_gpus import LocalGpu, detect_gpus
+from gvm_checks.plan.gpus import DEFAULT_GPU, GPUS, GPUS_PER_NODE, gpu_named
+from gvm_checks.plan.learner import PROCESS_MEMORY
 from gvm_cli.plan.command import memory_here
-from gvm_cli.plan.gpus import DEFAULT_GPU, GPUS, GPUS_PER_NODE, gpu_named
-from gvm_cli.plan.learner import PROCESS_MEMORY
 
 _HOST_PER_GPU_MEMORY = 4
 """Another machine is taken to have at most this many times the memory of its GPUs."""

@@ -8,9 +8,9 @@ from typing import Any
 
 from gvm_api.errors import SpecError
 from gvm_api.spec import DatasetSpec, JobSpec, ModelSpec
-from gvm_cli.checks.model_configuration import DamagedFileError, read_chat_template, read_configuration, without_adapter
-from gvm_cli.checks.model_support import check_job_model
-from gvm_cli.plan.model_shape import ModelShape, model_shape
+from gvm_checks.model_configuration import DamagedFileError, read_chat_template, read_configuration, without_adapter
+from gvm_checks.model_support import check_job_model
+from gvm_checks.plan.model_shape import ModelShape, model_shape
 from gvm_host.model_verdict import Verdict, verdict_on
 
 _THINKING_NAME = re.compile(r"(?<![a-z])(think(ing)?|reasoning|r1|qwq|magistral|gpt-oss)(?![a-z\d])", re.IGNORECASE)

@@ -5,7 +5,7 @@ import re
 from gvm_cli.init.columns import agrees, has_long_texts, states_the_answer
 from gvm_cli.init.plan import ANSWERS
 from gvm_cli.init.table import Table, has_word, is_one_of, text_of, texts_in
-from gvm_trainer.prompts.cells import value_of
+from gvm_tasks.prompts.cells import value_of
 
 SOLUTIONS = (*ANSWERS, "rationale", "explanation", "reasoning", "response", "completion", "cot")
 _IDS = {"id", "idx", "index", "uid", "uuid", "qid", "url", "unnamed"}

@@ -7,8 +7,8 @@ from typing import TYPE_CHECKING, Any
 from gvm_api.spec.reward import Difference
 
 if TYPE_CHECKING:  # they load pyarrow, for which the command's help should not wait
-    from gvm_trainer.dry_run.task import Task
-    from gvm_trainer.prompts.problems import Problem
+    from gvm_checks.dry_run.task import Task
+    from gvm_tasks.prompts.problems import Problem
 
 Fields = dict[str, Any]
 """Values of a job by their path below spec, e.g. learner.zeroStage."""

@@ -5,14 +5,14 @@ from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 from functools import cached_property
 
+from gvm_checks.dry_run.task.labels import NEARLY_ALL, labels_in, offered_labels
 from gvm_cli.init.choices import MEANINGS, Choices, Naming, lists_and_series, placeholder
 from gvm_cli.init.columns import VERL_ANSWER, has_long_texts, may_be_a_solution, which_column
 from gvm_cli.init.other_columns import SOLUTIONS, cannot_matter, is_in_question
 from gvm_cli.init.plan import ANSWERS, ONLY_ANSWERS
 from gvm_cli.init.question import OpenQuestionError
 from gvm_cli.init.table import Table, is_one_of, text_of, texts_in
-from gvm_trainer.dry_run.task.labels import NEARLY_ALL, labels_in, offered_labels
-from gvm_trainer.prompts.cells import folded, value_of
+from gvm_tasks.prompts.cells import folded, value_of
 
 _CONTEXTS = ("context", "passage", "article", "story", "paragraph", "document", "body", "premise")
 

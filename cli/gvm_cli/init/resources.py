@@ -5,11 +5,11 @@ from pathlib import Path
 
 from gvm_api import resolved
 from gvm_api.spec import JobSpec
+from gvm_checks.plan.learner import PROCESS_MEMORY, checkpoint_bytes, host_gibibytes, model_bytes
+from gvm_checks.plan.model_shape import ModelShape
+from gvm_checks.plan.workload import synced_bytes
 from gvm_cli.init.model import Model
 from gvm_cli.init.plan import Fields
-from gvm_cli.plan.learner import PROCESS_MEMORY, checkpoint_bytes, host_gibibytes, model_bytes
-from gvm_cli.plan.model_shape import ModelShape
-from gvm_cli.plan.workload import synced_bytes
 
 VALUE_BYTES = 2
 """New jobs run in bfloat16 on GPUs."""

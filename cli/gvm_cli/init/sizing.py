@@ -4,10 +4,15 @@ from collections.abc import Iterator
 from dataclasses import replace
 from operator import attrgetter
 
-from gvm_api.figures.wording import counted
 from gvm_api.job_file.recommended import baseline_advice
 from gvm_api.job_file.small_data import fitted
 from gvm_api.spec import GVMTrainingJob, JobSpec
+from gvm_api.wording import counted
+from gvm_checks.plan import remembered
+from gvm_checks.plan.estimate import estimate
+from gvm_checks.plan.learner import PROCESS_MEMORY
+from gvm_checks.plan.model_shape import ModelShape
+from gvm_checks.plan.workload import Assumptions, default_assumptions
 from gvm_cli.init.cpu_sizing import sized_for_cpus
 from gvm_cli.init.grace_period import grace_period
 from gvm_cli.init.job_text import job_of, job_text
@@ -17,13 +22,8 @@ from gvm_cli.init.machine import Machine
 from gvm_cli.init.plan import Fields
 from gvm_cli.init.recipe import Recipe, recipe_fields
 from gvm_cli.init.resources import sized_resources
-from gvm_cli.plan import remembered
-from gvm_cli.plan.estimate import estimate
-from gvm_cli.plan.learner import PROCESS_MEMORY
-from gvm_cli.plan.model_shape import ModelShape
 from gvm_cli.plan.remarks import unmeasured_remarks
 from gvm_cli.plan.tables import run_cost
-from gvm_cli.plan.workload import Assumptions, default_assumptions
 
 _MUCH_CHEAPER = 0.8
 """Fewer GPUs are suggested if they need at most this share of the GPU hours."""

@@ -7,10 +7,10 @@ from dataclasses import dataclass, field
 from functools import cached_property
 from typing import Any
 
-from gvm_api.figures.wording import quoted
-from gvm_trainer.prompts.cells import Row, as_listed, folded, is_empty, plain, value_of
-from gvm_trainer.prompts.rows import Rows
-from gvm_trainer.prompts.template import own_labels
+from gvm_api.wording import quoted
+from gvm_tasks.prompts.cells import Row, as_listed, folded, is_empty, plain, value_of
+from gvm_tasks.prompts.rows import Rows
+from gvm_tasks.prompts.template import own_labels
 
 _NUM_SAMPLED, _MOST_ENTRIES = 2000, 20
 

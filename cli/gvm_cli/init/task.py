@@ -1,20 +1,20 @@
 """Reads the rows of a new job as questions and answers, and asks if the prompts cannot determine the answers."""
 
-from gvm_api.figures.wording import quoted
 from gvm_api.spec import DatasetSpec
+from gvm_api.wording import quoted
+from gvm_checks.dry_run.task.labels import NEARLY_ALL, offered_labels
+from gvm_checks.dry_run.task.offered import offers_its_answer
+from gvm_checks.dry_run.task.sample import CHANCE, Task
 from gvm_cli.init.columns import agrees, answer_column, has_final_answers, question_column, which_column
 from gvm_cli.init.other_columns import is_in_question, is_metadata
 from gvm_cli.init.plan import ONLY_ANSWERS, DataOptions, DataPlan
 from gvm_cli.init.prompt import Layout, stated_prompt
 from gvm_cli.init.table import Table, is_one_of
-from gvm_trainer.dry_run.task.labels import NEARLY_ALL, offered_labels
-from gvm_trainer.dry_run.task.offered import offers_its_answer
-from gvm_trainer.dry_run.task.sample import CHANCE, Task
-from gvm_trainer.prompts.cells import as_tools
-from gvm_trainer.prompts.image_columns import image_columns
-from gvm_trainer.prompts.problems import TOOLS_COLUMN, VARIABLES_COLUMN, Problems
-from gvm_trainer.prompts.rows import Rows
-from gvm_trainer.prompts.template import find_placeholders
+from gvm_tasks.prompts.cells import as_tools
+from gvm_tasks.prompts.image_columns import image_columns
+from gvm_tasks.prompts.problems import TOOLS_COLUMN, VARIABLES_COLUMN, Problems
+from gvm_tasks.prompts.rows import Rows
+from gvm_tasks.prompts.template import find_placeholders
 
 
 def read_task(

@@ -9,7 +9,7 @@ from gvm_cli.init.job_text import job_of
 from gvm_cli.init.lengths import CHARACTERS_PER_TOKEN, longest_prompt
 from gvm_cli.init.plan import DataPlan
 from gvm_cli.init.recipe import Recipe, recipe_fields
-from gvm_trainer.prompts.problems import Problem
+from gvm_tasks.prompts.problems import Problem
 
 if TYPE_CHECKING:
     from transformers import PreTrainedTokenizerBase
@@ -45,8 +45,8 @@ def with_token_counts(recipe: Recipe, tokenizer: "PreTrainedTokenizerBase | None
 
 def _count(recipe: Recipe, tokenizer: "PreTrainedTokenizerBase", problems: Sequence[Problem]) -> list[int]:
     """The tokens of each prompt, without those of its images."""
-    from gvm_trainer.prompts.lengths import Lengths  # these need transformers
-    from gvm_trainer.prompts.rendering import PromptRenderer
+    from gvm_tasks.prompts.lengths import Lengths  # these need transformers
+    from gvm_tasks.prompts.rendering import PromptRenderer
 
     spec, task = job_of(recipe_fields(recipe, 0)).spec, recipe.data.task
     assert task is not None

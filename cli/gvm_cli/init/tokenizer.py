@@ -3,9 +3,9 @@
 from typing import TYPE_CHECKING
 
 from gvm_api.spec import ModelSpec
+from gvm_checks.dry_run.task import Task
+from gvm_checks.dry_run.tokenizer import tokenizer_folder
 from gvm_cli.init.model import Model
-from gvm_trainer.dry_run.task import Task
-from gvm_trainer.dry_run.tokenizer import tokenizer_folder
 
 if TYPE_CHECKING:
     from transformers import PreTrainedTokenizerBase
@@ -17,7 +17,7 @@ def read_tokenizer(model: Model) -> "PreTrainedTokenizerBase | None":
         return None
     try:
         folder = tokenizer_folder(model.path, None)
-        from gvm_trainer.prompts.tokenizer import load_tokenizer  # importing transformers takes seconds
+        from gvm_tasks.prompts.tokenizer import load_tokenizer  # importing transformers takes seconds
 
         return load_tokenizer(ModelSpec(path=folder))
     except Exception:  # noqa: BLE001 - `tokenizers` raises this very class, and the hub's client many others

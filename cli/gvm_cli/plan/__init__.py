@@ -1,1 +1,1 @@
-"""`gvm plan`: whether a job fits its GPUs, and how long an iteration takes."""
+"""`gvm plan`: its options and tables. `gvm_checks.plan` has the estimates."""

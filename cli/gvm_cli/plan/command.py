@@ -16,22 +16,23 @@ from gvm_api.job_file.small_data import fits_itself, fitted, fitting_warnings
 from gvm_api.load import load_with_warnings
 from gvm_api.spec import GVMTrainingJob, JobSpec, ModelSpec
 from gvm_api.spec.teacher import TEACHER, blaming_the_teacher
-from gvm_cli.checks.data_size import held_out_size, training_sizes
-from gvm_cli.checks.job_checks import warn
-from gvm_cli.checks.model_configuration import read_configuration
+from gvm_checks.data_size import held_out_size, training_sizes
+from gvm_checks.job_checks import warn
+from gvm_checks.model_configuration import read_configuration
+from gvm_checks.plan import remembered
+from gvm_checks.plan.cpus import Room, cpu_faults, estimate_on_cpus
+from gvm_checks.plan.estimate import check_gpus, estimate
+from gvm_checks.plan.gpus import DEFAULT_GPU, GPUS, gpu_named
+from gvm_checks.plan.model_shape import ModelShape, model_shape
+from gvm_checks.plan.remedies import faults
+from gvm_checks.plan.workload import ACCEPT_RATE, Assumptions, default_assumptions
 from gvm_cli.job_argument import Overrides
-from gvm_cli.plan import remembered, tables
-from gvm_cli.plan.cpus import Room, cpu_faults, estimate_on_cpus
-from gvm_cli.plan.estimate import check_gpus, estimate
-from gvm_cli.plan.gpus import DEFAULT_GPU, GPUS, gpu_named
-from gvm_cli.plan.model_shape import ModelShape, model_shape
+from gvm_cli.plan import tables
 from gvm_cli.plan.remarks import unmeasured_remarks
-from gvm_cli.plan.remedies import faults
-from gvm_cli.plan.workload import ACCEPT_RATE, Assumptions, default_assumptions
 from gvm_cli.terminal import exit_on_problems, new_console, print_table
 from gvm_host.model_folder import check_positions
 from gvm_host.user_code import declare_code
-from gvm_trainer.prompts.mixture import largest_draw
+from gvm_tasks.prompts.mixture import largest_draw
 
 _ASSUMED = "Assumptions"
 

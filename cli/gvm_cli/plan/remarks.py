@@ -3,7 +3,7 @@
 from collections.abc import Iterator
 
 from gvm_api.spec import JobSpec
-from gvm_cli.plan.model_shape import ModelShape
+from gvm_checks.plan.model_shape import ModelShape
 
 
 def unmeasured_remarks(spec: JobSpec, shape: ModelShape) -> Iterator[str]:

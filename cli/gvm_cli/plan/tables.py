@@ -5,17 +5,17 @@ from dataclasses import asdict
 from typing import Any
 
 from gvm_api import resolved
-from gvm_api.figures.wording import counted
 from gvm_api.spec import JobSpec
-from gvm_cli.plan.accuracy import RANGE, likely_range
-from gvm_cli.plan.cpus import CpuEstimate, Room
-from gvm_cli.plan.duration import EFFICIENT_TRAFFIC
-from gvm_cli.plan.estimate import Estimate
-from gvm_cli.plan.gpus import GB, GPUS
-from gvm_cli.plan.learner import checkpoint_bytes
-from gvm_cli.plan.model_shape import ModelShape
-from gvm_cli.plan.volume import needed_size
-from gvm_cli.plan.workload import Assumptions
+from gvm_api.wording import counted
+from gvm_checks.plan.accuracy import RANGE, likely_range
+from gvm_checks.plan.cpus import CpuEstimate, Room
+from gvm_checks.plan.duration import EFFICIENT_TRAFFIC
+from gvm_checks.plan.estimate import Estimate
+from gvm_checks.plan.gpus import GB, GPUS
+from gvm_checks.plan.learner import checkpoint_bytes
+from gvm_checks.plan.model_shape import ModelShape
+from gvm_checks.plan.volume import needed_size
+from gvm_checks.plan.workload import Assumptions
 from gvm_cli.records.figures import Table
 
 

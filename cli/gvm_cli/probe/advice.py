@@ -11,7 +11,7 @@ from gvm_api.paths import is_stated
 from gvm_api.spec import GVMTrainingJob, JobSpec
 from gvm_api.spec.training import MAX_PROMPTS
 from gvm_api.trial import Forecast, Interval, Probe
-from gvm_cli.checks.job_advice import repeats_advice
+from gvm_checks.job_advice import repeats_advice
 
 _WORTH_IT = 1.15
 """With a smaller ceiling, choosing prompts does not pay."""

@@ -12,14 +12,13 @@ from rich.console import Console
 
 from gvm_api import yaml_format
 from gvm_api.errors import SpecError
-from gvm_api.figures.health.shares import wilson_interval
-from gvm_api.figures.wording import percent
 from gvm_api.load import InvalidJobError
 from gvm_api.spec.teacher import TEACHER
 from gvm_api.trial import PROBE_PROMPTS, Forecast, Interval, Probe, Quantiles
-from gvm_cli.checks.job_checks import check_job, warn
-from gvm_cli.checks.packages import exit_unless_installed
+from gvm_api.wording import percent
+from gvm_checks.job_checks import check_job, warn
 from gvm_cli.job_argument import JobFile, Overrides, read_here
+from gvm_cli.packages import exit_unless_installed
 from gvm_cli.probe.advice import Advice, advise, format_saving
 from gvm_cli.probe.verdict import Verdict, verdict_on
 from gvm_cli.run.gpus import visible_gpus
@@ -34,6 +33,7 @@ from gvm_cli.trials.running import (
     run_here,
     trial_job,
 )
+from gvm_runs.verdicts.shares import wilson_interval
 
 _BAR = 30
 _FEW_MIXED = 0.05

@@ -20,9 +20,6 @@ from pydantic import ValidationError
 
 from gvm_api import names
 from gvm_api.load import one_line
-from gvm_api.run_directory import RunDirectory, replacing
-from gvm_api.run_inputs import ModelOrigin, RunInputs
-from gvm_api.run_models import RunModels
 from gvm_api.spec import KIND, GVMTrainingJob
 from gvm_api.status import JobStatus
 from gvm_cli.records import pod_program, reader_pod, sender
@@ -38,6 +35,9 @@ from gvm_cli.records.pod_program import OnRead
 from gvm_cli.terminal import printable
 from gvm_operator.children.labels import JOB_LABEL, ROLE_LABEL
 from gvm_operator.children.site import RUN_DIR, Images
+from gvm_runs.directory import RunDirectory, replacing
+from gvm_runs.inputs import ModelOrigin, RunInputs
+from gvm_runs.models import RunModels
 
 __all__ = ["ClusterFilesError", "JobFiles", "NoSuchJobError"]
 

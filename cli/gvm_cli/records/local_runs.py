@@ -18,10 +18,10 @@ from gvm_api.job_file.changes import ON_RESUME, Change, as_in_job, differences
 from gvm_api.job_file.kept import check_fits, with_recorded_defaults
 from gvm_api.load import InvalidJobError, one_line
 from gvm_api.paths import with_value
-from gvm_api.run_directory import RunDirectory, replace_file
 from gvm_api.spec import GVMTrainingJob
 from gvm_api.status import JobStatus
 from gvm_operator.children import manifests
+from gvm_runs.directory import RunDirectory, replace_file
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)

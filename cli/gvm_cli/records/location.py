@@ -10,11 +10,12 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from gvm_api import names, run_history
-from gvm_api.run_directory import RunDirectory
-from gvm_api.run_inputs import RunInputs
+from gvm_api import names
 from gvm_cli.records.local_runs import write_status
 from gvm_cli.records.run import Run, read_run
+from gvm_runs import history as run_history
+from gvm_runs.directory import RunDirectory
+from gvm_runs.inputs import RunInputs
 
 if TYPE_CHECKING:
     from gvm_cli.records.job_files import JobFiles

@@ -9,11 +9,11 @@ import typer
 
 from gvm_api.job_file.overrides import override_warnings
 from gvm_api.load import InvalidJobError, validate_job, with_overrides
-from gvm_api.run_directory import RunDirectory
-from gvm_api.run_inputs import RunInputs
 from gvm_api.spec import GVMTrainingJob, JobSpec
-from gvm_cli.checks.job_checks import warn
+from gvm_checks.job_checks import warn
 from gvm_cli.terminal import printable
+from gvm_runs.directory import RunDirectory
+from gvm_runs.inputs import RunInputs
 
 
 def with_changes(job: GVMTrainingJob, overrides: Sequence[str] | None) -> GVMTrainingJob:

@@ -6,17 +6,17 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from gvm_api.figures.early_stop import has_ended
-from gvm_api.figures.evaluations import values_of
 from gvm_api.finite_json import read_object
 from gvm_api.iteration import METRICS, EvaluationScore, IterationRecord, Metric
 from gvm_api.job_file.small_data import fitted
-from gvm_api.run_directory import RunDirectory
-from gvm_api.run_history import History, Switch, without_skipped_sft
-from gvm_api.run_inputs import RunInputs
 from gvm_api.spec import GVMTrainingJob
 from gvm_api.status import JobStatus
 from gvm_cli.records import local_runs
+from gvm_runs.directory import RunDirectory
+from gvm_runs.figures.evaluations import values_of
+from gvm_runs.history import History, Switch, without_skipped_sft
+from gvm_runs.inputs import RunInputs
+from gvm_runs.verdicts.early_stop import has_ended
 
 Read = Callable[[IterationRecord], float | None]
 """Reads one value of a record. None if it was not measured."""

@@ -17,11 +17,11 @@ import pyarrow as pa
 import pyarrow.compute as pc
 import pyarrow.dataset as ds
 
-from gvm_api.figures.transcript import transcript
 from gvm_api.finite_json import with_nulls
-from gvm_api.run_directory import RunDirectory
 from gvm_cli.records.run import RecordedPlan, read_plan
 from gvm_cli.records.sample_query import COLUMNS, Query, Row, SortKey
+from gvm_runs.directory import RunDirectory
+from gvm_runs.display.transcript import transcript
 
 SORT_COLUMNS: Mapping[SortKey, str] = {
     "n_i": "sample_size",

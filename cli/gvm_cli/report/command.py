@@ -6,13 +6,13 @@ from typing import Annotated, get_args
 
 import typer
 
-from gvm_api.figures.before_and_after import before_and_after
-from gvm_api.figures.curves import ChartData
-from gvm_api.figures.series import Section
-from gvm_api.run_directory import RunDirectory
 from gvm_cli.files import check_page_name, replace_file
 from gvm_cli.records.location import NAMESPACE_HELP, Location, RunArgument, open_location
 from gvm_cli.terminal import exit_on_problems
+from gvm_runs.directory import RunDirectory
+from gvm_runs.display.before_and_after import before_and_after
+from gvm_runs.display.curves import ChartData
+from gvm_runs.display.series import Section
 
 
 @exit_on_problems()

@@ -3,13 +3,8 @@
 import math
 from collections.abc import Sequence
 
-from gvm_api.figures.derived import accept_rate_repeats_reward
-from gvm_api.figures.evaluations import code_change, since_code_change
-from gvm_api.figures.stages import STAGES, other_seconds, stage_name
-from gvm_api.figures.traits import policy_traits
-from gvm_api.figures.variance import variance_basis, variance_ratio
-from gvm_api.figures.wording import counted, finite, percent
 from gvm_api.iteration import EvaluationScore, IterationRecord, VarianceKind
+from gvm_api.wording import counted, finite, percent
 from gvm_cli.records.figures import (
     Table,
     duration,
@@ -20,6 +15,11 @@ from gvm_cli.records.figures import (
     total_tokens,
 )
 from gvm_cli.records.run import Read, Run, or_nan
+from gvm_runs.display.traits import policy_traits
+from gvm_runs.figures.derived import accept_rate_repeats_reward
+from gvm_runs.figures.evaluations import code_change, since_code_change
+from gvm_runs.figures.stages import STAGES, other_seconds, stage_name
+from gvm_runs.figures.variance import variance_basis, variance_ratio
 
 _IDLE: dict[str, Read] = {"rollout": lambda line: line.idle_rollout, "learner": lambda line: line.idle_learner}
 _RETRIES: dict[str, Read] = {

@@ -1,7 +1,7 @@
 """Explanations of the terms in a report, for readers who did not run the job."""
 
-from gvm_api.figures.traits import Trait, policy_traits
 from gvm_api.spec import AllocationSpec
+from gvm_runs.display.traits import Trait, policy_traits
 
 _TERMS = (
     (

@@ -2,14 +2,6 @@
 
 from collections.abc import Mapping, Sequence
 
-from gvm_api.figures.choice import choice_facts, choice_warning
-from gvm_api.figures.early_stop import recorded_stop_message
-from gvm_api.figures.evaluations import code_change, scoring_change
-from gvm_api.figures.health.judgement import findings
-from gvm_api.figures.score_limits import limits_in_run
-from gvm_api.figures.series import Section
-from gvm_api.figures.summary import unchanged_message
-from gvm_api.rewind import Rewind
 from gvm_api.status import TERMINAL
 from gvm_cli.drawing.html import (
     cards,
@@ -33,6 +25,14 @@ from gvm_cli.report import balance, cost, prices, spending, summary
 from gvm_cli.report.glossary import glossary
 from gvm_cli.report.job import job_yaml, operator_version
 from gvm_cli.report.samples import before_and_after_cards, pick_varied_samples, sample_card
+from gvm_runs.display.choice import choice_facts, choice_warning
+from gvm_runs.display.series import Section
+from gvm_runs.figures.evaluations import code_change, scoring_change
+from gvm_runs.figures.score_limits import limits_in_run
+from gvm_runs.figures.summary import unchanged_message
+from gvm_runs.rewind import Rewind
+from gvm_runs.verdicts.early_stop import recorded_stop_message
+from gvm_runs.verdicts.judgement import findings
 
 Plots = Mapping[Section, Sequence[Plot]]
 

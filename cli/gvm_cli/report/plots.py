@@ -1,4 +1,4 @@
-"""Draws the charts of `gvm_api.figures.charts` for the report. There is no plot for what was not measured."""
+"""Draws the charts of `gvm_runs.display.charts` for the report. There is no plot for what was not measured."""
 
 from collections.abc import Sequence
 from dataclasses import replace
@@ -7,13 +7,13 @@ import numpy as np
 from matplotlib.axes import Axes
 from matplotlib.figure import Figure
 
-from gvm_api.figures.charts import ACCURACY, CHARTS, HELD_OUT_REWARD
-from gvm_api.figures.curves import ChartData, Curve
-from gvm_api.figures.series import Chart, Section
-from gvm_api.figures.traits import policy_traits
 from gvm_cli.drawing.charts import draw_level, draw_lines, draw_stack, in_short, scale_axes, whole_numbers
 from gvm_cli.drawing.plots import Plot, add_legend, finish_plots, new_figure
 from gvm_cli.records.run import Run
+from gvm_runs.display.charts import ACCURACY, CHARTS, HELD_OUT_REWARD
+from gvm_runs.display.curves import ChartData, Curve
+from gvm_runs.display.series import Chart, Section
+from gvm_runs.display.traits import policy_traits
 
 
 def section_plots(run: Run, data: ChartData, section: Section) -> list[Plot]:

@@ -9,12 +9,12 @@ from matplotlib.axes import Axes
 from matplotlib.figure import Figure
 from matplotlib.ticker import FixedLocator, FuncFormatter, NullLocator
 
-from gvm_api.figures.charts import SIZES
-from gvm_api.figures.curves import Curve
 from gvm_cli.drawing.charts import draw_level, draw_stack, in_percent, scale_axes
 from gvm_cli.drawing.plots import CLASSES, SERIES, Plot, add_legend, finish_plots, new_figure
 from gvm_cli.records.allocation import class_name, shares_by_difficulty
 from gvm_cli.records.run import RecordedPlan, Run
+from gvm_runs.display.charts import SIZES
+from gvm_runs.display.curves import Curve
 
 _SMALLEST_BUBBLE, _SINGLE_BUBBLE, _LARGEST_BUBBLE = 4.0, 9.0, 400.0
 """Smallest and largest area of the bubble for one prompt, and area for the largest number of prompts, in points²."""

@@ -4,14 +4,14 @@ from collections.abc import Sequence
 from dataclasses import replace
 from pathlib import Path
 
-from gvm_api.figures.before_and_after import BeforeAndAfter
-from gvm_api.figures.wording import counted
 from gvm_api.finite_json import read_object
-from gvm_api.run_directory import RunDirectory
+from gvm_api.wording import counted
 from gvm_cli.drawing.html import Card
 from gvm_cli.records.sample_query import COLUMNS, OPTIONAL_COLUMNS, Query, Row
 from gvm_cli.records.samples import find, scores_of, texts_of
 from gvm_cli.terminal import printable
+from gvm_runs.directory import RunDirectory
+from gvm_runs.display.before_and_after import BeforeAndAfter
 
 _NUM_SAMPLES, _NUM_PAIRS = 8, 4
 _MOST_CHARACTERS = 1500

@@ -1,10 +1,10 @@
 """Where the cost of a run went, as text and tables. Pure."""
 
 from gvm_api.cost import GPU_LIKE
-from gvm_api.figures.spending import EARLIER_ACCOUNTING, PARTS, UNKNOWN, Spending, spending
-from gvm_api.figures.wording import percent
+from gvm_api.wording import percent
 from gvm_cli.records.figures import Table
 from gvm_cli.records.run import Run
+from gvm_runs.figures.spending import EARLIER_ACCOUNTING, PARTS, UNKNOWN, Spending, spending
 
 
 def headline(run: Run) -> str:

@@ -4,17 +4,8 @@ import math
 from collections.abc import Mapping, Sequence
 from types import MappingProxyType
 
-from gvm_api.figures.before_and_after import BeforeAndAfter
-from gvm_api.figures.derived import gradient_share, has_estimated_reward, has_moved_since_sampling, reward_curve
-from gvm_api.figures.evaluations import scores_of, since_code_change
-from gvm_api.figures.intervals import score_estimate
-from gvm_api.figures.sft import sft_summary
-from gvm_api.figures.summary import source_shares, unchanged_message
-from gvm_api.figures.traits import policy_traits
-from gvm_api.figures.unjudged import reward_caveat
-from gvm_api.figures.variance import PILOT_CAVEAT, variance_basis, variance_ratio, variance_verdict
-from gvm_api.figures.wording import counted, percent
 from gvm_api.iteration import METRICS, EvaluationScore, IterationRecord, Metric
+from gvm_api.wording import counted, percent
 from gvm_cli.records.figures import (
     FORMATS,
     Table,
@@ -23,6 +14,15 @@ from gvm_cli.records.figures import (
     total_tokens,
 )
 from gvm_cli.records.run import Read, Run, or_nan
+from gvm_runs.display.before_and_after import BeforeAndAfter
+from gvm_runs.display.traits import policy_traits
+from gvm_runs.figures.derived import gradient_share, has_estimated_reward, has_moved_since_sampling, reward_curve
+from gvm_runs.figures.evaluations import scores_of, since_code_change
+from gvm_runs.figures.intervals import score_estimate
+from gvm_runs.figures.sft import sft_summary
+from gvm_runs.figures.summary import source_shares, unchanged_message
+from gvm_runs.figures.unjudged import reward_caveat
+from gvm_runs.figures.variance import PILOT_CAVEAT, variance_basis, variance_ratio, variance_verdict
 
 Compared = Mapping[str, BeforeAndAfter]
 """By evaluation set."""

@@ -5,26 +5,18 @@ from typing import Annotated
 
 import typer
 
-from gvm_api.continuation import length_obstacle
 from gvm_api.errors import RetiredError, SpecError
-from gvm_api.figures.early_stop import recorded_stop_message
-from gvm_api.figures.summary import unchanged_message
 from gvm_api.job_file.changes import Change, as_in_job, settings
 from gvm_api.job_file.kept import kept_settings
 from gvm_api.keys import HIDDEN, has_hidden_key
 from gvm_api.load import InvalidJobError, load_job, one_line
 from gvm_api.paths import with_value
-from gvm_api.rewind import LEARNING_RATE, asking_for_its_rate, due_rewind
-from gvm_api.run_directory import RunDirectory
-from gvm_api.run_inputs import pins_of_run
-from gvm_api.run_models import RunModels
-from gvm_api.run_pins import NEW_RUN
 from gvm_api.spec import GVMTrainingJob
 from gvm_api.spec.affects import Affects
 from gvm_api.spec.defaults import conflicts
-from gvm_cli.checks.job_checks import Static, check_job, warn
-from gvm_cli.checks.packages import exit_unless_installed
+from gvm_checks.job_checks import Static, check_job, warn
 from gvm_cli.job_argument import JobFile, Overrides, read_here
+from gvm_cli.packages import exit_unless_installed
 from gvm_cli.records import local_runs
 from gvm_cli.report.command import write_report
 from gvm_cli.run import mirror_guard
@@ -43,6 +35,14 @@ from gvm_cli.run.resuming import (
 from gvm_cli.run.signals import end_on_signals
 from gvm_cli.terminal import exit_on_problems, new_console, printable
 from gvm_operator.children.unknown_keys import refuse_unknown_keys
+from gvm_runs.continuation import length_obstacle
+from gvm_runs.directory import RunDirectory
+from gvm_runs.figures.summary import unchanged_message
+from gvm_runs.inputs import pins_of_run
+from gvm_runs.models import RunModels
+from gvm_runs.pins import NEW_RUN
+from gvm_runs.rewind import LEARNING_RATE, asking_for_its_rate, due_rewind
+from gvm_runs.verdicts.early_stop import recorded_stop_message
 
 
 def run(

@@ -11,20 +11,20 @@ from rich.progress import BarColumn, Progress, TaskID, TextColumn, TimeElapsedCo
 
 from gvm_allocator.live.kept_file import version_of
 from gvm_api import names
-from gvm_api.figures.health.finding import Finding
-from gvm_api.figures.health.judgement import findings
-from gvm_api.figures.stages import stage_name
-from gvm_api.figures.summary import LEGEND, iteration_warnings, remarks, summary_line
-from gvm_api.figures.wording import compact, counted
+from gvm_api.finding import Finding
 from gvm_api.iteration import IterationRecord
 from gvm_api.progress import Progress as LearnerProgress
 from gvm_api.progress import Waiting
-from gvm_api.run_directory import RunDirectory
 from gvm_api.spec import JobSpec
 from gvm_api.status import JobStatus
+from gvm_api.wording import compact, counted
 from gvm_cli.records.figures import duration
 from gvm_cli.run.startup import startup_step
 from gvm_cli.terminal import printable
+from gvm_runs.directory import RunDirectory
+from gvm_runs.figures.stages import stage_name
+from gvm_runs.figures.summary import LEGEND, iteration_warnings, remarks, summary_line
+from gvm_runs.verdicts.judgement import findings
 
 _REMINDER_SECONDS = 30.0
 """Interval after which a log gets a line of progress if nothing else was printed."""

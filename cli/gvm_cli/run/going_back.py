@@ -12,13 +12,13 @@ import typer
 
 from gvm_api.errors import SpecError, SpecWarning
 from gvm_api.load import InvalidJobError, load_job
-from gvm_api.rewind import Rewind, due_rewind, is_untaken
-from gvm_api.run_directory import RunDirectory
 from gvm_api.spec import GVMTrainingJob, JobSpec
-from gvm_cli.checks.job_checks import warn
+from gvm_checks.job_checks import warn
 from gvm_cli.records.local_runs import write_job
+from gvm_runs.directory import RunDirectory
+from gvm_runs.disk.storage import format_size
+from gvm_runs.rewind import Rewind, due_rewind, is_untaken
 from gvm_trainer.checkpoints.migrations.checksums import damage
-from gvm_trainer.disk.storage import format_size
 
 
 def new_rewind(iteration: int, *, deletes_checkpoints: bool) -> Rewind:

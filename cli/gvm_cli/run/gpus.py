@@ -4,7 +4,7 @@ from collections.abc import Mapping, Sequence
 
 from gvm_api.errors import SpecError
 from gvm_api.load import InvalidJobError
-from gvm_cli.checks.local_gpus import VARIABLE, detect_gpus
+from gvm_checks.local_gpus import VARIABLE, detect_gpus
 
 
 def visible_gpus() -> list[str]:

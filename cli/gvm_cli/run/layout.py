@@ -7,13 +7,13 @@ from typing import Any
 from gvm_api import env, names
 from gvm_api.errors import SpecError
 from gvm_api.load import InvalidJobError
-from gvm_api.run_directory import RunDirectory
 from gvm_api.spec import GVMTrainingJob
-from gvm_cli.checks import local_gpus
+from gvm_checks import local_gpus
 from gvm_cli.records import local_runs
 from gvm_cli.run import gpus, ports, processes
 from gvm_operator.children import manifests
 from gvm_operator.children.site import Site
+from gvm_runs.directory import RunDirectory
 
 
 class Layout:

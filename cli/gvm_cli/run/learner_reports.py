@@ -8,9 +8,9 @@ import httpx
 
 from gvm_api import names
 from gvm_api.progress import Progress
-from gvm_api.run_directory import RunDirectory
 from gvm_api.spec import GVMTrainingJob
 from gvm_api.status import JobProgress, JobStatus
+from gvm_runs.directory import RunDirectory
 
 
 class LearnerReports:

@@ -14,20 +14,14 @@ from pathlib import Path
 from typing import Any
 
 from gvm_api import env, names
-from gvm_api.figures.early_stop import recorded_stop_message
-from gvm_api.figures.health.finding import with_warning
-from gvm_api.figures.health.judgement import findings
-from gvm_api.figures.summary import unchanged_message
-from gvm_api.figures.wording import counted
+from gvm_api.finding import with_warning
 from gvm_api.grace_period import stop_seconds
 from gvm_api.load import InvalidJobError
 from gvm_api.progress import Progress
-from gvm_api.rewind import due_rewind
-from gvm_api.run_directory import RunDirectory
-from gvm_api.run_models import RunModels
 from gvm_api.spec import GVMTrainingJob
 from gvm_api.status import JobStatus, RoleStatus
 from gvm_api.tokens import read_token
+from gvm_api.wording import counted
 from gvm_cli.records import local_runs
 from gvm_cli.run import ports, processes, temporary
 from gvm_cli.run.layout import Layout
@@ -36,6 +30,12 @@ from gvm_cli.run.processes import Process
 from gvm_cli.run.restarts import MAX_RESTARTS, Restarts
 from gvm_host.temporary import TemporaryFolder
 from gvm_operator.decision.observed import stamp
+from gvm_runs.directory import RunDirectory
+from gvm_runs.figures.summary import unchanged_message
+from gvm_runs.models import RunModels
+from gvm_runs.rewind import due_rewind
+from gvm_runs.verdicts.early_stop import recorded_stop_message
+from gvm_runs.verdicts.judgement import findings
 
 SAME_COMMAND = "the same command"
 _POLL_SECONDS = 0.5

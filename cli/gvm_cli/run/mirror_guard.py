@@ -6,10 +6,10 @@ from pathlib import Path
 
 from gvm_api.errors import SpecError
 from gvm_api.load import InvalidJobError
-from gvm_api.run_directory import RunDirectory
 from gvm_api.spec import GVMTrainingJob
 from gvm_api.spec.mirror import MirrorSpec
 from gvm_cli.run.processes import expand
+from gvm_runs.directory import RunDirectory
 
 _FIELD, _FIX = "spec.storage.mirror.url", "give the new run its own url"
 

@@ -18,10 +18,10 @@ from pathlib import Path
 import psutil
 from pydantic import BaseModel, ValidationError
 
-from gvm_api.run_directory import replace_file
 from gvm_cli.run import shared_memory
 from gvm_host.parent_end import end_with_this_process
 from gvm_host.root_cause import is_consequence, last_line, root_cause
+from gvm_runs.directory import replace_file
 
 _VARIABLE = re.compile(r"\$(\$?)\(([\w.-]+)\)")
 _LOG_TAIL_BYTES = 65536

@@ -7,23 +7,23 @@ from rich.constrain import Constrain
 from rich.table import Table
 from rich.text import Text
 
-from gvm_api.figures.derived import gradient_share, has_estimated_reward, reward_curve
-from gvm_api.figures.evaluations import change, code_change, scores_of, scoring_change, values_of
-from gvm_api.figures.health.finding import Finding
-from gvm_api.figures.health.judgement import findings
-from gvm_api.figures.intervals import score_text
-from gvm_api.figures.score_limits import limits_in_run
-from gvm_api.figures.sft import sft_summary, start_label
-from gvm_api.figures.stages import largest_stages
-from gvm_api.figures.summary import source_facts
-from gvm_api.figures.unjudged import reward_caveat
-from gvm_api.figures.wording import counted, percent
+from gvm_api.finding import Finding
 from gvm_api.iteration import METRICS, IterationRecord, Metric
-from gvm_api.run_directory import RunDirectory
-from gvm_api.run_models import RunModels
 from gvm_api.spec import GVMTrainingJob, JobSpec
+from gvm_api.wording import counted, percent
 from gvm_cli.records.figures import duration, total
 from gvm_cli.terminal import printable
+from gvm_runs.directory import RunDirectory
+from gvm_runs.figures.derived import gradient_share, has_estimated_reward, reward_curve
+from gvm_runs.figures.evaluations import change, code_change, scores_of, scoring_change, values_of
+from gvm_runs.figures.intervals import score_text
+from gvm_runs.figures.score_limits import limits_in_run
+from gvm_runs.figures.sft import sft_summary, start_label
+from gvm_runs.figures.stages import largest_stages
+from gvm_runs.figures.summary import source_facts
+from gvm_runs.figures.unjudged import reward_caveat
+from gvm_runs.models import RunModels
+from gvm_runs.verdicts.judgement import findings
 
 _WARNING_COLUMNS = 100
 """A pipe has no width, and a finding in one line would stretch the table."""

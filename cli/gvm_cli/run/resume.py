@@ -7,7 +7,6 @@ from typing import Annotated
 import typer
 
 from gvm_api.errors import SpecError
-from gvm_api.run_directory import RunDirectory
 from gvm_cli.job_argument import Overrides
 from gvm_cli.records.local_runs import choose_to_continue
 from gvm_cli.records.location import NAMESPACE_HELP
@@ -15,6 +14,7 @@ from gvm_cli.records.recorded_job import in_working_directory, with_changes
 from gvm_cli.records.run import open_run
 from gvm_cli.run.going_back import after_asking, deleting_later, new_rewind, pending_job, space_here
 from gvm_cli.terminal import exit_on_problems
+from gvm_runs.directory import RunDirectory
 
 
 def resume(

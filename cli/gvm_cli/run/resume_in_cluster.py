@@ -12,18 +12,15 @@ from contextlib import closing
 import typer
 
 from gvm_api import names, yaml_format
-from gvm_api.continuation import STOP_AGAIN, collapse_obstacle, length_obstacle
 from gvm_api.errors import SpecError
-from gvm_api.figures.health.collapse import COLLAPSED
 from gvm_api.grace_period import stop_seconds
 from gvm_api.job_file.changes import Change
 from gvm_api.job_models import SCHEME
 from gvm_api.load import InvalidJobError, validate_job, with_overrides
 from gvm_api.migrations.jobs import upgraded_manifest
-from gvm_api.rewind import LEARNING_RATE, Rewind, rate_request
 from gvm_api.spec import KIND, GVMTrainingJob
 from gvm_api.status import TERMINAL, JobStatus
-from gvm_cli.checks.job_checks import warn
+from gvm_checks.job_checks import warn
 from gvm_cli.cluster_job import create_job, no_such_job
 from gvm_cli.records.local_runs import changes
 from gvm_cli.run import going_back_in_cluster
@@ -35,6 +32,9 @@ from gvm_operator.children.labels import JOB_LABEL, ROLE_LABEL
 from gvm_operator.children.unknown_keys import refuse_unknown_keys
 from gvm_operator.clients.cluster import Cluster, ClusterError, Manifest, connect_as_user
 from gvm_operator.decision import lost_fields
+from gvm_runs.continuation import STOP_AGAIN, collapse_obstacle, length_obstacle
+from gvm_runs.rewind import LEARNING_RATE, Rewind, rate_request
+from gvm_runs.verdicts.collapse import COLLAPSED
 
 _WAIT_SECONDS = 60.0
 _CLAIM = "PersistentVolumeClaim"

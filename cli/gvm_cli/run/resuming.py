@@ -2,18 +2,18 @@
 
 from pathlib import Path
 
-from gvm_api.continuation import obstacle
 from gvm_api.job_file.changes import Change
 from gvm_api.load import InvalidJobError
-from gvm_api.rewind import LEARNING_RATE
-from gvm_api.run_directory import RunDirectory
-from gvm_api.run_inputs import ModelInput, RunInputs
 from gvm_api.spec import GVMTrainingJob, JobSpec, ModelSpec
 from gvm_api.spec.affects import Affects
 from gvm_api.spec.job import MODEL_PATHS
 from gvm_cli.records.local_runs import changes, check_same_job, job_to_resume
 from gvm_host.model_fingerprint import describe_model
 from gvm_host.model_folder import base_of
+from gvm_runs.continuation import obstacle
+from gvm_runs.directory import RunDirectory
+from gvm_runs.inputs import ModelInput, RunInputs
+from gvm_runs.rewind import LEARNING_RATE
 from gvm_trainer.engine.learning_rate import learning_rate
 
 

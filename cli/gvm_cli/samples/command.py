@@ -9,9 +9,7 @@ from typing import Annotated
 import typer
 from rich.console import Console
 
-from gvm_api.figures.sft import start_label
-from gvm_api.figures.wording import counted
-from gvm_api.run_directory import RunDirectory
+from gvm_api.wording import counted
 from gvm_cli.records.location import NAMESPACE_HELP, Location, RunArgument, open_location
 from gvm_cli.records.sample_query import (
     ALL_COLUMNS,
@@ -29,6 +27,8 @@ from gvm_cli.records.samples import count, find
 from gvm_cli.samples.evaluations import by_prompt, evaluation_files
 from gvm_cli.samples.view import evaluations_text, sample_json, sample_text
 from gvm_cli.terminal import exit_on_problems, new_console, printable
+from gvm_runs.directory import RunDirectory
+from gvm_runs.figures.sft import start_label
 
 
 @exit_on_problems()

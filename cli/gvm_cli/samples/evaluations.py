@@ -6,11 +6,11 @@ from collections.abc import Collection, Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
 
-from gvm_api.figures.evaluations import scoring_change, superseded
 from gvm_api.iteration import IterationRecord
 from gvm_cli.records.run import open_run
 from gvm_cli.records.sample_query import Query, Row, choose
 from gvm_cli.records.samples import SORT_COLUMNS, find
+from gvm_runs.figures.evaluations import scoring_change, superseded
 
 
 def evaluation_files(run_dir: Path, asked: str | None, source: str | None) -> tuple[dict[int, Path], str]:

@@ -7,7 +7,7 @@ from typing import Any
 
 from rich.text import Text
 
-from gvm_api.figures.wording import counted
+from gvm_api.wording import counted
 from gvm_cli.records.sample_query import Row
 from gvm_cli.records.samples import scores_of, texts_of
 from gvm_cli.samples.pictures import picture

@@ -9,9 +9,9 @@ from typing import Annotated, Literal
 
 import typer
 
-from gvm_cli.checks.compilers import flashinfer_problem, triton_problem
-from gvm_cli.checks.local_gpus import DRIVER, LocalGpus, detect_gpus
-from gvm_cli.checks.packages import bundled_folder
+from gvm_checks.compilers import flashinfer_problem, triton_problem
+from gvm_checks.local_gpus import DRIVER, LocalGpus, detect_gpus
+from gvm_cli.packages import bundled_folder
 from gvm_cli.setup import pins, pip
 from gvm_cli.setup.system import SetupError, System
 

@@ -17,9 +17,9 @@ from rich.live import Live
 
 from gvm_api.errors import NO_OPERATOR
 from gvm_api.load import one_line
-from gvm_api.run_directory import RunDirectory
 from gvm_api.spec import KIND
 from gvm_cli.status.view import View, detail, table
+from gvm_runs.directory import RunDirectory
 
 if TYPE_CHECKING:
     from gvm_operator.clients.cluster import Cluster, ClusterError

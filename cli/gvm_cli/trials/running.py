@@ -13,13 +13,13 @@ import typer
 from gvm_api import names
 from gvm_api.errors import SpecError
 from gvm_api.load import InvalidJobError, validate_job
-from gvm_api.run_directory import RunDirectory
 from gvm_api.spec import GVMTrainingJob
 from gvm_api.trial import TRIAL, Finding, Trial, read_findings
 from gvm_cli.run.display import Display
 from gvm_cli.run.local import LocalRun, RunFailedError
 from gvm_cli.run.signals import end_on_signals
 from gvm_cli.terminal import exit_on_problems, new_console, printable
+from gvm_runs.directory import RunDirectory
 
 InCluster = Annotated[bool, typer.Option("--cluster", help="Run in the kubeconfig's cluster instead of this machine.")]
 Namespace = Annotated[

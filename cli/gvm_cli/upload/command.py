@@ -4,8 +4,8 @@ from typing import Annotated
 
 import typer
 
-from gvm_api.figures.wording import counted
 from gvm_api.load import load_with_warnings
+from gvm_api.wording import counted
 from gvm_cli.job_argument import JobFile, Overrides
 from gvm_cli.records.cluster_session import exit_on_transfer_errors
 from gvm_cli.terminal import printable, progress

@@ -13,8 +13,8 @@ from typing import Any
 
 from gvm_api import names
 from gvm_api.errors import SpecError
-from gvm_api.figures.wording import counted
 from gvm_api.spec import GVMTrainingJob
+from gvm_api.wording import counted
 from gvm_cli.records import pod_program, reader_pod
 from gvm_cli.records.cluster_session import ANSWER_SECONDS, ClusterFilesError, ClusterSession
 from gvm_cli.upload import receiver

@@ -7,10 +7,10 @@ import math
 from collections.abc import Iterator
 
 from gvm_api.errors import SpecWarning
-from gvm_api.figures.wording import counted
 from gvm_api.selection import usual_width
 from gvm_api.spec import JobSpec
 from gvm_api.spec.defaults import USUAL_PROMPTS
+from gvm_api.wording import counted
 
 
 def fits_itself(spec: JobSpec, max_prompts: int) -> bool:

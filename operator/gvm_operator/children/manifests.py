@@ -8,7 +8,6 @@ from typing import Any
 
 from gvm_api import names, yaml_format
 from gvm_api.migrations.jobs import DERIVED_ANNOTATION
-from gvm_api.rewind import requests_of
 from gvm_api.spec import API_VERSION, KIND, GVMTrainingJob, PodSpec
 from gvm_api.spec.defaults import unset
 from gvm_operator.children import colocation, containers, model_copy, network
@@ -24,6 +23,7 @@ from gvm_operator.children.labels import (
 )
 from gvm_operator.children.pods import pod_template
 from gvm_operator.children.site import JOB_FILE_NAME, PORT, RENDEZVOUS_PORT, WEIGHTS_PORT, Site
+from gvm_runs.rewind import requests_of
 
 Manifest = dict[str, Any]
 _PORT = {"name": "http", "containerPort": PORT}

@@ -5,13 +5,13 @@ from typing import Any
 
 from gvm_api import env, names
 from gvm_api.grace_period import DEFAULT_GRACE_SECONDS, GRACE_KEY
-from gvm_api.run_directory import RunDirectory
 from gvm_api.spec import GVMTrainingJob, PodSpec
 from gvm_host.model_folder import has_model_in_code
 from gvm_operator.children import placement, topology
 from gvm_operator.children.labels import common, labels
 from gvm_operator.children.merge import merge
 from gvm_operator.children.site import CODE_DIR, JOB_DIR, RUN_DIR, Site
+from gvm_runs.directory import RunDirectory
 
 Manifest = dict[str, Any]
 

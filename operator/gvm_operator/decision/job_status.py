@@ -4,8 +4,7 @@ from collections.abc import Sequence
 from typing import Any
 
 from gvm_api import names
-from gvm_api.figures.health.finding import with_warning
-from gvm_api.run_directory import resumption_after
+from gvm_api.finding import with_warning
 from gvm_api.spec import GVMTrainingJob
 from gvm_api.status import TERMINAL, CopiedModels, JobStatus, Phase, RoleStatus
 from gvm_operator.children.labels import JOB_LABEL, ROLE_LABEL
@@ -44,6 +43,7 @@ from gvm_operator.decision.verdicts import (
     rollout_verdict,
     unreachable_verdict,
 )
+from gvm_runs.directory import resumption_after
 
 
 def refused_status(observed: Observed, acceptance: Acceptance) -> JobStatus:

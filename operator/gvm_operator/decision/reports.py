@@ -3,15 +3,15 @@
 import math
 from typing import Any
 
-from gvm_api.figures.early_stop import good_model_text
-from gvm_api.figures.health.collapse import COLLAPSED
-from gvm_api.figures.health.finding import NO_FINDINGS
-from gvm_api.figures.wording import counted, percent
+from gvm_api.finding import NO_FINDINGS
 from gvm_api.load import one_line
 from gvm_api.progress import Progress
 from gvm_api.status import JobProgress, JobStatus
+from gvm_api.wording import counted, percent
 from gvm_operator.decision import conditions
 from gvm_operator.decision.conditions import Verdict
+from gvm_runs.verdicts.collapse import COLLAPSED
+from gvm_runs.verdicts.early_stop import good_model_text
 
 _MANY_UNJUDGED = 0.05
 """Share of samples that could not be judged above which the job needs attention, as in the alert. A few are normal."""

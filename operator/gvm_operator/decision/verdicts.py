@@ -5,7 +5,7 @@ from datetime import UTC, datetime
 from urllib.parse import urlsplit
 
 from gvm_api import names
-from gvm_api.figures.health.finding import with_warning
+from gvm_api.finding import with_warning
 from gvm_api.load import one_line
 from gvm_api.progress import Progress
 from gvm_api.spec import GVMTrainingJob

@@ -10,13 +10,13 @@ from current_models import write_adapter
 from tokenizers import Tokenizer, normalizers
 from transformers import AutoModelForCausalLM
 
-from gvm_api.run_inputs import RunInputs
 from gvm_api.spec import JobSpec
 from gvm_cli.export.serving import adapt_for_serving
 from gvm_cli.export.snippet import frame_notes, snippet
+from gvm_runs.inputs import RunInputs
+from gvm_tasks.prompts.loading import load_prompts
+from gvm_tasks.prompts.tokenizer import load_tokenizer
 from gvm_trainer.export.merging import merge_adapter
-from gvm_trainer.prompts.loading import load_prompts
-from gvm_trainer.prompts.tokenizer import load_tokenizer
 from gvm_trainer.records.inputs import describe_inputs
 
 POLICY = Path(__file__).parents[3] / "examples/arithmetic/policy"

@@ -18,13 +18,13 @@ from transformers import AutoModelForCausalLM, AutoTokenizer
 from typer.testing import CliRunner, Result
 from upload_hub import TOKEN, UploadHub
 
-from gvm_api.run_directory import RunDirectory
-from gvm_api.run_pins import RunPins
 from gvm_api.spec import LoraSpec, ModelSpec
 from gvm_cli.main import app
+from gvm_runs.directory import RunDirectory
+from gvm_runs.pins import RunPins
+from gvm_tasks.prompts.loading import load_prompts
+from gvm_tasks.prompts.tokenizer import load_tokenizer
 from gvm_trainer.engine.model.adapter import adapter_parameters, add_adapter, weights, write_adapter
-from gvm_trainer.prompts.loading import load_prompts
-from gvm_trainer.prompts.tokenizer import load_tokenizer
 
 TOKENS = torch.tensor([[1, 5, 6, 7]])
 LAST = Path("run/checkpoints/iteration-000004")

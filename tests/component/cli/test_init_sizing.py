@@ -15,17 +15,17 @@ from typer.testing import CliRunner
 from gvm_api.grace_period import stop_seconds
 from gvm_api.job_file.small_data import fitting_warnings
 from gvm_api.load import load_with_warnings, parse_job
+from gvm_checks.plan.cpus import estimate_on_cpus
+from gvm_checks.plan.estimate import Estimate, estimate
+from gvm_checks.plan.learner import checkpoint_bytes
+from gvm_checks.plan.model_shape import model_shape
+from gvm_checks.plan.workload import Assumptions, default_assumptions, workload
 from gvm_cli.init.machine import Machine, choose_machine
 from gvm_cli.init.model import Model, read_model
 from gvm_cli.init.plan import DataPlan, RewardPlan
 from gvm_cli.init.recipe import Recipe
 from gvm_cli.init.sizing import sized_job
 from gvm_cli.main import app
-from gvm_cli.plan.cpus import estimate_on_cpus
-from gvm_cli.plan.estimate import Estimate, estimate
-from gvm_cli.plan.learner import checkpoint_bytes
-from gvm_cli.plan.model_shape import model_shape
-from gvm_cli.plan.workload import Assumptions, default_assumptions, workload
 from gvm_operator.decision.acceptance import VALID, accept
 from gvm_operator.decision.observed import Observed
 

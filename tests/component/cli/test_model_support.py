@@ -19,7 +19,7 @@ from typer.testing import CliRunner
 
 from gvm_api.load import load_job
 from gvm_api.spec import API_VERSION, KIND
-from gvm_cli.checks.model_support import _served_architectures
+from gvm_checks.model_support import _served_architectures
 from gvm_cli.main import app
 from gvm_host.model_verdict import verdicts
 
@@ -96,13 +96,13 @@ def test_unmeasured_layers_get_gradient_checkpointing_and_a_remark(options):
 
 
 def test_validate_says_what_missing_kernels_cost(tmp_path, monkeypatch):
-    monkeypatch.setattr("gvm_cli.checks.model_support.KERNELS", "a_module_that_is_not_installed")
+    monkeypatch.setattr("gvm_checks.model_support.KERNELS", "a_module_that_is_not_installed")
     nvidia_driver(tmp_path, monkeypatch)
     assert re.search("not tried: whether the learner has fla-core.*square of the length", validate(QWEN3_5).stderr)
     nvidia_driver(tmp_path, monkeypatch, "NVIDIA H100, 81559")
     assert re.search("warning: .*fla-core is not installed.*square of the length", validate(QWEN3_5).stderr)
     assert "fla-core" not in validate(DENSE).stderr
-    monkeypatch.setattr("gvm_cli.checks.model_support.KERNELS", "json")
+    monkeypatch.setattr("gvm_checks.model_support.KERNELS", "json")
     assert "fla-core" not in validate(QWEN3_5).stderr
 
 

@@ -17,9 +17,9 @@ from typer.testing import CliRunner
 from gvm_api.load import load_job, load_with_warnings
 from gvm_api.spec import JobSpec
 from gvm_cli.main import app
-from gvm_trainer.prompts.file_checks import check_files
-from gvm_trainer.prompts.job_problems import read_problems
-from gvm_trainer.rewards.worker import build_reward
+from gvm_tasks.prompts.file_checks import check_files
+from gvm_tasks.prompts.job_problems import read_problems
+from gvm_tasks.rewards.worker import build_reward
 
 
 @pytest.fixture(autouse=True)

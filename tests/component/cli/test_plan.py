@@ -18,14 +18,14 @@ from typer.testing import CliRunner
 
 from gvm_api.load import load_job, validate_job
 from gvm_api.spec import LoraSpec
+from gvm_checks.plan.cpus import Room, cpu_faults, estimate_on_cpus
+from gvm_checks.plan.estimate import estimate
+from gvm_checks.plan.gpus import GPUS, gpu_named
+from gvm_checks.plan.meta_model import inspect_model
+from gvm_checks.plan.model_shape import ModelShape, model_shape
+from gvm_checks.plan.remedies import faults
+from gvm_checks.plan.workload import Assumptions
 from gvm_cli.main import app
-from gvm_cli.plan.cpus import Room, cpu_faults, estimate_on_cpus
-from gvm_cli.plan.estimate import estimate
-from gvm_cli.plan.gpus import GPUS, gpu_named
-from gvm_cli.plan.meta_model import inspect_model
-from gvm_cli.plan.model_shape import ModelShape, model_shape
-from gvm_cli.plan.remedies import faults
-from gvm_cli.plan.workload import Assumptions
 from gvm_trainer.engine.model.adapter import add_adapter
 
 ROOT = Path(__file__).parents[3]

@@ -12,11 +12,11 @@ from gvm_api.cost import Sharing, prices_of
 from gvm_api.load import validate_job
 from gvm_api.model_size import ModelSize, language_config
 from gvm_api.spec import API_VERSION, KIND
+from gvm_checks.plan.estimate import estimate
+from gvm_checks.plan.model_shape import model_shape
+from gvm_checks.plan.operations import size_of
+from gvm_checks.plan.workload import default_assumptions
 from gvm_cli.main import app
-from gvm_cli.plan.estimate import estimate
-from gvm_cli.plan.model_shape import model_shape
-from gvm_cli.plan.operations import size_of
-from gvm_cli.plan.workload import default_assumptions
 
 GEMMA = {"model_type": "gemma3_text", "hidden_size": 3840, "intermediate_size": 15360, "num_hidden_layers": 48}
 GEMMA |= {"num_attention_heads": 16, "num_key_value_heads": 8, "head_dim": 256, "sliding_window": 1024}

@@ -15,13 +15,15 @@ from token_batches import collate_tokens
 from transformers import AutoConfig, AutoModelForCausalLM
 
 from gvm_api.spec import JobSpec, LoraSpec
-from gvm_cli.plan.activations import backward_per_token, kept_by_kind, kept_per_token
-from gvm_cli.plan.cpus import estimate_on_cpus
-from gvm_cli.plan.layer_details import LayerDetails
-from gvm_cli.plan.model_shape import _FAMILIES, _GATED_DELTA, _WITH_IMAGES, model_shape
-from gvm_cli.plan.operations import forward_operations, masked_operations
-from gvm_cli.plan.servers import server_memory
-from gvm_trainer.datatypes.samples import TokenSequence
+from gvm_checks.plan.activations import backward_per_token, kept_by_kind, kept_per_token
+from gvm_checks.plan.cpus import estimate_on_cpus
+from gvm_checks.plan.layer_details import LayerDetails
+from gvm_checks.plan.model_shape import _FAMILIES, _GATED_DELTA, _WITH_IMAGES, model_shape
+from gvm_checks.plan.operations import forward_operations, masked_operations
+from gvm_checks.plan.servers import server_memory
+from gvm_tasks.datatypes.samples import TokenSequence
+from gvm_tasks.prompts.loading import load_prompts
+from gvm_tasks.prompts.tokenizer import load_tokenizer
 from gvm_trainer.engine.model.adapter import add_adapter
 from gvm_trainer.engine.model.language_part import is_other_part
 from gvm_trainer.engine.model.packed_attention import use_packed_attention
@@ -29,8 +31,6 @@ from gvm_trainer.engine.model.policy_model import TokenLogprobs
 from gvm_trainer.engine.model.pretrained import load_pretrained, switch_off_dropout
 from gvm_trainer.engine.model.vision import Vision
 from gvm_trainer.losses.batching import collate_sequences
-from gvm_trainer.prompts.loading import load_prompts
-from gvm_trainer.prompts.tokenizer import load_tokenizer
 
 MOST = 1.3
 

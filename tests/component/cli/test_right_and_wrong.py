@@ -7,7 +7,7 @@ import pytest
 from typer.testing import CliRunner
 
 from gvm_api.load import load_job
-from gvm_cli.checks.job_checks import STATIC_CHECKS
+from gvm_checks.job_checks import STATIC_CHECKS
 from gvm_cli.main import app
 
 THINK = "Think in <think> </think> tags, and answer in <answer> </answer> tags."

@@ -9,8 +9,8 @@ from job_cases import ROOT
 from transformers import AutoConfig
 from typer.testing import CliRunner
 
+from gvm_checks.plan.model_shape import model_shape
 from gvm_cli.main import app
-from gvm_cli.plan.model_shape import model_shape
 
 GEMMA_4 = {
     "model_type": "gemma4_text",

@@ -18,16 +18,17 @@ from cluster_in_memory import new_job
 from flaky_hub import CUT, FlakyHub
 
 from gvm_api import env
-from gvm_api.hub_commits import recorded_commits
+from gvm_api.errors import InvalidInputError
 from gvm_api.outages import Outage, OutageError
 from gvm_api.spec import DatasetSpec, ModelSpec
 from gvm_host.hub import patiently
 from gvm_host.model_source import hand_on, locate
+from gvm_runs.hub_commits import recorded_commits
+from gvm_tasks.prompts.rows import open_rows
+from gvm_tasks.prompts.tokenizer import load_tokenizer
 from gvm_trainer import launch
 from gvm_trainer.checkpoints.model_record import ModelRecord
-from gvm_trainer.process.termination import InvalidInputError, as_invalid_input
-from gvm_trainer.prompts.rows import open_rows
-from gvm_trainer.prompts.tokenizer import load_tokenizer
+from gvm_trainer.process.termination import as_invalid_input
 from gvm_trainer.records import startup
 
 POLICY = Path(__file__).parents[3] / "examples/arithmetic/policy"

@@ -13,13 +13,13 @@ from safetensors.torch import load_file, save_file
 from transformers import AutoModelForCausalLM
 
 from gvm_api.load import InvalidJobError
-from gvm_api.run_pins import NEW_RUN, RunPins
 from gvm_api.spec import GVMTrainingJob, JobSpec, LoraSpec, ModelSpec
-from gvm_cli.checks.job_checks import check_job
+from gvm_checks.dry_run.findings import Request
+from gvm_checks.dry_run.weights import try_weights
+from gvm_checks.job_checks import check_job
 from gvm_host import adapter_fields
 from gvm_host.model_source import locate
-from gvm_trainer.dry_run.findings import Request
-from gvm_trainer.dry_run.weights import try_weights
+from gvm_runs.pins import NEW_RUN, RunPins
 from gvm_trainer.engine.model.pretrained import load_pretrained
 from gvm_trainer.engine.model.starting_adapter import StartingAdapter
 

@@ -8,10 +8,10 @@ import pytest
 from tokenizers import Tokenizer, decoders, models, normalizers, pre_tokenizers, processors
 from transformers import AutoTokenizer
 
-from gvm_api.run_pins import RunPins
 from gvm_api.spec import ModelSpec
+from gvm_runs.pins import RunPins
+from gvm_tasks.prompts.tokenizer import load_tokenizer
 from gvm_trainer.checkpoints import model_files
-from gvm_trainer.prompts.tokenizer import load_tokenizer
 from gvm_vllm.plugin import follow_tokenizer_files
 
 PIECES = [

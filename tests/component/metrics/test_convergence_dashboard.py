@@ -15,8 +15,7 @@ from needed import CHROMIUM
 from scraped_history import History, Target
 from tools.dashboards.substitution import View, panels, targets
 
-from gvm_api.figures.health.finding import Finding
-from gvm_api.figures.intervals import score_estimate
+from gvm_api.finding import Finding
 from gvm_api.iteration import IterationRecord, Work
 from gvm_api.spec import GVMTrainingJob
 from gvm_cli.compare.comparison import ITERATIONS, overlay
@@ -24,6 +23,7 @@ from gvm_cli.compare.costs import COSTS, from_totals
 from gvm_cli.compare.groups import Group
 from gvm_cli.records.figures import total_samples
 from gvm_cli.records.run import Run
+from gvm_runs.figures.intervals import score_estimate
 from gvm_trainer.records.prometheus import LearnerMetrics
 
 HOUR, DAY = 3600, 86400

@@ -16,7 +16,7 @@ LIGHT = [
     ("gvm_operator.children.manifests", (*LEARNING, "fastapi", "numpy")),
     ("gvm_allocator.app", (*LEARNING, "kopf", "kubernetes")),
     ("gvm_cli.main", (*LEARNING, "kopf", "kubernetes", "matplotlib", "fastapi")),
-    ("gvm_trainer.rewards", ("torch", "vllm", "deepspeed", "numpy", "gvm_api.wire")),
+    ("gvm_tasks.rewards", ("torch", "vllm", "deepspeed", "numpy", "gvm_api.wire")),
     ("gvm_vllm.plugin", LEARNING),
 ]
 
@@ -31,7 +31,7 @@ def test_importing_a_module_loads_only_what_its_process_needs(module: str, unwan
 def test_every_module_of_the_contract_and_of_the_operator_s_side_can_be_imported_without_torch() -> None:
     modules = [
         ".".join(path.relative_to(ROOT).with_suffix("").parts[1:])
-        for package in ("gvm_api", "gvm_host", "gvm_operator", "gvm_allocator", "gvm_cli")
+        for package in ("gvm_api", "gvm_runs", "gvm_host", "gvm_operator", "gvm_allocator", "gvm_cli")
         for path in sorted(ROOT.glob(f"*/{package}/**/*.py"))
         if path.name != "__main__.py"
     ]

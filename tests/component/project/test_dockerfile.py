@@ -221,6 +221,7 @@ def test_a_release_builds_every_image_that_the_chart_names() -> None:
     ("package", "lists"),
     [
         ("trainer/gvm_trainer", ("torch", "trainer", "tracking")),
+        ("trainer/gvm_tasks", ("torch", "trainer")),
         ("trainer/gvm_vllm", ("torch", "rollout")),
         ("allocator/gvm_allocator", ("allocator",)),
         ("operator/gvm_operator", ("operator",)),

@@ -27,10 +27,10 @@ from gvm_allocator.app import create_app
 from gvm_allocator.service.store import FORMAT, NewerError, Store
 from gvm_api import yaml_format
 from gvm_api.load import load_with_warnings, parse_job
-from gvm_api.run_directory import RunDirectory
 from gvm_api.spec import GVMTrainingJob
 from gvm_cli.main import app
 from gvm_cli.records import local_runs
+from gvm_runs.directory import RunDirectory
 
 RELEASES = pytest.mark.parametrize("archive", ARCHIVES, ids=release_of)
 FIXED = {"Deployment": ("spec", "selector"), "ClusterRoleBinding": ("roleRef",), "RoleBinding": ("roleRef",)}

@@ -11,11 +11,11 @@ from earlier_releases import NEWEST, ROOT, unpack
 from transformers import AutoModelForCausalLM
 
 from gvm_api.outages import Outage
-from gvm_api.run_directory import RunDirectory
-from gvm_api.run_pins import NEW_RUN, RunPins
 from gvm_api.spec import GVMTrainingJob
 from gvm_api.trial import TRIAL
-from gvm_cli.checks.job_checks import check_job
+from gvm_checks.job_checks import check_job
+from gvm_runs.directory import RunDirectory
+from gvm_runs.pins import NEW_RUN, RunPins
 from gvm_trainer.checkpoints.pins import find_pins
 
 

@@ -15,12 +15,12 @@ from typer.testing import CliRunner
 
 from gvm_api import env
 from gvm_api.errors import SpecError
-from gvm_api.run_inputs import ModelOrigin, RunInputs, SourceJob
 from gvm_cli.export.base import Base
 from gvm_cli.export.command import _copy_on_volume
 from gvm_cli.main import app
 from gvm_host.model_fingerprint import weights_fingerprint
-from gvm_trainer.disk.checksums import SUMS, write_sums
+from gvm_runs.disk.checksums import SUMS, write_sums
+from gvm_runs.inputs import ModelOrigin, RunInputs, SourceJob
 from gvm_trainer.export import job_model
 from gvm_trainer.export.job_model import Request, copy_once
 

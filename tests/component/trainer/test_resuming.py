@@ -13,16 +13,16 @@ from mirrored_runs import MirroredRun, checkpoint_names, inputs_of
 
 from gvm_allocator.app import create_app
 from gvm_allocator.service.store import Store
+from gvm_api.errors import InvalidInputError
 from gvm_api.load import validate_job
 from gvm_api.outages import OutageError
 from gvm_api.spec.mirror import MirrorSpec
+from gvm_runs.disk.checksums import write_sums
 from gvm_trainer.allocation.client import AllocatorClient
 from gvm_trainer.checkpoints.inputs import UNRECORDED
 from gvm_trainer.checkpoints.mirror import bucket, restoring
 from gvm_trainer.checkpoints.mirror.bucket import MirrorError, connect
 from gvm_trainer.checkpoints.mirror.uploading import TakenError
-from gvm_trainer.disk.checksums import write_sums
-from gvm_trainer.process.termination import InvalidInputError
 from gvm_trainer.steps.checkpointing import prepare
 
 SEED, RATE = "spec/algorithm/seed", "spec/learner/learningRate"

@@ -13,7 +13,7 @@ import pyarrow.parquet as pq
 import pytest
 from generated_logs import WRITERS, drawn, question, write_gvm, write_table, write_trl, write_verl
 
-from gvm_trainer.rollout_logs import Acceptance, RolloutLog, key_of, log, reading
+from gvm_tasks.rollout_logs import Acceptance, RolloutLog, key_of, log, reading
 
 ACCEPTED = drawn(np.linspace(0, 1, 5), 11)
 HEADER = "prompt,visit,samples,accepted\n"

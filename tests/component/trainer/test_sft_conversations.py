@@ -12,7 +12,7 @@ import yaml
 from safetensors.numpy import save_file
 from worked_examples import chat, examples_of, said, spec_of, spelled, tokenizer_with
 
-from gvm_trainer.prompts.loading import load_prompts
+from gvm_tasks.prompts.loading import load_prompts
 from gvm_trainer.sft.end_token import end_token_warnings
 from gvm_trainer.sft.examples import choose_examples, example_tokenizer, read_examples
 from gvm_trainer.sft.resuming import resumed_examples

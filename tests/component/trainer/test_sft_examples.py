@@ -7,8 +7,8 @@ from collections import Counter
 import pytest
 from worked_examples import chat, examples_of, said, spec_of, spelled, tokenizer_with, write
 
-from gvm_trainer.dry_run.findings import Request
-from gvm_trainer.dry_run.sft import try_sft
+from gvm_checks.dry_run.findings import Request
+from gvm_checks.dry_run.sft import try_sft
 
 HELD_OUT = {"spec/evaluation/datasets": [{"name": "test", "path": "test.jsonl"}]}
 

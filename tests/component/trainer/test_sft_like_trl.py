@@ -16,7 +16,7 @@ from transformers import LlamaConfig, LlamaForCausalLM
 from trl import SFTConfig, SFTTrainer
 from worked_examples import examples_of, said, spelled, tokenizer_with
 
-from gvm_trainer.rewards.thinking import without_tags
+from gvm_tasks.rewards.thinking import without_tags
 from gvm_trainer.sft.tokens import parts_of
 
 DROPS_REASONING = "SFTTrainer loses reasoning that the template does not write; we put it between tags"

@@ -6,9 +6,9 @@ from types import SimpleNamespace
 from transformers import AutoTokenizer
 
 from gvm_api.spec import JobSpec
-from gvm_trainer.datatypes.prompt import Prompt
-from gvm_trainer.dry_run import thresholds
-from gvm_trainer.dry_run.writer import Writer
+from gvm_checks.dry_run import thresholds
+from gvm_checks.dry_run.writer import Writer
+from gvm_tasks.datatypes.prompt import Prompt
 
 MODEL = Path(__file__).parents[3] / "examples/arithmetic/policy"
 

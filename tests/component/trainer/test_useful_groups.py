@@ -6,9 +6,9 @@ A prompt's length gives away its kind. One kind in ten is sometimes solved, so c
 import numpy as np
 import pytest
 
-from gvm_api.figures.choice import choice_facts, choice_warning
 from gvm_api.iteration import IterationRecord
 from gvm_api.spec import JobSpec
+from gvm_runs.display.choice import choice_facts, choice_warning
 from gvm_trl.selector import Selector
 
 RATES = {"hard": [0] * 9 + [0.05], "easy": [1] * 9 + [0.95], "mixed": [1] * 4 + [0] * 5 + [0.5]}

@@ -13,10 +13,10 @@ from tests.support.job_files import set_fields
 from tests.support.real_shapes import SHAPES
 
 from gvm_api.load import validate_job
-from gvm_cli.plan.estimate import estimate
-from gvm_cli.plan.gpus import GPUS
-from gvm_cli.plan.model_shape import model_shape
-from gvm_cli.plan.workload import Assumptions
+from gvm_checks.plan.estimate import estimate
+from gvm_checks.plan.gpus import GPUS
+from gvm_checks.plan.model_shape import model_shape
+from gvm_checks.plan.workload import Assumptions
 
 pytestmark = pytest.mark.slow
 

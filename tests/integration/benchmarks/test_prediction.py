@@ -6,7 +6,7 @@ from benchmarks.prediction.record import Problem, Sample
 from benchmarks.prediction.replay import Problems, replay
 from benchmarks.prediction.table import gains
 
-from gvm_trainer.datatypes.prompt import Prompt
+from gvm_tasks.datatypes.prompt import Prompt
 
 pytestmark = pytest.mark.slow
 

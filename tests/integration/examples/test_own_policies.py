@@ -26,12 +26,13 @@ from gvm_allocator.app import create_app
 from gvm_allocator.service.ledger import Ledger
 from gvm_allocator.service.store import Store
 from gvm_api import env
+from gvm_api.errors import InvalidInputError
 from gvm_api.load import validate_job
 from gvm_api.spec import AllocationSpec, Family
 from gvm_api.wire import PolicyMemory, Rules, RulesRequest
 from gvm_cli.main import app as command_line
 from gvm_trainer.allocation.client import AllocatorClient
-from gvm_trainer.process.termination import InvalidInputError, termination_message
+from gvm_trainer.process.termination import termination_message
 
 ROOT = Path(__file__).parents[3]
 EXAMPLE = ROOT / "examples" / "own_policy"

@@ -16,8 +16,8 @@ from warm_python import warm_python
 from gvm_api import yaml_format
 from gvm_api.load import load_job
 from gvm_api.spec import DataSpec, JobSpec
-from gvm_trainer.prompts.rows import read_rows
-from gvm_trainer.rewards.math import MathReward
+from gvm_tasks.prompts.rows import read_rows
+from gvm_tasks.rewards.math import MathReward
 
 pytestmark = pytest.mark.slow
 

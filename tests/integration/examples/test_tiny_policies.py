@@ -11,7 +11,7 @@ from example_scripts import EXAMPLES, example_rows, run_example
 from transformers import AutoModelForCausalLM, AutoTokenizer
 
 from gvm_api.load import load_job
-from gvm_trainer.rewards.worker import build_reward
+from gvm_tasks.rewards.worker import build_reward
 
 # A prompt of each example, and a correct response.
 SOLVED = {

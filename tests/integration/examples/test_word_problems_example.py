@@ -7,7 +7,7 @@ import pytest
 from example_scripts import EXAMPLES, example_rows, run_example
 
 from gvm_api.load import load_job
-from gvm_trainer.rewards.worker import build_reward
+from gvm_tasks.rewards.worker import build_reward
 
 pytestmark = pytest.mark.slow
 

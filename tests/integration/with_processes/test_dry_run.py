@@ -17,10 +17,10 @@ from typer.testing import CliRunner
 from validate_output import without_defaults
 
 from gvm_api.load import load_job
-from gvm_cli.checks import dry_run
+from gvm_checks.dry_run import starting as dry_run
+from gvm_checks.dry_run.findings import Finding, Request
 from gvm_cli.eval import command as eval_command
 from gvm_cli.main import app
-from gvm_trainer.dry_run.findings import Finding, Request
 
 OWN = """
 import os, pathlib, time

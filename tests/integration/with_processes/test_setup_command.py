@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from gvm_cli.checks.packages import vllm_needs_gpu
+from gvm_cli.packages import vllm_needs_gpu
 from gvm_cli.setup.system import SetupError, System
 
 ROOT = Path(__file__).parents[3]

@@ -21,7 +21,7 @@ from tests.support.job_files import RAFT_JOB, Settings, read_job, set_fields, wi
 
 from gvm_api import yaml_format
 from gvm_api.load import load_job
-from gvm_api.run_directory import RunDirectory
+from gvm_runs.directory import RunDirectory
 
 ITERATIONS = 4
 

@@ -26,6 +26,10 @@ from gvm_api.load import load_job
 from gvm_api.outages import Outage
 from gvm_api.spec import GVMTrainingJob, JobSpec
 from gvm_cli.run.ports import free_ports
+from gvm_tasks.prompts.loading import load_prompts
+from gvm_tasks.prompts.rows import with_data_commits
+from gvm_tasks.prompts.template_date import with_date
+from gvm_tasks.prompts.tokenizer import load_tokenizer
 from gvm_trainer.allocation.client import AllocatorClient
 from gvm_trainer.checkpoints.pins import find_pins
 from gvm_trainer.engine.collective import open_collective
@@ -34,10 +38,6 @@ from gvm_trainer.engine.gang import Gang
 from gvm_trainer.factory.engine import build_engine
 from gvm_trainer.leader import lead
 from gvm_trainer.peers import Peers, Wake
-from gvm_trainer.prompts.loading import load_prompts
-from gvm_trainer.prompts.rows import with_data_commits
-from gvm_trainer.prompts.template_date import with_date
-from gvm_trainer.prompts.tokenizer import load_tokenizer
 from gvm_trainer.records.prometheus import LearnerMetrics
 from gvm_trainer.rollouts.client import RolloutClient
 from gvm_trainer.weight_sync.contract import SyncResult, Weights

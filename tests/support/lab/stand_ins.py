@@ -22,8 +22,8 @@ from tests.support.lab.sampler_app import Response
 from transformers import AutoConfig, AutoTokenizer, PretrainedConfig, PreTrainedTokenizerBase
 
 from gvm_api.load import load_job
-from gvm_trainer.datatypes.samples import SequenceScore, TrainingSample
-from gvm_trainer.disk.checksums import Sums
+from gvm_runs.disk.checksums import Sums
+from gvm_tasks.datatypes.samples import SequenceScore, TrainingSample
 from gvm_trainer.engine.engine import Engine
 from gvm_trainer.engine.gang import Gang
 from gvm_trainer.engine.update_stats import UpdateStats

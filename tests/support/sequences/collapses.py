@@ -16,8 +16,8 @@ from pathlib import Path
 from tests.support.sequences import judge, project
 from tests.support.sequences.commands import AT_START, EVALUATION_TEMPERATURE, Outcome, Weights, gvm
 
-from gvm_api.run_directory import RunDirectory
-from gvm_api.run_models import NoSuchModelError, RunModels
+from gvm_runs.directory import RunDirectory
+from gvm_runs.models import NoSuchModelError, RunModels
 
 _RUN, _MIRROR, _DATA = RunDirectory(Path("runs/sums")), RunDirectory(Path("mirror")), Path("sums.jsonl")
 _RUINOUS, _INTERRUPTED = 0.1, 130

@@ -26,19 +26,20 @@ from torch import Tensor
 from typer.testing import CliRunner
 
 from gvm_api import env
-from gvm_api.continuation import check_settings
+from gvm_api.errors import InvalidInputError
 from gvm_api.load import InvalidJobError, load_job
-from gvm_api.run_directory import RunDirectory
 from gvm_api.status import JobStatus
-from gvm_cli.checks.job_checks import STATIC_CHECKS
+from gvm_checks.job_checks import STATIC_CHECKS
 from gvm_cli.main import app
 from gvm_cli.records import local_runs
 from gvm_cli.run.local import LocalRun, RunFailedError
 from gvm_host.model_source import locate
+from gvm_runs.continuation import check_settings
+from gvm_runs.directory import RunDirectory
 from gvm_trainer.checkpoints import store
 from gvm_trainer.factory.engine import build_engine
 from gvm_trainer.process.stopping import StoppedError
-from gvm_trainer.process.termination import InvalidInputError, as_invalid_input
+from gvm_trainer.process.termination import as_invalid_input
 from gvm_trainer.records.run_writer import Records, job_to_run
 
 Weights = dict[str, Tensor]

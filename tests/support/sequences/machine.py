@@ -16,7 +16,7 @@ from pathlib import Path
 from tests.support.sequences import project
 from tests.support.sequences.commands import Outcome, Weights, gvm
 
-from gvm_api.run_directory import RunDirectory
+from gvm_runs.directory import RunDirectory
 
 _OTHER_BASE, _OTHER_ROWS = "other weights", "are not those with which this run started"
 _INTERRUPTED = 130

@@ -10,9 +10,9 @@ from gvm_api.cost import Prices, prices_of
 from gvm_api.gpu_time.speed import hand_over_seconds
 from gvm_api.load import validate_job
 from gvm_api.model_size import ModelSize
-from gvm_cli.plan.estimate import estimate
-from gvm_cli.plan.model_shape import model_shape
-from gvm_cli.plan.workload import default_assumptions
+from gvm_checks.plan.estimate import estimate
+from gvm_checks.plan.model_shape import model_shape
+from gvm_checks.plan.workload import default_assumptions
 
 EXAMPLES = Path(__file__).parents[3] / "examples"
 PAPER = "paper/1.5b/raftpp-uniform"

@@ -7,13 +7,13 @@ import pytest
 from graded_runs import write_graded_run
 from health_records import iteration
 
-from gvm_api.figures.charts import CHARTS
-from gvm_api.figures.curves import ChartData
-from gvm_api.figures.health.relevant import relevant_records
 from gvm_cli.export import card
 from gvm_cli.records.run import read_run
 from gvm_cli.report import cost, summary
 from gvm_cli.samples.evaluations import evaluation_files
+from gvm_runs.display.charts import CHARTS
+from gvm_runs.display.curves import ChartData
+from gvm_runs.verdicts.relevant import relevant_records
 
 
 @pytest.fixture

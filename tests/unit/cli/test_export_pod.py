@@ -7,12 +7,12 @@ from cluster_in_memory import new_job
 from safetensors.numpy import load_file
 
 from gvm_api.load import validate_job
-from gvm_api.run_directory import RunDirectory
-from gvm_api.run_inputs import RunInputs
-from gvm_api.run_models import RunModels
 from gvm_cli.export.in_cluster import ClaimFolder, exporter, recorded_parameters
 from gvm_host.model_fingerprint import describe_model
 from gvm_operator.children.site import Images
+from gvm_runs.directory import RunDirectory
+from gvm_runs.inputs import RunInputs
+from gvm_runs.models import RunModels
 
 TINY = str(Path(__file__).parents[3] / "examples/arithmetic/policy")
 LEARNER = {"resources": {"requests": {"ephemeral-storage": "17Gi"}, "limits": {"memory": "40Gi"}}}

@@ -12,11 +12,8 @@ from health_records import iteration, job_spec, scores
 from rich.console import Console
 
 from gvm_allocator.live.run_record import RunRecord
-from gvm_api.figures.before_and_after import before_and_after
-from gvm_api.figures.health.judgement import findings
 from gvm_api.iteration import IterationRecord
 from gvm_api.progress import Progress
-from gvm_api.run_directory import RunDirectory
 from gvm_api.status import JobStatus
 from gvm_cli.export import card
 from gvm_cli.records.run import read_run
@@ -25,6 +22,9 @@ from gvm_cli.run.display import Display
 from gvm_cli.run.results import closing_rows, closing_table
 from gvm_cli.status.view import detail
 from gvm_operator.decision import conditions, reports
+from gvm_runs.directory import RunDirectory
+from gvm_runs.display.before_and_after import before_and_after
+from gvm_runs.verdicts.judgement import findings
 
 SPEC = job_spec(evaluation={"datasets": [{"name": "heldout", "path": "e"}]})
 LINES = [

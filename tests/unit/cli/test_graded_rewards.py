@@ -7,8 +7,6 @@ from types import SimpleNamespace
 from graded_runs import graded_results, write_graded_run
 from rich.console import Console
 
-from gvm_api.figures.before_and_after import before_and_after
-from gvm_api.figures.summary import remarks, summary_line
 from gvm_api.iteration import IterationRecord
 from gvm_api.trial import Evaluated, EvaluatedSet
 from gvm_cli.compare.comparison import compare_groups
@@ -19,6 +17,8 @@ from gvm_cli.eval.results import as_json, print_results, results_of
 from gvm_cli.export import card
 from gvm_cli.records.run import read_run
 from gvm_cli.report import summary
+from gvm_runs.display.before_and_after import before_and_after
+from gvm_runs.figures.summary import remarks, summary_line
 
 LAST = "-4.000 (-4.324 to -3.676)"
 """Rewards of -4 ± 1 on 40 prompts: Student's t is 2.023, and the standard error is 1 / √39."""

@@ -10,7 +10,7 @@ from typer.testing import CliRunner
 from validate_output import without_defaults
 
 from gvm_api.load import InvalidJobError, validate_job
-from gvm_cli.checks.job_checks import check_job
+from gvm_checks.job_checks import check_job
 from gvm_cli.main import app
 
 FITTING = {

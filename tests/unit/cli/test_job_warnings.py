@@ -8,7 +8,7 @@ from job_cases import RANKED, job_with
 from typer.testing import CliRunner
 
 from gvm_api.load import InvalidJobError, validate_job
-from gvm_cli.checks.job_checks import check_job
+from gvm_checks.job_checks import check_job
 from gvm_cli.main import app
 
 FITTING = {"spec/model/path": "org/model", "spec/dataset": {"path": "org/data"}}

@@ -10,12 +10,7 @@ from health_records import PYTHON, iteration, iterations, job_spec
 from rich.console import Console
 
 from gvm_allocator.live.run_record import RunRecord
-from gvm_api.figures.before_and_after import before_and_after
-from gvm_api.figures.health.judgement import findings
-from gvm_api.figures.score_limits import score_limits
-from gvm_api.figures.summary import remarks, summary_line
 from gvm_api.iteration import EvaluationScore, IterationRecord
-from gvm_api.run_directory import RunDirectory
 from gvm_api.trial import Evaluated, EvaluatedSet
 from gvm_cli.compare.comparison import compare_groups
 from gvm_cli.compare.groups import Group
@@ -26,6 +21,11 @@ from gvm_cli.records.run import read_run
 from gvm_cli.report import page
 from gvm_cli.run.results import closing_rows
 from gvm_cli.status import view
+from gvm_runs.directory import RunDirectory
+from gvm_runs.display.before_and_after import before_and_after
+from gvm_runs.figures.score_limits import score_limits
+from gvm_runs.figures.summary import remarks, summary_line
+from gvm_runs.verdicts.judgement import findings
 
 SPEC = job_spec(evaluation={"datasets": [{"name": "heldout", "path": "e"}]}, reward=PYTHON)
 CUT_OFF = "10 % of the responses were cut off at the length limit"

@@ -8,8 +8,8 @@ import pytest
 from nvidia_stand_in import nvidia_driver
 
 from gvm_api.load import validate_job
-from gvm_cli.checks.local_gpus import LocalGpus, detect_gpus
-from gvm_cli.checks.packages import exit_unless_installed, installation_problem
+from gvm_checks.local_gpus import LocalGpus, detect_gpus
+from gvm_cli.packages import exit_unless_installed, installation_problem
 from gvm_cli.run.gpus import visible_gpus
 from gvm_operator.children import containers
 from gvm_operator.children.site import Images, cluster_site
@@ -36,9 +36,9 @@ def problem(tmp_path, monkeypatch):
     """What keeps a job from starting on these GPUs, on a machine with gcc and Python.h, but without CUDA's toolkit."""
     program(tmp_path / "gcc")
     (tmp_path / "Python.h").touch()
-    monkeypatch.setattr("gvm_cli.checks.compilers.sysconfig.get_path", lambda *_: str(tmp_path))
+    monkeypatch.setattr("gvm_checks.compilers.sysconfig.get_path", lambda *_: str(tmp_path))
     monkeypatch.setenv("CUDA_HOME", str(tmp_path))
-    monkeypatch.setattr("gvm_cli.checks.packages.version", lambda _: "1.0+cu130")
+    monkeypatch.setattr("gvm_cli.packages.version", lambda _: "1.0+cu130")
     for name in ("CC", "CXX"):
         monkeypatch.delenv(name, raising=False)
 
@@ -106,7 +106,7 @@ def test_only_the_gpus_that_the_job_gets_must_support_its_type(problem):
 
 @pytest.mark.parametrize("package", ["vLLM", "torch"])
 def test_builds_for_cpus_are_refused_for_a_job_that_gets_gpus(problem, monkeypatch, package):
-    monkeypatch.setattr("gvm_cli.checks.packages.version", lambda name: "1.0+cpu" if name == package.lower() else "1.0")
+    monkeypatch.setattr("gvm_cli.packages.version", lambda name: "1.0+cpu" if name == package.lower() else "1.0")
     assert f"the installed {package} is built for CPUs; run gvm setup --device cuda" in problem(L4)
 
 
@@ -141,7 +141,7 @@ def test_a_driver_that_hangs_is_given_up(tmp_path, monkeypatch, capsys):
     nvidia_driver(tmp_path, monkeypatch, L4)
     released = threading.Event()
     monkeypatch.setattr(pynvml, "nvmlShutdown", released.wait)
-    monkeypatch.setattr("gvm_cli.checks.local_gpus._TIMEOUT_SECONDS", 0.1)
+    monkeypatch.setattr("gvm_checks.local_gpus._TIMEOUT_SECONDS", 0.1)
     assert detect_gpus() == LocalGpus()
     released.set()
     assert "did not answer within 0.1 s" in capsys.readouterr().err

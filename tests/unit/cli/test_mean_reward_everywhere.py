@@ -11,15 +11,8 @@ from health_records import PYTHON, iterations, job_spec
 from rich.console import Console
 
 from gvm_allocator.live.run_record import RunRecord
-from gvm_api.figures.before_and_after import before_and_after
-from gvm_api.figures.charts import ACCURACY, HELD_OUT_REWARD
-from gvm_api.figures.curves import ChartData
-from gvm_api.figures.evaluations import EvaluationResults, SetResults
-from gvm_api.figures.health.judgement import findings
-from gvm_api.figures.summary import summary_line
 from gvm_api.iteration import EvaluationScore, IterationRecord, RewardPart
 from gvm_api.progress import Progress
-from gvm_api.run_directory import RunDirectory
 from gvm_api.status import JobProgress, JobStatus, MeanReward
 from gvm_api.trial import Evaluated, EvaluatedSet
 from gvm_cli.compare.comparison import compare_groups
@@ -32,6 +25,13 @@ from gvm_cli.report import page, summary
 from gvm_cli.run.results import closing_rows
 from gvm_cli.status import view
 from gvm_operator.decision import reports
+from gvm_runs.directory import RunDirectory
+from gvm_runs.display.before_and_after import before_and_after
+from gvm_runs.display.charts import ACCURACY, HELD_OUT_REWARD
+from gvm_runs.display.curves import ChartData
+from gvm_runs.figures.evaluations import EvaluationResults, SetResults
+from gvm_runs.figures.summary import summary_line
+from gvm_runs.verdicts.judgement import findings
 
 SPEC = job_spec(evaluation={"datasets": [{"name": "heldout", "path": "e"}]}, reward=PYTHON)
 GRADED = {"accept_rate": None, "reward_mean": 0.4, "reward_std": 0.2, "graded_rewards": ("reward",)}

@@ -6,11 +6,11 @@ import pytest
 import yaml
 
 from gvm_api.load import validate_job
+from gvm_checks.plan.estimate import estimate
+from gvm_checks.plan.model_shape import model_shape
+from gvm_checks.plan.traffic import bytes_between_nodes, bytes_through_host
+from gvm_checks.plan.workload import Assumptions
 from gvm_cli.plan import tables
-from gvm_cli.plan.estimate import estimate
-from gvm_cli.plan.model_shape import model_shape
-from gvm_cli.plan.traffic import bytes_between_nodes, bytes_through_host
-from gvm_cli.plan.workload import Assumptions
 
 EXAMPLES = Path(__file__).parents[3] / "examples"
 SHAPE = model_shape(

@@ -6,10 +6,10 @@ import pytest
 from tests.support.public_configs import CONFIGS
 
 from gvm_api.spec import JobSpec
-from gvm_cli.plan.duration import training
-from gvm_cli.plan.gpus import GPUS
-from gvm_cli.plan.model_shape import model_shape
-from gvm_cli.plan.workload import Assumptions, workload
+from gvm_checks.plan.duration import training
+from gvm_checks.plan.gpus import GPUS
+from gvm_checks.plan.model_shape import model_shape
+from gvm_checks.plan.workload import Assumptions, workload
 
 SHAPE = model_shape(CONFIGS["Qwen2.5-1.5B"])
 LONG_PROMPTS = Assumptions(prompt_tokens=1000, response_tokens=100, trained_share=1.0)

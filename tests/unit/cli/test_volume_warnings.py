@@ -6,7 +6,7 @@ import re
 from job_cases import job_with
 
 from gvm_api.load import validate_job
-from gvm_cli.plan.volume import volume_warnings
+from gvm_checks.plan.volume import volume_warnings
 
 QWEN_7B = {
     "model_type": "qwen2",

@@ -10,7 +10,7 @@ from typer.testing import CliRunner
 
 from gvm_api.load import validate_job
 from gvm_api.status import Condition, JobStatus
-from gvm_cli.checks.job_checks import check_job
+from gvm_checks.job_checks import check_job
 from gvm_cli.main import app
 from gvm_operator.children.manifests import job_file
 from gvm_operator.decision.acceptance import accept

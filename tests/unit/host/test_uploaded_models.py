@@ -9,7 +9,7 @@ from cluster_in_memory import new_job
 from gvm_api import env
 from gvm_api.load import validate_job
 from gvm_api.spec import DatasetSpec, ModelSpec
-from gvm_cli.checks.job_checks import check_job
+from gvm_checks.job_checks import check_job
 from gvm_cli.eval.job import with_model
 from gvm_host import hub
 from gvm_host.model_folder import ambiguous_model, is_hub_id
@@ -17,7 +17,7 @@ from gvm_host.model_source import locate
 from gvm_operator.children import manifests
 from gvm_operator.children.placement import followers, is_beside_learner
 from gvm_operator.children.site import Images, cluster_site
-from gvm_trainer.prompts.rows import check_path
+from gvm_tasks.prompts.rows import check_path
 
 CLAIM = {"persistentVolumeClaim": {"claimName": "own"}}
 

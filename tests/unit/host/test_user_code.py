@@ -10,7 +10,7 @@ from job_cases import job_with
 from gvm_api import env
 from gvm_api.load import validate_job
 from gvm_host.user_code import with_code
-from gvm_trainer.workers.imports import resolve
+from gvm_tasks.workers.imports import resolve
 
 
 @pytest.fixture(autouse=True)

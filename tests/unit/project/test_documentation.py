@@ -16,8 +16,8 @@ from gvm_api.job_file.training_warnings import allocation_advice, training_warni
 from gvm_api.job_file.unused_fields import unused_fields
 from gvm_api.load import load_job, load_with_warnings, validate_job
 from gvm_api.spec.defaults import unset
-from gvm_cli.checks.data_size import training_sizes
-from gvm_cli.checks.job_advice import efficiency_advice
+from gvm_checks.data_size import training_sizes
+from gvm_checks.job_advice import efficiency_advice
 from gvm_cli.main import COMMANDS, load
 
 ROOT = Path(__file__).parents[3]

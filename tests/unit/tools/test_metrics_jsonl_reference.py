@@ -9,8 +9,8 @@ import pytest
 from earlier_releases import ARCHIVES, ROOT, release_of
 from tools.metrics_jsonl_reference import text
 
-from gvm_api.figures.stages import STAGES
 from gvm_api.iteration import IterationRecord, RejectionCause
+from gvm_runs.figures.stages import STAGES
 
 PAGE = (ROOT / "docs/metrics-jsonl.md").read_text()
 

@@ -6,8 +6,8 @@ from safetensors.torch import load_file, save_file
 from transformers import AutoConfig, AutoModelForCausalLM
 
 from gvm_api.spec import JobSpec
-from gvm_trainer.dry_run.findings import Request
-from gvm_trainer.dry_run.weights import is_known_complete, try_weights
+from gvm_checks.dry_run.findings import Request
+from gvm_checks.dry_run.weights import is_known_complete, try_weights
 
 
 def saved(folder, model_type, **settings):

@@ -14,16 +14,16 @@ import pyarrow.parquet as pq
 import pytest
 from drawn_samples import Names, completion_of, named, rollout_of, single_turn
 
-from gvm_api.figures.evaluations import read_results
-from gvm_api.figures.intervals import score_estimate
 from gvm_api.iteration import CommonAnswer, EvaluationScore
-from gvm_api.run_directory import RunDirectory
 from gvm_api.spec import EvaluationDataset, JobSpec
-from gvm_trainer.datatypes.samples import Group, Outcome, Prompt
-from gvm_trainer.prompts.prompt_set import PromptSet
+from gvm_runs.directory import RunDirectory
+from gvm_runs.figures.evaluations import read_results
+from gvm_runs.figures.intervals import score_estimate
+from gvm_tasks.datatypes.samples import Group, Outcome, Prompt
+from gvm_tasks.prompts.prompt_set import PromptSet
+from gvm_tasks.rewards import Verdict
+from gvm_tasks.rewards.correctness import Correctness
 from gvm_trainer.records.run_writer import Records
-from gvm_trainer.rewards import Verdict
-from gvm_trainer.rewards.correctness import Correctness
 from gvm_trainer.rollouts.client import RolloutClient
 from gvm_trainer.rollouts.messages import Completion, SampleRequest, SamplingParams
 from gvm_trainer.steps.evaluation import Evaluator, merge_repeats, score

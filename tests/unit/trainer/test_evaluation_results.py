@@ -6,10 +6,10 @@ import math
 import pytest
 from drawn_samples import named, rollout_of
 
-from gvm_api.figures.early_stop import recorded_stop_message
 from gvm_api.iteration import EvaluationScore, IterationRecord
 from gvm_api.spec import JobSpec
-from gvm_trainer.datatypes.samples import Group
+from gvm_runs.verdicts.early_stop import recorded_stop_message
+from gvm_tasks.datatypes.samples import Group
 from gvm_trainer.steps.evaluation import score
 
 

@@ -15,18 +15,17 @@ from unittest.mock import AsyncMock, MagicMock
 import pytest
 from drawn_samples import rollout_of
 
-from gvm_api.errors import ProvedFault
+from gvm_api.errors import InvalidInputError, ProvedFault
 from gvm_api.iteration import EvaluationScore, Synced
 from gvm_api.spec import JobSpec, ModelSpec
 from gvm_host.model_fingerprint import describe_model
-from gvm_trainer.datatypes.samples import Group, PlanFigures, Prompt, Rollout, SampledBatch, Variances
+from gvm_tasks.datatypes.samples import Group, PlanFigures, Prompt, Rollout, SampledBatch, Variances
+from gvm_tasks.prompts.order import PromptOrder
+from gvm_tasks.prompts.prompt_set import PromptSet
+from gvm_tasks.prompts.upcoming import UpcomingPrompts
+from gvm_tasks.rewards.watch import RewardWatch
 from gvm_trainer.loop import TrainingLoop
-from gvm_trainer.process.termination import InvalidInputError
-from gvm_trainer.prompts.order import PromptOrder
-from gvm_trainer.prompts.prompt_set import PromptSet
-from gvm_trainer.prompts.upcoming import UpcomingPrompts
 from gvm_trainer.records.stopwatch import Stopwatch
-from gvm_trainer.rewards.watch import RewardWatch
 from gvm_trainer.rollouts.client import RolloutError
 from gvm_trainer.run_state import RunState
 from gvm_trainer.steps.checkpointing import Checkpointer

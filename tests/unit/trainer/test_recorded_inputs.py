@@ -8,9 +8,9 @@ from job_cases import job_with
 
 from gvm_api.load import validate_job, with_overrides
 from gvm_operator.children.manifests import job_file
+from gvm_tasks.prompts.evaluation_input import evaluation_input
+from gvm_tasks.prompts.job_problems import read_problems
 from gvm_trainer.allocation.stored_rates import StoredRates
-from gvm_trainer.prompts.evaluation_input import evaluation_input
-from gvm_trainer.prompts.job_problems import read_problems
 
 JOB = {
     "spec/dataset": {"path": "sums.jsonl"},

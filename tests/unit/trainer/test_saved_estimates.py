@@ -6,8 +6,8 @@ import pytest
 from drawn_samples import named
 
 from gvm_api.base import Contract
+from gvm_tasks.datatypes.samples import Group, PlanFigures, SampledBatch
 from gvm_trainer.checkpoints.saved_batch import SavedBatch
-from gvm_trainer.datatypes.samples import Group, PlanFigures, SampledBatch
 
 
 class State(Contract):

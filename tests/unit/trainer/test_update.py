@@ -14,8 +14,7 @@ from drawn_samples import rollout_of
 
 from gvm_api.cost import GPU_LIKE
 from gvm_api.spec import JobSpec
-from gvm_trainer.baselines.extension import BaselineFitting
-from gvm_trainer.datatypes.samples import (
+from gvm_tasks.datatypes.samples import (
     Group,
     PlanFigures,
     Prompt,
@@ -24,6 +23,7 @@ from gvm_trainer.datatypes.samples import (
     TokenSequence,
     TrainingSample,
 )
+from gvm_trainer.baselines.extension import BaselineFitting
 from gvm_trainer.engine.update_stats import UpdateStats
 from gvm_trainer.extensions.replay.extension import Replay
 from gvm_trainer.extensions.teacher.extension import Distillation

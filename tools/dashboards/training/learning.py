@@ -2,7 +2,7 @@
 
 from functools import partial
 
-from gvm_api.figures.health.finding import NO_FINDINGS
+from gvm_api.finding import NO_FINDINGS
 from tools.dashboards import panels
 from tools.dashboards.boards import Row
 from tools.dashboards.panels import PHASE_COLORS, Frame, Query, lines, number, word

@@ -15,12 +15,13 @@ from tenacity import AsyncRetrying, retry_if_exception_type, stop_after_attempt,
 
 from gvm_api import wire
 from gvm_api.base import Contract
+from gvm_api.errors import InvalidInputError
 from gvm_api.progress import Progress
 from gvm_api.spec import AllocationSpec, Family
+from gvm_runs.disk.storage import StorageError
 from gvm_trainer.allocation.journal import JournalEntry, Route
 from gvm_trainer.process import stopping
 from gvm_trainer.process.readiness import wait_for
-from gvm_trainer.process.termination import InvalidInputError, StorageError
 
 logger = logging.getLogger(__name__)
 

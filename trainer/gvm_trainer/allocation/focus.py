@@ -12,8 +12,8 @@ from pathlib import Path
 import numpy as np
 
 from gvm_api.iteration import Decision
+from gvm_tasks.datatypes.samples import Group
 from gvm_trainer.allocation.saved_arrays import FloatArray, add_arrays, load_arrays
-from gvm_trainer.datatypes.samples import Group
 
 _ALIKE, _VARIED = 10.0, 40.0
 """Entropies in nats, between which the focus rises from 0 to 1."""

@@ -10,11 +10,11 @@ from numpy.typing import NDArray
 
 from gvm_api.errors import SpecError
 from gvm_api.spec import JobSpec
-from gvm_trainer.prompts.job_problems import read_problems
-from gvm_trainer.prompts.problems import Problems
-from gvm_trainer.prompts.rate_cells import as_results
-from gvm_trainer.rollout_logs import Acceptance, key_of, read_log
-from gvm_trainer.rollout_logs.matching import LogMatcher
+from gvm_tasks.prompts.job_problems import read_problems
+from gvm_tasks.prompts.problems import Problems
+from gvm_tasks.prompts.rate_cells import as_results
+from gvm_tasks.rollout_logs import Acceptance, key_of, read_log
+from gvm_tasks.rollout_logs.matching import LogMatcher
 
 FIELD = "spec.allocation.knownRates"
 

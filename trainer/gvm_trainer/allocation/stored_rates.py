@@ -10,9 +10,9 @@ import numpy as np
 
 from gvm_api.load import load_job
 from gvm_api.spec import JobSpec
+from gvm_tasks.prompts.problems import Problems
 from gvm_trainer.allocation.known_rates import FIELD, KnownRates, load_known_rates
 from gvm_trainer.allocation.saved_arrays import load_arrays, save_arrays
-from gvm_trainer.prompts.problems import Problems
 
 _RATES = "known_rates.safetensors"
 _CHECKSUM = "known_rates.sha256"

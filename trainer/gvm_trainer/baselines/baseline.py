@@ -23,11 +23,11 @@ from safetensors.numpy import load_file, save_file
 from gvm_api.cost import Prices
 from gvm_api.iteration import Decision
 from gvm_api.selection import standardising_factor
+from gvm_tasks.datatypes.samples import Group, Rollout, TrainingKey, TrainingSample
 from gvm_trainer.baselines.response_costs import response_costs
 from gvm_trainer.baselines.reward_levels import Levels, RewardLevels, low_and_span
 from gvm_trainer.baselines.thinning import Floats, expected_norm, kept_chances, noise_price
 from gvm_trainer.baselines.weighted import UNFITTED, Responses, WeightedFit, fit_weighted
-from gvm_trainer.datatypes.samples import Group, Rollout, TrainingKey, TrainingSample
 from gvm_trainer.estimator.advantages.alone import RawReward
 
 Updates = Iterable[tuple[Sequence[TrainingSample], NDArray[Any] | None]]

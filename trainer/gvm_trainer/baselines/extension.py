@@ -7,9 +7,9 @@ from typing import Any
 
 import numpy as np
 
-from gvm_api.figures.wording import percent
+from gvm_api.wording import percent
+from gvm_tasks.datatypes.samples import SampledBatch
 from gvm_trainer.baselines.baseline import Baseline
-from gvm_trainer.datatypes.samples import SampledBatch
 from gvm_trainer.engine.gang import Tensors
 from gvm_trainer.engine.hooks import ForwardHook
 from gvm_trainer.engine.sketches import HeadSketch, SketchSum

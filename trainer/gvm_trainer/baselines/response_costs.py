@@ -5,9 +5,9 @@ from collections.abc import Container, Sequence
 import numpy as np
 
 from gvm_api.cost import Prices
+from gvm_tasks.datatypes.samples import Group, TrainingKey
 from gvm_trainer.allocation.prompt_work import PromptWork
 from gvm_trainer.baselines.thinning import Floats
-from gvm_trainer.datatypes.samples import Group, TrainingKey
 from gvm_trainer.losses.prefixes import expected_shared
 
 

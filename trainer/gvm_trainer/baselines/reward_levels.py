@@ -15,6 +15,7 @@ from typing import NamedTuple
 import numpy as np
 from numpy.typing import NDArray
 
+from gvm_tasks.datatypes.samples import Group
 from gvm_trainer.allocation.reward_spread import is_ordinary
 from gvm_trainer.allocation.saved_arrays import FloatArray, load_arrays, save_arrays
 from gvm_trainer.baselines.other_responses import (
@@ -23,7 +24,6 @@ from gvm_trainer.baselines.other_responses import (
     measure_correlation,
     weight_of_each,
 )
-from gvm_trainer.datatypes.samples import Group
 
 _NUM_ITERATIONS, _FEWEST, _MOST = 4, 256, 4096
 """A source's levels come from the responses of this many iterations, within these bounds on their number."""

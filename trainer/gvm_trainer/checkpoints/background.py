@@ -6,9 +6,9 @@ from concurrent.futures import Future
 from pathlib import Path
 from typing import Any
 
+from gvm_runs.disk.checksums import Sums
+from gvm_runs.disk.storage import folder_bytes
 from gvm_trainer.checkpoints.store import Checkpoints, LoopState
-from gvm_trainer.disk.checksums import Sums
-from gvm_trainer.disk.storage import folder_bytes
 
 Begin = Callable[[Path], Coroutine[Any, Any, Future[Sums]]]
 """Writes or copies everything that training would change. Returns a future that is done once all files are written."""

@@ -9,15 +9,16 @@ import secrets
 from dataclasses import dataclass
 from pathlib import Path, PurePosixPath
 
+from gvm_api.errors import InvalidInputError
 from gvm_api.job_file import changes
 from gvm_api.load import InvalidJobError, parse_job
-from gvm_api.rewind import LEARNING_RATE, may_change_rate
-from gvm_api.run_directory import replace_file
-from gvm_api.run_history import HISTORY
-from gvm_api.run_inputs import RunInputs
 from gvm_api.spec import GVMTrainingJob
 from gvm_api.spec.affects import Affects
 from gvm_api.spec.job import MODEL_PATHS, POLICY_PATH
+from gvm_runs.directory import replace_file
+from gvm_runs.history import HISTORY
+from gvm_runs.inputs import RunInputs
+from gvm_runs.rewind import LEARNING_RATE, may_change_rate
 from gvm_trainer.checkpoints.inputs import (
     OTHER_EXAMPLES,
     RESTORE,
@@ -27,7 +28,7 @@ from gvm_trainer.checkpoints.inputs import (
     same_models,
 )
 from gvm_trainer.checkpoints.public_job import public_content
-from gvm_trainer.process.termination import InvalidInputError, as_invalid_input
+from gvm_trainer.process.termination import as_invalid_input
 
 JOB, RUN_ID = "job.yaml", "run-id"
 

@@ -1,9 +1,9 @@
 """Compares the content of a job's inputs with the record of the run that it continues."""
 
-from gvm_api.run_inputs import ModelInput, RunInputs
 from gvm_api.spec import JobSpec
 from gvm_api.spec.job import POLICY_PATH
 from gvm_host.model_fingerprint import changed_files
+from gvm_runs.inputs import ModelInput, RunInputs
 
 UNRECORDED = (
     "the run began before release 0.6.0, so whether its local models and evaluation sets have changed cannot be "

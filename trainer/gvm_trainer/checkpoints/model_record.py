@@ -6,9 +6,9 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Self
 
-from gvm_api.hub_commits import OF_POLICY
 from gvm_api.spec import ModelSpec
 from gvm_host.model_source import locate
+from gvm_runs.hub_commits import OF_POLICY
 
 
 @dataclass(frozen=True, slots=True)

@@ -5,7 +5,7 @@ from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Protocol
 
-from gvm_trainer.disk.storage import writing
+from gvm_runs.disk.storage import writing
 
 
 class Part(Protocol):

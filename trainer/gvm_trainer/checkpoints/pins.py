@@ -8,11 +8,11 @@ from pathlib import Path
 
 from gvm_api.job_file.kept import as_learner_continues
 from gvm_api.outages import Outage
-from gvm_api.run_directory import RunDirectory
-from gvm_api.run_inputs import pins_of_model, pins_of_run
-from gvm_api.run_pins import NEW_RUN, RunPins
 from gvm_api.spec import GVMTrainingJob, JobSpec
 from gvm_api.trial import TRIAL
+from gvm_runs.directory import RunDirectory
+from gvm_runs.inputs import pins_of_model, pins_of_run
+from gvm_runs.pins import NEW_RUN, RunPins
 from gvm_trainer.checkpoints.mirror.bucket import connect
 from gvm_trainer.checkpoints.mirror.restoring import job_in_mirror, pins_in_mirror
 

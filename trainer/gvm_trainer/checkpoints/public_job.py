@@ -3,8 +3,9 @@
 import json
 from pathlib import Path
 
-from gvm_api import limits, run_history, yaml_format
+from gvm_api import limits, yaml_format
 from gvm_api.keys import without_keys
+from gvm_runs import history as run_history
 
 
 def public_content(record: Path) -> bytes:

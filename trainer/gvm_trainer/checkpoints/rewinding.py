@@ -12,19 +12,20 @@ from functools import partial
 from pathlib import Path
 
 from gvm_api import yaml_format
+from gvm_api.errors import InvalidInputError
 from gvm_api.outages import Outage
-from gvm_api.rewind import Rewind
-from gvm_api.run_directory import RunDirectory, flush
-from gvm_api.run_history import HISTORY, History
 from gvm_api.spec import GVMTrainingJob
+from gvm_runs.directory import RunDirectory, flush
+from gvm_runs.disk.checksums import SUMS
+from gvm_runs.disk.storage import replace_text, writing
+from gvm_runs.history import HISTORY, History
+from gvm_runs.rewind import Rewind
 from gvm_trainer.checkpoints.migrations.checksums import damage
 from gvm_trainer.checkpoints.mirror import layout
 from gvm_trainer.checkpoints.mirror.bucket import Bucket
 from gvm_trainer.checkpoints.mirror.fetching import Fetch
 from gvm_trainer.checkpoints.mirror.retrying import retried
-from gvm_trainer.disk.checksums import SUMS
-from gvm_trainer.disk.storage import replace_text, writing
-from gvm_trainer.process.termination import InvalidInputError, as_invalid_input
+from gvm_trainer.process.termination import as_invalid_input
 
 logger = logging.getLogger(__name__)
 

@@ -8,11 +8,10 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Self
 
-from gvm_api.figures.wording import counted
-from gvm_api.run_directory import RunDirectory
 from gvm_api.spec import JobSpec
-from gvm_trainer.disk.storage import folder_bytes, format_size
-from gvm_trainer.process.termination import StorageError
+from gvm_api.wording import counted
+from gvm_runs.directory import RunDirectory
+from gvm_runs.disk.storage import StorageError, folder_bytes, format_size
 
 _STATE_BYTES = 12
 """Per trained parameter: its master weight and Adam's two moments."""

@@ -10,9 +10,9 @@ from typing import Annotated, Any
 import numpy as np
 from pydantic import PlainSerializer, PlainValidator, TypeAdapter
 
-from gvm_trainer.datatypes.frame import NO_FRAME, Frame
-from gvm_trainer.datatypes.prompt import Prompt
-from gvm_trainer.datatypes.samples import EpisodeRecord, Group, PlanFigures, Rollout, SampledBatch
+from gvm_tasks.datatypes.frame import NO_FRAME, Frame
+from gvm_tasks.datatypes.prompt import Prompt
+from gvm_tasks.datatypes.samples import EpisodeRecord, Group, PlanFigures, Rollout, SampledBatch
 
 _ARRAYS = {"token_ids": "<i4", "logprobs": "<f4", "loss_mask": "?"}
 _PROMPT_FIELDS = ("id", "text", "answer", "source")

@@ -8,8 +8,8 @@ from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
 from pathlib import Path
 
-from gvm_trainer.disk.storage import replace_text, writing
-from gvm_trainer.process.termination import InvalidInputError
+from gvm_api.errors import InvalidInputError
+from gvm_runs.disk.storage import replace_text, writing
 
 AllGather = Callable[[list[str]], Sequence[list[str]]]
 """Returns the values of all ranks, ordered by rank."""

@@ -19,19 +19,19 @@ from typing import Annotated, Any, Self
 from pydantic import BaseModel, Field, ValidationError, field_serializer
 
 from gvm_api.base import Contract
-from gvm_api.figures.health.good_models import GoodModels
+from gvm_api.errors import InvalidInputError
 from gvm_api.iteration import IterationRecord
-from gvm_api.run_directory import RunDirectory, flush
 from gvm_api.wire import Snapshot
+from gvm_runs.directory import RunDirectory, flush
+from gvm_runs.disk.checksums import Sums, write_sums
+from gvm_runs.disk.storage import StorageError, folder_bytes, writing
+from gvm_runs.verdicts.good_models import GoodModels
 from gvm_trainer.allocation.journal import JournalEntry
 from gvm_trainer.checkpoints.identity import record_identity
 from gvm_trainer.checkpoints.migrations.checksums import damage
 from gvm_trainer.checkpoints.migrations.loop_state import upgraded_loop_state
 from gvm_trainer.checkpoints.saved_batch import SavedBatch
 from gvm_trainer.checkpoints.shared_volume import SHARE_IT, missing_files
-from gvm_trainer.disk.checksums import Sums, write_sums
-from gvm_trainer.disk.storage import folder_bytes, writing
-from gvm_trainer.process.termination import InvalidInputError, StorageError
 
 logger = logging.getLogger(__name__)
 

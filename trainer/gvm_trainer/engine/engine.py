@@ -21,8 +21,9 @@ from torch import Tensor, nn
 
 from gvm_api import resolved
 from gvm_api.spec import AlgorithmSpec, JobSpec, ModelSpec
-from gvm_trainer.datatypes.samples import SequenceScore, TokenSequence, TrainingSample
-from gvm_trainer.disk.checksums import Sums
+from gvm_runs.disk.checksums import Sums
+from gvm_tasks.datatypes.samples import SequenceScore, TokenSequence, TrainingSample
+from gvm_tasks.images.placement import ModelInput
 from gvm_trainer.engine.deepspeed_config import deepspeed_config
 from gvm_trainer.engine.deepspeed_patches import choosing_optimizer, patch_deepspeed
 from gvm_trainer.engine.fingerprint import Fingerprint, fingerprints_of
@@ -49,7 +50,6 @@ from gvm_trainer.engine.state.random_states import seed_everything
 from gvm_trainer.engine.state.saved_state import load_state, save_state
 from gvm_trainer.engine.update_gate import UpdateGate
 from gvm_trainer.engine.update_stats import UpdateStats
-from gvm_trainer.images.placement import ModelInput
 from gvm_trainer.losses.batching import TokenBatch, TrainingBatch, collate, collate_sequences
 from gvm_trainer.losses.policy_loss import PolicyLoss
 from gvm_trainer.losses.stats import LossStats

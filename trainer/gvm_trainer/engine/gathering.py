@@ -6,7 +6,7 @@ import numpy as np
 import torch
 from torch import Tensor
 
-from gvm_trainer.datatypes.samples import Logprobs, Mask, TokenSequence
+from gvm_tasks.datatypes.samples import Logprobs, Mask, TokenSequence
 from gvm_trainer.engine.gang import Gang
 from gvm_trainer.engine.scatter import Batch, Shard
 

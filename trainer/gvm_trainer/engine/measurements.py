@@ -10,7 +10,7 @@ import torch
 import torch.distributed as dist
 from torch import Tensor
 
-from gvm_trainer.datatypes.samples import SequenceScore, TokenSequence
+from gvm_tasks.datatypes.samples import SequenceScore, TokenSequence
 from gvm_trainer.engine.gang import Gang, Tensors
 from gvm_trainer.engine.gathering import by_sequence, gather_rows
 from gvm_trainer.engine.grad_norms.gradients import NormParameters, score_batch

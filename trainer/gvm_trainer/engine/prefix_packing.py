@@ -7,7 +7,7 @@ from typing import NamedTuple
 
 import numpy as np
 
-from gvm_trainer.datatypes.samples import TokenSequence
+from gvm_tasks.datatypes.samples import TokenSequence
 from gvm_trainer.engine.packing import Packing, balanced, sequence_work
 from gvm_trainer.losses.prefixes import common_length, comparable_parts, shared_lengths
 

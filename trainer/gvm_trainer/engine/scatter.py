@@ -9,7 +9,7 @@ from dataclasses import dataclass, replace
 from functools import partial
 from typing import Generic, TypeVar
 
-from gvm_trainer.datatypes.samples import TokenSequence
+from gvm_tasks.datatypes.samples import TokenSequence
 from gvm_trainer.engine.gang import Gang
 from gvm_trainer.engine.packing import micro_batches
 from gvm_trainer.engine.prefix_packing import pack_groups

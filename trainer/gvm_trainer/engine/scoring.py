@@ -5,7 +5,7 @@ from dataclasses import replace
 
 import numpy as np
 
-from gvm_trainer.datatypes.samples import Group, Rollout, TokenSequence
+from gvm_tasks.datatypes.samples import Group, Rollout, TokenSequence
 from gvm_trainer.engine.collective import Collective
 
 

@@ -7,7 +7,7 @@ import numpy as np
 import torch
 from torch import Tensor
 
-from gvm_trainer.datatypes.samples import TokenSequence
+from gvm_tasks.datatypes.samples import TokenSequence
 from gvm_trainer.losses.batching import TokenBatch, token_tensors
 
 

@@ -3,7 +3,7 @@
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 
-from gvm_trainer.datatypes.samples import Logprobs
+from gvm_tasks.datatypes.samples import Logprobs
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)

@@ -2,9 +2,9 @@
 
 from typing import Protocol
 
-from gvm_trainer.datatypes.prompt import Prompt
-from gvm_trainer.datatypes.samples import Rollout
-from gvm_trainer.images.placement import ModelInput
+from gvm_tasks.datatypes.prompt import Prompt
+from gvm_tasks.datatypes.samples import Rollout
+from gvm_tasks.images.placement import ModelInput
 from gvm_trainer.rollouts.messages import Completion
 
 

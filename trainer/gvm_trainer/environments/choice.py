@@ -10,15 +10,15 @@ from transformers import PreTrainedTokenizerBase
 
 from gvm_api.errors import SpecError
 from gvm_api.spec import JobSpec
+from gvm_tasks.rewards.base import Reward
+from gvm_tasks.rewards.response_text import ResponseText
+from gvm_tasks.workers.services import Services
 from gvm_trainer.environments.base import Environment
 from gvm_trainer.environments.events import WarnOnce
 from gvm_trainer.environments.groups import Groups
 from gvm_trainer.environments.repetition import Repeater
 from gvm_trainer.environments.single_turn import SingleTurn
 from gvm_trainer.environments.startup import start_workers
-from gvm_trainer.rewards.base import Reward
-from gvm_trainer.rewards.response_text import ResponseText
-from gvm_trainer.workers.services import Services
 
 logger = logging.getLogger(__name__)
 

@@ -4,7 +4,7 @@ from collections import Counter
 from collections.abc import Callable
 from typing import Literal
 
-from gvm_trainer.workers.text import line
+from gvm_tasks.workers.text import line
 
 Event = Literal["result_cut", "result_masked", "call_unread", "argument_converted", "episode_spoiled"]
 

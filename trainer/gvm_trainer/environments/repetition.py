@@ -6,12 +6,12 @@ from copy import copy
 from functools import partial
 from typing import Generic, Protocol, TypeVar
 
+from gvm_tasks.images.placement import ModelInput
+from gvm_tasks.workers.outages import Service
+from gvm_tasks.workers.services import Services
+from gvm_tasks.workers.text import CallError
 from gvm_trainer.environments.base import Generate
-from gvm_trainer.images.placement import ModelInput
 from gvm_trainer.rollouts.messages import Completion
-from gvm_trainer.workers.outages import Service
-from gvm_trainer.workers.services import Services
-from gvm_trainer.workers.text import CallError
 
 
 class PlayedEpisode(Protocol):

@@ -4,11 +4,11 @@ from dataclasses import dataclass
 
 import numpy as np
 
-from gvm_trainer.datatypes.prompt import Prompt
-from gvm_trainer.datatypes.samples import Rollout
+from gvm_tasks.datatypes.prompt import Prompt
+from gvm_tasks.datatypes.samples import Rollout
+from gvm_tasks.rewards.base import Reward, with_verdict
+from gvm_tasks.rewards.response_text import ResponseText
 from gvm_trainer.environments.base import Generate
-from gvm_trainer.rewards.base import Reward, with_verdict
-from gvm_trainer.rewards.response_text import ResponseText
 
 
 @dataclass(frozen=True, slots=True)

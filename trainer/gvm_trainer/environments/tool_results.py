@@ -1,11 +1,11 @@
 """The two changes to what users' code tells the policy: keys are masked, and long results are cut."""
 
 from gvm_api.spec import JobSpec
-from gvm_trainer.datatypes.prompt import Prompt
+from gvm_tasks.datatypes.prompt import Prompt
+from gvm_tasks.workers.credentials import redacted, secrets
 from gvm_trainer.environments.chat_format import ChatFormat, Message
 from gvm_trainer.environments.events import Events
 from gvm_trainer.environments.hosted import max_result_characters
-from gvm_trainer.workers.credentials import redacted, secrets
 
 
 class ResultFilter:

@@ -7,7 +7,7 @@ mean what they mean there, however many prompts are skipped and however short th
 
 from collections.abc import Sequence
 
-from gvm_trainer.datatypes.samples import Group, TrainingSample
+from gvm_tasks.datatypes.samples import Group, TrainingSample
 from gvm_trainer.estimator.weighting import Estimator
 
 

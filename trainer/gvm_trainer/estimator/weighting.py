@@ -18,7 +18,7 @@ from typing import Literal, Protocol
 
 from gvm_api.selection import accepted_weight
 from gvm_api.spec.training import Weighting as Weighting
-from gvm_trainer.datatypes.samples import Group, Rollout, TrainingSample
+from gvm_tasks.datatypes.samples import Group, Rollout, TrainingSample
 from gvm_trainer.estimator.advantages.base import Advantage
 
 Strata = list[tuple[float, tuple[Rollout, ...]]]

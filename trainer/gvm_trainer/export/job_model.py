@@ -13,14 +13,15 @@ from gvm_api import env
 from gvm_api.base import Contract
 from gvm_api.errors import SpecError
 from gvm_api.job_models import RUN_DIR, JobModel
-from gvm_api.run_directory import RunDirectory
-from gvm_api.run_inputs import ModelOrigin, RunInputs, SourceJob
-from gvm_api.run_models import ChosenModel, RunModels
 from gvm_host.model_fingerprint import weights_fingerprint
 from gvm_host.model_folder import ADAPTER_CONFIG, is_adapter, is_hub_id
 from gvm_host.user_code import relative_to
-from gvm_trainer.disk.checksums import changed_file
-from gvm_trainer.process.termination import StorageError, as_invalid_input, termination_message
+from gvm_runs.directory import RunDirectory
+from gvm_runs.disk.checksums import changed_file
+from gvm_runs.disk.storage import StorageError
+from gvm_runs.inputs import ModelOrigin, RunInputs, SourceJob
+from gvm_runs.models import ChosenModel, RunModels
+from gvm_trainer.process.termination import as_invalid_input, termination_message
 
 
 class Request(Contract):

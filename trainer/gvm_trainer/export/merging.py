@@ -7,10 +7,10 @@ import torch
 from gvm_api import resolved
 from gvm_api.spec import JobSpec
 from gvm_host.model_source import locate
+from gvm_tasks.prompts.tokenizer import end_of_turn, load_tokenizer
 from gvm_trainer.checkpoints import model_files
 from gvm_trainer.engine.model.pretrained import load_pretrained, save_pretrained
 from gvm_trainer.engine.model.starting_adapter import StartingAdapter
-from gvm_trainer.prompts.tokenizer import end_of_turn, load_tokenizer
 
 
 def merge_adapter(adapter: Path, directory: Path, spec: JobSpec) -> None:

@@ -3,8 +3,8 @@
 from dataclasses import replace
 from pathlib import Path
 
+from gvm_tasks.datatypes.samples import SampledBatch
 from gvm_trainer.allocation.uniform_estimates import ChosenGroup, UniformEstimates
-from gvm_trainer.datatypes.samples import SampledBatch
 from gvm_trainer.records.iteration_metrics import Trained
 from gvm_trainer.records.work import Updates, prompts_with_gradient
 from gvm_trainer.steps.extension import Extension

@@ -9,6 +9,8 @@ from transformers import PreTrainedTokenizerBase
 
 from gvm_api.cost import Prices
 from gvm_api.spec import JobSpec
+from gvm_tasks.prompts.prompt_set import PromptSet
+from gvm_tasks.workers.services import Services
 from gvm_trainer.allocation.client import AllocatorClient
 from gvm_trainer.allocation.focus import Focus
 from gvm_trainer.allocation.known_rates import KnownRates
@@ -30,7 +32,6 @@ from gvm_trainer.extensions.teacher.extension import Distillation
 from gvm_trainer.extensions.teacher.objective import with_teacher
 from gvm_trainer.extensions.teacher.server import TeacherServer
 from gvm_trainer.extensions.tuning.tuner import Tuner
-from gvm_trainer.prompts.prompt_set import PromptSet
 from gvm_trainer.records.reporter import Reporter
 from gvm_trainer.rollouts.client import RolloutClient
 from gvm_trainer.schedules.base import Schedule
@@ -39,7 +40,6 @@ from gvm_trainer.schedules.requests import chooses_by_spread
 from gvm_trainer.schedules.sequential import Sequential
 from gvm_trainer.schedules.two_stage.schedule import TwoStage
 from gvm_trainer.steps.extension import Extension
-from gvm_trainer.workers.services import Services
 
 
 def build_estimator(spec: JobSpec, prices: Prices | None = None) -> Estimator:

@@ -13,8 +13,8 @@ import torch
 from numpy.typing import NDArray
 from torch import Tensor
 
-from gvm_trainer.datatypes.samples import TokenSequence, TrainingSample
-from gvm_trainer.images.placement import PlacedImage, placed_in
+from gvm_tasks.datatypes.samples import TokenSequence, TrainingSample
+from gvm_tasks.images.placement import PlacedImage, placed_in
 from gvm_trainer.losses.prefixes import PrefixTree, select_rows
 
 _NO_SEQUENCE = TokenSequence(prompt_token_ids=(0,), response_token_ids=np.empty(0, np.int32))

@@ -6,11 +6,11 @@ import numpy as np
 import torch
 from torch import Tensor
 
-from gvm_trainer.datatypes.samples import TrainingSample
+from gvm_tasks.datatypes.samples import TrainingSample
+from gvm_tasks.workers.text import line
 from gvm_trainer.losses.batching import TrainingBatch, collate
 from gvm_trainer.losses.terms import Clip, TokenLoss, TokenScores, TokenTerms, bounded_log_ratio
 from gvm_trainer.losses.user_function import UserFunction
-from gvm_trainer.workers.text import line
 
 _OFFERED = ("logprobs", "old_logprobs", "rollout_logprobs", "advantages", "mask", "clip_low", "clip_high")
 

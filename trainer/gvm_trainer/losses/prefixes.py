@@ -14,9 +14,9 @@ import torch
 from numpy.typing import NDArray
 from torch import Tensor
 
-from gvm_trainer.datatypes.samples import TokenIds, TokenSequence
-from gvm_trainer.images.image import Image
-from gvm_trainer.images.placement import ModelInput, placed_in
+from gvm_tasks.datatypes.samples import TokenIds, TokenSequence
+from gvm_tasks.images.image import Image
+from gvm_tasks.images.placement import ModelInput, placed_in
 
 
 @dataclass(frozen=True, kw_only=True)

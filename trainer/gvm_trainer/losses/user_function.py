@@ -5,9 +5,9 @@ import traceback
 from collections.abc import Collection
 from typing import Any, NoReturn
 
-from gvm_trainer.process.termination import InvalidInputError
-from gvm_trainer.workers.imports import resolve_in_learner
-from gvm_trainer.workers.text import UserCodeError, raised
+from gvm_api.errors import InvalidInputError
+from gvm_tasks.workers.imports import resolve_in_learner
+from gvm_tasks.workers.text import UserCodeError, raised
 
 
 class _FunctionError(InvalidInputError, UserCodeError):

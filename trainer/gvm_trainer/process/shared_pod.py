@@ -19,11 +19,12 @@ from urllib.parse import urlsplit
 import httpx
 
 from gvm_api import env
+from gvm_api.errors import InvalidInputError
 from gvm_api.grace_period import stop_seconds
 from gvm_api.spec import JobSpec
 from gvm_host import gpus
 from gvm_host.root_cause import last_line, root_cause
-from gvm_trainer.process.termination import InvalidInputError, report_to_doctor
+from gvm_trainer.process.termination import report_to_doctor
 
 _VISIBLE = "CUDA_VISIBLE_DEVICES"
 _COMMON = ("PATH", "LD_LIBRARY_PATH", "HOME", env.ALLOCATOR_TOKEN)

@@ -11,10 +11,11 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from gvm_api import env
-from gvm_api.errors import SpecError
+from gvm_api.errors import InvalidInputError, SpecError
 from gvm_api.outages.errors import as_transient, with_causes
 from gvm_api.progress import Progress
 from gvm_api.trial import TRIAL, Check, Refusal, as_line
+from gvm_runs.disk.storage import StorageError
 
 logger = logging.getLogger(__name__)
 
@@ -23,24 +24,8 @@ _SHARED_VOLUME_ERRORS = (errno.EIO, errno.ESTALE)
 _LONGEST = 2000  # characters: the kubelet only keeps the last 4096 bytes, and the beginning matters most
 
 
-class InvalidInputError(SpecError):
-    """The run's input cannot be used: model, data, reward, or the checkpoint to resume from."""
-
-
 class ServerError(RuntimeError):
     """An error between the learner and a rollout server. Names the server and the cause."""
-
-
-class StorageError(OSError):
-    """The run directory is not writable. The message names the file, the cause and the fix."""
-
-    @property
-    def is_lasting(self) -> bool:
-        """Whether writing would fail again in a minute. A full disk stays full, but a network may recover."""
-        return self.errno in (errno.ENOSPC, errno.EDQUOT, errno.EFBIG, errno.EROFS, errno.EACCES, errno.EPERM)
-
-    def __str__(self) -> str:
-        return str(self.strerror)
 
 
 @contextmanager

@@ -8,17 +8,17 @@ from pathlib import Path
 import numpy as np
 from numpy.typing import NDArray
 
-from gvm_api.run_directory import RunDirectory, replace_file
-from gvm_api.run_inputs import ModelOrigin, RunInputs
-from gvm_api.run_models import run_of_model
 from gvm_api.spec import JobSpec
 from gvm_host.model_fingerprint import describe_model
 from gvm_host.user_code import mounted_path
-from gvm_trainer.disk.storage import writing
-from gvm_trainer.prompts.columns import column_checksums
-from gvm_trainer.prompts.frame import common_frame
-from gvm_trainer.prompts.prompt_set import PromptSet
-from gvm_trainer.prompts.row_record import RowRecord
+from gvm_runs.directory import RunDirectory, replace_file
+from gvm_runs.disk.storage import writing
+from gvm_runs.inputs import ModelOrigin, RunInputs
+from gvm_runs.models import run_of_model
+from gvm_tasks.prompts.columns import column_checksums
+from gvm_tasks.prompts.frame import common_frame
+from gvm_tasks.prompts.prompt_set import PromptSet
+from gvm_tasks.prompts.row_record import RowRecord
 
 
 def describe_inputs(

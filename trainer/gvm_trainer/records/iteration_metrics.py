@@ -11,9 +11,9 @@ from typing import Any, get_args
 import numpy as np
 
 from gvm_api.iteration import Decision, Planned, RandomGroups, Replayed, RewardPart, Sampled, Source, Updated, Work
-from gvm_trainer.datatypes.samples import Group, PlanFigures, Rollout, Stage, Variances
+from gvm_tasks.datatypes.samples import Group, PlanFigures, Rollout, Stage, Variances
+from gvm_tasks.rewards.watch import penalty_figures, unjudged_message
 from gvm_trainer.engine.update_stats import UpdateStats
-from gvm_trainer.rewards.watch import penalty_figures, unjudged_message
 
 STAGES: tuple[Stage, ...] = get_args(Stage)
 _MOST_NAMES = 64

@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import Any
 
 from gvm_api.errors import SpecError
-from gvm_trainer.disk.storage import replace_text
+from gvm_runs.disk.storage import replace_text
 from gvm_trainer.records.tracker_feed import Entry, error_text
 
 logger = logging.getLogger(__name__)

@@ -8,7 +8,7 @@ from collections.abc import Sequence
 
 import numpy as np
 
-from gvm_trainer.datatypes.samples import Group, TokenIds, TokenSequence
+from gvm_tasks.datatypes.samples import Group, TokenIds, TokenSequence
 from gvm_trainer.losses.prefixes import comparable_parts
 
 _ONE_TOKEN = np.zeros(1, np.int32)

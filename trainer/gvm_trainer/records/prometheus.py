@@ -13,12 +13,7 @@ import numpy as np
 from prometheus_client import start_http_server
 
 from gvm_api import names
-from gvm_api.figures.health.finding import NO_FINDINGS, Finding
-from gvm_api.figures.learning_curve import LearningCurve
-from gvm_api.figures.spending import PARTS, spending
-from gvm_api.figures.stages import STAGES as LOOP_STAGES
-from gvm_api.figures.stages import other_seconds
-from gvm_api.figures.variance import VARIANCES
+from gvm_api.finding import NO_FINDINGS, Finding
 from gvm_api.iteration import IterationRecord, Metric, VarianceKind
 from gvm_api.spec import GVMTrainingJob
 from gvm_api.status import SftProgress
@@ -27,6 +22,11 @@ from gvm_metrics.family import DIFFICULTIES, DIFFICULTY_BOUNDS, STAGES
 from gvm_metrics.iteration_gauges import ITERATION_GAUGES, share
 from gvm_metrics.learner import LEARNER
 from gvm_metrics.registry import Registry
+from gvm_runs.figures.learning_curve import LearningCurve
+from gvm_runs.figures.spending import PARTS, spending
+from gvm_runs.figures.stages import STAGES as LOOP_STAGES
+from gvm_runs.figures.stages import other_seconds
+from gvm_runs.figures.variance import VARIANCES
 from gvm_trainer.records.scrapes import Scrapes
 
 Stop = Callable[[], None]

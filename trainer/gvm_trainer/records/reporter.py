@@ -14,15 +14,7 @@ from typing import Any
 
 from gvm_api import env, names
 from gvm_api.cost import Prices
-from gvm_api.figures.choice import JUDGED_ITERATIONS
-from gvm_api.figures.health.finding import Finding
-from gvm_api.figures.health.relevant import relevant_records
-from gvm_api.figures.score_limits import limits_in_run
-from gvm_api.figures.sft import sft_progress
-from gvm_api.figures.spending import cost_of
-from gvm_api.figures.summary import remarks, summary_line, tool_trouble, unchanged_message, unjudged_fraction
-from gvm_api.figures.variance import RECENT_ITERATIONS, VARIANCES, variance_saved
-from gvm_api.figures.wording import shortened, without_numbers
+from gvm_api.finding import Finding
 from gvm_api.iteration import (
     EvaluationScore,
     IterationRecord,
@@ -35,11 +27,20 @@ from gvm_api.iteration import (
 )
 from gvm_api.load import one_line
 from gvm_api.progress import Progress
-from gvm_api.run_directory import resumption_after
-from gvm_api.run_history import Switch
 from gvm_api.status import LearnerCondition, MeanReward, Resumed
+from gvm_api.wording import shortened, without_numbers
+from gvm_runs.directory import resumption_after
+from gvm_runs.display.choice import JUDGED_ITERATIONS
+from gvm_runs.figures.score_limits import limits_in_run
+from gvm_runs.figures.sft import sft_progress
+from gvm_runs.figures.spending import cost_of
+from gvm_runs.figures.summary import remarks, summary_line, tool_trouble, unchanged_message, unjudged_fraction
+from gvm_runs.figures.variance import RECENT_ITERATIONS, VARIANCES, variance_saved
+from gvm_runs.history import Switch
+from gvm_runs.verdicts.relevant import relevant_records
+from gvm_tasks.datatypes.samples import Group, PlanFigures, SampledBatch
+from gvm_tasks.rewards.watch import episode_fault
 from gvm_trainer.allocation.client import AllocatorClient, AllocatorError
-from gvm_trainer.datatypes.samples import Group, PlanFigures, SampledBatch
 from gvm_trainer.process.pod_files import leave_result
 from gvm_trainer.process.tasks import in_background
 from gvm_trainer.process.termination import leave_stop_message
@@ -49,7 +50,6 @@ from gvm_trainer.records.run_writer import Records
 from gvm_trainer.records.stopwatch import Stopwatch
 from gvm_trainer.records.trackers import Trackers
 from gvm_trainer.records.work import sampling_work
-from gvm_trainer.rewards.watch import episode_fault
 from gvm_trainer.rollouts.client import RolloutClient
 from gvm_trainer.run_state import RunState
 

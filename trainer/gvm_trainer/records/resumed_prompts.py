@@ -13,19 +13,19 @@ import numpy as np
 from transformers import PreTrainedTokenizerBase
 
 from gvm_api.errors import SpecError, SpecWarning
-from gvm_api.figures.wording import counted
-from gvm_api.run_directory import RunDirectory
-from gvm_api.run_inputs import RunInputs
-from gvm_api.run_pins import RunPins
 from gvm_api.spec import JobSpec
+from gvm_api.wording import counted
+from gvm_runs.directory import RunDirectory
+from gvm_runs.inputs import RunInputs
+from gvm_runs.pins import RunPins
+from gvm_tasks.prompts.job_problems import JobProblems
+from gvm_tasks.prompts.loading import prompts_of
+from gvm_tasks.prompts.mixture import largest_draw, unused_prompts
+from gvm_tasks.prompts.problems import Problems
+from gvm_tasks.prompts.prompt_set import PromptSet, by_source, decided_sets, other_prompts
+from gvm_tasks.prompts.row_record import CONTENT, IS_REMOVED, NUMBER, SOURCE, RowRecord, places
 from gvm_trainer.checkpoints.inputs import RESTORE
 from gvm_trainer.checkpoints.migrations.prompts import with_former_checksum
-from gvm_trainer.prompts.job_problems import JobProblems
-from gvm_trainer.prompts.loading import prompts_of
-from gvm_trainer.prompts.mixture import largest_draw, unused_prompts
-from gvm_trainer.prompts.problems import Problems
-from gvm_trainer.prompts.prompt_set import PromptSet, by_source, decided_sets, other_prompts
-from gvm_trainer.prompts.row_record import CONTENT, IS_REMOVED, NUMBER, SOURCE, RowRecord, places
 from gvm_trainer.records.inputs import training_fingerprints
 
 

@@ -12,20 +12,20 @@ from pathlib import Path
 from typing import Any
 
 from gvm_api import yaml_format
-from gvm_api.continuation import history_to_resume
-from gvm_api.figures.evaluations import SetResults
 from gvm_api.finite_json import with_nulls
 from gvm_api.iteration import IterationRecord
 from gvm_api.job_file.kept import as_learner_continues
 from gvm_api.load import InvalidJobError, load_job, recorded_manifest
 from gvm_api.migrations.new_jobs import refusals
 from gvm_api.paths import with_value
-from gvm_api.run_directory import RunDirectory
-from gvm_api.run_history import HISTORY, History
 from gvm_api.spec import EvaluationDataset, GVMTrainingJob
 from gvm_api.text import decode
-from gvm_trainer.datatypes.samples import Group, PlanFigures
-from gvm_trainer.disk.storage import replace_text, writing
+from gvm_runs.continuation import history_to_resume
+from gvm_runs.directory import RunDirectory
+from gvm_runs.disk.storage import replace_text, writing
+from gvm_runs.figures.evaluations import SetResults
+from gvm_runs.history import HISTORY, History
+from gvm_tasks.datatypes.samples import Group, PlanFigures
 from gvm_trainer.records.sample_rows import evaluation_preview, preview_rows, write_parquet
 
 logger = logging.getLogger(__name__)

@@ -11,10 +11,10 @@ from typing import Any
 import pyarrow as pa
 import pyarrow.parquet as pq
 
-from gvm_api.figures.transcript import transcript
-from gvm_api.run_directory import replacing
-from gvm_trainer.datatypes.samples import Group
-from gvm_trainer.images.image import Image
+from gvm_runs.directory import replacing
+from gvm_runs.display.transcript import transcript
+from gvm_tasks.datatypes.samples import Group
+from gvm_tasks.images.image import Image
 
 Row = dict[str, Any]
 

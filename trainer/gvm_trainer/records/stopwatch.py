@@ -5,7 +5,7 @@ from collections import defaultdict
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 
-from gvm_api.figures.stages import STAGES
+from gvm_runs.figures.stages import STAGES
 
 BUSY = {
     "rollout": ("pilot", "main", "sync", "evaluate"),

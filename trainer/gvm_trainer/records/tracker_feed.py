@@ -11,10 +11,10 @@ from collections.abc import Callable, Iterable, Mapping
 from typing import NamedTuple, Protocol
 
 from gvm_api.errors import SpecError
-from gvm_api.figures.wording import counted
 from gvm_api.keys import without_keys
 from gvm_api.load import one_line
-from gvm_trainer.workers.credentials import redacted, secrets
+from gvm_api.wording import counted
+from gvm_tasks.workers.credentials import redacted, secrets
 
 logger = logging.getLogger(__name__)
 

@@ -17,11 +17,11 @@ from typing import Any, Protocol
 
 from gvm_api.errors import SpecError
 from gvm_api.iteration import IterationRecord
-from gvm_api.rewind import annotation_of
-from gvm_api.run_directory import RunDirectory
 from gvm_api.spec import GVMTrainingJob
 from gvm_host.redaction import without_secrets
-from gvm_trainer.disk.storage import replace_text
+from gvm_runs.directory import RunDirectory
+from gvm_runs.disk.storage import replace_text
+from gvm_runs.rewind import annotation_of
 from gvm_trainer.records.mlflow_run import MlflowRun
 from gvm_trainer.records.tracker_feed import Entry, Feed, TrackerRun, error_text
 

@@ -6,7 +6,7 @@ from itertools import compress
 
 from gvm_api.cost import Sharing
 from gvm_api.iteration import Work
-from gvm_trainer.datatypes.samples import Group, Rollout, TrainingSample
+from gvm_tasks.datatypes.samples import Group, Rollout, TrainingSample
 from gvm_trainer.engine.update_stats import UpdateStats
 from gvm_trainer.records.prefix_cache import tokens_prefilled
 

@@ -5,8 +5,8 @@ from dataclasses import dataclass
 
 import httpx
 
-from gvm_trainer.datatypes.samples import FinishReason, Logprobs, TokenIds
-from gvm_trainer.images.placement import ModelInput
+from gvm_tasks.datatypes.samples import FinishReason, Logprobs, TokenIds
+from gvm_tasks.images.placement import ModelInput
 from gvm_trainer.rollouts.servers import RolloutError
 
 INITIAL_VERSION = "default"

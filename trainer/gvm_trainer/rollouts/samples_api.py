@@ -15,9 +15,9 @@ import httpx
 import numpy as np
 from pydantic_core import from_json
 
-from gvm_trainer.datatypes.samples import Logprobs
-from gvm_trainer.images.image import Image
-from gvm_trainer.images.placement import ModelInput, placed_in
+from gvm_tasks.datatypes.samples import Logprobs
+from gvm_tasks.images.image import Image
+from gvm_tasks.images.placement import ModelInput, placed_in
 from gvm_trainer.rollouts.messages import (
     Completion,
     NotDrawn,

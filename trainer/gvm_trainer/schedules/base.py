@@ -16,14 +16,14 @@ import numpy as np
 
 from gvm_api import wire
 from gvm_api.spec import JobSpec
+from gvm_tasks.datatypes.prompt import Prompt
+from gvm_tasks.datatypes.samples import Group, PlanFigures, Rollout, SampledBatch, Stage
+from gvm_tasks.prompts.anticipation import Anticipated
 from gvm_trainer.allocation.client import AllocatorClient
 from gvm_trainer.allocation.known_rates import KnownRates
-from gvm_trainer.datatypes.prompt import Prompt
-from gvm_trainer.datatypes.samples import Group, PlanFigures, Rollout, SampledBatch, Stage
 from gvm_trainer.engine.collective import Collective
 from gvm_trainer.environments.base import Environment
 from gvm_trainer.estimator.weighting import Strata, single_stratum
-from gvm_trainer.prompts.anticipation import Anticipated
 from gvm_trainer.records.reporter import Reporter
 from gvm_trainer.rollouts.client import RolloutClient
 from gvm_trainer.schedules.requests import Requests

@@ -6,10 +6,10 @@ from typing import Any, Protocol
 
 from gvm_api import wire
 from gvm_api.iteration import Decision
+from gvm_tasks.datatypes.prompt import Prompt
+from gvm_tasks.datatypes.samples import Group, SampledBatch
+from gvm_tasks.prompts.anticipation import Anticipated
 from gvm_trainer.checkpoints.parts import Part
-from gvm_trainer.datatypes.prompt import Prompt
-from gvm_trainer.datatypes.samples import Group, SampledBatch
-from gvm_trainer.prompts.anticipation import Anticipated
 from gvm_trainer.schedules.base import SamplingPlan
 
 

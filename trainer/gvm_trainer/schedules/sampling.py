@@ -7,12 +7,12 @@ import hashlib
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
 
-from gvm_trainer.datatypes.samples import Group, Prompt, Rollout, Stage
+from gvm_tasks.datatypes.samples import Group, Prompt, Rollout, Stage
+from gvm_tasks.images.placement import ModelInput
+from gvm_tasks.rewards.penalties import with_penalties
 from gvm_trainer.environments.base import Environment
 from gvm_trainer.environments.groups import Groups
-from gvm_trainer.images.placement import ModelInput
 from gvm_trainer.process.tasks import gather_or_cancel
-from gvm_trainer.rewards.penalties import with_penalties
 from gvm_trainer.rollouts.client import RolloutClient, SampleStream
 from gvm_trainer.rollouts.messages import Completion, SampleRequest, SamplingParams
 

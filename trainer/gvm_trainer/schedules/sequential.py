@@ -7,11 +7,11 @@ from pathlib import Path
 from typing import Any
 
 from gvm_api import wire
+from gvm_tasks.datatypes.prompt import Prompt
+from gvm_tasks.datatypes.samples import Group, PlanFigures, SampledBatch
+from gvm_tasks.prompts.anticipation import Anticipated
 from gvm_trainer.allocation.focus import Focus
 from gvm_trainer.allocation.reward_spread import JudgedGroup, RewardSpread
-from gvm_trainer.datatypes.prompt import Prompt
-from gvm_trainer.datatypes.samples import Group, PlanFigures, SampledBatch
-from gvm_trainer.prompts.anticipation import Anticipated
 from gvm_trainer.schedules.base import SamplingPlan, Schedule
 from gvm_trainer.schedules.parts import Prediction, SamplingSettings, Tuning
 from gvm_trainer.schedules.requests import Requests, chooses_by_spread

@@ -7,8 +7,8 @@ from typing import Any
 
 from gvm_api.errors import SpecError
 from gvm_api.spec import DataSpec, SftSpec
-from gvm_trainer.prompts.cells import folded, value_of
-from gvm_trainer.prompts.rows import Rows
+from gvm_tasks.prompts.cells import folded, value_of
+from gvm_tasks.prompts.rows import Rows
 from gvm_trainer.sft.messages import listed_messages, role_of
 
 RESPONSES = "spec.sft.responseField"

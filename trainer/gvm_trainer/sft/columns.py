@@ -8,12 +8,12 @@ from typing import Any, NamedTuple
 
 from gvm_api.errors import SpecError
 from gvm_api.spec import JobSpec
-from gvm_trainer.datatypes.prompt import Prompt
-from gvm_trainer.prompts.cells import Message, Row, as_listed, as_text, folded, is_empty, value_of
-from gvm_trainer.prompts.image_columns import IMAGE_COLUMN
-from gvm_trainer.prompts.prefill import without_prefill
-from gvm_trainer.prompts.problems import Problem, Problems
-from gvm_trainer.prompts.row_images import PLACEHOLDER
+from gvm_tasks.datatypes.prompt import Prompt
+from gvm_tasks.prompts.cells import Message, Row, as_listed, as_text, folded, is_empty, value_of
+from gvm_tasks.prompts.image_columns import IMAGE_COLUMN
+from gvm_tasks.prompts.prefill import without_prefill
+from gvm_tasks.prompts.problems import Problem, Problems
+from gvm_tasks.prompts.row_images import PLACEHOLDER
 from gvm_trainer.sft.column_names import (
     BEFORE_LAST_TURN,
     LAST_TURN,

@@ -13,7 +13,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from gvm_api.errors import SpecWarning
-from gvm_api.figures.wording import counted
+from gvm_api.wording import counted
 from gvm_trainer.sft.tokens import ExampleTokenizer
 
 _OUTPUT_LAYERS = ("lm_head.weight", "embed_out.weight", "embed_tokens.weight", "wte.weight", "embeddings.weight")

@@ -11,14 +11,14 @@ import numpy as np
 from transformers import PreTrainedTokenizerBase
 
 from gvm_api.errors import SpecError
-from gvm_api.figures.wording import counted
-from gvm_api.run_pins import NEW_RUN, RunPins
 from gvm_api.spec import JobSpec, SftSpec
-from gvm_trainer.datatypes.samples import TokenSequence
-from gvm_trainer.prompts.loading import check_conversations
-from gvm_trainer.prompts.order import PromptOrder
-from gvm_trainer.prompts.prompt_set import PromptSet, by_source, markup_remark
-from gvm_trainer.prompts.vocabulary import check_known
+from gvm_api.wording import counted
+from gvm_runs.pins import NEW_RUN, RunPins
+from gvm_tasks.datatypes.samples import TokenSequence
+from gvm_tasks.prompts.loading import check_conversations
+from gvm_tasks.prompts.order import PromptOrder
+from gvm_tasks.prompts.prompt_set import PromptSet, by_source, markup_remark
+from gvm_tasks.prompts.vocabulary import check_known
 from gvm_trainer.sft.rows import FINGERPRINT, Faults, OnProgress, Places, WorkedRows, worked_rows
 from gvm_trainer.sft.tokens import Example, ExampleTokenizer
 from gvm_trainer.sft.unusable import UnusableError

@@ -5,8 +5,8 @@ import re
 from collections.abc import Callable, Collection, Iterator, Mapping
 from typing import Any
 
-from gvm_trainer.prompts.cells import Row, as_text, folded, is_empty, value_of
-from gvm_trainer.prompts.rows import Rows
+from gvm_tasks.prompts.cells import Row, as_text, folded, is_empty, value_of
+from gvm_tasks.prompts.rows import Rows
 from gvm_trainer.sft.unusable import Remark, UnusableError
 
 SWITCHES = {

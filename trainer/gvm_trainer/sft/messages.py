@@ -9,8 +9,8 @@ from types import MappingProxyType
 from typing import Any, NamedTuple
 
 from gvm_api.limits import parse_json
-from gvm_trainer.prompts.cells import Message, as_listed, as_written, is_empty
-from gvm_trainer.rewards import thinking
+from gvm_tasks.prompts.cells import Message, as_listed, as_written, is_empty
+from gvm_tasks.rewards import thinking
 from gvm_trainer.sft import parts
 from gvm_trainer.sft.marks import SWITCHES, is_on, unheeded_marks
 from gvm_trainer.sft.parts import REASONING, REASONING_KEYS, Content, Piece, is_parts, joined, read_calls

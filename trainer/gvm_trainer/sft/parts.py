@@ -6,7 +6,7 @@ from dataclasses import dataclass, field
 from typing import Any, NamedTuple
 
 from gvm_api.limits import parse_json
-from gvm_trainer.prompts.cells import TEXT_PARTS, Message, as_text, as_written, is_empty, part_separator
+from gvm_tasks.prompts.cells import TEXT_PARTS, Message, as_text, as_written, is_empty, part_separator
 from gvm_trainer.sft.marks import SWITCHES, is_on, unheeded_marks
 from gvm_trainer.sft.unusable import UnusableError
 

@@ -9,12 +9,13 @@ import time
 from collections.abc import AsyncIterator, Iterator
 from dataclasses import dataclass
 
+from gvm_api.errors import InvalidInputError
 from gvm_api.iteration import SftRecord
-from gvm_trainer.datatypes.samples import TokenSequence
+from gvm_tasks.datatypes.samples import TokenSequence
 from gvm_trainer.engine.collective import Collective
 from gvm_trainer.process import stopping
 from gvm_trainer.process.tasks import beside
-from gvm_trainer.process.termination import InvalidInputError, as_invalid_input
+from gvm_trainer.process.termination import as_invalid_input
 from gvm_trainer.records.reporter import Reporter
 from gvm_trainer.rollouts.messages import UNSYNCED
 from gvm_trainer.run_state import RunState

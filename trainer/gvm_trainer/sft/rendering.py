@@ -11,9 +11,9 @@ from typing import NamedTuple
 from transformers import PreTrainedTokenizerBase
 
 from gvm_api.spec import JobSpec
-from gvm_trainer.prompts.cells import Message
-from gvm_trainer.prompts.rendering import PromptRenderer
-from gvm_trainer.rewards import thinking
+from gvm_tasks.prompts.cells import Message
+from gvm_tasks.prompts.rendering import PromptRenderer
+from gvm_tasks.rewards import thinking
 from gvm_trainer.sft.columns import WorkedRow
 from gvm_trainer.sft.parts import REASONING
 from gvm_trainer.sft.template import TurnTemplate

@@ -6,8 +6,8 @@ from pathlib import Path
 import numpy as np
 
 from gvm_api.errors import SpecError, SpecWarning
-from gvm_api.figures.wording import counted
-from gvm_api.run_inputs import RunInputs
+from gvm_api.wording import counted
+from gvm_runs.inputs import RunInputs
 from gvm_trainer.checkpoints.inputs import OTHER_EXAMPLES, RESTORE
 from gvm_trainer.sft.examples import FILE, Examples
 from gvm_trainer.sft.rows import CONTENT, NUMBER, SOURCE, Places, WorkedRows, rows_warning

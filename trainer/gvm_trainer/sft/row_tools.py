@@ -3,8 +3,8 @@
 from collections.abc import Iterator, Sequence
 
 from gvm_api.spec import JobSpec
-from gvm_trainer.prompts.cells import Row, Tool, folded
-from gvm_trainer.prompts.problems import TOOLS_COLUMN, Problem
+from gvm_tasks.prompts.cells import Row, Tool, folded
+from gvm_tasks.prompts.problems import TOOLS_COLUMN, Problem
 from gvm_trainer.sft.messages import Turn, listed_messages
 from gvm_trainer.sft.tools import SCHEMA_KEYS, Toolbox, are_described, has_padded_messages, read_schemas
 from gvm_trainer.sft.unusable import Remark

@@ -11,15 +11,15 @@ import numpy as np
 from numpy.typing import NDArray
 
 from gvm_api.errors import SpecError, SpecWarning
-from gvm_api.figures.wording import counted
-from gvm_api.run_pins import NEW_RUN, RunPins
 from gvm_api.spec import JobSpec, SftSpec
-from gvm_trainer.prompts.damage import damaged_command
-from gvm_trainer.prompts.held_out import HeldOutQuestions
-from gvm_trainer.prompts.job_problems import sft_problems
-from gvm_trainer.prompts.order import PromptOrder
-from gvm_trainer.prompts.problems import Problem, Problems
-from gvm_trainer.prompts.rows import SFT_DATASET, open_rows
+from gvm_api.wording import counted
+from gvm_runs.pins import NEW_RUN, RunPins
+from gvm_tasks.prompts.damage import damaged_command
+from gvm_tasks.prompts.held_out import HeldOutQuestions
+from gvm_tasks.prompts.job_problems import sft_problems
+from gvm_tasks.prompts.order import PromptOrder
+from gvm_tasks.prompts.problems import Problem, Problems
+from gvm_tasks.prompts.rows import SFT_DATASET, open_rows
 from gvm_trainer.sft.column_names import (
     RESPONSES,
     USUAL_CONVERSATIONS,

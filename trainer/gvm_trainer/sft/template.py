@@ -8,11 +8,11 @@ from transformers import PreTrainedTokenizerBase
 
 from gvm_api.errors import SpecError
 from gvm_api.spec import JobSpec
-from gvm_trainer.prompts.cells import Message
-from gvm_trainer.prompts.problems import Problem
-from gvm_trainer.prompts.rendering import PromptRenderer
-from gvm_trainer.prompts.tokenizer import response_ending, stop_tokens
-from gvm_trainer.rewards import thinking
+from gvm_tasks.prompts.cells import Message
+from gvm_tasks.prompts.problems import Problem
+from gvm_tasks.prompts.rendering import PromptRenderer
+from gvm_tasks.prompts.tokenizer import response_ending, stop_tokens
+from gvm_tasks.rewards import thinking
 from gvm_trainer.sft.parts import REASONING, REASONING_KEYS
 
 PROBE = "seventeen\ue004"

@@ -8,8 +8,8 @@ import numpy as np
 from transformers import PreTrainedTokenizerBase
 
 from gvm_api.spec import JobSpec
-from gvm_trainer.datatypes.samples import TokenIds, TokenSequence
-from gvm_trainer.prompts.rendering import PromptRenderer
+from gvm_tasks.datatypes.samples import TokenIds, TokenSequence
+from gvm_tasks.prompts.rendering import PromptRenderer
 from gvm_trainer.sft.columns import WorkedRow
 from gvm_trainer.sft.rendering import ConversationRenderer, Exchange, RenderedRow
 from gvm_trainer.sft.unlearned import token_mask

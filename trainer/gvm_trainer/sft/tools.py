@@ -11,7 +11,7 @@ from contextlib import suppress
 from typing import Any
 
 from gvm_api.limits import parse_json
-from gvm_trainer.prompts.cells import Message, Tool, as_listed, as_written, is_empty
+from gvm_tasks.prompts.cells import Message, Tool, as_listed, as_written, is_empty
 from gvm_trainer.sft.unusable import Remark
 
 SCHEMA_KEYS = ("tools", "functions", "available_tools")

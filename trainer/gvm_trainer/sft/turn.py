@@ -6,10 +6,10 @@ from functools import cached_property, partial
 from typing import Any, NamedTuple
 
 from gvm_api.errors import SpecError
-from gvm_trainer.prompts.cells import Message
-from gvm_trainer.prompts.problems import VARIABLES_COLUMN, Problem
-from gvm_trainer.prompts.rendering import VARIABLES_FIELD
-from gvm_trainer.rewards import thinking
+from gvm_tasks.prompts.cells import Message
+from gvm_tasks.prompts.problems import VARIABLES_COLUMN, Problem
+from gvm_tasks.prompts.rendering import VARIABLES_FIELD
+from gvm_tasks.rewards import thinking
 from gvm_trainer.sft.column_names import RESPONSES
 from gvm_trainer.sft.parts import REASONING
 from gvm_trainer.sft.template import PROBE, TurnTemplate, attempt

@@ -7,8 +7,8 @@ import re
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
 
-from gvm_trainer.prompts.cells import Message
-from gvm_trainer.rewards import thinking
+from gvm_tasks.prompts.cells import Message
+from gvm_tasks.rewards import thinking
 from gvm_trainer.sft.messages import Turn
 from gvm_trainer.sft.parts import Piece
 from gvm_trainer.sft.unusable import UnusableError

@@ -11,22 +11,27 @@ from pathlib import Path
 
 from transformers import PreTrainedTokenizerBase
 
-from gvm_api.continuation import check_continuation
-from gvm_api.figures.best import best_of
-from gvm_api.figures.health.good_models import GoodModels
-from gvm_api.figures.summary import UNMOVED
-from gvm_api.figures.variance import RECENT_ITERATIONS
+from gvm_api.errors import InvalidInputError
 from gvm_api.iteration import IterationRecord
 from gvm_api.outages import Outage
-from gvm_api.rewind import Rewind, due_rewind
-from gvm_api.run_directory import RunDirectory
-from gvm_api.run_inputs import ModelOrigin, RunInputs
-from gvm_api.run_models import RunModels
-from gvm_api.run_pins import RunPins
 from gvm_api.spec import GVMTrainingJob, JobSpec
 from gvm_api.status import LearnerCondition
 from gvm_api.wire import Snapshot
 from gvm_host.model_fingerprint import weights_fingerprint
+from gvm_runs.continuation import check_continuation
+from gvm_runs.directory import RunDirectory
+from gvm_runs.disk.checksums import Sums
+from gvm_runs.figures.summary import UNMOVED
+from gvm_runs.figures.variance import RECENT_ITERATIONS
+from gvm_runs.inputs import ModelOrigin, RunInputs
+from gvm_runs.models import RunModels
+from gvm_runs.pins import RunPins
+from gvm_runs.rewind import Rewind, due_rewind
+from gvm_runs.verdicts.best import best_of
+from gvm_runs.verdicts.good_models import GoodModels
+from gvm_tasks.prompts.mixture import prompt_order
+from gvm_tasks.prompts.prompt_set import PromptSet, other_prompts
+from gvm_tasks.prompts.tokenizer import end_of_turn
 from gvm_trainer.allocation.client import AllocatorClient
 from gvm_trainer.checkpoints import Checkpoints, LoopState, model_files, rewinding, write_final
 from gvm_trainer.checkpoints.background import BackgroundSave
@@ -36,13 +41,9 @@ from gvm_trainer.checkpoints.mirror.layout import OWNER
 from gvm_trainer.checkpoints.mirror.restoring import restore
 from gvm_trainer.checkpoints.mirror.uploading import Uploader
 from gvm_trainer.checkpoints.parts import Part, copy_parts, save_parts
-from gvm_trainer.disk.checksums import Sums
 from gvm_trainer.engine.collective import Collective
 from gvm_trainer.process import stopping
-from gvm_trainer.process.termination import InvalidInputError, as_invalid_input
-from gvm_trainer.prompts.mixture import prompt_order
-from gvm_trainer.prompts.prompt_set import PromptSet, other_prompts
-from gvm_trainer.prompts.tokenizer import end_of_turn
+from gvm_trainer.process.termination import as_invalid_input
 from gvm_trainer.records.inputs import training_fingerprints, write_inputs, write_rows
 from gvm_trainer.records.reporter import Reporter
 from gvm_trainer.records.run_writer import Records, job_to_run

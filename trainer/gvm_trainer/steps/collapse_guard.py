@@ -4,13 +4,13 @@ import hashlib
 import json
 from dataclasses import dataclass
 
-from gvm_api.figures.early_stop import collapse_stop_message
-from gvm_api.figures.health.good_models import GoodModels
+from gvm_api.errors import InvalidInputError
 from gvm_api.iteration import IterationRecord
 from gvm_api.job_file.changes import settings
 from gvm_api.spec import JobSpec
 from gvm_api.spec.affects import Affects
-from gvm_trainer.process.termination import InvalidInputError
+from gvm_runs.verdicts.early_stop import collapse_stop_message
+from gvm_runs.verdicts.good_models import GoodModels
 from gvm_trainer.records.reporter import Reporter
 from gvm_trainer.run_state import RunState
 from gvm_trainer.steps.checkpointing import Checkpointer

@@ -7,18 +7,18 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from fractions import Fraction
 
-from gvm_api.figures.early_stop import score_stop_message
-from gvm_api.figures.evaluations import SetResults
 from gvm_api.iteration import EvaluationScore, IterationRecord
 from gvm_api.spec import EvaluationDataset, JobSpec
-from gvm_trainer.datatypes.samples import Group, Rollout
+from gvm_runs.figures.evaluations import SetResults
+from gvm_runs.verdicts.early_stop import score_stop_message
+from gvm_tasks.datatypes.samples import Group, Rollout
+from gvm_tasks.prompts.prompt_set import PromptSet
+from gvm_tasks.rewards.correctness import Correctness
+from gvm_tasks.rewards.given_answers import common_answers
+from gvm_tasks.rewards.watch import penalty_figures, unjudged_message
 from gvm_trainer.environments.base import Environment
-from gvm_trainer.prompts.prompt_set import PromptSet
 from gvm_trainer.records.reporter import Reporter
 from gvm_trainer.records.run_writer import Records
-from gvm_trainer.rewards.correctness import Correctness
-from gvm_trainer.rewards.given_answers import common_answers
-from gvm_trainer.rewards.watch import penalty_figures, unjudged_message
 from gvm_trainer.rollouts.client import RolloutClient
 from gvm_trainer.rollouts.messages import SamplingParams
 from gvm_trainer.run_state import RunState

@@ -10,7 +10,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
 
-from gvm_trainer.datatypes.samples import SampledBatch, TrainingSample
+from gvm_tasks.datatypes.samples import SampledBatch, TrainingSample
 from gvm_trainer.records.iteration_metrics import Trained
 from gvm_trainer.records.work import Updates
 

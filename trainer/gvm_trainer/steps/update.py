@@ -5,8 +5,9 @@ from dataclasses import replace
 
 import numpy as np
 
+from gvm_api.errors import InvalidInputError
 from gvm_api.spec import JobSpec
-from gvm_trainer.datatypes.samples import Group, Logprobs, SampledBatch, TrainingKey, TrainingSample
+from gvm_tasks.datatypes.samples import Group, Logprobs, SampledBatch, TrainingKey, TrainingSample
 from gvm_trainer.engine.collective import Collective
 from gvm_trainer.engine.scoring import score_rollouts
 from gvm_trainer.engine.update_gate import UpdateGate
@@ -16,7 +17,6 @@ from gvm_trainer.estimator.scale import trl_scale
 from gvm_trainer.estimator.weighting import Estimator, training_samples
 from gvm_trainer.process import stopping
 from gvm_trainer.process.stopping import interruptible
-from gvm_trainer.process.termination import InvalidInputError
 from gvm_trainer.records.iteration_metrics import Trained, update_metrics
 from gvm_trainer.records.reporter import Reporter
 from gvm_trainer.records.work import Updates, num_with_gradient, training_work

@@ -5,10 +5,10 @@ import os
 from importlib import import_module
 from typing import get_args
 
+from gvm_api.errors import InvalidInputError
 from gvm_api.trial import TRIAL, Trial
 from gvm_trainer.checkpoints.room import Sizes, check_room
 from gvm_trainer.loop import TrainingLoop
-from gvm_trainer.process.termination import InvalidInputError
 
 
 async def train_or_try(loop: TrainingLoop) -> None:

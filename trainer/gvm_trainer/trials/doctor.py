@@ -13,18 +13,18 @@ from pathlib import Path
 import httpx
 import numpy as np
 
-from gvm_api.figures.wording import counted
-from gvm_api.run_directory import replace_file
 from gvm_api.spec import JobSpec
 from gvm_api.trial import Check
+from gvm_api.wording import counted
 from gvm_host.last_error import last_error
+from gvm_runs.directory import replace_file
+from gvm_runs.disk.storage import FEWER_CHECKPOINTS, writing
+from gvm_tasks.datatypes.samples import SampledBatch, TrainingSample
+from gvm_tasks.images.placement import TokensWithImages, placed_in
+from gvm_tasks.prompts.prompt_set import remarks
 from gvm_trainer.checkpoints.room import Sizes
-from gvm_trainer.datatypes.samples import SampledBatch, TrainingSample
-from gvm_trainer.disk.storage import FEWER_CHECKPOINTS, writing
 from gvm_trainer.engine.engine import Engine
-from gvm_trainer.images.placement import TokensWithImages, placed_in
 from gvm_trainer.loop import TrainingLoop
-from gvm_trainer.prompts.prompt_set import remarks
 from gvm_trainer.run_state import RunState
 from gvm_trainer.sft.phase import SftPhase
 from gvm_trainer.trials import machines

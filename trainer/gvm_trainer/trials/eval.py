@@ -6,16 +6,17 @@ from collections.abc import Iterator, Mapping
 from dataclasses import replace
 from pathlib import Path
 
-from gvm_api.figures.evaluations import read_results
-from gvm_api.run_directory import RunDirectory
-from gvm_api.run_inputs import ModelOrigin, RunInputs
-from gvm_api.run_models import NoSuchModelError, RunModels, run_of_model
+from gvm_api.errors import InvalidInputError
 from gvm_api.trial import EVAL_LIMIT, EVAL_RUN, Evaluated, EvaluatedSet
+from gvm_runs.directory import RunDirectory
+from gvm_runs.figures.evaluations import read_results
+from gvm_runs.inputs import ModelOrigin, RunInputs
+from gvm_runs.models import NoSuchModelError, RunModels, run_of_model
+from gvm_tasks.prompts.prompt_set import PromptSet, remarks
+from gvm_tasks.rewards.correctness import Correctness
 from gvm_trainer.loop import TrainingLoop
-from gvm_trainer.process.termination import InvalidInputError, as_invalid_input
-from gvm_trainer.prompts.prompt_set import PromptSet, remarks
+from gvm_trainer.process.termination import as_invalid_input
 from gvm_trainer.records.inputs import earlier_training
-from gvm_trainer.rewards.correctness import Correctness
 from gvm_trainer.trials.eval_rows import EvalRows
 from gvm_trainer.trials.steps import begin, say
 

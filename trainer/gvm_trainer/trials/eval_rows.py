@@ -7,13 +7,13 @@ from dataclasses import dataclass, field, replace
 import numpy as np
 
 from gvm_api.errors import SpecError
-from gvm_api.figures.wording import counted
-from gvm_api.run_directory import RunDirectory
-from gvm_api.run_inputs import EvaluationInput, RunInputs
 from gvm_api.spec import EvaluationDataset, JobSpec
-from gvm_trainer.prompts.loading import evaluation_set
-from gvm_trainer.prompts.problems import Problems
-from gvm_trainer.prompts.prompt_set import PromptSet, by_source
+from gvm_api.wording import counted
+from gvm_runs.directory import RunDirectory
+from gvm_runs.inputs import EvaluationInput, RunInputs
+from gvm_tasks.prompts.loading import evaluation_set
+from gvm_tasks.prompts.problems import Problems
+from gvm_tasks.prompts.prompt_set import PromptSet, by_source
 from gvm_trainer.records.inputs import training_fingerprints
 
 

@@ -6,9 +6,9 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, Self
 
-from gvm_api.figures.wording import counted
 from gvm_api.spec import JobSpec
 from gvm_api.trial import Check
+from gvm_api.wording import counted
 from gvm_trainer.process.hardware import RankFacts
 
 _NCCL = re.compile(r"nvidia-nccl-cu\d+")

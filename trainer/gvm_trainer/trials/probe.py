@@ -9,17 +9,17 @@ from numpy.typing import NDArray
 
 from gvm_api import env
 from gvm_api.cost import Sharing, prices_of
+from gvm_api.errors import InvalidInputError
 from gvm_api.model_size import language_config
 from gvm_api.selection import selected_width
 from gvm_api.spec import JobSpec
 from gvm_api.spec.policies import estimator_kind
 from gvm_api.trial import PROBE_PROMPTS, PROBE_SAMPLES, Probe, Quantiles, Responses
-from gvm_trainer.datatypes.samples import Group, TrainingSample
+from gvm_tasks.datatypes.samples import Group, TrainingSample
+from gvm_tasks.prompts.mixture import largest_draw
 from gvm_trainer.engine.collective import Collective
 from gvm_trainer.loop import TrainingLoop
 from gvm_trainer.losses.prefixes import expected_shared
-from gvm_trainer.process.termination import InvalidInputError
-from gvm_trainer.prompts.mixture import largest_draw
 from gvm_trainer.trials.baseline_saving import baseline_saving
 from gvm_trainer.trials.forecast import forecast
 from gvm_trainer.trials.pool import Pool

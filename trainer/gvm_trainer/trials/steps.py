@@ -4,13 +4,13 @@ import shlex
 from typing import NamedTuple
 
 from gvm_api.base import Contract
-from gvm_api.figures.health.judgement import findings
-from gvm_api.figures.health.rejections import leading_cause
 from gvm_api.iteration import IterationRecord
 from gvm_api.trial import as_line
-from gvm_trainer.datatypes.samples import Group, PlanFigures, SampledBatch
+from gvm_runs.verdicts.judgement import findings
+from gvm_runs.verdicts.rejections import leading_cause
+from gvm_tasks.datatypes.samples import Group, PlanFigures, SampledBatch
+from gvm_tasks.prompts.mixture import largest_draw
 from gvm_trainer.loop import TrainingLoop
-from gvm_trainer.prompts.mixture import largest_draw
 from gvm_trainer.records.iteration_metrics import sample_metrics
 from gvm_trainer.run_state import RunState
 from gvm_trainer.schedules.base import SamplingPlan

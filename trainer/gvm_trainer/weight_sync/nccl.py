@@ -16,7 +16,7 @@ from typing import Any, Protocol, TypeVar
 import torch
 from torch import Tensor
 
-from gvm_trainer.process.termination import InvalidInputError
+from gvm_api.errors import InvalidInputError
 from gvm_trainer.rollouts.servers import resolve_servers
 from gvm_trainer.weight_sync.contract import SyncResult, Weights, WeightShape, WeightSyncError
 from gvm_trainer.weight_sync.control import ServerControl, open_http

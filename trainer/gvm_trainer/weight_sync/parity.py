@@ -15,10 +15,10 @@ import numpy as np
 
 from gvm_api import resolved
 from gvm_api.spec import JobSpec
-from gvm_trainer.datatypes.samples import Group, Logprobs
+from gvm_tasks.datatypes.samples import Group, Logprobs
+from gvm_tasks.images.placement import placed_in
+from gvm_tasks.prompts.prompt_set import PromptSet
 from gvm_trainer.engine.collective import Collective
-from gvm_trainer.images.placement import placed_in
-from gvm_trainer.prompts.prompt_set import PromptSet
 from gvm_trainer.records.prometheus import LearnerMetrics
 from gvm_trainer.rollouts.client import RolloutClient
 from gvm_trainer.weight_sync.contract import WeightSyncError

@@ -5,9 +5,9 @@ from dataclasses import dataclass, field
 
 from gvm_api.iteration import Synced
 from gvm_api.spec import JobSpec
-from gvm_trainer.datatypes.samples import Group
+from gvm_tasks.datatypes.samples import Group
+from gvm_tasks.images.placement import placed_in
 from gvm_trainer.engine.collective import Collective
-from gvm_trainer.images.placement import placed_in
 from gvm_trainer.records.prometheus import LearnerMetrics
 from gvm_trainer.rollouts.client import RolloutClient
 from gvm_trainer.weight_sync.arrival import Arrival

@@ -5,9 +5,9 @@ from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from itertools import islice
 
-from gvm_trainer.datatypes.samples import Group, Logprobs, TokenSequence, TrainingKey
-from gvm_trainer.images.placement import ModelInput, placed_in
-from gvm_trainer.prompts.prompt_set import PromptSet
+from gvm_tasks.datatypes.samples import Group, Logprobs, TokenSequence, TrainingKey
+from gvm_tasks.images.placement import ModelInput, placed_in
+from gvm_tasks.prompts.prompt_set import PromptSet
 from gvm_trainer.rollouts.client import RolloutClient
 from gvm_trainer.rollouts.messages import SampleRequest
 from gvm_trainer.rollouts.servers import ServerGoneError

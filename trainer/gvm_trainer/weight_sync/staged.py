@@ -20,7 +20,7 @@ from typing import Any, ClassVar, NamedTuple
 from torch import Tensor
 
 from gvm_host.file_server import FileServer
-from gvm_trainer.disk.storage import FEWER_CHECKPOINTS, writing
+from gvm_runs.disk.storage import FEWER_CHECKPOINTS, writing
 from gvm_trainer.rollouts.servers import Address, Names, ServerError
 from gvm_trainer.weight_sync.contract import SyncResult, Weights, WeightSyncError
 from gvm_trainer.weight_sync.control import ServerControl, open_http

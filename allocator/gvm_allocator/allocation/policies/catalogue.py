@@ -13,9 +13,9 @@ from gvm_allocator.allocation.interface import Policy
 from gvm_allocator.allocation.policies.checking import samples_in_rounds
 from gvm_allocator.allocation.policies.uniform import Uniform
 from gvm_allocator.allocation.select.policy import GvmAuto
-from gvm_api.figures.wording import quoted
 from gvm_api.migrations.table import RETIRED_POLICIES
 from gvm_api.spec import BUILT_IN, AllocationSpec, Family
+from gvm_api.wording import quoted
 
 GROUP = "gvm.policies"
 """The entry point group."""

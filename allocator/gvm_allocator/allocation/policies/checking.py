@@ -14,8 +14,8 @@ import numpy.typing as npt
 
 from gvm_allocator.allocation.arrays import BoolArray, IntArray
 from gvm_allocator.allocation.interface import Block, Decision, Policy
-from gvm_api.figures.wording import quoted
 from gvm_api.spec import BUILT_IN
+from gvm_api.wording import quoted
 
 _MOST_MEMORY = 64
 _LONGEST_SECONDS = 30.0

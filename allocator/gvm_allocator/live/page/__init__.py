@@ -23,9 +23,9 @@ from pathlib import Path
 from fastapi import Request, Response
 
 from gvm_allocator.live.answers import accepts_gzip, has_content, not_modified
-from gvm_api.figures.charts import CHARTS, PLAN_CHARTS
-from gvm_api.figures.spending import PARTS
-from gvm_api.figures.variance import PILOT_CAVEAT, RECENT_ITERATIONS
+from gvm_runs.display.charts import CHARTS, PLAN_CHARTS
+from gvm_runs.figures.spending import PARTS
+from gvm_runs.figures.variance import PILOT_CAVEAT, RECENT_ITERATIONS
 
 STYLES = ("page.css",)
 SCRIPTS = (

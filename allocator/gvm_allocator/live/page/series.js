@@ -1,4 +1,4 @@
-/* Reads the charts that gvm_api/figures/charts.py describes from the run's lines and its newest plan. Pure.
+/* Reads the charts that gvm_runs/display/charts.py describes from the run's lines and its newest plan. Pure.
 
    A chart's content is { form, x, y, traces, … }, or null if nothing was measured. A trace has a name, x, y and the
    index of its colour in the palette. Axes carry their unit in the title. */
@@ -108,7 +108,7 @@ function reliability(chart, state) {
 
 const PLAN_CONTENT = { sizes: sizesByDifficulty, histogram: sizeHistogram, reliability };
 
-/** The y axis for each scale of gvm_api/figures/series.py. */
+/** The y axis for each scale of gvm_runs/display/series.py. */
 const SCALES = {
   free: { kind: "number" },
   "from zero": { kind: "number", fromZero: true },

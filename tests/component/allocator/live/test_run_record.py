@@ -29,8 +29,8 @@ from gvm_allocator.live.metrics_file import Line, MetricsFile, evenly_spaced, th
 from gvm_allocator.live.plan_points import MOST_POINTS, view_plan
 from gvm_allocator.live.run_record import RunRecord
 from gvm_allocator.service.store import Store
-from gvm_api.figures.histogram import histogram
 from gvm_api.iteration import read_record
+from gvm_runs.figures.histogram import histogram
 
 JOB = """
 apiVersion: gvm.rlhflow.dev/v1alpha1

@@ -20,18 +20,18 @@ from job_lives import fail_gang, told
 from typer.testing import CliRunner
 
 from gvm_api import yaml_format
-from gvm_api.continuation import check_settings
 from gvm_api.errors import SpecError
 from gvm_api.job_file.kept import check_fits, kept_settings, with_recorded_defaults
 from gvm_api.load import InvalidJobError, load_with_warnings, parse_job, validate_job
 from gvm_api.migrations.jobs import upgraded_manifest
 from gvm_api.outages import Outage
 from gvm_api.paths import value_at
-from gvm_api.rewind import asking_for_its_rate
-from gvm_api.run_directory import RunDirectory
 from gvm_cli.main import app
 from gvm_cli.records import local_runs
 from gvm_operator.children.manifests import job_file
+from gvm_runs.continuation import check_settings
+from gvm_runs.directory import RunDirectory
+from gvm_runs.rewind import asking_for_its_rate
 from gvm_trainer.checkpoints.pins import with_mirrored_settings
 from gvm_trainer.records.run_writer import job_to_run
 

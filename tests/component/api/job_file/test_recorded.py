@@ -9,10 +9,10 @@ from earlier_releases import ARCHIVES, FIRST, release_of, unpack
 from typer.testing import CliRunner
 
 from gvm_api.load import InvalidJobError, load_job, load_with_warnings
-from gvm_api.run_directory import RunDirectory
 from gvm_cli.main import app
 from gvm_cli.records import local_runs
 from gvm_operator.children import manifests
+from gvm_runs.directory import RunDirectory
 from gvm_trainer.checkpoints import Checkpoints
 from gvm_trainer.records.run_writer import Records, job_to_run
 

@@ -11,7 +11,6 @@ from cluster_in_memory import new_job
 from job_cases import ROOT
 
 from gvm_api.load import load_with_warnings
-from gvm_api.run_inputs import ModelInput, RunInputs
 from gvm_api.status import JobStatus
 from gvm_cli.compare import settings
 from gvm_cli.compare.comparability import caveats, check_comparable, sweep_remarks
@@ -19,6 +18,7 @@ from gvm_cli.compare.differences import steps_remark, token_excess, token_means
 from gvm_cli.compare.groups import Group, read_groups
 from gvm_cli.compare.tables import remarks
 from gvm_cli.records.run import Run
+from gvm_runs.inputs import ModelInput, RunInputs
 
 
 def write_run(

@@ -15,11 +15,11 @@ from api_stand_in import api_server
 from cluster_in_memory import new_job
 from typer.testing import CliRunner
 
-from gvm_api.run_inputs import ModelOrigin
 from gvm_cli.eval.models import default_in_cluster
 from gvm_cli.main import app
 from gvm_cli.records import job_files, sender
 from gvm_cli.records.job_files import ClusterFilesError, JobFiles, NoSuchJobError
+from gvm_runs.inputs import ModelOrigin
 
 KUBECTL = """#!{python} -IS
 import json, pathlib, subprocess, sys, time

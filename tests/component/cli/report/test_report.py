@@ -19,13 +19,8 @@ import yaml
 from cluster_in_memory import new_job
 from earlier_releases import ARCHIVES, release_of, unpack
 
-from gvm_api.figures.before_and_after import before_and_after
-from gvm_api.figures.curves import ChartData
-from gvm_api.figures.intervals import accuracy_estimate, score_estimate
-from gvm_api.figures.variance import PILOT_CAVEAT, variance_saved
 from gvm_api.iteration import EvaluationScore, IterationRecord
 from gvm_api.load import parse_job
-from gvm_api.run_directory import RunDirectory
 from gvm_api.status import JobStatus
 from gvm_cli.records.allocation import difficulty_table, shares_by_difficulty
 from gvm_cli.records.figures import duration
@@ -37,6 +32,11 @@ from gvm_cli.report.plots import section_plots
 from gvm_cli.report.plots_allocation import plan_plots
 from gvm_cli.report.samples import newest_samples, pick_varied_samples
 from gvm_cli.report.summary import accuracy_table, allocation_tiles, evaluation_table, headline, tiles
+from gvm_runs.directory import RunDirectory
+from gvm_runs.display.before_and_after import before_and_after
+from gvm_runs.display.curves import ChartData
+from gvm_runs.figures.intervals import accuracy_estimate, score_estimate
+from gvm_runs.figures.variance import PILOT_CAVEAT, variance_saved
 
 FloatArray = npt.NDArray[np.float64]
 

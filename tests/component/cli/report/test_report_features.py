@@ -6,13 +6,13 @@ from collections import defaultdict
 from cluster_in_memory import new_job
 from featured_records import MESSAGES, featured
 
-from gvm_api.figures.curves import ChartData
 from gvm_api.iteration import IterationRecord
 from gvm_api.spec import GVMTrainingJob
 from gvm_cli.records.run import Run
 from gvm_cli.report import cost, plots, spending, summary
 from gvm_cli.report.page import render
 from gvm_cli.report.samples import sample_card
+from gvm_runs.display.curves import ChartData
 
 PLAIN = [{"iteration": i, "eval": {"held": {"accuracy": 0.5}} if i % 4 == 0 else None} for i in range(5)]
 

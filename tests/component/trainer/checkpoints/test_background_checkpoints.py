@@ -8,10 +8,10 @@ from pathlib import Path
 import pytest
 from tests.support.lab import stand_ins
 
-from gvm_api.run_directory import RunDirectory
+from gvm_runs.directory import RunDirectory
+from gvm_runs.disk.checksums import damage
+from gvm_runs.disk.storage import StorageError
 from gvm_trainer.checkpoints import background
-from gvm_trainer.disk.checksums import damage
-from gvm_trainer.process.termination import StorageError
 
 
 class SlowDisk:

@@ -16,12 +16,12 @@ import numpy as np
 import pytest
 from drawn_samples import plain, rollout_of
 
+from gvm_api.errors import InvalidInputError
 from gvm_api.spec import AllocationSpec
 from gvm_api.wire import Snapshot
+from gvm_runs.disk.storage import StorageError, replace_text
+from gvm_tasks.datatypes.samples import Group, PlanFigures, Prompt, SampledBatch
 from gvm_trainer.checkpoints import FORMAT, Checkpoints, LoopState, write_final
-from gvm_trainer.datatypes.samples import Group, PlanFigures, Prompt, SampledBatch
-from gvm_trainer.disk.storage import replace_text
-from gvm_trainer.process.termination import InvalidInputError, StorageError
 
 
 class CrashError(Exception):

@@ -3,11 +3,11 @@
 import pytest
 from mirrored_runs import MirroredRun, checkpoint_names
 
+from gvm_api.errors import InvalidInputError
 from gvm_api.job_file.changes import ON_RESUME, differences
-from gvm_api.run_directory import RunDirectory
-from gvm_api.run_history import History, Period
+from gvm_runs.directory import RunDirectory
+from gvm_runs.history import History, Period
 from gvm_trainer.checkpoints import identity
-from gvm_trainer.process.termination import InvalidInputError
 
 
 @pytest.fixture

@@ -11,11 +11,11 @@ from mirrored_runs import MirroredRun, checkpoint_names
 from tests.support.lab import stand_ins
 
 from gvm_api import yaml_format
+from gvm_api.errors import InvalidInputError
 from gvm_api.load import InvalidJobError, validate_job
-from gvm_api.run_directory import RunDirectory
 from gvm_api.spec.mirror import MirrorSpec
+from gvm_runs.directory import RunDirectory
 from gvm_trainer.checkpoints.mirror.bucket import MirrorError, check_credentials, connect, part_bytes
-from gvm_trainer.process.termination import InvalidInputError
 
 
 @pytest.fixture

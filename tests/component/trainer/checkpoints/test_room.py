@@ -6,10 +6,10 @@ from types import SimpleNamespace
 import pytest
 from tests.support.lab import stand_ins
 
-from gvm_api.run_directory import RunDirectory
 from gvm_api.spec import JobSpec
+from gvm_runs.directory import RunDirectory
+from gvm_runs.disk.storage import StorageError
 from gvm_trainer.checkpoints.room import Sizes, check_room, peak_bytes
-from gvm_trainer.process.termination import StorageError
 
 SIZES = Sizes(model_bytes=200, checkpoint_bytes=1400)
 HELD_OUT = {"everyIterations": 1, "datasets": [{"name": "test", "path": "test.jsonl"}]}

@@ -7,11 +7,13 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 from mirrored_runs import MirroredRun, checkpoint_names
 
+from gvm_api.errors import InvalidInputError
 from gvm_api.trial import TRIAL, Check
 from gvm_cli.doctor import checks_of
 from gvm_cli.trials.running import Outcome
+from gvm_runs.disk.storage import StorageError
 from gvm_trainer.checkpoints.shared_volume import check_shared
-from gvm_trainer.process.termination import InvalidInputError, StorageError, termination_message
+from gvm_trainer.process.termination import termination_message
 
 
 @pytest.fixture(autouse=True)

@@ -11,7 +11,7 @@ import pytest
 import torch
 from drawn_samples import named, rollout_of
 
-from gvm_trainer.datatypes.samples import TokenSequence, TrainingSample
+from gvm_tasks.datatypes.samples import TokenSequence, TrainingSample
 from gvm_trainer.engine.gang import Gang, _pickle
 from gvm_trainer.engine.scatter import Shard, scatter
 from gvm_trainer.engine.scoring_batch import ScoringBatch, collate_scoring

@@ -11,8 +11,8 @@ from token_prices import DEAR_TRAINING
 
 from gvm_api.cost import Sharing
 from gvm_api.spec import JobSpec
+from gvm_tasks.datatypes.samples import Group, PlanFigures, Prompt, SampledBatch, TrainingSample
 from gvm_trainer.baselines.response_costs import response_costs
-from gvm_trainer.datatypes.samples import Group, PlanFigures, Prompt, SampledBatch, TrainingSample
 from gvm_trainer.estimator.weighting import training_samples
 from gvm_trainer.extensions.replay.extension import Replay
 from gvm_trainer.extensions.tuning.cost_model import CostModel, Selection

@@ -17,7 +17,7 @@ from in_memory_allocator import InMemoryAllocator
 from gvm_allocator.allocation.select.policy import levelled, probabilities
 from gvm_api.cost import Prices
 from gvm_api.spec import JobSpec
-from gvm_trainer.datatypes.samples import Group, Prompt, SampledBatch
+from gvm_tasks.datatypes.samples import Group, Prompt, SampledBatch
 from gvm_trainer.extensions.predictor.correction import Correction, Evidence
 from gvm_trainer.extensions.tuning.cost_model import CostModel, Selection
 from gvm_trainer.extensions.tuning.reading import EXPLORATION, LEAST_EXPLORATION, best_stride, choose_reading

@@ -6,7 +6,7 @@ from dataclasses import replace
 import pytest
 from drawn_samples import rollout_of
 
-from gvm_trainer.datatypes.samples import Group, Outcome, PlanFigures, Prompt, Rollout, Stage, Variances
+from gvm_tasks.datatypes.samples import Group, Outcome, PlanFigures, Prompt, Rollout, Stage, Variances
 from gvm_trainer.engine.update_stats import UpdateStats
 from gvm_trainer.records.iteration_metrics import plan_metrics, sample_metrics, update_metrics
 

@@ -15,8 +15,8 @@ from job_cases import MINIMAL
 from gvm_api.iteration import IterationRecord
 from gvm_api.spec import AllocationSpec
 from gvm_api.wire import Snapshot
+from gvm_tasks.datatypes.samples import Group, Outcome, PlanFigures, Prompt, Rollout, Stage, Variances
 from gvm_trainer.checkpoints import LoopState
-from gvm_trainer.datatypes.samples import Group, Outcome, PlanFigures, Prompt, Rollout, Stage, Variances
 from gvm_trainer.records.run_writer import Records
 
 

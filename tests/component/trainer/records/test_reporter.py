@@ -17,12 +17,12 @@ from health_records import PYTHON, iterations, job_spec
 
 from gvm_api import env
 from gvm_api.cost import Prices
-from gvm_api.figures.health.judgement import findings
 from gvm_api.iteration import Decision, IterationRecord, Replayed, RetryCounts, Synced, Updated, Work
 from gvm_api.progress import Progress, Waiting
 from gvm_api.spec import GVMTrainingJob
+from gvm_runs.verdicts.judgement import findings
+from gvm_tasks.datatypes.samples import EpisodeRecord, Group, PlanFigures, Prompt, SampledBatch
 from gvm_trainer.allocation.client import AllocatorClient, AllocatorError
-from gvm_trainer.datatypes.samples import EpisodeRecord, Group, PlanFigures, Prompt, SampledBatch
 from gvm_trainer.records import reporter
 from gvm_trainer.records.iteration_metrics import Trained
 from gvm_trainer.records.prometheus import LearnerMetrics

@@ -11,7 +11,7 @@ from typer.testing import CliRunner
 
 from gvm_allocator.live.run_record import RunRecord
 from gvm_cli.main import app
-from gvm_trainer.datatypes.samples import EpisodeRecord, Group, Outcome, Prompt, Rollout
+from gvm_tasks.datatypes.samples import EpisodeRecord, Group, Outcome, Prompt, Rollout
 from gvm_trainer.records.run_writer import Records
 from gvm_trainer.records.sample_rows import preview_rows, sample_rows
 

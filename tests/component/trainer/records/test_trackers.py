@@ -19,9 +19,9 @@ from tensorboard.backend.event_processing.event_accumulator import EventAccumula
 
 from gvm_api.iteration import IterationRecord
 from gvm_api.outages import Outage
-from gvm_api.rewind import Rewind
-from gvm_api.run_directory import RunDirectory
 from gvm_api.spec import GVMTrainingJob
+from gvm_runs.directory import RunDirectory
+from gvm_runs.rewind import Rewind
 from gvm_trainer.checkpoints import rewinding
 from gvm_trainer.records import trackers
 from gvm_trainer.records.trackers import Trackers, flat_figures, open_trackers, public_settings

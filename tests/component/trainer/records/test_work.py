@@ -9,7 +9,7 @@ from drawn_samples import rollout_of
 
 from gvm_api.cost import Sharing
 from gvm_api.iteration import Work
-from gvm_trainer.datatypes.samples import EpisodeRecord, Group, Prompt, SequenceScore
+from gvm_tasks.datatypes.samples import EpisodeRecord, Group, Prompt, SequenceScore
 from gvm_trainer.engine.update_stats import UpdateStats
 from gvm_trainer.estimator.algorithms import ALGORITHMS
 from gvm_trainer.estimator.weighting import Estimator, training_samples

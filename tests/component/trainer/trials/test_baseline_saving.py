@@ -6,7 +6,7 @@ from drawn_samples import named, rollout_of
 
 from gvm_api.cost import Prices
 from gvm_api.spec import JobSpec
-from gvm_trainer.datatypes.samples import Group
+from gvm_tasks.datatypes.samples import Group
 from gvm_trainer.trials.baseline_saving import baseline_saving
 from gvm_trainer.trials.pool import Pool
 

@@ -7,7 +7,7 @@ from types import SimpleNamespace
 import numpy as np
 
 from gvm_api.spec import JobSpec
-from gvm_trainer.datatypes.samples import TrainingSample
+from gvm_tasks.datatypes.samples import TrainingSample
 from gvm_trainer.trials import doctor
 
 

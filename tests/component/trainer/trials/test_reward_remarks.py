@@ -5,8 +5,8 @@ from types import SimpleNamespace
 from drawn_samples import named, rollout_of
 from health_records import job_spec
 
-from gvm_trainer.datatypes.samples import Group, PlanFigures, SampledBatch
-from gvm_trainer.rewards.watch import RewardWatch
+from gvm_tasks.datatypes.samples import Group, PlanFigures, SampledBatch
+from gvm_tasks.rewards.watch import RewardWatch
 from gvm_trainer.trials.steps import reward_remarks
 
 

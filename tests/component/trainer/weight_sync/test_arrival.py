@@ -14,9 +14,9 @@ from listed_weights import ListedWeights
 from rollout_servers import A, open_client, requests_for, sample
 
 from gvm_api.spec import GVMTrainingJob
-from gvm_trainer.datatypes.prompt import Prompt
+from gvm_tasks.datatypes.prompt import Prompt
+from gvm_tasks.prompts.prompt_set import PromptSet
 from gvm_trainer.engine.fingerprint import fingerprint
-from gvm_trainer.prompts.prompt_set import PromptSet
 from gvm_trainer.records.prometheus import LearnerMetrics
 from gvm_trainer.rollouts.servers import RolloutError
 from gvm_trainer.weight_sync import SyncResult, WeightSyncError, policy_sync

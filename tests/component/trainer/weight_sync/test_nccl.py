@@ -23,7 +23,7 @@ from needed import HAS_COMPILER, NO_COMPILER
 from torch import Tensor
 from weight_server import FakeServer
 
-from gvm_trainer.process.termination import InvalidInputError
+from gvm_api.errors import InvalidInputError
 from gvm_trainer.weight_sync import NcclWeightSync, WeightSyncError
 from gvm_trainer.weight_sync.nccl import CudaEndpoint, run_in_daemon
 from gvm_trainer.weight_sync.nccl_library import Communicator, NcclError, NcclLibrary

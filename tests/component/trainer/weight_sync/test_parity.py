@@ -13,9 +13,9 @@ from rollout_servers import A, B, Servers, open_client
 from transformers import AutoModelForCausalLM, AutoTokenizer
 
 from gvm_api.spec import GVMTrainingJob, JobSpec
-from gvm_trainer.datatypes.prompt import Prompt
-from gvm_trainer.datatypes.samples import SequenceScore
-from gvm_trainer.prompts.prompt_set import PromptSet
+from gvm_tasks.datatypes.prompt import Prompt
+from gvm_tasks.datatypes.samples import SequenceScore
+from gvm_tasks.prompts.prompt_set import PromptSet
 from gvm_trainer.records.prometheus import LearnerMetrics
 from gvm_trainer.weight_sync import WeightSyncError
 from gvm_trainer.weight_sync.parity import ParityCheck

@@ -8,9 +8,9 @@ from local_runs import wait_for
 
 from gvm_api.outages import policy
 from gvm_api.spec import RewardSpec
-from gvm_trainer.rewards import Verifier
-from gvm_trainer.workers import outages
-from gvm_trainer.workers.services import Services
+from gvm_tasks.rewards import Verifier
+from gvm_tasks.workers import outages
+from gvm_tasks.workers.services import Services
 
 CODE = """
 import os, time

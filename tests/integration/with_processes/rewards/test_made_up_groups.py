@@ -5,11 +5,11 @@ import asyncio
 import pytest
 
 from gvm_api.spec import JobSpec
-from gvm_trainer.dry_run.episodes import made_up_attempts
-from gvm_trainer.dry_run.findings import Request
-from gvm_trainer.dry_run.prompts import try_prompts
-from gvm_trainer.dry_run.rewards import try_rewards
-from gvm_trainer.dry_run.writer import Writer
+from gvm_checks.dry_run.episodes import made_up_attempts
+from gvm_checks.dry_run.findings import Request
+from gvm_checks.dry_run.prompts import try_prompts
+from gvm_checks.dry_run.rewards import try_rewards
+from gvm_checks.dry_run.writer import Writer
 
 
 @pytest.mark.parametrize("size", [2, 8])

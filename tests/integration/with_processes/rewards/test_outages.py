@@ -11,10 +11,10 @@ from tests.support.judging import judging_service
 
 from gvm_api.outages import Outage, OutageError, Transient, policy
 from gvm_api.spec import RewardSpec
-from gvm_trainer.rewards import Verifier
-from gvm_trainer.workers.services import Services
-from gvm_trainer.workers.setup import when_available
-from gvm_trainer.workers.text import CallError
+from gvm_tasks.rewards import Verifier
+from gvm_tasks.workers.services import Services
+from gvm_tasks.workers.setup import when_available
+from gvm_tasks.workers.text import CallError
 
 GONE = CallError("gave no reply", transient=Transient())
 

@@ -10,8 +10,8 @@ from tests.support.judging import judging_service
 
 from gvm_api.load import validate_job
 from gvm_api.spec import RewardSpec
-from gvm_trainer.rewards import Verdict, Verifier, score_lines
-from gvm_trainer.rewards.context import Context, Ending
+from gvm_tasks.rewards import Verdict, Verifier, score_lines
+from gvm_tasks.rewards.context import Context, Ending
 
 FUNCTIONS = """
 import asyncio, os, re, signal, subprocess, threading, time

@@ -8,17 +8,17 @@ from judging import part_of
 from scripted_episodes import tokenizer_with
 
 from gvm_api.spec import JobSpec, RewardSpec
-from gvm_trainer.datatypes.prompt import Prompt
-from gvm_trainer.dry_run.episodes import made_up_attempts
-from gvm_trainer.dry_run.findings import Request
-from gvm_trainer.dry_run.prompts import try_prompts
-from gvm_trainer.dry_run.rewards import try_rewards
-from gvm_trainer.dry_run.writer import Writer
-from gvm_trainer.rewards import Verifier, score_lines
-from gvm_trainer.rewards.context import Context
-from gvm_trainer.rewards.python import PythonReward
-from gvm_trainer.rewards.response_text import ResponseText
-from gvm_trainer.rewards.worker import _call_built_in, build_reward
+from gvm_checks.dry_run.episodes import made_up_attempts
+from gvm_checks.dry_run.findings import Request
+from gvm_checks.dry_run.prompts import try_prompts
+from gvm_checks.dry_run.rewards import try_rewards
+from gvm_checks.dry_run.writer import Writer
+from gvm_tasks.datatypes.prompt import Prompt
+from gvm_tasks.rewards import Verifier, score_lines
+from gvm_tasks.rewards.context import Context
+from gvm_tasks.rewards.python import PythonReward
+from gvm_tasks.rewards.response_text import ResponseText
+from gvm_tasks.rewards.worker import _call_built_in, build_reward
 
 TOKENIZER = tokenizer_with("{{ messages[-1].content }}:{{ '<think>\\n' }}")
 TRIED = """
@@ -94,7 +94,7 @@ def validate(tmp_path, monkeypatch):
     (tmp_path / "tried.py").write_text(TRIED)
     (tmp_path / "rows.csv").write_text("prompt,answer\n3+4=,7\n")
     monkeypatch.syspath_prepend(tmp_path)
-    monkeypatch.setattr("gvm_trainer.dry_run.variations._SECONDS", 600)
+    monkeypatch.setattr("gvm_checks.dry_run.variations._SECONDS", 600)
 
     def run(function, stop=(), **fields):
         spec = {

@@ -16,7 +16,7 @@ import pytest
 from judging import score_texts
 
 from gvm_api.spec import RewardSpec
-from gvm_trainer.rewards import Verdict, Verifier
+from gvm_tasks.rewards import Verdict, Verifier
 
 ACCEPTED = Verdict(reward=1.0, outcome="accepted")
 REJECTED = Verdict(reward=0.0, outcome="rejected")
@@ -260,7 +260,7 @@ def _run_python(*arguments: str, cwd: Path) -> str:
 
 def test_a_worker_cannot_take_more_memory_than_it_may(tmp_path: Path) -> None:
     code = (
-        "from gvm_api.spec import RewardSpec\nfrom gvm_trainer.rewards.worker import load\n"
+        "from gvm_api.spec import RewardSpec\nfrom gvm_tasks.rewards.worker import load\n"
         "load(RewardSpec(type='exact').deciding, 'reward', False)\n"
         "try:\n    bytes(2**32)\nexcept MemoryError:\n    print('refused')"
     )
@@ -269,7 +269,7 @@ def test_a_worker_cannot_take_more_memory_than_it_may(tmp_path: Path) -> None:
 
 def test_importing_the_rewards_loads_no_heavy_package(tmp_path: Path) -> None:
     code = (
-        "import sys, gvm_trainer.rewards, gvm_trainer.rewards.math.equality, gvm_trainer.rewards.response_text; "
+        "import sys, gvm_tasks.rewards, gvm_tasks.rewards.math.equality, gvm_tasks.rewards.response_text; "
         "print(sorted({'torch', 'transformers', 'vllm', 'deepspeed', 'datasets'} & set(sys.modules)))"
     )
     assert _run_python("-c", code, cwd=tmp_path) == "[]"
@@ -277,7 +277,7 @@ def test_importing_the_rewards_loads_no_heavy_package(tmp_path: Path) -> None:
 
 def test_only_the_workers_load_mpmath(tmp_path: Path) -> None:
     code = (
-        "import sys; from gvm_api.spec import RewardSpec; from gvm_trainer.rewards.worker import build_reward; "
+        "import sys; from gvm_api.spec import RewardSpec; from gvm_tasks.rewards.worker import build_reward; "
         "build_reward(RewardSpec(type='math')); print('mpmath' in sys.modules)"
     )
     assert _run_python("-c", code, cwd=tmp_path) == "False"
@@ -295,7 +295,7 @@ def test_a_worker_does_not_import_what_the_main_program_has(tmp_path: Path) -> N
     (package / "__main__.py").write_text(
         "import ballast\n"
         "from gvm_api.spec import RewardSpec\n"
-        "from gvm_trainer.rewards import Verifier\n"
+        "from gvm_tasks.rewards import Verifier\n"
         "with Verifier(RewardSpec(type='python', function='program.has_ballast:judge')) as verifier:\n"
         "    print(verifier.submit('', '').result().reward)\n"
     )

@@ -10,13 +10,13 @@ import pytest
 from tests.support.judging import part_of
 
 from gvm_api.spec import RewardSpec
-from gvm_trainer.rewards import Verifier
-from gvm_trainer.rewards.context import Context, Ending
-from gvm_trainer.rewards.python import PythonReward
-from gvm_trainer.rewards.score import Score
-from gvm_trainer.rewards.snapshot import Restored, snapshot_of
-from gvm_trainer.rewards.worker import load
-from gvm_trainer.workers.text import CallError
+from gvm_tasks.rewards import Verifier
+from gvm_tasks.rewards.context import Context, Ending
+from gvm_tasks.rewards.python import PythonReward
+from gvm_tasks.rewards.score import Score
+from gvm_tasks.rewards.snapshot import Restored, snapshot_of
+from gvm_tasks.rewards.worker import load
+from gvm_tasks.workers.text import CallError
 
 FUNCTIONS = """
 import asyncio, functools

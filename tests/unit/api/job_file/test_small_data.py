@@ -9,7 +9,7 @@ from job_cases import job_with
 from gvm_api.job_file.small_data import fitted, idle_updates
 from gvm_api.job_file.training_warnings import allocation_advice
 from gvm_api.load import validate_job
-from gvm_trainer.prompts.file_checks import check_files
+from gvm_tasks.prompts.file_checks import check_files
 
 AUTO = {"spec/algorithm/name": "grpo", "spec/allocation/policy": "gvm_auto", "spec/evaluation/datasets": []}
 UNIFORM = {"spec/algorithm/name": "grpo", "spec/allocation/policy": "uniform"}

@@ -9,12 +9,12 @@ from typing import Any
 import pytest
 from rich.console import Console
 
-from gvm_api.figures.summary import summary_line
 from gvm_api.iteration import IterationRecord
 from gvm_api.progress import Progress, Waiting
 from gvm_api.spec import JobSpec
 from gvm_api.status import JobProgress, JobStatus
 from gvm_cli.run.display import Display
+from gvm_runs.figures.summary import summary_line
 
 SECONDS = {"pilot": 1.0, "main": 2.5, "plan": 0.01, "train": 4.0, "total": 8.0}
 

@@ -8,9 +8,9 @@ import tarfile
 import pytest
 from health_records import job_spec
 
-from gvm_api.rewind import Rewind
 from gvm_cli.records import sender
 from gvm_cli.run.going_back import space_warnings
+from gvm_runs.rewind import Rewind
 
 GIB = 2**30
 SIZES = {f"checkpoints/iteration-{at:06}/state/weights": 107 * GIB for at in (20, 35, 40, 43)}

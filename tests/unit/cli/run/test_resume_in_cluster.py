@@ -13,12 +13,12 @@ from typer.testing import CliRunner
 from gvm_api import env
 from gvm_api.load import parse_job
 from gvm_api.progress import Progress
-from gvm_api.rewind import Rewind
-from gvm_api.run_directory import RunDirectory
-from gvm_api.run_models import RunModels
 from gvm_cli.main import app
 from gvm_cli.records.job_files import ClusterFilesError
 from gvm_cli.run import going_back, going_back_in_cluster, resume_in_cluster
+from gvm_runs.directory import RunDirectory
+from gvm_runs.models import RunModels
+from gvm_runs.rewind import Rewind
 
 
 @pytest.fixture

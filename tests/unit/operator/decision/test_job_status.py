@@ -14,7 +14,6 @@ from typing import Any
 
 import pytest
 
-from gvm_api.figures.summary import UNCHANGED
 from gvm_api.load import validate_job
 from gvm_api.progress import Progress, Waiting
 from gvm_api.status import JobProgress, JobStatus, RoleStatus
@@ -23,6 +22,7 @@ from gvm_operator.decision.acceptance import Acceptance
 from gvm_operator.decision.gang import Gang
 from gvm_operator.decision.observed import Observed, read_status
 from gvm_operator.runtime.execution import status_patch
+from gvm_runs.figures.summary import UNCHANGED
 
 NOW = datetime(2026, 3, 2, 12, 0, tzinfo=UTC)
 LATER = NOW + timedelta(minutes=5)

@@ -19,9 +19,9 @@ from gvm_allocator.service.store import Store
 from gvm_api import wire
 from gvm_api.progress import Progress
 from gvm_api.spec import AllocationSpec
+from gvm_runs.disk.storage import StorageError
+from gvm_tasks.datatypes.samples import Group, Outcome, Prompt, Rollout, SequenceScore, Stage
 from gvm_trainer.allocation.client import AllocatorClient, AllocatorError
-from gvm_trainer.datatypes.samples import Group, Outcome, Prompt, Rollout, SequenceScore, Stage
-from gvm_trainer.process.termination import StorageError
 from gvm_trainer.schedules.base import outcomes
 from gvm_trainer.schedules.budgets import main_budget, pilot_sizes
 from gvm_trainer.schedules.sequential import groups_with_rules

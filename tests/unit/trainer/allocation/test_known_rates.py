@@ -10,9 +10,9 @@ import pytest
 from generated_logs import WRITERS, drawn, question, write_gvm, write_verl
 
 from gvm_api.spec import JobSpec, KnownRatesSpec
+from gvm_tasks.prompts.logged_text import TextMatcher
+from gvm_tasks.prompts.rate_cells import as_results
 from gvm_trainer.allocation.known_rates import KnownRates, load_known_rates
-from gvm_trainer.prompts.logged_text import TextMatcher
-from gvm_trainer.prompts.rate_cells import as_results
 
 ACCEPTED = drawn(np.linspace(0, 1, 12), 11)
 

@@ -8,10 +8,10 @@ import pytest
 from drawn_samples import named, plain, rollout_of
 
 from gvm_api.cost import Prices
+from gvm_tasks.datatypes.samples import Group, TrainingSample
 from gvm_trainer.allocation.saved_arrays import save_arrays
 from gvm_trainer.baselines.baseline import MOST_RESPONSES, Baseline
 from gvm_trainer.baselines.weighted import Responses
-from gvm_trainer.datatypes.samples import Group, TrainingSample
 from gvm_trainer.estimator.advantages.alone import RawReward
 from gvm_trainer.estimator.weighting import Estimator, training_samples
 

@@ -11,9 +11,9 @@ from drawn_samples import named, plain, rollout_of
 
 from gvm_api.iteration import Updated, Work
 from gvm_api.spec import JobSpec
+from gvm_tasks.datatypes.samples import Group, PlanFigures, SampledBatch
 from gvm_trainer.baselines.extension import BaselineFitting
 from gvm_trainer.baselines.reward_levels import RewardLevels
-from gvm_trainer.datatypes.samples import Group, PlanFigures, SampledBatch
 from gvm_trainer.estimator.weighting import training_samples
 from gvm_trainer.factory.training import build_estimator
 from gvm_trainer.records.iteration_metrics import Trained

@@ -11,8 +11,8 @@ from token_prices import DEAR_TRAINING
 
 from gvm_api.cost import Prices
 from gvm_api.spec import JobSpec
+from gvm_tasks.datatypes.samples import Group
 from gvm_trainer.baselines.thinning import LEAST_KEPT, expected_norm, kept_chances, noise_price
-from gvm_trainer.datatypes.samples import Group
 from gvm_trainer.estimator.weighting import Estimator, training_samples
 from gvm_trainer.factory.training import build_estimator
 

@@ -3,11 +3,11 @@
 import asyncio
 from types import SimpleNamespace
 
-from gvm_trainer.datatypes.frame import NO_FRAME
-from gvm_trainer.datatypes.prompt import Prompt
+from gvm_tasks.datatypes.frame import NO_FRAME
+from gvm_tasks.datatypes.prompt import Prompt
+from gvm_tasks.rewards.verifier import Verdict
 from gvm_trainer.environments.groups import Groups
 from gvm_trainer.environments.single_turn import SingleTurn
-from gvm_trainer.rewards.verifier import Verdict
 
 PROMPT = Prompt(id="a", text="", token_ids=(3, 9), answer="7")
 

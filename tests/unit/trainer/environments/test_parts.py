@@ -12,9 +12,9 @@ from pydantic import TypeAdapter
 from transformers import AutoModelForCausalLM, Qwen2Config
 
 from gvm_api.spec import LoraSpec
+from gvm_tasks.datatypes.prompt import Prompt
+from gvm_tasks.datatypes.samples import EpisodeRecord, Group, PlanFigures, SampledBatch, TrainingSample
 from gvm_trainer.checkpoints.saved_batch import SavedBatch
-from gvm_trainer.datatypes.prompt import Prompt
-from gvm_trainer.datatypes.samples import EpisodeRecord, Group, PlanFigures, SampledBatch, TrainingSample
 from gvm_trainer.engine.grad_norms.gradients import score_batch
 from gvm_trainer.engine.model.adapter import adapter_parameters, add_adapter
 from gvm_trainer.engine.model.policy_model import TokenLogprobs

@@ -5,8 +5,8 @@ import json
 from drawn_samples import named, rollout_of
 from pydantic import TypeAdapter
 
+from gvm_tasks.datatypes.samples import EpisodeRecord, Group, PlanFigures, SampledBatch
 from gvm_trainer.checkpoints.saved_batch import SavedBatch
-from gvm_trainer.datatypes.samples import EpisodeRecord, Group, PlanFigures, SampledBatch
 
 
 def unjudged(message, *, has_failed):

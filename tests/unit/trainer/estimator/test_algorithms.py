@@ -14,7 +14,7 @@ import pytest
 from drawn_samples import rollout_of
 
 from gvm_api.spec import AlgorithmName, AlgorithmSpec
-from gvm_trainer.datatypes.samples import Rollout
+from gvm_tasks.datatypes.samples import Rollout
 from gvm_trainer.estimator.algorithms import ALGORITHMS, Algorithm
 
 POLICIES = [np.array(pi) for pi in ([0.04, 0.06, 0.5, 0.4], [0.3, 0.2, 0.35, 0.15], [0.5, 0.42, 0.01, 0.07])]

@@ -22,7 +22,7 @@ from drawn_samples import rollout_of
 from torch import Tensor
 
 from gvm_api.spec import AlgorithmName
-from gvm_trainer.datatypes.samples import Group, Prompt, Rollout, Stage, TrainingSample
+from gvm_tasks.datatypes.samples import Group, Prompt, Rollout, Stage, TrainingSample
 from gvm_trainer.estimator.algorithms import ALGORITHMS
 from gvm_trainer.estimator.weighting import Estimator, training_samples
 from gvm_trainer.losses.batching import TrainingBatch, collate

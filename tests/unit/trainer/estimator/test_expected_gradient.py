@@ -20,9 +20,9 @@ from torch import Tensor
 from transformers import Qwen2Config, Qwen2ForCausalLM
 
 from gvm_api.spec import JobSpec
+from gvm_tasks.datatypes.samples import Group, Prompt, Rollout, TrainingSample
 from gvm_trainer.baselines.reward_levels import Levels
 from gvm_trainer.baselines.weighted import Moments, Responses, WeightedFit, fit_weighted
-from gvm_trainer.datatypes.samples import Group, Prompt, Rollout, TrainingSample
 from gvm_trainer.engine.grad_norms.gradients import score_batch
 from gvm_trainer.engine.model.policy_model import TokenLogprobs
 from gvm_trainer.engine.sketches import HeadSketch, SketchSum

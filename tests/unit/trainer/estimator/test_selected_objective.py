@@ -9,7 +9,7 @@ from scipy.special import softmax
 
 from gvm_allocator.allocation.select.policy import systematic_sample
 from gvm_api.spec import JobSpec
-from gvm_trainer.datatypes.samples import Group, Prompt
+from gvm_tasks.datatypes.samples import Group, Prompt
 from gvm_trainer.estimator.choice import estimator_of
 from gvm_trainer.estimator.weighting import training_samples
 

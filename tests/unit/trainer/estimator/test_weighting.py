@@ -7,7 +7,7 @@ import pytest
 from drawn_samples import plain, rollout_of
 
 from gvm_api.spec import AlgorithmName
-from gvm_trainer.datatypes.samples import Group, Outcome, Prompt, Rollout, SequenceScore, Stage, TrainingSample
+from gvm_tasks.datatypes.samples import Group, Outcome, Prompt, Rollout, SequenceScore, Stage, TrainingSample
 from gvm_trainer.estimator.algorithms import ALGORITHMS
 from gvm_trainer.estimator.weighting import (
     Estimator,

@@ -6,7 +6,7 @@ from drawn_samples import rollout_of
 from token_prices import DEAR_TRAINING
 
 from gvm_api.cost import Prices
-from gvm_trainer.datatypes.samples import Group, Prompt
+from gvm_tasks.datatypes.samples import Group, Prompt
 from gvm_trainer.extensions.replay.size import replay_size
 from gvm_trainer.extensions.tuning.duplicates import duplicate_probability
 

@@ -15,19 +15,19 @@ from end_tokens import PAIRS, verdict, write_qwen
 from safetensors.torch import load_file, save_file
 from transformers import AutoTokenizer
 
+from gvm_api.errors import InvalidInputError
 from gvm_api.outages import policy
 from gvm_api.spec import JobSpec
-from gvm_trainer.datatypes.samples import TrainingSample
-from gvm_trainer.dry_run.findings import Request
-from gvm_trainer.dry_run.weights import try_weights
+from gvm_checks.dry_run.findings import Request
+from gvm_checks.dry_run.weights import try_weights
+from gvm_tasks.datatypes.samples import TrainingSample
+from gvm_tasks.prompts.job_problems import read_problems
+from gvm_tasks.workers.services import Services
 from gvm_trainer.engine.model.pretrained import load_pretrained
 from gvm_trainer.extensions.teacher.extension import noise_warning
 from gvm_trainer.extensions.teacher.loaded import check_loaded_teacher
 from gvm_trainer.extensions.teacher.objective import divergence
 from gvm_trainer.extensions.teacher.server import TeacherServer
-from gvm_trainer.process.termination import InvalidInputError
-from gvm_trainer.prompts.job_problems import read_problems
-from gvm_trainer.workers.services import Services
 
 EXAMPLES = Path(__file__).parents[4] / "examples"
 POLICY = EXAMPLES / "arithmetic/policy"

@@ -3,7 +3,7 @@
 import numpy as np
 import pytest
 
-from gvm_trainer.datatypes.prompt import Prompt
+from gvm_tasks.datatypes.prompt import Prompt
 from gvm_trainer.extensions.predictor.groups import GroupPredictor
 from gvm_trainer.extensions.predictor.token_counts import TokenCounts
 

@@ -7,8 +7,8 @@ from token_prices import DEAR_TRAINING
 
 from gvm_api.cost import GPU_LIKE
 from gvm_api.spec import JobSpec
+from gvm_tasks.datatypes.samples import Group
 from gvm_trainer.baselines.baseline import Baseline
-from gvm_trainer.datatypes.samples import Group
 from gvm_trainer.extensions.tuning.cost_model import STRENGTH, CostModel, Selection
 from gvm_trainer.extensions.tuning.tuner import Tuner
 from gvm_trainer.extensions.tuning.width import choose_width, information

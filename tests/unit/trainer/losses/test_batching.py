@@ -10,7 +10,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 from token_batches import collate_tokens
 
-from gvm_trainer.datatypes.samples import TrainingSample
+from gvm_tasks.datatypes.samples import TrainingSample
 from gvm_trainer.engine.packing import micro_batches
 from gvm_trainer.losses.batching import collate
 

@@ -10,7 +10,7 @@ from torch import Tensor
 from transformers import Qwen2Config, Qwen2ForCausalLM
 
 from gvm_api.spec import AlgorithmName
-from gvm_trainer.datatypes.samples import TrainingSample
+from gvm_tasks.datatypes.samples import TrainingSample
 from gvm_trainer.engine.model.policy_model import TokenLogprobs
 from gvm_trainer.engine.packing import micro_batches
 from gvm_trainer.estimator.algorithms import ALGORITHMS

@@ -4,11 +4,11 @@ import numpy as np
 from hypothesis import given
 from hypothesis import strategies as st
 
-from gvm_trainer.datatypes.samples import TokenSequence
+from gvm_tasks.datatypes.samples import TokenSequence
+from gvm_tasks.images.image import Image
+from gvm_tasks.images.placement import PlacedImage, TokensWithImages
 from gvm_trainer.engine.packing import micro_batches
 from gvm_trainer.engine.prefix_packing import pack_groups
-from gvm_trainer.images.image import Image
-from gvm_trainer.images.placement import PlacedImage, TokensWithImages
 from gvm_trainer.losses.batching import collate_sequences
 from gvm_trainer.losses.prefixes import PrefixTree
 

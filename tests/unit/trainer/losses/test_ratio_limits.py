@@ -8,7 +8,7 @@ import torch
 from drawn_samples import named, rollout_of
 
 from gvm_api.spec import AlgorithmSpec, JobSpec
-from gvm_trainer.datatypes.samples import Group, TrainingSample
+from gvm_tasks.datatypes.samples import Group, TrainingSample
 from gvm_trainer.estimator.choice import estimator_of, loss_of
 from gvm_trainer.estimator.weighting import training_samples
 from gvm_trainer.losses.batching import collate

@@ -9,7 +9,9 @@ import pytest
 from huggingface_hub.errors import OfflineModeIsEnabled
 
 from gvm_api import env
-from gvm_trainer.process.termination import InvalidInputError, StorageError, as_invalid_input, termination_message
+from gvm_api.errors import InvalidInputError
+from gvm_runs.disk.storage import StorageError
+from gvm_trainer.process.termination import as_invalid_input, termination_message
 from gvm_trainer.rollouts.servers import ServerGoneError
 
 

@@ -13,8 +13,8 @@ from in_memory_allocator import InMemoryAllocator
 
 from gvm_api.cost import GPU_LIKE
 from gvm_api.spec import JobSpec
-from gvm_trainer.datatypes.prompt import Prompt
-from gvm_trainer.datatypes.samples import Rollout, SampledBatch
+from gvm_tasks.datatypes.prompt import Prompt
+from gvm_tasks.datatypes.samples import Rollout, SampledBatch
 from gvm_trainer.estimator.weighting import training_samples
 from gvm_trainer.extensions.random_groups import RandomGroupsEstimate
 from gvm_trainer.factory.training import build_estimator, build_schedule

@@ -11,8 +11,8 @@ from typing import cast
 import pytest
 from drawn_samples import Names, completion_of, named, plain, single_turn
 
-from gvm_trainer.datatypes.samples import Group, Rollout, Stage
-from gvm_trainer.rewards import Verdict
+from gvm_tasks.datatypes.samples import Group, Rollout, Stage
+from gvm_tasks.rewards import Verdict
 from gvm_trainer.rollouts.client import RolloutClient, RolloutError
 from gvm_trainer.rollouts.messages import Completion, SampleRequest, SamplingParams
 from gvm_trainer.schedules.sampling import sample_groups, sample_seed

@@ -16,14 +16,14 @@ from drawn_samples import Names, completion_of, named, plain, single_turn
 from gvm_api import wire
 from gvm_api.cost import GPU_LIKE
 from gvm_api.spec import JobSpec
+from gvm_tasks.datatypes.samples import Group, PlanFigures, SampledBatch, SequenceScore, TokenSequence
+from gvm_tasks.rewards import Verdict
+from gvm_tasks.rollout_logs import key_of
 from gvm_trainer.allocation.client import AllocatorClient
 from gvm_trainer.allocation.known_rates import KnownRates
-from gvm_trainer.datatypes.samples import Group, PlanFigures, SampledBatch, SequenceScore, TokenSequence
 from gvm_trainer.engine.collective import Collective
 from gvm_trainer.factory.training import build_estimator, build_schedule
 from gvm_trainer.records.reporter import Reporter
-from gvm_trainer.rewards import Verdict
-from gvm_trainer.rollout_logs import key_of
 from gvm_trainer.rollouts.client import RolloutClient
 from gvm_trainer.rollouts.messages import Completion, SampleRequest, SamplingParams
 from gvm_trainer.schedules.base import Schedule

@@ -8,7 +8,7 @@ from drawn_samples import rollout_of
 from hypothesis import given
 from hypothesis import strategies as st
 
-from gvm_trainer.datatypes.samples import Group, Prompt, Rollout, Stage
+from gvm_tasks.datatypes.samples import Group, Prompt, Rollout, Stage
 from gvm_trainer.estimator.algorithms import ALGORITHMS
 from gvm_trainer.estimator.weighting import Estimator, training_samples
 from gvm_trainer.records.iteration_metrics import gini

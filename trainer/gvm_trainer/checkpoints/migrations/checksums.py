@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Any
 
 from gvm_api.migrations.first_release import RANKS
-from gvm_trainer.disk import checksums
+from gvm_runs.disk import checksums
 
 
 def damage(checkpoint: Path, on_progress: Callable[[float], None] = lambda _: None) -> str | None:

@@ -10,7 +10,7 @@ from pydantic.alias_generators import to_snake
 
 from gvm_api.migrations.jobs import upgraded_allocation
 from gvm_api.migrations.retired import found_at
-from gvm_trainer.datatypes.samples import Group, PlanFigures, SampledBatch
+from gvm_tasks.datatypes.samples import Group, PlanFigures, SampledBatch
 
 _RETIRED = ("bestAccuracy", "adaptsRows")
 

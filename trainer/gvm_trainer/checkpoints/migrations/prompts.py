@@ -14,18 +14,18 @@ from transformers import PreTrainedTokenizerBase
 
 from gvm_api.errors import SpecWarning
 from gvm_api.paths import with_value
-from gvm_api.run_directory import RunDirectory
-from gvm_api.run_inputs import RunInputs
-from gvm_api.run_pins import RunPins
 from gvm_api.spec import JobSpec
-from gvm_trainer.prompts.columns import column_checksums
-from gvm_trainer.prompts.files.formats import format_of
-from gvm_trainer.prompts.job_problems import JobProblems
-from gvm_trainer.prompts.loading import prompts_of
-from gvm_trainer.prompts.packed import PackedRows
-from gvm_trainer.prompts.problems import Problems
-from gvm_trainer.prompts.prompt_set import PromptSet, by_source
-from gvm_trainer.prompts.rows import open_hub
+from gvm_runs.directory import RunDirectory
+from gvm_runs.inputs import RunInputs
+from gvm_runs.pins import RunPins
+from gvm_tasks.prompts.columns import column_checksums
+from gvm_tasks.prompts.files.formats import format_of
+from gvm_tasks.prompts.job_problems import JobProblems
+from gvm_tasks.prompts.loading import prompts_of
+from gvm_tasks.prompts.packed import PackedRows
+from gvm_tasks.prompts.problems import Problems
+from gvm_tasks.prompts.prompt_set import PromptSet, by_source
+from gvm_tasks.prompts.rows import open_hub
 
 _FIRST_AS_TODAY = 12
 """The first format of checkpoints whose rows were read as they are now."""

@@ -6,13 +6,13 @@ from collections.abc import Callable, Collection, Mapping
 from functools import partial
 from pathlib import Path
 
-from gvm_api.run_directory import RunDirectory
+from gvm_runs.directory import RunDirectory
+from gvm_runs.disk.checksums import SUMS
+from gvm_runs.disk.storage import writing
 from gvm_trainer.checkpoints.migrations.checksums import damage
 from gvm_trainer.checkpoints.mirror import layout
 from gvm_trainer.checkpoints.mirror.bucket import Bucket
 from gvm_trainer.checkpoints.store import publish
-from gvm_trainer.disk.checksums import SUMS
-from gvm_trainer.disk.storage import writing
 
 OnProgress = Callable[[str, float], None]
 """Gets a stage, and its completed fraction."""

@@ -4,7 +4,7 @@ import re
 from collections.abc import Iterable
 from pathlib import Path
 
-from gvm_trainer.disk.checksums import SUMS
+from gvm_runs.disk.checksums import SUMS
 
 OWNER = ".owner"
 """A file with a random ID. Only a run whose directory has the same ID as the mirror may write to it."""

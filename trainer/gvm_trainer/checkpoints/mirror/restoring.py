@@ -9,21 +9,21 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import TypeVar
 
+from gvm_api.errors import InvalidInputError
 from gvm_api.load import parse_job
 from gvm_api.outages import Outage, OutageError
-from gvm_api.run_directory import RunDirectory
-from gvm_api.run_inputs import ModelOrigin, RunInputs, pins_of_checkpoint
-from gvm_api.run_pins import RunPins
 from gvm_api.spec import GVMTrainingJob
+from gvm_runs.directory import RunDirectory
+from gvm_runs.disk.checksums import SUMS, sums_text
+from gvm_runs.disk.storage import replace_text
+from gvm_runs.inputs import ModelOrigin, RunInputs, pins_of_checkpoint
+from gvm_runs.pins import RunPins
 from gvm_trainer.checkpoints import Checkpoints, LoopState
 from gvm_trainer.checkpoints.identity import JOB, RUN_ID, Identity, run_id
 from gvm_trainer.checkpoints.mirror import layout
 from gvm_trainer.checkpoints.mirror.bucket import Bucket, MirrorError
 from gvm_trainer.checkpoints.mirror.fetching import Fetch, OnProgress, discard_downloads
 from gvm_trainer.checkpoints.mirror.retrying import retried
-from gvm_trainer.disk.checksums import SUMS, sums_text
-from gvm_trainer.disk.storage import replace_text
-from gvm_trainer.process.termination import InvalidInputError
 
 logger = logging.getLogger(__name__)
 

@@ -9,7 +9,7 @@ import torch
 from torch import Tensor
 
 from gvm_api.errors import SpecError, SpecWarning
-from gvm_trainer.datatypes.samples import TokenSequence
+from gvm_tasks.datatypes.samples import TokenSequence
 from gvm_trainer.engine.model.logit_transform import LogitTransform
 from gvm_trainer.engine.model.policy_model import TokenLogprobs
 from gvm_trainer.losses.batching import collate_sequences

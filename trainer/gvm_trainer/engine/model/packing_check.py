@@ -3,7 +3,7 @@
 import numpy as np
 import torch
 
-from gvm_trainer.datatypes.samples import TokenSequence
+from gvm_tasks.datatypes.samples import TokenSequence
 from gvm_trainer.engine.model.policy_model import TokenLogprobs
 from gvm_trainer.engine.model.prefix_check import TOLERANCE, relative_error
 from gvm_trainer.losses.batching import collate_sequences

@@ -9,7 +9,7 @@ import numpy as np
 import torch
 from torch import Tensor
 
-from gvm_trainer.datatypes.samples import TokenSequence
+from gvm_tasks.datatypes.samples import TokenSequence
 from gvm_trainer.engine.model.branches import Branches
 from gvm_trainer.engine.model.packed_attention import flash_attention, has_flash_attention
 from gvm_trainer.engine.model.policy_model import TokenLogprobs

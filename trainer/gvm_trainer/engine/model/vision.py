@@ -15,8 +15,8 @@ from torch import Tensor
 from transformers import PreTrainedModel
 
 from gvm_api.spec import JobSpec
-from gvm_trainer.images.image import Image
-from gvm_trainer.images.processor import QWEN, ImageProcessor
+from gvm_tasks.images.image import Image
+from gvm_tasks.images.processor import QWEN, ImageProcessor
 from gvm_trainer.losses.batching import TokenBatch
 
 _REMEMBERED_BYTES = 2**30

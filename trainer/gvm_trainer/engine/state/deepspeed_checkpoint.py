@@ -15,8 +15,8 @@ import numpy as np
 import torch
 from torch import Tensor
 
+from gvm_api.errors import InvalidInputError
 from gvm_api.migrations import first_release
-from gvm_trainer.process.termination import InvalidInputError
 
 MASTER, MOMENTS = "weight", ("exp_avg", "exp_avg_sq")
 Saved = tuple[str, str, Tensor]

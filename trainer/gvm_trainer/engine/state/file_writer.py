@@ -11,11 +11,10 @@ import psutil
 import torch.distributed as dist
 from safetensors.torch import save_file
 
-from gvm_api.run_directory import flush
-from gvm_trainer.disk.checksums import Sums, sha256
-from gvm_trainer.disk.storage import writing
+from gvm_runs.directory import flush
+from gvm_runs.disk.checksums import Sums, sha256
+from gvm_runs.disk.storage import StorageError, writing
 from gvm_trainer.engine.gang import Gang, Tensors
-from gvm_trainer.process.termination import StorageError
 
 _CGROUP_FILES = (
     ("memory.max", "memory.stat", ("anon", "shmem")),

@@ -17,10 +17,10 @@ from deepspeed.runtime.zero.stage_1_and_2 import DeepSpeedZeroOptimizer
 from safetensors import safe_open
 from torch import Tensor, nn
 
+from gvm_api.errors import InvalidInputError
 from gvm_trainer.engine.model.language_part import is_other_part
 from gvm_trainer.engine.sharding import whole_shape
 from gvm_trainer.engine.state.deepspeed_checkpoint import MASTER, MOMENTS, Saved, read_optimizer
-from gvm_trainer.process.termination import InvalidInputError
 
 _FILE_BYTES = 2 * 1024**3
 """A rank writes a file when it has collected more than this."""

@@ -8,8 +8,8 @@ import torch
 from deepspeed import zero
 from torch import Tensor, nn
 
+from gvm_api.errors import InvalidInputError
 from gvm_trainer.engine.state.optimizer_state import Write, read_tensors, write_share
-from gvm_trainer.process.termination import InvalidInputError
 
 _FOLDER = "reference"
 

@@ -8,16 +8,16 @@ from typing import Any
 
 import torch
 
+from gvm_api.errors import InvalidInputError
 from gvm_api.migrations import first_release
-from gvm_trainer.disk.checksums import Sums
-from gvm_trainer.disk.storage import writing
+from gvm_runs.disk.checksums import Sums
+from gvm_runs.disk.storage import writing
 from gvm_trainer.engine.gang import Gang
 from gvm_trainer.engine.state.deepspeed_checkpoint import read_ranks
 from gvm_trainer.engine.state.file_writer import FileWriter, spare_bytes
 from gvm_trainer.engine.state.optimizer_state import load_deepspeed_optimizer, load_optimizer, save_optimizer
 from gvm_trainer.engine.state.random_states import random_states, set_random_states
 from gvm_trainer.engine.state.reference import TunedReference
-from gvm_trainer.process.termination import InvalidInputError
 
 _STATE = "state"
 

@@ -5,7 +5,7 @@ A single sample's estimate f is then unbiased, and so is the mean over a fixed n
 
 from collections.abc import Sequence
 
-from gvm_trainer.datatypes.samples import Rollout
+from gvm_tasks.datatypes.samples import Rollout
 from gvm_trainer.estimator.advantages.base import Advantage, GradedRollout
 
 

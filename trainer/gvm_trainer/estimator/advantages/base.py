@@ -11,7 +11,7 @@ from abc import ABC, abstractmethod
 from collections.abc import Sequence
 from typing import ClassVar, NamedTuple
 
-from gvm_trainer.datatypes.samples import Rollout
+from gvm_tasks.datatypes.samples import Rollout
 
 
 class GradedRollout(NamedTuple):

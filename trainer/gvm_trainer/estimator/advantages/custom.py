@@ -4,7 +4,7 @@ from collections.abc import Sequence
 
 import numpy as np
 
-from gvm_trainer.datatypes.samples import Rollout
+from gvm_tasks.datatypes.samples import Rollout
 from gvm_trainer.estimator.advantages.base import Advantage, GradedRollout
 from gvm_trainer.losses.user_function import UserFunction
 

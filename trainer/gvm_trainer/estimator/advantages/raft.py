@@ -8,7 +8,7 @@ n terms (arXiv 2602.02710). More samples of a hard prompt therefore maximise mor
 
 from collections.abc import Sequence
 
-from gvm_trainer.datatypes.samples import Rollout
+from gvm_tasks.datatypes.samples import Rollout
 from gvm_trainer.estimator.advantages.base import Advantage, GradedRollout
 
 

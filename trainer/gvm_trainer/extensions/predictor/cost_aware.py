@@ -11,14 +11,14 @@ from typing import Any
 
 import numpy as np
 
+from gvm_tasks.datatypes.samples import Group, Prompt
+from gvm_tasks.prompts.anticipation import Anticipated
 from gvm_trainer.allocation.saved_arrays import FloatArray
-from gvm_trainer.datatypes.samples import Group, Prompt
 from gvm_trainer.extensions.predictor.correction import Correction, Evidence
 from gvm_trainer.extensions.predictor.feature_store import FeatureStore
 from gvm_trainer.extensions.predictor.outlines import length_bands, outlines
 from gvm_trainer.extensions.predictor.regression import Predictor
 from gvm_trainer.extensions.predictor.token_counts import TokenCounts
-from gvm_trainer.prompts.anticipation import Anticipated
 
 Read = Callable[[Sequence[Prompt]], Awaitable[np.ndarray]]
 """Lets the model read prompts, and returns their features [m, D]."""

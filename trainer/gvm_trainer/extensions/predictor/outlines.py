@@ -5,8 +5,8 @@ from collections.abc import Sequence
 
 import numpy as np
 
+from gvm_tasks.datatypes.prompt import Prompt
 from gvm_trainer.allocation.saved_arrays import FloatArray
-from gvm_trainer.datatypes.prompt import Prompt
 
 _LENGTH_BANDS = 5
 

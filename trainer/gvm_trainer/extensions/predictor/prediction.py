@@ -8,14 +8,14 @@ from typing import Any
 import numpy as np
 
 from gvm_api.iteration import Decision
-from gvm_trainer.datatypes.prompt import Prompt
-from gvm_trainer.datatypes.samples import SampledBatch
+from gvm_tasks.datatypes.prompt import Prompt
+from gvm_tasks.datatypes.samples import SampledBatch
+from gvm_tasks.prompts.anticipation import Anticipated
 from gvm_trainer.engine.collective import Collective
 from gvm_trainer.extensions.predictor.cost_aware import Forecast, results_of
 from gvm_trainer.extensions.predictor.groups import GroupPredictor
 from gvm_trainer.extensions.tuning.reading import Reading
 from gvm_trainer.extensions.tuning.tuner import Tuner
-from gvm_trainer.prompts.anticipation import Anticipated
 from gvm_trainer.records.reporter import Reporter
 from gvm_trainer.schedules.base import SamplingPlan
 from gvm_trainer.schedules.parts import SamplingSettings

@@ -6,8 +6,8 @@ from pathlib import Path
 import numpy as np
 import numpy.typing as npt
 
+from gvm_tasks.datatypes.prompt import Prompt
 from gvm_trainer.allocation.saved_arrays import FloatArray, load_arrays, save_arrays
-from gvm_trainer.datatypes.prompt import Prompt
 
 Tokens = npt.NDArray[np.int64]
 

@@ -13,7 +13,7 @@ import numpy as np
 from safetensors import SafetensorError, safe_open
 from safetensors.numpy import save_file
 
-from gvm_trainer.datatypes.samples import Group, Prompt, Rollout, TrainingSample
+from gvm_tasks.datatypes.samples import Group, Prompt, Rollout, TrainingSample
 from gvm_trainer.estimator.weighting import Weighting
 
 logger = logging.getLogger(__name__)

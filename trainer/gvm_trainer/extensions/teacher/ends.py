@@ -10,7 +10,7 @@ from transformers import PreTrainedTokenizerBase
 
 from gvm_api.errors import SpecError
 from gvm_api.spec import JobSpec
-from gvm_trainer.prompts.tokenizer import configured_end_tokens, end_of_response, end_of_turn, stop_tokens
+from gvm_tasks.prompts.tokenizer import configured_end_tokens, end_of_response, end_of_turn, stop_tokens
 
 CONVERSATION = [{"role": "user", "content": "What is 2 + 3?"}, {"role": "assistant", "content": "5"}]
 _GROWTH = "the teacher would penalise the end of every response, and responses would grow without limit"

@@ -8,12 +8,12 @@ from pathlib import Path
 import numpy as np
 
 from gvm_api.errors import SpecWarning
-from gvm_api.hub_commits import OF_TEACHER
 from gvm_api.model_size import ModelSize, language_config
 from gvm_api.spec import JobSpec
 from gvm_api.spec.teacher import TEACHER, TeacherSpec
+from gvm_runs.hub_commits import OF_TEACHER
+from gvm_tasks.datatypes.samples import SampledBatch, TrainingSample
 from gvm_trainer.checkpoints.model_record import ModelRecord
-from gvm_trainer.datatypes.samples import SampledBatch, TrainingSample
 from gvm_trainer.engine.engine import Engine
 from gvm_trainer.extensions.teacher.server import TeacherServer
 from gvm_trainer.records.iteration_metrics import Trained

@@ -11,6 +11,7 @@ from gvm_api.spec import JobSpec
 from gvm_api.spec.teacher import blaming_the_teacher
 from gvm_host.model_folder import check_teacher_config
 from gvm_host.model_source import locate
+from gvm_tasks.prompts.tokenizer import load_tokenizer
 from gvm_trainer.engine.engine import Engine
 from gvm_trainer.engine.hooks import ForwardHook
 from gvm_trainer.engine.model.model_check import check_kind, read_config
@@ -18,7 +19,6 @@ from gvm_trainer.engine.model.policy_model import Divergence, TokenLogprobs
 from gvm_trainer.extensions.teacher.objective import divergence
 from gvm_trainer.extensions.teacher.tokens import check_tokens
 from gvm_trainer.losses.batching import TokenBatch
-from gvm_trainer.prompts.tokenizer import load_tokenizer
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)

@@ -16,7 +16,7 @@ from torch import Tensor
 
 from gvm_api.spec import AlgorithmSpec
 from gvm_api.spec.teacher import TeacherSpec
-from gvm_trainer.datatypes.samples import Rollout
+from gvm_tasks.datatypes.samples import Rollout
 from gvm_trainer.estimator.advantages.base import Advantage, GradedRollout
 from gvm_trainer.estimator.choice import loss_of
 from gvm_trainer.estimator.weighting import Estimator

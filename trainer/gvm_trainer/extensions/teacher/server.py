@@ -12,17 +12,18 @@ import httpx
 import numpy as np
 from transformers import PreTrainedTokenizerBase
 
+from gvm_api.errors import InvalidInputError
 from gvm_api.outages import Transient, of_response
 from gvm_api.spec import JobSpec
 from gvm_api.spec.teacher import TEACHER, TEACHER_API_KEY
 from gvm_host.model_source import locate
-from gvm_trainer.datatypes.samples import Logprobs, TrainingSample
+from gvm_tasks.datatypes.samples import Logprobs, TrainingSample
+from gvm_tasks.workers.outages import Service
+from gvm_tasks.workers.services import Services
+from gvm_tasks.workers.text import CallError, line, took_longer
 from gvm_trainer.extensions.teacher.ends import CONVERSATION, check_ends
 from gvm_trainer.extensions.teacher.tokens import OTHER_VOCABULARY
-from gvm_trainer.process.termination import InvalidInputError, as_invalid_input
-from gvm_trainer.workers.outages import Service
-from gvm_trainer.workers.services import Services
-from gvm_trainer.workers.text import CallError, line, took_longer
+from gvm_trainer.process.termination import as_invalid_input
 
 _FIELD = f"{TEACHER}.url"
 _CONCURRENCY = 32

@@ -6,8 +6,8 @@ from transformers import PreTrainedTokenizerBase
 from gvm_api.errors import SpecError
 from gvm_api.spec import JobSpec
 from gvm_api.spec.teacher import TEACHER
+from gvm_tasks.prompts.tokenizer import stop_tokens
 from gvm_trainer.extensions.teacher.ends import CONVERSATION, check_ends
-from gvm_trainer.prompts.tokenizer import stop_tokens
 
 OTHER_VOCABULARY = "it scores the policy's own tokens, so choose a teacher with the same tokenizer"
 

@@ -4,7 +4,7 @@ from collections.abc import Sequence
 
 import numpy as np
 
-from gvm_trainer.datatypes.samples import Group
+from gvm_tasks.datatypes.samples import Group
 
 _SHARED_IF_VARIED = 0.15
 

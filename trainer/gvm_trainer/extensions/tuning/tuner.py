@@ -14,16 +14,16 @@ from gvm_api.iteration import Decision
 from gvm_api.selection import selected_width
 from gvm_api.spec import JobSpec
 from gvm_api.spec.policies import estimator_kind
+from gvm_tasks.datatypes.samples import Group, Prompt
+from gvm_tasks.prompts.anticipation import Anticipated
 from gvm_trainer.allocation.saved_arrays import FloatArray, add_arrays, load_arrays, save_arrays
 from gvm_trainer.baselines.baseline import Baseline
-from gvm_trainer.datatypes.samples import Group, Prompt
 from gvm_trainer.extensions.predictor.correction import Evidence
 from gvm_trainer.extensions.tuning.cost_model import CostModel, Selection
 from gvm_trainer.extensions.tuning.duplicates import duplicate_probability
 from gvm_trainer.extensions.tuning.reading import Reading, choose_reading, trial_reads
 from gvm_trainer.extensions.tuning.width import baseline_width, choose_width
 from gvm_trainer.losses.prefixes import expected_shared
-from gvm_trainer.prompts.anticipation import Anticipated
 from gvm_trainer.schedules.parts import SamplingSettings
 
 _KEPT = 0.9

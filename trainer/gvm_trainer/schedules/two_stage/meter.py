@@ -5,7 +5,7 @@ from collections.abc import Sequence
 import numpy as np
 
 from gvm_api.spec import JobSpec
-from gvm_trainer.datatypes.samples import Group, Rollout, Variances
+from gvm_tasks.datatypes.samples import Group, Rollout, Variances
 from gvm_trainer.schedules.two_stage import variance
 from gvm_trainer.schedules.two_stage.pilot import Pilot
 

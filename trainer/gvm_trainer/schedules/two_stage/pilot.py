@@ -4,7 +4,7 @@ from dataclasses import dataclass
 from typing import Literal, Self
 
 from gvm_api.spec import JobSpec
-from gvm_trainer.datatypes.samples import Group
+from gvm_tasks.datatypes.samples import Group
 from gvm_trainer.estimator.weighting import Strata
 
 PilotReuse = Literal["pooled", "fixed", "discard"]

@@ -7,8 +7,8 @@ from dataclasses import replace
 import numpy as np
 
 from gvm_api import wire
-from gvm_trainer.datatypes.prompt import Prompt
-from gvm_trainer.datatypes.samples import Group, PlanFigures, SampledBatch
+from gvm_tasks.datatypes.prompt import Prompt
+from gvm_tasks.datatypes.samples import Group, PlanFigures, SampledBatch
 from gvm_trainer.engine.scoring import score_rollouts
 from gvm_trainer.estimator.weighting import Strata
 from gvm_trainer.schedules.base import SamplingPlan, Schedule

@@ -12,7 +12,7 @@ from collections.abc import Sequence
 
 import numpy as np
 
-from gvm_trainer.datatypes.samples import Variances
+from gvm_tasks.datatypes.samples import Variances
 from gvm_trainer.schedules.two_stage.pilot import PilotReuse
 
 

@@ -27,7 +27,7 @@ from transformers import (
     Qwen2ForCausalLM,
 )
 
-from gvm_trainer.datatypes.samples import TokenSequence
+from gvm_tasks.datatypes.samples import TokenSequence
 from gvm_trainer.engine.grad_norms.gradients import NormParameters, _run_decoder, default_chunk_elements, score_batch
 from gvm_trainer.engine.grad_norms.head_gradients import Head, HeadInputs, score_head
 from gvm_trainer.engine.grad_norms.signed_gradients import SignedGradientSum

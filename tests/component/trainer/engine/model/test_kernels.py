@@ -9,8 +9,8 @@ from layer_costs import saved_by_layer
 from tests.support.real_shapes import SHAPES
 from transformers import AutoConfig, AutoModelForCausalLM
 
-from gvm_cli.plan.activations import kept_per_token
-from gvm_cli.plan.model_shape import model_shape
+from gvm_checks.plan.activations import kept_per_token
+from gvm_checks.plan.model_shape import model_shape
 from gvm_trainer.engine.model import kernels
 
 GPU, CPU = torch.device("cuda"), torch.device("cpu")

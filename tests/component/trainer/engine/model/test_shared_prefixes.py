@@ -13,7 +13,7 @@ from model_sizes import SIZES
 from transformers import AutoConfig, AutoModelForCausalLM
 
 from gvm_api.spec import LoraSpec
-from gvm_trainer.datatypes.samples import TokenSequence
+from gvm_tasks.datatypes.samples import TokenSequence
 from gvm_trainer.engine.model import packed_attention, prefix_check
 from gvm_trainer.engine.model.adapter import add_adapter
 from gvm_trainer.engine.model.packing_check import carries_state

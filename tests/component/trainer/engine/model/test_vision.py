@@ -9,15 +9,15 @@ from image_models import KINDS, write_image_model, write_rows
 from transformers import AutoImageProcessor, AutoModelForImageTextToText, AutoProcessor
 
 from gvm_api.spec import JobSpec
-from gvm_trainer.datatypes.samples import TokenSequence
+from gvm_tasks.datatypes.samples import TokenSequence
+from gvm_tasks.images.placement import TokensWithImages, placed_in
+from gvm_tasks.prompts.loading import load_prompts
+from gvm_tasks.prompts.tokenizer import load_tokenizer
 from gvm_trainer.engine.model.policy_model import TokenLogprobs
 from gvm_trainer.engine.model.pretrained import load_pretrained
 from gvm_trainer.engine.model.vision import Vision
-from gvm_trainer.images.placement import TokensWithImages, placed_in
 from gvm_trainer.losses.batching import collate_sequences
 from gvm_trainer.losses.prefixes import PrefixTree
-from gvm_trainer.prompts.loading import load_prompts
-from gvm_trainer.prompts.tokenizer import load_tokenizer
 
 RESPONSE = [40, 41, 42, 43]
 

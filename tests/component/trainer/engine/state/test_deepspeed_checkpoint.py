@@ -13,10 +13,10 @@ from deepspeed.runtime.zero.config import ZeroStageEnum
 from earlier_releases import FIRST, unpack
 from safetensors.torch import load_file
 
+from gvm_api.errors import InvalidInputError
 from gvm_trainer.checkpoints.migrations.checksums import damage
 from gvm_trainer.engine.state.deepspeed_checkpoint import read_optimizer, read_ranks
 from gvm_trainer.engine.state.random_states import random_states, set_random_states
-from gvm_trainer.process.termination import InvalidInputError
 
 STATES = [
     "zero0", "zero0-bfloat16", "zero0-no-update", "zero1", "zero1-bfloat16-optimizer", "zero2-elastic",

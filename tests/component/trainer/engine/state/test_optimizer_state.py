@@ -7,8 +7,8 @@ import pytest
 import torch
 from safetensors.torch import save_file
 
+from gvm_api.errors import InvalidInputError
 from gvm_trainer.engine.state.optimizer_state import load_optimizer
-from gvm_trainer.process.termination import InvalidInputError
 
 
 def test_a_checkpoint_that_was_copied_in_part_is_refused(tmp_path: Path) -> None:

@@ -10,7 +10,7 @@ from gvm_allocator.allocation.posterior import Posterior
 from gvm_allocator.allocation.select.predictions import Predictions, PredictionTrust, _features, _priors
 from gvm_api.spec import AllocationSpec
 from gvm_api.wire import ObserveRequest, PromptOutcome, RulesRequest
-from gvm_trainer.datatypes.prompt import Prompt
+from gvm_tasks.datatypes.prompt import Prompt
 from gvm_trainer.extensions.predictor.groups import GroupPredictor, disagreement
 
 CONSIDERED, WIDTH = 256, 4

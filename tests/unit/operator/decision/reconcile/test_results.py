@@ -6,7 +6,7 @@ import pytest
 from job_lives import DONE, WORKING, start
 
 from gvm_api import env
-from gvm_api.figures.health.finding import Finding
+from gvm_api.finding import Finding
 from gvm_operator.decision import events
 from gvm_operator.decision.reconcile import desired
 from gvm_trainer.process.pod_files import leave_result

@@ -1,0 +1,47 @@
+"""Reads a `Request` from standard input, and writes one `Finding` per line."""
+
+import asyncio
+import json
+import os
+import sys
+from collections.abc import Callable
+
+from gvm_checks.dry_run.episodes import try_episodes
+from gvm_checks.dry_run.findings import Finding, Request
+from gvm_checks.dry_run.objective import try_objective
+from gvm_checks.dry_run.prompts import try_prompts
+from gvm_checks.dry_run.rewards import try_rewards
+from gvm_checks.dry_run.sft import try_sft
+from gvm_checks.dry_run.tokenizer import find_tokenizer
+from gvm_checks.dry_run.weights import try_weights
+from gvm_checks.dry_run.writer import Writer
+
+
+async def dry_run(request: Request, say: Callable[[Finding], None]) -> None:
+    """Run each check whose prerequisites the earlier checks provide."""
+    tokenizer = find_tokenizer(request, say)
+    examples = try_prompts(request, tokenizer, say)
+    writer = Writer(request.spec, tokenizer)
+    attempts = await try_episodes(request, tokenizer, writer, examples, say)
+    loaded = await try_rewards(request, writer, attempts, say)
+    if examples and request.spec.sft is not None:
+        await try_sft(request, tokenizer, loaded, say)
+    try_weights(request, say)
+    if request.trains:
+        await try_objective(request, tokenizer, say)
+
+
+def main() -> None:
+    """Run the request. Standard output carries only findings, so what libraries and user code print goes to stderr."""
+    with os.fdopen(os.dup(1), "w") as output:
+        os.dup2(2, 1)
+
+        def say(finding: Finding) -> None:
+            print(json.dumps(finding), file=output, flush=True)
+
+        asyncio.run(dry_run(Request.model_validate_json(sys.stdin.buffer.read()), say))
+        say(Finding("done"))
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,205 @@
+"""Makes up responses to the examples. With tools or a class, each is an episode in the job's own environment."""
+
+import json
+from collections.abc import Callable, Sequence
+from contextlib import AsyncExitStack
+from dataclasses import dataclass, field
+from importlib.util import find_spec
+from typing import TYPE_CHECKING, Literal, NamedTuple
+
+import numpy as np
+
+from gvm_checks.dry_run.findings import STEP_SECONDS, Finding, Request, load_failure_finding, not_installed_warning
+from gvm_checks.dry_run.prompts import Example
+from gvm_checks.dry_run.rendered import shown_prompt
+from gvm_checks.dry_run.writer import Writer
+from gvm_tasks.datatypes.prompt import Prompt
+from gvm_tasks.datatypes.samples import Rollout
+from gvm_tasks.images.placement import ModelInput
+from gvm_tasks.rewards import Verdict
+from gvm_tasks.rewards.context import Ending
+from gvm_tasks.rewards.math.answers import inside_tags
+from gvm_tasks.workers.text import CallError, Cause
+from gvm_tasks.workers.worker import LostError
+from gvm_trainer.environments.startup import start_workers
+from gvm_trainer.rollouts.messages import Completion, SampleRequest
+
+if TYPE_CHECKING:
+    from transformers import PreTrainedTokenizerBase
+
+ResponseKind = Literal["right", "in the form", "near miss", "wrong", "evasive", "no answer", "cut off"]
+"""A correct response may have any usual form. One "in the form" is right, and has the form that the job calls for.
+The last two are only compared with a wrong one."""
+EVASIVE = "I do not know."
+
+
+class Attempt(NamedTuple):
+    """A made-up response, ready to be judged."""
+
+    example: Example
+    kind: ResponseKind
+    rollout: Rollout
+    ending: Ending | None
+
+
+async def try_episodes(
+    request: Request,
+    tokenizer: "PreTrainedTokenizerBase | None",
+    writer: Writer,
+    examples: Sequence[Example],
+    say: Callable[[Finding], None],
+) -> list[Attempt]:
+    """The attempts for the rewards. Tools are loaded but not called. An agent may call anything, so it is not run."""
+    environment_spec = request.spec.environment
+    if environment_spec is None:
+        return made_up_attempts(examples, writer)
+    played = await _play_episodes(request, tokenizer, writer, examples, say) if request.has_code else None
+    if played is not None:
+        return played
+    if environment_spec.class_ is not None:
+        say(Finding("untried", f"episodes of {environment_spec.class_}, and the rewards that depend on their state"))
+        return []
+    if environment_spec.agent is not None:
+        say(Finding("untried", f"episodes of the agent {environment_spec.agent}, which gvm doctor runs"))
+    return made_up_attempts(examples, writer, is_episode=True)
+
+
+def made_up_attempts(
+    examples: Sequence[Example], writer: Writer | None = None, *, is_episode: bool = False
+) -> list[Attempt]:
+    """Correct responses to each example, a wrong one and an evasive one."""
+    return [
+        _attempt(example, text, kind, writer or Writer(), is_episode=is_episode)
+        for example in examples
+        for text, kind in replies(example).items()
+    ]
+
+
+def evasive_attempt(example: Example, writer: Writer, *, is_episode: bool) -> Attempt:
+    """A response that gives no answer."""
+    return _attempt(example, EVASIVE, "evasive", writer, is_episode=is_episode)
+
+
+def nearly(answer: str) -> str:
+    """The answer with another last character."""
+    return answer[:-1] + ("2" if answer.endswith("1") else "1")
+
+
+def answer_text(example: Example) -> str:
+    """The example's first answer."""
+    answer = example.prompt.answer
+    first = answer[0] if isinstance(answer, list) else answer
+    return first if isinstance(first, str) else json.dumps(first, ensure_ascii=False)
+
+
+def replies(example: Example) -> dict[str, ResponseKind]:
+    """The texts of `made_up_attempts`, without reasoning and stop texts."""
+    text = answer_text(example)
+    responses: dict[str, ResponseKind] = {example.right_response: "in the form"} if example.right_response else {}
+    for usual in (f"The answer is \\boxed{{{inside_tags(text)}}}.", text) if text else ("The answer is 42.",):
+        responses[usual] = "right"
+    if example.wrong_response:
+        responses.setdefault(example.wrong_response, "wrong")
+    responses.setdefault(EVASIVE, "evasive")
+    return responses
+
+
+def _attempt(example: Example, reply: str, kind: ResponseKind, writer: Writer, *, is_episode: bool) -> Attempt:
+    """In an episode, stop texts usually end the calls of tools, so the last turn has none."""
+    rollout = writer.reply(example.prompt, reply, stop="" if is_episode else None)
+    messages = [{"role": "assistant", "content": rollout.text}]
+    ending = Ending(messages=messages, transcript=rollout.text, reward=None, state=None)
+    return Attempt(example, kind, rollout, ending if is_episode else None)
+
+
+async def _play_episodes(
+    request: Request,
+    tokenizer: "PreTrainedTokenizerBase | None",
+    writer: Writer,
+    examples: Sequence[Example],
+    say: Callable[[Finding], None],
+) -> list[Attempt] | None:
+    """Load the environment, and play its episodes. None if that is not possible."""
+    spec, environment_spec = request.spec, request.spec.environment
+    assert environment_spec is not None
+    name = environment_spec.agent or environment_spec.class_ or ", ".join(environment_spec.tools)
+    if environment_spec.agent is None and find_spec("transformers") is None:
+        say(Finding("warning", not_installed_warning("spec.environment was", "transformers")))
+        return None
+    say(Finding("step", f"loading {name}", STEP_SECONDS))
+    async with AsyncExitStack() as stack:
+        try:
+            if tokenizer is None or find_spec("trl") is None:
+                await start_workers(stack, spec)
+                return None
+            from gvm_tasks.rewards.response_text import ResponseText
+            from gvm_trainer.environments.choice import open_environment  # both need transformers
+
+            endings, text = _Endings(), ResponseText(tokenizer, spec.reward, spec.rollout.stop)
+            environment = (await open_environment(stack, spec, tokenizer, text, endings)).environment
+        except ValueError as error:
+            say(_failure_finding(error, request, name))
+            return None
+        if environment_spec.agent is not None or not examples:
+            return None
+        say(Finding("step", f"playing episodes of {name}", STEP_SECONDS))
+        attempts: list[Attempt] = []
+        for example, response, kind in ((row, *pair) for row in examples for pair in replies(row).items()):
+            policy = _Script(tokenizer, writer.continuation(example.prompt, response), spec.rollout.max_response_tokens)
+            rollout = await environment.rollout(example.prompt, policy, seed=0)
+            if policy.read and not attempts:
+                say(shown_prompt(example.where, policy.read, tokenizer))
+            if not rollout.is_judged:
+                say(Finding("warning", f"spec.{rollout.message}, in an episode for {example.where}"))
+                break
+            attempts.append(Attempt(example, kind, rollout, endings.last))
+        return attempts or None
+
+
+def _failure_finding(error: ValueError, request: Request, name: str) -> Finding:
+    """The finding for a failed load. A constructor may need the cluster, so its failure here is only a warning."""
+    cause = error.__cause__
+    if isinstance(cause, CallError):
+        if cause.is_timeout or isinstance(cause, LostError) or cause.cause == Cause("exception"):
+            return Finding("warning", f"{error}; the job fails if that also happens in the learner")
+        return Finding.of(error)
+    return load_failure_finding(error, request, field="spec.environment", name=name)
+
+
+@dataclass
+class _Script:
+    """A policy that writes one text, and ends its turn."""
+
+    tokenizer: "PreTrainedTokenizerBase"
+    text: str
+    max_tokens: int
+    read: ModelInput = ()
+
+    async def __call__(self, token_ids: ModelInput, seed: int, max_tokens: int | None = None) -> Completion:
+        self.read = self.read or token_ids
+        ending = [] if self.tokenizer.eos_token_id is None else [self.tokenizer.eos_token_id]
+        whole = [*self.tokenizer.encode(self.text, add_special_tokens=False), *ending]
+        written = whole[: max_tokens or self.max_tokens]
+        return Completion(
+            request=SampleRequest(token_ids=token_ids, seed=seed, max_tokens=max_tokens),
+            token_ids=np.array(written, np.int32),
+            logprobs=np.zeros(len(written), np.float32),
+            finish_reason="stop" if written == whole else "length",
+            policy_version=0,
+        )
+
+
+@dataclass
+class _Endings:
+    """A `Reward` that only keeps how an episode ended, so that the job's rewards can be asked one by one."""
+
+    checksum: str = ""
+    num_waiting: int = 0
+    last: Ending | None = field(default=None, init=False)
+
+    async def score(self, prompt: Prompt, rollout: Rollout, ending: Ending | None = None) -> Verdict:  # noqa: ARG002
+        self.last = ending
+        return Verdict(reward=0.0, outcome="rejected")
+
+    async def score_group(self, prompt: Prompt, group: Sequence[tuple[Rollout, Ending | None]]) -> list[Verdict]:
+        return [await self.score(prompt, *member) for member in group]

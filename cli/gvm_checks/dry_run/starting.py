@@ -1,0 +1,83 @@
+"""Starts a job's dry run, in a process of its own, because the user's code may load a lot or never end."""
+
+import json
+import os
+import queue
+import signal
+import subprocess
+import sys
+import tempfile
+import threading
+from collections.abc import Iterator
+from contextlib import suppress
+from pathlib import Path
+from typing import IO
+
+from gvm_api import env
+from gvm_api.spec import GVMTrainingJob
+from gvm_checks.dry_run.findings import STEP_SECONDS, Finding, Request
+from gvm_checks.job_inputs import learner_variables
+from gvm_host.parent_end import end_with_this_process
+from gvm_host.temporary import IMAGES_PREFIX, delete_abandoned
+from gvm_host.user_code import code_folder
+
+
+def dry_run(job: GVMTrainingJob, request: Request) -> Iterator[Finding]:
+    """The findings, as they are made. A step that crashes or misses its deadline ends them with a warning."""
+    with tempfile.TemporaryFile() as request_file, tempfile.TemporaryFile() as log:
+        request_file.write(request.model_dump_json(ensure_ascii=True).encode())
+        request_file.seek(0)
+        with subprocess.Popen(
+            [sys.executable, "-m", "gvm_checks.dry_run"],
+            stdin=request_file,
+            stdout=subprocess.PIPE,
+            stderr=log,
+            env=_variables(job, request),
+            process_group=0,
+            preexec_fn=end_with_this_process(),
+        ) as process:
+            assert process.stdout is not None
+            try:
+                yield from _findings(process.stdout, log)
+            finally:
+                with suppress(ProcessLookupError, PermissionError):  # macOS raises the latter if all have ended
+                    os.killpg(process.pid, signal.SIGKILL)
+                process.wait()
+                delete_abandoned(IMAGES_PREFIX, Path(tempfile.gettempdir()))
+
+
+def _variables(job: GVMTrainingJob, request: Request) -> dict[str, str]:
+    """The learner's environment variables. As in the learner, the folder of `spec.code` is not on PYTHONPATH."""
+    variables = learner_variables(job.model_copy(update={"spec": job.spec.model_copy(update={"code": None})}))
+    if request.has_code and (folder := code_folder(job)):
+        variables[env.WORKER_PATH] = str(folder)
+    if request.runs_here:
+        return variables
+    in_pods = {"HF_HOME", "HF_HUB_CACHE", "XDG_CACHE_HOME", "TMPDIR"} - os.environ.keys()  # nothing is written there
+    return {name: value for name, value in variables.items() if name not in in_pods}
+
+
+def _findings(output: IO[bytes], log: IO[bytes]) -> Iterator[Finding]:
+    lines: queue.SimpleQueue[bytes] = queue.SimpleQueue()
+    threading.Thread(target=_forward, args=(output, lines), daemon=True).start()
+    step = Finding("step", "starting", STEP_SECONDS)
+    try:
+        while line := lines.get(timeout=step.seconds):
+            finding = Finding(*json.loads(line))
+            if finding.kind == "done":
+                return
+            step = finding if finding.kind == "step" else step
+            yield finding
+        log.seek(max(log.seek(0, os.SEEK_END) - 1000, 0))
+        *_, last_line = ["", *log.read().decode(errors="replace").strip().splitlines()]
+        cause = f"failed ({last_line or 'it was killed'})"
+    except queue.Empty:
+        cause = f"took longer than {step.seconds:g} s"
+    yield Finding("warning", f"the rest of the job was not checked, because {step.text} {cause}")
+
+
+def _forward(output: IO[bytes], lines: queue.SimpleQueue[bytes]) -> None:
+    with suppress(ValueError):  # it was closed after the deadline
+        for line in output:
+            lines.put(line)
+    lines.put(b"")

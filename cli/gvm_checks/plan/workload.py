@@ -1,0 +1,161 @@
+"""How many tokens an iteration generates and trains on, and how many bytes it sends. Pure."""
+
+import math
+from dataclasses import dataclass
+
+from gvm_api.gpu_time.lengths import assumed_lengths
+from gvm_api.gpu_time.speed import BANDWIDTH_SHARE, COMPUTE_SHARE
+from gvm_api.selection import num_stages, usual_width
+from gvm_api.spec import JobSpec
+from gvm_checks.plan.learner import num_trained
+from gvm_checks.plan.model_shape import ModelShape
+from gvm_checks.plan.shared_prompts import COPY_SIZE, shared_tokens
+from gvm_checks.plan.traffic import bytes_between_nodes
+
+ACCEPT_RATE = 0.5
+HELD_OUT_PROMPTS = 500
+_RANDOM_PROMPTS, _CHOSEN_PROMPTS = 1.0, 2.0
+"""Concentration a + b of the Beta distribution of the sampled prompts' acceptance rates. Policies that estimate rates
+avoid those near 0 and 1. A recorded run of Qwen2.5-Math-1.5B on random prompts has 0.7."""
+_THINNED_SHARE = 0.8
+"""What a fitted baseline trains on after thinning. benchmarks/real_rates.py measures it at GPU prices."""
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Assumptions:
+    """What is known neither from the job nor from the GPU's data sheet."""
+
+    prompt_tokens: int
+    """Mean length of a prompt, in tokens."""
+    response_tokens: int
+    """Mean length of a response, in tokens."""
+    accept_rate: float = ACCEPT_RATE
+    """Share of the sampled responses that are accepted."""
+    trained_share: float | None = None
+    """Share of the sampled responses that have a gradient. None: derived from the algorithm and `accept_rate`."""
+    compute_share: float = COMPUTE_SHARE
+    """Share of the peak compute rate reached by matrix products and attention."""
+    bandwidth_share: float = BANDWIDTH_SHARE
+    """Share of the peak memory bandwidth reached in decoding and in elementwise operations."""
+    network: float = 10e9 / 8
+    """Bytes per second from the learner to the servers."""
+    interconnect: float = 100e9 / 8
+    """Bytes per second that NCCL sends from one pod to the others."""
+    disk: float = 2e9
+    """Bytes per second at which a model's files are read or written."""
+    held_out_prompts: int = HELD_OUT_PROMPTS
+    """Prompts of an evaluation set that does not state their number."""
+    counts_savings: bool = True
+    """False: no prompts are shared, and offloaded gradients pass through the host after every micro-batch."""
+
+
+def default_assumptions(spec: JobSpec) -> Assumptions:
+    """Prompts and responses are half as long as they may be."""
+    prompt_tokens, response_tokens = assumed_lengths(spec)
+    return Assumptions(prompt_tokens=prompt_tokens, response_tokens=response_tokens)
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Workload:
+    """Average amounts per iteration."""
+
+    num_samples: int
+    tokens_generated: int
+    tokens_trained: int
+    """Tokens of new and replayed responses, with their prompts."""
+    tokens_shared: int
+    """The part of `tokens_trained` that is not computed, because another sample has the same prompt."""
+    tokens_packed: int
+    """The room that `tokens_trained` take in micro-batches."""
+    bytes_per_sync: int
+    """Sent to all servers together."""
+    num_hand_overs: int
+    """How often colocated servers give the GPUs to the learner and get them back: for the update, and for the
+    gradient norms of a pilot. 0 with separate GPUs."""
+    bytes_between_nodes: int
+    """Sent by each of the learner's nodes to the others."""
+
+
+def workload(spec: JobSpec, shape: ModelShape, assumed: Assumptions, *, value_bytes: int) -> Workload:
+    """Samples, tokens and bytes per iteration."""
+    num_prompts, mean_size = spec.algorithm.prompts_per_iteration, spec.allocation.samples_per_prompt
+    num_samples = max(1, round(num_prompts * mean_size))
+    num_new = num_samples * (assumed.trained_share or _trained_share(spec, mean_size, assumed.accept_rate))
+    num_replayed = _num_replayed(spec, num_samples, mean_size, assumed.accept_rate)
+    trained = round((num_new + num_replayed) * (assumed.prompt_tokens + assumed.response_tokens))
+    shared = shared_tokens(
+        spec,
+        shape,
+        num_new=num_new,
+        num_replayed=num_replayed,
+        group_size=_trained_per_prompt(spec, mean_size, assumed.accept_rate) if assumed.counts_savings else 1,
+        lengths=(assumed.prompt_tokens, assumed.response_tokens),
+    )
+    packed = trained - round((1 - COPY_SIZE) * shared)
+    return Workload(
+        num_samples=num_samples,
+        tokens_generated=round(num_prompts * (mean_size * assumed.response_tokens)),
+        tokens_trained=trained,
+        tokens_shared=shared,
+        tokens_packed=packed,
+        # The workers of a server share one download.
+        bytes_per_sync=synced_bytes(spec, shape, value_bytes=value_bytes) * spec.rollout.replicas,
+        num_hand_overs=num_stages(spec.allocation) if spec.rollout.colocate else 0,
+        bytes_between_nodes=bytes_between_nodes(spec, shape, tokens_trained=packed, value_bytes=value_bytes),
+    )
+
+
+def synced_bytes(spec: JobSpec, shape: ModelShape, *, value_bytes: int) -> int:
+    """Bytes that a server gets in a weight sync. Half of an adapter is sent in float32."""
+    return 4 * num_trained(spec, shape) if spec.syncs_adapter else value_bytes * shape.num_parameters
+
+
+def _trained_share(spec: JobSpec, mean_size: float, accept_rate: float) -> float:
+    """Share of the new samples' tokens that are trained on."""
+    algorithm, allocation = spec.algorithm, spec.allocation
+    if algorithm.fits_baseline:
+        return _THINNED_SHARE
+    if algorithm.trains_on_every_sample or algorithm.advantage is not None:
+        return 1.0
+    # The paper's code draws its pilot in addition to the budget.
+    discards_pilot = spec.pilot_reuse == "discard" and allocation.parity != "reference"
+    kept = max(0.0, 1 - allocation.pilot_samples / mean_size) if discards_pilot else 1.0
+    width = usual_width(spec, kept * mean_size)
+    all_accepted, all_rejected = (
+        _unanimous_probability(spec, accept_rate, width),
+        _unanimous_probability(spec, 1 - accept_rate, width),
+    )
+    if algorithm.family == "raft":
+        return kept * accept_rate
+    is_graded = len(spec.reward.parts) > 1 or spec.evaluation.metric == "reward"
+    if is_graded or algorithm.kl_coefficient > 0:
+        return kept
+    return kept * max(0.0, 1 - all_accepted - all_rejected)
+
+
+def _trained_per_prompt(spec: JobSpec, mean_size: float, accept_rate: float) -> float:
+    """Mean number of a prompt's samples that are trained on, if any is. RAFT only takes the accepted ones."""
+    discards_pilot = spec.pilot_reuse == "discard" and spec.allocation.parity != "reference"
+    width = usual_width(spec, mean_size - discards_pilot * spec.allocation.pilot_samples)
+    if spec.algorithm.family != "raft" or spec.algorithm.trains_on_every_sample:
+        return width
+    return width * accept_rate / (1 - _unanimous_probability(spec, 1 - accept_rate, width))
+
+
+def _unanimous_probability(spec: JobSpec, rate: float, width: int) -> float:
+    """Probability that all samples of a prompt get the verdict whose mean rate is given."""
+    concentration = _RANDOM_PROMPTS if spec.allocation.samples_every_prompt else _CHOSEN_PROMPTS
+    return math.prod((concentration * rate + drawn) / (concentration + drawn) for drawn in range(width))
+
+
+def _num_replayed(spec: JobSpec, num_samples: int, mean_size: float, accept_rate: float) -> float:
+    """Mean over the run, during which the replay buffer fills up with one response for each solved prompt."""
+    replay, num_iterations = spec.algorithm.replay, spec.algorithm.max_iterations
+    limit = spec.num_replayed(num_samples=num_samples)
+    # The tuner only replays if a prompt's accepted responses are nearly the same, which long ones never are.
+    if not limit or replay.responses_per_iteration is None:
+        return 0.0
+    width = usual_width(spec, mean_size)
+    num_solved = num_samples / width * (1 - _unanimous_probability(spec, 1 - accept_rate, width))
+    iterations = range(min(num_iterations, 10_000))  # enough for an average
+    return sum(min(limit, num_solved * min(done, replay.max_age)) for done in iterations) / len(iterations)

@@ -1,0 +1,1 @@
+"""The charts and texts that terminal, live page and report share. Pure."""

@@ -1,0 +1,247 @@
+"""Decides whether a run has collapsed, which of its models are good, which is handed out, and which must be kept. Pure.
+
+Held-out scores outrank the training reward, which also falls if the prompts get harder or the reward changes. A score
+with many unjudged responses counts as no score. `learner.stopOnCollapse` only decides whether a collapse ends the run.
+
+For example, with the accuracies 0.60 at the start, 0.88 after iteration 5, 0.84 after 10 and 0.05 after 15, the run has
+collapsed. The model of iteration 5 is handed out, that of 10 is the one to go back to, and both are kept.
+"""
+
+from collections.abc import Collection, Iterable, Sequence
+from dataclasses import dataclass
+from functools import cached_property
+from typing import NamedTuple
+
+from gvm_api.iteration import EvaluationScore, IterationRecord
+from gvm_api.spec import JobSpec
+from gvm_runs.figures.evaluations import scores_of, without_inconclusive
+from gvm_runs.figures.sft import score_before_sft
+from gvm_runs.verdicts.best import best_of
+from gvm_runs.verdicts.no_update import why_it_cannot_learn
+from gvm_runs.verdicts.relevant import relevant_records
+from gvm_runs.verdicts.reward_fall import TrainingCurve, training_curves
+from gvm_runs.verdicts.score_fall import ScoreTrend, first_set, is_clearly_worse, is_stuck_below, score_trends
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Collapse:
+    """A fall that holds after the newest iteration."""
+
+    last_good: int
+    """The last iteration whose model is known to have been good. 0 is the model before the first iteration."""
+    evidence: str
+
+
+class Default(NamedTuple):
+    """The model that is handed out unless another is asked for."""
+
+    iteration: int
+    role: str
+    """best or latest; after a collapse, best good or last good."""
+    score: EvaluationScore | None
+    """On the first evaluation set."""
+
+
+class GoodModels:
+    """The verdict after the last of a run's records.
+
+    Args:
+        lines: all records, or at least the `relevant_records`.
+        evaluations: the records with scores, if `lines` may lack some.
+    """
+
+    def __init__(
+        self, spec: JobSpec, lines: Sequence[IterationRecord], evaluations: Sequence[IterationRecord] = ()
+    ) -> None:
+        self._spec, self._lines = spec, without_inconclusive(relevant_records(lines))
+        evaluated = {line.iteration: line for line in without_inconclusive([*evaluations, *lines]) if line.scores}
+        self._evaluated = [evaluated[iteration] for iteration in sorted(evaluated)]
+
+    @cached_property
+    def collapse(self) -> Collapse | None:
+        """The collapse that holds. None if there was none, or if the model has recovered."""
+        fallen = [trend for trend in self._trends if trend.has_fallen]
+        by_scores = [trend.evidence for trend in fallen]
+        if (curve := self.falling) is None:
+            if not any(trend.has_collapsed for trend in fallen):
+                return None
+            return Collapse(last_good=self._weighed(fallen, 0), evidence=", and ".join(dict.fromkeys(by_scores)))
+        by_training = min(each.last_good for each in self._curves if each.fall)
+        if any(iteration > by_training for iteration in self._scores):
+            is_confirmed = bool(fallen) or self._is_peak_lost
+        else:
+            is_confirmed = not self._spec.evaluation.datasets or any(trend.has_collapsed for trend in fallen)
+        if not is_confirmed:
+            return None
+        evidence = ", and ".join(dict.fromkeys([curve.evidence, *by_scores]))
+        return Collapse(last_good=self._weighed(fallen, by_training), evidence=evidence)
+
+    @cached_property
+    def falling(self) -> TrainingCurve | None:
+        """The training curve that has fallen, whether or not that is a collapse."""
+        return next((curve for curve in self._curves if curve.fall), None)
+
+    @cached_property
+    def awaits_evaluation(self) -> bool:
+        """Whether a training curve has fallen, and no evaluation has yet shown if the model is the cause."""
+        is_unexplained = any(curve.fall and not curve.is_fall_evaluated for curve in self._curves)
+        return is_unexplained and bool(self._spec.evaluation.datasets) and self.collapse is None
+
+    @property
+    def ends_run(self) -> bool:
+        """Whether `learner.stopOnCollapse` allows no further iteration."""
+        return self._spec.learner.stop_on_collapse and self.collapse is not None
+
+    @property
+    def excludes_later_models(self) -> bool:
+        """Whether the models after `last_good` are only handed out by name."""
+        return self.collapse is not None or self.awaits_evaluation
+
+    @cached_property
+    def cannot_learn(self) -> str:
+        """See `why_it_cannot_learn`. Such a run fails."""
+        return why_it_cannot_learn(self._spec, self._lines)
+
+    @cached_property
+    def last_good(self) -> int:
+        """The models up to this iteration are good. Later ones have collapsed, or have yet to prove themselves."""
+        if self.collapse is not None:
+            return self.collapse.last_good
+        by_training = min((curve.last_good for curve in self._curves), default=0)
+        if fallen := [trend for trend in self._trends if trend.has_fallen]:
+            return self._weighed(fallen, by_training)
+        return by_training if self._is_peak_lost else max(by_training, self._evaluated_well)
+
+    @property
+    def recorded_checkpoints(self) -> set[int]:
+        """The good checkpoints that exist after a collapse, according to the records alone."""
+        last, storage = self._lines[-1], self._spec.storage
+        newest = last.last_good_checkpoint
+        if "last_good_checkpoint" not in last.model_fields_set:  # an earlier release did not record it
+            newest = self.last_good - self.last_good % storage.checkpoint_every_iterations or None
+        best = self._best_among(self._scores, until=self.last_good)
+        return {iteration for iteration in (newest, best) if iteration is not None}
+
+    def newest_good(self, checkpoints: Iterable[int]) -> int | None:
+        """The checkpoint to go back to."""
+        return max((checkpoint for checkpoint in checkpoints if checkpoint <= self.last_good), default=None)
+
+    def default(self, checkpoints: Collection[int]) -> Default | None:
+        """The best good model, or without scores the newest. None if no model is good.
+
+        The result of sft, which is iteration 0, takes the place of a model that is clearly worse.
+        """
+        if (leading := self._leading(checkpoints)) and not self._is_worthless(leading.iteration):
+            return leading
+        if 0 in checkpoints and not self._is_worthless(0):
+            return Default(0, "best" if 0 in self._scores else "last good", self._scores.get(0))
+        return None
+
+    def why_none_is_good(self, checkpoints: Collection[int]) -> str:
+        """Why there is no `default`, as a clause. Empty if there is one, or before the first checkpoint."""
+        if self.default(checkpoints) is not None or not (checkpoints or self.collapse):
+            return ""
+        if (leading := self._leading(checkpoints)) is not None:
+            return self.cannot_learn or self.shortfall(leading.iteration)
+        return f"no checkpoint is from before the {'collapse' if self.collapse else 'fall of its training reward'}"
+
+    def best(self, checkpoints: Collection[int]) -> int | None:
+        """The iteration of the `default`, if it was chosen by its score."""
+        default = self.default(checkpoints)
+        return default.iteration if default and default.role in ("best", "best good") else None
+
+    def shortfall(self, iteration: int) -> str:
+        """The evidence that a model is clearly worse than the start, by its newest score. Empty if it is not."""
+        metric, name = self._spec.evaluation.metric, first_set(self._evaluated)
+        if 0 not in self._scores:
+            return ""
+        at = max(at for at in self._scores if at <= iteration)
+        score = self._scores[at]
+        for start in filter(None, (self._scores[0], score_before_sft(self._evaluated, name))):
+            if is_clearly_worse(score, start, metric):
+                when = f"iteration {at:,}" if at else "SFT"
+                return (
+                    f"training has made the model worse: its {score.label(metric)} on {name} fell from "
+                    f"{start.value(metric):.3g} to {score.value(metric):.3g} after {when}"
+                )
+        return ""
+
+    def to_keep(self, checkpoints: Collection[int], kept: Collection[int], former_best: int | None = None) -> set[int]:
+        """Which of these checkpoints the run needs for their models, besides those that are `kept` for other reasons.
+
+        All must fit into `max_checkpoints`, for which volumes are sized, so the most important go first. The last are
+        those that may yet turn out to be good.
+        """
+        leading, newest = self._leading(checkpoints), self.newest_good(checkpoints)
+        # The next evaluation may show that the training reward was wrong about all models since the last one.
+        bounds = (min(self.last_good, self._evaluated_well), self.last_good)
+        best = [self._best_among(checkpoints, until=bound) for bound in bounds]
+        unproven = [] if self.collapse else sorted(at for at in checkpoints if at > self.last_good)
+        first = None if leading is None or leading.role == "latest" else leading.iteration
+        ranked = dict.fromkeys([0, first, *(best if any(best) else [newest]), former_best, newest, *unproven])
+        wanted = [at for at in ranked if at is not None and at in checkpoints and at not in kept]
+        return set(wanted[: max(self._spec.max_checkpoints - 1 - len(kept), 0)])
+
+    def _leading(self, checkpoints: Collection[int]) -> Default | None:
+        """The best or the newest model from before any collapse, whatever the start was like."""
+        if self.excludes_later_models:
+            best, newest = self._best_among(checkpoints, until=self.last_good), self.newest_good(checkpoints)
+            roles = ("best good", "last good")
+        else:
+            best, newest, roles = self._highest(checkpoints), max(checkpoints, default=None), ("best", "latest")
+        iteration = best or newest
+        return None if iteration is None else Default(iteration, roles[best is None], self._scores.get(iteration))
+
+    def _highest(self, checkpoints: Collection[int]) -> int | None:
+        """The iteration with the highest score up to the newest checkpoint, if it was kept."""
+        saved = [line for line in self._evaluated if line.iteration <= max(checkpoints, default=0)]
+        best = best_of(saved, self._spec.evaluation)
+        return None if best is None else best.latest_among(checkpoints)
+
+    def _is_worthless(self, iteration: int) -> bool:
+        return bool((iteration and self.cannot_learn) or self.shortfall(iteration))
+
+    @cached_property
+    def _curves(self) -> list[TrainingCurve]:
+        return training_curves(self._spec, self._lines)
+
+    @cached_property
+    def _trends(self) -> list[ScoreTrend]:
+        return score_trends(self._spec, self._lines)
+
+    @cached_property
+    def _scores(self) -> dict[int, EvaluationScore]:
+        return scores_of(self._evaluated, first_set(self._evaluated))
+
+    @property
+    def _evaluated_well(self) -> int:
+        return min((trend.last_good for trend in self._trends), default=0)
+
+    @cached_property
+    def _is_peak_lost(self) -> bool:
+        """Whether the reward rose and fell between two evaluations, and the newest one agrees with its low end.
+
+        The scores then show no fall, because none is from the peak. Ordered data could explain such a curve as well.
+        """
+        if not (self._curves and self._scores and self._spec.dataset.shuffle):
+            return False
+        curve, scores = self._curves[0], scores_of(self._lines, first_set(self._lines))
+        if not scores or max(scores) <= curve.last_good:
+            return False
+        peak = range(curve.first_good, max(curve.first_good, curve.last_good) + 1)
+        has_score_of_peak = any(iteration in peak for iteration in self._scores)
+        return not has_score_of_peak and is_stuck_below(list(scores.values()), curve.middle)
+
+    def _weighed(self, fallen: Sequence[ScoreTrend], by_training: int) -> int:
+        """The last good iteration. The training curve only adds those between a good evaluation and the next."""
+        if not fallen:
+            return by_training
+        by_scores = min(trend.last_good for trend in fallen)
+        has_missed_fall = any(by_scores < iteration <= by_training for iteration in self._scores)
+        return by_scores if has_missed_fall else max(by_scores, by_training)
+
+    def _best_among(self, checkpoints: Collection[int], *, until: int) -> int | None:
+        """As for checkpoints/best, the model before the first iteration does not count, and the latest wins a tie."""
+        metric = self._spec.evaluation.metric
+        values = [(score.value(metric), at) for at, score in self._scores.items() if 0 < at <= until]
+        return max(((v, at) for v, at in values if v is not None and at in checkpoints), default=(0.0, None))[1]

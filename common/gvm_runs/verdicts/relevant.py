@@ -1,0 +1,65 @@
+"""The few records that findings rest on, so that a process that follows a run need not keep the others."""
+
+import math
+from collections.abc import Iterator, Sequence
+from itertools import groupby
+from statistics import fmean
+
+from gvm_api.iteration import METRICS, IterationRecord
+from gvm_runs.figures.derived import reward_curve
+from gvm_runs.figures.evaluations import since_code_change, values_of, without_inconclusive
+from gvm_runs.verdicts.sources import records_on_sources
+
+_NEWEST = 60
+"""Iterations that are always kept."""
+_BLOCK = 10
+"""Older ones are kept or dropped in blocks of this many."""
+
+
+def relevant_records(lines: Sequence[IterationRecord]) -> list[IterationRecord]:
+    """The first and the newest records, and those after which the reward or the held-out score was never as high.
+
+    The result is the same if it has already been applied to the earlier records.
+    """
+    by_iteration = {line.iteration: line for line in lines}  # a repeated iteration replaces its earlier record
+    current = since_code_change([by_iteration[iteration] for iteration in sorted(by_iteration)])
+    trained = [line for line in current if line.iteration > 0]
+    kept = {line.iteration for line in (*trained[:1], *trained[-_NEWEST:], *records_on_sources(current))}
+    kept |= {*_by_reward(with_current_reward(trained)), *_by_score(current), *_by_score(without_inconclusive(current))}
+    return [by_iteration[iteration] for iteration in sorted(kept)]
+
+
+def with_current_reward(lines: Sequence[IterationRecord]) -> Sequence[IterationRecord]:
+    """The records since the reward, or what else decides its mean, last changed."""
+    changed = [at for at, line in enumerate(lines) if line.iteration and line.task != lines[-1].task]
+    return lines[changed[-1] + 1 :] if changed else lines
+
+
+def _by_reward(trained: Sequence[IterationRecord]) -> Iterator[int]:
+    blocks = [list(block) for _, block in groupby(trained, lambda line: (line.iteration - 1) // _BLOCK)]
+    old = [block for block in blocks if block[-1].iteration < trained[-_NEWEST:][0].iteration]
+    # What is left of a dropped block, because it has an evaluation, says too little.
+    means = [fmean(rewards) if len(rewards := reward_curve(block)) == _BLOCK else -math.inf for block in old]
+    for block in (*blocks[:1], *(old[at] for at in _last_highs(means)), *blocks[len(old) :]):
+        yield from (line.iteration for line in block)
+
+
+def _by_score(lines: Sequence[IterationRecord]) -> Iterator[int]:
+    evaluated = [line for line in lines if line.scores]
+    if not evaluated:
+        return
+    yield evaluated[-1].iteration
+    for metric in METRICS:
+        values = values_of(evaluated, next(iter(evaluated[-1].scores)), metric)
+        iterations = list(values)
+        yield from iterations[:1]
+        yield from (iterations[at] for at in _last_highs(list(values.values())))
+
+
+def _last_highs(values: Sequence[float]) -> Iterator[int]:
+    """The positions of the values that exceed all later ones, each with the next position, where a fall would begin."""
+    highest = -math.inf
+    for at in reversed(range(len(values))):
+        if values[at] > highest:
+            highest = values[at]
+            yield from range(at, min(at + 2, len(values)))

@@ -1,0 +1,189 @@
+"""What the training samples say about a run's models: how long their reward and acceptance held, and if one has fallen.
+
+This is only evidence. `good_models` weighs it against the held-out scores.
+"""
+
+import math
+from collections import Counter
+from collections.abc import Sequence
+from dataclasses import dataclass
+from functools import cached_property
+from statistics import fmean
+
+from gvm_api.iteration import IterationRecord
+from gvm_api.spec import JobSpec
+from gvm_api.wording import iteration_span
+from gvm_runs.figures.derived import has_estimated_reward
+from gvm_runs.verdicts.decline import Decline, Point, find_decline, last_good_point, mean_reward
+from gvm_runs.verdicts.relevant import with_current_reward
+from gvm_runs.verdicts.shares import sampled_prompts
+
+TOLERATED = 0.15
+"""The share of its score that a good model may have lost."""
+RARELY_ACCEPTED = 0.1
+"""An accuracy or an acceptance rate that has never reached this says too little about a graded reward."""
+_LOST_IF_CHOSEN = 0.9
+"""A policy that turns to harder prompts can lose most of the reward, but it also samples some prompts at random."""
+_LOST_BY_SAMPLES = 0.4
+"""The share of their own reward whose loss by the chosen samples confirms a fall of the estimate."""
+_WITNESSES, _MOST_WITNESSING = 16, 3
+"""So many random prompts, from up to so many iterations, must be behind the estimates that call a model good."""
+_OTHER_MIXTURE = 0.1
+"""Rewards are not compared if this share of the prompts has moved to other sources."""
+_ASSUMED_PROMPTS = 4
+"""For a record that does not say how many it had."""
+
+
+@dataclass(frozen=True, kw_only=True)
+class TrainingCurve:
+    """The mean reward or the acceptance rate, over the iterations that can be compared with the newest."""
+
+    spec: JobSpec
+    name: str
+    lines: Sequence[IterationRecord]
+    points: Sequence[Point]
+    is_estimated: bool
+    """Whether the points are estimates for the whole data set, and not the means of the samples."""
+
+    @cached_property
+    def speaks_for_all_prompts(self) -> bool:
+        """Whether the curve is independent of which prompts the policy prefers."""
+        allocation = self.spec.allocation
+        if allocation.is_uniform or self.is_estimated:
+            return True
+        return allocation.selects and all(line.num_sampled in (None, line.num_prompts) for line in self.lines)
+
+    @cached_property
+    def fall(self) -> Decline | None:
+        """The large fall that holds at the end, unless the choice of prompts or the mixture explains it."""
+        if not self.spec.algorithm.trains_on_reward or (decline := self._decline()) is None:
+            return None
+        by_iteration = {line.iteration: line for line in self.lines}
+        best, newest = ([by_iteration[point.iteration] for point in stretch] for stretch in decline)
+        if _moved_share(best, newest) > _OTHER_MIXTURE:
+            return None
+        whole = mean_reward(decline.best) - min(0.0, *(point.reward for point in self.points))
+        return decline if self.speaks_for_all_prompts or decline.size >= _LOST_IF_CHOSEN * whole else None
+
+    @property
+    def evidence(self) -> str:
+        """The fall in words. Empty if there is none."""
+        if self.fall is None:
+            return ""
+        before, after = (
+            f"{mean_reward(stretch):.3g} in {iteration_span(stretch[0].iteration, stretch[-1].iteration)}"
+            for stretch in self.fall
+        )
+        return f"the {self.name} fell from {before} to {after}"
+
+    @property
+    def middle(self) -> float:
+        """Halfway between the highest and the lowest point."""
+        values = [point.reward for point in self.points]
+        return (max(values) + min(values)) / 2
+
+    @property
+    def first_good(self) -> int:
+        """The first iteration whose model has reached `middle`."""
+        middle = self.middle
+        return _sampler(next(line for line, at in zip(self.lines, self.points, strict=True) if at.reward >= middle))
+
+    @cached_property
+    def last_good(self) -> int:
+        """The last iteration whose model was about as good as the best. It is known before any fall is."""
+        point = last_good_point(self.points, TOLERATED if self.speaks_for_all_prompts else 0.5)
+        line = self._with_witnesses([line for line in self.lines if line.iteration <= point.iteration])
+        # Noise must not take back an earlier verdict, on which older checkpoints have been deleted.
+        return max(_sampler(line), *(each.last_good_iteration or 0 for each in self.lines[-2:]))
+
+    @property
+    def is_fall_evaluated(self) -> bool:
+        """Whether a model was evaluated while the curve was about as low as at the end of its fall."""
+        if self.fall is None:
+            return False
+        low = mean_reward(self.fall.newest) + self.fall.size / 4
+        return bool(self.lines[-1].scores) or any(
+            line.scores and line.iteration > self.fall.best[-1].iteration and point.reward <= low
+            for line, point in zip(self.lines, self.points, strict=True)
+        )
+
+    def _decline(self) -> Decline | None:
+        """An estimate can be steady for long, until a few prompts that were unlikely to be chosen pull it far down.
+
+        So unless the samples' own reward has fallen too, it only counts like the share of them that is random.
+        """
+        decline = find_decline(self.points)
+        if decline is None or not self.is_estimated:
+            return decline
+        sampled = {line.iteration: line.reward_mean or 0.0 for line in self.lines}
+        before, after = (fmean(sampled[point.iteration] for point in stretch) for stretch in decline)
+        lowest = min(after, *(point.reward for point in self.points))
+        if before - after >= _LOST_BY_SAMPLES * (before - lowest):
+            return decline
+        share = self.spec.allocation.exploration
+        return find_decline([at._replace(num_prompts=math.ceil(share * at.num_prompts) or 1) for at in self.points])
+
+    def _with_witnesses(self, good: Sequence[IterationRecord]) -> IterationRecord:
+        """The newest of these records for which enough prompts speak, in it and in the later ones.
+
+        An estimate stays at its forecast until prompts that seemed solved are sampled and fail, so it can fall late.
+        """
+        last = good[-1]
+        if not self.is_estimated or last.num_sampled in (None, last.num_prompts):
+            return last
+        num_random = self.spec.allocation.exploration * (last.num_sampled or 0)
+        return good[-min(math.ceil(_WITNESSES / max(num_random, 1)), _MOST_WITNESSING, len(good))]
+
+
+def training_curves(spec: JobSpec, lines: Sequence[IterationRecord]) -> list[TrainingCurve]:
+    """The curve of the mean reward, and then that of the acceptance rate if it is another. None before training."""
+    if not (rewarded := _rewarded(lines)):
+        return []
+    is_estimated = has_estimated_reward(rewarded[-1:])
+    rewards = [
+        _point(line, (line.reward_mean_uniform if is_estimated else line.reward_mean) or 0.0, line.reward_std)
+        for line in rewarded
+    ]
+    curves = [TrainingCurve(spec=spec, name="mean reward", lines=rewarded, points=rewards, is_estimated=is_estimated)]
+    rates = [
+        (line, line.accept_rate) for line in rewarded if line.accept_rate is not None and 0 <= line.accept_rate <= 1
+    ]
+    is_graded = any(not math.isclose(rate, line.reward_mean or 0.0) for line, rate in rates)
+    if is_graded and not rewarded[-1].has_only_rewards and max(rate for _, rate in rates) >= RARELY_ACCEPTED:
+        points = [_point(line, rate, math.sqrt(rate * (1 - rate))) for line, rate in rates]
+        judged = [line for line, _ in rates]
+        curves.append(TrainingCurve(spec=spec, name="acceptance rate", lines=judged, points=points, is_estimated=False))
+    return curves
+
+
+def _rewarded(lines: Sequence[IterationRecord]) -> list[IterationRecord]:
+    """The records whose rewards can be compared with the newest."""
+    rewarded = [line for line in with_current_reward(lines) if line.iteration and line.reward_mean is not None]
+    if rewarded and rewarded[0].staleness and any(line.iteration and line.task != rewarded[0].task for line in lines):
+        del rewarded[0]  # its samples were drawn ahead, before the change
+    if has_estimated_reward(rewarded[-1:]):
+        rewarded = [line for line in rewarded if line.reward_mean_uniform is not None]
+    return rewarded
+
+
+def _point(line: IterationRecord, value: float, deviation: float | None) -> Point:
+    num_prompts = sampled_prompts(line) or line.num_prompts or _ASSUMED_PROMPTS
+    return Point(iteration=line.iteration, reward=value, num_prompts=num_prompts, deviation=deviation)
+
+
+def _sampler(line: IterationRecord) -> int:
+    """The iteration whose model has drawn this one's samples."""
+    return line.iteration - 1 - (line.staleness or 0)
+
+
+def _moved_share(before: Sequence[IterationRecord], after: Sequence[IterationRecord]) -> float:
+    """The share of the considered prompts that have moved to other sources of a mixture."""
+    old, new = _source_shares(before), _source_shares(after)
+    return sum(max(share - old.get(name, 0.0), 0.0) for name, share in new.items())
+
+
+def _source_shares(lines: Sequence[IterationRecord]) -> dict[str, float]:
+    counts: Counter[str] = Counter()
+    for line in lines:
+        counts += Counter({name: source.num_prompts or 0 for name, source in (line.sources or {}).items()})
+    return {name: count / counts.total() for name, count in counts.items()}

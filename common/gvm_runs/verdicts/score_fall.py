@@ -1,0 +1,118 @@
+"""What the held-out scores say about a run's models: how long they stayed near their best, and how far they fell.
+
+This is only evidence. `good_models` weighs it against the training samples.
+"""
+
+import math
+from collections.abc import Sequence
+from dataclasses import dataclass
+from statistics import fmean
+
+from gvm_api.iteration import EvaluationScore, IterationRecord, Metric
+from gvm_api.spec import JobSpec
+from gvm_runs.figures.evaluations import scores_of, values_of
+from gvm_runs.figures.intervals import score_estimate
+from gvm_runs.verdicts.reward_fall import RARELY_ACCEPTED, TOLERATED
+from gvm_runs.verdicts.shares import FEWEST_PROMPTS
+
+_CLEAR = 3.0
+"""Standard errors by which a score must be below the good ones to confirm a fall in training. It is tested often."""
+_ALWAYS_ACCEPTED = 0.99
+"""An accuracy that was never below this says nothing about a graded reward."""
+_LOST, _CERTAIN = 1 / 3, 4.0
+"""A score has collapsed if it is below the best by this share, and by this many standard errors."""
+_WORSE = 2.0
+"""Standard errors by which a model must be below the start to be clearly worse. Only a run's best one is tested."""
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class ScoreTrend:
+    """The newest value of one metric, compared with its best."""
+
+    last_good: int
+    """The newest iteration that has evaluated about as well as the best."""
+    has_fallen: bool
+    has_collapsed: bool
+    evidence: str
+
+
+def first_set(lines: Sequence[IterationRecord]) -> str:
+    """The name of the set that counts, as for the best checkpoint. Others may be there to show what is forgotten."""
+    return next((name for line in reversed(lines) for name in line.scores), "")
+
+
+def score_trends(spec: JobSpec, lines: Sequence[IterationRecord]) -> list[ScoreTrend]:
+    """The trends of `evaluation.metric` and of the accuracy, or of the mean reward if hardly anything is accepted.
+
+    While the accuracy holds, the mean reward does not count, because a part of it may fade during the run.
+    """
+    name = first_set(lines)
+    accuracies = list(values_of(lines, name, "accuracy").values())
+    highest = max(accuracies, default=0.0)
+    other: Metric = "accuracy" if highest >= RARELY_ACCEPTED else "reward"
+    metrics = dict.fromkeys([spec.evaluation.metric, other])
+    trends = {metric: _trend(lines, name, metric) for metric in metrics if values_of(lines, name, metric)}
+    is_telling = other == "accuracy" and min(accuracies) < _ALWAYS_ACCEPTED
+    if is_telling and not trends["accuracy"].has_fallen and accuracies[-1] > highest / 2:
+        return [trends["accuracy"]]
+    return list(trends.values())
+
+
+def is_stuck_below(scores: Sequence[EvaluationScore], reward: float) -> bool:
+    """Whether the last of these scores is clearly below a mean reward, and not clearly above the earlier ones."""
+    *earlier, newest = scores
+    if (estimate := score_estimate(newest, "reward")) is None:  # e.g. because all prompts had the same reward
+        if newest.reward_mean is None or (newest.num_prompts or 0) < FEWEST_PROMPTS:
+            return False
+        low = high = newest.reward_mean
+    else:
+        low, high = estimate.low, estimate.high
+    return high < reward and all(low <= score.reward_mean for score in earlier[:1] if score.reward_mean is not None)
+
+
+def is_clearly_worse(score: EvaluationScore, start: EvaluationScore, metric: Metric) -> bool:
+    """Whether neither chance nor unjudged responses explain why a score is lower.
+
+    As in `score_trends`, a lower mean reward does not count while a telling accuracy holds.
+    """
+    is_telling = score.accuracy is not None and RARELY_ACCEPTED <= (start.accuracy or 0.0) < _ALWAYS_ACCEPTED
+    if metric == "reward" and is_telling:
+        return _is_lower(score, start, "reward") and _is_lower(score, start, "accuracy")
+    return _is_lower(score, start, metric)
+
+
+def _is_lower(score: EvaluationScore, start: EvaluationScore, metric: Metric) -> bool:
+    before, after, errors = start.value(metric), score.value(metric), _standard_errors((start, score), metric)
+    if before is None or after is None or (score.num_prompts or 0) < FEWEST_PROMPTS:
+        return False
+    return before - after > _WORSE * math.hypot(*errors) + score.unjudged_fraction * abs(before)
+
+
+def _standard_errors(scores: Sequence[EvaluationScore], metric: Metric) -> list[float]:
+    estimates = filter(None, (score_estimate(score, metric) for score in scores))
+    return [(estimate.high - estimate.low) / 2 / 1.96 for estimate in estimates]
+
+
+def _trend(lines: Sequence[IterationRecord], name: str, metric: Metric) -> ScoreTrend:
+    scores, values = scores_of(lines, name), values_of(lines, name, metric)
+    best, newest = max(reversed(values), key=values.__getitem__), max(values)
+    fall, num_prompts = values[best] - values[newest], scores[newest].num_prompts or 0
+    errors = _standard_errors((scores[best], scores[newest]), metric)
+    whole = values[best]
+    if metric == "reward":  # 0 need not be the worst one. Rewards of 0 and 1 span about two standard deviations.
+        spread = 2 * fmean(errors or [0.0]) * math.sqrt(num_prompts)
+        whole = max(values[best] - min(values.values()), spread)
+    good = {at: value for at, value in values.items() if value >= values[best] - TOLERATED * whole}
+    last_good, error = max(good), math.hypot(*errors)
+    is_lower = last_good < newest and (bool(errors) or num_prompts >= FEWEST_PROMPTS)
+    has_collapsed = is_lower and fall >= _LOST * whole and fall >= _CERTAIN * error
+    # The best of many scores has had luck, so a smaller fall is measured from all that are near it.
+    has_fallen = has_collapsed or (is_lower and fmean(good.values()) - values[newest] > _CLEAR * error)
+    when = f"after iteration {best:,}" if best else "at the start"
+    return ScoreTrend(
+        last_good=last_good,
+        has_fallen=has_fallen,
+        has_collapsed=has_collapsed,
+        evidence=f"the {scores[newest].label(metric)} on {name} fell from {values[best]:.3g} {when} to "
+        f"{values[newest]:.3g} after iteration {newest:,}",
+    )

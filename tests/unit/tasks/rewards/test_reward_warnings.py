@@ -1,0 +1,119 @@
+"""`gvm validate` warns if a built-in reward rejects a row's own answer, or accepts a copy of its question."""
+
+import json
+
+import pytest
+
+from gvm_api.spec import JobSpec
+from gvm_checks.dry_run.task import Task
+from gvm_checks.dry_run.task.answers import reward_warnings
+from gvm_checks.dry_run.task.parts import unstated_parts
+from gvm_tasks.prompts.job_problems import read_problems
+
+MATH = {"type": "math"}
+
+
+def exact(pattern):
+    return {"type": "exact", "pattern": pattern}
+
+
+@pytest.fixture
+def warnings(tmp_path):
+    def of(reward, question, answer):
+        (file := tmp_path / "rows.jsonl").write_text(json.dumps({"prompt": question, "answer": answer}))
+        spec = JobSpec.model_validate({"model": {"path": "policy"}, "dataset": {"path": str(file)}, "reward": reward})
+        (problems,) = read_problems(spec).training
+        return list(reward_warnings(spec.reward.deciding, Task(problems)))
+
+    return of
+
+
+@pytest.mark.parametrize(
+    ("reward", "answer"),
+    [
+        (exact("<solution>(.*?)</solution>"), "<solution>8</solution>"),
+        (exact(r"\\boxed\{(.*)\}"), r"So it is \boxed{8}."),
+        (exact(r"#(\d+)$"), "-8"),
+        (exact(r"(?i)Result:\s*([A-D])\b"), "Paris"),
+        ({"type": "math", "pattern": r"(-?\d+(?:\.\d+)?)\D*$"}, r"\frac{1}{2}"),
+        ({"type": "regex", "pattern": "Answer: {answer}"}, "Answer: 8"),
+    ],
+)
+def test_a_rejected_own_answer_gets_a_warning(warnings, reward, answer):
+    (warning,) = warnings(reward, "What is it?", answer)
+    assert "rejects the row's own answer in 1 of 1 rows" in warning
+
+
+@pytest.mark.parametrize(
+    ("reward", "question", "answer"),
+    [
+        (MATH, r"Calculate 17 \times 24.", "408"),
+        (MATH, r"Find \gcd(12,18).", "6"),
+        (MATH, r"Reduce $\frac{48}{72}$ to lowest terms.", r"\frac{2}{3}"),
+        (MATH, [{"role": "user", "content": "Factor x^2+x-6."}], "(x-2)(x+3)"),
+        (MATH, "12*12=", "144"),
+        (MATH | {"requireOrder": False}, "Sort these numbers: 3, 1, 2", "1, 2, 3"),
+        (MATH, r"Write 0.75 as a fraction.", r"\frac{3}{4}"),
+        ({"type": "regex", "pattern": "{answer}"}, "Is it Paris or Rome?", "Paris"),
+    ],
+)
+def test_an_accepted_copy_of_the_question_gets_a_warning(warnings, reward, question, answer):
+    (warning,) = warnings(reward, question, answer)
+    assert "accepts a copy of the question in 1 of 1 rows" in warning
+
+
+@pytest.mark.parametrize(
+    ("reward", "question", "answer"),
+    [
+        (MATH, "What is 48 + 24?", "72"),
+        (MATH, "Ann has 8 pens and loses 4. How many are left?", "8 - 4\n#### 4"),
+        (MATH, r"Which is larger, $\frac12$ or $\frac13$?", r"\frac{1}{2}"),
+        (MATH, "What is one part of 3?\nA) 1/2\nB) 1/3\nC) 1/4", "B"),
+        (MATH | {"requireOrder": True}, "Sort these numbers: 3, 1, 2", [1, 2, 3]),
+        (exact("<answer>(.*?)</answer>"), "What is twice 4?", "<answer> 8 </answer>"),
+        (exact(r"(?:Result|Sum) -> (\d+)"), "3+5=", "8"),
+        (exact(r"#(\d+)$"), "3+5=", "8"),
+        ({"type": "regex", "pattern": r"= {answer}\b"}, "What is twice 4?", "8"),
+    ],
+)
+def test_reward_that_fits_its_rows_gets_no_warning(warnings, reward, question, answer):
+    assert warnings(reward, question, answer) == []
+
+
+def test_a_reference_that_sympy_may_not_finish_is_not_tried(warnings):
+    assert warnings(MATH, r"Write \frac{1}{3} as an integral.", r"\int_0^1 x^2 dx") == []
+
+
+@pytest.mark.parametrize("request_", ["Use <answer></answer> tags.", r"Put it in \boxed{}.", 'Write it after "####".'])
+def test_exact_gets_a_warning_until_it_has_a_pattern_for_the_form_that_is_asked_for(warnings, request_):
+    question = f"What is the capital? {request_}"
+    (warning,) = warnings({"type": "exact"}, question, "Paris")
+    pattern = warning.partition("set its pattern to ")[2].strip("'")
+    assert pattern
+    assert warnings(exact(pattern), question, "Paris") == []
+
+
+@pytest.mark.parametrize(
+    ("reward", "answer", "num_rows", "is_new", "kinds"),
+    [
+        (MATH, "2, 5, 9", 3, True, [ValueError]),
+        (MATH, "2,5", 3, True, [ValueError]),
+        (MATH, [2, 3, 5], 3, True, [ValueError]),
+        ({"type": "exact"}, ["B", "C"], 3, True, [ValueError]),
+        (MATH, "2, 5, 9", 3, False, [str]),
+        (MATH, [2, 3, 5], 1, True, [str]),
+        (MATH, "2, 5, 9", 1, True, []),
+        (MATH, "(2, 5)", 9, True, []),
+        (MATH, ["2", "2"], 9, True, []),
+        ({"type": "exact"}, "Lima, Peru", 9, True, []),
+        (MATH | {"requireOrder": False}, [2, 3, 5], 9, True, []),
+        (MATH | {"ignore": ["order"]}, [2, 3, 5], 9, True, []),
+    ],
+)
+def test_a_new_job_must_say_how_to_read_many_lists(tmp_path, reward, answer, num_rows, is_new, kinds):
+    rows = [{"prompt": f"Entry {at}?", "answer": answer if at < num_rows else at} for at in range(10)]
+    (file := tmp_path / "rows.jsonl").write_text("\n".join(map(json.dumps, rows)))
+    spec = JobSpec.model_validate({"model": {"path": "policy"}, "dataset": {"path": str(file)}, "reward": reward})
+    found = list(unstated_parts(Task(read_problems(spec).training[0]), [spec.reward.deciding], is_new=is_new))
+    assert [str if isinstance(each, str) else ValueError for each in found] == kinds
+    assert all("reward.requireOrder" in str(each) for each in found)

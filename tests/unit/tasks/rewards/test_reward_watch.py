@@ -1,0 +1,181 @@
+"""When a reward counts as failed, and the resulting errors and warnings."""
+
+from dataclasses import replace
+from types import SimpleNamespace
+
+import pytest
+from drawn_samples import named, rollout_of
+
+from gvm_api.spec import JobSpec, RewardSpec
+from gvm_tasks.datatypes.samples import EpisodeRecord, Group, Outcome, PlanFigures, Rollout, SampledBatch
+from gvm_tasks.rewards.watch import RewardWatch, negative_fault, unjudged_message
+
+PYTHON = RewardSpec(type="python", function="my_rewards:score", accept_threshold=1)
+RAISED = "my_rewards:score raised ValueError: no digits in 'seven'"
+LATE = "my_rewards:score gave no verdict within 5 s"
+FAILED = EpisodeRecord(messages=[], num_turns=0, num_tool_calls=0, has_failed=True)
+
+
+def samples(*, judged: int = 0, errors: int = 0, timeouts: int = 0) -> list[Rollout]:
+    outcomes: list[tuple[Outcome, str]] = [("rejected", "")] * judged + [("error", RAISED)] * errors
+    outcomes += [("timeout", LATE)] * timeouts
+    return [rollout_of(outcome, "a", i, text="seven", message=message) for i, (outcome, message) in enumerate(outcomes)]
+
+
+def batch(iteration: int, rollouts: list[Rollout]) -> SampledBatch:
+    groups, plan = [Group(prompt=named("a"), rollouts=tuple(rollouts))], PlanFigures(policy="gvm_auto")
+    return SampledBatch(iteration=iteration, policy_version=0, groups=groups, plan=plan, sampling_seconds=1.0)
+
+
+def watch_of(reward: RewardSpec = PYTHON, algorithm: str = "raftpp") -> RewardWatch:
+    fields = {"model": {"path": "m"}, "dataset": {"path": "d"}, "reward": reward, "algorithm": {"name": algorithm}}
+    fields["allocation"] = {"policy": "gvm_auto"}
+    text = SimpleNamespace(removed_tokens=lambda *_, **__: ())
+    return RewardWatch(JobSpec.model_validate(fields), text, needs_positive_rewards=algorithm == "maxrl")
+
+
+def faults(*iterations: list[Rollout], reward: RewardSpec = PYTHON) -> list[str | None]:
+    watch = watch_of(reward)
+    return [watch.fault(batch(number, each)) for number, each in enumerate(iterations, start=1)]
+
+
+def test_iteration_without_any_verdict_fails_with_the_reward_error() -> None:
+    assert faults(samples(errors=256)) == [
+        f"spec.reward: {RAISED}; 256 of 256 samples of iteration 1 could not be judged, and cannot be trained on: "
+        "correct reward.function, and try it on a response with `gvm score --reward python --function my_rewards:score`"
+    ]
+    (late,) = faults(samples(timeouts=8))
+    assert late is not None
+    assert f"{LATE}; 8 of 8" in late
+    assert late.endswith("raise reward.timeoutSeconds, or use a faster reward")
+
+
+def test_a_teacher_alone_needs_no_verdicts_but_it_needs_episodes() -> None:
+    algorithm, allocation = {"teacher": {"path": "t"}, "rewardWeight": 0}, {"policy": "uniform"}
+    spec = JobSpec(model={"path": "m"}, dataset={"path": "d"}, algorithm=algorithm, allocation=allocation)
+    watch = RewardWatch(spec, None, needs_positive_rewards=False)
+    broken = [rollout_of("error", "a", 9, message="environment: reset raised KeyError", episode=FAILED)]
+
+    assert watch.fault(batch(1, samples(errors=3) + broken)) is None
+    assert watch.fault(batch(2, broken)).startswith("spec.environment: reset raised KeyError; 1 of 1")
+
+
+def test_the_wording_of_a_message_does_not_decide_whether_reward_or_environment_is_blamed() -> None:
+    (of_reward,) = faults([rollout_of("error", message="environment: is not set")])
+    (of_episode,) = faults([rollout_of("timeout", message="in any words", episode=FAILED)])
+    assert of_reward.startswith("spec.reward: ")
+    assert of_episode.endswith("raise environment.stepTimeoutSeconds, or correct that")
+
+
+def test_third_mostly_unjudged_iteration_in_a_row_fails_the_run() -> None:
+    poor = samples(judged=1, errors=3)
+    first, second, third = faults(poor, poor, poor)
+    assert (first, second) == (None, None)
+    assert third is not None
+    assert "3 of 4 samples of iteration 3 could not be judged (half or more, 3 iterations in a row), and" in third
+
+
+def test_half_unjudged_extends_the_streak_and_less_than_half_resets_it() -> None:
+    half, less = samples(judged=2, errors=1, timeouts=1), samples(judged=3, errors=2)
+    assert faults(half, half, less, half, half) == [None] * 5
+    assert faults(half, half, half)[2] is not None
+    assert faults(*[less] * 9) == [None] * 9
+
+
+def test_the_fix_fits_the_reward() -> None:
+    (fault,) = faults(samples(errors=1), reward=RewardSpec(type="math"))
+    assert fault is not None
+    assert fault.endswith("correct reward, and try it on a response with `gvm score --reward math`")
+
+
+def test_most_common_unjudged_message_is_reported() -> None:
+    assert unjudged_message(samples(judged=9, errors=2, timeouts=1)) == RAISED
+    assert unjudged_message(samples(judged=9)) is None
+    assert faults([], [], []) == [None] * 3
+
+
+def judged(*rewards: float) -> list[Rollout]:
+    return [
+        rollout_of("accepted" if reward >= 1 else "rejected", "a", i, reward=reward) for i, reward in enumerate(rewards)
+    ]
+
+
+def test_the_lowest_negative_reward_is_named() -> None:
+    assert negative_fault([*judged(0.0, 1.0), *samples(errors=2)]) is None
+    assert negative_fault(samples(errors=2)) is None
+    fault = negative_fault(judged(0.5, -0.25, -1.0, 1.0))
+    assert fault is not None
+    assert fault.startswith("spec.reward: a response got -1, but algorithm.name maxrl")
+
+
+def test_a_negative_reward_only_matters_where_the_advantage_divides_by_rewards() -> None:
+    negative = judged(-1.0, 1.0)
+    assert "a response got -1" in watch_of(algorithm="maxrl").fault(batch(1, negative))
+    assert watch_of(algorithm="grpo").fault(batch(1, negative)) is None
+
+
+def test_rejections_are_counted_by_cause_as_shares_of_the_judged_responses() -> None:
+    rollouts = [
+        *[rollout_of("rejected", text="Yes.")] * 600,
+        *[rollout_of("rejected", text="no")] * 600,
+        *[rollout_of("rejected", finish_reason="length")] * 400,
+        *[rollout_of("accepted", finish_reason="length"), rollout_of("error")] * 400,
+    ]
+    sampled = replace(batch(1, []), groups=[Group(prompt=named("a", answer="yes"), rollouts=tuple(rollouts))])
+    causes = watch_of(RewardSpec(type="exact")).rejections(sampled)
+    assert {cause: rejection.fraction for cause, rejection in causes.items()} == {
+        "cut_off": 0.2,
+        "other_form": pytest.approx(0.3, abs=0.05),
+    }
+    assert causes["other_form"].example == "'Yes.' for 'yes'"
+    assert watch_of().rejections(batch(1, samples(errors=2))) == {}
+
+
+def test_a_cut_off_response_can_be_rejected_for_the_form_of_its_answer() -> None:
+    rollouts = (rollout_of("rejected", text="Yes, because", finish_reason="length"),)
+    sampled = replace(batch(1, []), groups=[Group(prompt=named("a", answer="yes"), rollouts=rollouts)])
+    assert set(watch_of(RewardSpec(type="exact", pattern=r"^(\w+)")).rejections(sampled)) == {"cut_off", "other_form"}
+    assert set(watch_of(RewardSpec(type="exact", pattern=r"#(\w+)")).rejections(sampled)) == {"cut_off"}
+
+
+def graded(*rewards: float, **parts: float) -> list[Rollout]:
+    return [
+        rollout_of("accepted" if each >= 1 else "rejected", "a", i, reward=each, reward_parts={"right": each, **parts})
+        for i, each in enumerate(rewards)
+    ]
+
+
+def test_accepted_near_misses_warn_once_after_a_higher_reward_is_seen() -> None:
+    watch = watch_of()
+    assert watch.remarks(batch(1, graded(2, 2, -1, -2))) == []
+    (remark,) = watch.remarks(batch(2, graded(5, 2, 2, -1)))
+    assert "2 of 3 accepted responses got as little as 2, while the best got 5" in remark
+    assert "set reward.acceptThreshold" in remark
+    assert watch.remarks(batch(3, graded(5, 2, 2, -1))) == []
+    assert watch_of().remarks(batch(1, graded(1.2, 1, 0.2, 0))) == []
+
+
+def test_constant_reward_part_gets_a_warning() -> None:
+    parts = [{"name": name, "type": "python", "function": "a:b"} for name in ("right", "shorter", "never")]
+    watch = watch_of(RewardSpec.model_validate({"parts": parts, "acceptBy": "right"}))
+    shorter, never = watch.remarks(batch(1, graded(1, 0, 1, 0, shorter=0.0)))
+    assert shorter.startswith("reward part shorter: all 4 responses got the value 0")
+    assert never.startswith("reward part never: all 4 responses got no value")
+
+
+@pytest.mark.parametrize(
+    ("fields", "says"),
+    [
+        ({"message": RAISED}, "spec.reward.failureReward"),
+        ({"finish_reason": "length"}, "cut off"),
+        ({}, "without an answer"),
+    ],
+)
+@pytest.mark.parametrize("paid", [0.0, -1.0])
+def test_the_run_says_once_if_not_answering_pays_better_than_a_wrong_answer(fields, says, paid) -> None:
+    rejected = samples(judged=4)
+    rollouts = [replace(rollout, text=r"\boxed{8}", reward=-1.0) for rollout in rejected]
+    rollouts += [replace(rollout, reward=paid, **fields) for rollout in rejected]
+    watch = watch_of()
+    first, second = ([text for text in watch.remarks(batch(at, rollouts)) if "give up" in text] for at in (2, 3))
+    assert ([says in text and "-1 or less" in text for text in first], second) == ([True] if paid == 0 else [], [])

@@ -1,0 +1,125 @@
+"""Decides what a job leaves open about an evaluation set, from the data: its split, and how many rows to hold out."""
+
+import math
+import random
+from collections import Counter
+from collections.abc import Iterable
+from pathlib import Path
+
+from gvm_api.errors import SpecError
+from gvm_api.job_file.small_data import fits_itself
+from gvm_api.spec import DataSpec, EvaluationDataset, JobSpec
+from gvm_runs.pins import RunPins
+from gvm_tasks.prompts.files.folders import named_splits
+from gvm_tasks.prompts.files.formats import reading_error
+from gvm_tasks.prompts.mixture import shares
+from gvm_tasks.prompts.problems import Problems, cell_checksum
+from gvm_tasks.prompts.rows import check_path, open_hub
+
+_FOR_EVALUATION = ("validation", "valid", "val", "dev", "test", "eval", "evaluation")
+"""Splits in the order of preference. The first set chooses the best model, which is what validation data is for."""
+_ONE_IN = 10
+_NUM_COMPARED, _CHANCE = 200, 0.001
+_MOST_ON_GPUS, _MOST_ON_CPUS, _LEAST_OF_SOURCE = 500, 64, 32
+
+
+def default_split(spec: JobSpec, data: EvaluationDataset, pins: RunPins, *, field: str) -> str:
+    """The split of a set that names none. It is only one for training if `holdOut` takes the set's rows out of that.
+
+    Raises:
+        ValueError: the data has no split for evaluation, or cannot be read.
+    """
+    trained = [each.split for each in spec.dataset.sets if _place(each) == _place(data)]
+    if trained and data.hold_out is not None:
+        return trained[0]
+    names = _split_names(data, pins, field=field)
+    spare = [name for name in names if not name.startswith("train") and name not in trained]
+    if usual := [name for name in _FOR_EVALUATION if name in spare]:
+        return usual[0]
+    if not names:
+        return "train"  # as rows without a split are called
+    if len(names) == 1 and (spare or data.hold_out is not None):
+        return names[0]
+    raise SpecError(
+        f"{field}.split",
+        f"is missing, and {data.path!r} has no validation or test split to take, only {', '.join(names)}",
+        "name the split to evaluate on" + (", or set holdOut to take rows out of training" if trained else ""),
+    )
+
+
+def _place(data: DataSpec) -> tuple[Path, str | None]:
+    return Path(data.path).expanduser().resolve(), data.config
+
+
+def _split_names(data: EvaluationDataset, pins: RunPins, *, field: str) -> list[str]:
+    check_path(data, field=field)
+    path = Path(data.path).expanduser()
+    try:
+        if not path.exists():
+            return list(open_hub(data, pins).files)
+        return named_splits(path, config=data.config) if path.is_dir() else []
+    except (OSError, ValueError) as error:
+        raise SpecError.wrapping(
+            reading_error(f"{data.path!r} cannot be read", error), field=f"{field}.path"
+        ) from error
+
+
+def rows_to_hold_out(spec: JobSpec, source: int, problems: Problems) -> int:
+    """A tenth of the different questions in a training set, up to a number of which a source has its share.
+
+    It leaves an iteration its prompts, and may be 0. `problems` are those of the source that can be judged.
+    """
+    share, algorithm = shares(spec)[source], spec.algorithm
+    most = _most_held_out(spec, source)
+    can_shrink = fits_itself(spec, algorithm.prompts_per_iteration - 1)
+    needed = math.ceil(share * (algorithm.updates_per_iteration if can_shrink else algorithm.prompts_per_iteration))
+    copies: Counter[int] = Counter()
+    for problem in filter(None, map(problems.at, problems.rows.numbers)):
+        copies[problem.gist] += 1
+        if len(copies) >= _ONE_IN * most + needed:
+            return most
+    spare = (copies.total() - needed) // max(copies.values(), default=1)
+    return max(0, min(len(copies) // _ONE_IN, most, spare))
+
+
+def usual_hold_out(spec: JobSpec, source: int, num_rows: int) -> int:
+    """`rows_to_hold_out` without reading the rows, as if all had different questions."""
+    return min(num_rows // _ONE_IN, _most_held_out(spec, source))
+
+
+def _most_held_out(spec: JobSpec, source: int) -> int:
+    on_gpus = spec.learner.resources.num_gpus or spec.rollout.resources.num_gpus
+    return max(math.ceil((_MOST_ON_GPUS if on_gpus else _MOST_ON_CPUS) * shares(spec)[source]), _LEAST_OF_SOURCE)
+
+
+def placeholder_answer(evaluated: Problems, training: Problems) -> str | None:
+    """The one answer that all rows of a set have, if the training answers make that too unlikely to be chance."""
+    if evaluated.rows is training.rows or not evaluated.data.answer_field:
+        return None
+    answers, usual = (_some_answers(problems) for problems in (evaluated, training))
+    if len(answers) != 1 or len(usual) < 2:
+        return None
+    ((answer, count),) = answers.items()
+    return answer if (usual[answer] / usual.total()) ** (count - 1) < _CHANCE else None
+
+
+def _some_answers(problems: Problems) -> Counter[str]:
+    numbers = problems.rows.numbers
+    spread = random.Random(0).sample(numbers, min(len(numbers), _NUM_COMPARED))
+    return Counter(str(problem.answer) for problem in filter(None, map(problems.at, spread)))
+
+
+def evaluated_questions(spec: JobSpec, sets: Iterable[Problems]) -> frozenset[int]:
+    """`Problem.gist` of the questions that must not be trained on.
+
+    An environment may show the model a task that is in other columns. A question that a set has in several different
+    rows, such as "Guess my number", is then not the task.
+    """
+    questions: set[int] = set()
+    for problems in sets:
+        rows = {
+            (problem.gist, cell_checksum(problems.prompt(problem, source="").row) if spec.environment else 0)
+            for problem in problems
+        }
+        questions.update(gist for gist, num_rows in Counter(gist for gist, _ in rows).items() if num_rows == 1)
+    return frozenset(questions)

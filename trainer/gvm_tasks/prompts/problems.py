@@ -1,0 +1,341 @@
+"""The rows of one data set, each checked and reduced to its problem and answer. It needs no tokenizer."""
+
+import hashlib
+import json
+import zlib
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import Any, NamedTuple
+
+from gvm_api.errors import SpecError, SpecWarning
+from gvm_api.spec import DataSpec
+from gvm_tasks.datatypes.prompt import Prompt
+from gvm_tasks.images.image import Image
+from gvm_tasks.prompts.cells import (
+    IMAGE_MARK,
+    Message,
+    Tool,
+    as_answer,
+    as_tools,
+    as_variables,
+    folded,
+    plain,
+    tool_name,
+)
+from gvm_tasks.prompts.damage import damaged_command
+from gvm_tasks.prompts.image_columns import unseen_images, unseen_media
+from gvm_tasks.prompts.prefill import is_solution, without_prefill
+from gvm_tasks.prompts.row_images import RowImages, readable, without_bytes
+from gvm_tasks.prompts.rows import Rows
+from gvm_tasks.prompts.template import Placeholder
+
+VARIABLES_COLUMN = "chat_template_kwargs"
+TOOLS_COLUMN = "tools"
+
+
+def cell_checksum(cell: Any) -> int:
+    """A 32-bit number that tells whether a value has changed."""
+    return zlib.crc32(json.dumps(cell, sort_keys=True, default=str).encode())
+
+
+def _hash(text: str) -> int:
+    return int.from_bytes(hashlib.blake2b(text.encode(errors="surrogatepass"), digest_size=8).digest(), signed=True)
+
+
+class Problem(NamedTuple):
+    r"""What a row contributes to its prompt.
+
+    Example:
+        Problem(number=3, id="3", question="Which is prime?", values=("A. 4\nB. 7",), answer="B", variables={},
+                texts=("Which is prime?", "A. 4\nB. 7"))
+    """
+
+    number: int
+    id: str
+    question: str | list[Message]
+    values: tuple[str, ...]
+    """One for each placeholder of the template."""
+    answer: Any
+    variables: Mapping[str, Any]
+    """The row's own variables for the chat template."""
+    texts: tuple[str, ...]
+    """Everything from the row that the model reads, as often as it does. Equal texts are the same problem.
+    An image counts as its digest."""
+    tools: tuple[Tool, ...] = ()
+    """The row's functions, for the chat template to describe. Empty if its texts do that already."""
+    images: tuple[Image, ...] = ()
+
+    @property
+    def fingerprint(self) -> int:
+        """`texts` as a signed 64-bit number. Runs record it, so it must never change."""
+        return _hash("\0".join(self.texts))
+
+    @property
+    def gist(self) -> int:
+        """Like `fingerprint`, and recorded too, but letter case and the amount of white space do not count."""
+        return _hash("\0".join(" ".join(text.casefold().split()) for text in self.texts))
+
+    @property
+    def written(self) -> tuple[str, ...]:
+        """`texts` without the images, as a log has them."""
+        without_images = self.texts[: len(self.texts) - len(self.images)]
+        return (
+            tuple(part for text in without_images for part in text.split(IMAGE_MARK)) if self.images else without_images
+        )
+
+
+@dataclass(kw_only=True)
+class Problems:
+    """The problems of one data set. Iterating checks every row, and counts those that are left out."""
+
+    rows: Rows
+    data: DataSpec
+    field_name: str
+    """The spec's field that contains `data`."""
+    template: str
+    placeholders: Sequence[Placeholder]
+    images: RowImages | None = None
+    """None if the job has no images."""
+    text_only: str = ""
+    """The job's section that rules images out, if it has one."""
+    source: str = ""
+    """Name of the entry of `dataset.sources` that these problems are. Otherwise empty."""
+    rewards: Sequence[str] = ()
+    keeps_unanswered: bool = False
+    """Whether rows with an empty answer are used, because the job does not train on rewards."""
+    chosen: Sequence[int] | None = None
+    """Numbers of the rows to use. None: all."""
+    held_out: frozenset[tuple[str, ...]] = frozenset()
+    """Texts of the problems that are kept for evaluation."""
+    left_out: frozenset[int] = frozenset()
+    """`Problem.gist` of further questions to skip: those of evaluation sets, or in such a set, those of training."""
+    first_numbers: Mapping[int, int] = field(default_factory=dict)
+    """The numbers that rows had when the run began, by those that they have now. They remain the rows' IDs."""
+    num_unanswered: int = field(default=0, init=False)
+    first_unanswered: int = field(default=0, init=False)
+    num_held_out: int = field(default=0, init=False)
+    skipped: set[int] = field(default_factory=set, init=False)
+    """The part of `left_out` that the rows have."""
+    first_object: int = field(default=0, init=False)
+    """The first row whose answer is an object, or a list with one. 0: none."""
+    has_only_objects: bool = field(default=True, init=False)
+    first_header: int = field(default=0, init=False)
+    """The first row that repeats the header, as in tables that were joined. 0: none."""
+
+    first_prefill: int = field(default=0, init=False)
+    """The first row that ends with an assistant message. 0: none."""
+    first_damage: tuple[int, str] | None = field(default=None, init=False)
+    """The first row with a TeX command that has lost its backslash, and that command."""
+
+    def __post_init__(self) -> None:
+        self._has_variables = VARIABLES_COLUMN in self.rows.columns
+        used = {self.data.answer_field, *(placeholder.column for placeholder in self.placeholders)}
+        self._has_tools = TOOLS_COLUMN in self.rows.columns and TOOLS_COLUMN not in used
+        self._answer_header = folded(self.data.answer_field)
+        self._uses_of_question = self.template.count("{prompt}")
+        self._uses_of_values = [
+            at
+            for at, placeholder in enumerate(self.placeholders)
+            for _ in range(self.template.count(f"{{{placeholder.name}}}"))
+        ]
+
+    def __iter__(self) -> Iterator[Problem]:
+        """Raises ValueError for a faulty row, and if most rows have no answer."""
+        self.num_unanswered = self.first_unanswered = self.num_held_out = 0
+        numbers = self.rows.numbers if self.chosen is None else self.chosen
+        for number in numbers:
+            problem = self.at(number)
+            if problem is None:
+                self.num_unanswered += 1
+                self.first_unanswered = self.first_unanswered or number
+            elif self.left_out and (gist := problem.gist) in self.left_out:
+                self.num_held_out += 1
+                self.skipped.add(gist)
+            elif problem.texts in self.held_out:
+                self.num_held_out += 1
+            else:
+                self.note_oddities(problem)
+                yield problem
+        if 2 * self.num_unanswered > len(numbers):
+            raise SpecError(
+                f"{self.field_name}.answerField",
+                f"{self.rows.where(self.first_unanswered)}, column {self.data.answer_field!r} is empty, as in "
+                f"{self.num_unanswered} of {len(numbers)} rows",
+                "choose another column, or remove these rows",
+            )
+
+    def note_oddities(self, problem: Problem) -> None:
+        """Record the first row with damaged TeX, a final assistant message, an object as answer, or a header."""
+        if self.first_damage is None:
+            answers = problem.answer if isinstance(problem.answer, list) else [problem.answer]
+            if command := damaged_command(" ".join([*problem.texts, *map(str, answers)])):
+                self.first_damage = problem.number, command
+        if not isinstance(problem.question, str) and problem.question[-1]["role"] == "assistant":
+            self.first_prefill = self.first_prefill or problem.number
+        self.has_only_objects &= isinstance(problem.answer, dict)
+        if not isinstance(problem.answer, str):
+            if not self.first_object and _has_object(problem.answer):
+                self.first_object = problem.number
+        elif problem.answer and folded(problem.answer.lstrip("\ufeff")) == self._answer_header:
+            is_header = folded(str(problem.question).lstrip("\ufeff")) == folded(self.data.prompt_field)
+            self.first_header = self.first_header or (problem.number if is_header else 0)
+
+    def at(self, number: int, *, question: str | list[Message] | None = None) -> Problem | None:
+        """The problem in a row. None if its answer is empty. Raises ValueError if the row is faulty.
+
+        A `question` takes the place of the one in the column `promptField`.
+        """
+        rows, data = self.rows, self.data
+        answer = rows.cell(number, data.answer_field, as_answer) if data.answer_field else ""
+        if answer is None and not self.keeps_unanswered:
+            return None
+        answer = "" if answer is None else answer
+        images: tuple[Image, ...] = ()
+        if question is None and self.images:
+            question, images = self.images.question(number)
+        elif question is None:
+            question = rows.question(number, data.prompt_field)
+        if isinstance(question, str):
+            texts = (question,) * self._uses_of_question
+        else:
+            (*before, last), prefill = ([message["content"] for message in part] for part in without_prefill(question))
+            if prefill and is_solution(prefill[0], answer):
+                raise SpecError(
+                    "",
+                    f"{rows.where(number)}, column {data.prompt_field!r} ends with an assistant message that gives "
+                    "the answer, which the model would see",
+                    "remove that message, or keep only its beginning",
+                )
+            texts = (*before, *[last] * self._uses_of_question, *prefill)
+        values: tuple[str, ...] = ()
+        if self.placeholders:
+            values = tuple(
+                rows.cell(number, placeholder.column, placeholder.meaning) for placeholder in self.placeholders
+            )
+            texts += tuple(values[at] for at in self._uses_of_values)
+        row_id = (
+            str(self.first_numbers.get(number, number)) if data.id_field is None else rows.text(number, data.id_field)
+        )
+        row_id = f"{self.source}/{row_id}" if self.source else row_id
+        variables = rows.cell(number, VARIABLES_COLUMN, as_variables) if self._has_variables else {}
+        tools = rows.cell(number, TOOLS_COLUMN, as_tools) if self._has_tools else ()
+        if tools and _are_described(tools, question, texts):
+            tools = ()
+        texts += tuple(image.digest for image in images)
+        return Problem(number, row_id, question, values, answer, variables, texts, tools, images)
+
+    def content(self, problem: Problem) -> int:
+        """The checksum of a problem, without its place in the file. Runs record it, so it must never change."""
+        own_id, images = self.data.id_field and problem.id, [image.digest for image in problem.images]
+        return cell_checksum([self.source, own_id, problem.question, problem.values, problem.answer, images])
+
+    def prompt(self, problem: Problem, *, source: str) -> Prompt:
+        """The prompt of a problem, as far as it is known before rendering. `source` is as in `Prompt`."""
+        row = dict.fromkeys(self.rows.columns) | plain(self.rows.rows[problem.number - 1])
+        return Prompt(
+            id=problem.id,
+            text="",
+            token_ids=(),
+            answer=problem.answer,
+            row=without_bytes(row) if self.images else row,
+            question=plain(readable(problem.question) if problem.images else problem.question),
+            variables=problem.variables,
+            source=source,
+            rewards=self.rewards,
+        )
+
+    def require_text(self, problems: Iterable[Problem]) -> None:
+        """Raise ValueError if one of these problems has chat messages. For jobs without a chat template."""
+        for problem in problems:
+            if not isinstance(problem.question, str):
+                raise SpecError(
+                    "",
+                    f"{self.rows.where(problem.number)} contains chat messages, which need a chat template",
+                    "set spec.model.chatTemplate, or remove spec.dataset.useChatTemplate: false",
+                )
+
+    def find(self, recorded: Mapping[int, int]) -> dict[int, int]:
+        """The former numbers of rows by their present ones, given their fingerprints by the former numbers.
+
+        All rows are only searched if some are not in their old place.
+        """
+        wanted, numbers = set(recorded.values()), dict[int, int]()
+        for number in (*recorded, *self.rows.numbers):
+            if len(numbers) == len(wanted):
+                break
+            problem = self.at(number) if number in self.rows.numbers else None
+            if problem is not None and problem.fingerprint in wanted:
+                numbers.setdefault(problem.fingerprint, number)
+        return {numbers[fingerprint]: former for former, fingerprint in recorded.items() if fingerprint in numbers}
+
+    def spread(self, num_rows: int) -> dict[tuple[str, ...], int]:
+        """Row numbers of different problems by their texts: at most one from each of `num_rows` equal stretches.
+
+        Where the search starts within a stretch looks random, because a fixed step could follow a pattern in the rows.
+        """
+        row_numbers: dict[tuple[str, ...], int] = {}
+        numbers = self.rows.numbers
+        parts = min(num_rows, len(numbers))
+        for index in range(parts):
+            stretch = numbers[index * len(numbers) // parts : (index + 1) * len(numbers) // parts]
+            start = int.from_bytes(hashlib.sha256(str(index).encode()).digest())
+            for step in range(len(stretch)):
+                problem = self.at(stretch[(start + step) % len(stretch)])
+                if problem is not None and problem.texts not in row_numbers:
+                    row_numbers[problem.texts] = problem.number
+                    break
+        return row_numbers
+
+    def remarks(self) -> Iterator[str]:
+        """What the user should know about the rows, after they have been iterated."""
+        if self.num_unanswered:
+            counted = "1 row is" if self.num_unanswered == 1 else f"{self.num_unanswered} rows are"
+            first = self.rows.where(self.first_unanswered)
+            yield SpecWarning(
+                f"{self.field_name}.answerField", f"{counted} left out because the answer is empty, first {first}"
+            )
+        if self.first_header:
+            yield SpecWarning(
+                f"{self.field_name}.path",
+                f"{self.rows.where(self.first_header)} repeats the header",
+                "remove such rows",
+            )
+        if self.first_prefill:
+            yield SpecWarning(
+                f"{self.field_name}.path",
+                f"{self.rows.where(self.first_prefill)} ends with an assistant message, which the model reads and "
+                "continues",
+                "remove such messages if they are solutions",
+            )
+        if self.first_damage:
+            number, command = self.first_damage
+            yield SpecWarning(
+                f"{self.field_name}.path",
+                f"{self.rows.where(number)} has a control character in place of the {command[:2]} of {command}, "
+                "because its backslash was read as an escape",
+                f"write \\{command} in JSON, and check the other rows",
+            )
+        if self.images is not None:
+            yield from self.images.remarks(self.field_name)
+        yield from unseen_images(
+            self.rows, self.data, self.images, field_name=self.field_name, text_only=self.text_only
+        )
+        yield from unseen_media(self.rows, field_name=self.field_name)
+        if "enable_thinking" in self.rows.columns:
+            yield SpecWarning(
+                f"{self.field_name}.path",
+                "the column enable_thinking has no effect",
+                f"set spec.model.chatTemplateKwargs, or give the rows a column {VARIABLES_COLUMN} with "
+                '{"enable_thinking": false}',
+            )
+
+
+def _are_described(tools: Sequence[Tool], question: str | list[Message], texts: Sequence[str]) -> bool:
+    """Whether the system message names all the tools, or another text names them in quotes."""
+    has_system = not isinstance(question, str) and question[0]["role"] in ("system", "developer")
+    system, whole = texts[0] if has_system and texts else "", " ".join(texts).replace("'", '"')
+    return all(name in system or f'"{name}"' in whole for name in map(tool_name, tools))
+
+
+def _has_object(answer: Any) -> bool:
+    return isinstance(answer, dict) or (isinstance(answer, list) and any(map(_has_object, answer)))

@@ -1,0 +1,50 @@
+"""What a reward may see of a response, besides its text and the correct answer."""
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import Any, NamedTuple
+
+from gvm_tasks.datatypes.frame import NO_FRAME, Frame
+from gvm_tasks.rewards.snapshot import ObjectSnapshot
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Ending:
+    """How an episode with tools ended."""
+
+    messages: list[dict[str, Any]]
+    """The messages of the assistant and the tools after the prompt."""
+    transcript: str
+    """All turns as text."""
+    reward: float | None
+    """From the environment's `get_reward`, or what the agent returned."""
+    state: ObjectSnapshot | None
+    """The object of `environment.class`, if a function may ask for it."""
+    observation: str = ""
+    """What the class's `reset` has added to the question."""
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Context:
+    """Where a response comes from. `question`, `row`, `source` and `rewards` come from its `Prompt`."""
+
+    question: str | list[dict[str, Any]] = ""
+    row: Mapping[str, Any] = field(default_factory=dict)
+    source: str = ""
+    rewards: Sequence[str] = ()
+    token_ids: Sequence[int] = ()
+    policy_version: int = 0
+    max_iterations: int = 1
+    ending: Ending | None = None
+    frame: Frame = NO_FRAME
+
+
+NO_CONTEXT = Context()
+
+
+class Response(NamedTuple):
+    """What a reward is asked about."""
+
+    completion: str
+    answer: Any
+    context: Context = NO_CONTEXT

@@ -1,0 +1,203 @@
+"""One part of a reward, with the workers that compute it."""
+
+import asyncio
+import os
+from collections import deque
+from collections.abc import Collection, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import replace
+from functools import partial
+from typing import Any
+from urllib.parse import urlsplit
+
+from gvm_api.errors import SpecWarning
+from gvm_api.spec import RewardSpec
+from gvm_tasks.datatypes.frame import Frame
+from gvm_tasks.rewards.context import Context, Response
+from gvm_tasks.rewards.score import MOST_METRICS, Score, as_score
+from gvm_tasks.rewards.signature import Doubt
+from gvm_tasks.rewards.worker import RewardInfo, load
+from gvm_tasks.workers import credentials
+from gvm_tasks.workers.outages import Service
+from gvm_tasks.workers.pool import Pool
+from gvm_tasks.workers.services import Services
+from gvm_tasks.workers.text import CallError, UserCodeError
+from gvm_tasks.workers.worker import LostError, Worker
+
+_CONCURRENCY = 512
+_GRACE_SECONDS = 30.0
+"""Extra time in which a request to a service can report its own timeout."""
+_NUM_CONTROLS = 256
+"""The newest judged responses that are kept, to try in the place of one that fails."""
+
+
+class Part:
+    """Starts the workers of `reward.resolved_parts[index]`, without the variables in `hidden`."""
+
+    def __init__(
+        self, reward: RewardSpec, index: int, hidden: Collection[str], services: Services | None, *, is_watched: bool
+    ) -> None:
+        self.spec = spec = reward.resolved_parts[index]
+        self._field = f"reward.parts[{index}]" if reward.parts else "reward"
+        url = urlsplit(spec.url or "")._replace(query="", fragment="").geturl()  # a query may hold a key
+        target = spec.function or url
+        self.label = (f"{spec.name} ({target or spec.type})" if reward.parts else target) or f"reward {spec.type}"
+        self._metric_names: set[str] = set()
+        self.warnings: list[str] = []
+        self._doubt: Doubt | None = None
+        self._pool = None
+        self._judged: deque[Response] = deque(maxlen=_NUM_CONTROLS)
+        self.takes_lists = False
+        concurrency = spec.concurrency or max(_CONCURRENCY, reward.workers)
+        self._service = Service(concurrency=concurrency, is_remote=spec.type == "http")
+        self._retries = spec.retries if spec.type == "http" else 0
+        self._services, self._concurrency = services, concurrency
+        self._seconds = spec.seconds + (_GRACE_SECONDS if spec.type == "http" else 0.0)
+        if spec.type == "environment":
+            return
+        environment = credentials.environment(hidden) | {
+            name: os.environ[name] for name in spec.header_variables if name in os.environ
+        }
+        self._pool = Pool(
+            partial(Worker, name=self.label, environment=environment, memory_gib=reward.worker_memory_gib),
+            load,
+            spec,
+            self._field,
+            (spec.concurrency or 0) > reward.workers,
+            is_watched,
+            size=reward.workers,
+            concurrency=concurrency,
+        )
+
+    async def info(self) -> RewardInfo:
+        """Wait until the user's function or service is set up, before any `score`. Raises ValueError if that fails."""
+        if self._pool is None or self.spec.is_built_in:
+            return RewardInfo(needs_answer=self.spec.is_built_in)
+        try:
+            info = RewardInfo(*await self._pool.info())
+        except (LostError, OSError) as error:
+            raise UserCodeError(
+                f"{self._field}.function", f"{self.label} cannot be imported ({error})", "correct it"
+            ) from error
+        self._doubt, self.takes_lists = info.doubt and Doubt(*info.doubt), info.takes_lists
+        self._warn_about("", {})
+        if self._services is not None:
+            is_http = self.spec.type == "http"
+            self._service = self._services.judge(
+                self.label, concurrency=self._concurrency, is_http=is_http, checksum=info.checksum
+            )
+            self._retries = self.spec.retries if is_http else 1  # an outage may have ended before the probes
+        return info
+
+    async def score(self, responses: Sequence[Response], *, together: bool = False) -> list[Score | CallError]:
+        """This part's result for each response to a prompt, or why it has none.
+
+        `together` stands in for `scope: group`. Raises OutageError, see `Service.call`.
+        """
+        for response in responses:
+            self._warn_about(response.answer, response.context.row)
+        if together or self.spec.scope == "group":
+            return await self._score_together(responses)
+        if len(responses) == 1:  # the usual case needs no further task
+            return [await self._score_alone(*responses[0])]
+        return await asyncio.gather(*(self._score_alone(*response) for response in responses))
+
+    async def calls_service(self) -> bool:
+        """Whether it is a service, or a watched function that has connected to one. Raises CallError."""
+        if self.spec.type != "python" or self._pool is None:
+            return self.spec.type == "http"
+        return bool(await self._pool.call(seconds=self._seconds))
+
+    async def close(self) -> None:
+        """End the workers."""
+        await self._service.close()
+        if self._pool is not None:
+            await self._pool.close()
+
+    async def _score_together(self, responses: Sequence[Response]) -> list[Score | CallError]:
+        try:
+            results = await self._call(*responses)
+        except CallError as error:
+            error.is_isolated &= len(responses) == 1 and not self._proves_failures  # any one may be the cause
+            return [error] * len(responses)
+        return [
+            CallError(credentials.redacted(result, credentials.secrets()))
+            if isinstance(result, str)
+            else self._limited(Score(*result))
+            for result in results
+        ]
+
+    async def _score_alone(self, completion: str, answer: Any, context: Context) -> Score | CallError:
+        try:
+            if self._pool is None:
+                if context.ending is None or context.ending.reward is None:
+                    raise CallError(
+                        "got no reward from the environment; define get_reward, or let the agent return one"
+                    )
+                return as_score(context.ending.reward)
+            if self.spec.is_built_in:
+                context = Context(question=context.question, frame=Frame(context.frame.opened, context.frame.stop))
+            return self._limited(Score(*await self._judge(Response(completion, answer, context))))
+        except CallError as error:
+            return error
+
+    @property
+    def _proves_failures(self) -> bool:
+        return self._services is not None
+
+    async def _judge(self, response: Response) -> Any:
+        """`_call`. A failure only counts against the response if it recurs after a control has worked."""
+        try:
+            result = await self._call(*response)
+        except CallError as error:
+            if not (self._proves_failures and error.is_due_to_response):
+                raise
+            if not await self._works_for_prompt(response):
+                error.note_control(has_worked=False)
+                raise
+            try:
+                result = await self._call_once(response)
+            except CallError as again:
+                again.note_control(has_worked=True)
+                raise
+        self._judged.append(response)
+        return result
+
+    async def _works_for_prompt(self, failed: Response) -> bool:
+        """Whether the prompt can be judged with a response that has been judged before, at best one to that prompt."""
+        others = [other for other in reversed(self._judged) if other.completion != failed.completion]
+        if not others:
+            return False
+        text, answer, own = next((o for o in others if o.context.question == failed.context.question), others[0])
+        context = replace(failed.context, token_ids=own.token_ids, ending=own.ending, frame=own.frame)
+        # Some rewards raise for every wrong answer, so the second control gives the right one.
+        for control in dict.fromkeys([text, text.replace(str(answer), str(failed.answer)) if answer != "" else text]):
+            with suppress(CallError):
+                await self._call_once(Response(control, failed.answer, context))
+                return True
+        return False
+
+    async def _call_once(self, response: Response) -> Any:
+        assert self._pool is not None
+        return await self._pool.call(*response, seconds=self._seconds)
+
+    async def _call(self, *arguments: Any) -> Any:
+        assert self._pool is not None
+        call = partial(self._pool.call, *arguments, seconds=self._seconds)
+        return await self._service.call(call, retries=self._retries)
+
+    def _limited(self, score: Score) -> Score:
+        """The score without the metrics that exceed this part's limit."""
+        for name in score.metrics:
+            if len(self._metric_names) < MOST_METRICS:
+                self._metric_names.add(name)
+        return score._replace(
+            metrics={name: metric for name, metric in score.metrics.items() if name in self._metric_names}
+        )
+
+    def _warn_about(self, answer: Any, row: Mapping[str, Any]) -> None:
+        """Turn the doubt about the function into a warning, once a row shows that it applies."""
+        doubt = self._doubt
+        if doubt is not None and (not doubt.column or str(row.get(doubt.column, answer)) != str(answer)):
+            self.warnings.append(SpecWarning(f"spec.{self._field}.function", f"{self.spec.function} {doubt.text}"))
+            self._doubt = None

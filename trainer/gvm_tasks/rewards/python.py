@@ -1,0 +1,231 @@
+"""The `python` reward: a user's function with our signature, TRL's or verl's, plain or async."""
+
+import asyncio
+import inspect
+from collections.abc import Coroutine, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import replace
+from typing import Any
+
+from gvm_api.errors import SpecError
+from gvm_api.spec.reward import Signature
+from gvm_tasks.rewards import thinking
+from gvm_tasks.rewards.chat_probe import ProbeText
+from gvm_tasks.rewards.context import NO_CONTEXT, Context, Response
+from gvm_tasks.rewards.score import Score
+from gvm_tasks.rewards.signature import Convention, Parameters, is_async
+from gvm_tasks.rewards.trl_call import TrlCall
+from gvm_tasks.workers import imports
+from gvm_tasks.workers.text import CallError, Cause, UserCodeError, raised
+
+
+class PythonReward:
+    """Calls a function in the way that `signature` or its parameters ask for. For an async one, await the result.
+
+    A class or function that takes just `arguments` is a factory, and what it returns is the reward.
+    `include_thinking` is as in the spec, and `takes_groups` stands for `scope: group`.
+
+    Raises:
+        ValueError: the path cannot be imported, or it is unclear how to call what it names.
+    """
+
+    def __init__(
+        self,
+        path: str,
+        include_thinking: bool | None = None,
+        arguments: Mapping[str, Any] | None = None,
+        field: str = "reward",
+        signature: Signature | None = None,
+        *,
+        takes_groups: bool = False,
+    ) -> None:
+        self._takes_groups = takes_groups
+        self._path, self._field, self._include_thinking = path, field, include_thinking
+        self._function, self._arguments = imports.resolve(path, field=f"{field}.function"), dict(arguments or {})
+        self._parameters = Parameters(self._function, self._arguments)
+        convention = self._convention(signature)
+        if callable(
+            product := self._call_factory(may_be_reward=convention is not None and not inspect.isclass(self._function))
+        ):
+            self._function, self._arguments, self._parameters = product, {}, Parameters(product)
+            convention = self._convention(signature)
+        if convention is None:
+            raise self._signature_error(signature)
+        self.convention, self.is_async = convention, is_async(self._function)
+        self._is_inferred, self._reads_chat, self._is_probed = signature is None, signature == "trl_chat", False
+        self.doubt = self._parameters.doubt(convention, field) if self._is_inferred else None
+
+    def _convention(self, signature: Signature | None) -> Convention | None:
+        if self._takes_groups and signature is None:
+            return self._parameters.group_convention()
+        return self._parameters.convention(signature)
+
+    def _call_factory(self, *, may_be_reward: bool) -> Any:
+        """What the function returns when called with only `arguments`. None if it is not a factory."""
+        is_reward = may_be_reward and (is_async(self._function) or not self._parameters.are_settings)
+        if is_reward or not self._parameters.binds():
+            return None
+        try:
+            return self._function(**self._arguments)
+        except (Exception, SystemExit) as error:  # a user's function may raise anything
+            if may_be_reward:  # a reward that failed because it got no response
+                return None
+            fault = f"{self._path!r} {raised(error)}"
+            raise UserCodeError(f"{self._field}.function", fault, "correct it, or its arguments") from error
+
+    def checksum(self) -> str:
+        """Changes if the user edits the function's files."""
+        return imports.checksum(self._path)
+
+    def columns(self) -> list[str] | None:
+        """The names under which the function may read a row's columns. None if it may read any."""
+        convention, parameters = self.convention, self._parameters
+        if convention.kind != "verl" and parameters.reads_any and not convention.is_positional:
+            return None
+        if convention.kind == "trl":
+            return parameters.names
+        verl_columns = ["data_source", "extra_info"]
+        return [name for name in verl_columns if convention.kind == "verl" or name in convention.roles.values()]
+
+    def __call__(self, completion: str, answer: Any, context: Context = NO_CONTEXT) -> Any:
+        """Score one completion."""
+        steps = self._score(completion, answer, context)
+        return steps if self.is_async else _run_without_loop(steps)
+
+    def group(self, responses: Sequence[Response]) -> Any:
+        """Score several completions in one call of a function for TRL. See `TrlCall.scores`."""
+        steps = self._call_trl(responses)
+        return steps if self.is_async else _run_without_loop(steps)
+
+    async def _score(self, completion: str, answer: Any, context: Context) -> Any:
+        if self.convention.kind == "trl":
+            (score,) = await self._call_trl([Response(completion, answer, context)])
+            if isinstance(score, CallError):
+                raise score
+            return score
+        if self.convention.kind == "verl":
+            text = completion if context.ending is None else context.ending.transcript
+            return await self._await_if_needed(
+                self._call_with_keywords(_verl_keywords(self._visible_text(text, context), answer, context))
+            )
+        return await self._await_if_needed(self._call_plain(self._visible_text(completion, context), answer, context))
+
+    async def _await_if_needed(self, result: Any) -> Any:
+        if self.is_async:
+            return await result
+        return asyncio.run(result) if inspect.iscoroutine(result) else result
+
+    def _call_plain(self, text: str, answer: Any, context: Context) -> Any:
+        verl_arguments = _verl_keywords(text, answer, context)
+        values = verl_arguments | {"response": text, "answer": answer, "prompt": context.question}
+        keywords = {name: values[role] for name, role in self.convention.roles.items()}
+        if self.convention.is_positional:
+            return self._function(text, answer, **keywords | self._arguments)
+        columns = dict(context.row) if self._parameters.takes_any else {}
+        return self._function(**columns | keywords | self._arguments)
+
+    async def _call_trl(self, responses: Sequence[Response]) -> list[Score | CallError]:
+        """Plain rows reach the function as text, as in TRL, unless it is seen to read them as messages."""
+        responses, context = list(map(self._for_trl, responses)), responses[0].context
+        if self._reads_chat or not self._is_inferred or context.ending or not isinstance(context.question, str):
+            return await self._call_trl_once(responses, as_chat=self._reads_chat)
+        try:
+            scores = await self._call_trl_once(responses, as_chat=False)
+        except (TypeError, AttributeError, IndexError):
+            if not await self._probe(responses):
+                raise
+        else:
+            has_reward = any(isinstance(score, Score) and (score.value or 0.0) > 0.0 for score in scores)
+            may_hide_error = not (self._is_probed or has_reward)  # it may catch the error
+            if not (await self._probe(responses) if may_hide_error else self._reads_chat):
+                return scores
+        return await self._call_trl_once(responses, as_chat=True)
+
+    async def _probe(self, responses: Sequence[Response]) -> bool:
+        """Whether the function reads messages."""
+        self._is_probed = True
+        prompt = ProbeText(responses[0].context.question or " ")
+        texts = [ProbeText(response.completion or " ") for response in responses]
+        probes = [
+            Response(text, answer, replace(context, question=prompt))
+            for text, (_, answer, context) in zip(texts, responses, strict=True)
+        ]
+        with suppress(Exception):  # only what the function does with the texts counts
+            await self._call_trl_once(probes, as_chat=False)
+        self._reads_chat |= any(text.is_read_as_chat for text in (prompt, *texts))
+        return self._reads_chat
+
+    async def _call_trl_once(self, responses: Sequence[Response], *, as_chat: bool) -> list[Score | CallError]:
+        call = TrlCall(responses, as_chat=as_chat)
+        if missing := self._parameters.required - set(call.keywords):
+            raise CallError(
+                f"needs the column {min(missing)!r}, but the row has {', '.join(responses[0].context.row) or 'none'}",
+                cause=Cause("missing_column", min(missing)),
+            )
+        return call.scores(await self._await_if_needed(self._call_with_keywords(call.keywords)))
+
+    def _for_trl(self, response: Response) -> Response:
+        text, answer, context = response
+        frame = context.frame
+        if self._include_thinking is not None:  # the job, and not the tokenizer, says what the content is
+            context = replace(context, frame=frame._replace(trl_message=None))
+        if frame.trl_text is None or self._include_thinking is False:
+            return Response(self._visible_text(text, context), answer, context)
+        return Response(frame.trl_text, answer, context)
+
+    def _visible_text(self, text: str, context: Context) -> str:
+        return thinking.reply(context.frame.opened + text) or "" if self._include_thinking is False else text
+
+    def _call_with_keywords(self, keywords: Mapping[str, Any]) -> Any:
+        parameters = self._parameters
+        taken = {name: value for name, value in keywords.items() if parameters.takes_any or name in parameters.names}
+        return self._function(**taken | self._arguments)
+
+    def _signature_error(self, signature: Signature | None) -> SpecError:
+        name = self._path.partition(":")[2]
+        if self._takes_groups:
+            return SpecError(
+                f"{self._field}.function",
+                f"{self._path!r} takes ({self._parameters}), but scope group passes lists, as TRL does",
+                f"write def {name}(completions, **kwargs), and return a list; or remove scope",
+            )
+        arguments_note = f" and is given the arguments ({', '.join(self._arguments)})" if self._arguments else ""
+        fault = f"does not fit {self._field}.signature {signature}" if signature else "leaves unclear what it is to get"
+        return SpecError(
+            f"{self._field}.function",
+            f"{self._path!r} takes ({self._parameters}){arguments_note}; that {fault}",
+            f"write def {name}(completion, answer), TRL's "
+            f"{name}(completions, **kwargs) or verl's {name}(data_source, solution_str, ground_truth, extra_info), or "
+            f"set {self._field}.signature, and give other parameters a default or a value in `arguments`",
+        )
+
+
+def _run_without_loop(steps: Coroutine[Any, Any, Any]) -> Any:
+    """The result of a coroutine that never waits. A plain function must be free to start an event loop of its own."""
+    try:
+        steps.send(None)
+    except StopIteration as end:
+        return end.value
+    raise AssertionError("only async functions are awaited")
+
+
+def _numeric_answer(answer: Any, row: Mapping[str, Any]) -> float | None:
+    """The row's `reward_model.ground_truth`, if it is the answer and a number. verl passes that, and not text."""
+    in_row = row["reward_model"].get("ground_truth") if isinstance(row.get("reward_model"), dict) else None
+    with suppress(ValueError):
+        if isinstance(in_row, int | float) and isinstance(answer, str) and type(in_row)(answer) == in_row:
+            return in_row
+    return None
+
+
+def _verl_keywords(text: str, answer: Any, context: Context) -> dict[str, Any]:
+    row, ending, number = context.row, context.ending, _numeric_answer(answer, context.row)
+    extra_info = row.get("extra_info") or {}
+    if isinstance(extra_info, dict):
+        extra_info = {"num_turns": 1 + (len(ending.messages) if ending else 1)} | extra_info
+    return {
+        "data_source": row.get("data_source", context.source),
+        "solution_str": text,
+        "ground_truth": answer if number is None else number,
+        "extra_info": extra_info,
+    }

@@ -1,0 +1,72 @@
+"""One call of a reward function for TRL: the arguments that GRPOTrainer passes, and the reading of its result."""
+
+import copy
+import reprlib
+from collections.abc import Iterable, Sequence
+from types import SimpleNamespace
+from typing import Any
+
+from gvm_tasks.rewards.context import Response
+from gvm_tasks.rewards.score import Score, as_metrics, as_score
+from gvm_tasks.rewards.snapshot import Restored
+from gvm_tasks.workers.text import CallError
+
+
+class TrlCall:
+    """A call for one response or a group. With `as_chat`, rows of plain text are passed as messages too."""
+
+    def __init__(self, responses: Sequence[Response], *, as_chat: bool) -> None:
+        self._metrics: list[dict[str, Any]] = [{} for _ in responses]
+        first, *others = (_items(response, as_chat=as_chat) for response in responses)
+        rows = [first, *map(_unshared, others)]
+        names = dict.fromkeys(name for row in rows for name in row)
+        context = responses[0].context
+        step = max(context.policy_version, 0)  # the version is negative before sft
+        self.keywords: dict[str, Any] = {name: [row.get(name) for row in rows] for name in names}
+        self.keywords |= {
+            "completion_ids": [list(response.context.token_ids) for response in responses],
+            "trainer_state": SimpleNamespace(global_step=step, max_steps=context.max_iterations),
+            "log_metric": lambda name, value: self._log(name, [value] * len(responses)),
+            "log_extra": self._log,
+        }
+        if states := [ending.state for response in responses if (ending := response.context.ending)]:
+            self.keywords["environments"] = [Restored(state) if state else SimpleNamespace() for state in states]
+
+    def scores(self, result: Any) -> list[Score | CallError]:
+        """Each response's score, or what is wrong with its item. Raises CallError unless there is one item for each."""
+        values, num = result.tolist() if hasattr(result, "tolist") else result, len(self._metrics)
+        if not isinstance(values, list | tuple) or len(values) != num:
+            asked = "one completion" if num == 1 else f"{num} completions"
+            raise CallError(f"returned {reprlib.repr(result)} for {asked}; return a list with one reward for each")
+        return list(map(_score, values, self._metrics))
+
+    def _log(self, column: str, values: Iterable[Any]) -> None:
+        for metrics, value in zip(self._metrics, values, strict=False):
+            metrics[column] = value
+
+
+def _items(response: Response, *, as_chat: bool) -> dict[str, Any]:
+    text, _, context = response
+    prompt, ending = context.question, context.ending
+    columns = {name: value for name, value in context.row.items() if name not in ("prompt", "completion")}
+    if isinstance(prompt, str) and not (as_chat or ending):
+        return columns | {"prompts": prompt, "completions": text}
+    messages = [{"role": "user", "content": prompt}] if isinstance(prompt, str) else list(prompt)
+    if ending and ending.observation:
+        at = -2 if messages[-1]["role"] == "assistant" else -1
+        messages[at] = messages[at] | {"content": messages[at]["content"] + ending.observation}
+    reply = context.frame.trl_message or {"role": "assistant", "content": text}
+    return columns | {"prompts": messages, "completions": ending.messages if ending else [reply]}
+
+
+def _unshared(row: dict[str, Any]) -> dict[str, Any]:
+    """A function may change one response's prompt or columns, as by appending the response to its conversation."""
+    return {name: copy.deepcopy(value) if isinstance(value, list | dict) else value for name, value in row.items()}
+
+
+def _score(value: Any, metrics: dict[str, Any]) -> Score | CallError:
+    try:
+        score = Score(None) if value is None else as_score(value)
+    except CallError as error:
+        return error
+    return Score(score.value, as_metrics({**score.metrics, **metrics}))

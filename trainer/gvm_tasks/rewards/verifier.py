@@ -1,0 +1,253 @@
+"""Judges responses with all parts of a reward, in worker processes, from any thread."""
+
+import asyncio
+import math
+import threading
+from array import array
+from collections.abc import Callable, Coroutine, Mapping, Sequence
+from concurrent.futures import Future
+from dataclasses import dataclass, field, replace
+from functools import partial
+from typing import TYPE_CHECKING, Any, Literal, Self, TypeVar
+
+from gvm_api.spec import JobSpec, RewardSpec
+from gvm_tasks.datatypes.prompt import Prompt
+from gvm_tasks.rewards.context import NO_CONTEXT, Context, Ending, Response
+from gvm_tasks.rewards.part import Part
+from gvm_tasks.rewards.score import Score
+from gvm_tasks.workers import credentials
+from gvm_tasks.workers.services import Services
+from gvm_tasks.workers.text import CallError, Cause
+
+if TYPE_CHECKING:  # it loads NumPy, which workers do not need
+    from gvm_tasks.datatypes.samples import Rollout
+
+T = TypeVar("T")
+Outcome = Literal["accepted", "rejected", "timeout", "error"]
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Verdict:
+    """The result for one response.
+
+    `reward` is None if `outcome` is "timeout" or "error", which is not the same as 0. `message` explains these
+    outcomes, and why a response has got `reward.failureReward`.
+
+    Example:
+        Verdict(reward=1.2, outcome="accepted", parts={"correct": 1.0, "format": 1.0})
+    """
+
+    reward: float | None
+    outcome: Outcome | None
+    """None if the reward was not asked, because the row has no answer and the job does not train on rewards."""
+    message: str = ""
+    parts: Mapping[str, float] = field(default_factory=dict)
+    """The rewards of `reward.parts` before their weights, without those that failed or do not apply."""
+    metrics: Mapping[str, float] = field(default_factory=dict)
+    """Further numbers that functions and services reported."""
+    cause: Cause | None = field(default=None, compare=False, repr=False)
+    is_at_fault: bool = field(default=False, compare=False, repr=False)
+    """See `Rollout.is_at_fault`."""
+
+    def __post_init__(self) -> None:
+        assert (self.reward is None) == (self.outcome in ("timeout", "error", None)), "a judged sample has a reward"
+
+
+def cut_off_reward(own: float | None) -> float:
+    """What `requireFinished` makes of a reward. Where wrong answers get -1, a flat 0 would teach never to finish."""
+    return min(own or 0.0, 0.0)
+
+
+class Verifier:
+    r"""The `Reward` of a run. Each part has `reward.workers` processes, and users' code is only imported there.
+
+    Args:
+        job: the job that the reward belongs to, whose credentials the workers do not get.
+        services: makes responses wait during an outage of a judge. Without it, they are not judged.
+        is_watched: whether workers note their connections, for `calls_service`.
+
+    Example:
+        with Verifier(RewardSpec(type="math")) as verifier:
+            verifier.submit(r"so \boxed{5}", "5").result() == Verdict(reward=1.0, outcome="accepted")
+
+    Raises:
+        ValueError: a function or a header cannot be used.
+    """
+
+    def __init__(
+        self,
+        reward: RewardSpec,
+        job: JobSpec | None = None,
+        services: Services | None = None,
+        *,
+        is_watched: bool = False,
+    ) -> None:
+        self.spec, self._is_watched = reward, is_watched
+        self.checksum = ""
+        """Checksum of the user's files as they were imported. "" for built-in rewards."""
+        self.columns: set[str] | None = set()
+        """The names under which the parts may read a row's columns. None if one may read any."""
+        self.needs_answer = True
+        self._max_iterations = job.algorithm.max_iterations if job else 1
+        self._only_reports = job is not None and not job.algorithm.trains_on_reward
+        self._parts: dict[str, Part] = {}
+        self._waiting: dict[Future[Any], int] = {}
+        """How many responses each future stands for."""
+        # A loop of its own keeps the time limits while the caller's is busy.
+        self._loop = asyncio.new_event_loop()
+        self._thread = threading.Thread(target=self._loop.run_forever, name="verifier", daemon=True)
+        self._thread.start()
+        hidden = (*reward.header_variables, *(credentials.job_variables(job) if job else ()))
+        try:
+            asyncio.run_coroutine_threadsafe(self._open(hidden, services), self._loop).result()
+        except BaseException:
+            self.close()
+            raise
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
+
+    def close(self) -> None:
+        """Stop the workers, and cancel everything still waiting."""
+        if self._loop.is_closed():
+            return
+        for future in list(self._waiting):
+            future.cancel()
+        asyncio.run_coroutine_threadsafe(self._close(), self._loop).result()
+        self._loop.call_soon_threadsafe(self._loop.stop)
+        self._thread.join()
+        self._loop.close()
+
+    @property
+    def num_waiting(self) -> int:
+        """Number of responses waiting to be judged."""
+        return sum(list(self._waiting.values()))  # a copy, because another thread removes entries
+
+    @property
+    def warnings(self) -> list[str]:
+        """How functions have been called so far, where their authors may have expected other values."""
+        return [warning for part in self._parts.values() for warning in part.warnings]
+
+    def takes_lists(self, name: str) -> bool:
+        """Whether this part is a function for TRL."""
+        return self._parts[name].takes_lists
+
+    async def calls_service(self, name: str) -> bool:
+        """See `Part.calls_service`. It asks only one of the part's workers."""
+        return await asyncio.wrap_future(self._queue(self._parts[name].calls_service, 0))
+
+    def submit(self, completion: str, answer: Any, context: Context = NO_CONTEXT) -> Future[Verdict]:
+        """Queue one completion. The future's result is a verdict, or an OutageError. Cancelling it frees the worker.
+
+        The time limit starts when a worker begins, so a long queue does not cause timeouts.
+
+        Raises:
+            RuntimeError: the verifier is closed.
+        """
+        return self._queue(partial(self._judge_one, Response(completion, answer, context)), 1)
+
+    def submit_group(self, responses: Sequence[Response], *, together: bool = False) -> Future[list[Verdict]]:
+        """Like `submit`, for all responses to a prompt. `together` treats each part as if it had `scope: group`."""
+        return self._queue(partial(self._judge, responses, together=together), len(responses))
+
+    async def score(self, prompt: Prompt, rollout: "Rollout", ending: Ending | None = None) -> Verdict:
+        """See `Reward.score`."""
+        (verdict,) = await self.score_group(prompt, [(rollout, ending)])
+        return verdict
+
+    async def score_group(
+        self, prompt: Prompt, group: Sequence[tuple["Rollout", Ending | None]], *, together: bool = False
+    ) -> list[Verdict]:
+        """See `Reward.score_group`, and `submit_group` for `together`."""
+        if not group or (self._only_reports and self.needs_answer and prompt.answer == ""):
+            return [Verdict(reward=None, outcome=None)] * len(group)
+        responses = [self._response(prompt, *member) for member in group]
+        verdicts = await asyncio.wrap_future(self.submit_group(responses, together=together))
+        return [self._if_finished(rollout, verdict) for (rollout, _), verdict in zip(group, verdicts, strict=True)]
+
+    def _queue(self, judge: Callable[[], Coroutine[Any, Any, T]], num_responses: int) -> Future[T]:
+        if self._loop.is_closed():
+            raise RuntimeError("the verifier is closed")
+        future = asyncio.run_coroutine_threadsafe(judge(), self._loop)
+        self._waiting[future] = num_responses
+        future.add_done_callback(self._waiting.pop)
+        return future
+
+    @staticmethod
+    def _response(prompt: Prompt, rollout: "Rollout", ending: Ending | None) -> Response:
+        # An episode begins with the context of its first turn, which is no part of the response.
+        start = int(rollout.loss_mask.argmax()) if len(rollout.loss_mask) else 0
+        context = Context(
+            question=prompt.question,
+            row=prompt.row,
+            source=prompt.source,
+            rewards=prompt.rewards,
+            token_ids=array("i", rollout.token_ids[start:].astype("intc", copy=False).tobytes()),
+            policy_version=rollout.policy_version,
+            ending=ending,
+            frame=rollout.frame,
+        )
+        return Response(rollout.text, prompt.answer, context)
+
+    def _if_finished(self, rollout: "Rollout", verdict: Verdict) -> Verdict:
+        if self.spec.require_finished and rollout.finish_reason != "stop":
+            return replace(verdict, reward=cut_off_reward(verdict.reward), outcome="rejected", message="")
+        return verdict
+
+    async def _open(self, hidden: Sequence[str], services: Services | None) -> None:
+        parts = enumerate(self.spec.resolved_parts)
+        self._parts = {
+            part_spec.name: Part(self.spec, at, hidden, services, is_watched=self._is_watched)
+            for at, part_spec in parts
+        }
+        infos = [await part.info() for part in self._parts.values()]
+        self.checksum = "-".join(info.checksum for info in infos if info.checksum)
+        reads_any = any(info.columns is None for info in infos)
+        self.columns = None if reads_any else {name for info in infos for name in info.columns or ()}
+        self.needs_answer = any(info.needs_answer for info in infos)
+
+    async def _close(self) -> None:
+        await asyncio.gather(*(part.close() for part in self._parts.values()))
+
+    async def _judge_one(self, response: Response) -> Verdict:
+        return (await self._judge([response]))[0]
+
+    async def _judge(self, responses: Sequence[Response], *, together: bool = False) -> list[Verdict]:
+        responses = [
+            Response(text, answer, replace(context, max_iterations=self._max_iterations))
+            for text, answer, context in responses
+        ]
+        parts = [self._parts[name] for name in responses[0].context.rewards or self.spec.deciding_first]
+        by_part = await asyncio.gather(*(part.score(responses, together=together) for part in parts))
+        return [self._verdict(parts, results) for results in zip(*by_part, strict=True)]
+
+    def _verdict(self, parts: Sequence[Part], results: Sequence[Score | CallError]) -> Verdict:
+        scores = {
+            part.spec.name: result for part, result in zip(parts, results, strict=True) if isinstance(result, Score)
+        }
+        values = {name: score.value for name, score in scores.items() if score.value is not None}
+        if self.spec.parts:
+            metrics = {
+                f"{name}/{key}": metric for name, score in scores.items() for key, metric in score.metrics.items()
+            }
+            verdict = partial(Verdict, parts=values, metrics=metrics)
+        else:
+            verdict = partial(Verdict, metrics={k: metric for s in scores.values() for k, metric in s.metrics.items()})
+        if failed := [
+            (part, error) for part, error in zip(parts, results, strict=True) if isinstance(error, CallError)
+        ]:
+            part, error = failed[0]
+            verdict = partial(verdict, message=f"{part.label} {error}", cause=error.cause)
+            if self.spec.failure_reward is not None and all(error.is_due_to_response for _, error in failed):
+                return verdict(reward=self.spec.failure_reward, outcome="rejected")
+            is_at_fault = all(error.is_proved for _, error in failed)
+            return verdict(reward=None, outcome="timeout" if error.is_timeout else "error", is_at_fault=is_at_fault)
+        deciding = parts[0].spec
+        if deciding.name not in values:
+            message = f"{parts[0].label} returned None, so nothing decides"
+            return verdict(reward=None, outcome="error", message=message, cause=Cause("no_value"))
+        reward = math.fsum(self._parts[name].spec.weight * value for name, value in values.items())
+        return verdict(reward=reward, outcome="accepted" if deciding.accepts(values[deciding.name]) else "rejected")

@@ -1,0 +1,227 @@
+"""Detects a reward that no longer works: a run whose samples cannot be judged costs money and trains nothing."""
+
+import random
+import shlex
+from collections import Counter, defaultdict
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
+from typing import Any
+
+from gvm_api.errors import SpecError
+from gvm_api.iteration import Rejection, RejectionCause
+from gvm_api.job_file.reward_use import ignored_parts
+from gvm_api.spec import JobSpec
+from gvm_api.spec.reward import RewardPart
+from gvm_runs.figures.unjudged import failure_value
+from gvm_tasks.datatypes.samples import Group, Rollout, SampledBatch
+from gvm_tasks.rewards.correctness import Correctness
+from gvm_tasks.rewards.diagnosis import has_other_form, rejection_causes
+from gvm_tasks.rewards.given_answers import excerpt, judged_text, reference_texts
+from gvm_tasks.rewards.incentives import shortcut_warnings, wrong_reward
+from gvm_tasks.rewards.response_text import ResponseText
+from gvm_tasks.rewards.scale import constant_values, lenient_threshold
+from gvm_tasks.rewards.scope import scope_error_in
+from gvm_tasks.rewards.verifier import Verifier
+
+_TOO_MANY = 0.5
+_IN_A_ROW = 3
+_MOST_READ = 256
+"""How many responses are diagnosed per iteration. The learner does this itself, so it delays training."""
+
+
+def unjudged_message(rollouts: Sequence[Rollout]) -> str | None:
+    """The most frequent message of samples that could not be judged. None if there are none."""
+    counts = Counter(rollout.message for rollout in rollouts if rollout.outcome in ("timeout", "error"))
+    return counts.most_common(1)[0][0] if counts else None
+
+
+def penalty_figures(rollouts: Sequence[Rollout]) -> dict[str, Any]:
+    """The field `num_penalised` of a record, unless it is 0."""
+    num_penalised = sum(rollout.is_penalised for rollout in rollouts)
+    return {"num_penalised": num_penalised} if num_penalised else {}
+
+
+def episode_fault(rollouts: Sequence[Rollout]) -> str:
+    """The `unjudged_message`, if it is about failed episodes and not about the reward. Otherwise empty."""
+    message = unjudged_message(rollouts)
+    failed = (rollout for rollout in rollouts if rollout.has_failed_episode and rollout.message == message)
+    return next((rollout.message for rollout in failed), "")
+
+
+def negative_fault(rollouts: Sequence[Rollout]) -> str | None:
+    """What is wrong if a reward is negative under maxrl, whose advantages are divided by a prompt's mean reward."""
+    lowest = min((rollout.reward for rollout in rollouts if rollout.reward is not None), default=0.0)
+    if lowest >= 0.0:
+        return None
+    return (
+        f"spec.reward: a response got {lowest:g}, but algorithm.name maxrl divides by the mean reward and needs "
+        "rewards of 0 or more; add a constant to the reward, or use grpo or rloo"
+    )
+
+
+class RewardWatch:
+    """Checks each iteration's results.
+
+    A reward has failed if it judges no sample of an iteration, or no more than half of the samples in three iterations
+    in a row. This cannot be caused by single responses.
+    """
+
+    def __init__(
+        self,
+        spec: JobSpec,
+        text: ResponseText,
+        *,
+        needs_positive_rewards: bool,
+        verifier: Verifier | None = None,
+    ) -> None:
+        self._spec, self._reward, self._text = spec, spec.reward, text
+        self.correctness = Correctness(spec)
+        self._needs_positive_rewards = needs_positive_rewards
+        self._verifier, self._warned = verifier, set[str]()
+        self._parts = {part.name: part for part in spec.reward.resolved_parts}
+        self._num_poor = 0
+        self._too_lenient: set[str] = set()
+
+    def fault(self, batch: SampledBatch) -> str | None:
+        """What is wrong with the reward after an iteration, and how to fix it. None if it works."""
+        unjudged = [rollout for rollout in batch.rollouts if not rollout.is_judged]
+        if not self._spec.algorithm.trains_on_reward:  # the job needs no reward, but it still needs episodes
+            return self._unjudged_fault(batch, [rollout for rollout in unjudged if rollout.has_failed_episode])
+        fault = self._unjudged_fault(batch, unjudged)
+        if fault is None and self._needs_positive_rewards:
+            return negative_fault(batch.rollouts)
+        return fault
+
+    async def refusal(self, batch: SampledBatch) -> SpecError | None:
+        """Why a new run would not train on its whole reward, given its first batch. A resumed one stays as it is."""
+        if batch.iteration != 1 or self._verifier is None or not self._spec.algorithm.trains_on_reward:
+            return None
+        return ignored_parts(self._spec) or await scope_error_in(self._verifier, batch.groups)
+
+    def remarks(self, batch: SampledBatch) -> list[str]:
+        """Settings of the reward that may not be what the user meant. Nothing is said twice."""
+        remarks = [warning for warning in self._warnings() if warning not in self._warned]
+        self._warned.update(remarks)
+        if not self._spec.algorithm.trains_on_reward:
+            return remarks
+        remarks += [
+            f"reward part {part.name}: {remark}" if self._reward.parts else remark
+            for index, part in enumerate(self._reward.resolved_parts)
+            for remark in self._remarks_on(part, f"reward.parts[{index}]" if self._reward.parts else "reward", batch)
+        ]
+        remarks += self._shortcuts(batch)
+        return remarks
+
+    def reported(self, batch: SampledBatch) -> SampledBatch:
+        """See `Correctness.reported`."""
+        return replace(batch, groups=self.correctness.reported(batch.groups))
+
+    def rejections(self, batch: SampledBatch) -> dict[RejectionCause, Rejection]:
+        """How often responses were rejected for something other than a wrong answer, by cause.
+
+        Without verdicts, only those count that were cut off and got the lowest reward.
+        """
+        rejected = [
+            (group, rollout) for group in batch.groups for rollout in group.rollouts if rollout.outcome == "rejected"
+        ]
+        inspected = random.Random(batch.iteration).sample(rejected, min(len(rejected), _MOST_READ))
+        num_judged = sum(group.num_judged for group in batch.groups)
+        examples: dict[RejectionCause, list[str]] = defaultdict(list)
+        for group, rollout in inspected:
+            for cause in self._causes(group, rollout):
+                examples[cause].append(_example(group, rollout) if self._spec.storage.save_samples else "")
+        causes = {
+            cause: Rejection(fraction=len(texts) / len(inspected) * len(rejected) / num_judged, example=texts[0])
+            for cause, texts in examples.items()
+        }
+        lowest = min((rollout.reward for rollout in batch.rollouts if rollout.reward is not None), default=None)
+        failed = [r for r in batch.rollouts if r.outcome == "rejected" or (r.outcome, r.reward) == ("scored", lowest)]
+        if num_cut_off := sum(rollout.finish_reason != "stop" for rollout in failed):
+            causes["cut_off"] = Rejection(fraction=num_cut_off / num_judged)
+        return causes
+
+    def _warnings(self) -> list[str]:
+        return self._verifier.warnings if self._verifier else []
+
+    def _shortcuts(self, batch: SampledBatch) -> Iterator[str]:
+        """Sources are judged one by one, because their rewards may have different scales."""
+        by_source: dict[str, list[Rollout]] = defaultdict(list)
+        for group in batch.groups:
+            by_source[group.prompt.source] += group.rollouts
+        for rollouts in by_source.values():
+            for shortcut, warning in shortcut_warnings(rollouts).items():
+                if shortcut not in self._warned:
+                    self._warned.add(shortcut)
+                    yield warning
+
+    def _remarks_on(self, part: RewardPart, field: str, batch: SampledBatch) -> Iterator[str]:
+        asked = [(group, group.prompt.rewards or self._reward.deciding_first) for group in batch.groups]
+        decided = [rollout for group, names in asked if names[0] == part.name for rollout in group.rollouts]
+        # The best value may first occur in a later iteration.
+        if part.defines_correct and part.name not in self._too_lenient:
+            accepted = [self._value(rollout, part) or 0.0 for rollout in decided if rollout.is_accepted]
+            if remark := lenient_threshold(accepted, part, field):
+                self._too_lenient.add(part.name)
+                yield remark
+        if batch.iteration == 1 and self._reward.parts:  # a constant sum is a finding about the run's health
+            judged = [
+                rollout
+                for group, names in asked
+                if part.name in names
+                for rollout in group.rollouts
+                if rollout.is_judged
+            ]
+            if remark := constant_values([self._value(rollout, part) for rollout in judged], part):
+                yield remark
+
+    def _value(self, rollout: Rollout, part: RewardPart) -> float | None:
+        return rollout.reward_parts.get(part.name) if self._reward.parts else rollout.reward
+
+    def _causes(self, group: Group, rollout: Rollout) -> list[RejectionCause]:
+        part = self._parts[(group.prompt.rewards or self._reward.deciding_first)[0]]
+        text = judged_text(rollout, part)
+        if rollout.finish_reason != "stop":  # what it lacks says nothing, but an answer that it has does
+            return ["other_form"] if has_other_form(text, group.prompt.answer, part) else []
+        removed = () if rollout.episode else self._text.removed_tokens(rollout.token_ids, is_cut_off=False)
+        return list(rejection_causes(text, group.prompt.answer, part, removed_tokens=removed))
+
+    def _unjudged_fault(self, batch: SampledBatch, unjudged: Sequence[Rollout]) -> str | None:
+        iteration, rollouts, num_unjudged = batch.iteration, batch.rollouts, len(unjudged)
+        if not rollouts:
+            return None
+        self._num_poor = self._num_poor + 1 if num_unjudged >= _TOO_MANY * len(rollouts) else 0
+        is_hopeless = num_unjudged == len(rollouts)
+        if not is_hopeless and self._num_poor < _IN_A_ROW:
+            return None
+        since = "" if is_hopeless else f" (half or more, {_IN_A_ROW} iterations in a row)"
+        if message := episode_fault(unjudged):
+            is_timeout = any(rollout.outcome == "timeout" for rollout in unjudged if rollout.message == message)
+            fix = "raise environment.stepTimeoutSeconds, or correct that" if is_timeout else "correct that"
+        else:
+            message = f"reward: {unjudged_message(unjudged)}"
+            fix = ". ".join([self._suggest_fix(rollouts), *self._warnings()])
+        if not is_hopeless:
+            fix += f". If the responses are at fault, catch the error, and {failure_value(wrong_reward(rollouts))}"
+        return (
+            f"spec.{message}; {num_unjudged} of {len(rollouts)} samples of iteration {iteration} could not be "
+            f"judged{since}, and cannot be trained on: {fix}"
+        )
+
+    def _suggest_fix(self, rollouts: Sequence[Rollout]) -> str:
+        num_timeouts = sum(rollout.outcome == "timeout" for rollout in rollouts)
+        num_errors = sum(rollout.outcome == "error" for rollout in rollouts)
+        if num_timeouts > num_errors:
+            return "raise reward.timeoutSeconds, or use a faster reward"
+        if self._reward.parts or self._reward.type == "http" or self._reward.compares_groups:
+            return "correct that, and try it on a response with `gvm score --job FILE`"
+        if self._reward.type == "environment":
+            return "correct the environment"
+        field = "reward.function" if self._reward.type == "python" else "reward"
+        options = {"function": self._reward.function, "pattern": self._reward.pattern}
+        flags = "".join(f" --{name} {shlex.quote(value)}" for name, value in options.items() if value)
+        return f"correct {field}, and try it on a response with `gvm score --reward {self._reward.type}{flags}`"
+
+
+def _example(group: Group, rollout: Rollout) -> str:
+    expected = [f"for {excerpt(text)!r}" for text in reference_texts(group.prompt.answer)[:1]]
+    return " ".join([repr(excerpt(rollout.text)), *expected])
