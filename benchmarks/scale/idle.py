@@ -154,7 +154,9 @@ def measure(
 
     Lengths are log-normal with σ = 0.8. Half of that variance belongs to the prompt. Prompts have one block.
     """
-    typical = 6150 * np.random.default_rng(seed).lognormal(0, 0.58, 2 * num_prompts)
+    # Any standard normals would do. The published figures have these.
+    normal = np.random.default_rng(seed).multivariate_normal([0, 0], [[1, -0.5], [-0.5, 1]], 2 * num_prompts)[:, 0]
+    typical = 6150 * np.exp(0.58 * normal)
     servers = Servers(num_servers, typical, cache_blocks=cache_blocks, concurrency=concurrency)
     with asyncio.Runner(loop_factory=SimulatedClock) as runner:
         return runner.run(_measure(servers, num_prompts, seed, concurrency))

@@ -59,8 +59,8 @@ def test_the_training_dashboard_draws_all_that_was_measured_and_nothing_else(run
     absent += [each for each in wanted if each.legend == "useful groups"]  # RAFT has no groups
     absent += [each for each in wanted if each.legend == "accepted share"]  # it equals the mean reward
     assert len(seen.without_numbers(absent)) == len(absent) == 29
-    (empty,) = seen.without_numbers([each for each in wanted if each not in absent])
-    assert empty.startswith("KL divergence (to reference): "), "it is not measured without a klCoefficient"
+    empty = seen.without_numbers([each for each in wanted if each not in absent])
+    assert [each.partition(": ")[0] for each in empty] == ["KL divergence (to reference)"], "it has no klCoefficient"
 
 
 def test_fleet_dashboard_has_data_for_its_learner_queries(seen: Watched) -> None:

@@ -67,7 +67,7 @@ def test_decoding_takes_as_long_as_on_a_simulated_server(num_samples, scale, lim
     [(256, 6, 0.14), (256, 12, 0.34), (256, 48, 0.64), (1024, 8, 0.06), (1024, 32, 0.26), (1024, 128, 0.58)],
 )
 def test_stragglers_leave_servers_as_unused_as_in_the_scale_benchmark(num_prompts, num_servers, unused):
-    """`python -m benchmarks.scale idle --designs uniform --repeats 3`, whose seeds differ by up to seven points."""
+    """`python -m benchmarks.scale idle --repeats 3`, whose seeds differ by up to seven points."""
     parts = {
         "algorithm": {"name": "grpo", "promptsPerIteration": num_prompts},
         "allocation": {"policy": "uniform", "samplesPerPrompt": 8},
