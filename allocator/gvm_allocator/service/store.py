@@ -233,6 +233,8 @@ class Store:
             self._db.execute("ALTER TABLE jobs ADD COLUMN family TEXT")
         for column in self._columns("prompts").intersection(RETIRED_COLUMNS):
             self._db.execute(f"ALTER TABLE prompts DROP COLUMN {column}")
+        if "visits" in self._columns("jobs"):
+            self._db.execute("ALTER TABLE jobs DROP COLUMN visits")
 
     def _columns(self, table: str) -> set[str]:
         return {row[1] for row in self._db.execute(f"PRAGMA table_info({table})")}

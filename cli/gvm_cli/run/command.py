@@ -9,7 +9,8 @@ from gvm_api.errors import RetiredError, SpecError
 from gvm_api.job_file.changes import Change, as_in_job, settings
 from gvm_api.job_file.kept import kept_settings
 from gvm_api.keys import HIDDEN, has_hidden_key
-from gvm_api.load import InvalidJobError, load_job, one_line
+from gvm_api.load import InvalidJobError, one_line, recorded_manifest, validate_job, with_overrides
+from gvm_api.migrations.jobs import upgraded_manifest
 from gvm_api.paths import with_value
 from gvm_api.spec import GVMTrainingJob
 from gvm_api.spec.affects import Affects
@@ -90,7 +91,8 @@ def run(
         job, warnings = read_here(file, overrides, may_have_run=True)
         chosen = choose(job)
     except RetiredError:  # the file with which a run began still continues it
-        chosen = choose(load_job(file, is_recorded=True))
+        converted = with_overrides(upgraded_manifest(recorded_manifest(file)), overrides or ())
+        chosen = choose(validate_job(converted, is_recorded=True))
         if not (chosen.resumes and RunDirectory(chosen.path).find_checkpoints()):
             raise
         job, warnings = read_here(file, overrides, may_have_run=True, started=local_runs.job_to_resume(chosen.path))

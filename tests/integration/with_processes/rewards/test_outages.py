@@ -126,7 +126,7 @@ def test_the_deadline_restarts_the_learner_whose_successor_waits_again(tmp_path,
 
 def test_a_judge_that_has_never_answered_is_bad_input_after_a_minute(tmp_path, pauses):
     assert judge_all(tmp_path, Judge(0, 10**6), range(5), first=()) == [GONE] * 5
-    of_outage, afterwards = pauses[:-6], pauses[-6:]  # each of the last attempts has a random pause of its own
+    of_outage, afterwards = pauses[:-1], pauses[-1:]  # the last attempt has a random pause of its own
     assert sum(of_outage) == pytest.approx(60, abs=0.5)
     assert max(afterwards) <= 1
 

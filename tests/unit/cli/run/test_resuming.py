@@ -21,6 +21,7 @@ SPEC = {"model": {"path": "m"}, "dataset": {"path": "d"}, "evaluation": {"datase
 def started(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> list[tuple[str, bool, int]]:
     """What `gvm run` starts next to `run`, which has succeeded after 4 iterations."""
     monkeypatch.chdir(unpack(NEWEST.with_name("0.4.0.tar.gz"), tmp_path))
+    Path("job.yaml").write_text(Path("job.yaml").read_text().replace("policy: gvm\n", "policy: gvm_auto\n"))
     local_runs.write_status(Path("run"), JobStatus(phase="Succeeded"))
     started_runs = []
 

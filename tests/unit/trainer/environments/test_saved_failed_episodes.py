@@ -6,6 +6,7 @@ from drawn_samples import named, rollout_of
 from pydantic import TypeAdapter
 
 from gvm_tasks.datatypes.samples import EpisodeRecord, Group, PlanFigures, SampledBatch
+from gvm_trainer.checkpoints.migrations.loop_state import upgraded_loop_state
 from gvm_trainer.checkpoints.saved_batch import SavedBatch
 
 
@@ -28,4 +29,5 @@ def test_failed_episodes_are_recognised_by_their_field_and_as_earlier_releases_s
 
     for rollout in saved["groups"][0]["rollouts"]:
         del rollout["episode"]["has_failed"]
+    saved = upgraded_loop_state({"ahead": saved})["ahead"]
     assert [rollout.has_failed_episode for rollout in adapter.validate_python(saved).rollouts] == [True, False, False]
