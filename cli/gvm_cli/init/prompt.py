@@ -82,7 +82,8 @@ class Layout:
         listed, namings = (choices.columns, choices.namings) if choices else ([], [])
         texts = [name for name in offered if name not in listed]
         replies = {self._joined([], self._choices): "without them"} if self.question else {}
-        for part in [texts, *([name] for name in texts)] if texts or self.question else []:
+        alone = [[name] for name in texts if self.question or isinstance(self.table.filled(name)[0], str)]
+        for part in [texts, *alone] if texts or self.question else []:
             meaning = f"with {', '.join([*part, *listed])}"
             for naming in namings:
                 replies.setdefault(self._joined(part, choices, naming), f"{meaning}; an answer is {MEANINGS[naming]}")
