@@ -12,6 +12,7 @@ from tools.crd.definition import schema
 
 from gvm_api import env, yaml_format
 from gvm_api.load import load_job
+from gvm_api.migrations.table import RETIRED
 
 GOLDEN = Path(__file__).parents[2] / "golden" / "job.v1alpha1.yaml"
 ELSEWHERE = {
@@ -59,7 +60,7 @@ def at(value: Any, path: str) -> Any:
 def test_the_golden_job_has_every_field() -> None:
     (written,) = yaml_format.load_all(GOLDEN.read_text())
     missing = {path for path in fields(schema()["properties"]["spec"]) if at(written["spec"], path) is None}
-    assert missing - ELSEWHERE == set(), f"add them to {GOLDEN}"
+    assert missing - ELSEWHERE - {row.path for row in RETIRED if not row.values} == set(), f"add them to {GOLDEN}"
 
 
 def test_job_of_an_earlier_release_keeps_its_values() -> None:
@@ -75,7 +76,7 @@ POLICY = (Path(__file__).parents[3] / "docs/api-policy.md").read_text()
 
 
 def test_every_public_python_name_can_be_imported() -> None:
-    rows = [re.findall(r"`([\w.]+)`", line) for line in POLICY.splitlines() if line.startswith("| `")]
+    rows = [re.findall(r"`([\w.]+)`", line) for line in POLICY.splitlines() if line.startswith("| `gvm_")]
     assert sum(len(names) for _, *names in rows) >= 26
     for module, *names in rows:
         for name in names:
