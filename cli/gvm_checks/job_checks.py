@@ -9,7 +9,7 @@ from typing import Annotated
 
 import typer
 
-from gvm_api.errors import ProvedFault, SpecError, SpecWarning, as_error, refusals
+from gvm_api.errors import SpecError, SpecProblem, refusals
 from gvm_api.job_file.proved_faults import proved_faults
 from gvm_api.job_file.training_warnings import training_warnings
 from gvm_api.load import InvalidJobError, one_line
@@ -73,7 +73,7 @@ def check_job(
         calls_services: whether the dry run asks the rewards of type http.
         is_brief: whether the dry run only shows its prompt and responses as evidence for a problem.
         trains: false for an evaluation, which needs neither the teacher nor the user's loss and advantage.
-        resumes: whether it continues a run from a checkpoint, so that a `ProvedFault` is only a warning.
+        resumes: whether it continues a run from a checkpoint, so that a proved problem is only a warning.
         resumed_run: the directory of a run that must be able to continue with the training prompts.
         pins: those of the run that it resumes or evaluates.
 
@@ -88,7 +88,7 @@ def check_job(
         for model in job.spec.models.values():
             cache_configuration(model)
     warnings: list[str] = []
-    problems: list[SpecError] = []
+    problems: list[SpecProblem] = []
     failed = set()
 
     def make(*checks: Callable[..., Iterator[str]]) -> None:
@@ -99,7 +99,7 @@ def check_job(
                 problems.extend(error.errors)
             except ValueError as error:
                 failed.add(check)
-                problems.append(SpecError.wrapping(error))
+                problems.append(SpecProblem.of(error))
 
     make(
         partial(_model, is_new=pins.is_new),
@@ -151,8 +151,7 @@ def _dry_run(job: GVMTrainingJob, *, runs_here: bool, request: Request, is_brief
     shows_all = not is_brief or any(finding.kind == "problem" for finding in findings)
     for finding in findings:
         if finding.kind == "warning":
-            kind = ProvedFault if finding.is_proved and request.trains else SpecWarning
-            yield kind(finding.field, finding.text, finding.fix)
+            yield SpecProblem(finding.field, finding.text, finding.fix, is_proved=finding.is_proved and request.trains)
         elif finding.kind == "problem":
             problems.append(SpecError(*map(printable, (finding.field, finding.text, finding.fix))))
         elif finding.kind != "step" and not runs_here and (shows_all or finding.kind == "untried"):
@@ -197,7 +196,7 @@ def _start(job: GVMTrainingJob, *, runs_here: bool) -> list[str]:
     except SpecError as error:
         if not (runs_here and job.spec.storage.mirror):
             raise
-        return [SpecWarning(error.field, f"{error.reason} (only a run in the mirror can continue)", error.fix)]
+        return [SpecProblem(error.field, f"{error.reason} (only a run in the mirror can continue)", error.fix)]
 
 
 def _teacher(job: GVMTrainingJob, *, runs_here: bool) -> Iterator[str]:
@@ -208,8 +207,8 @@ def _teacher(job: GVMTrainingJob, *, runs_here: bool) -> Iterator[str]:
         return
     with blaming_the_teacher():
         check_folder(model.path)
-        for warning in map(as_error, check_start(model.path, is_teacher=True)):
-            yield SpecWarning(f"{TEACHER}.path", warning.reason, warning.fix)
+        for warning in map(SpecProblem.of, check_start(model.path, is_teacher=True)):
+            yield warning.at(f"{TEACHER}.path")
         if (configuration := configuration_here(model)) is not None:
             check_teacher_config(job.spec, configuration)
             try:
@@ -287,7 +286,7 @@ def _code(job: GVMTrainingJob, *, runs_here: bool) -> Iterator[str]:
                 continue
             if inside := relative_to(str(Path(model.path).absolute()), str(folder)):
                 reason = f"{model.path!r} does not begin with code.path, so pods will not find it in the upload"
-                yield SpecWarning(field, reason, f"write {job.spec.code.path.rstrip('/')}/{inside}")
+                yield SpecProblem(field, reason, f"write {job.spec.code.path.rstrip('/')}/{inside}")
 
 
 def _environment(job: GVMTrainingJob, *, runs_here: bool) -> Iterator[str]:  # noqa: ARG001 (like the other checks)

@@ -10,7 +10,7 @@ from importlib.util import find_spec
 from pathlib import Path
 from typing import Any, Literal
 
-from gvm_api.errors import SpecError, SpecWarning
+from gvm_api.errors import SpecError, SpecProblem
 from gvm_api.spec import JobSpec, ModelSpec
 from gvm_checks.dry_run.findings import not_installed_warning
 from gvm_checks.local_gpus import detect_gpus
@@ -72,7 +72,7 @@ def _check_adapter_targets(model: ModelSpec, config: Mapping[str, Any]) -> Itera
     except ModuleNotFoundError as error:
         yield not_installed_warning("model.lora.targetModules were", error.name)
     except ValueError as error:
-        yield SpecWarning("spec.model.lora.targetModules", f"were not checked, because {error}", "try gvm doctor")
+        yield SpecProblem("spec.model.lora.targetModules", f"were not checked, because {error}", "try gvm doctor")
     else:
         adapted_layers(built, model.lora)
 
@@ -123,23 +123,23 @@ def check_servers_know(model: ModelSpec, config: Mapping[str, Any]) -> Iterator[
     reason = f"{model.path!r} has the model type {kind!r} ({architecture}), which vLLM {_release(folder)} does not know"
     code = getattr(transformers, architecture, None)
     if code is not None and _runs_in_vllm(code, model):
-        yield SpecWarning("spec.model.path", f"{reason}, so it will run transformers' code", "try that with gvm doctor")
+        yield SpecProblem("spec.model.path", f"{reason}, so it will run transformers' code", "try that with gvm doctor")
     elif _has_other_plugins():
-        yield SpecWarning("spec.model.path", f"{reason}, unless one of its plugins does", "try it with gvm doctor")
+        yield SpecProblem("spec.model.path", f"{reason}, unless one of its plugins does", "try it with gvm doctor")
     else:
         raise SpecError("spec.model.path", reason, NEWER_LIBRARIES)
 
 
 def unless_other_image(
     error: SpecError, spec: JobSpec, roles: Sequence[Literal["learner", "rollout"]], *, runs_here: bool
-) -> SpecWarning:
+) -> SpecProblem:
     """Raise the error of these checks, unless the roles that need newer libraries have their own container images."""
     images = {"learner": spec.learner.image, "rollout": spec.rollout.image}
     if runs_here or not any(images.values()):
         raise error
     if not spec.rollout.colocate and (unchanged := [role for role in roles if not images[role]]):
         raise SpecError(error.field, f"{error.reason}, and {unchanged[0]}.image names no newer image", error.fix)
-    return SpecWarning(error.field, f"{error.reason} here", "try the job's container images with gvm doctor --cluster")
+    return SpecProblem(error.field, f"{error.reason} here", "try the job's container images with gvm doctor --cluster")
 
 
 def untried_kernels(spec: JobSpec, config: Mapping[str, Any]) -> str:

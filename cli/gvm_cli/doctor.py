@@ -8,9 +8,9 @@ import typer
 from rich.table import Table
 from rich.text import Text
 
-from gvm_api.errors import InvalidJobError, SpecError, as_error
+from gvm_api.errors import InvalidJobError, SpecError, SpecProblem
 from gvm_api.spec import GVMTrainingJob
-from gvm_api.trial import Check, Refusal, read_findings
+from gvm_api.trial import Check, read_findings, read_refusal
 from gvm_api.wording import counted
 from gvm_checks.job_checks import check_job
 from gvm_cli.job_argument import JobFile, Overrides, read_here
@@ -117,10 +117,7 @@ def checks_of(outcome: Outcome) -> list[Check]:
     checks = [by_name.pop(name) for name in STEPS if name in by_name] + list(by_name.values())
     is_complete = {check.name for check in checks} >= set(STEPS)
     if outcome.failure and (is_complete or not _ends_in_failure(outcome.log)):
-        refusals = [
-            SpecError(refusal.field, refusal.reason, refusal.fix) for refusal in read_findings(outcome.log, Refusal)
-        ]
-        error = refusals[0] if refusals else outcome.failure
+        error = read_refusal(outcome.log) or outcome.failure
         failure = _check(error, "failed", subject=outcome.subject, otherwise="processes")
         return [*checks, failure.failed("\n".join(filter(None, [failure.remedy, *outcome.hints])) or _READ_THE_LOGS)]
     if not outcome.failure and not is_complete:
@@ -136,7 +133,7 @@ def _ends_in_failure(log: str) -> bool:
 
 
 def _check(problem: SpecError | str, result: str, *, otherwise: str = "job file", subject: str = "") -> Check:
-    error = as_error(problem)
+    error = SpecProblem.of(problem)
     name = next(
         (name for name, prefixes in _SUBJECTS.items() if (subject or error.field).startswith(prefixes)), otherwise
     )

@@ -102,7 +102,7 @@ class _Commands(TyperGroup):
             for problem in error.problems:
                 typer.echo(f"gvm: {printable(problem)}", err=True)
             if (file := Path(os.environ.get(ERRORS_FILE, ""))).is_file():  # it is removed once the run has started
-                file.write_text(json.dumps([problem.args for problem in error.errors]))
+                file.write_text(json.dumps([problem.parts for problem in error.errors]))
             raise typer.Exit(2) from error
         except OSError as error:
             if error.errno in (None, errno.EPIPE):  # not about a file, or `head` has read enough

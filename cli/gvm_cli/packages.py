@@ -8,7 +8,7 @@ from pathlib import Path
 import typer
 
 from gvm_api import resolved
-from gvm_api.errors import SpecError, SpecWarning
+from gvm_api.errors import SpecError, SpecProblem
 from gvm_api.spec import JobSpec, PodSpec
 from gvm_checks.compilers import flashinfer_problem, triton_problem
 from gvm_checks.local_gpus import DRIVER, VARIABLE, detect_gpus
@@ -44,13 +44,13 @@ def exit_unless_installed(spec: JobSpec, *, has_gpus: bool) -> None:
         typer.echo(f"gvm: warning: {warning}", err=True)
 
 
-def driver_warning(spec: JobSpec) -> SpecWarning | None:
+def driver_warning(spec: JobSpec) -> SpecProblem | None:
     """The warning for a job with GPUs if the driver is too old. Other builds or a compatibility package may work."""
     if not (spec.rollout.resources.num_gpus or spec.learner.resources.num_gpus):
         return None
     if not (local := detect_gpus()).has_old_driver:
         return None
-    return SpecWarning(
+    return SpecProblem(
         "spec.rollout.resources, spec.learner.resources",
         f"the torch and vLLM of gvm setup need NVIDIA driver {DRIVER} or newer, and this one is {local.driver}",
         "update it, unless you use CUDA's forward compatibility package",

@@ -4,11 +4,13 @@ A variable in the learner's environment names the trial. The learner writes what
 each finding, so that the findings can be read on a machine and in a cluster alike, also after a crash.
 """
 
+import json
 from typing import Final, Literal, Self, TypeVar
 
 from pydantic import Field, ValidationError
 
 from gvm_api.base import Contract
+from gvm_api.errors import SpecProblem
 from gvm_api.iteration import EvaluationScore
 
 # They are set through learner.env, where names must not begin with GVM_.
@@ -22,6 +24,7 @@ EVAL_LIMIT = "TRIAL_OF_GVM_LIMIT"
 """The learner's variable: how many of the held-out rows an evaluation uses."""
 PROBE_SAMPLES: Final = 4
 """Samples of each prompt in a probe: the fewest that contain two separate pairs."""
+_REFUSAL = "gvm-trial Refusal: "
 
 Trial = Literal["probe", "doctor", "eval"]
 Finding = TypeVar("Finding", bound=Contract)
@@ -111,7 +114,7 @@ class Evaluated(Contract):
 
 
 class Check(Contract):
-    """A row of the doctor's table."""
+    """A row of the doctor's table: what a step has measured, whether or not it shows a problem."""
 
     name: str
     result: Literal["ok", "warning", "failed", "skipped"] = "ok"
@@ -129,14 +132,6 @@ class Check(Contract):
         return self.model_copy(update={"result": "failed", "remedy": remedy})
 
 
-class Refusal(Contract):
-    """The parts of the SpecError that has ended a trial."""
-
-    field: str
-    reason: str
-    fix: str
-
-
 def as_line(finding: Contract) -> str:
     """The line of the learner's log for a finding."""
     return f"{_prefix(type(finding))}{finding.model_dump_json(ensure_ascii=True)}"
@@ -148,13 +143,28 @@ def read_findings(log: str, kind: type[Finding]) -> list[Finding]:
     Raises:
         ValueError: one of them has a form that this release does not know.
     """
-    parts = (line.partition(_prefix(kind)) for line in log.split("\n")[:-1])  # the last line is still being written
     try:
-        return [kind.model_validate_json(text, extra="ignore") for _, prefix, text in parts if prefix]
+        return [kind.model_validate_json(text, extra="ignore") for text in _after(_prefix(kind), log)]
     except ValidationError as error:
         raise ValueError(
             "the learner's findings cannot be read; use container images of the same release as gvm"
         ) from error
+
+
+def refusal_line(problem: SpecProblem) -> str:
+    """The line of the learner's log for the problem that has ended a trial."""
+    return _REFUSAL + json.dumps(dict(zip(("field", "reason", "fix"), problem.parts, strict=True)))
+
+
+def read_refusal(log: str) -> SpecProblem | None:
+    """The first such problem in a learner's log."""
+    parts = next(map(json.loads, _after(_REFUSAL, log)), None)
+    return None if parts is None else SpecProblem(parts["field"], parts["reason"], parts["fix"])
+
+
+def _after(prefix: str, log: str) -> list[str]:
+    parts = (line.partition(prefix) for line in log.split("\n")[:-1])  # the last line is still being written
+    return [text for _, found, text in parts if found]
 
 
 def _prefix(kind: type[Contract]) -> str:

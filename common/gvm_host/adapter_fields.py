@@ -9,7 +9,7 @@ import re
 from collections.abc import Iterable, Mapping
 from typing import Any
 
-from gvm_api.errors import SpecError, SpecWarning
+from gvm_api.errors import SpecError, SpecProblem
 from gvm_host.model_folder import ADAPTER_CONFIG, MERGE_BY_HAND
 
 _CONVERT = "save it as plain LoRA, with PEFT's save_pretrained(FOLDER, path_initial_model_for_weight_conversion=...)"
@@ -83,7 +83,7 @@ def check_fields(folder: str, config: Mapping[str, Any], tensors: Iterable[str])
         reason = f"the adapter in {folder!r} has {min(others)}, but target_modules can only be inner linear layers"
         raise SpecError("spec.model.path", f"{reason}, and no whole weights can be replaced", MERGE_BY_HAND)
     return [
-        SpecWarning(
+        SpecProblem(
             "spec.model.path",
             f"the adapter in {folder!r} has the unknown field {name}: {str(value)[:200]}, which is ignored",
             "if it changes what the model computes, merge the adapter with the library that wrote it",

@@ -3,7 +3,7 @@
 from collections.abc import Mapping
 from typing import Any
 
-from gvm_api.errors import SpecWarning
+from gvm_api.errors import SpecProblem
 
 KERNELS = "fla"
 """The module of the package fla-core, which transformers uses if it can import it."""
@@ -20,9 +20,9 @@ def has_linear_attention(config: Mapping[str, Any]) -> bool:
     return "linear_num_key_heads" in text or str(config.get("model_type")).startswith(("qwen3_5", "qwen3_next"))
 
 
-def missing_kernels_warning(cause: str = "is not installed") -> SpecWarning:
+def missing_kernels_warning(cause: str = "is not installed") -> SpecProblem:
     """The warning for a learner on GPUs that cannot import the kernels."""
-    return SpecWarning(
+    return SpecProblem(
         "spec.model.path",
         f"this model has linear attention, and the package fla-core {cause}, so transformers does without its kernels; "
         f"{COST}",

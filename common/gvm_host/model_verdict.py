@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Any
 
 from gvm_api import resolved
-from gvm_api.errors import SpecError, SpecWarning
+from gvm_api.errors import SpecError, SpecProblem
 from gvm_api.spec import JobSpec, ModelSpec
 from gvm_host.model_folder import ADAPTER_CONFIG, base_of
 
@@ -57,7 +57,7 @@ class Verdict:
     def remarks(self) -> list[str]:
         """The warning about a type that was not tried."""
         reason = f"training {self.model_type} models like this has not been tried, because {self.untried}"
-        return [SpecWarning(_FIELD, reason, "run gvm doctor before a long job")] if self.untried else []
+        return [SpecProblem(_FIELD, reason, "run gvm doctor before a long job")] if self.untried else []
 
 
 def verdict_on(model: ModelSpec, config: Mapping[str, Any], job: JobSpec | None = None) -> Verdict:

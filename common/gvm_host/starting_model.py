@@ -4,7 +4,7 @@ from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import Any
 
-from gvm_api.errors import SpecError, SpecWarning
+from gvm_api.errors import SpecError, SpecProblem
 from gvm_api.spec import JobSpec
 from gvm_host.adapter_fields import check_fields
 from gvm_host.model_fingerprint import tensor_names, tensors_differ, weights_fingerprint
@@ -31,7 +31,7 @@ def check_start(folder: str, *, is_teacher: bool = False) -> list[str]:
         reason, fix = f"the adapter in {str(adapter)!r} would be left out", "give that folder to start from it"
         if not (path / "config.json").is_file() or _belongs_to(adapter, path):
             raise SpecError(_FIELD, reason, f"{fix}, or move it away")
-        return [SpecWarning(_FIELD, f"unless it is already merged, {reason}", fix)]
+        return [SpecProblem(_FIELD, f"unless it is already merged, {reason}", fix)]
     has_shards = any(any(place.parent.glob("model_world_size_*.pt")) for place in places)
     if has_shards and not (path / "config.json").is_file():
         raise SpecError(_FIELD, f"{folder!r} is a checkpoint of verl", "convert it with verl.model_merger")
@@ -61,7 +61,7 @@ def server_differences(spec: JobSpec, configuration: Mapping[str, Any], folder: 
     rope, limit = text.get("rope_scaling") or text.get("rope_parameters"), text.get("max_position_embeddings")
     is_dynamic = isinstance(rope, dict) and rope.get("rope_type", rope.get("type")) == "dynamic"
     if is_dynamic and isinstance(limit, int) and spec.longest_sequence > limit:
-        yield SpecWarning(
+        yield SpecProblem(
             _FIELD,
             f"sequences can have {spec.longest_sequence} tokens, and beyond {limit} the model's dynamic RoPE makes "
             "the learner's results depend on the longest sequence in a micro-batch",
@@ -69,7 +69,7 @@ def server_differences(spec: JobSpec, configuration: Mapping[str, Any], folder: 
         )
     is_tied = configuration.get("tie_word_embeddings", text.get("tie_word_embeddings"))
     if is_tied and tensors_differ(Path(folder), "lm_head.weight", "model.embed_tokens.weight"):
-        yield SpecWarning(
+        yield SpecProblem(
             _FIELD,
             "its config.json ties lm_head to the embeddings, but its files have two different matrices, so other "
             "programs may ignore lm_head, also in the trained model",

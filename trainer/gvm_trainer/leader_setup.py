@@ -14,7 +14,7 @@ from transformers import PreTrainedTokenizerBase
 
 from gvm_api import env
 from gvm_api.cost import Prices
-from gvm_api.errors import InvalidInputError, SpecWarning
+from gvm_api.errors import InvalidInputError, SpecProblem
 from gvm_api.finding import Finding
 from gvm_api.iteration import IterationRecord
 from gvm_api.load import recorded_manifest
@@ -65,7 +65,7 @@ from gvm_trainer.steps.checkpointing import go_back, prepare, uploader_of
 logger = logging.getLogger(__name__)
 
 _T = TypeVar("_T")
-_SFT_AGAIN = SpecWarning(
+_SFT_AGAIN = SpecProblem(
     "spec.sft", "a release before 0.10.0 began this phase with other examples, so it starts again from the first step"
 )
 

@@ -5,7 +5,7 @@ from typing import Any, Literal, NamedTuple
 
 from pydantic import BaseModel, ValidatorFunctionWrapHandler, field_serializer, field_validator
 
-from gvm_api.errors import ProvedFault, as_error
+from gvm_api.errors import SpecProblem
 from gvm_api.grace_period import GRACE_KEY
 from gvm_api.paths import value_at, with_default
 from gvm_api.spec import JobSpec, defaults
@@ -59,18 +59,18 @@ class Finding(NamedTuple):
     text: str = ""
     seconds: float = 0.0
     field: str = ""
-    """With `text` and `fix`, the parts of a SpecError or a SpecWarning."""
+    """With `text` and `fix`, the parts of a SpecProblem."""
     fix: str = ""
     is_proved: bool = False
-    """Whether a warning is a ProvedFault."""
+    """Whether a warning is proved."""
 
     @classmethod
     def of(cls, message: ValueError | str) -> "Finding":
         """A problem for an error, and a warning for a text."""
-        error = as_error(message)
+        error = SpecProblem.of(message)
         finding = cls("problem", error.reason, field=error.field, fix=error.fix)
         if isinstance(message, str):
-            return finding._replace(kind="warning", is_proved=isinstance(message, ProvedFault))
+            return finding._replace(kind="warning", is_proved=error.is_proved)
         return finding
 
 

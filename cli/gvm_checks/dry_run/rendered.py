@@ -5,7 +5,7 @@ import textwrap
 from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING
 
-from gvm_api.errors import SpecWarning
+from gvm_api.errors import SpecProblem
 from gvm_checks.dry_run.findings import Finding
 from gvm_tasks.datatypes.prompt import Prompt
 from gvm_tasks.datatypes.samples import TokenIds
@@ -81,7 +81,7 @@ def lost_text(
             cells[problems.data.prompt_field] = problem.question
         for column, value in cells.items():
             if not all("".join(part.split()) in text for part in value.split(IMAGE_MARK)):
-                yield SpecWarning(
+                yield SpecProblem(
                     f"{problems.field_name}.path",
                     f"{where}: the chat template cuts or changes the column {column!r}",
                     "check spec.model.chatTemplate",
@@ -90,7 +90,7 @@ def lost_text(
         if unknown is not None and unknown in prompt.token_ids and str(tokenizer.unk_token) not in prompt.text:
             is_frame = unknown in (tokenizer.bos_token_id, tokenizer.eos_token_id)
             if not is_frame:
-                yield SpecWarning(
+                yield SpecProblem(
                     f"{problems.field_name}.path",
                     f"{where}: the tokenizer does not know some characters, so the model reads {tokenizer.unk_token}",
                 )

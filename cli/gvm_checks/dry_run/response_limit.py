@@ -4,7 +4,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, NamedTuple
 
-from gvm_api.errors import ProvedFault, SpecWarning
+from gvm_api.errors import SpecProblem
 from gvm_api.spec import JobSpec
 from gvm_api.spec.reward import RewardPart
 from gvm_checks.dry_run.task import Task
@@ -35,7 +35,7 @@ class ResponseLimit:
         needed, limit = self._tokens_for(response), self._limit(evaluation_set).tokens
         return f"never given (needs {needed:,} tokens, but maxResponseTokens is {limit:,})" if needed > limit else ""
 
-    def long_answers(self, task: Task, part: RewardPart, evaluation_set: str | None) -> Iterator[SpecWarning]:
+    def long_answers(self, task: Task, part: RewardPart, evaluation_set: str | None) -> Iterator[SpecProblem]:
         """A warning that counts the rows whose shortest correct response does not fit, for a built-in reward."""
         problems, limit = task.problems, self._limit(evaluation_set)
         if not (part.is_built_in and part.needs_answer) or problems.first_object:
@@ -53,11 +53,12 @@ class ResponseLimit:
         if needed:
             tried = " tried" if problems.images else ""
             is_hopeless = len(needed) == num_rows and evaluation_set is None and self._learns_from_one_reward()
-            yield (ProvedFault if is_hopeless else SpecWarning)(
+            yield SpecProblem(
                 limit.field,
                 f"{limit.tokens:,} is too few for the answer in {len(needed):,} of {num_rows:,} rows{tried}, first "
                 f"{problems.rows.where(next(iter(needed)))}, so the reward {part.type} accepts no response to them",
                 f"raise it to at least {max(needed.values())}, which the longest answer needs, or remove these rows",
+                is_proved=is_hopeless,
             )
 
     def _learns_from_one_reward(self) -> bool:

@@ -5,7 +5,7 @@ import math
 from kubernetes.utils.quantity import parse_quantity
 
 from gvm_api import resolved
-from gvm_api.errors import SpecWarning
+from gvm_api.errors import SpecProblem
 from gvm_api.model_size import ModelSize
 from gvm_api.spec import JobSpec
 from gvm_checks.model_configuration import configuration_here
@@ -44,4 +44,4 @@ def volume_warnings(spec: JobSpec) -> list[str]:
     reason = f"{spec.storage.size} is too small for {spec.max_checkpoints} checkpoints of {bytes_each / GB:,.1f} GB"
     if spec.sft is not None and spec.storage.keep_best:
         reason += ", which include the result of sft"
-    return [SpecWarning("spec.storage.size", reason, f"in a cluster, raise it to {size}")]
+    return [SpecProblem("spec.storage.size", reason, f"in a cluster, raise it to {size}")]

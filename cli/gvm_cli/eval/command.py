@@ -9,7 +9,7 @@ from typing import Annotated
 
 import typer
 
-from gvm_api.errors import SpecWarning
+from gvm_api.errors import SpecProblem
 from gvm_api.load import InvalidJobError, validate_job
 from gvm_api.spec import GVMTrainingJob
 from gvm_api.trial import EVAL_LIMIT, EVAL_RUN, Evaluated
@@ -221,7 +221,7 @@ def _check(job: GVMTrainingJob) -> list[str]:
         errors = [problem.at("--model") if problem.field == "spec.model.path" else problem for problem in error.errors]
         raise InvalidJobError(errors) from error
     sections = ("spec.evaluation", "spec.reward")
-    return [remark for remark in remarks if isinstance(remark, SpecWarning) and remark.error.field.startswith(sections)]
+    return [remark for remark in remarks if SpecProblem.of(remark).field.startswith(sections)]
 
 
 def _print(by_model: dict[str, Evaluated], *, as_json: bool) -> None:

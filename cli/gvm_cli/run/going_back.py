@@ -10,7 +10,7 @@ from datetime import UTC, datetime
 
 import typer
 
-from gvm_api.errors import SpecError, SpecWarning
+from gvm_api.errors import SpecError, SpecProblem
 from gvm_api.load import InvalidJobError, load_job
 from gvm_api.spec import GVMTrainingJob, JobSpec
 from gvm_checks.job_checks import warn
@@ -68,7 +68,7 @@ def space_warnings(rewind: Rewind, spec: JobSpec, sizes: Mapping[str, int], free
     if abandoned and not rewind.deletes_checkpoints:
         fix += f"; gvm resume with --delete-abandoned frees {format_size(abandoned)}, and later needs no --iteration"
     reason = f"the run needs up to {format_size(needed)} more for checkpoints, but {format_size(available)} are free"
-    return [SpecWarning("spec.storage", reason, fix)]
+    return [SpecProblem("spec.storage", reason, fix)]
 
 
 def space_here(run: RunDirectory) -> tuple[dict[str, int], int]:

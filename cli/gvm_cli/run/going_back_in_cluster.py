@@ -1,7 +1,7 @@
 """Checks a request to go back against the files of a job in a cluster, before the job is stopped or replaced."""
 
 from gvm_api import env
-from gvm_api.errors import SpecWarning
+from gvm_api.errors import SpecProblem
 from gvm_api.load import validate_job, with_overrides
 from gvm_api.spec import GVMTrainingJob
 from gvm_checks.job_checks import warn
@@ -27,11 +27,11 @@ def checked(rewind: Rewind, job: GVMTrainingJob) -> Rewind:
             if models is not None and job.spec.storage.mirror is None:
                 rewind.check(checkpoints)
             elif rewind.iteration not in (0, *checkpoints):  # the mirror may have it, or the volume cannot be read yet
-                warn([SpecWarning("--iteration", f"iteration {rewind.iteration} was not found on the volume", fix)])
+                warn([SpecProblem("--iteration", f"iteration {rewind.iteration} was not found on the volume", fix)])
             if checkpoints:
                 sizes, free_bytes = files.find(["checkpoints", "abandoned"]), files.free_bytes()
     except ClusterFilesError as error:  # e.g. the user may edit jobs, but not run commands in pods
-        warn([SpecWarning("--iteration", f"the checkpoint and the free space cannot be checked ({error})", fix)])
+        warn([SpecProblem("--iteration", f"the checkpoint and the free space cannot be checked ({error})", fix)])
     return after_asking(rewind, job.spec, sizes, free_bytes)
 
 

@@ -78,8 +78,8 @@ def kept_settings(job: GVMTrainingJob, continued: GVMTrainingJob) -> list[Change
 
 def check_fits(continued: JobSpec, started: JobSpec) -> None:
     """Raise SpecError if a recorded value does not go with what the job has changed, as overlap with colocation."""
-    tolerated = {error.finding for error in defaults.conflicts(started)}
+    tolerated = {error.problem.finding for error in defaults.conflicts(started)}
     for error in defaults.conflicts(continued):
-        if error.finding not in tolerated:
+        if error.problem.finding not in tolerated:
             reason = f"{error.reason} (unset fields keep the values that the run recorded)"
             raise SpecError(f"spec.{error.field}", reason, error.fix)

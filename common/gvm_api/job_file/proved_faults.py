@@ -6,7 +6,7 @@ They are not rules of the spec, because a run that has started with one must be 
 import json
 from collections.abc import Iterator
 
-from gvm_api.errors import ProvedFault, SpecWarning
+from gvm_api.errors import SpecProblem
 from gvm_api.job_file.reward_use import ignored_parts
 from gvm_api.job_models import JobModel
 from gvm_api.spec import JobSpec
@@ -15,7 +15,7 @@ RUINOUS_RATE = 1.0
 """Adam moves each weight by about the rate in every step, and hardly any weight is as large as this."""
 
 
-def proved_faults(spec: JobSpec, *, trains: bool = True) -> Iterator[str]:
+def proved_faults(spec: JobSpec, *, trains: bool = True) -> Iterator[SpecProblem]:
     """The job's faults. One that leaves something to learn from is a plain warning.
 
     `trains` is false for an evaluation alone.
@@ -27,7 +27,7 @@ def proved_faults(spec: JobSpec, *, trains: bool = True) -> Iterator[str]:
     yield from _ruinous_rates(spec)
     yield from _rope_of_servers(spec)
     if error := ignored_parts(spec):
-        yield ProvedFault(error.field, error.reason, error.fix)
+        yield SpecProblem(*error.problem.parts, is_proved=True)
 
 
 def learning_rates(spec: JobSpec) -> dict[str, float]:
@@ -36,44 +36,46 @@ def learning_rates(spec: JobSpec) -> dict[str, float]:
     return rates | ({"spec.sft.learningRate": spec.sft.learning_rate} if spec.sft else {})
 
 
-def _unloadable_models(spec: JobSpec) -> Iterator[str]:
+def _unloadable_models(spec: JobSpec) -> Iterator[SpecProblem]:
     for field, model in spec.models.items():
         if "://" in model.path and not JobModel.named_by(model.path):
             reason = f"{model.path!r} is a URL, which the learner cannot load"
-            yield ProvedFault(field, reason, "give a hub ID, a folder in its pod, or job://NAME")
+            yield SpecProblem(field, reason, "give a hub ID, a folder in its pod, or job://NAME", is_proved=True)
 
 
-def _thresholds_out_of_range(spec: JobSpec) -> Iterator[str]:
+def _thresholds_out_of_range(spec: JobSpec) -> Iterator[SpecProblem]:
     """Built-in rewards that accept nothing, or reject nothing."""
     reward = spec.reward
     deciding = {(source.rewards or reward.deciding_first)[0] for source in spec.dataset.sources}
     deciding = deciding or {reward.deciding.name}
-    kind = ProvedFault if len(deciding) == 1 and not spec.counts_rewards else SpecWarning
+    is_proved = len(deciding) == 1 and not spec.counts_rewards
     for index, part in enumerate(reward.resolved_parts):
         if part.name not in deciding or not part.is_built_in or 0 < part.threshold <= 1:
             continue
         has_threshold = reward.parts and reward.parts[index].accept_threshold is not None
-        yield kind(
+        yield SpecProblem(
             f"spec.reward{f'.parts[{index}]' if has_threshold else ''}.acceptThreshold",
             f"is {part.threshold:g}, but type {part.type} gives 0 or 1, so {'no' if part.threshold > 1 else 'every'} "
             "response would be accepted",
             "remove it",
+            is_proved=is_proved,
         )
 
 
-def _ruinous_rates(spec: JobSpec) -> Iterator[str]:
+def _ruinous_rates(spec: JobSpec) -> Iterator[SpecProblem]:
     for field, rate in learning_rates(spec).items():
         if rate >= RUINOUS_RATE:
             with_minus = f"{rate:.1e}".replace("e+", "e-")
             fix = f"did you mean {with_minus}?" if rate >= 1000 else "remove it to get the default"
-            yield ProvedFault(field, f"{rate:g} would destroy the model in one step", fix)
+            yield SpecProblem(field, f"{rate:g} would destroy the model in one step", fix, is_proved=True)
 
 
-def _rope_of_servers(spec: JobSpec) -> Iterator[str]:
+def _rope_of_servers(spec: JobSpec) -> Iterator[SpecProblem]:
     overrides = {name: value for name, value in spec.rollout.engine_args.items() if name.startswith("hf-overrides")}
     if "rope_" in json.dumps(overrides):
-        yield ProvedFault(
+        yield SpecProblem(
             "spec.rollout.engineArgs.hf-overrides",
             "its RoPE settings only reach the servers, and not the learner or the trained model",
             "put them into the config.json of a copy of the model",
+            is_proved=True,
         )

@@ -6,7 +6,7 @@ Stored jobs have their defaults written out, so a field counts as unset if it ha
 import math
 from collections.abc import Iterator
 
-from gvm_api.errors import SpecWarning
+from gvm_api.errors import SpecProblem
 from gvm_api.selection import usual_width
 from gvm_api.spec import JobSpec
 from gvm_api.spec.defaults import USUAL_PROMPTS
@@ -38,7 +38,7 @@ def fitting_warnings(spec: JobSpec, max_prompts: int) -> list[str]:
     small = fitted(spec, max_prompts)
     if _keeps_batch(spec, small):
         return []
-    warning = SpecWarning(
+    warning = SpecProblem(
         "spec.dataset",
         f"has only {counted(max_prompts, 'prompt')} for an iteration, {_batch_change(spec, small)}",
         "add data, or set algorithm.samplesPerIteration to the smaller number",
@@ -62,7 +62,7 @@ def idle_updates(spec: JobSpec) -> Iterator[str]:
     algorithm, num_groups = spec.algorithm, _num_groups(spec)
     if num_groups < algorithm.updates_per_iteration and not spec.replays:
         size = spec.allocation.samples_per_prompt
-        yield SpecWarning(
+        yield SpecProblem(
             "spec.algorithm.updatesPerIteration",
             f"is {algorithm.updates_per_iteration}, but an iteration only draws about {_batch(spec)} "
             f"({algorithm.prompts_per_iteration} prompts × {size:g}) in {counted(num_groups, 'group')}, so some "

@@ -2,7 +2,7 @@
 
 from collections.abc import Iterator
 
-from gvm_api.errors import SpecWarning
+from gvm_api.errors import SpecProblem
 from gvm_api.job_file.proved_faults import RUINOUS_RATE, learning_rates
 from gvm_api.job_file.recommended import (
     CHOSEN_SHARE,
@@ -66,16 +66,16 @@ def _extreme_rates(spec: JobSpec) -> Iterator[str]:
     rate, fix = spec.learner.learning_rate, "remove it to get the default"
     if is_rate_too_low(spec):
         trained = "all weights" if spec.model.lora is None else "an adapter (model.lora)"
-        yield SpecWarning("spec.learner.learningRate", f"{rate:g} is too low for {trained} to learn much", fix)
+        yield SpecProblem("spec.learner.learningRate", f"{rate:g} is too low for {trained} to learn much", fix)
     for field, value in learning_rates(spec).items():
         if _HIGHEST_RATE <= value < RUINOUS_RATE:
-            yield SpecWarning(field, f"{value:g} would destroy most models in a few steps", fix)
+            yield SpecProblem(field, f"{value:g} would destroy most models in a few steps", fix)
 
 
 def _long_warmup(spec: JobSpec) -> Iterator[str]:
     warmup, num_steps = spec.learner.warmup_steps, spec.algorithm.max_iterations * spec.algorithm.updates_per_iteration
     if warmup > num_steps and is_stated(spec, "learner.warmupSteps"):
-        yield SpecWarning(
+        yield SpecProblem(
             "spec.learner.warmupSteps",
             f"{warmup} exceeds the run's {num_steps} optimiser steps, so it never reaches learningRate",
             f"lower it to about {num_steps // 10}, or raise algorithm.maxIterations",
@@ -87,7 +87,7 @@ def _groups_of_one(spec: JobSpec) -> Iterator[str]:
     for at, data in enumerate(spec.evaluation.datasets):
         asked = spec.reward.parts_for(data, spec.dataset)
         if data.samples == 1 and comparing.intersection(asked if spec.evaluation.metric == "reward" else asked[:1]):
-            yield SpecWarning(
+            yield SpecProblem(
                 f"spec.evaluation.datasets[{at}].samples",
                 "1 leaves the reward with scope group nothing to compare, so it gets lists of one response",
                 "raise it, with a temperature above 0, or name only parts without that scope in this set's rewards",
@@ -103,7 +103,7 @@ def _tight_clip(spec: JobSpec) -> Iterator[str]:
         cause = "algorithm.weights token_mean"
         if allocation.selects:
             cause = f"allocation.policy {allocation.policy}"
-        yield SpecWarning(
+        yield SpecProblem(
             "spec.learner.maxGradNorm",
             f"{limit:g} clips {1 / limit:.2g} times as tightly as TRL's default, because the loss already has TRL's "
             f"scale with {cause}",
@@ -114,7 +114,7 @@ def _tight_clip(spec: JobSpec) -> Iterator[str]:
 def _unpriced_teacher(spec: JobSpec) -> Iterator[str]:
     teacher = spec.algorithm.teacher
     if teacher is not None and teacher.url is not None and teacher.size_ratio is None:
-        yield SpecWarning(
+        yield SpecProblem(
             "spec.algorithm.teacher.sizeRatio",
             "is unset, so the reported cost counts the teacher as if it were as small as the policy",
             "set it to the teacher's active parameters divided by the policy's",
@@ -124,7 +124,7 @@ def _unpriced_teacher(spec: JobSpec) -> Iterator[str]:
 def _server_length(spec: JobSpec) -> Iterator[str]:
     limit, longest_prompt = spec.rollout.engine_args.get("max-model-len"), spec.dataset.max_prompt_tokens
     if str(limit).isdecimal() and int(str(limit)) <= longest_prompt:
-        yield SpecWarning(
+        yield SpecProblem(
             "spec.rollout.engineArgs.max-model-len",
             f"a prompt of {limit} tokens or more ends the run, and dataset.maxPromptTokens allows {longest_prompt}",
             "lower that, or remove max-model-len",
@@ -135,7 +135,7 @@ def _uncorrected_cache(spec: JobSpec) -> Iterator[str]:
     args, algorithm = spec.rollout.engine_args, spec.algorithm
     ratio_corrects = algorithm.name != "raft" and algorithm.old_logprobs == "rollout"
     if str(args.get("kv-cache-dtype")).startswith("fp8") and not (ratio_corrects or algorithm.importance_cap):
-        yield SpecWarning(
+        yield SpecProblem(
             "spec.rollout.engineArgs.kv-cache-dtype",
             "an FP8 cache changes the probabilities from which servers sample, and nothing corrects for that",
             "set algorithm.importanceCap: 2",

@@ -11,7 +11,7 @@ from pydantic import BaseModel
 from pydantic.alias_generators import to_camel
 
 from gvm_api import resolved
-from gvm_api.errors import SpecWarning
+from gvm_api.errors import SpecProblem
 from gvm_api.spec import JobSpec, PodSpec
 
 _OF_TWO_STAGES = "pilotSamples revisitPilotSamples pilotReuse alpha beta gradNorm measureVariance"
@@ -44,7 +44,7 @@ def unused_fields(spec: JobSpec, written: dict[str, Any]) -> list[str]:
         if paths:
             fields = ", ".join(re.sub(r"\.(\d+)", r"[\1]", f"spec.{path}") for path in paths)
             verb, them = ("has", "it") if len(paths) == 1 else ("have", "them")
-            warnings.append(SpecWarning(fields, f"{verb} no effect {group.why}", group.fix or f"remove {them}"))
+            warnings.append(SpecProblem(fields, f"{verb} no effect {group.why}", group.fix or f"remove {them}"))
     return warnings
 
 

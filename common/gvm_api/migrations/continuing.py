@@ -3,7 +3,7 @@
 import copy
 from typing import Any
 
-from gvm_api.errors import SpecWarning
+from gvm_api.errors import SpecProblem
 from gvm_api.migrations import table
 from gvm_api.migrations.jobs import upgraded_manifest
 from gvm_api.migrations.new_jobs import without_retired
@@ -38,7 +38,7 @@ def successions(manifest: dict[str, Any], started: GVMTrainingJob | None) -> lis
             row.remove_from(spec)
             new = ", ".join(f"{name}: {value}" for name, value in section.items() if before.get(name) != value)
             way = f"with {new:.200}" if new else "without it"
-            warnings.append(SpecWarning(error.field, f"{error.reason}, so the run continues {way}"))
+            warnings.append(SpecProblem(error.field, f"{error.reason}, so the run continues {way}"))
     return warnings
 
 

@@ -3,7 +3,7 @@
 import copy
 from typing import Any
 
-from gvm_api.errors import SpecError, SpecWarning
+from gvm_api.errors import SpecError, SpecProblem
 from gvm_api.migrations import table
 
 
@@ -15,7 +15,7 @@ def refusals(spec: Any) -> list[SpecError]:
 def leftovers(spec: Any) -> list[str]:
     """A warning for each retired field that is harmless."""
     rows = (row for row in table.RETIRED if row.value_in(spec) is not None and not row.matters_in(spec))
-    return [SpecWarning(f"spec.{row.path}", "is retired, and has no effect", "remove it") for row in rows]
+    return [SpecProblem(f"spec.{row.path}", "is retired, and has no effect", "remove it") for row in rows]
 
 
 def without_retired(spec: Any) -> Any:

@@ -185,5 +185,5 @@ def conflicts(spec: "JobSpec") -> Iterator[SpecError]:
 
 def _allows(spec: "JobSpec", path: str, value: object) -> bool:
     """Whether the value breaks no rule that the job keeps otherwise."""
-    before = {error.finding for error in conflicts(spec)}
-    return all(error.finding in before for error in conflicts(with_default(spec, path, value)))
+    before = {error.problem.finding for error in conflicts(spec)}
+    return all(error.problem.finding in before for error in conflicts(with_default(spec, path, value)))

@@ -8,7 +8,7 @@ from types import MappingProxyType
 from typing import Any
 
 from gvm_api import names
-from gvm_api.errors import SpecWarning
+from gvm_api.errors import SpecProblem
 from gvm_api.job_models import JobModel
 from gvm_api.spec import GVMTrainingJob, LearnerSpec, PodSpec, RolloutSpec
 from gvm_host.model_folder import has_model_in_code
@@ -222,7 +222,7 @@ def one_node_warnings(job: GVMTrainingJob, modes: AccessModes = UNKNOWN, *, is_d
             cause = "the operator's jobDefaults leave out ReadWriteMany, so"
         else:
             cause = f"without ReadWriteMany for claim {' and '.join(causes)},"
-        yield SpecWarning(
+        yield SpecProblem(
             "spec.storage.accessModes",
             f"{cause} {who} must fit on one node, with {num_gpus} GPUs",
             "if they do not, use a new claim with accessModes: [ReadWriteMany], of a storage class that has it",

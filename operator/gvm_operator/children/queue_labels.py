@@ -4,7 +4,7 @@ import re
 from collections.abc import Iterator
 from typing import Any
 
-from gvm_api.errors import SpecWarning
+from gvm_api.errors import SpecProblem
 from gvm_api.load import one_line
 
 Manifest = dict[str, Any]
@@ -40,9 +40,9 @@ def warnings(job: Manifest) -> Iterator[str]:
     text = label_of(job, TIME_LIMIT_LABEL)
     if text and time_limit(job) is None:
         reason = one_line(f"{TIME_LIMIT_LABEL}: {text!r} has no effect")
-        yield SpecWarning("metadata.labels", reason, f"use a number of seconds from 1 to {_MAX_SECONDS}")
+        yield SpecProblem("metadata.labels", reason, f"use a number of seconds from 1 to {_MAX_SECONDS}")
     for part, honoured in _HONOURED.items():
         for key in job["metadata"].get(part) or ():
             if "kueue.x-k8s.io/" in key and key not in honoured:
                 fix = "move it to a role's podTemplate" if "/podset-" in key else "remove it"
-                yield SpecWarning(f"metadata.{part}", one_line(f"{key} has no effect on a GVMTrainingJob"), fix)
+                yield SpecProblem(f"metadata.{part}", one_line(f"{key} has no effect on a GVMTrainingJob"), fix)

@@ -12,7 +12,7 @@ from itertools import pairwise
 from typing import Any
 
 from gvm_api import names
-from gvm_api.errors import SpecError, SpecWarning
+from gvm_api.errors import SpecError, SpecProblem
 from gvm_api.load import one_line
 from gvm_operator.children.labels import ROLE_LABEL
 from gvm_operator.children.placement import depends_on_other_pods, is_beside_learner
@@ -85,10 +85,10 @@ def warnings(pod_sets: Sequence[Manifest]) -> Iterator[str]:
             key, value = next(iter(settings.items()))
             setting = one_line(f"{PREFIX}{key}: {value!r}")
             reason = f"{setting} has no effect, because Kueue ignores the pod affinity that these pods require"
-            yield SpecWarning(_field(pod_set["name"]), reason, UNTIE)
+            yield SpecProblem(_field(pod_set["name"]), reason, UNTIE)
     for pod_set in pod_sets:
         if problem := _incomplete_slice(by_role.get(pod_set["name"], {}), pod_set["count"]):
-            yield SpecWarning(_field(pod_set["name"]), problem, _DIVIDE)
+            yield SpecProblem(_field(pod_set["name"]), problem, _DIVIDE)
     yield from _misspelt_annotations(pod_sets)
 
 
@@ -100,7 +100,7 @@ def _misspelt_annotations(pod_sets: Sequence[Manifest]) -> Iterator[str]:
             nearest = difflib.get_close_matches(name, _KNOWN, n=1, cutoff=0.8)
             if key.startswith(PREFIX) and nearest and name not in _KNOWN:
                 reason = one_line(f"{key} is not known, and has no effect")
-                yield SpecWarning(_field(pod_set["name"]), reason, f"did you mean '{PREFIX}{nearest[0]}'?")
+                yield SpecProblem(_field(pod_set["name"]), reason, f"did you mean '{PREFIX}{nearest[0]}'?")
 
 
 def gated(template: Manifest, workload_name: str) -> Manifest:

@@ -75,12 +75,12 @@ def accept(observed: Observed, default_access_modes: tuple[str, ...] = ()) -> Ac
     if refused := unknown_keys(wanted):
         if started is not None:
             started = started.model_copy(update={"spec": changes.with_live_changes(started.spec, wanted.spec)})
-        message = one_line("; ".join(str(key.error) for key in refused), 1000)
+        message = one_line("; ".join(refused), 1000)
         return Acceptance(job=started, reason=INVALID_SPEC, message=message)
     if started is None and not observed.status.start_time and (dropped := _dropped_in_lists(manifest)):
         return Acceptance(job=None, reason=INVALID_SPEC, message=one_line("; ".join(dropped), 1000))
     if not _may_have_a_run(observed, wanted) and (faults := refusals(proved_faults(wanted.spec))):
-        return Acceptance(job=None, reason=INVALID_SPEC, message=one_line("; ".join(map(str, faults)), 1000))
+        return Acceptance(job=None, reason=INVALID_SPEC, message=one_line("; ".join(faults), 1000))
     if started is None:
         wanted = with_default_access_modes(wanted, kept_claim.access_modes(observed, wanted) or default_access_modes)
         return _accept_with_warnings(observed, wanted, manifest)

@@ -3,7 +3,7 @@
 from collections.abc import Iterator, Sequence
 
 from gvm_api import names
-from gvm_api.errors import SpecWarning
+from gvm_api.errors import SpecProblem
 from gvm_api.spec import GVMTrainingJob
 from gvm_operator.children import placement
 from gvm_operator.decision.observed import Manifest, Observed, is_leaving
@@ -31,7 +31,7 @@ def unapplied_settings(observed: Observed, job: GVMTrainingJob) -> Iterator[str]
     storage, spec, name = job.spec.storage, claim.get("spec", {}), claim["metadata"]["name"]
 
     def warning(field: str, wanted: str, actual: str, fix: str = "for a new claim, give the job another name") -> str:
-        return SpecWarning(f"spec.storage.{field}", f"{wanted} was not applied, because claim {name} has {actual}", fix)
+        return SpecProblem(f"spec.storage.{field}", f"{wanted} was not applied, because claim {name} has {actual}", fix)
 
     size = spec.get("resources", {}).get("requests", {}).get("storage", storage.size)
     # A claim that has grown since its job was created was enlarged on purpose.
@@ -52,12 +52,12 @@ def _unapplied_access_modes(observed: Observed, job: GVMTrainingJob) -> Iterator
     modes = observed.access_modes.get(name, job.spec.storage.access_modes)
     if set(modes) == {"ReadWriteOncePod"}:
         reason = f"claim {name} is ReadWriteOncePod, but both the learner and the allocator have to mount it"
-        yield SpecWarning("spec.storage", reason, "use a claim with ReadWriteOnce or ReadWriteMany")
+        yield SpecProblem("spec.storage", reason, "use a claim with ReadWriteOnce or ReadWriteMany")
     elif set(modes) == {"ReadOnlyMany"}:
         reason = f"claim {name} is ReadOnlyMany, but the job has to write its run directory there"
-        yield SpecWarning("spec.storage", reason, "create the job again, with a claim that can be written")
+        yield SpecProblem("spec.storage", reason, "create the job again, with a claim that can be written")
     elif stored and not job.spec.storage.volume and not _are_met(stored, modes):
-        yield SpecWarning(
+        yield SpecProblem(
             "spec.storage.accessModes",
             f"{', '.join(stored)} was not applied, because claim {name} has {', '.join(modes)}",
             "the pods are placed to suit the claim; for other modes, create the job again with a new claim",

@@ -307,7 +307,7 @@ def test_an_evaluation_keeps_only_the_warnings_about_its_sets_and_the_reward():
     sets = [{"name": "test", "path": "test.csv", "promptField": "sum", "answerField": "label"}]
     spec = {"model": {"path": "some/model"}, "evaluation": {"datasets": sets}, "reward": parts("with_key")}
     assert gvm("validate", "--static", **spec).stderr.count("repeats the header") == 2
-    fields = {each.error.field for each in eval_command._check(load_job(Path("job.yaml")))}
+    fields = {each.field for each in eval_command._check(load_job(Path("job.yaml")))}
     assert fields == {"spec.evaluation.datasets[0].path", "spec.reward.parts[0]"}
 
 

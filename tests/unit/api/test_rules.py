@@ -7,7 +7,7 @@ import pytest
 from job_cases import BAD, ON_GPUS, job_with
 
 from gvm_api import resolved
-from gvm_api.errors import InvalidJobError, SpecError, SpecWarning
+from gvm_api.errors import InvalidJobError, SpecError, SpecProblem
 from gvm_api.load import validate_job
 from gvm_api.spec import LearnerSpec, ModelSpec
 from gvm_api.spec.teacher import blaming_the_teacher
@@ -62,15 +62,15 @@ def test_every_broken_rule_carries_field_reason_and_fix_also_to_another_process(
     for changes in (changes for changes, section, _ in BAD if section):
         error, *_ = errors_of(job_with(changes))
         assert error.field.startswith("spec."), error
-        assert all(error.args), error
+        assert all(error.parts), error
         assert "<" not in str(error)
-        assert pickle.loads(pickle.dumps(error)).args == error.args
+        assert pickle.loads(pickle.dumps(error)).parts == error.parts
 
 
 def test_a_warning_keeps_its_parts_whatever_its_text_contains():
-    warning = pickle.loads(pickle.dumps(SpecWarning("spec.dataset.path", "'a; b.csv' repeats the header", "remove it")))
+    warning = pickle.loads(pickle.dumps(SpecProblem("spec.dataset.path", "'a; b.csv' repeats the header", "remove it")))
     assert warning == "spec.dataset.path: 'a; b.csv' repeats the header; remove it"
-    assert warning.error.args == ("spec.dataset.path", "'a; b.csv' repeats the header", "remove it")
+    assert warning.parts == ("spec.dataset.path", "'a; b.csv' repeats the header", "remove it")
 
 
 @pytest.mark.parametrize(

@@ -15,7 +15,7 @@ from unittest.mock import AsyncMock, MagicMock
 import pytest
 from drawn_samples import rollout_of
 
-from gvm_api.errors import InvalidInputError, ProvedFault
+from gvm_api.errors import InvalidInputError, SpecProblem
 from gvm_api.iteration import EvaluationScore, Synced
 from gvm_api.spec import JobSpec, ModelSpec
 from gvm_host.model_fingerprint import describe_model
@@ -144,7 +144,7 @@ def test_samples_without_a_verdict_that_were_drawn_ahead_end_the_run_before_a_ch
 
 def test_a_new_run_is_not_started_with_a_proved_fault_of_its_data() -> None:
     loop = MagicMock(sft=None, evaluator=MagicMock(held_out={}, **{"is_overdue.return_value": False}))
-    fault = ProvedFault("spec.evaluation.datasets[0]", "has placeholders", "remove it")
+    fault = SpecProblem("spec.evaluation.datasets[0]", "has placeholders", "remove it", is_proved=True)
     loop.training = PromptSet(prompts=(PROMPT,), num_dropped=0, warnings=(fault,))
     with pytest.raises(InvalidInputError, match="has placeholders"):
         asyncio.run(TrainingLoop._start(loop, RunState(order=PromptOrder(num_prompts=1, seed=0))))

@@ -5,7 +5,7 @@ from collections.abc import Iterator
 from contextlib import suppress
 from typing import Any
 
-from gvm_api.errors import SpecWarning
+from gvm_api.errors import SpecProblem
 from gvm_api.spec import DataSpec
 from gvm_tasks.prompts.cells import Row, as_question, folded, value_of
 from gvm_tasks.prompts.image_sources import is_inline, is_url, source_in
@@ -54,13 +54,13 @@ def unseen_images(
     unseen = [name for name in candidates if folded(name) not in (folded(used), folded(data.prompt_field))]
     if unseen:
         fix = f"list them in the column {used!r} too" if used else f"set imageField: {unseen[0]}"
-        yield SpecWarning(
+        yield SpecProblem(
             f"{field_name}.imageField",
             f"the model does not see the images in the column {unseen[0]!r} of {rows.source}",
             without or f"if the questions need them, {fix}",
         )
     elif not (used or candidates) and any(PLACEHOLDER in str(value_of(r, data.prompt_field)) for r in _sample(rows)):
-        yield SpecWarning(
+        yield SpecProblem(
             f"{field_name}.imageField",
             f"questions of {rows.source} contain {PLACEHOLDER}, but the model gets no image",
             without or "set imageField to the column with the images",
@@ -72,7 +72,7 @@ def unseen_media(rows: Rows, *, field_name: str) -> Iterator[str]:
     for column in (name for name in rows.columns if re.search("(?i)video|audio", name)):
         if not any(_OTHER_MEDIA.search(str(value_of(row, column))[-2000:]) for row in _sample(rows)):
             continue
-        yield SpecWarning(
+        yield SpecProblem(
             f"{field_name}.path",
             f"the column {column!r} of {rows.source} refers to video or audio, which is not supported, so the model "
             "would answer without it",

@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import TypeVar
 
-from gvm_api.errors import ProvedFault, SpecError, SpecWarning
+from gvm_api.errors import SpecError, SpecProblem
 from gvm_api.job_file.small_data import fits_itself, fitting_warnings, smaller_settings
 from gvm_api.paths import is_stated
 from gvm_api.spec import DatasetSpec, DataSpec, EvaluationDataset, JobSpec
@@ -73,29 +73,31 @@ class JobProblems:
                     part.is_built_in and part.needs_answer for part in parts
                 )
                 warnings.append(
-                    (ProvedFault if judges_none else SpecWarning)(
+                    SpecProblem(
                         f"{problems.field_name}.answerField",
                         f"the reward {built_in[0]} cannot judge an answer that is an object, as in "
                         f"{problems.rows.where(problems.first_object)}",
                         f"name one of its entries, like {problems.data.answer_field}.NAME, "
                         "or set spec.reward.type: python",
+                        is_proved=judges_none,
                     )
                 )
         return list(dict.fromkeys([*warnings, *self._placeholders(), *self._held_out_in_training()]))
 
-    def _placeholders(self) -> Iterator[ProvedFault]:
+    def _placeholders(self) -> Iterator[SpecProblem]:
         """Public test splits often hide their answers behind one value, such as -1."""
         for data in self.sets:
             problems, at = self.evaluation.get(data.name), data.source_in(self.spec.dataset) or 0
             if problems is not None and (answer := placeholder_answer(problems, self.training[at])) is not None:
-                yield ProvedFault(
+                yield SpecProblem(
                     problems.field_name,
                     f"the answer is {quoted(answer, 40)} throughout {problems.rows.source}, unlike in the training "
                     "data, so it is a placeholder",
                     "evaluate on a split with real answers, or remove this set to hold out training rows",
+                    is_proved=True,
                 )
 
-    def _held_out_in_training(self) -> Iterator[SpecWarning]:
+    def _held_out_in_training(self) -> Iterator[SpecProblem]:
         """Exact copies are left out. Whether these ask the same, only the user can tell."""
         questions = HeldOutQuestions(self.evaluation.items())
         for problems in self.training if questions else ():
@@ -106,7 +108,7 @@ class JobProblems:
                         numbers[question.set_name].setdefault(question.number, problem.number)
             for name, asked_in in numbers.items():
                 held_out, trained = next(iter(asked_in.items()))
-                yield SpecWarning(
+                yield SpecProblem(
                     f"{problems.field_name}.path",
                     f"training prompts contain {counted(len(asked_in), 'question')} of the evaluation set {name}, "
                     f"inside other text or in another spelling: {problems.rows.where(trained)} has that of "

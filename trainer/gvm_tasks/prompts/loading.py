@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING
 import numpy as np
 from transformers import PreTrainedTokenizerBase
 
-from gvm_api.errors import SpecError, SpecWarning
+from gvm_api.errors import SpecError, SpecProblem
 from gvm_api.paths import is_stated
 from gvm_api.spec import DatasetSpec, EvaluationDataset, JobSpec
 from gvm_host.model_source import locate
@@ -218,12 +218,12 @@ def check_conversations(batch: Sequence[Problem], problems: Problems, renderer: 
             fault, row = SpecError.wrapping(error), problems.rows.where(problem.number)
             raise SpecError(fault.field, f"{fault.reason} ({row})", fault.fix) from error
         for omission in omissions:
-            warning = SpecWarning(
+            warning = SpecProblem(
                 f"{problems.field_name}.path",
                 f"{problems.rows.where(problem.number)}: the chat template leaves out {omission.what}",
                 f"{omission.fix}, or set another spec.model.chatTemplate",
             )
             if not omission.may_be_meant:
-                raise warning.error
+                raise SpecError.wrapping(warning)
             warnings.setdefault(omission.fix, warning)
     return warnings

@@ -7,7 +7,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple
 
-from gvm_api.errors import SpecError, SpecWarning
+from gvm_api.errors import SpecError, SpecProblem
 from gvm_api.spec import DataSpec
 from gvm_tasks.datatypes.prompt import Prompt
 from gvm_tasks.images.image import Image
@@ -291,17 +291,17 @@ class Problems:
         if self.num_unanswered:
             counted = "1 row is" if self.num_unanswered == 1 else f"{self.num_unanswered} rows are"
             first = self.rows.where(self.first_unanswered)
-            yield SpecWarning(
+            yield SpecProblem(
                 f"{self.field_name}.answerField", f"{counted} left out because the answer is empty, first {first}"
             )
         if self.first_header:
-            yield SpecWarning(
+            yield SpecProblem(
                 f"{self.field_name}.path",
                 f"{self.rows.where(self.first_header)} repeats the header",
                 "remove such rows",
             )
         if self.first_prefill:
-            yield SpecWarning(
+            yield SpecProblem(
                 f"{self.field_name}.path",
                 f"{self.rows.where(self.first_prefill)} ends with an assistant message, which the model reads and "
                 "continues",
@@ -309,7 +309,7 @@ class Problems:
             )
         if self.first_damage:
             number, command = self.first_damage
-            yield SpecWarning(
+            yield SpecProblem(
                 f"{self.field_name}.path",
                 f"{self.rows.where(number)} has a control character in place of the {command[:2]} of {command}, "
                 "because its backslash was read as an escape",
@@ -322,7 +322,7 @@ class Problems:
         )
         yield from unseen_media(self.rows, field_name=self.field_name)
         if "enable_thinking" in self.rows.columns:
-            yield SpecWarning(
+            yield SpecProblem(
                 f"{self.field_name}.path",
                 "the column enable_thinking has no effect",
                 f"set spec.model.chatTemplateKwargs, or give the rows a column {VARIABLES_COLUMN} with "

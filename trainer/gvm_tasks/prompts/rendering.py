@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any
 from jinja2 import TemplateError
 from transformers import PreTrainedTokenizerBase
 
-from gvm_api.errors import SpecError, SpecWarning
+from gvm_api.errors import SpecError, SpecProblem
 from gvm_api.spec import JobSpec
 from gvm_tasks.images.placement import ModelInput
 from gvm_tasks.prompts.cells import IMAGE_MARK, Message, Tool, tool_name
@@ -165,7 +165,7 @@ class PromptRenderer:
         places = {VARIABLES_FIELD: self._variables, f"column {VARIABLES_COLUMN}": row_variables}
         for place, variables in places.items():
             yield from (
-                SpecWarning(place, f"{name} has no effect, because {reason}")
+                SpecProblem(place, f"{name} has no effect, because {reason}")
                 for name in variables
                 if name not in template
             )

@@ -14,7 +14,7 @@ from functools import partial
 from pathlib import Path
 from typing import Any, Self
 
-from gvm_api.errors import SpecError, SpecWarning
+from gvm_api.errors import SpecError, SpecProblem
 from gvm_api.spec import DatasetSpec, DataSpec
 from gvm_tasks.images.image import Image
 from gvm_tasks.prompts.cells import IMAGE_MARK, Message, as_listed, as_question, is_empty
@@ -91,7 +91,7 @@ class RowImages:
     def remarks(self, field_name: str) -> Iterator[str]:
         """What the user should know about the images that have been read."""
         if self.without_image:
-            yield SpecWarning(
+            yield SpecProblem(
                 f"{field_name}.imageField",
                 f"an image is missing in {len(self.without_image):,} of the rows, first in "
                 f"{self.rows.where(min(self.without_image))}",

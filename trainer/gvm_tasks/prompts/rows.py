@@ -12,7 +12,7 @@ from typing import Any, TypeVar
 import numpy as np
 
 from gvm_api import env
-from gvm_api.errors import SpecError, SpecWarning
+from gvm_api.errors import SpecError, SpecProblem
 from gvm_api.spec import DatasetSpec, DataSpec, JobSpec
 from gvm_host.model_folder import is_hub_id
 from gvm_host.user_code import is_in_code
@@ -136,16 +136,16 @@ class Rows:
         file, first = next(file_start for file_start in reversed(self.files) if file_start[1] <= number)
         return f"{file}: row {number - first + 1}"
 
-    def remarks_on_files(self, *, field: str, known: Collection[Path] = ()) -> list[SpecWarning]:
+    def remarks_on_files(self, *, field: str, known: Collection[Path] = ()) -> list[SpecProblem]:
         """Warnings about files that seem damaged, are left out and not `known`, or seem to belong to another split."""
         folder = Path(self.source).expanduser()
-        warnings = [SpecWarning(f"{field}.path", doubt) for doubt in list(dict.fromkeys(self.doubts))[:_MOST_DOUBTS]]
+        warnings = [SpecProblem(f"{field}.path", doubt) for doubt in list(dict.fromkeys(self.doubts))[:_MOST_DOUBTS]]
         if left_out := [file for file in self.left_out if file.resolve() not in known]:
             first = self.files[0][0]
             is_related = any(format_of(file) and file.name.startswith(first.stem) for file in left_out)
             fix = f"to read them too, rename {first.name} to {first.stem}-0{first.suffix}"
             warnings.append(
-                SpecWarning(
+                SpecProblem(
                     f"{field}.path",
                     f"files of {self.source!r} that are left out: {format_file_names(left_out, folder)}",
                     fix if is_related and len(self.files) == 1 and first.stem.isalpha() else "",
@@ -154,7 +154,7 @@ class Rows:
         for_tests = [file for file, _ in self.files if FOR_TESTS.match(str(file.relative_to(folder)))]
         if 0 < len(for_tests) < len(self.files):
             warnings.append(
-                SpecWarning(
+                SpecProblem(
                     f"{field}.path",
                     f"{format_file_names(for_tests, folder)} is read with the other files of {self.source!r}",
                     "if it is another split, name it like test.jsonl",

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Any
 
-from gvm_api.errors import SpecError, SpecWarning
+from gvm_api.errors import SpecError, SpecProblem
 from gvm_api.spec import DatasetSpec
 from gvm_tasks.prompts.cells import Message, as_listed, as_text, folded, is_empty, plain
 from gvm_tasks.prompts.prefill import without_prefill
@@ -76,7 +76,7 @@ def remarks_on_template(dataset: DatasetSpec, placeholders: Sequence[Placeholder
     """Warnings about braces that probably should not reach the model, and about a question that never does."""
     for field, text in (("systemPrompt", dataset.system_prompt), ("promptTemplate", dataset.prompt_template)):
         if doubled := re.search(r"{{[^{}]*}}", text or ""):
-            yield SpecWarning(
+            yield SpecProblem(
                 f"spec.dataset.{field}",
                 f"{doubled[0]} has doubled braces, which are not an escape as in str.format, so the model sees the "
                 "extra pair",
@@ -86,17 +86,17 @@ def remarks_on_template(dataset: DatasetSpec, placeholders: Sequence[Placeholder
     names = set(_NAME.findall(dataset.prompt_template))
     for name in sorted(names - {"prompt", *(placeholder.name for placeholder in placeholders)}):
         fix = f"write {{{columns[folded(name)]}}}" if folded(name) in columns else ""
-        yield SpecWarning(
+        yield SpecProblem(
             _FIELD, f"{{{name}}} is not a column of {dataset.path}, so the model sees it as it is written", fix
         )
     for name in sorted(set(_NAME.findall(dataset.system_prompt or ""))):
         if name == "prompt" or folded(name) in columns:
-            yield SpecWarning(
+            yield SpecProblem(
                 "spec.dataset.systemPrompt", f"{{{name}}} is not replaced here", "move it to promptTemplate"
             )
     used = {folded(placeholder.column) for placeholder in placeholders}
     if "{prompt}" not in dataset.prompt_template and folded(dataset.prompt_field) not in used:
-        yield SpecWarning(
+        yield SpecProblem(
             _FIELD, f"the model does not see the questions in column {dataset.prompt_field!r}", "add {prompt}"
         )
 

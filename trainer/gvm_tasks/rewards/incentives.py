@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from statistics import median_low
 from typing import Literal
 
-from gvm_api.errors import SpecWarning
+from gvm_api.errors import SpecProblem
 from gvm_tasks.datatypes.samples import Rollout
 
 Shortcut = Literal["failing", "cut off", "no answer"]
@@ -23,13 +23,13 @@ _RESPONSES: dict[Shortcut, str] = {
 
 def shortcut_warning(
     shortcut: Shortcut, paid: float, wrong: float, *, example: str = "", has_failed: bool = False
-) -> SpecWarning:
+) -> SpecProblem:
     """The warning that such a response gets `paid`. `has_failed` says that it also made the reward fail."""
     response = _RESPONSES[shortcut] + (f", such as {example}," if example else "")
     reason = f"{response} gets {paid:g}, and a wrong answer {wrong:g}, so the model learns to give up on hard prompts"
     if shortcut == "failing" or has_failed:
-        return SpecWarning("spec.reward.failureReward", reason, f"set it to {wrong:g} or less")
-    return SpecWarning("spec.reward", reason, f"unless you intend that, give such responses {wrong:g} or less")
+        return SpecProblem("spec.reward.failureReward", reason, f"set it to {wrong:g} or less")
+    return SpecProblem("spec.reward", reason, f"unless you intend that, give such responses {wrong:g} or less")
 
 
 def wrong_reward(rollouts: Sequence[Rollout]) -> float | None:
@@ -38,7 +38,7 @@ def wrong_reward(rollouts: Sequence[Rollout]) -> float | None:
     return median_low(rewards) if rewards else None
 
 
-def shortcut_warnings(rollouts: Sequence[Rollout]) -> dict[Shortcut, SpecWarning]:
+def shortcut_warnings(rollouts: Sequence[Rollout]) -> dict[Shortcut, SpecProblem]:
     """A warning for each kind of response that typically got more than the wrong answers."""
     rejected = _rejected_rewards(rollouts)
     if len(attempts := rejected.get(None, [])) < _FEWEST:

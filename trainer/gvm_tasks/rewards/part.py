@@ -10,7 +10,7 @@ from functools import partial
 from typing import Any
 from urllib.parse import urlsplit
 
-from gvm_api.errors import SpecWarning
+from gvm_api.errors import SpecProblem
 from gvm_api.spec import RewardSpec
 from gvm_tasks.datatypes.frame import Frame
 from gvm_tasks.rewards.context import Context, Response
@@ -199,5 +199,5 @@ class Part:
         """Turn the doubt about the function into a warning, once a row shows that it applies."""
         doubt = self._doubt
         if doubt is not None and (not doubt.column or str(row.get(doubt.column, answer)) != str(answer)):
-            self.warnings.append(SpecWarning(f"spec.{self._field}.function", f"{self.spec.function} {doubt.text}"))
+            self.warnings.append(SpecProblem(f"spec.{self._field}.function", f"{self.spec.function} {doubt.text}"))
             self._doubt = None

@@ -11,10 +11,10 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from gvm_api import env
-from gvm_api.errors import InvalidInputError, SpecError
+from gvm_api.errors import InvalidInputError, SpecError, SpecProblem
 from gvm_api.outages.errors import as_transient, with_causes
 from gvm_api.progress import Progress
-from gvm_api.trial import TRIAL, Check, Refusal, as_line
+from gvm_api.trial import TRIAL, Check, as_line, refusal_line
 from gvm_runs.disk.storage import StorageError
 
 logger = logging.getLogger(__name__)
@@ -63,8 +63,8 @@ def termination_message() -> Iterator[None]:
     except Exception as error:
         _write(_message(error), is_final=isinstance(error, InvalidInputError | StorageError))
         if isinstance(error, SpecError) and os.environ.get(TRIAL) == "doctor":
-            refusal = Refusal(field=error.field, reason=error.reason[:_LONGEST], fix=error.fix[:_LONGEST])
-            print(f"{as_line(refusal)}\n", end="", flush=True)  # in one write, because all ranks share the log
+            refusal = SpecProblem(error.field, error.reason[:_LONGEST], error.fix[:_LONGEST])
+            print(f"{refusal_line(refusal)}\n", end="", flush=True)  # in one write, because all ranks share the log
         raise
 
 

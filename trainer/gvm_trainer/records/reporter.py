@@ -96,7 +96,7 @@ class Reporter:
         self._judge_choice = judge_choice
         self._chosen: deque[IterationRecord] = deque(maxlen=JUDGED_ITERATIONS)
         """The records that `judge_choice` needs."""
-        self._choice_verdicts: set[str] = set()
+        self._has_warned_of_choice = False
         self._retries = {names.ROLLOUT: 0, names.ALLOCATOR: 0}
         self._prices = prices
         self._conclusion = self._unchanged = ""
@@ -343,15 +343,14 @@ class Reporter:
         self._trackers.log(IterationRecord.of(iteration=line.iteration, eval=line.eval))  # they have the other figures
 
     def _watch_choice(self, line: IterationRecord) -> None:
-        """Warn if choosing prompts does not pay, once for each verdict."""
+        """Warn if choosing prompts does not pay, but only once."""
         if line.zero_gradient_fraction_uniform is None:
             return
         # The first record of a resumed run brings the earlier ones with it.
         self._chosen.extend([line] if self._chosen else self._records.newest(JUDGED_ITERATIONS))
         warning = self._judge_choice(list(self._chosen))
-        verdict = warning.partition("(")[0]
-        if warning and verdict not in self._choice_verdicts:
-            self._choice_verdicts.add(verdict)
+        if warning and not self._has_warned_of_choice:
+            self._has_warned_of_choice = True
             self.warn(warning)
 
     def _write_and_log(self, line: IterationRecord) -> None:

@@ -12,7 +12,7 @@ from dataclasses import dataclass, replace
 import numpy as np
 from transformers import PreTrainedTokenizerBase
 
-from gvm_api.errors import SpecError, SpecWarning
+from gvm_api.errors import SpecError, SpecProblem
 from gvm_api.spec import JobSpec
 from gvm_api.wording import counted
 from gvm_runs.directory import RunDirectory
@@ -97,7 +97,7 @@ def _with_recorded_hold_outs(
     return JobProblems(spec=spec, pins=pins, training=sources, evaluation=evaluation, sets=decided_sets(held_out))
 
 
-def _trained_questions(problems: JobProblems) -> Iterator[SpecWarning]:
+def _trained_questions(problems: JobProblems) -> Iterator[SpecProblem]:
     for each in problems.evaluation.values():
         if num_trained := each.num_held_out:
             field, reason = (
@@ -106,7 +106,7 @@ def _trained_questions(problems: JobProblems) -> Iterator[SpecWarning]:
             )
             if num_trained + each.num_unanswered == len(each.rows.rows):
                 raise SpecError(field, f"{reason}, which are all of {each.rows.source}", "evaluate on other questions")
-            yield SpecWarning(field, f"{reason} of {each.rows.source}, which the evaluation leaves out")
+            yield SpecProblem(field, f"{reason} of {each.rows.source}, which the evaluation leaves out")
 
 
 @dataclass(frozen=True, slots=True)
@@ -162,9 +162,9 @@ class _Alignment:
         return other_prompts(self.spec, f"{problems.rows.where(number)} is the first that is changed, new or moved")
 
 
-def _warning(spec: JobSpec, removed: list[int]) -> SpecWarning:
+def _warning(spec: JobSpec, removed: list[int]) -> SpecProblem:
     result = f"without {counted(len(removed), 'prompt')} that it had not used" if removed else "with the same prompts"
-    return SpecWarning("spec.dataset.path", f"rows of {spec.dataset.paths!r} have changed; the run continues {result}")
+    return SpecProblem("spec.dataset.path", f"rows of {spec.dataset.paths!r} have changed; the run continues {result}")
 
 
 def _with_template_columns(

@@ -12,7 +12,7 @@ from typing import Any
 import numpy as np
 from numpy.typing import NDArray
 
-from gvm_api.errors import SpecWarning
+from gvm_api.errors import SpecProblem
 from gvm_api.wording import counted
 from gvm_trainer.sft.tokens import ExampleTokenizer
 
@@ -44,7 +44,7 @@ def end_token_warnings(examples: ExampleTokenizer, weights: str) -> list[str]:
         f"examples end with {template.spell(end)}, which the model's output layer cannot tell from "
         f"{counted(num_alike, 'other token')}. An adapter does not change that layer, so responses would not end"
     )
-    return [SpecWarning("spec.model.lora", reason, fix)]
+    return [SpecProblem("spec.model.lora", reason, fix)]
 
 
 def _num_alike(layer: NDArray[np.generic], token: int, *, ignored: Collection[int]) -> int:

@@ -159,14 +159,13 @@ def choose_examples(
                 faults.add(row.where, *markup_remark("whose prompts", markup))
             used.append(at)
         num_tried += len(batch)
-    warnings = [*rows.warnings, *faults.warnings]
     if len(used) < sft.batch_size:
-        raise _too_few(sft, len(used), warnings)
+        raise _too_few(sft, len(used), [*rows.causes, *faults.causes()])
     return Examples(
         rows=rows,
         tokenizer=tokenizer,
         used=rows.places[used],
-        warnings=[*warnings, *omissions.values()],
+        warnings=[*rows.warnings, *faults.warnings, *omissions.values()],
         num_unchecked=num_left,
         num_spare=len(rows.places) - num_tried - num_left,
     )
@@ -190,8 +189,7 @@ def _beyond_limits(example: Example, tokenizer: ExampleTokenizer) -> UnusableErr
     return None
 
 
-def _too_few(sft: SftSpec, num_usable: int, warnings: Sequence[str]) -> SpecError:
-    causes = [warning.removeprefix("spec.sft: ") for warning in warnings if " left out " in warning]
+def _too_few(sft: SftSpec, num_usable: int, causes: Sequence[str]) -> SpecError:
     if not num_usable:
         return SpecError("spec.sft", "no example can be used", "; ".join(causes))
     reason = f"{sft.batch_size} is more than the {counted(num_usable, 'usable example')}"

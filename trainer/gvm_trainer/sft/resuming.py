@@ -5,7 +5,7 @@ from pathlib import Path
 
 import numpy as np
 
-from gvm_api.errors import SpecError, SpecWarning
+from gvm_api.errors import SpecError, SpecProblem
 from gvm_api.wording import counted
 from gvm_runs.inputs import RunInputs
 from gvm_trainer.checkpoints.inputs import OTHER_EXAMPLES, RESTORE
@@ -48,10 +48,10 @@ def _lost(rows: WorkedRows, places: Places) -> SpecError:
     return SpecError("spec.sft", f"{OTHER_EXAMPLES}: {change}", RESTORE)
 
 
-def _changes(rows: WorkedRows, used: Places, *, is_edited: bool, is_finished: bool) -> Iterator[SpecWarning]:
+def _changes(rows: WorkedRows, used: Places, *, is_edited: bool, is_finished: bool) -> Iterator[SpecProblem]:
     if is_edited:
         kept = f"the run keeps the {counted(len(used), 'example')} with which it began"
-        yield SpecWarning(
+        yield SpecProblem(
             "spec.sft",
             f"rows of {', '.join(problems.rows.source for problems in rows.sets)} have been added, removed, moved or "
             f"changed, but {'sft has ended, so that has no effect' if is_finished else kept}",

@@ -10,7 +10,7 @@ from dataclasses import dataclass, replace
 import numpy as np
 from numpy.typing import NDArray
 
-from gvm_api.errors import SpecError, SpecWarning
+from gvm_api.errors import SpecError, SpecProblem
 from gvm_api.spec import JobSpec, SftSpec
 from gvm_api.wording import counted
 from gvm_runs.pins import NEW_RUN, RunPins
@@ -50,6 +50,7 @@ class Faults:
     def __init__(self) -> None:
         self._rows: dict[tuple[str, str], list[str]] = defaultdict(list)
         self._instances: dict[str, str] = {}
+        self._left_out: dict[tuple[str, str], str] = {}
 
     def add(self, where: str, fault: str, fix: str = "", instance: str = "") -> None:
         """Note a row, once for each fault. The other arguments are those of a `Remark`."""
@@ -59,7 +60,17 @@ class Faults:
 
     def leave_out(self, where: str, error: UnusableError) -> None:
         """Note a row that is not trained on."""
-        self.add(where, f"left out {error.fault}", error.fix)
+        self.add(where, fault := f"left out {error.fault}", error.fix)
+        self._left_out[fault, error.fix] = error.fault
+
+    def causes(self, *, but: str = "") -> list[str]:
+        """Why rows were left out, apart from the fault `but`. For the fix of an error about spec.sft."""
+        return [
+            warning.at("")
+            for key, fault in self._left_out.items()
+            if fault != but
+            for warning in rows_warning(self._rows[key], *key)
+        ]
 
     @property
     def warnings(self) -> list[str]:
@@ -89,6 +100,8 @@ class WorkedRows:
     checksum: str
     """SHA-256 of all conversations in the file's order, including held-out ones."""
     warnings: Sequence[str]
+    causes: Sequence[str]
+    """See `Faults.causes`."""
 
     def at(self, places: Places) -> Iterator[WorkedRow]:
         """The rows in these places."""
@@ -155,10 +168,11 @@ def worked_rows(
         held_out=np.array(held_out, np.int64).reshape(-1, 4),
         checksum=digest.hexdigest(),
         warnings=warnings,
+        causes=faults.causes(),
     )
 
 
-def rows_warning(rows: Sequence[str], fault: str, fix: str = "") -> list[SpecWarning]:
+def rows_warning(rows: Sequence[str], fault: str, fix: str = "") -> list[SpecProblem]:
     """A warning that names the first few rows, given their `where`. None without rows."""
     if not rows:
         return []
@@ -166,7 +180,7 @@ def rows_warning(rows: Sequence[str], fault: str, fix: str = "") -> list[SpecWar
     named = [first, *(where.removeprefix(first.rpartition("row ")[0]) for where in others)]
     if len(rows) > _NUM_NAMED:
         named.append("…")
-    return [SpecWarning("spec.sft", f"{counted(len(rows), 'example')} {fault} ({', '.join(named)})", fix)]
+    return [SpecProblem("spec.sft", f"{counted(len(rows), 'example')} {fault} ({', '.join(named)})", fix)]
 
 
 def _open_sets(
@@ -246,9 +260,9 @@ def _damage(row: WorkedRow) -> Iterator[tuple[str, str]]:
         yield "with a control character in a TeX command", "double its backslash in JSON"
 
 
-def _unlearned(num_turns: int, columns: Columns) -> SpecWarning:
+def _unlearned(num_turns: int, columns: Columns) -> SpecProblem:
     whole = columns.whole_column
-    return SpecWarning(
+    return SpecProblem(
         RESPONSES,
         f"the prompts have {counted(num_turns, 'earlier turn')} of the assistant, which the model reads but does not "
         "learn",
@@ -257,8 +271,7 @@ def _unlearned(num_turns: int, columns: Columns) -> SpecWarning:
 
 
 def _nothing_to_learn(sft: SftSpec, faults: Faults) -> SpecError:
-    causes = [warning.removeprefix("spec.sft: ") for warning in faults.warnings if EMPTY not in warning]
-    if causes:
+    if causes := faults.causes(but=EMPTY):
         return SpecError("spec.sft", "no example can be used", "; ".join(causes))
     reason = f"in every row, {sft.response_field!r} is empty or the question is in an evaluation set"
     return SpecError(RESPONSES, reason, "add responses to other questions")

@@ -4,7 +4,7 @@ import re
 from collections.abc import Iterator, Sequence
 from importlib.util import find_spec
 
-from gvm_api.errors import SpecWarning
+from gvm_api.errors import SpecProblem
 from gvm_api.spec.reward import RewardPart
 from gvm_api.wording import quoted
 from gvm_checks.dry_run.task.answer_kinds import are_padded_digits
@@ -30,11 +30,11 @@ def reward_warnings(part: RewardPart, task: Task) -> Iterator[str]:
         return
     if len(rows := [row for row in task.rows if row.final and row.kind == "open"]) > CHANCE * len(task.rows):
         reason = f"a correct response may differ from the answer {task.where(rows)} ({quoted(rows[0].final, 60)})"
-        yield SpecWarning("spec.reward", reason, "unless it must equal that text, use a reward of your own")
+        yield SpecProblem("spec.reward", reason, "unless it must equal that text, use a reward of your own")
     if len(task.rows) >= _FEWEST_ROWS and len(finals := {row.final for row in task.rows}) == 1:
         reason = f"all {len(task.rows)} rows tried have the answer {quoted(finals.pop(), 60)}"
-        yield SpecWarning(f"{task.problems.field_name}.answerField", reason, "check the column")
-    yield from (SpecWarning("spec.reward", reason, fix) for _, reason, fix in misjudged_rows(part, task))
+        yield SpecProblem(f"{task.problems.field_name}.answerField", reason, "check the column")
+    yield from (SpecProblem("spec.reward", reason, fix) for _, reason, fix in misjudged_rows(part, task))
 
 
 def misjudged_rows(part: RewardPart, task: Task) -> Iterator[tuple[list[TaskRow], str, str]]:

@@ -2,7 +2,7 @@
 
 from collections.abc import Iterator, Sequence
 
-from gvm_api.errors import SpecWarning
+from gvm_api.errors import SpecError, SpecProblem
 from gvm_api.spec.reward import RewardPart
 from gvm_api.wording import quoted
 from gvm_checks.dry_run.task.sample import CHANCE, Task, TaskRow
@@ -44,11 +44,11 @@ def unstated_parts(task: Task, parts: Sequence[RewardPart], *, is_new: bool) -> 
         if arrays or are_many(rows, task.rows):
             rows = arrays if 2 * len(arrays) >= len(rows) or not are_many(rows, task.rows) else rows
             accepted = "any one of them" if rows is arrays else "them in any order"
-            warning = SpecWarning(
+            warning = SpecProblem(
                 "spec.reward.requireOrder",
                 f"is unset, but the answer has several parts {task.where(rows)} "
                 f"({quoted(rows[0].problem.answer, 60)}), and {part.type} would accept {accepted}",
                 "if that is right, set it to false; to require all parts in their order, set it to true; for all parts "
                 "in any order, set reward.ignore: [order]",
             )
-            yield warning.error if is_new and are_many(rows, task.rows) else warning
+            yield SpecError.wrapping(warning) if is_new and are_many(rows, task.rows) else warning

@@ -2,7 +2,7 @@
 
 from collections.abc import Iterator
 
-from gvm_api.errors import SpecWarning
+from gvm_api.errors import SpecProblem
 from gvm_api.wording import counted, quoted
 from gvm_checks.dry_run.task.offered import with_unoffered_labels
 from gvm_checks.dry_run.task.sample import CHANCE, Task
@@ -12,7 +12,7 @@ def instruction_warnings(task: Task) -> Iterator[str]:
     """A warning if the job's system prompt does not reach the model."""
     system = (task.system_prompt or "").strip()
     if without_system := [row for row in task.rows if system and system not in row.messages[0]["content"]]:
-        yield SpecWarning(
+        yield SpecProblem(
             "spec.dataset.systemPrompt",
             f"does not reach the model {task.where(without_system)}, because the row has a system message of its own",
             "move the text to promptTemplate, after {prompt}",
@@ -24,7 +24,7 @@ def question_warnings(task: Task) -> Iterator[str]:
     field, repeats = task.problems.field_name, task.repeats
     if len(repeats.conflicts) > CHANCE * repeats.num_rows:
         earlier, later = repeats.conflicts[0]
-        yield SpecWarning(
+        yield SpecProblem(
             f"{field}.promptField",
             f"{task.problems.rows.where(later)} has the prompt of row {earlier} but another answer, as "
             f"{len(repeats.conflicts):,} of {repeats.num_rows:,} rows do, which have "
@@ -32,7 +32,7 @@ def question_warnings(task: Task) -> Iterator[str]:
             "if a part of the question is in another column, name it here or in promptTemplate",
         )
     if rows := with_unoffered_labels(task):
-        yield SpecWarning(
+        yield SpecProblem(
             f"{field}.answerField",
             f"the answer is a label that the prompt does not offer {task.where(rows)} ({quoted(rows[0].final, 60)})",
             "show the choices in promptTemplate, labelled as the answers count them, unless your reward does that",

@@ -12,7 +12,7 @@ from pathlib import Path
 
 from transformers import PreTrainedTokenizerBase
 
-from gvm_api.errors import SpecWarning
+from gvm_api.errors import SpecProblem
 from gvm_api.paths import with_value
 from gvm_api.spec import JobSpec
 from gvm_runs.directory import RunDirectory
@@ -29,7 +29,7 @@ from gvm_tasks.prompts.rows import open_hub
 
 _FIRST_AS_TODAY = 12
 """The first format of checkpoints whose rows were read as they are now."""
-_READ_DIFFERENTLY = SpecWarning(
+_READ_DIFFERENTLY = SpecProblem(
     "spec.dataset.path", "the run continues with the same rows, but this release reads some of them differently"
 )
 

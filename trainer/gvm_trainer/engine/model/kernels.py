@@ -7,7 +7,7 @@ from importlib.util import find_spec
 import torch
 from transformers import PretrainedConfig
 
-from gvm_api.errors import SpecWarning
+from gvm_api.errors import SpecProblem
 from gvm_host.linear_attention import KERNELS, has_linear_attention, missing_kernels_warning
 
 
@@ -17,7 +17,7 @@ def hide_kernels_without_gpu() -> None:
         sys.modules.setdefault(KERNELS, None)  # type: ignore[arg-type]  # None makes an import fail
 
 
-def kernel_warning(config: PretrainedConfig, device: torch.device) -> SpecWarning | None:
+def kernel_warning(config: PretrainedConfig, device: torch.device) -> SpecProblem | None:
     """What it costs if this model trains on a GPU without the kernels. transformers hides why an import has failed."""
     if device.type != "cuda" or not has_linear_attention(config.to_dict()):
         return None

@@ -8,7 +8,7 @@ import numpy as np
 import torch
 from torch import Tensor
 
-from gvm_api.errors import SpecError, SpecWarning
+from gvm_api.errors import SpecError, SpecProblem
 from gvm_tasks.datatypes.samples import TokenSequence
 from gvm_trainer.engine.model.logit_transform import LogitTransform
 from gvm_trainer.engine.model.policy_model import TokenLogprobs
@@ -38,7 +38,7 @@ def check_logits(module: TokenLogprobs, device: torch.device, dtype: torch.dtype
         logits = module.model(**module.decoder_arguments(batch)).logits[0, :_NUM_TOKENS].float()
     except (AttributeError, RuntimeError, TypeError, ValueError) as error:  # in a model's own code
         reason = f"the learner cannot compare its log-probabilities with those of {name}, which fails with {error!r}"
-        return [SpecWarning("spec.model.path", reason, "watch parity_mean_abs")]
+        return [SpecProblem("spec.model.path", reason, "watch parity_mean_abs")]
     theirs = logits.log_softmax(dim=-1).gather(1, batch.targets[:, None])[:, 0]
     difference = float((ours - theirs).abs().mean())
     tolerance = _tolerance(logits, dtype)
@@ -50,7 +50,7 @@ def check_logits(module: TokenLogprobs, device: torch.device, dtype: torch.dtype
         ignores_transform = (module(batch).logprobs - theirs).abs().mean() <= tolerance
     if ignores_transform:
         reason += ", because transformers ignores the scale or cap of the logits in its config.json"
-        return [SpecWarning("spec.model.path", reason, "remove it there, unless only vLLM will run the trained model")]
+        return [SpecProblem("spec.model.path", reason, "remove it there, unless only vLLM will run the trained model")]
     raise SpecError(
         "spec.model.path",
         f"{reason}, so this model scales or caps its logits in a way that the learner does not know",

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import numpy as np
 
-from gvm_api.errors import SpecWarning
+from gvm_api.errors import SpecProblem
 from gvm_api.model_size import ModelSize, language_config
 from gvm_api.spec import JobSpec
 from gvm_api.spec.teacher import TEACHER, TeacherSpec
@@ -90,7 +90,7 @@ def noise_warning(teacher_kl: float, entropy: float, *, num_vocab: int) -> str |
     cross_entropy, uniform = teacher_kl + entropy, math.log(num_vocab)
     if cross_entropy < 0.9 * uniform or entropy > 0.5 * uniform:
         return None
-    return SpecWarning(
+    return SpecProblem(
         TEACHER,
         f"its cross-entropy on the policy's responses is {cross_entropy:.1f} nats per token, and that of random "
         f"guessing {uniform:.1f}, so it may teach noise",
