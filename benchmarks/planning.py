@@ -43,7 +43,7 @@ from gvm_runs.directory import RunDirectory
 from gvm_tasks.datatypes.samples import TrainingSample
 from gvm_trainer.checkpoints import prices
 from gvm_trainer.engine.update_stats import UpdateStats
-from gvm_trainer.schedules.sequential import Sequential
+from gvm_trainer.method.schedules.sequential import Sequential
 
 Interval = tuple[float, float]
 

@@ -23,11 +23,11 @@ from gvm_api.cost import GPU_LIKE
 from gvm_api.spec import JobSpec
 from gvm_tasks.datatypes.samples import Group, Prompt, Rollout
 from gvm_tasks.prompts.order import PromptOrder
-from gvm_trainer.estimator.scale import trl_scale
-from gvm_trainer.estimator.weighting import training_samples
-from gvm_trainer.extensions.tuning.tuner import Tuner
 from gvm_trainer.factory.training import build_estimator, fitted_baseline
-from gvm_trainer.schedules.requests import Requests
+from gvm_trainer.method.estimator.scale import trl_scale
+from gvm_trainer.method.estimator.weighting import training_samples
+from gvm_trainer.method.schedules.requests import Requests
+from gvm_trainer.method.tuning.tuner import Tuner
 
 _PART, _SAMPLES, _NUM_RESPONSES = 16, 256, 50
 _PROMPT, _ACCEPTED_TOKENS = (1,) * 10, 80

@@ -33,10 +33,10 @@ from gvm_tasks.prompts.loading import load_prompts
 from gvm_tasks.rewards import Verifier
 from gvm_tasks.rewards.response_text import ResponseText
 from gvm_trainer.environments.single_turn import SingleTurn
+from gvm_trainer.method.schedules.base import outcomes
+from gvm_trainer.method.schedules.requests import Requests
+from gvm_trainer.method.schedules.sampling import sample_groups
 from gvm_trainer.rollouts.client import RolloutClient
-from gvm_trainer.schedules.base import outcomes
-from gvm_trainer.schedules.requests import Requests
-from gvm_trainer.schedules.sampling import sample_groups
 
 PROMPTS_PER_CALL = 64
 SEEN = 2

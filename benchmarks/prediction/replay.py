@@ -12,7 +12,7 @@ from gvm_api.spec import AllocationSpec
 from gvm_api.wire import ObserveRequest, PromptOutcome, RulesRequest
 from gvm_tasks.datatypes.prompt import Prompt
 from gvm_trainer.allocation.saved_arrays import FloatArray
-from gvm_trainer.extensions.predictor.groups import GroupPredictor
+from gvm_trainer.method.predictor.groups import GroupPredictor
 
 NUM_BATCHES = 8
 _SHARE_CHOSEN = 1 / 8

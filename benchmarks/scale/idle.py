@@ -22,9 +22,9 @@ from benchmarks.scale.instant_servers import MOST_TOKENS
 
 from gvm_tasks.datatypes.samples import Group, Prompt, Rollout
 from gvm_trainer.environments.base import Generate
+from gvm_trainer.method.schedules.sampling import sample_groups
 from gvm_trainer.rollouts import samples_api
 from gvm_trainer.rollouts.client import RolloutClient
-from gvm_trainer.schedules.sampling import sample_groups
 from gvm_vllm.samples_wire import EndLine, SampleLine, pack_logprobs, write_line
 
 BLOCK = 128

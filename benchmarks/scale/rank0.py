@@ -38,7 +38,7 @@ from gvm_trainer.engine.gang import Gang
 from gvm_trainer.engine.scatter import scatter
 from gvm_trainer.engine.update_stats import UpdateStats
 from gvm_trainer.losses.batching import collate
-from gvm_trainer.schedules.base import Schedule
+from gvm_trainer.method.schedules.base import Schedule
 
 NUM_RANKS, GPU_SECONDS_PER_TOKEN = 32, 1e-6
 TEXT = stand_ins.ROOT / "docs/algorithm.md"

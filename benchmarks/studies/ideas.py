@@ -10,12 +10,12 @@ import numpy as np
 
 from gvm_api.iteration import Decision
 from gvm_tasks.datatypes.samples import Group, SampledBatch, TokenSequence, TrainingSample
-from gvm_trainer.allocation import focus
-from gvm_trainer.baselines.baseline import Baseline
-from gvm_trainer.baselines.weighted import WeightedFit
 from gvm_trainer.engine.engine import Engine
+from gvm_trainer.method.baselines.baseline import Baseline
+from gvm_trainer.method.baselines.weighted import WeightedFit
+from gvm_trainer.method.schedules.two_stage.schedule import TwoStage
+from gvm_trainer.method.selection import focus
 from gvm_trainer.records.work import training_work
-from gvm_trainer.schedules.two_stage.schedule import TwoStage
 from gvm_trainer.steps import update
 
 

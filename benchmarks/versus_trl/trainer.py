@@ -40,8 +40,8 @@ from gvm_tasks.rewards.response_text import ResponseText
 from gvm_tasks.workers.imports import resolve
 from gvm_trainer.engine.model import adapter
 from gvm_trainer.environments.choice import open_environment
+from gvm_trainer.method.schedules.sampling import sample_groups
 from gvm_trainer.rollouts.client import RolloutClient
-from gvm_trainer.schedules.sampling import sample_groups
 
 
 class Instant(NamedTuple):

@@ -29,8 +29,8 @@ from gvm_tasks.datatypes.samples import TrainingSample
 from gvm_trainer.engine.engine import Engine
 from gvm_trainer.engine.model.policy_model import TokenLogprobs
 from gvm_trainer.engine.sketches import NUM_BUCKETS, HeadSketch, SketchSum
-from gvm_trainer.estimator.choice import loss_of
 from gvm_trainer.losses.batching import collate
+from gvm_trainer.method.estimator.choice import loss_of
 
 PROGRAM = Path(__file__).with_name("engine_program.py")
 MINI_BATCHES = [slice(0, 7), slice(7, 14), slice(14, 21), slice(0, 1)]

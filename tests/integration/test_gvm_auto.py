@@ -15,10 +15,10 @@ from tests.support.sequences.commands import gvm
 from gvm_api.spec import JobSpec
 from gvm_runs.directory import RunDirectory
 from gvm_tasks.datatypes.samples import Group, PlanFigures, Prompt, SampledBatch
-from gvm_trainer.estimator.choice import estimator_of
-from gvm_trainer.extensions.predictor import token_counts
-from gvm_trainer.extensions.tuning import tuner
-from gvm_trainer.extensions.tuning.reading import Reading
+from gvm_trainer.method.estimator.choice import estimator_of
+from gvm_trainer.method.predictor import token_counts
+from gvm_trainer.method.tuning import tuner
+from gvm_trainer.method.tuning.reading import Reading
 from gvm_trainer.steps.update import Updater
 
 RUN = RunDirectory(Path("runs/sums"))

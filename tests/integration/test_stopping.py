@@ -20,9 +20,9 @@ from gvm_api.progress import Waiting
 from gvm_runs.directory import RunDirectory
 from gvm_trainer.allocation import client
 from gvm_trainer.loop import TrainingLoop
+from gvm_trainer.method.schedules.base import Schedule
 from gvm_trainer.process import stopping
 from gvm_trainer.rollouts.client import RolloutClient
-from gvm_trainer.schedules.base import Schedule
 from gvm_trainer.steps.checkpointing import Checkpointer
 from gvm_trainer.steps.evaluation import Evaluator
 from gvm_trainer.steps.update import Updater

@@ -25,22 +25,22 @@ from gvm_trainer.checkpoints.parts import Part
 from gvm_trainer.checkpoints.pins import date_warnings
 from gvm_trainer.engine.collective import Collective
 from gvm_trainer.environments.base import Environment
-from gvm_trainer.estimator.weighting import Estimator
 from gvm_trainer.factory.training import build_estimator, build_schedule, open_extensions
 from gvm_trainer.leader_setup import LeaderSetup
 from gvm_trainer.loop import TrainingLoop
+from gvm_trainer.method.estimator.weighting import Estimator
+from gvm_trainer.method.extension import Extension
+from gvm_trainer.method.schedules.base import Schedule
 from gvm_trainer.peers import Connect, Wake, connect_to_peers
 from gvm_trainer.process.termination import as_invalid_input
 from gvm_trainer.records.prometheus import LearnerMetrics
 from gvm_trainer.records.reporter import Reporter
 from gvm_trainer.records.run_writer import Records
-from gvm_trainer.schedules.base import Schedule
 from gvm_trainer.sft.examples import Examples
 from gvm_trainer.sft.phase import SftPhase
 from gvm_trainer.steps.checkpointing import Checkpointer
 from gvm_trainer.steps.collapse_guard import CollapseGuard, task_fingerprint
 from gvm_trainer.steps.evaluation import Evaluator
-from gvm_trainer.steps.extension import Extension
 from gvm_trainer.steps.update import Updater
 from gvm_trainer.trials.choice import train_or_try
 from gvm_trainer.weight_sync.colocation import Turns, with_gpu_turns

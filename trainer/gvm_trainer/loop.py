@@ -30,13 +30,13 @@ from gvm_tasks.prompts.mixture import prompt_order
 from gvm_tasks.prompts.prompt_set import PromptSet, remarks
 from gvm_tasks.prompts.upcoming import UpcomingPrompts
 from gvm_tasks.rewards.watch import RewardWatch
+from gvm_trainer.method.schedules.base import Schedule
 from gvm_trainer.process import full_collections, stopping
 from gvm_trainer.process.stopping import StoppedError, interruptible
 from gvm_trainer.process.tasks import beside
 from gvm_trainer.records.iteration_metrics import Trained
 from gvm_trainer.records.reporter import Reporter
 from gvm_trainer.run_state import RunState
-from gvm_trainer.schedules.base import Schedule
 from gvm_trainer.sft.phase import VERSION_BEFORE_SFT, SftPhase
 from gvm_trainer.steps.checkpointing import Checkpointer
 from gvm_trainer.steps.collapse_guard import CollapseGuard

@@ -8,8 +8,8 @@ from typing import NamedTuple
 import numpy as np
 
 from gvm_allocator.allocation.arrays import FloatArray
-from gvm_trainer.allocation.uniform_estimates import ChosenGroup
-from gvm_trainer.extensions.predictor.cost_aware import Forecast
+from gvm_trainer.method.predictor.cost_aware import Forecast
+from gvm_trainer.method.selection.uniform_estimates import ChosenGroup
 
 _MOST_AWAITED = 256
 

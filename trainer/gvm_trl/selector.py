@@ -19,9 +19,9 @@ from gvm_api.iteration import RandomGroups
 from gvm_api.spec import AllocationSpec
 from gvm_tasks.datatypes.prompt import Prompt
 from gvm_tasks.prompts.order import PromptOrder
-from gvm_trainer.allocation.reward_spread import JudgedGroup, RewardSpread
-from gvm_trainer.allocation.uniform_estimates import UniformEstimates
-from gvm_trainer.extensions.predictor.groups import GroupPredictor
+from gvm_trainer.method.predictor.groups import GroupPredictor
+from gvm_trainer.method.selection.reward_spread import JudgedGroup, RewardSpread
+from gvm_trainer.method.selection.uniform_estimates import UniformEstimates
 from gvm_trl.choices import Choice, OpenChoices, Result
 
 Tokenise = Callable[[list[int]], Sequence[Sequence[int]]]

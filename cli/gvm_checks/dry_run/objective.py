@@ -94,6 +94,6 @@ def _load(field: str, name: str) -> None:
 
         custom_loss(name)
     else:
-        from gvm_trainer.estimator.advantages.custom import Custom
+        from gvm_trainer.method.estimator.advantages.custom import Custom
 
         Custom(name)

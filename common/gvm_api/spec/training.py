@@ -32,7 +32,7 @@ class ReplaySpec(SpecPart):
 
 
 AlgorithmName = Literal["raft", "raftpp", "grpo", "dr_grpo", "rloo", "maxrl"]
-"""Update rules, each one object in `gvm_trainer.estimator.algorithms`."""
+"""Update rules, each one object in `gvm_trainer.method.estimator.algorithms`."""
 
 
 Weighting = Literal["prompt_mean", "sequence_mean", "token_mean"]

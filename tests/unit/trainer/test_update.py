@@ -23,12 +23,12 @@ from gvm_tasks.datatypes.samples import (
     TokenSequence,
     TrainingSample,
 )
-from gvm_trainer.baselines.extension import BaselineFitting
 from gvm_trainer.engine.update_stats import UpdateStats
 from gvm_trainer.extensions.replay.extension import Replay
 from gvm_trainer.extensions.teacher.extension import Distillation
 from gvm_trainer.factory.training import build_estimator
 from gvm_trainer.losses.stats import LossStats
+from gvm_trainer.method.baselines.extension import BaselineFitting
 from gvm_trainer.steps.update import Updater
 
 

@@ -1,1 +1,1 @@
-"""The learner's side of the allocation: the allocator's client, known acceptance rates, and the focus."""
+"""The connection to the allocator: its client, the journal of requests, and the known rates that are sent to it."""

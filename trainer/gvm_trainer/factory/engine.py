@@ -5,14 +5,14 @@ from collections.abc import Iterator
 from transformers import PreTrainedTokenizerBase
 
 from gvm_api.spec import AlgorithmSpec, JobSpec
-from gvm_trainer.baselines.extension import SquaredNorms
 from gvm_trainer.engine.engine import Engine
 from gvm_trainer.engine.gang import Gang
 from gvm_trainer.engine.hooks import ForwardHook
-from gvm_trainer.estimator.choice import loss_of
 from gvm_trainer.extensions.teacher.loaded import TeacherHook, check_loaded_teacher
 from gvm_trainer.extensions.teacher.objective import distillation_loss
 from gvm_trainer.losses.policy_loss import PolicyLoss
+from gvm_trainer.method.baselines.extension import SquaredNorms
+from gvm_trainer.method.estimator.choice import loss_of
 
 
 def check_auxiliary_models(spec: JobSpec, tokenizer: PreTrainedTokenizerBase) -> list[str]:

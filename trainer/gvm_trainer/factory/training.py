@@ -12,34 +12,34 @@ from gvm_api.spec import JobSpec
 from gvm_tasks.prompts.prompt_set import PromptSet
 from gvm_tasks.workers.services import Services
 from gvm_trainer.allocation.client import AllocatorClient
-from gvm_trainer.allocation.focus import Focus
 from gvm_trainer.allocation.known_rates import KnownRates
-from gvm_trainer.allocation.reward_spread import RewardSpread
-from gvm_trainer.allocation.uniform_estimates import LEAST_EXPLORATION
-from gvm_trainer.baselines.baseline import Baseline
-from gvm_trainer.baselines.extension import BaselineFitting
 from gvm_trainer.checkpoints.parts import Part
 from gvm_trainer.engine.collective import Collective
 from gvm_trainer.engine.engine import Engine
 from gvm_trainer.environments.base import Environment
-from gvm_trainer.estimator.choice import estimator_of
-from gvm_trainer.estimator.weighting import Estimator
-from gvm_trainer.extensions.predictor.groups import GroupPredictor
-from gvm_trainer.extensions.predictor.prediction import BudgetedPrediction, PromptReader
-from gvm_trainer.extensions.random_groups import RandomGroupsEstimate
 from gvm_trainer.extensions.replay.extension import Replay
 from gvm_trainer.extensions.teacher.extension import Distillation
 from gvm_trainer.extensions.teacher.objective import with_teacher
 from gvm_trainer.extensions.teacher.server import TeacherServer
-from gvm_trainer.extensions.tuning.tuner import Tuner
+from gvm_trainer.method.baselines.baseline import Baseline
+from gvm_trainer.method.baselines.extension import BaselineFitting
+from gvm_trainer.method.estimator.choice import estimator_of
+from gvm_trainer.method.estimator.weighting import Estimator
+from gvm_trainer.method.extension import Extension
+from gvm_trainer.method.predictor.groups import GroupPredictor
+from gvm_trainer.method.predictor.prediction import BudgetedPrediction, PromptReader
+from gvm_trainer.method.schedules.base import Schedule
+from gvm_trainer.method.schedules.parts import Prediction
+from gvm_trainer.method.schedules.requests import chooses_by_spread
+from gvm_trainer.method.schedules.sequential import Sequential
+from gvm_trainer.method.schedules.two_stage.schedule import TwoStage
+from gvm_trainer.method.selection.focus import Focus
+from gvm_trainer.method.selection.random_groups import RandomGroupsEstimate
+from gvm_trainer.method.selection.reward_spread import RewardSpread
+from gvm_trainer.method.selection.uniform_estimates import LEAST_EXPLORATION
+from gvm_trainer.method.tuning.tuner import Tuner
 from gvm_trainer.records.reporter import Reporter
 from gvm_trainer.rollouts.client import RolloutClient
-from gvm_trainer.schedules.base import Schedule
-from gvm_trainer.schedules.parts import Prediction
-from gvm_trainer.schedules.requests import chooses_by_spread
-from gvm_trainer.schedules.sequential import Sequential
-from gvm_trainer.schedules.two_stage.schedule import TwoStage
-from gvm_trainer.steps.extension import Extension
 
 
 def build_estimator(spec: JobSpec, prices: Prices | None = None) -> Estimator:

@@ -17,12 +17,12 @@ from gvm_tasks.rewards.correctness import Correctness
 from gvm_tasks.rewards.given_answers import common_answers
 from gvm_tasks.rewards.watch import penalty_figures, unjudged_message
 from gvm_trainer.environments.base import Environment
+from gvm_trainer.method.schedules.sampling import sample_groups
 from gvm_trainer.records.reporter import Reporter
 from gvm_trainer.records.run_writer import Records
 from gvm_trainer.rollouts.client import RolloutClient
 from gvm_trainer.rollouts.messages import SamplingParams
 from gvm_trainer.run_state import RunState
-from gvm_trainer.schedules.sampling import sample_groups
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)

@@ -13,14 +13,14 @@ from gvm_trainer.engine.scoring import score_rollouts
 from gvm_trainer.engine.update_gate import UpdateGate
 from gvm_trainer.engine.update_stats import UpdateStats
 from gvm_trainer.engine.update_watch import UpdateWatch, skipped_message
-from gvm_trainer.estimator.scale import trl_scale
-from gvm_trainer.estimator.weighting import Estimator, training_samples
+from gvm_trainer.method.estimator.scale import trl_scale
+from gvm_trainer.method.estimator.weighting import Estimator, training_samples
+from gvm_trainer.method.extension import Extension, MiniBatch
 from gvm_trainer.process import stopping
 from gvm_trainer.process.stopping import interruptible
 from gvm_trainer.records.iteration_metrics import Trained, update_metrics
 from gvm_trainer.records.reporter import Reporter
 from gvm_trainer.records.work import Updates, num_with_gradient, training_work
-from gvm_trainer.steps.extension import Extension, MiniBatch
 from gvm_trainer.weight_sync.parity import ParityCheck
 from gvm_trainer.weight_sync.probes import Sampled, sampled_in
 

@@ -15,10 +15,10 @@ from gvm_api.cost import Prices
 from gvm_api.spec import JobSpec
 from gvm_api.trial import PROBE_SAMPLES, Interval
 from gvm_tasks.datatypes.samples import Group, TrainingKey
-from gvm_trainer.allocation.prompt_work import PromptWork
 from gvm_trainer.allocation.saved_arrays import FloatArray
-from gvm_trainer.estimator.weighting import Estimator, training_samples
 from gvm_trainer.factory.training import build_estimator, fitted_baseline
+from gvm_trainer.method.estimator.weighting import Estimator, training_samples
+from gvm_trainer.method.prompt_work import PromptWork
 from gvm_trainer.trials.forecast import Rows, with_interval
 from gvm_trainer.trials.pool import Pool
 

@@ -21,8 +21,8 @@ from scipy.optimize import brentq  # type: ignore[import-untyped]  # no stubs
 from gvm_api.cost import Prices
 from gvm_api.spec.policies import Family
 from gvm_api.trial import Forecast, Interval
-from gvm_trainer.allocation.prompt_work import PromptWork
 from gvm_trainer.allocation.saved_arrays import FloatArray
+from gvm_trainer.method.prompt_work import PromptWork
 from gvm_trainer.trials.pool import Pool, Rates
 
 FEWEST_PROMPTS = 10

@@ -11,9 +11,9 @@ from gvm_runs.verdicts.rejections import leading_cause
 from gvm_tasks.datatypes.samples import Group, PlanFigures, SampledBatch
 from gvm_tasks.prompts.mixture import largest_draw
 from gvm_trainer.loop import TrainingLoop
+from gvm_trainer.method.schedules.base import SamplingPlan
 from gvm_trainer.records.iteration_metrics import sample_metrics
 from gvm_trainer.run_state import RunState
-from gvm_trainer.schedules.base import SamplingPlan
 
 
 async def begin(loop: TrainingLoop) -> RunState:

@@ -11,8 +11,8 @@ from gvm_api.cost import Sharing
 from gvm_api.iteration import Work
 from gvm_tasks.datatypes.samples import EpisodeRecord, Group, Prompt, SequenceScore
 from gvm_trainer.engine.update_stats import UpdateStats
-from gvm_trainer.estimator.algorithms import ALGORITHMS
-from gvm_trainer.estimator.weighting import Estimator, training_samples
+from gvm_trainer.method.estimator.algorithms import ALGORITHMS
+from gvm_trainer.method.estimator.weighting import Estimator, training_samples
 from gvm_trainer.records.iteration_metrics import sample_metrics, update_metrics
 from gvm_trainer.records.work import num_with_gradient, sampling_work, training_work
 

@@ -22,10 +22,10 @@ from gvm_api.spec import AllocationSpec
 from gvm_runs.disk.storage import StorageError
 from gvm_tasks.datatypes.samples import Group, Outcome, Prompt, Rollout, SequenceScore, Stage
 from gvm_trainer.allocation.client import AllocatorClient, AllocatorError
-from gvm_trainer.schedules.base import outcomes
-from gvm_trainer.schedules.budgets import main_budget, pilot_sizes
-from gvm_trainer.schedules.sequential import groups_with_rules
-from gvm_trainer.schedules.two_stage.schedule import groups_with_plan
+from gvm_trainer.method.schedules.base import outcomes
+from gvm_trainer.method.schedules.budgets import main_budget, pilot_sizes
+from gvm_trainer.method.schedules.sequential import groups_with_rules
+from gvm_trainer.method.schedules.two_stage.schedule import groups_with_plan
 
 T = TypeVar("T")
 

@@ -10,8 +10,8 @@ from drawn_samples import plain, rollout_of, training_sample
 from safetensors.numpy import load_file, save_file
 
 from gvm_tasks.datatypes.samples import Group, Prompt, Rollout
-from gvm_trainer.estimator.weighting import Weighting
 from gvm_trainer.extensions.replay.buffer import KEPT_PER_PROMPT, ReplayBuffer, StoredResponse, with_replay
+from gvm_trainer.method.estimator.weighting import Weighting
 
 
 def prompt(name: str) -> Prompt:

@@ -8,7 +8,7 @@ from token_prices import DEAR_TRAINING
 from gvm_api.cost import Prices
 from gvm_tasks.datatypes.samples import Group, Prompt
 from gvm_trainer.extensions.replay.size import replay_size
-from gvm_trainer.extensions.tuning.duplicates import duplicate_probability
+from gvm_trainer.method.tuning.duplicates import duplicate_probability
 
 ON_A_CPU = Prices(prefilled=0.13, trained=0.39)
 

@@ -15,10 +15,10 @@ from gvm_api import env
 from gvm_api.errors import InvalidInputError
 from gvm_api.spec import AlgorithmSpec
 from gvm_tasks.datatypes.samples import TrainingSample
-from gvm_trainer.estimator.advantages.custom import Custom
-from gvm_trainer.estimator.choice import loss_of
 from gvm_trainer.losses.batching import collate
 from gvm_trainer.losses.terms import TokenScores
+from gvm_trainer.method.estimator.advantages.custom import Custom
+from gvm_trainer.method.estimator.choice import loss_of
 
 ROOT = Path(__file__).parents[4]
 TUTORIAL = re.search(r"```python\n(.*?)```", (ROOT / "docs/tutorials/own-loss.md").read_text(), re.DOTALL)[1]

@@ -13,11 +13,11 @@ from gvm_api.spec import AlgorithmName
 from gvm_tasks.datatypes.samples import TrainingSample
 from gvm_trainer.engine.model.policy_model import TokenLogprobs
 from gvm_trainer.engine.packing import micro_batches
-from gvm_trainer.estimator.algorithms import ALGORITHMS
 from gvm_trainer.losses.batching import TrainingBatch, collate
 from gvm_trainer.losses.policy_loss import PolicyLoss
 from gvm_trainer.losses.stats import LossStats
 from gvm_trainer.losses.terms import Clip, TokenScores
+from gvm_trainer.method.estimator.algorithms import ALGORITHMS
 
 
 def one_token(advantage: float, weight: float = 1.0, rollout: float = -1.0) -> TrainingBatch:

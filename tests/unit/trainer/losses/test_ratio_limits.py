@@ -9,10 +9,10 @@ from drawn_samples import named, rollout_of
 
 from gvm_api.spec import AlgorithmSpec, JobSpec
 from gvm_tasks.datatypes.samples import Group, TrainingSample
-from gvm_trainer.estimator.choice import estimator_of, loss_of
-from gvm_trainer.estimator.weighting import training_samples
 from gvm_trainer.losses.batching import collate
 from gvm_trainer.losses.terms import TokenScores
+from gvm_trainer.method.estimator.choice import estimator_of, loss_of
+from gvm_trainer.method.estimator.weighting import training_samples
 
 LOG_RATIOS = [[0.5, -0.4], [0.2, 0.1, 0.3], [-0.3], [2.0, 0.1, -0.9, 0.0], [-0.2, -0.4], [0.01, 0.02]]
 ADVANTAGES = [1.0, 0.5, 2.0, -1.0, -0.7, -0.3]

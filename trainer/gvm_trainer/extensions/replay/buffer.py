@@ -14,7 +14,7 @@ from safetensors import SafetensorError, safe_open
 from safetensors.numpy import save_file
 
 from gvm_tasks.datatypes.samples import Group, Prompt, Rollout, TrainingSample
-from gvm_trainer.estimator.weighting import Weighting
+from gvm_trainer.method.estimator.weighting import Weighting
 
 logger = logging.getLogger(__name__)
 

@@ -14,15 +14,15 @@ from gvm_api.iteration import Decision, Replayed
 from gvm_api.spec import JobSpec
 from gvm_tasks.datatypes.samples import Group, SampledBatch, TrainingSample
 from gvm_tasks.prompts.prompt_set import PromptSet
-from gvm_trainer.allocation.prompt_work import PromptWork
-from gvm_trainer.estimator.advantages.alone import RawReward
-from gvm_trainer.estimator.weighting import Estimator
 from gvm_trainer.extensions.replay.buffer import ReplayBuffer, StoredResponse, with_replay
 from gvm_trainer.extensions.replay.size import replay_size
 from gvm_trainer.losses.prefixes import computed_lengths, expected_shared
+from gvm_trainer.method.estimator.advantages.alone import RawReward
+from gvm_trainer.method.estimator.weighting import Estimator
+from gvm_trainer.method.extension import Extension, MiniBatch
+from gvm_trainer.method.prompt_work import PromptWork
 from gvm_trainer.records.iteration_metrics import Trained
 from gvm_trainer.records.work import Updates
-from gvm_trainer.steps.extension import Extension, MiniBatch
 
 _MOST_COMPARED = 1024
 """Number of stored prompts that are enough to tell how much they share."""

@@ -12,7 +12,7 @@ import numpy as np
 from gvm_api.cost import Prices
 from gvm_api.iteration import Decision
 from gvm_tasks.datatypes.samples import Group
-from gvm_trainer.extensions.tuning.duplicates import common_share, duplicate_probability
+from gvm_trainer.method.tuning.duplicates import common_share, duplicate_probability
 from gvm_trainer.records.work import sampling_work
 
 _WORTHWHILE = 1.02

@@ -16,9 +16,9 @@ from gvm_tasks.datatypes.samples import SampledBatch, TrainingSample
 from gvm_trainer.checkpoints.model_record import ModelRecord
 from gvm_trainer.engine.engine import Engine
 from gvm_trainer.extensions.teacher.server import TeacherServer
+from gvm_trainer.method.extension import Extension
 from gvm_trainer.records.iteration_metrics import Trained
 from gvm_trainer.records.work import Updates, num_with_gradient, tokens_without_gradient
-from gvm_trainer.steps.extension import Extension
 
 
 class Distillation(Extension):

@@ -17,13 +17,13 @@ from torch import Tensor
 from gvm_api.spec import AlgorithmSpec
 from gvm_api.spec.teacher import TeacherSpec
 from gvm_tasks.datatypes.samples import Rollout
-from gvm_trainer.estimator.advantages.base import Advantage, GradedRollout
-from gvm_trainer.estimator.choice import loss_of
-from gvm_trainer.estimator.weighting import Estimator
 from gvm_trainer.losses.batching import TrainingBatch
 from gvm_trainer.losses.policy_loss import AuxiliaryTerm, PolicyLoss
 from gvm_trainer.losses.stats import LossStats
 from gvm_trainer.losses.terms import TokenScores, weighted_sum
+from gvm_trainer.method.estimator.advantages.base import Advantage, GradedRollout
+from gvm_trainer.method.estimator.choice import loss_of
+from gvm_trainer.method.estimator.weighting import Estimator
 
 
 class WithTeacher(Advantage):

@@ -3,7 +3,7 @@
 import numpy as np
 import pytest
 
-from gvm_trainer.schedules.two_stage.variance import balanced_sign_coefficients
+from gvm_trainer.method.schedules.two_stage.variance import balanced_sign_coefficients
 
 NUM_ACCEPTED = [2, 5, 1, 0, 8]
 UNIFORM_ACCEPTED = [3.2, 4.0, 0.5, 0.0, 6.4]

@@ -11,7 +11,7 @@ from gvm_allocator.allocation.select.predictions import Predictions, PredictionT
 from gvm_api.spec import AllocationSpec
 from gvm_api.wire import ObserveRequest, PromptOutcome, RulesRequest
 from gvm_tasks.datatypes.prompt import Prompt
-from gvm_trainer.extensions.predictor.groups import GroupPredictor, disagreement
+from gvm_trainer.method.predictor.groups import GroupPredictor, disagreement
 
 CONSIDERED, WIDTH = 256, 4
 

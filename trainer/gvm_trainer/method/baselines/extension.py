@@ -1,0 +1,98 @@
+"""Fits the job's baseline after each iteration. The estimator subtracts it in the next one."""
+
+from collections.abc import Callable
+from dataclasses import dataclass, field, replace
+from pathlib import Path
+from typing import Any
+
+import numpy as np
+
+from gvm_api.wording import percent
+from gvm_tasks.datatypes.samples import SampledBatch
+from gvm_trainer.engine.gang import Tensors
+from gvm_trainer.engine.hooks import ForwardHook
+from gvm_trainer.engine.sketches import HeadSketch, SketchSum
+from gvm_trainer.losses.batching import TrainingBatch
+from gvm_trainer.losses.terms import TokenScores
+from gvm_trainer.method.baselines.baseline import Baseline
+from gvm_trainer.method.extension import Extension, MiniBatch
+from gvm_trainer.records.iteration_metrics import Trained
+from gvm_trainer.records.work import Updates
+
+_MOSTLY_GRADED = 0.3
+"""A `Levels.graded_share` that partial credit rarely reaches. A threshold through a normal distribution leaves 0.36."""
+
+
+@dataclass
+class BaselineFitting(Extension):
+    """Keeps a baseline up to date, and warns if it lacks the groups that it needs."""
+
+    baseline: Baseline
+    warn: Callable[[str], None]
+    _has_advised_groups: bool = field(default=False, init=False)
+
+    def prepare(self, batch: SampledBatch) -> None:
+        """See `Baseline.prepare`."""
+        self.baseline.prepare(batch.groups)
+
+    def weigh(self, batch: SampledBatch, mini_batches: list[MiniBatch]) -> list[MiniBatch]:
+        """Let a group stand for `width` prompts with a sample each.
+
+        If it counted as one, the gradient would shrink with the width, and Adam, which remembers earlier gradients,
+        would take smaller steps.
+        """
+        return [mini_batch.scaled(batch.plan.width) for mini_batch in mini_batches]
+
+    async def after_updates(self, batch: SampledBatch, updates: Updates, trained: Trained) -> Trained:
+        """Record the baseline that was used, and fit the next one."""
+        decisions = {**trained.decisions, "baseline": self.baseline.decision}
+        self.baseline.learn(batch.groups, [(samples, stats.for_baseline) for samples, stats in updates])
+        self._advise_groups(batch)
+        # Thinning prefers surprising responses, so the updates would overstate the entropy.
+        updated = trained.updated.model_copy(update={"entropy": _entropy(batch)}) if updates else trained.updated
+        return replace(trained, decisions=decisions, updated=updated)
+
+    def _advise_groups(self, batch: SampledBatch) -> None:
+        if self._has_advised_groups or any(len(group.rollouts) > 1 for group in batch.groups):
+            return
+        share = max((levels.graded_share for levels in self.baseline.levels.by_source.values()), default=0.0)
+        if share > _MOSTLY_GRADED:
+            self._has_advised_groups = True
+            self.warn(
+                f"{percent(share)} of the rewards' variance lies among responses with the same verdict. If that is "
+                "because their level depends on the prompt, a baseline for single samples cannot remove it, and groups "
+                "learn faster: use policy gvm_auto with allocation.maxSamples of at least 4"
+            )
+
+    def save(self, directory: Path) -> None:
+        """See `Part.save`."""
+        self.baseline.save(directory)
+
+    def load(self, directory: Path) -> None:
+        """See `Part.load`."""
+        self.baseline.load(directory)
+
+
+def _entropy(batch: SampledBatch) -> float | None:
+    """The mean of −log π over all sampled tokens."""
+    logprobs = np.concatenate([rollout.logprobs[rollout.loss_mask] for rollout in batch.rollouts])
+    finite = logprobs[np.isfinite(logprobs)]
+    return abs(float(finite.mean(dtype=np.float64))) if finite.size else None
+
+
+class SquaredNorms(ForwardHook):
+    """Measures what the baseline is fitted on: the squared norm of each sample's sketched gradient."""
+
+    def __init__(self, maps: HeadSketch) -> None:
+        self._maps = maps
+
+    def before_forward(self, batch: TrainingBatch) -> dict[str, Any]:
+        """See `ForwardHook.before_forward`."""
+        self._sum = SketchSum(self._maps, num_samples=len(batch.lengths))
+        return {"sketch": self._sum}
+
+    def after_forward(self, _batch: TrainingBatch, _scores: TokenScores) -> Tensors:
+        """See `ForwardHook.after_forward`."""
+        sketches = self._sum.sketches()
+        del self._sum  # it would stay on the GPU between updates
+        return {"for_baseline": sketches.square().sum(dim=1)}

@@ -1,0 +1,148 @@
+"""Predicts from a prompt's length, then from its tokens, and from its hidden states if the model has read it.
+
+The tuner decides which prompts are read.
+"""
+
+from collections.abc import Awaitable, Callable, Sequence
+from dataclasses import dataclass, field
+from functools import partial
+from pathlib import Path
+from typing import Any
+
+import numpy as np
+
+from gvm_tasks.datatypes.samples import Group, Prompt
+from gvm_tasks.prompts.anticipation import Anticipated
+from gvm_trainer.allocation.saved_arrays import FloatArray
+from gvm_trainer.method.predictor.correction import Correction, Evidence
+from gvm_trainer.method.predictor.feature_store import FeatureStore
+from gvm_trainer.method.predictor.outlines import length_bands, outlines
+from gvm_trainer.method.predictor.regression import Predictor
+from gvm_trainer.method.predictor.token_counts import TokenCounts
+
+Read = Callable[[Sequence[Prompt]], Awaitable[np.ndarray]]
+"""Lets the model read prompts, and returns their features [m, D]."""
+
+
+@dataclass(kw_only=True, slots=True)
+class Forecast:
+    """What is known about an iteration's m prompts, from the first prediction until their results."""
+
+    iteration: int
+    prompts: Sequence[Prompt]
+    outlines: FloatArray
+    counts: FloatArray
+    by_tokens: FloatArray | None = None
+    """The rates without reading, shape (m,). None before the first results."""
+    features: dict[int, np.ndarray] = field(default_factory=dict)
+    """Hidden states by position."""
+    num_reused: int = 0
+    """How many of the hidden states come from earlier iterations."""
+
+    def unread(self, positions: Sequence[int]) -> list[int]:
+        """The positions that have no hidden states yet."""
+        return [at for at in positions if at not in self.features]
+
+
+class CostAwarePredictor:
+    """The three regressions, and the hidden states of recent prompts. `sources` are the names in a mixture.
+
+    For a broad choice, it also has `length_bands` and selected `TokenCounts`.
+    """
+
+    def __init__(self, sources: Sequence[str], *, is_broad: bool = False) -> None:
+        self._counts = TokenCounts(may_select=is_broad)
+        self._store = FeatureStore()
+        self._features = Anticipated(partial(_features, sources, self._counts, is_broad=is_broad))
+        self._new_regressions()
+
+    def _new_regressions(self) -> None:
+        self._outline = Predictor("predictor-outline")
+        self._tokens, self._hidden = Correction("tokens"), Correction("hidden")
+
+    def forget(self, forecast: Forecast) -> None:
+        """Start again, so that the results of this forecast count as the first."""
+        self._new_regressions()
+        forecast.by_tokens = None
+
+    @property
+    def evidence(self) -> Evidence:
+        """How well hidden states have predicted."""
+        return self._hidden.evidence
+
+    def anticipated(self) -> list[Anticipated[Any]]:
+        """The features that `begin` needs, unless it is still open which tokens are counted."""
+        return [self._features] if self._counts.is_settled else []
+
+    def begin(self, prompts: Sequence[Prompt], iteration: int) -> Forecast:
+        """The predictions that cost nothing."""
+        outlines, counts = self._features(prompts)
+        forecast = Forecast(iteration=iteration, prompts=prompts, outlines=outlines, counts=counts)
+        if (by_outline := self._outline.predict(forecast.outlines)) is not None:
+            forecast.by_tokens = self._tokens.correct(by_outline, forecast.counts)
+            forecast.features = self._store.fresh_features([prompt.id for prompt in prompts], iteration=iteration)
+            forecast.num_reused = len(forecast.features)
+        return forecast
+
+    async def read(self, forecast: Forecast, positions: list[int], read: Read) -> None:
+        """Add the hidden states of some prompts."""
+        if positions:
+            prompts = [forecast.prompts[at] for at in positions]
+            features = await read(prompts)
+            forecast.features |= zip(positions, features, strict=True)
+            self._store.add([prompt.id for prompt in prompts], features, iteration=forecast.iteration)
+
+    def rates(self, forecast: Forecast) -> FloatArray | None:
+        """The predicted rates, using any available hidden states, shape (m,). None before the first results."""
+        if forecast.by_tokens is None:
+            return None
+        rates = forecast.by_tokens.copy()
+        if forecast.features:
+            positions, features = list(forecast.features), np.stack(list(forecast.features.values()))
+            rates[positions] = self._hidden.correct(rates[positions], features)
+        return rates
+
+    def statistics(self, forecast: Forecast) -> dict[str, float | None]:
+        """The predictor's statistics, for the iteration's record."""
+        return {
+            "num_reused": forecast.num_reused,
+            "explained_by_tokens": self._tokens.evidence.explained(errors=0.0),
+            "explained_by_hidden_states": self._hidden.evidence.explained(errors=0.0),
+        }
+
+    def learn(self, forecast: Forecast, judged: FloatArray, accepted: FloatArray) -> str:
+        """Learn from the results, see `results_of`. Returns the reason if a fit was abandoned, or an empty string."""
+        self._outline.observe(forecast.outlines, judged, accepted)
+        # The tokens learn what the new fit still misses. If both corrected the same surprise, they would overshoot,
+        # and the choice would swing between easy and hard prompts.
+        if (by_outline := self._outline.predict(forecast.outlines)) is not None:
+            self._tokens.observe(by_outline, forecast.counts, judged, accepted)
+        faults = [self._outline.fault, self._tokens.predictor.fault]
+        if forecast.features and forecast.by_tokens is not None:
+            positions, features = list(forecast.features), np.stack(list(forecast.features.values()))
+            self._hidden.observe(forecast.by_tokens[positions], features, judged[positions], accepted[positions])
+            faults.append(self._hidden.predictor.fault)
+        return max(faults)
+
+    def save(self, directory: Path) -> None:
+        """Add the state to a checkpoint."""
+        for part in (self._outline, self._counts, self._tokens, self._hidden, self._store):
+            part.save(directory)
+
+    def load(self, directory: Path) -> None:
+        """Restore what `save` wrote."""
+        for part in (self._outline, self._counts, self._tokens, self._hidden, self._store):
+            part.load(directory)
+
+
+def _features(
+    sources: Sequence[str], counts: TokenCounts, prompts: Sequence[Prompt], *, is_broad: bool
+) -> tuple[FloatArray, FloatArray]:
+    outline = outlines(prompts, sources)
+    return np.hstack([outline, length_bands(prompts)]) if is_broad else outline, counts.of(prompts)
+
+
+def results_of(groups: Sequence[Group]) -> tuple[FloatArray, FloatArray]:
+    """Judged and accepted samples of each prompt, see `Group.results`."""
+    judged, accepted = np.array([group.results for group in groups], dtype=np.float64).reshape(-1, 2).T
+    return judged, accepted

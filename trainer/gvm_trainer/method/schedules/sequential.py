@@ -1,0 +1,152 @@
+"""The default schedule: the allocator gives each prompt a number of samples, and all are drawn in one stream."""
+
+import logging
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
+from pathlib import Path
+from typing import Any
+
+from gvm_api import wire
+from gvm_tasks.datatypes.prompt import Prompt
+from gvm_tasks.datatypes.samples import Group, PlanFigures, SampledBatch
+from gvm_tasks.prompts.anticipation import Anticipated
+from gvm_trainer.method.schedules.base import SamplingPlan, Schedule
+from gvm_trainer.method.schedules.parts import Prediction, SamplingSettings, Tuning
+from gvm_trainer.method.schedules.requests import Requests, chooses_by_spread
+from gvm_trainer.method.selection.focus import Focus
+from gvm_trainer.method.selection.reward_spread import JudgedGroup, RewardSpread
+
+logger = logging.getLogger(__name__)
+
+
+@dataclass(kw_only=True)
+class Sequential(Schedule):
+    """Samples by the allocator's rules, in one stage. This is the schedule of every policy but gvm_paper."""
+
+    focus: Focus
+    spread: RewardSpread | None = None
+    """None unless prompts are chosen for the differences between their rewards."""
+    tuner: Tuning | None = None
+    predictor: Prediction | None = None
+
+    def anticipated(self) -> list[Anticipated[Any]]:
+        """See `Schedule.anticipated`."""
+        return [each for part in (self.predictor, self.tuner) if part is not None for each in part.anticipated()]
+
+    async def plan(self, prompts: Sequence[Prompt], *, iteration: int, policy_version: int) -> SamplingPlan:
+        """See `Schedule.plan`."""
+        requests = Requests(self.spec, iteration, policy_version)
+        settings = self._settings(len(prompts))
+        if self.predictor is not None:
+            settings = await self.predictor.predict(prompts, settings, iteration)
+        if self.tuner is not None:
+            settings = replace(settings, costs=self.tuner.costs(settings.width))
+        plan = await self._plan(prompts, settings, requests)
+        return plan if self.predictor is None else await self.predictor.follow(plan)
+
+    async def finish(self, batch: SampledBatch) -> SampledBatch:
+        """See `Schedule.finish`."""
+        with self.reporter.timed("plan", shown_as="main"):
+            batch = self._with_spreads(batch)
+            await self.reporter.record_plan(batch.iteration, batch.plan, batch.groups)
+            await self._report(batch.groups, "main", batch.iteration, batch.policy_version)
+            self.focus.observe(batch.groups)
+            if self.tuner is not None:
+                self.tuner.observe_samples(batch.groups)
+        return batch if self.predictor is None else await self.predictor.learn(batch)
+
+    def save(self, directory: Path) -> None:
+        """See `Schedule.save`."""
+        if self.predictor is not None:
+            self.predictor.save(directory)
+
+    def load(self, directory: Path) -> None:
+        """See `Schedule.load`."""
+        if self.predictor is not None:
+            self.predictor.load(directory)
+
+    def _with_spreads(self, batch: SampledBatch) -> SampledBatch:
+        if self.spread is None:
+            return batch
+        sampled = {at: group for at, group in enumerate(batch.groups) if group.rollouts}
+        spreads = self.spread.measure([_judged(group) for group in sampled.values()])
+        groups, decides = list(batch.groups), chooses_by_spread(self.spec)
+        for at, (num_better, is_useful) in zip(sampled, spreads, strict=True):
+            groups[at] = replace(
+                groups[at],
+                is_useful=is_useful if len(groups[at].rollouts) > 1 else None,
+                num_better=num_better if decides else None,
+            )
+        if decides and self.spread.has_widened and self.predictor is not None:
+            self.predictor.forget()
+        return replace(batch, groups=groups)
+
+    def _settings(self, num_prompts: int) -> SamplingSettings:
+        """The width and the focus."""
+        settings = SamplingSettings() if self.tuner is None else self.tuner.for_sampling(num_prompts)
+        if not self.spec.allocation.selects:
+            return settings
+        decision = self.focus.decide()
+        if decision is None:
+            return replace(settings, focus=1.0)
+        return replace(settings, focus=float(decision.value or 0.0), decisions=settings.decisions | {"focus": decision})
+
+    async def _plan(self, prompts: Sequence[Prompt], settings: SamplingSettings, requests: Requests) -> SamplingPlan:
+        ids = [prompt.id for prompt in prompts]
+        with self.reporter.timed("plan"):
+            request = requests.rules(
+                ids,
+                seed=self.spec.algorithm.seed,
+                predicted_rates=settings.predicted_rates,
+                predicted_disagreements=settings.predicted_disagreements,
+                costs=settings.costs,
+                sources=[prompt.source for prompt in prompts],
+                focus=settings.focus,
+                known=self.known_rates.results_for(ids) if self.known_rates else ((), ()),
+            )
+            answer = await self.allocator.rules(request)
+        if answer.bound:
+            logger.warning("iteration %d: %s", requests.iteration, answer.bound)
+        figures = PlanFigures(
+            policy=answer.policy,
+            num_explored=answer.num_explored,
+            prior=answer.prior,
+            prior_strength=answer.prior_strength,
+            width=settings.width,
+            focus=settings.focus,
+            decisions=settings.decisions,
+        )
+        return SamplingPlan(
+            iteration=requests.iteration,
+            policy_version=requests.policy_version,
+            groups=groups_with_rules(prompts, answer, settings.predicted_rates, settings.predicted_disagreements),
+            sizes=answer.first_rounds,
+            figures=figures,
+        )
+
+
+def _judged(group: Group) -> JudgedGroup:
+    judged = [rollout for rollout in group.rollouts if rollout.is_judged]
+    return JudgedGroup(
+        group.rewards, [r.is_accepted for r in judged], [r.is_penalised for r in judged], group.prompt.source
+    )
+
+
+def groups_with_rules(
+    prompts: Sequence[Prompt],
+    rules: wire.Rules,
+    predicted_rates: Sequence[float] = (),
+    predicted_disagreements: Sequence[float] = (),
+) -> list[Group]:
+    """The prompts with their estimates."""
+    assert [prompt.id for prompt in prompts] == list(rules.prompt_ids), "rules come in the order asked for"
+    return [
+        Group(
+            prompt=prompt,
+            predicted_rate=predicted_rates[at] if predicted_rates else None,
+            predicted_disagreement=predicted_disagreements[at] if predicted_disagreements else None,
+            chance=rules.chances[at] if rules.chances else None,
+            accept_rate=rules.accept_rates[at],
+        )
+        for at, prompt in enumerate(prompts)
+    ]
