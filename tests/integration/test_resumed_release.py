@@ -93,9 +93,10 @@ def test_a_run_of_an_earlier_release_is_resumed_and_finishes(
     assert now.algorithm == used.algorithm.model_copy(update={"max_iterations": done + 3})
     if archive == FIRST:
         assert {line["num_samples_pilot"] + line["num_samples_main"] for line in after[1:]} == {16 * 8}
-        # It had done this iteration before it was interrupted.
-        for key in ("step", "accept_rate", "tokens_total", "predicted_variance", "loss", "grad_norm"):
-            assert after[done + 1][key] == pytest.approx(before[done + 1][key], rel=1e-3), key
+        # It had done this iteration before it was interrupted, but discounted earlier results for each visit.
+        then, again = (json.loads(RunDirectory(each).plan_file(done + 1).read_text()) for each in (left, run_dir))
+        assert (again["prompt_ids"], again["grad_norms"]) == (then["prompt_ids"], then["grad_norms"])
+        assert after[done + 1]["step"] == before[done + 1]["step"]
     else:
         assert after[done + 1]["staleness"] == 1, "it trained on the samples that were drawn ahead"
     assert json.loads((run_dir / "status.json").read_text())["phase"] == "Succeeded"

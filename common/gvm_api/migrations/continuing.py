@@ -30,7 +30,7 @@ def _as_it_was_meant(manifest: dict[str, Any], started: GVMTrainingJob | None) -
 
 def successions(manifest: dict[str, Any], started: GVMTrainingJob | None) -> list[str]:
     """A warning for each retired field or value in the job with which a run began, with what takes its place."""
-    spec, warnings = copy.deepcopy(_as_it_was_meant(manifest, started).get("spec")), list[str]()
+    spec, warnings = copy.deepcopy(_as_it_was_meant(manifest, started).get("spec", {})), list[str]()
     for row in table.RETIRED:
         if row.matters_in(spec):
             section = found_at(spec, row.path.rpartition(".")[0])
