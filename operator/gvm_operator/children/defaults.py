@@ -44,7 +44,7 @@ class JobDefaults(Contract):
         except ValidationError as error:
             raise spec_error(PodSpec, error.errors()[0]) from error
         for key in unknown_keys_in(for_pods, POD_FIELDS, ()):
-            raise SpecError.wrapping(key)
+            raise key.error
         volumes = {volume["name"] for volume in self.volumes}
         for name in (mount["name"] for mount in self.volume_mounts):
             if name not in volumes:

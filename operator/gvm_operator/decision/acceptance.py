@@ -75,7 +75,7 @@ def accept(observed: Observed, default_access_modes: tuple[str, ...] = ()) -> Ac
     if refused := unknown_keys(wanted):
         if started is not None:
             started = started.model_copy(update={"spec": changes.with_live_changes(started.spec, wanted.spec)})
-        message = one_line("; ".join(refused), 1000)
+        message = one_line("; ".join(str(key.error) for key in refused), 1000)
         return Acceptance(job=started, reason=INVALID_SPEC, message=message)
     if started is None and not observed.status.start_time and (dropped := _dropped_in_lists(manifest)):
         return Acceptance(job=None, reason=INVALID_SPEC, message=one_line("; ".join(dropped), 1000))

@@ -57,8 +57,8 @@ CLAIM = {"claimName": "shared"}
 )
 def test_an_unknown_key_is_named_with_a_fix(section, fields, field, fix):
     (key,) = unknown_keys(validate_job(new_job(**{section: fields})))
-    assert key.field == f"spec.{section}.{field}"
-    assert key.fix.endswith(fix)
+    assert key.error.field == f"spec.{section}.{field}"
+    assert key.error.fix.endswith(fix)
 
 
 def test_keys_that_users_choose_are_not_checked():
