@@ -43,7 +43,7 @@ def transitions(before: JobStatus, after: JobStatus) -> Iterator[Event]:
             yield from _condition_events(condition)
         if _has_warnings(condition) and (old is None or old.message != condition.message):
             for part in textwrap.wrap(condition.message, _MAX_MESSAGE, break_on_hyphens=False):
-                yield Event(type="Warning", reason="SpecProblem", message=part)
+                yield Event(type="Warning", reason="SpecWarning", message=part)
     if after.restarts > before.restarts:
         yield Event(
             type="Normal",

@@ -103,7 +103,7 @@ def test_status_and_events_lose_none_of_many_warnings():
     assert [warning in message for warning in warnings] == [True] * len(UNUSUAL)
     condition = Condition(type="Accepted", status="True", reason="Accepted", message=message, last_transition_time="")
     events = transitions(JobStatus(), JobStatus(conditions=(condition,)))
-    first, second = (event.message for event in events if event.reason == "SpecProblem")
+    first, second = (event.message for event in events if event.reason == "SpecWarning")
     assert (len(first) <= 1024, f"{first} {second}") == (True, message)
 
 
