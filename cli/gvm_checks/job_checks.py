@@ -1,8 +1,9 @@
-"""What `gvm validate` and `gvm run` check beyond the job file itself: its model, data, rewards and tools."""
+"""The entry to the checks of a job beyond its file: its model, data, rewards and tools. It prints nothing."""
 
 import os
 import re
 from collections.abc import Callable, Iterable, Iterator
+from contextlib import AbstractContextManager, nullcontext
 from functools import partial
 from pathlib import Path
 from typing import Annotated
@@ -26,7 +27,7 @@ from gvm_checks.model_support import (
     untried_kernels,
 )
 from gvm_checks.queue_checks import queue_warnings
-from gvm_cli.terminal import printable, progress
+from gvm_cli.terminal import printable
 from gvm_host.model_folder import (
     ambiguous_model,
     check_folder,
@@ -48,6 +49,9 @@ Static = Annotated[
         help=f"Skip the dry run: run none of the job's code, and download no tokenizer. So does {STATIC_CHECKS}=1.",
     ),
 ]
+Show = Callable[[str], None]
+Progress = Callable[[str], AbstractContextManager[Callable[[int, int], None]]]
+"""Takes a title, and gives a function that is told how much of a total is done."""
 _GENERATION = re.compile(r"\{%-?\s*(end)?generation\s*-?%\}")
 
 
@@ -62,13 +66,15 @@ def check_job(
     resumes: bool = False,
     resumed_run: Path | None = None,
     pins: RunPins = NEW_RUN,
+    show: Show = lambda _: None,
+    progress: Progress = lambda _: nullcontext(lambda *_: None),
 ) -> list[str]:
     """Check everything that the job names and this machine has, and return the warnings about it.
 
     Args:
         job: a valid job.
         runs_here: whether it is about to run on this machine. Otherwise what is missing here only gets a warning,
-            because it may exist where the job will run, and the dry run shows what it has tried on standard error.
+            because it may exist where the job will run, and the dry run shows what it has tried.
         static: whether to leave out the dry run, as the variable GVM_STATIC_CHECKS does too.
         calls_services: whether the dry run asks the rewards of type http.
         is_brief: whether the dry run only shows its prompt and responses as evidence for a problem.
@@ -76,6 +82,8 @@ def check_job(
         resumes: whether it continues a run from a checkpoint, so that a proved problem is only a warning.
         resumed_run: the directory of a run that must be able to continue with the training prompts.
         pins: those of the run that it resumes or evaluates.
+        show: gets what was tried and what was left out, unless the job runs here.
+        progress: follows the reading of a large file.
 
     Raises:
         InvalidJobError: the job cannot start.
@@ -101,11 +109,12 @@ def check_job(
                 failed.add(check)
                 problems.append(SpecProblem.of(error))
 
+    data = partial(_data, progress=progress)
     make(
-        partial(_model, is_new=pins.is_new),
+        partial(_model, is_new=pins.is_new, show=show),
         *([_teacher] if trains else []),
         _chat_template,
-        _data,
+        data,
         _code,
         _environment,
         _one_node_warnings,
@@ -124,8 +133,8 @@ def check_job(
             resumed_run=resumed_run,
             pins=pins,
         )
-        make(partial(_dry_run, request=request, is_brief=is_brief))
-    elif _data not in failed:
+        make(partial(_dry_run, request=request, is_brief=is_brief, show=show))
+    elif data not in failed:
         make(_rows)
     if is_new:
         problems += refusals(warnings)
@@ -146,17 +155,16 @@ def is_static(option: bool) -> bool:
     return option or os.environ.get(STATIC_CHECKS, "") not in ("", "0", "false")
 
 
-def _dry_run(job: GVMTrainingJob, *, runs_here: bool, request: Request, is_brief: bool) -> Iterator[str]:
+def _dry_run(job: GVMTrainingJob, *, runs_here: bool, request: Request, is_brief: bool, show: Show) -> Iterator[str]:
     problems, findings = [], list(dry_run(job, request))
     shows_all = not is_brief or any(finding.kind == "problem" for finding in findings)
     for finding in findings:
         if finding.kind == "warning":
             yield SpecProblem(finding.field, finding.text, finding.fix, is_proved=finding.is_proved and request.trains)
         elif finding.kind == "problem":
-            problems.append(SpecError(*map(printable, (finding.field, finding.text, finding.fix))))
+            problems.append(SpecProblem(finding.field, finding.text, finding.fix))
         elif finding.kind != "step" and not runs_here and (shows_all or finding.kind == "untried"):
-            text = f"not tried: {finding.text}" if finding.kind == "untried" else finding.text
-            typer.echo(printable(text), err=True)
+            show(f"not tried: {finding.text}" if finding.kind == "untried" else finding.text)
     if problems:
         raise InvalidJobError(problems)
 
@@ -167,7 +175,7 @@ def warn(warnings: Iterable[str]) -> None:
         typer.echo(f"gvm: warning: {printable(warning)}", err=True)
 
 
-def _model(job: GVMTrainingJob, *, runs_here: bool, is_new: bool) -> Iterator[str]:
+def _model(job: GVMTrainingJob, *, runs_here: bool, is_new: bool, show: Show) -> Iterator[str]:
     model = job.spec.model
     if not runs_here and (problem := ambiguous_model(job.spec)):
         yield str(problem)
@@ -186,7 +194,7 @@ def _model(job: GVMTrainingJob, *, runs_here: bool, is_new: bool) -> Iterator[st
         check_model_files(model.path)
     yield from kernel_warnings(job.spec, configuration)
     if not runs_here and (untried := untried_kernels(job.spec, configuration)):
-        typer.echo(f"not tried: {untried}", err=True)
+        show(f"not tried: {untried}")
 
 
 def _start(job: GVMTrainingJob, *, runs_here: bool) -> list[str]:
@@ -239,7 +247,7 @@ def _chat_template(job: GVMTrainingJob, *, runs_here: bool) -> Iterator[str]:  #
         raise SpecError("spec.model.chatTemplate", f"line {error.lineno}: {error.message}", "correct it") from error
 
 
-def _data(job: GVMTrainingJob, *, runs_here: bool) -> Iterator[str]:
+def _data(job: GVMTrainingJob, *, runs_here: bool, progress: Progress) -> Iterator[str]:
     try:  # imported here, so that the help of commands does not have to wait for pyarrow
         from gvm_tasks.prompts.rows import by_field, check_path, is_missing
 
@@ -248,12 +256,12 @@ def _data(job: GVMTrainingJob, *, runs_here: bool) -> Iterator[str]:
                 check_path(data, field=field)
             elif is_missing(data):
                 yield cluster_only_warning(f"{field}.path", data.path)
-        yield from _known_rates(job.spec, runs_here=runs_here)
+        yield from _known_rates(job.spec, runs_here=runs_here, progress=progress)
     except ModuleNotFoundError as error:
         yield not_installed_warning("the data sets were", error.name)
 
 
-def _known_rates(spec: JobSpec, *, runs_here: bool) -> Iterator[str]:
+def _known_rates(spec: JobSpec, *, runs_here: bool, progress: Progress) -> Iterator[str]:
     if (source := spec.allocation.known_rates) is None:
         return
     from gvm_trainer.allocation.known_rates import FIELD, check_known_rates

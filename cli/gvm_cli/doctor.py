@@ -12,7 +12,7 @@ from gvm_api.errors import InvalidJobError, SpecError, SpecProblem
 from gvm_api.spec import GVMTrainingJob
 from gvm_api.trial import Check, read_findings, read_refusal
 from gvm_api.wording import counted
-from gvm_checks.job_checks import check_job
+from gvm_cli.checking import check_job
 from gvm_cli.job_argument import JobFile, Overrides, read_here
 from gvm_cli.packages import driver_warning, installation_problem
 from gvm_cli.run.gpus import visible_gpus

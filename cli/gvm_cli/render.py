@@ -10,9 +10,9 @@ import yaml
 from gvm_api import yaml_format
 from gvm_api.load import InvalidJobError, load_with_warnings, one_line
 from gvm_api.text import decode
-from gvm_checks.job_checks import warn
 from gvm_checks.queue_checks import workload_of, workload_warnings
 from gvm_cli.job_argument import JobFile, Overrides
+from gvm_cli.terminal import warn
 from gvm_operator.children import manifests
 from gvm_operator.children.defaults import JobDefaults, config_map
 from gvm_operator.children.site import cluster_site

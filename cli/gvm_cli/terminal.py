@@ -8,7 +8,7 @@ import re
 import sys
 import time
 import unicodedata
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager
 
 import typer
@@ -34,6 +34,12 @@ def exit_on_problems() -> Iterator[None]:
         for problem in str(error).splitlines():
             typer.echo(f"gvm: {problem}", err=True)
         raise typer.Exit(2) from error
+
+
+def warn(warnings: Iterable[str]) -> None:
+    """Print each warning once, to standard error."""
+    for warning in dict.fromkeys(warnings):
+        typer.echo(f"gvm: warning: {printable(warning)}", err=True)
 
 
 def new_console(*, stderr: bool = False) -> Console:

@@ -12,9 +12,11 @@ from gvm_api.job_file.small_data import fitted
 from gvm_api.spec import GVMTrainingJob, JobSpec, defaults
 from gvm_checks.data_size import training_sizes
 from gvm_checks.job_advice import efficiency_advice
-from gvm_checks.job_checks import STATIC_CHECKS, Static, check_job, is_static, warn
+from gvm_checks.job_checks import STATIC_CHECKS, is_static
 from gvm_checks.plan.volume import volume_warnings
+from gvm_cli.checking import Static, check_job
 from gvm_cli.job_argument import JobFile, Overrides, read_here
+from gvm_cli.terminal import warn
 
 
 def validate(

@@ -11,11 +11,11 @@ import typer
 
 from gvm_api.spec import API_VERSION, KIND, GVMTrainingJob
 from gvm_api.status import JobStatus
-from gvm_checks.job_checks import Static, check_job, warn
 from gvm_checks.plan.volume import volume_warnings
+from gvm_cli.checking import Static, check_job
 from gvm_cli.job_argument import JobFile, Overrides, read_here
 from gvm_cli.status.hints import next_steps
-from gvm_cli.terminal import exit_on_problems, printable
+from gvm_cli.terminal import exit_on_problems, printable, warn
 from gvm_client import submitting
 from gvm_client.cluster import JobInCluster
 from gvm_client.job import JobError, pause_seconds

@@ -13,7 +13,7 @@ from gvm_api.errors import SpecProblem
 from gvm_api.load import InvalidJobError, validate_job
 from gvm_api.spec import GVMTrainingJob
 from gvm_api.trial import EVAL_LIMIT, EVAL_RUN, Evaluated
-from gvm_checks.job_checks import check_job, warn
+from gvm_cli.checking import check_job
 from gvm_cli.eval import results as eval_results
 from gvm_cli.eval.job import with_model, with_sets
 from gvm_cli.eval.models import Model, default_in_cluster, default_model, model_here, model_in_cluster
@@ -23,7 +23,7 @@ from gvm_cli.records.local_runs import find_run
 from gvm_cli.records.recorded_job import in_working_directory, with_changes
 from gvm_cli.records.run import open_run
 from gvm_cli.run.gpus import visible_gpus
-from gvm_cli.terminal import exit_on_problems, new_console, printable
+from gvm_cli.terminal import exit_on_problems, new_console, printable, warn
 from gvm_cli.trials.running import (
     AsJson,
     InCluster,

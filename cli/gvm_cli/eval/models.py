@@ -6,7 +6,7 @@ from pathlib import Path
 
 from gvm_api.load import InvalidJobError
 from gvm_api.spec import ModelSpec
-from gvm_checks.job_checks import warn
+from gvm_cli.terminal import warn
 from gvm_host.model_fingerprint import describe_model
 from gvm_host.model_folder import is_adapter, is_hub_id, read_adapter_config
 from gvm_operator.children.site import RUN_DIR

@@ -10,7 +10,6 @@ from gvm_api.job_models import COPIES, RUN_DIR, JobModel
 from gvm_api.outages.policy import OutageError
 from gvm_api.spec import GVMTrainingJob, JobSpec
 from gvm_api.spec.job import POLICY_PATH
-from gvm_checks.job_checks import warn
 from gvm_cli.export import card, hub, writing
 from gvm_cli.export.base import Base, check_base, find_base
 from gvm_cli.export.serving import adapt_for_serving
@@ -19,7 +18,7 @@ from gvm_cli.export.writing import Format
 from gvm_cli.packages import missing_package
 from gvm_cli.records.location import NAMESPACE_HELP, Location, RunArgument, open_location
 from gvm_cli.records.run import open_run
-from gvm_cli.terminal import exit_on_problems, printable
+from gvm_cli.terminal import exit_on_problems, printable, warn
 from gvm_host.model_folder import is_adapter
 from gvm_runs.directory import RunDirectory
 from gvm_runs.history import History, without_skipped_sft

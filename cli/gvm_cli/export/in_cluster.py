@@ -13,11 +13,10 @@ from kubernetes.utils import parse_quantity
 
 from gvm_api import names, resolved
 from gvm_api.spec import GVMTrainingJob, JobSpec
-from gvm_checks.job_checks import warn
 from gvm_cli.records import reader_pod
 from gvm_cli.records.cluster_session import ClusterFilesError, ClusterSession, Manifest
 from gvm_cli.records.job_files import JobFiles
-from gvm_cli.terminal import printable
+from gvm_cli.terminal import printable, warn
 from gvm_host.model_folder import has_model_in_code
 from gvm_operator.children import containers, manifests, placement
 from gvm_operator.children.pods import helper_template

@@ -12,9 +12,9 @@ import typer
 
 from gvm_api.load import InvalidJobError, parse_job
 from gvm_api.spec import GVMTrainingJob
-from gvm_checks.job_checks import check_job, warn
 from gvm_checks.plan.gpus import DEFAULT_GPU, GPUS
 from gvm_checks.plan.volume import volume_warnings
+from gvm_cli.checking import check_job
 from gvm_cli.files import replace_file
 from gvm_cli.init.machine import choose_machine
 from gvm_cli.init.model import read_model
@@ -22,7 +22,7 @@ from gvm_cli.init.plan import DEFAULT_DATASET, DataOptions, DataPlan, RewardPlan
 from gvm_cli.init.question import with_replies
 from gvm_cli.init.recipe import Recipe
 from gvm_cli.init.sizing import sized_job
-from gvm_cli.terminal import printable
+from gvm_cli.terminal import printable, warn
 from gvm_host.model_folder import is_adapter
 
 

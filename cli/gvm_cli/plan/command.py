@@ -17,7 +17,6 @@ from gvm_api.load import load_with_warnings
 from gvm_api.spec import GVMTrainingJob, JobSpec, ModelSpec
 from gvm_api.spec.teacher import TEACHER, blaming_the_teacher
 from gvm_checks.data_size import held_out_size, training_sizes
-from gvm_checks.job_checks import warn
 from gvm_checks.model_configuration import read_configuration
 from gvm_checks.plan import remembered
 from gvm_checks.plan.cpus import Room, cpu_faults, estimate_on_cpus
@@ -29,7 +28,7 @@ from gvm_checks.plan.workload import ACCEPT_RATE, Assumptions, default_assumptio
 from gvm_cli.job_argument import Overrides
 from gvm_cli.plan import tables
 from gvm_cli.plan.remarks import unmeasured_remarks
-from gvm_cli.terminal import exit_on_problems, new_console, print_table
+from gvm_cli.terminal import exit_on_problems, new_console, print_table, warn
 from gvm_host.model_folder import check_positions
 from gvm_host.user_code import declare_code
 from gvm_tasks.prompts.mixture import largest_draw

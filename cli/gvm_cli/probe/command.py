@@ -16,13 +16,13 @@ from gvm_api.load import InvalidJobError
 from gvm_api.spec.teacher import TEACHER
 from gvm_api.trial import PROBE_PROMPTS, Forecast, Interval, Probe, Quantiles
 from gvm_api.wording import percent
-from gvm_checks.job_checks import check_job, warn
+from gvm_cli.checking import check_job
 from gvm_cli.job_argument import JobFile, Overrides, read_here
 from gvm_cli.packages import exit_unless_installed
 from gvm_cli.probe.advice import Advice, advise, format_saving
 from gvm_cli.probe.verdict import Verdict, verdict_on
 from gvm_cli.run.gpus import visible_gpus
-from gvm_cli.terminal import new_console, print_table, printable
+from gvm_cli.terminal import new_console, print_table, printable, warn
 from gvm_cli.trials.running import (
     AsJson,
     InCluster,

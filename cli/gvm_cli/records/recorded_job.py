@@ -10,8 +10,7 @@ import typer
 from gvm_api.job_file.overrides import override_warnings
 from gvm_api.load import InvalidJobError, validate_job, with_overrides
 from gvm_api.spec import GVMTrainingJob, JobSpec
-from gvm_checks.job_checks import warn
-from gvm_cli.terminal import printable
+from gvm_cli.terminal import printable, warn
 from gvm_runs.directory import RunDirectory
 from gvm_runs.inputs import RunInputs
 

@@ -13,8 +13,8 @@ import typer
 from gvm_api.errors import SpecError, SpecProblem
 from gvm_api.load import InvalidJobError, load_job
 from gvm_api.spec import GVMTrainingJob, JobSpec
-from gvm_checks.job_checks import warn
 from gvm_cli.records.local_runs import write_job
+from gvm_cli.terminal import warn
 from gvm_runs.directory import RunDirectory
 from gvm_runs.disk.storage import format_size
 from gvm_runs.rewind import Rewind, due_rewind, is_untaken

@@ -4,10 +4,10 @@ from gvm_api import env
 from gvm_api.errors import SpecProblem
 from gvm_api.load import validate_job, with_overrides
 from gvm_api.spec import GVMTrainingJob
-from gvm_checks.job_checks import warn
 from gvm_cli.records.job_files import ClusterFilesError, JobFiles
 from gvm_cli.run.going_back import after_asking
 from gvm_cli.status.view import read_status
+from gvm_cli.terminal import warn
 from gvm_operator.clients.cluster import Manifest
 from gvm_runs.rewind import ANNOTATION, Rewind, is_untaken
 

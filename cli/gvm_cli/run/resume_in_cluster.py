@@ -20,14 +20,13 @@ from gvm_api.load import InvalidJobError, validate_job, with_overrides
 from gvm_api.migrations.jobs import upgraded_manifest
 from gvm_api.spec import KIND, GVMTrainingJob
 from gvm_api.status import TERMINAL, JobStatus
-from gvm_checks.job_checks import warn
 from gvm_cli.cluster_job import create_job, no_such_job
 from gvm_cli.records.local_runs import changes
 from gvm_cli.run import going_back_in_cluster
 from gvm_cli.run.going_back import deleting_later
 from gvm_cli.run.resuming import is_path_of_input, schedule_warnings
 from gvm_cli.status.view import read_status
-from gvm_cli.terminal import exit_on_problems, printable
+from gvm_cli.terminal import exit_on_problems, printable, warn
 from gvm_operator.children.labels import JOB_LABEL, ROLE_LABEL
 from gvm_operator.children.unknown_keys import refuse_unknown_keys
 from gvm_operator.clients.cluster import Cluster, ClusterError, Manifest, connect_as_user

@@ -108,10 +108,9 @@ def test_a_model_that_is_elsewhere_only_stops_a_run_on_this_machine():
 
 @pytest.mark.usefixtures("model")
 def test_warnings_go_to_standard_error_and_the_job_is_still_ok():
-    result = validate({"spec/learner/deepspeed/scheduler": {}, "spec/algorithm/cispoCap": 2})
+    result = validate({"spec/algorithm/cispoCap": 2})
     assert (result.exit_code, without_defaults(result.stdout)) == (0, "job.yaml: OK (arithmetic)\n")
     assert [line.split(": ")[:3] for line in result.stderr.splitlines()] == [
-        ["gvm", "warning", "spec.learner.deepspeed.scheduler"],
         ["gvm", "warning", "spec.algorithm.cispoCap"],
     ]
 
