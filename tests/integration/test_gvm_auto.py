@@ -101,7 +101,7 @@ def test_the_gradient_is_that_of_trl_however_many_prompts_are_skipped(algorithm,
 
     model = trainer.model
     model.zero_grad()
-    for sample in mini_batch.samples:
+    for sample in mini_batch:
         response = torch.tensor(sample.response_token_ids).long()
         logits = model(torch.tensor([[*sample.prompt_token_ids, *response[:-1]]])).logits[0, -len(response) :]
         logprobs = logits.log_softmax(-1)[range(len(response)), response]

@@ -121,7 +121,7 @@ async def open_extensions(
 ) -> list[Extension]:
     """The job's extensions, in the order in which they act. Their connections last as long as the stack is open."""
     extensions: list[Extension] = []
-    if (baseline := fitted_baseline(estimator)) is not None:  # before replay, whose samples it must not weigh
+    if (baseline := fitted_baseline(estimator)) is not None:
         extensions.append(BaselineFitting(baseline, warn))
     if spec.replays:
         extensions.append(

@@ -1,30 +1,17 @@
 """The interface through which the fitted baseline and extensions take part in an iteration's updates.
 
-The implementations are in `extensions`, and `factory` chooses them. A method that also changes how prompts are sampled
-brings a `Schedule`, and one that needs the forward pass brings a `ForwardHook`.
+`factory` chooses the implementations. One that needs the forward pass also brings a `ForwardHook`.
 """
 
 # ruff: noqa: ARG002 (the defaults ignore their arguments)
 
 from collections.abc import Sequence
-from dataclasses import dataclass, replace
 from pathlib import Path
 
-from gvm_tasks.datatypes.samples import SampledBatch, TrainingSample
+from gvm_tasks.datatypes.samples import Group, SampledBatch, TrainingSample
+from gvm_trainer.method.estimator.weighting import StoredResponse
 from gvm_trainer.records.iteration_metrics import Trained
 from gvm_trainer.records.work import Updates
-
-
-@dataclass(frozen=True, slots=True)
-class MiniBatch:
-    """The samples of one optimiser step, and the number of prompts that their weights average over."""
-
-    samples: Sequence[TrainingSample]
-    num_prompts: int
-
-    def scaled(self, factor: float) -> "MiniBatch":
-        """The mini-batch with every weight multiplied by a factor."""
-        return replace(self, samples=[replace(sample, weight=factor * sample.weight) for sample in self.samples])
 
 
 class Extension:
@@ -36,9 +23,9 @@ class Extension:
     def prepare(self, batch: SampledBatch, /) -> None:
         """Read an iteration's rollouts, before they get advantages."""
 
-    def weigh(self, batch: SampledBatch, mini_batches: list[MiniBatch], /) -> list[MiniBatch]:
-        """Change the weights of an iteration's samples, or add samples."""
-        return mini_batches
+    def replayed(self, batch: SampledBatch, mini_batches: Sequence[Sequence[Group]], /) -> Sequence[StoredResponse]:
+        """Responses of earlier iterations to train on too. `mini_batches` has the prompts of each update."""
+        return ()
 
     async def before_update(self, samples: Sequence[TrainingSample]) -> Sequence[TrainingSample]:
         """Add what the loss needs to the samples of the next optimiser step."""

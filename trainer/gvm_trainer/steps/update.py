@@ -2,6 +2,7 @@
 
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
+from typing import TypeVar
 
 import numpy as np
 
@@ -15,7 +16,7 @@ from gvm_trainer.engine.update_stats import UpdateStats
 from gvm_trainer.engine.update_watch import UpdateWatch, skipped_message
 from gvm_trainer.method.estimator.scale import trl_scale
 from gvm_trainer.method.estimator.weighting import Estimator, training_samples
-from gvm_trainer.method.extension import Extension, MiniBatch
+from gvm_trainer.method.extension import Extension
 from gvm_trainer.process import stopping
 from gvm_trainer.process.stopping import interruptible
 from gvm_trainer.records.iteration_metrics import Trained, update_metrics
@@ -23,6 +24,8 @@ from gvm_trainer.records.reporter import Reporter
 from gvm_trainer.records.work import Updates, num_with_gradient, training_work
 from gvm_trainer.weight_sync.parity import ParityCheck
 from gvm_trainer.weight_sync.probes import Sampled, sampled_in
+
+_T = TypeVar("_T")
 
 
 class Updater:
@@ -106,32 +109,29 @@ class Updater:
             groups, _ = await score_rollouts(self._collective, groups, unscored)
         return groups
 
-    def _weigh(self, batch: SampledBatch) -> list[MiniBatch]:
-        """Divide the prompts among the updates, and give their rollouts advantages and weights."""
-        estimator, mini_batches = self._estimator, []
-        for indices in np.array_split(np.arange(len(batch.groups)), self._spec.algorithm.updates_per_iteration):
-            groups = [batch.groups[i] for i in indices]
-            mini_batches.append(MiniBatch(training_samples(groups, estimator, focus=batch.plan.focus), len(groups)))
-        for extension in self._extensions:
-            mini_batches = extension.weigh(batch, mini_batches)
-        if not self._has_trl_scale:
-            return mini_batches
-        replayed = [sample for mini_batch in mini_batches for sample in mini_batch.samples if sample.is_replayed]
-        scale = trl_scale(batch.groups, replayed, estimator, width=batch.plan.width)
-        return [mini_batch.scaled(scale) for mini_batch in mini_batches]
+    def _weigh(self, batch: SampledBatch) -> list[list[TrainingSample]]:
+        """Divide the prompts and the replayed responses among the updates, and return the samples of each."""
+        estimator, plan, num_updates = self._estimator, batch.plan, self._spec.algorithm.updates_per_iteration
+        mini_batches = _split(batch.groups, num_updates)
+        replayed = [stored for extension in self._extensions for stored in extension.replayed(batch, mini_batches)]
+        scale = trl_scale(batch.groups, replayed, estimator, width=plan.width) if self._has_trl_scale else 1.0
+        return [
+            training_samples(groups, estimator, focus=plan.focus, width=plan.width, replayed=stored, scale=scale)
+            for groups, stored in zip(mini_batches, _split(replayed, num_updates), strict=True)
+        ]
 
-    async def _train(self, batch: SampledBatch, mini_batches: Sequence[MiniBatch], may_stop: bool) -> Updates:
+    async def _train(self, batch: SampledBatch, mini_batches: list[list[TrainingSample]], may_stop: bool) -> Updates:
         """One optimiser step for each mini-batch that has something to train on."""
         on_policy = {} if batch.staleness else sampled_in(batch.groups)
-        first = next((mini_batch.samples for mini_batch in mini_batches if mini_batch.samples), ())
+        first = next((samples for samples in mini_batches if samples), [])
         # A wrong server's samples may all be rejected, so that no update would ever compare them.
         compared = {on_policy[sample.key].origin for sample in first if sample.key in on_policy}
         if others := [sample for sample in on_policy.values() if sample.origin not in compared]:
             await interruptible(self._parity.spot_check(others), when=lambda: may_stop)
         iteration = batch.iteration
         updates: list[tuple[Sequence[TrainingSample], UpdateStats]] = []
-        for number, mini_batch in enumerate(mini_batches):
-            samples, position = mini_batch.samples, (iteration - 1) * len(mini_batches) + number
+        for number, samples in enumerate(mini_batches):
+            position = (iteration - 1) * len(mini_batches) + number
             if samples and not updates:
                 updates.append((samples, await self._first_update(samples, position, on_policy, may_stop)))
             elif samples:
@@ -151,3 +151,7 @@ class Updater:
             num_with_gradient=num_with_gradient(updates),
             work=training_work(batch.groups, updates, measures_grad_norms=self._spec.allocation.has_two_stages),
         )
+
+
+def _split(items: Sequence[_T], num_parts: int) -> list[list[_T]]:
+    return [[items[at] for at in part] for part in np.array_split(np.arange(len(items)), num_parts)]

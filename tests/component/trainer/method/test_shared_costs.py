@@ -16,8 +16,6 @@ from gvm_trainer.extensions.replay.extension import Replay
 from gvm_trainer.factory.training import build_estimator
 from gvm_trainer.losses.prefixes import PrefixTree, common_length, expected_shared
 from gvm_trainer.method.baselines.response_costs import response_costs
-from gvm_trainer.method.estimator.weighting import training_samples
-from gvm_trainer.method.extension import MiniBatch
 from gvm_trainer.method.tuning.cost_model import CostModel, Selection
 from gvm_trainer.method.tuning.tuner import Tuner
 from gvm_trainer.records.work import sampling_work
@@ -119,8 +117,7 @@ def test_a_stored_response_does_not_pay_for_the_template():
         replay.buffer.add(1, [group_of(100 + at, [True], **lengths) for at in range(64)])
         groups, plan = iteration(**lengths), PlanFigures(policy="gvm_auto")
         batch = SampledBatch(iteration=2, policy_version=1, groups=groups, plan=plan, sampling_seconds=1.0)
-        (weighed,) = replay.weigh(batch, [MiniBatch(training_samples(groups, estimator), len(groups))])
-        return sum(sample.is_replayed for sample in weighed.samples)
+        return len(replay.replayed(batch, [groups]))
 
     assert num_replayed(PRICES) > num_replayed(DEAR_TRAINING) == 0
 

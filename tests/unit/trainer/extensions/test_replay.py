@@ -6,12 +6,13 @@ from pathlib import Path
 
 import numpy as np
 import pytest
-from drawn_samples import plain, rollout_of, training_sample
+from drawn_samples import plain, rollout_of
 from safetensors.numpy import load_file, save_file
 
 from gvm_tasks.datatypes.samples import Group, Prompt, Rollout
-from gvm_trainer.extensions.replay.buffer import KEPT_PER_PROMPT, ReplayBuffer, StoredResponse, with_replay
-from gvm_trainer.method.estimator.weighting import Weighting
+from gvm_trainer.extensions.replay.buffer import KEPT_PER_PROMPT, ReplayBuffer
+from gvm_trainer.method.estimator.advantages.raft import Raft
+from gvm_trainer.method.estimator.weighting import Estimator, StoredResponse, Weighting, training_samples
 
 
 def prompt(name: str) -> Prompt:
@@ -99,7 +100,7 @@ def test_a_buffer_that_was_saved_and_loaded_draws_the_same(tmp_path: Path) -> No
 
     def trained_on(source: ReplayBuffer, seed: int) -> list:
         stored = source.draw(5, without=(), generator=np.random.default_rng(seed))
-        samples = with_replay([], stored, num_prompts=0, response_length=9, weighting="sequence_mean")
+        samples = training_samples([], Estimator(advantage=Raft(), weighting="sequence_mean"), replayed=stored)
         return plain([samples, [(each.prompt, each.iteration) for each in stored]])
 
     assert [trained_on(buffer, seed) for seed in range(20)] == [trained_on(loaded, seed) for seed in range(20)]
@@ -165,32 +166,20 @@ def test_a_damaged_file_is_named(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize(
-    ("weighting", "new_weight", "weights"),
+    ("weighting", "weights"),
     [
-        ("prompt_mean", 1 / 2 / 100, [1 / 4 / 100] * 4),
-        ("sequence_mean", 1 / 2 / 3, [1 / 4 / 3] * 2 + [1 / 4 / 5] * 2),
-        ("token_mean", 1 / 6, [1 / (2 * 3 + 2 * 5)] * 4),
+        ("prompt_mean", [1 / 4 / 100] * 4),
+        ("sequence_mean", [1 / 4 / 3] * 2 + [1 / 4 / 5] * 2),
+        ("token_mean", [1 / (2 * 3 + 2 * 5)] * 4),
     ],
 )
-def test_a_stored_response_weighs_as_much_as_a_new_one(
-    weighting: Weighting, new_weight: float, weights: list[float]
-) -> None:
+def test_a_stored_response_weighs_as_much_as_a_new_one(weighting: Weighting, weights: list[float]) -> None:
     """Two new responses of three tokens and two stored ones of five, where T0 is 100."""
-    new = [
-        training_sample(
-            key=(name, "main", 0),
-            prompt_token_ids=(1,),
-            response_token_ids=(1, 2, 3),
-            old_logprobs=(-1.0,) * 3,
-            rollout_logprobs=(-1.0,) * 3,
-            advantage=1.0,
-            weight=new_weight,
-        )
-        for name in "ab"
-    ]
+    new = [Group(prompt=prompt(name), rollouts=(rollout_of("accepted", name, token_ids=(1, 2, 3)),)) for name in "ab"]
     stored = [
         StoredResponse(prompt=prompt(name), rollout=rollout_of("accepted", name, token_ids=(1,) * 5), iteration=1)
         for name in "cd"
     ]
-    samples = with_replay(new, stored, num_prompts=2, response_length=100, weighting=weighting)
+    estimator = Estimator(advantage=Raft(), weighting=weighting, response_length=100)
+    samples = training_samples(new, estimator, replayed=stored)
     assert [each.weight for each in samples] == pytest.approx(weights)

@@ -5,16 +5,16 @@ A stored response keeps the log-probabilities with which it was sampled, so the 
 
 import json
 import logging
-from collections.abc import Callable, Collection, Iterable, Sequence
-from dataclasses import dataclass, replace
+from collections.abc import Callable, Collection, Iterable
+from dataclasses import replace
 from pathlib import Path
 
 import numpy as np
 from safetensors import SafetensorError, safe_open
 from safetensors.numpy import save_file
 
-from gvm_tasks.datatypes.samples import Group, Prompt, Rollout, TrainingSample
-from gvm_trainer.method.estimator.weighting import Weighting
+from gvm_tasks.datatypes.samples import Group, Prompt, Rollout
+from gvm_trainer.method.estimator.weighting import StoredResponse
 
 logger = logging.getLogger(__name__)
 
@@ -22,15 +22,6 @@ KEPT_PER_PROMPT = 4
 """Number of responses kept for each prompt. New ones replace the oldest."""
 
 _FILE = "replay.safetensors"
-
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class StoredResponse:
-    """An accepted rollout, and the iteration that it was drawn for."""
-
-    prompt: Prompt
-    rollout: Rollout
-    iteration: int
 
 
 class ReplayBuffer:
@@ -183,48 +174,6 @@ class ReplayBuffer:
             )
             stored = StoredResponse(prompt=prompt, rollout=rollout, iteration=iteration)
             self._stored.setdefault(prompt.id, []).append(stored)
-
-
-def with_replay(
-    samples: Sequence[TrainingSample],
-    stored: Sequence[StoredResponse],
-    *,
-    num_prompts: int,
-    response_length: int,
-    weighting: Weighting = "prompt_mean",
-) -> list[TrainingSample]:
-    """A mini-batch of new samples and stored responses, in which every prompt counts once.
-
-    A stored response has the weight that a single accepted sample of its prompt would have: 1/(m·T0), where m counts
-    the prompts of both kinds, or with `sequence_mean` its own length in place of T0. With `token_mean`, every token
-    counts once instead. Its old log-probabilities are those of the policy that drew it, so losses with a ratio apply
-    importance weights.
-
-    Args:
-        samples: samples of `num_prompts` prompts, with weights for this number.
-        stored: one response for each further prompt.
-        num_prompts: number of prompts in the mini-batch, including those without samples.
-        response_length: T0, in tokens.
-        weighting: the weighting used for `samples`.
-    """
-    if not stored:
-        return list(samples)
-    if weighting == "token_mean":
-        num_new = sum(int(np.count_nonzero(s.is_scored)) for s in samples)
-        total = num_new + sum(response.rollout.num_generated for response in stored)
-        share, weights = num_new / total, [1.0 / total] * len(stored)
-    else:
-        total = num_prompts + len(stored)
-        lengths = [r.rollout.num_generated if weighting == "sequence_mean" else response_length for r in stored]
-        share, weights = num_prompts / total, [1.0 / (total * length) for length in lengths]
-    fresh = [replace(s, weight=s.weight * share) for s in samples]
-    return fresh + [
-        replace(
-            TrainingSample.of(response.prompt, response.rollout, advantage=1.0, weight=weight),
-            key=(response.prompt.id, "replay", response.rollout.index),
-        )
-        for response, weight in zip(stored, weights, strict=True)
-    ]
 
 
 def _split(flat: np.ndarray, lengths: np.ndarray) -> list[np.ndarray]:

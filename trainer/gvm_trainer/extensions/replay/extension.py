@@ -14,12 +14,12 @@ from gvm_api.iteration import Decision, Replayed
 from gvm_api.spec import JobSpec
 from gvm_tasks.datatypes.samples import Group, SampledBatch, TrainingSample
 from gvm_tasks.prompts.prompt_set import PromptSet
-from gvm_trainer.extensions.replay.buffer import ReplayBuffer, StoredResponse, with_replay
+from gvm_trainer.extensions.replay.buffer import ReplayBuffer
 from gvm_trainer.extensions.replay.size import replay_size
 from gvm_trainer.losses.prefixes import computed_lengths, expected_shared
 from gvm_trainer.method.estimator.advantages.alone import RawReward
-from gvm_trainer.method.estimator.weighting import Estimator
-from gvm_trainer.method.extension import Extension, MiniBatch
+from gvm_trainer.method.estimator.weighting import Estimator, StoredResponse, training_samples
+from gvm_trainer.method.extension import Extension
 from gvm_trainer.method.prompt_work import PromptWork
 from gvm_trainer.records.iteration_metrics import Trained
 from gvm_trainer.records.work import Updates
@@ -47,22 +47,18 @@ class Replay(Extension):
         self.buffer = ReplayBuffer(max_age=algorithm.replay.max_age, masks_truncated=algorithm.mask_truncated)
         self._has_default_size = algorithm.replay.responses_per_iteration is None
 
-    def weigh(self, batch: SampledBatch, mini_batches: list[MiniBatch]) -> list[MiniBatch]:
-        """See `Extension.weigh`. A repeated iteration draws the same responses."""
+    def replayed(self, batch: SampledBatch, mini_batches: Sequence[Sequence[Group]]) -> Sequence[StoredResponse]:
+        """See `Extension.replayed`. A repeated iteration draws the same responses."""
         size = self.spec.num_replayed(num_samples=len(batch.rollouts))
         if self._has_default_size:
-            self._decisions["replay"] = self._worthwhile_size(batch.groups, mini_batches, most=size)
+            self._decisions["replay"] = self._worthwhile_size(batch, mini_batches, most=size)
             size = int(self._decisions["replay"].value or 0)
         self._drawn = self.buffer.draw(
             size,
             without={group.prompt.id for group in batch.groups if group.num_accepted},
             generator=np.random.default_rng((self.spec.algorithm.seed, batch.iteration - 1)),
         )
-        shares = np.array_split(np.arange(len(self._drawn)), len(mini_batches))
-        return [
-            self._join_mini_batch(new, [self._drawn[i] for i in at])
-            for new, at in zip(mini_batches, shares, strict=True)
-        ]
+        return self._drawn
 
     async def after_updates(self, batch: SampledBatch, _updates: Updates, trained: Trained) -> Trained:
         """See `Extension.after_updates`."""
@@ -81,16 +77,17 @@ class Replay(Extension):
         self.buffer.load(directory, reward=self.code_checksum, may_begin=not self._has_default_size)
         self.buffer.change_prompts(self.training.restore_images)
 
-    def _worthwhile_size(self, groups: Sequence[Group], mini_batches: Sequence[MiniBatch], *, most: int) -> Decision:
+    def _worthwhile_size(self, batch: SampledBatch, mini_batches: Sequence[Sequence[Group]], *, most: int) -> Decision:
         if not len(self.buffer):
             return Decision(value=0, reason="no response is stored yet")
+        samples = (training_samples(groups, self.estimator, focus=batch.plan.focus) for groups in mini_batches)
         return replay_size(
-            groups,
+            batch.groups,
             most=min(most, self.buffer.num_prompts),
             stored_tokens=self._stored_tokens(
-                per_update=max(most, sum(g.num_accepted > 0 for g in groups)) / len(mini_batches)
+                per_update=max(most, sum(g.num_accepted > 0 for g in batch.groups)) / len(mini_batches)
             ),
-            trained_tokens=sum(self._trained_tokens(mini_batch.samples) for mini_batch in mini_batches),
+            trained_tokens=sum(map(self._trained_tokens, samples)),
             prices=self.prices,
         )
 
@@ -109,16 +106,6 @@ class Replay(Extension):
         alone = (s for s in samples if len(s.prompt_token_ids) > longest)
         shared = computed_lengths([s for s in samples if len(s.prompt_token_ids) <= longest])
         return sum(shared) + sum(len(s.prompt_token_ids) + len(s.response_token_ids) for s in alone)
-
-    def _join_mini_batch(self, new: MiniBatch, stored: Sequence[StoredResponse]) -> MiniBatch:
-        samples = with_replay(
-            new.samples,
-            stored,
-            num_prompts=new.num_prompts,
-            response_length=self.estimator.response_length,
-            weighting=self.estimator.weighting,
-        )
-        return MiniBatch(samples, new.num_prompts + len(stored))
 
 
 def to_replay(groups: Sequence[Group], estimator: Estimator) -> Sequence[Group]:

@@ -15,7 +15,7 @@ from gvm_trainer.engine.sketches import HeadSketch, SketchSum
 from gvm_trainer.losses.batching import TrainingBatch
 from gvm_trainer.losses.terms import TokenScores
 from gvm_trainer.method.baselines.baseline import Baseline
-from gvm_trainer.method.extension import Extension, MiniBatch
+from gvm_trainer.method.extension import Extension
 from gvm_trainer.records.iteration_metrics import Trained
 from gvm_trainer.records.work import Updates
 
@@ -34,14 +34,6 @@ class BaselineFitting(Extension):
     def prepare(self, batch: SampledBatch) -> None:
         """See `Baseline.prepare`."""
         self.baseline.prepare(batch.groups)
-
-    def weigh(self, batch: SampledBatch, mini_batches: list[MiniBatch]) -> list[MiniBatch]:
-        """Let a group stand for `width` prompts with a sample each.
-
-        If it counted as one, the gradient would shrink with the width, and Adam, which remembers earlier gradients,
-        would take smaller steps.
-        """
-        return [mini_batch.scaled(batch.plan.width) for mini_batch in mini_batches]
 
     async def after_updates(self, batch: SampledBatch, updates: Updates, trained: Trained) -> Trained:
         """Record the baseline that was used, and fit the next one."""

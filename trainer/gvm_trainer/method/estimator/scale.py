@@ -7,16 +7,19 @@ mean what they mean there, however many prompts are skipped and however short th
 
 from collections.abc import Sequence
 
-from gvm_tasks.datatypes.samples import Group, TrainingSample
-from gvm_trainer.method.estimator.weighting import Estimator
+from gvm_tasks.datatypes.samples import Group
+from gvm_trainer.method.estimator.weighting import Estimator, StoredResponse
 
 
 def trl_scale(
-    groups: Sequence[Group], replayed: Sequence[TrainingSample], estimator: Estimator, *, width: int
+    groups: Sequence[Group], replayed: Sequence[StoredResponse], estimator: Estimator, *, width: int
 ) -> float:
     """The factor for the weights of an iteration's samples.
 
     With it, prompt_mean and token_mean are TRL's `loss_type` dapo, and sequence_mean is its grpo.
+
+    Example: of 1,024 prompts, 32 were sampled, with responses of 50 tokens on average and a limit of 200. Without the
+    factor, prompt_mean divides by 1,024 · 200, and TRL by 32 · 50, so the factor is 128.
 
     Args:
         groups: all considered prompts.
@@ -31,7 +34,7 @@ def trl_scale(
     if estimator.weighting == "sequence_mean":
         return num_considered / max(worth * len(sampled) + len(replayed), 1)
     num_tokens = worth * sum(_mean_length(group, estimator) for group in sampled)
-    num_tokens += sum(int(sample.is_scored.sum()) for sample in replayed)
+    num_tokens += sum(stored.rollout.num_generated for stored in replayed)
     return num_considered * estimator.response_length / num_tokens if num_tokens else 1.0
 
 

@@ -1,9 +1,8 @@
-"""Converts groups of judged rollouts of unequal size to a flat list of training samples with explicit weights.
+"""Turns groups of judged rollouts of unequal size into a flat list of training samples, and sets their weights.
 
-The loss is Σ_a weight_a Σ_t ℓ(a, t), and nothing after this module divides by a count. How a prompt's own rollouts are
-weighted is up to the advantage, see `advantages`.
+The loss is Σ_a weight_a Σ_t ℓ(a, t). Only `training_samples` sets a weight, and nothing after it divides by a count.
 
-Weights, with m prompts in the mini-batch (including those without accepted samples) and a constant length T0:
+With m prompts in the mini-batch (including those without samples) and a constant length T0, the weightings are:
 
     prompt_mean    1/(m·T0) for each prompt. The advantage divides it among the prompt's rollouts, by the number of
                    accepted ones (RAFT, RAFT++) or of judged ones (all others). T0 does not change the objective, and
@@ -14,11 +13,11 @@ Weights, with m prompts in the mini-batch (including those without accepted samp
 
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
-from typing import Literal, Protocol
+from typing import Literal, NamedTuple, Protocol
 
 from gvm_api.selection import accepted_weight
 from gvm_api.spec.training import Weighting as Weighting
-from gvm_tasks.datatypes.samples import Group, Rollout, TrainingSample
+from gvm_tasks.datatypes.samples import Group, Prompt, Rollout, TrainingSample
 from gvm_trainer.method.estimator.advantages.base import Advantage
 
 Strata = list[tuple[float, tuple[Rollout, ...]]]
@@ -28,6 +27,15 @@ Strata = list[tuple[float, tuple[Rollout, ...]]]
 def single_stratum(group: Group) -> Strata:
     """All rollouts of a prompt are compared with each other."""
     return [(1.0, group.rollouts)]
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class StoredResponse:
+    """An accepted rollout that is kept for replay, and the iteration that it was drawn for."""
+
+    prompt: Prompt
+    rollout: Rollout
+    iteration: int
 
 
 class FittedBaseline(Protocol):
@@ -64,44 +72,96 @@ class Estimator:
             raise ValueError(f"response_length is {self.response_length}: give a number of tokens, 1 or more")
 
 
-def training_samples(groups: Sequence[Group], estimator: Estimator, *, focus: float = 0.0) -> list[TrainingSample]:
-    """The rollouts of a mini-batch to train on, with their advantages and weights.
+def training_samples(
+    groups: Sequence[Group],
+    estimator: Estimator,
+    *,
+    focus: float = 0.0,
+    width: int = 1,
+    replayed: Sequence[StoredResponse] = (),
+    scale: float = 1.0,
+) -> list[TrainingSample]:
+    """The samples of a mini-batch, with their advantages and weights.
+
+        weight = share of the mini-batch · thinning / tokens · width · share of new prompts · scale
+
+    Example: 8 prompts were considered, two were sampled twice each, and 2 stored responses are replayed. The job has
+    prompt_mean with T0 = 100 and a fitted baseline, and `trl_scale` is 5. For a response that thinning kept with
+    probability ¼:
+
+        share of the mini-batch  1/8 · 1/2  its prompt is one of 8, and it is one of that prompt's 2 responses
+        thinning                 4          it also stands for the 3 like it that were dropped
+        tokens                   100
+        width                    2          a pair stands for two prompts with one sample each
+        share of new prompts     8/10       each stored response counts as one more prompt
+        weight                   1/16 · 4 / 100 · 2 · 8/10 · 5 = 0.02
+
+    A stored response has the weight of a prompt's only sample, 1/10 / 100 · 5 = 0.005.
 
     Args:
         groups: every prompt of the mini-batch, including those without rollouts.
-        estimator: advantage and weights.
+        estimator: advantage and weighting.
         focus: the plan's focus. Above 0, RAFT's advantages are the `accepted_weight` of their prompt.
+        width: the plan's width. It only counts with a fitted baseline, whose gradient would otherwise shrink when the
+            groups grow, so that Adam, which remembers earlier gradients, would take smaller steps.
+        replayed: stored responses, one for each further prompt. They keep the log-probabilities of the policy that
+            drew them, so losses with a ratio apply importance weights.
+        scale: one factor for the whole iteration, see `trl_scale`.
     """
+    baseline, is_token_mean = estimator.baseline, estimator.weighting == "token_mean"
+    graded = _graded(groups, estimator, focus)
+    kept = [each for each in graded if _is_trained_on(each, estimator)]
+    # Tokens that are not trained on count too, so that dropping a response never raises the weight of another.
+    common_tokens = sum(each.rollout.num_generated for each in graded) if is_token_mean else estimator.response_length
+    # The mean is over tokens or over prompts.
+    num_new = sum(each.rollout.num_generated for each in kept) if is_token_mean else len(groups)
+    num_all = num_new + sum(stored.rollout.num_generated if is_token_mean else 1 for stored in replayed)
+
+    def tokens(rollout: Rollout) -> int:
+        return rollout.num_generated if estimator.weighting == "sequence_mean" else common_tokens
+
+    samples = []
+    for group, rollout, advantage, share in kept:
+        thinning, num_prompts = (1.0, 1) if baseline is None else (baseline.factor(rollout), width)
+        weight = share * thinning / tokens(rollout) * num_prompts * (num_new / num_all) * scale
+        samples.append(_training_sample(group, rollout, advantage, weight, estimator))
+    for stored in replayed:
+        weight = 1.0 / (num_all if is_token_mean else num_all * tokens(stored.rollout)) * scale
+        sample = TrainingSample.of(stored.prompt, stored.rollout, advantage=1.0, weight=weight)
+        samples.append(replace(sample, key=(stored.prompt.id, "replay", stored.rollout.index)))
+    return samples
+
+
+class _Graded(NamedTuple):
+    group: Group
+    rollout: Rollout
+    advantage: float
+    share: float
+    """Of the mini-batch. 1 with token_mean, where only tokens count."""
+
+
+def _graded(groups: Sequence[Group], estimator: Estimator, focus: float) -> list[_Graded]:
+    is_token_mean = estimator.weighting == "token_mean"
     strata = [(group, share, rollouts) for group in groups for share, rollouts in estimator.strata(group)]
-    if estimator.weighting == "token_mean" and any(share != 1.0 for _, share, _ in strata):
+    if is_token_mean and any(share != 1.0 for _, share, _ in strata):
         raise ValueError("weighting token_mean cannot weigh stages: set pilot_reuse to pooled or discard")
     graded = [
-        (group, rollout, advantage, share / len(groups) / divisor)
+        _Graded(group, rollout, advantage, 1.0 if is_token_mean else share / len(groups) / divisor)
         for group, share, rollouts in strata
         for rollout, advantage, divisor in estimator.advantage.grade(rollouts)
         if not (estimator.masks_truncated and rollout.finish_reason == "length")
     ]
     if focus and not estimator.advantage.trains_on_rejected:
-        graded = [(g, rollout, accepted_weight(g.accept_rate, focus), weight) for g, rollout, _, weight in graded]
-    num_tokens = sum(rollout.num_generated for _, rollout, _, _ in graded)
-    if estimator.weighting == "token_mean":
-        graded = [(group, rollout, advantage, 1.0) for group, rollout, advantage, _ in graded]
-    common = num_tokens if estimator.weighting == "token_mean" else estimator.response_length
-    by_length = estimator.weighting == "sequence_mean"
-    if (baseline := estimator.baseline) is not None:
-        graded = [
-            (group, rollout, advantage, weight * factor)
-            for group, rollout, advantage, weight in graded
-            if (factor := baseline.factor(rollout))
-        ]
-    keeps_zero = estimator.keeps_zero_advantage or baseline is not None
-    return [
-        _training_sample(
-            group, rollout, advantage, weight / (rollout.num_generated if by_length else common), estimator
-        )
-        for group, rollout, advantage, weight in graded
-        if rollout.num_generated and (advantage != 0.0 or keeps_zero)
-    ]
+        return [each._replace(advantage=accepted_weight(each.group.accept_rate, focus)) for each in graded]
+    return graded
+
+
+def _is_trained_on(graded: _Graded, estimator: Estimator) -> bool:
+    if not graded.rollout.num_generated:
+        return False
+    if estimator.baseline is not None:  # the advantage is still the reward, so 0 does not mean "no gradient"
+        return bool(estimator.baseline.factor(graded.rollout))
+    return graded.advantage != 0.0 or estimator.keeps_zero_advantage
 
 
 def _training_sample(

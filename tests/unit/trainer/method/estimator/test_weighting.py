@@ -8,9 +8,11 @@ from drawn_samples import plain, rollout_of
 
 from gvm_api.spec import AlgorithmName
 from gvm_tasks.datatypes.samples import Group, Outcome, Prompt, Rollout, SequenceScore, Stage, TrainingSample
+from gvm_trainer.method.estimator.advantages.alone import RawReward
 from gvm_trainer.method.estimator.algorithms import ALGORITHMS
 from gvm_trainer.method.estimator.weighting import (
     Estimator,
+    StoredResponse,
     training_samples,
 )
 from gvm_trainer.method.schedules.two_stage.pilot import Pilot, fixed_pilot_weight
@@ -38,6 +40,22 @@ def test_raft_weighs_accepted_samples_by_prompt_and_counts_prompts_without_any()
     trained = training_samples(groups, Estimator(advantage=ALGORITHMS["raftpp"].advantage, response_length=10))
     assert weights(trained) == pytest.approx([1 / 80, 1 / 80, 1 / 40])
     assert [s.advantages[0] for s in trained] == [1.0, 1.0, 1.0]
+
+
+def test_the_worked_example_has_every_factor_of_a_weight() -> None:
+    class KeepsEveryFourth:
+        def factor(self, rollout: Rollout) -> float:
+            return 4.0 if rollout.index == 0 else 0.0
+
+        def subtract_from(self, sample: TrainingSample) -> TrainingSample:
+            return sample
+
+    pair = [sample("accepted"), sample("rejected", index=1)]
+    groups = [group(name, pair if name in "ab" else []) for name in "abcdefgh"]
+    stored = [StoredResponse(prompt=group(name, []).prompt, rollout=pair[0], iteration=1) for name in "yz"]
+    estimator = Estimator(advantage=RawReward(), baseline=KeepsEveryFourth(), response_length=100)
+    trained = training_samples(groups, estimator, width=2, replayed=stored, scale=5.0)
+    assert weights(trained) == pytest.approx([0.02, 0.02, 0.005, 0.005])
 
 
 def test_sequence_mean_divides_each_response_by_its_own_length() -> None:
