@@ -60,11 +60,6 @@ def root_cause(log_tail: str, *, limit: int = 300) -> str:
     return ""
 
 
-def is_error(line: str) -> bool:
-    """Whether a line names an error, as the last line of a traceback does."""
-    return bool(_ERROR.match(line))
-
-
 def is_consequence(line: str) -> bool:
     """Whether an error only says that another process failed, or that this one was told to end."""
     return bool(_CONSEQUENCE.search(line))

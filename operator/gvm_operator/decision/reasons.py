@@ -10,8 +10,7 @@ from typing import Any
 from gvm_api import env
 from gvm_api.load import one_line
 from gvm_host import gpus
-from gvm_host.last_error import last_error
-from gvm_host.root_cause import is_consequence, is_error, last_line, root_cause
+from gvm_host.root_cause import last_line, root_cause
 from gvm_operator.decision.observed import condition_of, is_active, is_out_of_reach, node_of, phase_of, time_of
 
 Manifest = dict[str, Any]
@@ -21,7 +20,6 @@ _ABOUT_PREEMPTION = re.compile(r"\. (no new claims to deallocate|preemption: |no
 _TRANSIENT_REASONS = ("ContainerCreating", "PodInitializing")
 _REASON_ALIASES = {"ErrImagePull": "ImagePullBackOff"}  # the kubelet alternates between the two
 _LAST_ERROR_LIMIT = 800
-_LOG_LINE = re.compile(r"\b(DEBUG|INFO)\b.*\n")
 _KILLED = 128 + signal.SIGKILL
 _BINDING = timedelta(seconds=30)
 RESTARTS = "the learner restarts from the last checkpoint"
@@ -233,13 +231,10 @@ def _termination_trouble(pod: Manifest, end: Manifest) -> Trouble:
 def _end(end: Manifest) -> str:
     reason, code = end.get("reason") or "Error", end.get("exitCode")
     message = str(end.get("message") or "").partition(env.SAVED_PROGRESS)[0]
-    words = last_error(message, _LAST_ERROR_LIMIT)
-    if is_consequence(words) or not is_error(words):
-        # Without a final message the kubelet passes on the end of the log, which says nothing about a kill.
-        is_log = bool(_LOG_LINE.search(message))
-        last_words = "" if code == _KILLED else last_line(message)
-        words = root_cause(message, limit=_LAST_ERROR_LIMIT) or (last_words if is_log else words)
-    if code == _KILLED and reason == "Error":
+    words = root_cause(message, limit=_LAST_ERROR_LIMIT)
+    if code != _KILLED:  # without a final message the kubelet passes on the log's end, which says nothing about a kill
+        words = words or last_line(message, limit=_LAST_ERROR_LIMIT)
+    elif reason == "Error":
         words = words or "killed by SIGKILL"
     return f"{reason}, exit code {code}" + (f": {words}" if words else "")
 

@@ -13,10 +13,10 @@ from pathlib import Path
 import httpx
 import numpy as np
 
+from gvm_api.load import one_line
 from gvm_api.spec import JobSpec
 from gvm_api.trial import Check
 from gvm_api.wording import counted
-from gvm_host.last_error import last_error
 from gvm_runs.directory import replace_file
 from gvm_runs.disk.storage import FEWER_CHECKPOINTS, writing
 from gvm_tasks.datatypes.samples import SampledBatch, TrainingSample
@@ -76,7 +76,7 @@ def _fail_check_on_error(name: str, remedy: str) -> Iterator[None]:
     try:
         yield
     except Exception as error:
-        say(Check(name=name, found=last_error(f"{type(error).__name__}: {error}", 500)).failed(remedy))
+        say(Check(name=name, found=one_line(f"{type(error).__name__}: {error}", 500)).failed(remedy))
         raise
 
 

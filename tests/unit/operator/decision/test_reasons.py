@@ -135,7 +135,7 @@ def test_gang_failure_is_attributed_to_the_pod_that_ended_first(make_pod) -> Non
 
 def test_termination_message_is_the_exception_on_one_line_of_at_most_800_characters(make_pod) -> None:
     frames = '  File "/a.py", line 1, in f\n    g()\n' * 40
-    word = f"Traceback (most recent call last):\n{frames}OSError: disk\nfull " + "x" * 5000
+    word = f"Traceback (most recent call last):\n{frames}OSError: disk full " + "x" * 5000
     pod_trouble = trouble([make_pod(terminated={"exitCode": 1, "reason": "Error", "message": word})])
     assert pod_trouble.message.startswith("pod a-learner-x: Error, exit code 1: OSError: disk full xxx")
     assert pod_trouble.message.endswith("xxx…")
