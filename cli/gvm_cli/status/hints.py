@@ -9,7 +9,7 @@ from gvm_api import names
 from gvm_api.spec import OPERATOR
 from gvm_api.status import TERMINAL, Condition, JobStatus
 from gvm_operator.children.labels import JOB_LABEL, ROLE_LABEL
-from gvm_operator.decision import claims, conditions, events
+from gvm_operator.decision import conditions, events
 from gvm_operator.decision.observed import time_of
 
 Manifest = dict[str, Any]
@@ -22,65 +22,34 @@ _ROLES = {
 _SLOW = timedelta(minutes=5)
 _NEW = timedelta(seconds=30)
 
-_IMAGE = (
-    "check the name and tag of spec.{role}.image (or of the operator's default image). For a private registry, the "
-    "Secret in imagePullSecrets must exist in namespace {namespace}. To use another image, suspend the job, change it "
-    "and resume"
-)
 _LOGS = "kubectl logs -n {namespace} -l {selector} --tail=50{previous}"
-_DESCRIBE = "kubectl describe pods -n {namespace} -l {selector}"
+_OTHERWISE = "see {reason} in docs/troubleshooting.md, and kubectl describe pods -n {namespace} -l {selector}"
 _OUT_OF_MEMORY = "it used more memory than spec.{role}.resources.limits.memory: raise that limit{smaller}; {how}"
-# Reasons whose message has the remedy need no entry.
 _HINTS = {
     "InvalidSpec": "correct the field and apply the file again; gvm validate FILE checks it first",
-    "ModelNotCopied": "remove the cause; {how}",
-    "FailedCreate": "scale back, or change spec.{role} as the message says ({how}), or ask for more quota: "
-    "kubectl describe quota -n {namespace}",
-    "ImagePullBackOff": _IMAGE,
-    "InvalidImageName": _IMAGE,
-    "ErrImageNeverPull": f"the image is not on the node, and imagePullPolicy is Never; {_IMAGE}",
+    **dict.fromkeys(
+        ("ImagePullBackOff", "InvalidImageName", "ErrImageNeverPull"),
+        "check spec.{role}.image, or the operator's default image, and imagePullPolicy. For a private registry, the "
+        "Secret in imagePullSecrets must exist in namespace {namespace}; {how}",
+    ),
+    **dict.fromkeys(("CrashLoopBackOff", "Restarting", "Error", "Silent"), f"read its log: {_LOGS}"),
+    **dict.fromkeys(
+        ("FailedMount", "CreateContainerConfigError"),
+        "create the ConfigMap, Secret or claim that the message names; the pod then starts by itself",
+    ),
+    **dict.fromkeys(("InvalidInput", "ModelNotCopied"), "correct what the message names; {how}"),
+    "FailedCreate": "change spec.{role} as the message says ({how}), or ask for more quota",
     "Unschedulable": "add or free nodes, lower spec.{role}.resources, or check nodeSelector, tolerations and affinity, "
-    "also in the operator's jobDefaults (suspend and resume the job to apply a change): " + _DESCRIBE,
-    "CrashLoopBackOff": f"see why it fails: {_LOGS}",
-    "Restarting": f"see why it failed: {_LOGS}",
-    "JobSuspended": "a queue has taken the learner's Job for a job of its own; see docs/scheduling.md",
-    "ProgressUnknown": "training is not affected; if the message gives no remedy, check that NetworkPolicies let the "
-    "operator reach the allocator",
-    "UploadFailed": "training goes on and uploads are repeated, but the job only succeeds after the last one",
-    "TrackerFailing": "training goes on, and the tracker is tried again after each iteration",
-    "FailedMount": "create the ConfigMap, Secret or claim that the message names; the pod then starts by itself",
-    "FailedAttachVolume": "a ReadWriteOnce volume is attached to one node at a time; if another job uses it, wait for "
-    "its end or suspend it. Otherwise see " + _DESCRIBE,
-    "Error": f"see why it failed: {_LOGS}",
+    "also in the operator's jobDefaults. Pods that share a claim without ReadWriteMany must fit on one node; {how}",
     "OOMKilled": _OUT_OF_MEMORY,
     "Evicted": "its node ran out of memory or disk: raise spec.{role}.resources.requests",
-    "NodeNotReady": "if the node does not return, the job goes on elsewhere, by default after 5 minutes",
-    "ServersCrashing": "the learner restarts by itself, and takes its servers to another node if there is one",
-    "Deleted": "the learner restarts by itself",
-    "DisruptionTarget": "the learner restarts when its old pods have stopped. If their node is off and the "
-    "operator does not remove them (settings.lostNodeSeconds): kubectl delete pods -n {namespace} -l "
-    + JOB_LABEL
-    + "={name} --field-selector spec.nodeName=NODE --force",
-    "CreateContainerConfigError": "create the Secret or ConfigMap that env or envFrom refers to in "
-    "namespace {namespace}; the pod then starts by itself",
-    "InvalidInput": "correct what the message names; {how}",
-    "StorageUnusable": "free space on the volume, or enlarge the claim; {how}",
-    "NoVerdicts": "see the message for what went wrong, and try the reward on a response: gvm score --help",
+    "StorageUnusable": "free space or enlarge the claim. If the pods' user may not write to it, as is usual on NFS, "
+    "set securityContext.runAsUser of learner and allocator to its owner; {how}",
     "BackoffLimitExceeded": "see the last attempt: kubectl logs -n {namespace} job/{name}-learner-{restarts}",
     "DeadlineExceeded": "raise runPolicy.activeDeadlineSeconds; {how}",
-    "ServersUnreachable": "the learner continues when a server answers; check whether one is starting: " + _DESCRIBE,
-    "Silent": f"see whether it hangs: {_LOGS}; runPolicy.restartAfterSilenceSeconds restarts a silent learner",
-    "StartupDeadlineExceeded": "see the message for what did not start; raise runPolicy.startupDeadlineSeconds if "
-    "nodes or a large model need more time",
+    "StartupDeadlineExceeded": "raise runPolicy.startupDeadlineSeconds if nodes or a large model need more time",
 }
-_OWNER = (
-    "the pods' user may not write to the volume, as is usual on NFS, which ignores fsGroup: make the volume writable "
-    "for that user, or set securityContext.runAsUser of learner and allocator to its owner; {how}"
-)
-_ONE_NODE = (
-    "pods that share a claim without ReadWriteMany must fit on one node: request less, or create the job again on a "
-    "claim with accessModes: [ReadWriteMany]. Otherwise check spec.{role}.affinity: " + _DESCRIBE
-)
+"""For other reasons the message has the remedy, or the job goes on by itself."""
 _WHILE_SUSPENDED = "suspend the job for such a change, and resume it"
 _AFTER_THE_END = "to continue from the last checkpoint, use gvm resume JOB, with --set FIELD=VALUE for such a change"
 _CLAIM = (
@@ -122,20 +91,13 @@ def is_bad(condition: Condition) -> bool:
 
 
 def _hint(condition: Condition, status: JobStatus, now: datetime) -> str:
-    if is_bad(condition):
-        if condition.reason in claims.REASONS:
-            return "do as the message says; kubectl describe pvc -n {namespace} shows all Events of the claim"
-        if re.search("persistent ?volume", condition.message, re.IGNORECASE) and condition.type != conditions.CREATED:
-            return _CLAIM
-        if condition.reason == "Unschedulable" and "pod affinity rules" in condition.message:
-            return _ONE_NODE
-        if "OOMKilled" in condition.message:  # as the cause of a CrashLoopBackOff, or of a waiting gang
-            return _OUT_OF_MEMORY
-        if condition.reason == "StorageUnusable" and re.search("Permission denied|not permitted", condition.message):
-            return _OWNER
-        return _HINTS.get(condition.reason, f"see {_DESCRIBE}" if condition.type in _ROLES else "")
-    if condition.reason == "Starting" and "OOMKilled" in condition.message:  # of the attempt before
+    # Also as the cause of a CrashLoopBackOff, or of the attempt before.
+    if "OOMKilled" in condition.message and (is_bad(condition) or condition.reason == "Starting"):
         return _OUT_OF_MEMORY
+    if is_bad(condition):
+        if condition.reason == "Unschedulable" and re.search("persistent ?volume", condition.message, re.IGNORECASE):
+            return _CLAIM
+        return _HINTS.get(condition.reason, _OTHERWISE if condition.type in _ROLES else "")
     since = time_of(condition.last_transition_time) or now
     is_slow = condition.reason == "Starting" and now - since > _SLOW and status.phase not in TERMINAL
     if not is_slow or condition.type not in _ROLES:
@@ -156,6 +118,7 @@ def _words(condition: Condition, status: JobStatus, metadata: Manifest) -> dict[
         "name": metadata["name"],
         "namespace": metadata["namespace"],
         "role": at_fault,
+        "reason": condition.reason,
         "restarts": status.restarts,
         "how": _AFTER_THE_END if status.phase in TERMINAL else _WHILE_SUSPENDED,
         "selector": f"{JOB_LABEL}={metadata['name']}" + (f",{ROLE_LABEL}={role}" if role else ""),

@@ -207,7 +207,7 @@ def test_one_job_shows_roles_conditions_events_and_checkpoints(api: Api, kubecon
     assert ["RolloutReady", "False", "ImagePullBackOff"] in [line[:3] for line in lines]
     assert [line[2] for line in lines if line[1:2] == ["Warning"]] == [f"R{i:02}" for i in range(2, 12)], "last ten"
     assert "checkpoints  persistentvolumeclaim/sums-run: sums/checkpoints" in result.stdout
-    assert "RolloutReady: check the name and tag of spec.rollout.image" in result.stdout
+    assert "RolloutReady: check spec.rollout.image" in result.stdout
     path, query, _ = api.requests[-1]
     assert (path, query) == (EVENTS_OF_RED, {"fieldSelector": ["involvedObject.uid=uid-sums"]})
 
@@ -374,14 +374,9 @@ HINTS = [
     ("AllocatorReady", "Unschedulable", "unbound immediate PersistentVolumeClaims", "kubectl describe pvc -n red"),
     ("AllocatorReady", "Unschedulable", 'persistentvolumeclaim "sums-run" not found', "kubectl describe pvc -n red"),
     ("RolloutReady", "FailedCreate", "must specify limits.cpu for: vllm", "change spec.rollout as the message says"),
-    ("AllocatorReady", "CreateContainerConfigError", "", "create the Secret or ConfigMap that env or envFrom"),
+    ("AllocatorReady", "CreateContainerConfigError", "", "create the ConfigMap, Secret or claim"),
     ("LearnerRunning", "Error", "", "-l gvm.rlhflow.dev/job=sums,app.kubernetes.io/component=learner --tail=50"),
-    (
-        "LearnerRunning",
-        "DisruptionTarget",
-        "",
-        "-l gvm.rlhflow.dev/job=sums --field-selector spec.nodeName=NODE --force",
-    ),
+    ("LearnerRunning", "DisruptionTarget", "", "see DisruptionTarget in docs/troubleshooting.md"),
     ("LearnerRunning", "SomethingNew", "", "kubectl describe pods -n red -l gvm.rlhflow.dev/job=sums,app"),
     ("Accepted", "InvalidSpec", "", "gvm validate FILE"),
 ]
