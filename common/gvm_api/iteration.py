@@ -51,10 +51,14 @@ class Figures(BaseModel):
         return figures
 
 
-class CommonAnswer(Figures):
-    """The most frequent answer on an evaluation set, regardless of case and punctuation."""
+class Nested(Figures):
+    """An object within the line. Like the line itself, it keeps the keys that only other releases know."""
 
     model_config = ConfigDict(extra="allow")
+
+
+class CommonAnswer(Nested):
+    """The most frequent answer on an evaluation set, regardless of case and punctuation."""
 
     text: str
     """The answer, shortened."""
@@ -63,10 +67,8 @@ class CommonAnswer(Figures):
     """The answer's share of all answers, averaged over prompts."""
 
 
-class Rejection(Figures):
+class Rejection(Nested):
     """The rejected samples of an iteration that have one cause."""
-
-    model_config = ConfigDict(extra="allow")
 
     fraction: float
     """Share of the judged samples that were rejected with this cause. Estimated from 256 samples if more were
@@ -76,10 +78,8 @@ class Rejection(Figures):
     """The end of one such response, with its reference answer. Missing or empty without `storage.saveSamples`."""
 
 
-class EvaluationScore(Figures):
+class EvaluationScore(Nested):
     """Results on one evaluation set. Samples that could not be judged count as wrong."""
-
-    model_config = ConfigDict(extra="allow")
 
     accuracy: float | None = None
     """Share of accepted samples, averaged over prompts. Null if the set's reward is in `graded_rewards`."""
@@ -198,10 +198,8 @@ class EvaluationScore(Figures):
         return (self.num_unjudged or 0) / self.num_samples if self.num_samples else 0.0
 
 
-class Work(Figures):
+class Work(Nested):
     """Tokens that went through the model, by the kind of pass, without evaluations."""
-
-    model_config = ConfigDict(extra="allow")
 
     predicted: int = 0
     """Prompt tokens that the learner read to predict acceptance rates."""
@@ -244,10 +242,8 @@ class Work(Figures):
         return self.without_gradient / self.generated if self.generated else None
 
 
-class TokenPrices(Figures):
+class TokenPrices(Nested):
     """What a token costs in this job, relative to a generated token."""
-
-    model_config = ConfigDict(extra="allow")
 
     prefilled: float
     """Price of a token in a forward pass."""
@@ -256,10 +252,8 @@ class TokenPrices(Figures):
     """Price of a token in an update."""
 
 
-class Cost(Figures):
+class Cost(Nested):
     """The tokens of `Work` multiplied by their prices. The unit is one generated token."""
-
-    model_config = ConfigDict(extra="allow")
 
     prefill: float = 0.0
     """Reading prompts and tool results, on the servers and for the predictor."""
@@ -282,10 +276,8 @@ class Cost(Figures):
         return self.prefill + self.generation + self.training + self.replay + self.teacher
 
 
-class Decision(Figures):
+class Decision(Nested):
     """What the run chose for one of the settings that it tunes, and why."""
-
-    model_config = ConfigDict(extra="allow")
 
     value: int | float | str | None = None
     """The setting's value in this iteration, such as a number of responses or the form of a baseline."""
@@ -297,10 +289,8 @@ class Decision(Figures):
     """The measurements behind the choice, by name."""
 
 
-class RewardPart(Figures):
+class RewardPart(Nested):
     """The scores of one of the job's `reward.parts` on an iteration's samples."""
-
-    model_config = ConfigDict(extra="allow")
 
     mean: float | None = None
     """Mean of the part's scores, before its weight is applied; null if the part scored no sample."""
@@ -309,10 +299,8 @@ class RewardPart(Figures):
     """Number of samples that the part scored."""
 
 
-class Source(Figures):
+class Source(Nested):
     """The samples from one of the job's `dataset.sources` in an iteration."""
-
-    model_config = ConfigDict(extra="allow")
 
     num_prompts: int | None = None
     """Number of the source's prompts that were considered."""
@@ -327,10 +315,8 @@ class Source(Figures):
     """Share of the source's judged samples that were accepted; null if none was judged."""
 
 
-class Mirror(Figures):
+class Mirror(Nested):
     """The state of `storage.mirror` at the end of an iteration."""
-
-    model_config = ConfigDict(extra="allow")
 
     iteration: int | None = None
     """Iteration of the newest checkpoint that is complete in the store; null if there is none."""
@@ -614,10 +600,8 @@ class Synced(Figures):
     """Largest absolute difference in that comparison, in nats."""
 
 
-class SftRecord(Figures):
+class SftRecord(Nested):
     """Supervised fine-tuning. Its work counts towards no other key of a line, except `elapsed_seconds`."""
-
-    model_config = ConfigDict(extra="allow")
 
     max_steps: int
     """The job's `sft.steps`."""
