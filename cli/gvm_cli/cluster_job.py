@@ -7,11 +7,8 @@ from contextlib import closing, contextmanager
 from dataclasses import dataclass, field
 from typing import Self
 
-from kubernetes import client
-
 from gvm_api import names
 from gvm_api.errors import NO_OPERATOR
-from gvm_api.load import one_line
 from gvm_api.spec import KIND, GVMTrainingJob
 from gvm_operator.children.labels import ATTEMPT_LABEL, JOB_LABEL, ROLE_LABEL
 from gvm_operator.clients.cluster import Cluster, ClusterError, Manifest, connect_as_user
@@ -36,8 +33,8 @@ class ClusterJob:
     def named(cls, name: str, namespace: str | None = None) -> Self:
         """The job in `namespace`, by default that of the kubeconfig's context."""
         names.check_job_name(name)
-        with connection() as (_, default):
-            return cls(name, namespace or default)
+        with connection(namespace) as (_, chosen):
+            return cls(name, chosen)
 
     @classmethod
     def create(cls, job: GVMTrainingJob, namespace: str | None = None) -> Self:
@@ -47,43 +44,43 @@ class ClusterJob:
         manifest["metadata"]["namespace"] = target.namespace
         if job.metadata.is_generated:
             del manifest["metadata"]["name"]
-        with connection() as (api, _):
-            created = create_job(Cluster(api), manifest)
+        with connection(target.namespace) as (cluster, _):
+            created = create_job(cluster, manifest)
         return cls(created["metadata"]["name"], target.namespace, created["metadata"]["resourceVersion"])
 
     def read(self) -> Manifest:
         """The job with its status."""
-        with connection() as (api, _):
-            return Cluster(api).get(KIND, self.namespace, self.name)
+        with connection(self.namespace) as (cluster, _):
+            return cluster.get(KIND, self.namespace, self.name)
 
     def poll(self) -> Manifest | None:
         """The job with its status, or None if the API server is down or overloaded, which a long wait must survive."""
         try:
             return self.read()
         except ClusterError as error:
-            if 400 <= error.code < 500 and error.code != 429:
+            if error.is_refusal:
                 raise
             return None
 
     def watch(self, version: str, seconds: int) -> Iterator[Manifest]:
         """See `Cluster.watch`."""
-        with connection() as (api, _):
-            yield from Cluster(api).watch(KIND, self.namespace, self.name, version=version, seconds=seconds)
+        with connection(self.namespace) as (cluster, _):
+            yield from cluster.watch(KIND, self.namespace, self.name, version=version, seconds=seconds)
 
     def has_claim(self) -> bool:
         """Whether the claim with its run directory exists, as a retained one does after the job was deleted."""
-        with connection() as (api, _):
-            return _has_claim(Cluster(api), self.name, self.namespace)
+        with connection(self.namespace) as (cluster, _):
+            return _has_claim(cluster, self.name, self.namespace)
 
     def suspend(self) -> None:
         """Stop the job's pods, and keep its checkpoints."""
-        with connection() as (api, _):
-            Cluster(api).patch(KIND, self.namespace, self.name, {"spec": {"suspend": True}})
+        with connection(self.namespace) as (cluster, _):
+            cluster.patch(KIND, self.namespace, self.name, {"spec": {"suspend": True}})
 
     def delete(self) -> None:
         """Delete the job and its pods."""
-        with connection() as (api, _):
-            Cluster(api).delete(KIND, self.namespace, self.name)
+        with connection(self.namespace) as (cluster, _):
+            cluster.delete(KIND, self.namespace, self.name)
 
     def learner_log(self) -> str:
         """The output of the pods of the learner's last attempt, rank 0 first, as far as they have started and remain.
@@ -91,14 +88,9 @@ class ClusterJob:
         When one pod fails, Kubernetes deletes those that still run, so the cause may not be in the log of rank 0.
         """
         learners = f"{JOB_LABEL}={self.name},{ROLE_LABEL}={names.LEARNER}"
-        with connection() as (api, _):
-            cluster = Cluster(api, namespaces=[self.namespace])
-            try:
-                pods = _last_attempt(cluster.list("Pod", learners).items)
-                return "\n".join(filter(None, (_log_of(cluster, self.namespace, pod) for pod in pods)))
-            except ClusterError as error:
-                message = one_line(f"the learner's log cannot be read: {error}")
-                raise ClusterError(error.code, error.reason, message) from error
+        with connection(self.namespace) as (cluster, _):
+            pods = _last_attempt(cluster.list("Pod", learners).items)
+            return "\n".join(filter(None, (_log_of(cluster, self.namespace, pod) for pod in pods)))
 
 
 def _last_attempt(pods: Sequence[Manifest]) -> list[Manifest]:
@@ -152,8 +144,8 @@ def jobs_with_labels(cluster: Cluster, selector: str | None) -> list[Manifest]:
 
 def select_jobs(selector: str, namespace: str | None) -> tuple[str, list[Manifest]]:
     """The namespace, by default that of the kubeconfig's context, and its `jobs_with_labels`."""
-    with connection() as (api, default):
-        return namespace or default, jobs_with_labels(Cluster(api, namespaces=[namespace or default]), selector)
+    with connection(namespace) as (cluster, chosen):
+        return chosen, jobs_with_labels(cluster, selector)
 
 
 def no_such_job(cluster: Cluster, name: str, namespace: str) -> str:
@@ -178,9 +170,13 @@ def _has_claim(cluster: Cluster, name: str, namespace: str) -> bool:
 
 
 @contextmanager
-def connection() -> Iterator[tuple[client.ApiClient, str]]:
-    """A client and its default namespace. It connects anew each time, because a job may outlast a token."""
+def connection(namespace: str | None, *, everywhere: bool = False) -> Iterator[tuple[Cluster, str]]:
+    """The cluster, and the namespace whose objects it lists: by default that of the kubeconfig's context.
+
+    It connects anew each time, because a job may outlast a token. With `everywhere`, the namespace is empty.
+    """
     logging.getLogger("urllib3").setLevel(logging.ERROR)  # it would log each attempt
-    api, namespace = connect_as_user()
+    api, default = connect_as_user()
+    chosen = "" if everywhere else namespace or default
     with closing(api):
-        yield api, namespace
+        yield Cluster(api, namespaces=[chosen]), chosen

@@ -165,6 +165,14 @@ def validate_job(manifest: dict[str, Any], *, is_recorded: bool = False, skips_u
         raise InvalidJobError(list(_describe(manifest, [dict(fault) for fault in faults]))) from error
 
 
+def stored_job(resource: Mapping[str, Any], *, skips_unknown: bool = True) -> GVMTrainingJob:
+    """The job in a resource from the API server, which any release may have accepted. Raises like `validate_job`."""
+    kept = ("name", "namespace", "labels", "annotations")
+    metadata = {key: value for key, value in resource["metadata"].items() if key in kept}
+    manifest = {"apiVersion": API_VERSION, "kind": KIND, "metadata": metadata, "spec": resource["spec"]}
+    return validate_job(manifest, is_recorded=True, skips_unknown=skips_unknown)
+
+
 def _with_suspend_alias(manifest: dict[str, Any]) -> dict[str, Any]:
     """`runPolicy.suspend`, as Kubeflow's jobs spell it, also suspends a job."""
     if not isinstance(found_at(manifest, "spec.runPolicy.suspend"), bool):

@@ -16,7 +16,7 @@ from gvm_operator.children.labels import ROLE_LABEL
 from gvm_operator.children.network import Neighbours
 from gvm_operator.children.site import Images
 from gvm_operator.children.workload import KUEUE_WORKLOAD
-from gvm_operator.clients.cluster import CHILD_KINDS, ClusterError, Listing
+from gvm_operator.clients.cluster import CHILD_KINDS, Cluster, ClusterError, Listing
 from gvm_operator.decision.configuration import Operator
 from gvm_operator.decision.observed import CLAIM, Observed, is_active, is_finished, read_status, stamp
 from gvm_operator.decision.reconcile import desired
@@ -119,6 +119,8 @@ class FakeCluster:
         with self._lock:
             items = [copy.deepcopy(manifest) for (its, *_), manifest in self.objects.items() if its == kind]
             return Listing(items=items, resource_version=self._count)
+
+    find = Cluster.find
 
     def get(self, kind: str, namespace: str, name: str) -> Manifest:
         self.fault("get", kind, name)

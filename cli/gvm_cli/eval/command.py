@@ -10,7 +10,7 @@ from typing import Annotated
 import typer
 
 from gvm_api.errors import SpecProblem
-from gvm_api.load import InvalidJobError, validate_job
+from gvm_api.load import InvalidJobError, stored_job
 from gvm_api.spec import GVMTrainingJob
 from gvm_api.trial import EVAL_LIMIT, EVAL_RUN, Evaluated
 from gvm_cli.checking import check_job
@@ -149,9 +149,7 @@ def _job_in_cluster(name: Path, namespace: str | None) -> tuple[GVMTrainingJob, 
         fault = f"{name}: is not a job file, and cannot be read from the cluster: {error}"
         fix = "for a deleted job with a retained claim, use gvm eval FILE --cluster --model checkpoints/final"
         raise ValueError(f"{fault}; {fix}" if error.reason == "NotFound" else fault) from error
-    metadata = {key: value for key, value in manifest["metadata"].items() if key in ("name", "namespace", "labels")}
-    written = {key: manifest[key] for key in ("apiVersion", "kind", "spec")} | {"metadata": metadata}
-    return validate_job(written, is_recorded=True), read_status(manifest).progress.best_checkpoint
+    return stored_job(manifest, skips_unknown=False), read_status(manifest).progress.best_checkpoint
 
 
 def _plan_here(job: GVMTrainingJob, model_paths: Sequence[str], named_run: Path | None) -> _Plan:

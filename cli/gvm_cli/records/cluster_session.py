@@ -99,12 +99,11 @@ class ClusterSession:
         """The cluster and the namespace, for requests whose errors become `ClusterFilesError`."""
         # Imported here, so that commands on local runs do not have to wait for the Kubernetes client.
         from gvm_cli.cluster_job import connection
-        from gvm_operator.clients.cluster import Cluster, ClusterError
+        from gvm_operator.clients.cluster import ClusterError
 
         try:
-            with connection() as (api, default):
-                namespace = self._namespace or default
-                yield Cluster(api, namespaces=[namespace]), namespace
+            with connection(self._namespace) as connected:
+                yield connected
         except ClusterError as error:
             raise ClusterFilesError(NO_OPERATOR if error.is_unknown_kind else one_line(str(error), 1000)) from error
         except ValueError as error:  # there is no usable kubeconfig

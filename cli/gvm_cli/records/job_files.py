@@ -16,10 +16,8 @@ from io import RawIOBase
 from pathlib import Path, PurePosixPath
 from typing import Any, Self
 
-from pydantic import ValidationError
-
 from gvm_api import names
-from gvm_api.load import one_line
+from gvm_api.load import one_line, stored_job
 from gvm_api.spec import KIND, GVMTrainingJob
 from gvm_api.status import JobStatus
 from gvm_cli.records import pod_program, reader_pod, sender
@@ -80,9 +78,9 @@ class JobFiles:
             )
         self.owner = owner
         try:
-            self.job = reader_pod.job_of(resource) if resource else reader_pod.job_of_claim(self.name, owner)
+            self.job = stored_job(resource) if resource else reader_pod.job_of_claim(self.name, owner)
             self._status = JobStatus.model_validate((resource or {}).get("status") or {}, extra="ignore")
-        except (ValidationError, json.JSONDecodeError) as error:
+        except ValueError as error:
             raise ClusterFilesError(
                 f"job {self.name} cannot be read ({one_line(str(error))}); use the operator's release of gvm"
             ) from error

@@ -11,8 +11,8 @@ from collections.abc import Mapping
 from typing import Any
 
 from gvm_api import names
-from gvm_api.load import one_line
-from gvm_api.spec import API_VERSION, KIND, GVMTrainingJob
+from gvm_api.load import one_line, stored_job
+from gvm_api.spec import GVMTrainingJob
 from gvm_cli.records.cluster_session import LIFE_SECONDS, ClusterFilesError, ClusterSession
 from gvm_operator.children import containers
 from gvm_operator.children.defaults import recorded_in
@@ -27,19 +27,12 @@ IMAGE = "GVM_READER_IMAGE"
 _PLACEMENT = ("nodeSelector", "affinity", "nodeName")
 
 
-def job_of(resource: Mapping[str, Any]) -> GVMTrainingJob:
-    """The job in a resource from the API server."""
-    metadata = {key: resource["metadata"][key] for key in ("name", "namespace")}
-    content = {"apiVersion": API_VERSION, "kind": KIND, "metadata": metadata, "spec": resource["spec"]}
-    return GVMTrainingJob.model_validate(content, extra="ignore")
-
-
 def job_of_claim(name: str, claim: Manifest) -> GVMTrainingJob:
     """A stand-in for a deleted job, with what its retained claim says about the pods that mounted it."""
     recorded = json.loads((claim["metadata"].get("annotations") or {}).get(READER_ANNOTATION) or "{}")
     spec = {"model": {"path": "none"}, "dataset": {"path": "none"}, **recorded}
     spec["storage"] = {"existingClaim": claim["metadata"]["name"]}
-    return job_of({"metadata": {"name": name, "namespace": claim["metadata"]["namespace"]}, "spec": spec})
+    return stored_job({"metadata": {"name": name, "namespace": claim["metadata"]["namespace"]}, "spec": spec})
 
 
 def as_operator_would_run(job: GVMTrainingJob, session: ClusterSession) -> tuple[GVMTrainingJob, Images]:

@@ -2,7 +2,7 @@
 
 from gvm_api import env
 from gvm_api.errors import SpecProblem
-from gvm_api.load import validate_job, with_overrides
+from gvm_api.load import stored_job, with_overrides
 from gvm_api.spec import GVMTrainingJob
 from gvm_cli.records.job_files import ClusterFilesError, JobFiles
 from gvm_cli.run.going_back import after_asking
@@ -48,8 +48,7 @@ def without_refused_request(manifest: Manifest) -> Manifest:
     is_refused = status.phase == "Failed" and any(condition.reason == _REFUSED for condition in status.conditions)
     if not is_refused or status.progress.iteration or ANNOTATION not in (manifest["metadata"].get("annotations") or {}):
         return manifest
-    content = {key: manifest[key] for key in ("apiVersion", "kind", "metadata", "spec")}
-    job, recorded = validate_job(content, is_recorded=True, skips_unknown=True), None
+    job, recorded = stored_job(manifest), None
     dropped = "the learner has refused to go back, so that request is dropped"
     try:
         with JobFiles(job.metadata.name, job.metadata.namespace) as files, files.models() as models:
@@ -60,5 +59,5 @@ def without_refused_request(manifest: Manifest) -> Manifest:
         return manifest
     rate = (recorded or job).spec.learner.learning_rate
     warn([f"{dropped}; unless you set another, learner.learningRate is {rate:g}"])
-    spec = with_overrides(content, [f"learner.learningRate={rate:.17e}"])["spec"]
+    spec = with_overrides(manifest, [f"learner.learningRate={rate:.17e}"])["spec"]
     return with_request(manifest | {"spec": spec}, None if recorded is None else Rewind.of(recorded))

@@ -3,11 +3,9 @@
 As for a Kubernetes Job, Succeeded and Failed are final. So the job is created again, on the volume that it has left.
 """
 
-import logging
 import tempfile
 import time
 from collections.abc import Callable
-from contextlib import closing
 
 import typer
 
@@ -20,7 +18,7 @@ from gvm_api.load import InvalidJobError, validate_job, with_overrides
 from gvm_api.migrations.jobs import upgraded_manifest
 from gvm_api.spec import KIND, GVMTrainingJob
 from gvm_api.status import TERMINAL, JobStatus
-from gvm_cli.cluster_job import create_job, no_such_job
+from gvm_cli.cluster_job import connection, create_job, no_such_job
 from gvm_cli.records.local_runs import changes
 from gvm_cli.run import going_back_in_cluster
 from gvm_cli.run.going_back import deleting_later
@@ -29,7 +27,7 @@ from gvm_cli.status.view import read_status
 from gvm_cli.terminal import exit_on_problems, printable, warn
 from gvm_operator.children.labels import JOB_LABEL, ROLE_LABEL
 from gvm_operator.children.unknown_keys import refuse_unknown_keys
-from gvm_operator.clients.cluster import Cluster, ClusterError, Manifest, connect_as_user
+from gvm_operator.clients.cluster import Cluster, ClusterError, Manifest
 from gvm_operator.decision import lost_fields
 from gvm_runs.continuation import STOP_AGAIN, collapse_obstacle, length_obstacle
 from gvm_runs.rewind import LEARNING_RATE, Rewind, rate_request
@@ -51,12 +49,10 @@ def resume(
 ) -> None:
     """Keep the volume of a job that has ended, and create the job again with the changes of `--set`."""
     names.check_job_name(name)
-    logging.getLogger("urllib3").setLevel(logging.ERROR)  # it would log each attempt
-    api, default = connect_as_user()
     try:
-        with closing(api):
-            cluster = Cluster(api, namespaces=(namespace or default,))
-            old = _read(cluster, name, namespace or default)
+        with connection(namespace) as (cluster, namespace):
+            if (old := cluster.find(KIND, namespace, name)) is None:
+                raise ClusterError(404, "NotFound", no_such_job(cluster, name, namespace))
             has_volume = _has_volume(cluster, old)
             accepted = going_back_in_cluster.without_refused_request(old)
             may_stop = rewind is not None or deletes_abandoned
@@ -88,15 +84,6 @@ def resume(
         typer.echo(f"its claim {names.run_claim(name)} now stays until you delete it")
 
 
-def _read(cluster: Cluster, name: str, namespace: str) -> Manifest:
-    try:
-        return cluster.get(KIND, namespace, name)
-    except ClusterError as error:
-        if error.code != 404:
-            raise
-        raise ClusterError(error.code, error.reason, no_such_job(cluster, name, namespace)) from error
-
-
 def _has_volume(cluster: Cluster, job: Manifest) -> bool:
     """False if the job's own claim does not exist, as when a quota has refused it.
 
@@ -106,16 +93,11 @@ def _has_volume(cluster: Cluster, job: Manifest) -> bool:
     name, storage = job["metadata"]["name"], job["spec"].get("storage") or {}
     if storage.get("existingClaim") or storage.get("volume"):
         return True
-    try:
-        cluster.get(_CLAIM, job["metadata"]["namespace"], names.run_claim(name))
-    except ClusterError as error:
-        if error.code != 404:
-            raise
-        if read_status(job).progress.iteration and not storage.get("mirror"):
-            problem = f"{name}: its claim {names.run_claim(name)} was deleted, so the run cannot continue"
-            raise ValueError(f"{problem}; delete the job, and create it again to start anew") from error
-        return False
-    return True
+    exists = cluster.find(_CLAIM, job["metadata"]["namespace"], names.run_claim(name)) is not None
+    if not exists and read_status(job).progress.iteration and not storage.get("mirror"):
+        problem = f"{name}: its claim {names.run_claim(name)} was deleted, so the run cannot continue"
+        raise ValueError(f"{problem}; delete the job, and create it again to start anew")
+    return exists
 
 
 def _check_admission(cluster: Cluster, successor: Manifest) -> None:

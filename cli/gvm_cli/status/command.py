@@ -1,15 +1,15 @@
 """`gvm status`: the jobs of a cluster, or one of them with what to try next. Read-only."""
 
-import logging
 import re
 import signal
 import time
 from collections.abc import Callable
-from contextlib import closing, suppress
+from contextlib import suppress
 from dataclasses import replace
 from datetime import UTC, datetime
+from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 import typer
 from rich.console import Console
@@ -18,11 +18,10 @@ from rich.live import Live
 from gvm_api.errors import NO_OPERATOR
 from gvm_api.load import one_line
 from gvm_api.spec import KIND
+from gvm_cli.cluster_job import connection, jobs_with_labels, no_such_job
 from gvm_cli.status.view import View, detail, table
+from gvm_operator.clients.cluster import Cluster, ClusterError
 from gvm_runs.directory import RunDirectory
-
-if TYPE_CHECKING:
-    from gvm_operator.clients.cluster import Cluster, ClusterError
 
 _WATCH_SECONDS = 2.0
 _WIDE = 10_000  # columns: readers of a pipe want complete lines
@@ -58,20 +57,12 @@ def status(
 
     Example: gvm status -l sweep=lr
     """
-    # Imported here, because the client is slow to load and other commands do not need it.
-    from gvm_operator.clients.cluster import Cluster, ClusterError, connect_as_user
-
-    # Its log messages about each attempt would precede the line that names the problem.
-    logging.getLogger("urllib3").setLevel(logging.ERROR)
     try:
         _check(name, namespace, all_namespaces)
         if name and selector is not None:
             raise ValueError("--selector cannot be combined with NAME; remove one of them")
-        api, default = connect_as_user()
-        with closing(api):
-            place = "" if all_namespaces else namespace or default
-            source = Cluster(api, namespaces=[place] if place else [])
-            look = _view_reader(source, place, name, selector)
+        with connection(namespace, everywhere=all_namespaces) as (cluster, place):
+            look = partial(_job_view, cluster, place, name) if name else partial(_table_view, cluster, place, selector)
             if watch:
                 _watch(look, as_json=as_json)
             else:
@@ -94,37 +85,21 @@ def _check(name: str | None, namespace: str | None, all_namespaces: bool) -> Non
             raise ValueError(f"{argument}: {text!r} is not a valid name; use lower-case letters, digits and '-'")
 
 
-def _view_reader(source: "Cluster", place: str, name: str | None, selector: str | None) -> Callable[[], View]:
-    from gvm_cli.cluster_job import jobs_with_labels
-
-    def all_jobs() -> View:
-        return table(jobs_with_labels(source, selector), place, datetime.now(UTC), selector=selector)
-
-    def one_job() -> View:
-        assert name is not None
-        return _job_view(source, place, name)
-
-    return one_job if name else all_jobs
+def _table_view(cluster: Cluster, place: str, selector: str | None) -> View:
+    return table(jobs_with_labels(cluster, selector), place, datetime.now(UTC), selector=selector)
 
 
-def _job_view(source: "Cluster", namespace: str, name: str) -> View:
-    from gvm_cli.cluster_job import no_such_job
-    from gvm_operator.clients.cluster import ClusterError
-
+def _job_view(cluster: Cluster, namespace: str, name: str) -> View:
+    if (job := cluster.find(KIND, namespace, name)) is None:
+        raise ValueError(no_such_job(cluster, name, namespace))
     try:
-        job = source.get(KIND, namespace, name)
-    except ClusterError as error:
-        if error.reason != "NotFound":
-            raise
-        raise ValueError(no_such_job(source, name, namespace)) from error
-    try:
-        events, remark = source.events_of(job), ""
+        events, remark = cluster.events_of(job), ""
     except ClusterError as error:  # permission to read jobs does not include events
         events, remark = (), f"events cannot be read: {_explain_error(error)}"
     return replace(detail(job, events, datetime.now(UTC)), remark=remark)
 
 
-def _explain_error(error: "ClusterError") -> str:
+def _explain_error(error: ClusterError) -> str:
     if error.code == 404:
         return NO_OPERATOR
     if error.code == 401:
@@ -152,13 +127,11 @@ def _watch(look: Callable[[], View], *, as_json: bool) -> None:
 
 def _refresh_view(look: Callable[[], View], before: View) -> View:
     """Read the jobs again. If the cluster does not respond for a while, return the previous result with a remark."""
-    from gvm_operator.clients.cluster import ClusterError
-
     time.sleep(_WATCH_SECONDS)
     try:
         return look()
     except ClusterError as error:
-        if 400 <= error.code < 500 and error.code != 429:
+        if error.is_refusal:
             raise
         return replace(before, remark=f"{datetime.now():%H:%M:%S} {_explain_error(error)}")
 

@@ -1,4 +1,4 @@
-"""The only module that calls the Kubernetes API, through the official client's transport.
+"""Requests to the Kubernetes API, through the official client's transport.
 
 Objects are dictionaries, because the client's typed models drop fields that they do not know. Every request has a
 timeout, is counted, and is retried a few times if that is safe.
@@ -81,6 +81,11 @@ class ClusterError(RuntimeError):
         super().__init__(message)
         self.code = code
         self.reason = reason
+
+    @property
+    def is_refusal(self) -> bool:
+        """Whether the request is at fault, and not an API server that is down or overloaded."""
+        return 400 <= self.code < 500 and self.code != 429
 
     @property
     def is_unknown_kind(self) -> bool:

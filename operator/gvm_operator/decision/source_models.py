@@ -8,7 +8,7 @@ from dataclasses import dataclass
 
 from gvm_api import env, names
 from gvm_api.errors import SpecError
-from gvm_api.load import InvalidJobError, one_line, validate_job
+from gvm_api.load import InvalidJobError, one_line, stored_job
 from gvm_api.spec import GVMTrainingJob
 from gvm_api.status import CopiedModels, JobStatus
 from gvm_operator.children import model_copy, placement
@@ -150,21 +150,11 @@ def _source(observed: Observed, field: str, name: str) -> GVMTrainingJob | Verdi
     if manifest is None or is_leaving(manifest):
         namespace = observed.job["metadata"]["namespace"]
         return _verdict(WAITING, f"{field}: waiting for job {name}, which does not exist in namespace {namespace}")
-    failed = chains.failed_source(observed, name)
-    if failed is not None:
-        subject = f"job {name}" if failed == name else f"job {name} cannot start, because job {failed}"
-        message = f"{field}: {subject} has failed; this job goes on if that one is resumed and succeeds"
-        return _verdict(SOURCE_FAILED, message, is_trouble=True)
-    collapsed = chains.collapsed_source(observed, name)
-    if collapsed is not None:
-        subject = f"job {name}" if collapsed == name else f"job {name} cannot start, because job {collapsed}"
-        message = f"{field}: {subject} has no good model; this job goes on if that one goes back and succeeds"
-        return _verdict(SOURCE_FAILED, message, is_trouble=True)
-    refusal = chains.refused_source(observed, name)
-    if refusal is not None:
-        refused, cause = refusal
-        subject = f"job {name}" if refused == name else f"job {name} cannot start, because job {refused}"
-        return _verdict(SOURCE_UNUSABLE, f"{field}: {subject} is not accepted: {cause}", is_trouble=True)
+    for reason, find in ((SOURCE_FAILED, chains.ended_source), (SOURCE_UNUSABLE, chains.refused_source)):
+        if (found := find(observed, name)) is not None:
+            other, fault = found
+            subject = f"job {name}" if other == name else f"job {name} cannot start, because job {other}"
+            return _verdict(reason, f"{field}: {subject} {fault}", is_trouble=True)
     cycle = chains.cycle(observed, name)
     if cycle:
         message = f"{field}: the jobs {' → '.join(cycle)} wait for each other, so none can start; change one path"
@@ -174,10 +164,8 @@ def _source(observed: Observed, field: str, name: str) -> GVMTrainingJob | Verdi
         is_stalled = conditions.is_true(status.conditions, conditions.STALLED)
         state = f"{status.phase}: {status.message}" if is_stalled else status.phase
         return _verdict(WAITING, f"{field}: waiting for job {name} to succeed; it is {state}")
-    metadata = {key: manifest["metadata"][key] for key in ("name", "namespace")}
-    content = {key: manifest[key] for key in ("apiVersion", "kind", "spec")} | {"metadata": metadata}
     try:
-        return validate_job(content, is_recorded=True, skips_unknown=True)
+        return stored_job(manifest)
     except InvalidJobError as error:
         return _verdict(SOURCE_UNUSABLE, f"{field}: job {name} cannot be read: {error.problems[0]}", is_trouble=True)
 

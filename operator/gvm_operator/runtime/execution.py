@@ -59,7 +59,7 @@ class Executor:
                 lacks_dependency |= bool(created_kind) and (created_kind not in WORKLOADS or is_for_good)
                 lacks_dependency |= _is_job_file(action)
                 done.refusals.append(f"{describe(action)}: {error}")
-                if not 400 <= error.code < 500 or error.code == 429:
+                if not error.is_refusal:
                     done.error = error
                 if error.code in (0, 429):  # more requests would only add to the server's load, and wait as long
                     break

@@ -49,5 +49,5 @@ def test_the_log_is_that_of_all_remaining_pods_of_the_last_attempt(learner_log, 
 
 
 def test_a_log_that_may_not_be_read_is_an_error(learner_log):
-    with pytest.raises(ClusterError, match="cannot be read: Forbidden"):
+    with pytest.raises(ClusterError, match="Forbidden"):
         learner_log({(0, 0): 403})

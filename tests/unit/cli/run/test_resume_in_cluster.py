@@ -1,6 +1,5 @@
 """`gvm resume` with the operator's real decisions in a cluster in memory."""
 
-import io
 import json
 from contextlib import nullcontext
 from types import SimpleNamespace
@@ -43,8 +42,7 @@ def ended(monkeypatch, evaluation, progress, tmp_path):
     operator.run(1)
     cluster.end("learner", message=env.SUCCEEDED + json.dumps(result) if progress else "")
     operator.run(5 if progress else 40)  # it waits 30 s for a missing report
-    monkeypatch.setattr(resume_in_cluster, "connect_as_user", lambda: (io.StringIO(), "default"))
-    monkeypatch.setattr(resume_in_cluster, "Cluster", lambda _, **__: cluster)
+    monkeypatch.setattr(resume_in_cluster, "connection", lambda _: nullcontext((cluster, "default")))
     monkeypatch.setattr(
         resume_in_cluster, "time", SimpleNamespace(monotonic=lambda: 0, sleep=lambda _: operator.run(1))
     )
