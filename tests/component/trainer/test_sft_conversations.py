@@ -105,9 +105,8 @@ def test_all_turns_are_learned_unless_they_are_switched_off():
         "u:q<turn>\na:1<turn>\nu:q!<turn>\na:⟦2<turn>⟧",
         'a:Hi<turn>\nu:q!<turn>\na:⟦So[f {"x": 1}]<turn>⟧\nt:1<turn>\na:⟦7<turn>⟧',
     ]
-    greeting, without_schema, switched_off, repeated = examples.warnings
-    assert "a tool call but no schema, such as f (sft.jsonl: row 3)" in without_schema
-    assert "first message is the assistant's, and is not learned (sft.jsonl: row 3)" in greeting
+    without_schema, switched_off, repeated = examples.warnings
+    assert "a tool that the prompt does not name (sft.jsonl: row 3)" in without_schema
     assert "weight: 0 or loss: false leaves no turn to learn (sft.jsonl: row 4)" in switched_off
     assert "two messages of the assistant follow each other (sft.jsonl: row 5)" in repeated
 
@@ -151,13 +150,11 @@ def test_the_tools_of_examples_need_no_confirmation():
     assert (spelled(examples), examples.warnings) == (["f u:q<turn>\na:⟦7<turn>⟧"], [])
 
 
-@pytest.mark.parametrize("changes", [{}, {"spec/sft/responseField": "output"}])
-def test_one_message_has_all_settings_for_an_alpaca_file(changes):
+def test_an_alpaca_file():
     rows = [{"instruction": "q", "input": "i", "output": "7", "system": "s", "thought": "r"}]
-    with pytest.raises(ValueError, match="is not a column") as refusal:
-        examples_of(rows, changes, WHOLE)
-    settings = re.findall(r"(spec[\w.]+) to (\[.*?\]|\w+)", str(refusal.value))
-    examples = examples_of(rows, changes | {key.replace(".", "/"): yaml.safe_load(v) for key, v in settings}, WHOLE)
+    settings = {"dataset/promptField": "instruction", "responseField": "output", "reasoningField": "thought"}
+    settings |= {"contextFields": ["input", "system"]}
+    examples = examples_of(rows, {f"spec/sft/{key}": value for key, value in settings.items()}, WHOLE)
     assert spelled(examples) == ["s:s<turn>\nu:q\n\ni<turn>\na:⟦<think>r</think>7<turn>⟧"]
     assert not examples.warnings
 
@@ -175,35 +172,40 @@ def test_the_last_turn_alone_stays_and_the_advice_learns_the_rest():
     rows = [{"messages": [Q, said("assistant", "1"), Q, A | {"reasoning": "r"}]}, {"messages": [Q, A, Q]}]
     examples = examples_of(rows, LAST_TURN, chat())
     assert spelled(examples) == ["u:q<turn>\na:1<turn>\nu:q<turn>\na:⟦7<turn>⟧"]
-    ends_with_user, earlier, reasoning = examples.warnings
+    ends_with_user, reasoning = examples.warnings
     assert "does not end with the assistant (sft.jsonl: row 2)" in ends_with_user
-    assert "1 earlier turn of the assistant" in earlier
     assert "reasoning that is not learned" in reasoning
-    for advice in (ends_with_user, earlier):
-        examples = examples_of(rows, LAST_TURN | follow(advice), chat())
-        assert spelled(examples) == [
-            "u:q<turn>\na:⟦1<turn>⟧\nu:q<turn>\na:⟦<think>\nr\n</think>\n\n7<turn>⟧",
-            "u:q<turn>\na:⟦7<turn>⟧",
-        ]
-        assert not examples.warnings
+    examples = examples_of(rows, LAST_TURN | follow(ends_with_user), chat())
+    assert spelled(examples) == [
+        "u:q<turn>\na:⟦1<turn>⟧\nu:q<turn>\na:⟦<think>\nr\n</think>\n\n7<turn>⟧",
+        "u:q<turn>\na:⟦7<turn>⟧",
+    ]
+    assert not examples.warnings
 
 
 @pytest.mark.parametrize(
-    ("row", "changes"),
+    ("row", "changes", "fix"),
     [
-        ({"messages": [Q, A]}, {"spec/sft/dataset/promptField": "messages.prompt"}),
-        ({"messages": [Q, A]}, {"spec/sft/responseField": "messages.answer"}),
-        ({"messages": [Q, A]}, LAST_TURN | {"spec/sft/dataset/promptField": "messages"}),
-        ({"prompt": "q", "messages": [Q, A]}, {}),
-        ({"dialogue": [Q, A]}, {}),
-        ({"prompt": [Q], "completion": [A]}, {}),
-        ({"instruction": "q", "response": "7"}, {}),
+        ({"messages": [Q, A]}, {"dataset/promptField": "messages.prompt"}, {"responseField": "messages"}),
+        ({"messages": [Q, A]}, {"responseField": "messages.answer"}, {"responseField": "messages"}),
+        (
+            {"messages": [Q, A]},
+            {"dataset/promptField": "messages", "responseField": "messages.answer"},
+            {"responseField": "messages"},
+        ),
+        ({"prompt": "q", "messages": [Q, A]}, {}, {"responseField": "messages"}),
+        ({"dialogue": [Q, A]}, {}, {"responseField": "dialogue"}),
+        ({"prompt": [Q], "completion": [A]}, {}, {"responseField": "completion"}),
+        ({"instruction": "q", "response": "7"}, {}, {"dataset/promptField": "instruction"}),
     ],
 )
-def test_the_advice_of_a_refusal_works(row, changes):
-    with pytest.raises(ValueError, match=r"spec\.sft") as refusal:
-        examples_of([row], changes, chat())
-    assert spelled(examples_of([row], changes | follow(refusal.value), chat())) == ["u:q<turn>\na:⟦7<turn>⟧"]
+def test_a_refusal_names_the_setting_that_ends_it(row, changes, fix):
+    def examples(settings):
+        return examples_of([row], {f"spec/sft/{key}": value for key, value in settings.items()}, chat())
+
+    with pytest.raises(ValueError, match="spec.sft." + next(iter(fix)).replace("/", ".")):
+        examples(changes)
+    assert spelled(examples(changes | fix)) == ["u:q<turn>\na:⟦7<turn>⟧"]
 
 
 def test_columns_that_the_model_would_not_see_are_named_with_the_setting_that_shows_them():
@@ -243,7 +245,6 @@ def test_a_response_that_does_not_fit_the_prompt_is_left_out_and_the_advice_ends
             "left out because the chat template leaves out a tool call",
         ),
         ([Q, said("asistant", "1"), Q, A], {}, "with the unknown role 'asistant'"),
-        ({"prompt": "other", "messages": [Q, A]}, {"spec/sft/responseField": "messages"}, "in the column 'prompt'"),
         ([Q, A | {"ignore_loss": True}], {}, "with the unknown key 'ignore_loss' in a learned message"),
         ([Q, A | {"weight": 0.5}], {}, "left out because the weight of a message is neither 0 nor 1"),
         ([Q, A] * 9, {"spec/dataset/maxPromptTokens": 20, "spec/rollout/maxResponseTokens": 2}, "together, 22"),

@@ -53,7 +53,7 @@ def test_a_row_that_its_format_marks_as_bad_is_left_out(suffix, column, values, 
     assert spelled(examples) == [f"u:q<turn>\na:⟦{city}<turn>⟧" for city in ("Lima", "Cusco")]
     warning, *about_halves = examples.warnings
     assert f"1 example left out because of the mark {mark} (saved.{suffix}: row 1)" in warning
-    assert ["0.5" in other for other in about_halves] == [True] * column.casefold().endswith("weight")
+    assert ["is not 1" in other for other in about_halves] == [True] * column.casefold().endswith("weight")
 
 
 @pytest.mark.parametrize(
@@ -62,10 +62,6 @@ def test_a_row_that_its_format_marks_as_bad_is_left_out(suffix, column, values, 
         ("is_correct", [False, True, False], "is_correct: false"),
         ("reward", [0.0, 0.7, 0], "reward: 0"),
         ("reward", [-1, 1, -0.5], "reward < 0"),
-        ("label", [0, 1, 0], "label: 0"),
-        ("score", [0, 1, 0], "score: 0"),
-        ("rejected", [True, False, True], "rejected: true"),
-        ("info", [{"correct": False}, {"correct": True}, {"correct": False}], "info.correct: false"),
     ],
 )
 def test_any_other_verdict_is_named_and_counted(column, values, mark):

@@ -1,4 +1,4 @@
-"""`sft` finds a row's schemas wherever the file keeps them, and compares the calls with them."""
+"""`sft` finds a row's schemas wherever the file keeps them, and names the calls that the model cannot learn from."""
 
 import json
 
@@ -100,6 +100,7 @@ def test_a_table_s_padding_is_not_learned(suffix, is_older_form):
     [
         ({"city": "Lima", "a": None, "unit": None, "day": None}, {"city": "Lima", "day": None}),
         ({"city": "Lima", "unit": None}, {"city": "Lima", "unit": None}),
+        (json.dumps('{"city": "Lima"}'), {"city": "Lima"}),
         ('{"city": "Lima", "a": null, "unit": null}', {"city": "Lima", "unit": None}),
     ],
 )
@@ -112,14 +113,9 @@ def test_a_null_stays_if_it_was_meant(arguments, kept):
 @pytest.mark.parametrize(
     ("call", "warning"),
     [
-        (calling("weather", json.dumps('{"city": "Lima"}')), "not an object, but encoded twice"),
-        (calling("weather", '["Lima"]'), "arguments are not an object, such as that of weather"),
+        (calling("weather", '["Lima"]'), "arguments are not an object"),
         (calling("weather", "{'city': "), "arguments are not an object"),
-        (calling("time", {}), "not among the row's schemas, such as time"),
-        (calling("weather", {"city": "Lima", "town": "x"}), "which its schema lacks, such as 'town' of weather"),
-        (calling("weather", {}), "lacks a required argument, such as 'city' of weather"),
-        (calling("weather", {"city": 3}), "does not allow, such as 'city' of weather"),
-        (calling("weather", {"city": "Lima", "unit": "K"}), "does not allow, such as 'unit' of weather"),
+        (calling("time", {}), "a tool that the prompt does not name"),
     ],
 )
 def test_a_call_that_does_not_fit_is_named(place, call, warning):

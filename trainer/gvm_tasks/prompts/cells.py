@@ -180,7 +180,7 @@ def as_written(value: Any, *, is_padded: bool = False) -> Any:
 def as_tools(value: Any) -> tuple[Tool, ...]:
     """The schemas of functions in a list, which may be JSON text. Empty if the cell contains anything else."""
     listed = as_written(as_listed(value))
-    tools = tuple(map(_try_parse_json, listed)) if isinstance(listed, list) else ()
+    tools = tuple(map(decoded, listed)) if isinstance(listed, list) else ()
     return tools if all(map(tool_name, tools)) else ()
 
 
@@ -191,7 +191,8 @@ def tool_name(tool: Any) -> str:
     return str(function.get("name") or "") if function and is_schema else ""
 
 
-def _try_parse_json(value: Any) -> Any:
+def decoded(value: Any) -> Any:
+    """What a text contains as JSON. Any other value as it is."""
     with suppress(ValueError):
         return parse_json(value) if isinstance(value, str) else value
     return value

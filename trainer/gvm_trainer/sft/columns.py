@@ -1,9 +1,9 @@
 """Puts the columns of a row together as a conversation: a problem, and the turns that follow it."""
 
 import itertools
+import re
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
-from functools import cache
 from typing import Any, NamedTuple
 
 from gvm_api.errors import SpecError
@@ -14,21 +14,17 @@ from gvm_tasks.prompts.image_columns import IMAGE_COLUMN
 from gvm_tasks.prompts.prefill import without_prefill
 from gvm_tasks.prompts.problems import Problem, Problems
 from gvm_tasks.prompts.row_images import PLACEHOLDER
-from gvm_trainer.sft.column_names import (
-    BEFORE_LAST_TURN,
-    LAST_TURN,
-    NUM_SEARCHED,
-    RESPONSES,
-    USUAL_CONTEXT,
-    USUAL_REASONING,
-)
-from gvm_trainer.sft.marks import RowMarks, unheeded_marks
-from gvm_trainer.sft.messages import ROLES, Turn, as_turns, assistant_turn, listed_messages, role_of
+from gvm_trainer.sft.column_names import BEFORE_LAST_TURN, LAST_TURN, NUM_SEARCHED, RESPONSES
+from gvm_trainer.sft.marks import RowMarks
+from gvm_trainer.sft.messages import ROLES, Turn, as_turns, assistant_turn, listed_messages
 from gvm_trainer.sft.parts import REASONING
 from gvm_trainer.sft.row_tools import RowTools
 from gvm_trainer.sft.unusable import Remark, UnusableError
 
 EMPTY = "because the response is empty"
+_CONTEXT = re.compile(r"system(_prompt|_message)?|history|input|context")
+_REASONING = re.compile(r"(\w+_)?(reasoning|thinking|thoughts?|cot|rationale)(_content|_trace|_trajectory)?")
+"""Columns with these names get a warning unless the job uses them."""
 
 
 class WorkedRow(NamedTuple):
@@ -42,11 +38,6 @@ class WorkedRow(NamedTuple):
     """The messages from the first learned turn to the last."""
     is_text: bool = True
     """Whether the job names the response's text, and not a message. Such a text is learned as it is written."""
-    num_unlearned: int = 0
-    """The assistant's messages in `problem` that would be learned as part of a whole conversation."""
-    has_greeting: bool = False
-    """Whether the assistant opens the conversation, with a message that is not switched off."""
-    tool_remarks: Sequence[Remark] = ()
 
     @property
     def prompt(self) -> Prompt:
@@ -85,17 +76,17 @@ class Columns:
         self._overlooked = {
             name: f"set spec.sft.reasoningField to {name}"
             for name in untaken
-            if USUAL_REASONING.fullmatch(folded(name)) and sft.reasoning_field is None
+            if _REASONING.fullmatch(folded(name)) and sft.reasoning_field is None
         }
         self._image_columns: list[str] = []
         if sft.dataset is not None:  # otherwise the prompts of the iterations lack these columns too
             if sft.dataset.image_field is None:
                 self._image_columns = list(filter(IMAGE_COLUMN.search, untaken))
-            context = [name for name in untaken if USUAL_CONTEXT.fullmatch(folded(name))]
+            context = [name for name in untaken if _CONTEXT.fullmatch(folded(name))]
             fix = f"set spec.sft.contextFields to [{', '.join([*self._context, *context])}]"
             self._overlooked |= dict.fromkeys(context, fix)
         self._tools = RowTools(spec, source, untaken)
-        self._marks = RowMarks(self._rows, untaken if column else (), cache(self._some_responses))
+        self._marks = RowMarks(self._rows, untaken if column else (), self._some_responses)
 
     @property
     def schema_columns(self) -> Sequence[str]:
@@ -130,18 +121,8 @@ class Columns:
         assert problem is not None, "rows without an answer are kept"
         self._check_images(number, [*problem.texts, *(turn.message["content"] for turn in turns)])
         before = [] if isinstance(question, str) else question
-        problem, turns, tool_remarks = self._tools.checked(cells, problem, before, turns)
-        earlier = [turn.is_learned for turn in before[:-1]]
-        return WorkedRow(
-            self._source,
-            self._problems,
-            problem,
-            tuple(turns),
-            is_text,
-            sum(earlier[1:]),
-            has_greeting=any(earlier[:1]),
-            tool_remarks=tool_remarks,
-        )
+        problem, turns = self._tools.applied(cells, problem, before, turns)
+        return WorkedRow(self._source, self._problems, problem, tuple(turns), is_text)
 
     def _check_images(self, number: int, texts: Sequence[str]) -> None:
         for name in self._image_columns:
@@ -151,31 +132,18 @@ class Columns:
                     'to learn the text alone, set spec.sft.dataset.imageField to ""',
                 )
 
-    def remarks(self, row: WorkedRow) -> Iterator[tuple[str, ...]]:
-        """What the row has that was probably meant otherwise, each as the arguments of a `Remark`."""
+    def remarks(self, row: WorkedRow) -> Iterator[Remark]:
+        """What the row has that was probably meant otherwise."""
         for role in sorted({message["role"] for message in (*row.question, *(t.message for t in row.turns))} - ROLES):
             yield f"with the unknown role {role!r}, whose messages are not learned", "write user, assistant or tool"
-        if row.has_greeting:
-            yield "whose first message is the assistant's, and is not learned", "to learn it, put a question before it"
-        for key in sorted({key for turn in row.turns if turn.is_learned for key in _unknown_switches(turn)}):
+        for key in sorted({key for turn in row.turns for key in turn.unknown_switches}):
             yield f"with the unknown key {key!r} in a learned message", "to leave a message out, give it weight: 0"
         cells = self._rows.rows[row.problem.number - 1]
         yield from self._marks.remarks(cells)
-        yield from row.tool_remarks
-        if self._prompt_field != self._column and not all(
-            _is_part_of(text, row) for text in _asked(value_of(cells, self._prompt_field))
-        ):
-            fault = f"with text in the column {self._prompt_field!r}, which the model does not see"
-            yield fault, f"add it to the conversation in {self._column}"
+        yield from self._tools.remarks(row.problem, row.turns)
         for name, fix in self._overlooked.items():
             if isinstance(cell := cells.get(name), str | list) and not is_empty(cell) and not _is_part_of(cell, row):
                 yield f"with text in the column {name!r}, which the model does not see", fix
-
-    @property
-    def whole_column(self) -> str:
-        """The column whose conversations are split into a prompt and a last turn. "" if the job names no such one."""
-        name = self._column.removesuffix(LAST_TURN)
-        return name if folded(self._prompt_field) == folded(name + BEFORE_LAST_TURN) and name != self._column else ""
 
     def _conversation(self, number: int) -> tuple[str | list[Turn], list[Turn], bool]:
         """The question, the turns from the first learned one to the last, and `WorkedRow.is_text`."""
@@ -187,7 +155,8 @@ class Columns:
                     "because the conversation does not end with the assistant",
                     f"to learn the turns before its end, set {RESPONSES} to {self._column.removesuffix(LAST_TURN)}",
                 )
-            question = _checked(before) if self.whole_column else self._question(number, last)
+            is_whole = folded(self._prompt_field) == folded(self._column.removesuffix(LAST_TURN) + BEFORE_LAST_TURN)
+            question = _checked(before) if is_whole else self._question(number, last)
             return question, _through_last_learned([last]), True
         if (listed := listed_messages(value_of(cells, self._column))) is None:
             if not (text := self._rows.cell(number, self._column, _as_response)):
@@ -294,11 +263,6 @@ def _with_reasoning(turns: list[Turn], reasoning: str) -> list[Turn]:
     return [*before, last._replace(message={**last.message, REASONING: reasoning})]
 
 
-def _unknown_switches(turn: Turn) -> Iterator[str]:
-    yield from turn.unknown_switches
-    yield from unheeded_marks(turn.message, heeded=())
-
-
 def _as_response(cell: Any) -> str:
     if isinstance(cell, list) and not is_empty(cell):
         raise SpecError("", "contains a list", "give each response a row of its own, as text")
@@ -321,15 +285,6 @@ def _as_history(cell: Any) -> list[Message]:
         raise SpecError("", "contains no earlier turns", 'write messages, or pairs like [["question", "response"]]')
     roles = itertools.cycle(("user", "assistant"))
     return [{"role": next(roles), "content": as_text(text)} for pair in pairs for text in pair]
-
-
-def _asked(cell: Any) -> list[str]:
-    """The plain texts of the system and the user in a cell with a question."""
-    if listed := listed_messages(cell):
-        texts = [item.get("content") for item in listed if role_of(item) in ("system", "user")]
-    else:
-        texts = [] if str(cell).lstrip().startswith("[") else [cell]
-    return [text for text in texts if isinstance(text, str)]
 
 
 def _is_part_of(cell: str | list[Any], row: WorkedRow) -> bool:

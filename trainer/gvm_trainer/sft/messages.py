@@ -3,16 +3,14 @@
 A message has `role` and `content`, which are text. An assistant's may also have `REASONING` and `tool_calls`.
 """
 
-from collections.abc import Iterator, Mapping, Sequence
-from contextlib import suppress
+from collections.abc import Mapping, Sequence
 from types import MappingProxyType
 from typing import Any, NamedTuple
 
-from gvm_api.limits import parse_json
-from gvm_tasks.prompts.cells import Message, as_listed, as_written, is_empty
+from gvm_tasks.prompts.cells import Message, as_listed, as_written, decoded, is_empty
 from gvm_tasks.rewards import thinking
 from gvm_trainer.sft import parts
-from gvm_trainer.sft.marks import SWITCHES, is_on, unheeded_marks
+from gvm_trainer.sft.marks import SWITCHES, is_on
 from gvm_trainer.sft.parts import REASONING, REASONING_KEYS, Content, Piece, is_parts, joined, read_calls
 from gvm_trainer.sft.unusable import UnusableError
 
@@ -39,7 +37,7 @@ class Turn(NamedTuple):
     schemas: Sequence[Any] = ()
     """See `Content.schemas`."""
     unknown_switches: Sequence[str] = ()
-    """Keys of its parts that may be meant to say whether those are learned."""
+    """Keys of the message and its parts that have no effect, but may be meant to say what is learned."""
 
 
 def assistant_turn(text: str) -> Turn:
@@ -50,8 +48,7 @@ def assistant_turn(text: str) -> Turn:
 def listed_messages(cell: Any) -> list[Any] | None:
     """The items of a cell that contains messages or one message, also as JSON. None if it contains anything else."""
     if isinstance(cell, str) and cell.startswith("{"):
-        with suppress(ValueError):
-            cell = parse_json(cell)
+        cell = decoded(cell)
     listed = [cell] if isinstance(cell, dict) else as_listed(cell)
     return listed if isinstance(listed, list) and any(role_of(item) in ROLES for item in listed) else None
 
@@ -78,8 +75,7 @@ def as_turns(listed: list[Any]) -> list[Turn]:
         if before and is_only_call and before.message["role"] == "assistant" and before.is_learned == turn.is_learned:
             # ShareGPT has a message for each call, which the model writes in one turn.
             before.message["tool_calls"] = [*before.message.get("tool_calls", ()), *turn.message["tool_calls"]]
-            unheeded = [*before.unknown_switches, *turn.unknown_switches, *unheeded_marks(turn.message)]
-            turns[-1] = before._replace(unknown_switches=unheeded)
+            turns[-1] = before._replace(unknown_switches=[*before.unknown_switches, *turn.unknown_switches])
         else:
             turns.append(turn)
     return turns
@@ -109,17 +105,19 @@ def _turn(item: Any, written: Any) -> Turn:
             "remove that mark, or give the whole message weight: 0",
         )
     in_part = {key: pieces for key, pieces in texts.items() if not all(piece.is_learned for piece in pieces)}
-    return Turn(message, is_learned=True, pieces=in_part, unknown_switches=list(_unheeded_inside(written)))
+    return Turn(message, is_learned=True, pieces=in_part, unknown_switches=_unknown_switches(written))
 
 
-def _unheeded_inside(written: Message) -> Iterator[str]:
-    """The marks without an effect on a message's parts, its reasoning, its ranges of text and its tool calls."""
-    for key in ("content", "value", *REASONING_KEYS):
-        yield from parts.unheeded_in_parts(written.get(key))
-    for key, heeded in ((_DETAILS, tuple(SWITCHES)), ("tool_calls", ()), (_CALL, ())):
-        items = as_listed(written.get(key))
-        for item in items if isinstance(items, list) else [items]:
-            yield from unheeded_marks(item, heeded=heeded) if isinstance(item, dict) else ()
+def _unknown_switches(written: Message) -> list[str]:
+    """The keys with the value of a switch, true or false, 1 or 0, that mean nothing here."""
+
+    def unknown(items: Any, known: Sequence[str]) -> list[str]:
+        objects = [item for item in items if isinstance(item, dict)] if isinstance(items, list) else []
+        return [key for item in objects for key in item if item[key] in (0, 1) and key not in (*known, "id", "index")]
+
+    texts = [[written], *map(written.get, ("content", "value", *REASONING_KEYS))]
+    in_texts = [key for items in texts for key in unknown(items, (*_READ, *SWITCHES, "text"))]
+    return [*in_texts, *unknown(written.get("tool_calls"), ())]
 
 
 def _role_and_content(item: Any, written: Any) -> tuple[str, Content]:

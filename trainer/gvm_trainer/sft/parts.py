@@ -1,13 +1,11 @@
 """Reads the content of a message, which is text or a list of parts: text, reasoning, tool calls and their schemas."""
 
-from collections.abc import Iterator, Mapping, Sequence
-from contextlib import suppress
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple
 
-from gvm_api.limits import parse_json
-from gvm_tasks.prompts.cells import TEXT_PARTS, Message, as_text, as_written, is_empty, part_separator
-from gvm_trainer.sft.marks import SWITCHES, is_on, unheeded_marks
+from gvm_tasks.prompts.cells import TEXT_PARTS, Message, as_text, as_written, decoded, is_empty, part_separator
+from gvm_trainer.sft.marks import SWITCHES, is_on
 from gvm_trainer.sft.unusable import UnusableError
 
 REASONING = "reasoning_content"
@@ -74,24 +72,14 @@ def read_parts(parts: list[Any]) -> Content:
         elif kind == "tools":
             content.schemas.append(_text_in(part, kind))
         else:
-            raise _unknown_type(kind)
+            fix = "only text, thinking and tool calls can be learned from"
+            raise UnusableError(f"because a message has a part of type {kind or 'none'!r}", fix)
     return content
-
-
-def unheeded_in_parts(value: Any) -> Iterator[str]:
-    """The `unheeded_marks` of the learned parts in a value, also of those inside others."""
-    for part in value if isinstance(value, list) else ():
-        if isinstance(part, dict) and (_part_type(part) or "value" in part) and is_on(part):
-            yield from unheeded_marks(part)
-            for key in ("text", "value", "content", *REASONING_KEYS):
-                yield from unheeded_in_parts(part.get(key)) if is_parts(part.get(key)) else ()
 
 
 def read_calls(value: Any) -> list[Message]:
     """Calls in OpenAI's form, given one call or a list of them, which may be JSON text."""
-    if isinstance(value, str):
-        with suppress(ValueError):
-            value = parse_json(value)
+    value = decoded(value)
     if is_empty(value):
         return []
     if isinstance(value, list):
@@ -129,19 +117,8 @@ def _text_in(part: Mapping[str, Any], kind: str) -> Any:
     keys = (kind, "text", "value", "content")
     if filled := [key for key in keys if not is_empty(part.get(key))]:
         return part[filled[0]]
-    if unknown := next(_filled_keys(part), ""):
+    if unknown := next((key for key in part if key not in _ABOUT_A_PART and not is_empty(part[key])), ""):
         raise UnusableError(
             f"because a part of a message has no text, but the unknown key {unknown!r}", "rename that key to text"
         )
     return next((part[key] for key in keys if isinstance(part.get(key), str)), "")
-
-
-def _filled_keys(part: Mapping[str, Any]) -> Iterator[str]:
-    return (key for key, value in part.items() if key not in _ABOUT_A_PART and not is_empty(value))
-
-
-def _unknown_type(kind: str) -> UnusableError:
-    return UnusableError(
-        f"because a message has a part of type {kind or 'none'!r}",
-        "only text, thinking and tool calls can be learned from",
-    )

@@ -1,12 +1,13 @@
 """Gives an example the tools that its row declares, and calls that fit them."""
 
+import re
 from collections.abc import Iterator, Sequence
 
 from gvm_api.spec import JobSpec
 from gvm_tasks.prompts.cells import Row, Tool, folded
 from gvm_tasks.prompts.problems import TOOLS_COLUMN, Problem
 from gvm_trainer.sft.messages import Turn, listed_messages
-from gvm_trainer.sft.tools import SCHEMA_KEYS, Toolbox, are_described, has_padded_messages, read_schemas
+from gvm_trainer.sft.tools import SCHEMA_KEYS, Toolbox, are_described, has_arguments, has_padded_messages, read_schemas
 from gvm_trainer.sft.unusable import Remark
 
 
@@ -19,10 +20,10 @@ class RowTools:
         self._variables = spec.model.chat_template_kwargs
         self._system = spec.dataset.sets[source].system_prompt or ""
 
-    def checked(
+    def applied(
         self, cells: Row, problem: Problem, before: Sequence[Turn], turns: list[Turn]
-    ) -> tuple[Problem, list[Turn], list[Remark]]:
-        """The problem and the turns after it as the model should read them, and what is wrong with the learned calls.
+    ) -> tuple[Problem, list[Turn]]:
+        """The problem and the turns after it as the model should read them.
 
         `before` has the turns from which the problem was made.
         """
@@ -31,19 +32,28 @@ class RowTools:
             is_described = not problem.tools and are_described(declared, _instructions(problem))
             problem = problem._replace(tools=() if is_described else tuple(declared))
         if not any("tool_calls" in turn.message for turn in (*before, *turns)):
-            return problem, turns, []
+            return problem, turns
         variables = {**self._variables, **problem.variables}
         for_template = [tool for key in variables if key.endswith("tools") for tool in read_schemas(variables[key])]
         is_padded = any(has_padded_messages(listed_messages(cell) or ()) for cell in cells.values())
-        text = "\n".join([self._system, *problem.texts, *(str(variables[key]) for key in variables)])
-        toolbox = Toolbox([*for_template, *declared], text, is_padded=is_padded)
-        remarks = [remark for turn in turns if turn.is_learned for remark in toolbox.remarks(turn.message)]
-        if declared and not problem.tools and not are_described(declared, text):
-            fix = f"put them into the column {TOOLS_COLUMN}, and the rows into spec.sft.dataset"
-            remarks.append(Remark("with tool calls whose schemas the model does not see", fix))
+        toolbox = Toolbox([*for_template, *declared], self._text(problem), is_padded=is_padded)
         if not isinstance(problem.question, str):
             problem = problem._replace(question=list(map(toolbox.cleaned, problem.question)))
-        return problem, [turn._replace(message=toolbox.cleaned(turn.message)) for turn in turns], remarks
+        return problem, [turn._replace(message=toolbox.cleaned(turn.message)) for turn in turns]
+
+    def remarks(self, problem: Problem, turns: Sequence[Turn]) -> Iterator[Remark]:
+        """What is wrong with the learned calls."""
+        for call in (call for turn in turns if turn.is_learned for call in turn.message.get("tool_calls", ())):
+            if not has_arguments(call):
+                yield "with a tool call whose arguments are not an object", 'write them like {"city": "Lima"}'
+            if not re.search(rf"\b{re.escape(call['function']['name'])}\b", f"{self._text(problem)} {problem.tools}"):
+                fix = f"give the rows of spec.sft.dataset a column {TOOLS_COLUMN} with its schema"
+                yield "with a call of a tool that the prompt does not name", fix
+
+    def _text(self, problem: Problem) -> str:
+        """What the model reads before its first turn, apart from the problem's tools."""
+        variables = {**self._variables, **problem.variables}
+        return "\n".join([self._system, *problem.texts, *map(str, variables.values())])
 
     def _declared(self, cells: Row, turns: Sequence[Turn]) -> list[Tool]:
         """Those of the first place that has any. The column tools keeps its form, as in the training prompts."""

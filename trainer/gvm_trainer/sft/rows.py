@@ -20,14 +20,7 @@ from gvm_tasks.prompts.job_problems import sft_problems
 from gvm_tasks.prompts.order import PromptOrder
 from gvm_tasks.prompts.problems import Problem, Problems
 from gvm_tasks.prompts.rows import SFT_DATASET, open_rows
-from gvm_trainer.sft.column_names import (
-    RESPONSES,
-    USUAL_CONVERSATIONS,
-    has_questions,
-    missing_questions,
-    missing_responses,
-    response_column,
-)
+from gvm_trainer.sft.column_names import RESPONSES, USUAL_CONVERSATIONS, has_questions, missing_column, response_column
 from gvm_trainer.sft.columns import EMPTY, Columns, WorkedRow
 from gvm_trainer.sft.parts import REASONING
 from gvm_trainer.sft.unusable import UnusableError
@@ -49,12 +42,10 @@ class Faults:
 
     def __init__(self) -> None:
         self._rows: dict[tuple[str, str], list[str]] = defaultdict(list)
-        self._instances: dict[str, str] = {}
         self._left_out: dict[tuple[str, str], str] = {}
 
-    def add(self, where: str, fault: str, fix: str = "", instance: str = "") -> None:
-        """Note a row, once for each fault. The other arguments are those of a `Remark`."""
-        self._instances.setdefault(fault, f", such as {instance}" if instance else "")
+    def add(self, where: str, fault: str, fix: str = "") -> None:
+        """Note a row, once for each fault."""
         if self._rows[fault, fix][-1:] != [where]:
             self._rows[fault, fix].append(where)
 
@@ -75,11 +66,7 @@ class Faults:
     @property
     def warnings(self) -> list[str]:
         """One for each fault."""
-        return [
-            warning
-            for (fault, fix), rows in self._rows.items()
-            for warning in rows_warning(rows, fault + self._instances[fault], fix)
-        ]
+        return [warning for (fault, fix), rows in self._rows.items() for warning in rows_warning(rows, fault, fix)]
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -127,7 +114,7 @@ def worked_rows(
     columns = [Columns(spec, source, *pair) for source, pair in enumerate(zip(sets, names, strict=True))]
     readers = [reader.read for reader in columns]
     is_held_out = _held_out_test(evaluation)
-    digest, faults, num_unlearned = hashlib.sha256(), Faults(), [0] * len(sets)
+    digest, faults = hashlib.sha256(), Faults()
     places, held_out = array("q"), array("q")
     for source, problems in enumerate(sets):
         for number in problems.rows.numbers if names[source] else ():
@@ -148,14 +135,12 @@ def worked_rows(
                     faults.leave_out(row.where, UnusableError(_HELD_OUT))
                 continue
             places.extend(place)
-            num_unlearned[source] += row.num_unlearned
             for remark in (*columns[source].remarks(row), *_damage(row)):
                 faults.add(row.where, *remark)
     if not places:
         raise _nothing_to_learn(sft, faults)
     warnings = [*sets[0].rows.remarks_on_files(field=SFT_DATASET), *sets[0].remarks()] if has_own_rows else []
     warnings += faults.warnings
-    warnings += [_unlearned(num, reader) for num, reader in zip(num_unlearned, columns, strict=True) if num]
     table = np.array(places, np.int64).reshape(-1, 4)
     order = PromptOrder(num_prompts=len(table), seed=spec.algorithm.seed).draw(len(table))
     return WorkedRows(
@@ -196,16 +181,15 @@ def _open_sets(
             columns=(data.prompt_field, sft.response_field, *USUAL_CONVERSATIONS),
             on_progress=lambda num_rows: on_progress(f"reading the examples, row {num_rows:,}", None),
         )
-        in_template = [placeholder.column for placeholder in training[0].placeholders]
         if not (column := response_column(sft, rows, data)):
-            raise missing_responses(sft, rows, in_template)
+            raise missing_column(RESPONSES, sft.response_field, rows)
         if not rows.has(data.prompt_field):
             if not has_questions(rows, column):
-                raise missing_questions(sft, data, rows, column, in_template)
+                raise missing_column(f"{SFT_DATASET}.promptField", data.prompt_field, rows)
             data = data.model_copy(update={"prompt_field": column})
         sets, names = [sft_problems(training[0], rows, data)], [column]
     elif not any(names := [response_column(sft, problems.rows, problems.data) for problems in sets]):
-        raise missing_responses(sft, sets[0].rows)
+        raise missing_column(RESPONSES, sft.response_field, sets[0].rows)
     for field, named in (("contextFields", sft.context_fields or ()), ("reasoningField", [sft.reasoning_field])):
         for name in filter(None, named):
             if not any(problems.rows.has(name) for problems in sets):
@@ -258,16 +242,6 @@ def _damage(row: WorkedRow) -> Iterator[tuple[str, str]]:
     texts = (turn.message.get(key, "") for turn in row.turns for key in ("content", REASONING))
     if any(map(damaged_command, texts)):
         yield "with a control character in a TeX command", "double its backslash in JSON"
-
-
-def _unlearned(num_turns: int, columns: Columns) -> SpecProblem:
-    whole = columns.whole_column
-    return SpecProblem(
-        RESPONSES,
-        f"the prompts have {counted(num_turns, 'earlier turn')} of the assistant, which the model reads but does not "
-        "learn",
-        f"to learn all turns, set it to {whole or 'a column with the whole conversation'}",
-    )
 
 
 def _nothing_to_learn(sft: SftSpec, faults: Faults) -> SpecError:

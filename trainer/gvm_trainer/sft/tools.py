@@ -1,4 +1,4 @@
-"""Reads the schemas of tools in the forms that files have, and compares calls with them.
+"""Reads the schemas of tools in the forms that files have, and the arguments of calls.
 
 A table gives every object the keys of all other objects in its column, with null as the value. That padding survives in
 files that are written from the table, such as those of `Dataset.to_json`, and is removed here.
@@ -10,9 +10,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from typing import Any
 
-from gvm_api.limits import parse_json
-from gvm_tasks.prompts.cells import Message, Tool, as_listed, as_written, is_empty
-from gvm_trainer.sft.unusable import Remark
+from gvm_tasks.prompts.cells import Message, Tool, as_listed, as_written, decoded
 
 SCHEMA_KEYS = ("tools", "functions", "available_tools")
 """The columns, and the entries of a message, that contain schemas."""
@@ -20,15 +18,6 @@ SCHEMA_KEYS = ("tools", "functions", "available_tools")
 _ANTHROPIC_PARAMETERS = "input_schema"
 _MAY_BE_NULL = ("default", "const")
 _START_OF_SCHEMA = re.compile(r'\{\s*"(?:type|name|function|description)"')
-_TYPES: dict[str, type | tuple[type, ...]] = {
-    "string": str,
-    "integer": (int, float),
-    "number": (int, float),
-    "boolean": bool,
-    "array": list,
-    "object": dict,
-}
-_CORRECT = "correct the calls or the schemas"
 
 
 def read_schemas(cell: Any, *, wraps: bool = True) -> list[Tool]:
@@ -36,7 +25,7 @@ def read_schemas(cell: Any, *, wraps: bool = True) -> list[Tool]:
 
     With `wraps`, a bare function gets OpenAI's wrapper, which chat templates expect.
     """
-    value = _decoded(as_written(as_listed(cell.strip() if isinstance(cell, str) else cell)))
+    value = decoded(as_written(as_listed(cell.strip() if isinstance(cell, str) else cell)))
     if isinstance(value, list):
         tools = [tool for item in value for tool in read_schemas(item, wraps=wraps)]
         return as_written(tools, is_padded=True) if _has_padding(value) else tools
@@ -47,6 +36,11 @@ def read_schemas(cell: Any, *, wraps: bool = True) -> list[Tool]:
         return [tool]
     function = {"parameters" if key == _ANTHROPIC_PARAMETERS else key: tool[key] for key in tool if key != "type"}
     return [{"type": "function", "function": function}]
+
+
+def has_arguments(call: Message) -> bool:
+    """Whether the arguments of a cleaned call are an object, or its JSON."""
+    return isinstance(decoded(call["function"]["arguments"]), dict)
 
 
 def are_described(tools: Sequence[Tool], text: str) -> bool:
@@ -72,7 +66,7 @@ class Toolbox:
     """The tools of one row. `text` is what the model reads before its first turn, which may describe further ones."""
 
     def __init__(self, tools: Iterable[Tool], text: str, *, is_padded: bool) -> None:
-        self._text, self._is_padded = text, is_padded
+        self._is_padded = is_padded
         self._functions = {function["name"]: function for function in map(_function, [*_schemas_in(text), *tools])}
 
     def cleaned(self, message: Message) -> Message:
@@ -82,26 +76,9 @@ class Toolbox:
         calls = [call | {"function": self._cleaned(call["function"])} for call in message["tool_calls"]]
         return message | {"tool_calls": calls}
 
-    def remarks(self, message: Message) -> Iterator[Remark]:
-        """What is wrong with the calls of a message, as the file has it."""
-        for call in message.get("tool_calls", ()):
-            name, arguments = call["function"]["name"], _decoded(self._cleaned(call["function"])["arguments"])
-            if not isinstance(arguments, dict):
-                fix = 'write them like {"city": "Lima"}'
-                yield Remark("with a tool call whose arguments are not an object", fix, f"that of {name}")
-            elif isinstance(_decoded(call["function"]["arguments"]), str):
-                fix = "they are learned as the object inside that text, but check what wrote the file"
-                yield Remark("with a tool call whose arguments are not an object, but encoded twice", fix, name)
-            if name in self._functions:
-                yield from _mismatches(self._functions[name], arguments if isinstance(arguments, dict) else None)
-            elif self._functions:
-                yield Remark("with a call of a tool that is not among the row's schemas", _CORRECT, name)
-            elif not re.search(rf"""["'`]{re.escape(name)}["'`]|\b{re.escape(name)}[(:]""", self._text):
-                yield Remark("with a tool call but no schema", "give the rows a column tools with the schemas", name)
-
     def _cleaned(self, function: Mapping[str, Any]) -> dict[str, Any]:
         written = function["arguments"]
-        arguments = _decoded(_decoded(written))
+        arguments = decoded(decoded(written))
         if not isinstance(arguments, dict):
             return dict(function)
         schema = _parameters(self._functions.get(function["name"], {}))
@@ -110,13 +87,7 @@ class Toolbox:
         kept = _without_nulls(arguments, schema, is_padded=is_object and (self._is_padded or has_unknown_nulls))
         if is_object:
             return {**function, "arguments": kept}
-        return {**function, "arguments": written if kept == _decoded(written) else json.dumps(kept, ensure_ascii=False)}
-
-
-def _decoded(value: Any) -> Any:
-    with suppress(ValueError):
-        return parse_json(value) if isinstance(value, str) else value
-    return value
+        return {**function, "arguments": written if kept == decoded(written) else json.dumps(kept, ensure_ascii=False)}
 
 
 def _function(tool: Any) -> Mapping[str, Any]:
@@ -134,7 +105,7 @@ def _is_schema(value: Any) -> bool:
 
 def _parameters(function: Mapping[str, Any]) -> Mapping[str, Any]:
     """The JSON schema of a function's arguments. xLAM lists them without the object around them."""
-    parameters = _decoded(function.get("parameters"))
+    parameters = decoded(function.get("parameters"))
     if not isinstance(parameters, dict):
         return {}
     is_bare = all(isinstance(item, dict) for item in parameters.values()) and "properties" not in parameters
@@ -187,29 +158,3 @@ def _without_nulls(value: Any, schema: Any, *, is_padded: bool) -> Any:
         if item is not None or _allows_null(declared) or not (is_unknown or is_padded):
             kept[key] = _without_nulls(item, declared, is_padded=is_padded)
     return kept
-
-
-def _mismatches(function: Mapping[str, Any], arguments: Mapping[str, Any] | None) -> Iterator[Remark]:
-    """Compares names, types and choices. Real schemas have types such as "str" or "dict", which a validator refuses."""
-    if arguments is None:
-        return
-    parameters, properties = _parameters(function), _properties(function)
-    is_closed = "properties" in parameters and not parameters.get("additionalProperties")
-    for key, value in arguments.items():
-        argument = f"{key!r} of {function['name']}"
-        if key not in properties and is_closed:
-            yield Remark("with a tool call that has an argument which its schema lacks", _CORRECT, argument)
-        elif value is not None and not _fits(value, properties.get(key)):
-            yield Remark("with a tool call that has a value which its schema does not allow", _CORRECT, argument)
-    required = parameters.get("required")
-    for key in map(str, required if isinstance(required, list) else ()):
-        if key not in arguments and not _allows_null(properties.get(key)):  # Parquet does not keep a null
-            yield Remark("with a tool call that lacks a required argument", _CORRECT, f"{key!r} of {function['name']}")
-
-
-def _fits(value: Any, schema: Any) -> bool:
-    if not isinstance(schema, dict):
-        return True
-    choices = schema.get("enum")
-    is_choice = is_empty(choices) or not isinstance(choices, list) or isinstance(value, list) or value in choices
-    return is_choice and isinstance(value, _TYPES.get(str(schema.get("type")), object))

@@ -1,13 +1,13 @@
 """Renders one message of the assistant as the text that the model writes after its prompt."""
 
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import cached_property, partial
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 from gvm_api.errors import SpecError
 from gvm_tasks.prompts.cells import Message
-from gvm_tasks.prompts.problems import VARIABLES_COLUMN, Problem
+from gvm_tasks.prompts.problems import Problem
 from gvm_tasks.prompts.rendering import VARIABLES_FIELD
 from gvm_tasks.rewards import thinking
 from gvm_trainer.sft.column_names import RESPONSES
@@ -17,10 +17,12 @@ from gvm_trainer.sft.unusable import UnusableError
 
 _USUAL_TAG = "<think>"
 _END_OF_HISTORY = "EndOfTheLastMessage"
-_SWITCHES = ("enable_thinking", "thinking")
-"""The variables with which templates turn reasoning on and off."""
 _OTHER_TEMPLATE = "set another spec.model.chatTemplate"
 _ADD_REASONING = "give the responses their reasoning, as with spec.sft.reasoningField"
+_TURN_ON, _TURN_OFF = (
+    f"set {VARIABLES_FIELD} to {{enable_thinking: {value}}} if the chat template has that switch"
+    for value in ("true", "false")
+)
 
 
 class _Reply(NamedTuple):
@@ -97,10 +99,9 @@ class LearnedTurn:
             return
         in_turn = _divided(turn, thinking.TAGS, self._opened)
         if in_turn.lead and not in_turn.reasoning:
-            switch = self._switch(lambda prompt: bool(thinking.closed_by(prompt)), is_on=False)
             yield (
                 "without reasoning, although the prompt asks for it, so the model learns to leave its reasoning empty",
-                f"{switch or f'{_OTHER_TEMPLATE} that has no reasoning'}, or {_ADD_REASONING}",
+                f"{_TURN_OFF}, or {_OTHER_TEMPLATE}, or {_ADD_REASONING}",
             )
 
     def as_history(self) -> Message:
@@ -115,14 +116,10 @@ class LearnedTurn:
     @cached_property
     def prompt(self) -> str:
         """What the servers would get for the messages before this one."""
-        return self._prompt_with({})
-
-    def _prompt_with(self, variables: Mapping[str, Any]) -> str:
         if not self.template.prompts.is_chat:
             return self.template.prompts.text(self.problem)
-        problem = self.problem._replace(variables={**self.problem.variables, **variables})
         try:
-            return self.template.apply(problem, self.history, is_finished=False)
+            return self.template.apply(self.problem, self.history, is_finished=False)
         except SpecError as error:
             raise UnusableError(f"because {error.reason}", error.fix) from error
 
@@ -137,12 +134,9 @@ class LearnedTurn:
 
     @cached_property
     def _opened(self) -> str:
-        return self._opened_by(self.prompt)
-
-    def _opened_by(self, prompt: str) -> str:
         prompts = self.template.prompts
         last = {**self.history[-1], "content": prompts.special.unmarked(self.history[-1]["content"])}
-        return thinking.opening(prompts.special.unmarked(prompt), [last] if prompts.is_chat else ()).tag
+        return thinking.opening(prompts.special.unmarked(self.prompt), [last] if prompts.is_chat else ()).tag
 
     @cached_property
     def _reply(self) -> _Reply:
@@ -160,10 +154,9 @@ class LearnedTurn:
                 "because the reasoning is never closed, so rewards find no reply", "complete or remove these rows"
             )
         if closed and reply.reasoning:
-            fix = self._switch(lambda prompt: not thinking.closed_by(prompt), is_on=True)
             raise UnusableError(
                 f"because the response has reasoning, but the prompt ends with {thinking.TAGS[closed]}",
-                f"{fix or f'remove that tag from {self._source_of_tag}'}, or remove the reasoning",
+                f"{_TURN_ON}, or remove that tag or the reasoning",
             )
         return reply._replace(lead="") if closed else reply
 
@@ -195,29 +188,13 @@ class LearnedTurn:
         if not (tag := self._opened):
             return lead
         if not lead:
-            fix = self._switch(lambda prompt: not self._opened_by(prompt), is_on=False)
             raise UnusableError(
                 f"because the response has no reasoning, but the prompt opens it with {tag}",
-                f"{fix or f'remove that tag from {self._source_of_tag}'}, or {_ADD_REASONING}",
+                f"{_TURN_OFF}, or remove that tag, or {_ADD_REASONING}",
             )
         if not lead.lstrip().startswith(tag):
             return lead
         return lead.lstrip().removeprefix(tag).removeprefix(self.prompt.rpartition(tag)[2])
-
-    @property
-    def _source_of_tag(self) -> str:
-        if self._is_own_turn:
-            return "the end of the chat template, in spec.model.chatTemplate"
-        return "the prompt's last message" if self.template.prompts.is_chat else "spec.dataset.promptTemplate"
-
-    def _switch(self, is_wanted: Callable[[str], bool], *, is_on: bool) -> str:
-        """The setting with which the template writes the wanted prompt. "" if there is none."""
-        for name in _SWITCHES if self._is_own_turn else ():
-            if is_wanted(self._prompt_with({name: is_on})):
-                is_in_row = name in self.problem.variables
-                place = f"the column {VARIABLES_COLUMN}" if is_in_row else VARIABLES_FIELD
-                return f"set {place} to {{{name}: {str(is_on).lower()}}}"
-        return ""
 
     def _finished(self, content: str, reasoning: str = "") -> str:
         """The conversation up to the end of this turn, with another text. "" if the template rejects it."""

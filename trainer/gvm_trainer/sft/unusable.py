@@ -1,6 +1,7 @@
 """What can be wrong with an example: a reason to leave it out, or something that the user should know."""
 
-from typing import NamedTuple
+Remark = tuple[str, str]
+"""A warning about an example that is still learned, which continues "3 examples", and its fix."""
 
 
 class UnusableError(Exception):
@@ -9,12 +10,3 @@ class UnusableError(Exception):
     def __init__(self, fault: str, fix: str = "") -> None:
         super().__init__(fault, fix)
         self.fault, self.fix = fault, fix
-
-
-class Remark(NamedTuple):
-    """A warning about an example that is still learned. `fault` continues "3 examples"."""
-
-    fault: str
-    fix: str
-    instance: str = ""
-    """What this row has. A warning shows that of its first row, after "such as"."""
