@@ -91,8 +91,8 @@ def test_reward_that_always_raises_exits_2_with_its_message_and_no_restart(tmp_p
     assert process.returncode == 2, output
     assert output.splitlines()[-1] == (
         "gvm: spec.reward: my_rewards:score raised ValueError: no digits in it; 64 of 64 samples of iteration 1 could "
-        "not be judged, and cannot be trained on: correct reward.function, and try it on a response with "
-        "`gvm score --reward python --function my_rewards:score`"
+        "not be judged, and cannot be trained on: correct that, and try it on a response with "
+        "`gvm score --job FILE`"
     )
     status = json.loads((run_dir / "status.json").read_text())
     assert (status["phase"], status["restarts"]) == ("Failed", 0)

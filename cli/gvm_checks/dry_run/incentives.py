@@ -5,6 +5,7 @@ import math
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass
 
+from gvm_api.errors import SpecProblem
 from gvm_api.spec import RewardSpec
 from gvm_api.wording import quoted
 from gvm_checks.dry_run.episodes import EVASIVE, Attempt
@@ -15,8 +16,11 @@ from gvm_checks.dry_run.variations import PREAMBLE
 from gvm_checks.dry_run.writer import Writer
 from gvm_tasks.datatypes.prompt import Prompt
 from gvm_tasks.datatypes.samples import Rollout
-from gvm_tasks.rewards.incentives import MARGIN, Shortcut, shortcut_warning
 from gvm_tasks.rewards.verifier import cut_off_reward
+
+_MARGIN = 0.05
+"""The share of the rewards' range below which a difference may be due to a length penalty."""
+_UNANSWERED = {"no answer": "a response without an answer", "cut off": "a response that is cut off"}
 
 
 def unanswered_attempts(wrong: Attempt, writer: Writer) -> list[Attempt]:
@@ -49,12 +53,11 @@ class Incentives:
         """Warnings about ways of not answering that pay better."""
         failure, wrong = self.reward.failure_reward, self.of_wrong
         if failure is not None and wrong is not None and failure > wrong:
-            yield Finding.of(shortcut_warning("failing", failure, wrong))
+            yield Finding.of(_warning("a response that makes the reward fail", failure, wrong, has_failed=True))
         yield from itertools.islice(self._unanswered_findings(), 1)  # they have the same remedy
 
     def _unanswered_findings(self) -> Iterator[Finding]:
-        kinds: tuple[Shortcut, ...] = ("no answer", "cut off")
-        for kind in kinds:
+        for kind, response in _UNANSWERED.items():
             for attempt, own in self._totals(kind):
                 paid = own
                 if kind == "cut off" and self.reward.require_finished:
@@ -63,9 +66,9 @@ class Incentives:
                 if paid is None or not (wrongs := self._rewards("wrong", attempt.example)):
                     continue
                 wrong, best = min(wrongs), max(wrongs + self._rewards("in the form", attempt.example))
-                if paid > wrong + MARGIN * (best - wrong):
-                    example = quoted(attempt.rollout.text, 30)
-                    yield Finding.of(shortcut_warning(kind, paid, wrong, example=example, has_failed=own is None))
+                if paid > wrong + _MARGIN * (best - wrong):
+                    example = f"{response}, such as {quoted(attempt.rollout.text, 30)},"
+                    yield Finding.of(_warning(example, paid, wrong, has_failed=own is None))
 
     def _rewards(self, kind: str, example: Example | None = None) -> list[float]:
         judged = ((attempt, total) for attempt, total in self._totals(kind) if total is not None)
@@ -82,3 +85,10 @@ class Incentives:
                     term = None if value is None else weights[name] * value
                     terms.setdefault(id(attempt), (attempt, []))[1].append(term)
         return [(attempt, None if None in each else math.fsum(filter(None, each))) for attempt, each in terms.values()]
+
+
+def _warning(response: str, paid: float, wrong: float, *, has_failed: bool) -> SpecProblem:
+    reason = f"{response} gets {paid:g}, and a wrong answer {wrong:g}, so the model learns to give up on hard prompts"
+    if has_failed:
+        return SpecProblem("spec.reward.failureReward", reason, f"set it to {wrong:g} or less")
+    return SpecProblem("spec.reward", reason, f"unless you intend that, give such responses {wrong:g} or less")

@@ -19,7 +19,6 @@ from gvm_tasks.datatypes.frame import Frame
 from gvm_tasks.prompts.cells import WrittenFloat, WrittenInt, as_answer, plain, value_of
 from gvm_tasks.rewards import thinking
 from gvm_tasks.rewards.context import Context, Response
-from gvm_tasks.rewards.math import reference_remarks
 from gvm_tasks.rewards.stop_texts import final_stop
 from gvm_tasks.rewards.verifier import Verdict, Verifier
 
@@ -69,12 +68,10 @@ def score_lines(
     yield from (as_line(verdict) for future in waiting for verdict in future.result())
     if verifier.spec.compares_groups and {len(group) for group, _ in first} == {1}:
         warn("scope group had nothing to compare; put the responses to a prompt on consecutive lines")
-    results = [pair for group, future in first for pair in zip(group, future.result(), strict=True)]
-    answers = [response.answer for response, verdict in results if verdict.reward is not None]
-    on_answers = [remark for part in verifier.spec.resolved_parts for remark in reference_remarks(answers, part)]
-    for remark in (*verifier.warnings, *on_answers):
+    results = [verdict for _, future in first for verdict in future.result()]
+    for remark in verifier.warnings:
         warn(remark)
-    if failed := [verdict for _, verdict in results if verdict.reward is None and verifier.spec.failure_reward is None]:
+    if failed := [verdict for verdict in results if verdict.reward is None and verifier.spec.failure_reward is None]:
         advice = failure_advice(is_timeout=failed[0].outcome == "timeout")
         warn(f"{len(failed):,} of {counted(len(results), 'response')} could not be judged; in a run, {advice}")
 

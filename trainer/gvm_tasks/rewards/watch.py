@@ -1,30 +1,29 @@
 """Detects a reward that no longer works: a run whose samples cannot be judged costs money and trains nothing."""
 
 import random
-import shlex
 from collections import Counter, defaultdict
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
+from statistics import median_low
 from typing import Any
 
 from gvm_api.errors import SpecError
 from gvm_api.iteration import Rejection, RejectionCause
 from gvm_api.job_file.reward_use import ignored_parts
 from gvm_api.spec import JobSpec
-from gvm_api.spec.reward import RewardPart
 from gvm_runs.figures.unjudged import failure_value
 from gvm_tasks.datatypes.samples import Group, Rollout, SampledBatch
 from gvm_tasks.rewards.correctness import Correctness
 from gvm_tasks.rewards.diagnosis import has_other_form, rejection_causes
 from gvm_tasks.rewards.given_answers import excerpt, judged_text, reference_texts
-from gvm_tasks.rewards.incentives import shortcut_warnings, wrong_reward
 from gvm_tasks.rewards.response_text import ResponseText
-from gvm_tasks.rewards.scale import constant_values, lenient_threshold
 from gvm_tasks.rewards.scope import scope_error_in
 from gvm_tasks.rewards.verifier import Verifier
 
 _TOO_MANY = 0.5
 _IN_A_ROW = 3
+_FEWEST = 4
+"""Number of responses below which equal values say nothing."""
 _MOST_READ = 256
 """How many responses are diagnosed per iteration. The learner does this itself, so it delays training."""
 
@@ -80,7 +79,6 @@ class RewardWatch:
         self._verifier, self._warned = verifier, set[str]()
         self._parts = {part.name: part for part in spec.reward.resolved_parts}
         self._num_poor = 0
-        self._too_lenient: set[str] = set()
 
     def fault(self, batch: SampledBatch) -> str | None:
         """What is wrong with the reward after an iteration, and how to fix it. None if it works."""
@@ -102,14 +100,8 @@ class RewardWatch:
         """Settings of the reward that may not be what the user meant. Nothing is said twice."""
         remarks = [warning for warning in self._warnings() if warning not in self._warned]
         self._warned.update(remarks)
-        if not self._spec.algorithm.trains_on_reward:
-            return remarks
-        remarks += [
-            f"reward part {part.name}: {remark}" if self._reward.parts else remark
-            for index, part in enumerate(self._reward.resolved_parts)
-            for remark in self._remarks_on(part, f"reward.parts[{index}]" if self._reward.parts else "reward", batch)
-        ]
-        remarks += self._shortcuts(batch)
+        if batch.iteration == 1 and self._spec.algorithm.trains_on_reward:
+            remarks += self._constant_parts(batch)
         return remarks
 
     def reported(self, batch: SampledBatch) -> SampledBatch:
@@ -143,39 +135,14 @@ class RewardWatch:
     def _warnings(self) -> list[str]:
         return self._verifier.warnings if self._verifier else []
 
-    def _shortcuts(self, batch: SampledBatch) -> Iterator[str]:
-        """Sources are judged one by one, because their rewards may have different scales."""
-        by_source: dict[str, list[Rollout]] = defaultdict(list)
-        for group in batch.groups:
-            by_source[group.prompt.source] += group.rollouts
-        for rollouts in by_source.values():
-            for shortcut, warning in shortcut_warnings(rollouts).items():
-                if shortcut not in self._warned:
-                    self._warned.add(shortcut)
-                    yield warning
-
-    def _remarks_on(self, part: RewardPart, field: str, batch: SampledBatch) -> Iterator[str]:
-        asked = [(group, group.prompt.rewards or self._reward.deciding_first) for group in batch.groups]
-        decided = [rollout for group, names in asked if names[0] == part.name for rollout in group.rollouts]
-        # The best value may first occur in a later iteration.
-        if part.defines_correct and part.name not in self._too_lenient:
-            accepted = [self._value(rollout, part) or 0.0 for rollout in decided if rollout.is_accepted]
-            if remark := lenient_threshold(accepted, part, field):
-                self._too_lenient.add(part.name)
-                yield remark
-        if batch.iteration == 1 and self._reward.parts:  # a constant sum is a finding about the run's health
-            judged = [
-                rollout
-                for group, names in asked
-                if part.name in names
-                for rollout in group.rollouts
-                if rollout.is_judged
-            ]
-            if remark := constant_values([self._value(rollout, part) for rollout in judged], part):
-                yield remark
-
-    def _value(self, rollout: Rollout, part: RewardPart) -> float | None:
-        return rollout.reward_parts.get(part.name) if self._reward.parts else rollout.reward
+    def _constant_parts(self, batch: SampledBatch) -> Iterator[str]:
+        """A constant sum is a finding about the run's health, but a constant part would go unnoticed."""
+        for name in self._parts if self._reward.parts else ():
+            asked = [group for group in batch.groups if name in (group.prompt.rewards or self._parts)]
+            values = [r.reward_parts.get(name) for group in asked for r in group.rollouts if r.is_judged]
+            if len(values) >= _FEWEST and len(set(values)) == 1:
+                value = "no value" if values[0] is None else f"the value {values[0]:g}"
+                yield f"reward part {name}: all {len(values)} responses got {value}, which teaches nothing"
 
     def _causes(self, group: Group, rollout: Rollout) -> list[RejectionCause]:
         part = self._parts[(group.prompt.rewards or self._reward.deciding_first)[0]]
@@ -201,7 +168,7 @@ class RewardWatch:
             message = f"reward: {unjudged_message(unjudged)}"
             fix = ". ".join([self._suggest_fix(rollouts), *self._warnings()])
         if not is_hopeless:
-            fix += f". If the responses are at fault, catch the error, and {failure_value(wrong_reward(rollouts))}"
+            fix += f". If the responses are at fault, catch the error, and {failure_value(_wrong_reward(rollouts))}"
         return (
             f"spec.{message}; {num_unjudged} of {len(rollouts)} samples of iteration {iteration} could not be "
             f"judged{since}, and cannot be trained on: {fix}"
@@ -212,14 +179,15 @@ class RewardWatch:
         num_errors = sum(rollout.outcome == "error" for rollout in rollouts)
         if num_timeouts > num_errors:
             return "raise reward.timeoutSeconds, or use a faster reward"
-        if self._reward.parts or self._reward.type == "http" or self._reward.compares_groups:
-            return "correct that, and try it on a response with `gvm score --job FILE`"
         if self._reward.type == "environment":
             return "correct the environment"
-        field = "reward.function" if self._reward.type == "python" else "reward"
-        options = {"function": self._reward.function, "pattern": self._reward.pattern}
-        flags = "".join(f" --{name} {shlex.quote(value)}" for name, value in options.items() if value)
-        return f"correct {field}, and try it on a response with `gvm score --reward {self._reward.type}{flags}`"
+        return "correct that, and try it on a response with `gvm score --job FILE`"
+
+
+def _wrong_reward(rollouts: Sequence[Rollout]) -> float | None:
+    """The typical reward of a complete response that was rejected. None if there is none."""
+    wrong = [r for r in rollouts if (r.outcome, r.finish_reason) == ("rejected", "stop") and not r.is_penalised]
+    return median_low(rollout.reward or 0.0 for rollout in wrong) if wrong else None
 
 
 def _example(group: Group, rollout: Rollout) -> str:

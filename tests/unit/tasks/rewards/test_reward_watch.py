@@ -42,7 +42,7 @@ def faults(*iterations: list[Rollout], reward: RewardSpec = PYTHON) -> list[str 
 def test_iteration_without_any_verdict_fails_with_the_reward_error() -> None:
     assert faults(samples(errors=256)) == [
         f"spec.reward: {RAISED}; 256 of 256 samples of iteration 1 could not be judged, and cannot be trained on: "
-        "correct reward.function, and try it on a response with `gvm score --reward python --function my_rewards:score`"
+        "correct that, and try it on a response with `gvm score --job FILE`"
     ]
     (late,) = faults(samples(timeouts=8))
     assert late is not None
@@ -80,12 +80,6 @@ def test_half_unjudged_extends_the_streak_and_less_than_half_resets_it() -> None
     assert faults(half, half, less, half, half) == [None] * 5
     assert faults(half, half, half)[2] is not None
     assert faults(*[less] * 9) == [None] * 9
-
-
-def test_the_fix_fits_the_reward() -> None:
-    (fault,) = faults(samples(errors=1), reward=RewardSpec(type="math"))
-    assert fault is not None
-    assert fault.endswith("correct reward, and try it on a response with `gvm score --reward math`")
 
 
 def test_most_common_unjudged_message_is_reported() -> None:
@@ -145,37 +139,9 @@ def graded(*rewards: float, **parts: float) -> list[Rollout]:
     ]
 
 
-def test_accepted_near_misses_warn_once_after_a_higher_reward_is_seen() -> None:
-    watch = watch_of()
-    assert watch.remarks(batch(1, graded(2, 2, -1, -2))) == []
-    (remark,) = watch.remarks(batch(2, graded(5, 2, 2, -1)))
-    assert "2 of 3 accepted responses got as little as 2, while the best got 5" in remark
-    assert "set reward.acceptThreshold" in remark
-    assert watch.remarks(batch(3, graded(5, 2, 2, -1))) == []
-    assert watch_of().remarks(batch(1, graded(1.2, 1, 0.2, 0))) == []
-
-
 def test_constant_reward_part_gets_a_warning() -> None:
     parts = [{"name": name, "type": "python", "function": "a:b"} for name in ("right", "shorter", "never")]
     watch = watch_of(RewardSpec.model_validate({"parts": parts, "acceptBy": "right"}))
     shorter, never = watch.remarks(batch(1, graded(1, 0, 1, 0, shorter=0.0)))
     assert shorter.startswith("reward part shorter: all 4 responses got the value 0")
     assert never.startswith("reward part never: all 4 responses got no value")
-
-
-@pytest.mark.parametrize(
-    ("fields", "says"),
-    [
-        ({"message": RAISED}, "spec.reward.failureReward"),
-        ({"finish_reason": "length"}, "cut off"),
-        ({}, "without an answer"),
-    ],
-)
-@pytest.mark.parametrize("paid", [0.0, -1.0])
-def test_the_run_says_once_if_not_answering_pays_better_than_a_wrong_answer(fields, says, paid) -> None:
-    rejected = samples(judged=4)
-    rollouts = [replace(rollout, text=r"\boxed{8}", reward=-1.0) for rollout in rejected]
-    rollouts += [replace(rollout, reward=paid, **fields) for rollout in rejected]
-    watch = watch_of()
-    first, second = ([text for text in watch.remarks(batch(at, rollouts)) if "give up" in text] for at in (2, 3))
-    assert ([says in text and "-1 or less" in text for text in first], second) == ([True] if paid == 0 else [], [])

@@ -12,7 +12,7 @@ import pytest
 
 from gvm_api.spec import RewardSpec
 from gvm_runs.verdicts.rejections import LAST_NUMBER
-from gvm_tasks.rewards.math import MathReward, is_mathematics, reference_remarks
+from gvm_tasks.rewards.math import MathReward, is_mathematics
 from gvm_tasks.rewards.math.answers import expected_answer, readings
 from gvm_tasks.rewards.pattern import AnswerPattern
 from gvm_tasks.rewards.worker import build_reward
@@ -491,16 +491,6 @@ def test_the_order_of_a_list_can_be_required(answer: object, given: str, by_defa
     ordered = RewardSpec.model_validate({"requireOrder": True, "parts": [{"name": "a", "type": "math"}]})
     rewards = (build_reward(spec) for spec in (RewardSpec(), ordered.deciding))
     assert [reward(rf"\boxed{{{given}}}", answer) for reward in rewards] == [by_default, in_order]
-
-
-def test_lists_get_a_remark_until_the_job_says_how_to_read_them() -> None:
-    written, array = reference_remarks(["7", "3, 1, 2", "4, 5", [2, 3], {"a": 1}], RewardSpec())
-    assert "'3, 1, 2' are lists" in written
-    assert "[2, 3] are arrays" in array
-    assert "reward.requireOrder" in written
-    assert reference_remarks(["1,234", "(1, 2)", r"\{1, 2\}", ["7"], "2, 4\n#### 6"], RewardSpec()) == []
-    for spec in (RewardSpec(require_order=False), RewardSpec(require_order=True), RewardSpec(type="exact")):
-        assert reference_remarks(["3, 1, 2", [2, 3]], spec) == []
 
 
 def test_words_and_codes_are_not_mathematics() -> None:

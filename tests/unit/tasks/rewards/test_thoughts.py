@@ -1,14 +1,10 @@
 """Thoughts in channels, and the warnings of `gvm score`."""
 
-import json
-
 import pytest
 from tokenizers import Tokenizer, decoders, models, pre_tokenizers
 from transformers import PreTrainedTokenizerFast
-from typer.testing import CliRunner
 
 from gvm_api.spec import RewardSpec
-from gvm_cli.main import app
 from gvm_tasks.datatypes.prompt import Prompt
 from gvm_tasks.rewards.response_text import ResponseText
 from gvm_tasks.rewards.thinking import CHANNEL_MARKS
@@ -43,17 +39,3 @@ def test_only_the_final_channel_is_judged(kind: str) -> None:
 def test_the_marks_are_removed_for_functions_and_for_other_models() -> None:
     assert decoded(FINAL.format("a", "7"), RewardSpec(type="python", function="a:b")) == "analysisaassistantfinal7"
     assert decoded("7<|end|><|return|>", RewardSpec(), special=("<|end|>",)) == "7"
-
-
-@pytest.mark.parametrize(
-    ("options", "completion", "answer", "named"),
-    [
-        ([], r"\boxed{2, 3}", "1, 2", "requireOrder"),
-        (["--require-order"], r"\boxed{2, 1}", "1, 2", None),
-    ],
-)
-def test_gvm_score_warns_once(options: list[str], completion: str, answer: str, named: str | None) -> None:
-    line = json.dumps({"completion": completion, "answer": answer})
-    result = CliRunner().invoke(app, ["score", "--workers", "1", "--timeout", "60", *options], input=f"{line}\n" * 3)
-    assert [json.loads(each)["reward"] for each in result.stdout.splitlines()] == [0, 0, 0]
-    assert [str(named) in each for each in result.stderr.splitlines()] == [True] * bool(named)

@@ -3,11 +3,8 @@
 import re
 from collections.abc import Iterable
 from contextlib import suppress
-from itertools import islice
 from typing import Any
 
-from gvm_api.spec.reward import Judge
-from gvm_api.wording import quoted
 from gvm_tasks.rewards.built_in import references
 from gvm_tasks.rewards.math.answers import expected_answer
 from gvm_tasks.rewards.math.grammar import Node, parse, split_choice
@@ -27,29 +24,6 @@ def decimal_comma_example(answers: Iterable[Any]) -> str:
     lists = [expected_answer(references(answer)[0]).strip() for answer in answers if is_written_list(answer)]
     decimals = list(filter(_DECIMAL_COMMA.fullmatch, lists))
     return decimals[0] if len(decimals) > 0.9 * len(lists) else ""
-
-
-def reference_remarks(answers: Iterable[Any], reward: Judge) -> list[str]:
-    """Warnings about answers that are lists, which `math` may not read as they are meant. It reads the first 2,000."""
-    is_unstated = reward.type == "math" and reward.require_order is None and not reward.needs_all_parts
-    answers = list(islice(answers, 2000)) if is_unstated else []
-    written = [answer for answer in answers if is_written_list(answer)]
-    listed = "lists, and math accepts their items in any order", "if the order matters"
-    if decimal_comma_example(written):
-        listed = (
-            "two numbers to math, which accepts them in any order and knows no decimal comma",
-            "or write decimals with a point",
-        )
-    arrays = [answer for answer in answers if isinstance(answer, list | tuple) and len(answer) > 1]
-    return [
-        f"answers such as {quoted(matches[0], 60)} are {kind}; set reward.requireOrder: true {fix}, "
-        "or false if that is right"
-        for matches, kind, fix in (
-            (written, *listed),
-            (arrays, "arrays, and math accepts any one of their items", "to ask for all items in their order"),
-        )
-        if matches
-    ]
 
 
 def is_written_list(answer: Any) -> bool:
