@@ -104,7 +104,7 @@ def test_blank_lines_extra_fields_and_a_missing_final_newline_are_ignored() -> N
         pytest.param(lines(EASY) + nested(64), [], "line 2: lists and objects are nested more than 64", id="deep"),
         pytest.param(lines(EASY) * 9000 + nested(10**5), [], "line 9001: lists and objects are nested", id="deeper"),
         (lines({**EASY, "grad_norm": float("nan")}), [], "line 1: grad_norm: nan is not valid"),
-        ("# stats\n" + lines(EASY), [], "line 1, column 1 is not valid JSON: JSON has no comments"),
+        ("# stats\n" + lines(EASY), [], "line 1, column 1 is not valid JSON"),
         ("", [], "standard input is empty"),
         (lines(HARD, EASY), ["--prior", "1,1"], "line 2: num_pilot: is missing; add num_pilot"),
         (lines(HARD), ["--prior", "1"], "--prior '1' is not valid; give two numbers above 0"),

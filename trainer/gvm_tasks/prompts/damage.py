@@ -3,7 +3,7 @@ r"""Finds TeX whose backslash was read as an escape: in JSON, "\frac" is a form 
 import re
 
 _LETTERS = {"\a": "a", "\b": "b", "\f": "f", "\n": "n", "\r": "r", "\t": "t", "\v": "v"}
-_SURE = (
+_NAMES = (
     *("alpha", "angle", "approx", "arccos", "arcsin", "arctan", "ast"),
     *("bar", "because", "begin", "beta", "bf", "big", "bigcap", "bigcup", "bigl", "bigr", "binom", "bmod"),
     *("boldsymbol", "bot", "boxed", "bullet"),
@@ -13,11 +13,10 @@ _SURE = (
     *("tbinom", "textbf", "textit", "textrm", "tfrac", "therefore", "theta", "tilde", "times", "triangle"),
     *("varepsilon", "varnothing", "varphi", "vartheta", "vdots", "vec", "vee", "vert"),
 )
-_IN_FORMULAS = ("ne", "neg", "ni", "not", "nu", "tan", "tanh", "tau", "text", "to", "top")
-"""Without their first letter, these may also begin a line of ordinary text or code."""
+"""Short ones such as \\ne and \\to are left out, because their rest may begin a line of text or code."""
 _COMMAND = re.compile(
     "|".join(
-        f"{control}(?:{'|'.join(name[1:] for name in (*_SURE, *_IN_FORMULAS) if name[0] == letter)})(?![A-Za-z])"
+        f"{control}(?:{'|'.join(name[1:] for name in _NAMES if name[0] == letter)})(?![A-Za-z])"
         for control, letter in _LETTERS.items()
     )
 )
@@ -25,15 +24,5 @@ _COMMAND = re.compile(
 
 def damaged_command(text: str) -> str:
     r"""The first command in the text that has lost its backslash, such as \frac. "" if there is none."""
-    for match in _COMMAND.finditer(text):
-        name = _LETTERS[match[0][0]] + match[0][1:]
-        if name in _SURE or _is_in_formula(text, match):
-            return f"\\{name}"
-    return ""
-
-
-def _is_in_formula(text: str, match: re.Match[str]) -> bool:
-    before, after = text[max(match.start() - 200, 0) : match.start()].rpartition("\n")[2], text[match.end() :][:200]
-    if after.startswith((")", ".", ":")):  # the label of a choice
-        return False
-    return after.startswith("{") or (before.count("$") % 2 == 1 and "$" in after.partition("\n")[0])
+    match = _COMMAND.search(text)
+    return f"\\{_LETTERS[match[0][0]]}{match[0][1:]}" if match else ""

@@ -2,6 +2,7 @@
 
 Letter case, white space, the final punctuation and the kind of TeX delimiters do not count, and either side may have an
 instruction around the question. A question that differs in one word, number or sign is another question.
+Any added sentence counts as an instruction, because an example too few does less harm than a score that is too high.
 """
 
 import itertools
@@ -27,16 +28,6 @@ _QUOTES = str.maketrans("‘’“”", "''\"\"")
 _TEX_DELIMITER = re.compile(r"\\[()\[\]]|\$\$")
 _ASCII_WORDS = str.maketrans({code: chr(code).lower() if chr(code).isalnum() else " " for code in range(128)})
 _STOPS = ".?。"
-_CHANGES_TASK = re.compile(
-    r"(?:[.?] )?(?:(?:and|then|now|next|finally|,) ){0,3}"
-    r"(?:exclude|omit|ignore|do not count|do not include"
-    r"|(?:add|subtract|multiply|divide)(?=[^.?!:]{0,60} (?:result|it|that) ))"
-    r" [^.?!:]{0,60}\d"
-)
-"""A sentence that leaves a number out or calculates on with the result, as `_spelled` writes it.
-
-A number alone does not show another task: instructions, choices and the answers of demonstrations have numbers too.
-"""
 _ASKING_ROLES = ("user", "system", "developer")
 _ANCHOR_SIZES = (8, 4, 2, 1)
 """A question is looked up by its rarest run of this many words."""
@@ -155,15 +146,14 @@ class _Text:
         )
 
     def _has(self, spelled: str, *, lacks_stop: bool = False) -> bool:
-        """Whether it contains these tokens, and they are not the middle of a longer formula, list or task."""
+        """Whether it contains these tokens, and they are not the middle of a longer formula or list."""
         length, start = spelled.count(" ") - 1, -1
         while length >= _MIN_TOKENS and (start := self._spelled.find(spelled, start + 1)) >= 0:
             first = self._token_at[start]
             last = first + length - 1
             if is_in_longer_list(self._text, self._tokens[first].start(), self._tokens[last].end()):
                 continue
-            is_changed = not self._is_response and _CHANGES_TASK.match(self._spelled, start + len(spelled))
-            if self._may_begin(first, spelled) and self._may_end(last, lacks_stop) and not is_changed:
+            if self._may_begin(first, spelled) and self._may_end(last, lacks_stop):
                 return True
         return False
 

@@ -30,8 +30,6 @@ class Lengths:
         self._limit = limit
         self._frames: dict[str, float] = {}
         self._words = _WordTokens(renderer.special)
-        self.shortest = math.inf
-        """The fewest tokens that a prompt was found to need. For a huge prompt, only its start is counted."""
 
     def fit(self, problems: Sequence[Problem]) -> list[bool]:
         """For each problem, whether its prompt is within the limit. Raises ValueError if one cannot be rendered."""
@@ -39,7 +37,6 @@ class Lengths:
         doubtful = [at for at, is_sure in enumerate(fits) if not is_sure]
         for at, length in zip(doubtful, self.measure([problems[at] for at in doubtful]), strict=True):
             fits[at] = length <= self._limit
-            self.shortest = min(self.shortest, length)
         return fits
 
     def _surely_fits(self, problem: Problem) -> bool:

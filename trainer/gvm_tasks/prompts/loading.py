@@ -177,7 +177,6 @@ def _prompt_set(problems: Problems, renderer: PromptRenderer, *, limit: int, sou
     return PromptSet(
         prompts=LazyPrompts(problems, numbers, renderer, source=source),
         num_dropped=num_dropped,
-        shortest=lengths.shortest + renderer.num_repeated,
         num_unanswered=problems.num_unanswered,
         answers=answers.hexdigest(),
         questions=questions.hexdigest(),

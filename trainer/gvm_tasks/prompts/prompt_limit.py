@@ -35,11 +35,12 @@ def check_default_limit(limit: int, sets: Iterable[PromptSet]) -> None:
 def check_any_fits(limit: int, prompts: PromptSet) -> None:
     """Raise ValueError if the limit drops a whole set."""
     if prompts.num_dropped and not prompts.prompts:
-        problems = by_source(prompts)[0].problems
+        (kept,) = by_source(prompts)
+        problems, needed = kept.problems, _needed(kept, prompts.num_dropped)
         raise SpecError(
             "spec.dataset.maxPromptTokens",
             f"{limit} is less than the shortest prompt of {problems.rows.source}",
-            f"raise it to {prompts.shortest} or more" + ("" if problems.images is None else f", or {SMALLER_IMAGES}"),
+            f"raise it to {needed} or more" + ("" if problems.images is None else f", or {SMALLER_IMAGES}"),
         )
 
 

@@ -2,7 +2,6 @@
 
 import hashlib
 import json
-import math
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
@@ -26,8 +25,6 @@ class PromptSet:
 
     prompts: Sequence[Prompt]
     num_dropped: int
-    shortest: float = math.inf
-    """The fewest tokens among the prompts that had to be measured. See `Lengths.shortest`."""
     num_unanswered: int = 0
     """Rows that are left out because their answer is empty."""
     answers: str = ""

@@ -2,16 +2,12 @@
 
 import re
 from collections.abc import Iterable
-from typing import TYPE_CHECKING
 
 from transformers import PreTrainedTokenizerBase
 
 from gvm_api.errors import SpecError
 from gvm_tasks.prompts.lazy_prompts import LazyPrompts, source_parts
 from gvm_tasks.prompts.prompt_set import PromptSet
-
-if TYPE_CHECKING:
-    pass
 
 
 def check_tokens(sets: Iterable[PromptSet], tokenizer: PreTrainedTokenizerBase, *, num_vocab: int) -> None:

@@ -3,7 +3,6 @@
 import bz2
 import gzip
 import io
-import itertools
 import lzma
 import re
 import zipfile
@@ -107,11 +106,7 @@ def missing_shards(files: Iterable[PurePath]) -> Iterator[str]:
             series.setdefault((file.parent / f"{shard[1]}*", int(shard[3])), set()).add(int(shard[2]))
     for (name, total), numbers in series.items():
         if len(numbers) < total:
-            first = int(total in numbers)  # they may be counted from 1
-            missing = next(number for number in itertools.count(first) if number not in numbers)
-            which = f", first number {missing}" if first or 0 in numbers else ""
-            verb = "is" if total - len(numbers) == 1 else "are"
-            yield f"{total - len(numbers)} of the {total} shards {name.name} {verb} missing{which}; fetch all of them"
+            yield f"only {len(numbers)} of the {total} shards {name.name} can be found; fetch all of them"
 
 
 def _read_archive(path: Path | IO[bytes], columns: Collection[str], remark: Remark) -> Iterator[Row]:

@@ -17,13 +17,6 @@ _DECODER = json.JSONDecoder(parse_int=WrittenInt, parse_float=WrittenFloat.of, p
 _SPANS_LINES = re.compile(r"\s*(\[|\{\s*\n|\{.*([\[{]|[^}],) *\n)")
 _STARTS_CONVERSATION = re.compile(r'\s*\[ *\{ *"(role|content|from|value)" *:')
 _SPACE = re.compile(r"\s*")
-_CAUSES = {
-    "```": "it is a Markdown fence; remove it",
-    "//": "JSON has no comments; remove it",
-    "/*": "JSON has no comments; remove it",
-    "#": "JSON has no comments; remove it",
-    "'": "JSON has no single quotes; write the file with json.dumps",
-}
 _TOO_LONG = f"a row is longer than {MAX_LINE_LENGTH // 2**20} MiB"
 _PART = 2**20
 """Characters that are read at once."""
@@ -78,13 +71,10 @@ def _syntax_error(line: int, column: int, reason: str) -> ValueError:
 
 
 def _reason(error: json.JSONDecodeError) -> str:
-    """Python's message, or the cause if it is a usual one."""
-    before, rest = error.doc[max(error.pos - 200, 0) : error.pos].rstrip(), error.doc[error.pos : error.pos + 200]
+    """Python's message, with the fix if the fault is inside a text, as with TeX."""
     if error.msg.startswith(("Invalid \\", "Invalid control", "Unterminated")):
         return f"{error.msg.removesuffix(' at')}; in text, write \\\\ for a backslash and \\n for a line break"
-    if re.match(r",\s*([\]}]|$)", rest) or (before.endswith(",") and rest.startswith(("]", "}"))):
-        return "no value follows the comma; remove it"
-    return next((cause for start, cause in _CAUSES.items() if rest.startswith(start)), error.msg)
+    return f"{error.msg}; correct it, or write the file with json.dumps"
 
 
 class _Document:
