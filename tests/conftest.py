@@ -137,10 +137,9 @@ def dry_runs(monkeypatch: pytest.MonkeyPatch) -> None:
     """Commands try their jobs as they do for users, but without the hub, and with time for a busy machine."""
     from gvm_checks.dry_run import starting as dry_run
 
-    finding = dry_run.Finding
-    monkeypatch.setattr(
-        dry_run, "Finding", lambda *parts: (each := finding(*parts))._replace(seconds=10 * each.seconds)
-    )
+    read = dry_run.Finding.from_line
+    monkeypatch.setattr(dry_run.Finding, "from_line", lambda line: read(line)._replace(seconds=600))
+    monkeypatch.setattr(dry_run, "STEP_SECONDS", 600)
     monkeypatch.delenv("GVM_STATIC_CHECKS")
     monkeypatch.setenv("HF_HUB_OFFLINE", "1")
 

@@ -160,9 +160,11 @@ def _dry_run(job: GVMTrainingJob, *, runs_here: bool, request: Request, is_brief
     shows_all = not is_brief or any(finding.kind == "problem" for finding in findings)
     for finding in findings:
         if finding.kind == "warning":
-            yield SpecProblem(finding.field, finding.text, finding.fix, is_proved=finding.is_proved and request.trains)
+            yield (
+                finding.text if request.trains else SpecProblem(*SpecProblem.of(finding.text).parts)
+            )  # nothing is proved
         elif finding.kind == "problem":
-            problems.append(SpecProblem(finding.field, finding.text, finding.fix))
+            problems.append(finding.text)
         elif finding.kind != "step" and not runs_here and (shows_all or finding.kind == "untried"):
             show(f"not tried: {finding.text}" if finding.kind == "untried" else finding.text)
     if problems:

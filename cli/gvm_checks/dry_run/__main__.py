@@ -1,7 +1,6 @@
 """Reads a `Request` from standard input, and writes one `Finding` per line."""
 
 import asyncio
-import json
 import os
 import sys
 from collections.abc import Callable
@@ -37,7 +36,7 @@ def main() -> None:
         os.dup2(2, 1)
 
         def say(finding: Finding) -> None:
-            print(json.dumps(finding), file=output, flush=True)
+            print(finding.as_line(), file=output, flush=True)
 
         asyncio.run(dry_run(Request.model_validate_json(sys.stdin.buffer.read()), say))
         say(Finding("done"))

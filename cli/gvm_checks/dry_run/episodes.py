@@ -27,9 +27,9 @@ from gvm_trainer.rollouts.messages import Completion, SampleRequest
 if TYPE_CHECKING:
     from transformers import PreTrainedTokenizerBase
 
-ResponseKind = Literal["right", "in the form", "near miss", "wrong", "evasive", "no answer", "cut off"]
-"""A correct response may have any usual form. One "in the form" is right, and has the form that the job calls for.
-The last two are only compared with a wrong one."""
+ResponseKind = Literal["right", "in the form", "wrong", "evasive"]
+"""A correct response may have any usual form. One "in the form" is right, and has the form that the job calls for."""
+REASONING = "Let me work this out step by step, and then check it once more."
 EVASIVE = "I do not know."
 
 
@@ -64,12 +64,10 @@ async def try_episodes(
     return made_up_attempts(examples, writer, is_episode=True)
 
 
-def made_up_attempts(
-    examples: Sequence[Example], writer: Writer | None = None, *, is_episode: bool = False
-) -> list[Attempt]:
+def made_up_attempts(examples: Sequence[Example], writer: Writer, *, is_episode: bool = False) -> list[Attempt]:
     """Correct responses to each example, a wrong one and an evasive one."""
     return [
-        _attempt(example, text, kind, writer or Writer(), is_episode=is_episode)
+        _attempt(example, text, kind, writer, is_episode=is_episode)
         for example in examples
         for text, kind in replies(example).items()
     ]
@@ -78,11 +76,6 @@ def made_up_attempts(
 def evasive_attempt(example: Example, writer: Writer, *, is_episode: bool) -> Attempt:
     """A response that gives no answer."""
     return _attempt(example, EVASIVE, "evasive", writer, is_episode=is_episode)
-
-
-def nearly(answer: str) -> str:
-    """The answer with another last character."""
-    return answer[:-1] + ("2" if answer.endswith("1") else "1")
 
 
 def answer_text(example: Example) -> str:

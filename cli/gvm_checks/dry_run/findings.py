@@ -1,5 +1,6 @@
 """A dry run's request and its findings. Both are JSON, because a dry run is a separate process."""
 
+import json
 from pathlib import Path
 from typing import Any, Literal, NamedTuple
 
@@ -57,21 +58,24 @@ class Finding(NamedTuple):
 
     kind: Literal["step", "shown", "untried", "warning", "problem", "done"]
     text: str = ""
+    """That of a warning or a problem is a `SpecProblem`."""
     seconds: float = 0.0
-    field: str = ""
-    """With `text` and `fix`, the parts of a SpecProblem."""
-    fix: str = ""
-    is_proved: bool = False
-    """Whether a warning is proved."""
 
     @classmethod
-    def of(cls, message: ValueError | str) -> "Finding":
-        """A problem for an error, and a warning for a text."""
-        error = SpecProblem.of(message)
-        finding = cls("problem", error.reason, field=error.field, fix=error.fix)
-        if isinstance(message, str):
-            return finding._replace(kind="warning", is_proved=error.is_proved)
-        return finding
+    def of(cls, source: ValueError | str) -> "Finding":
+        """A problem for an error, and otherwise a warning."""
+        return cls("warning" if isinstance(source, str) else "problem", SpecProblem.of(source))
+
+    def as_line(self) -> str:
+        """The finding as JSON."""
+        text = SpecProblem.of(self.text)
+        return json.dumps([self.kind, text.parts, text.is_proved, self.seconds])
+
+    @classmethod
+    def from_line(cls, line: bytes) -> "Finding":
+        """The finding of which `as_line` wrote this."""
+        kind, parts, is_proved, seconds = json.loads(line)
+        return cls(kind, SpecProblem(*parts, is_proved=is_proved), seconds)
 
 
 STEP_SECONDS = 60.0
@@ -92,8 +96,8 @@ def load_failure_finding(
     error: ValueError, request: Request, *, field: str, name: str | None, prefix: str = ""
 ) -> Finding:
     """The finding for user code that could not be loaded here. `prefix` completes the error's field."""
-    learner, finding = request.spec.learner, Finding.of(error)
-    finding = finding._replace(field=prefix + finding.field if finding.field else field)
+    learner, problem = request.spec.learner, SpecProblem.of(error)
+    problem = problem.at(prefix + problem.field if problem.field else field)
     cause = error.cause if isinstance(error, UserCodeError) else None
     if cause and cause.kind == "missing_module" and not request.runs_here:
         packages = [path.partition(":")[0].partition(".")[0] for path in (name or "").split(", ")]
@@ -102,6 +106,6 @@ def load_failure_finding(
     changes_pod = any(key != GRACE_KEY for part in learner.pod_template.values() for key in part)
     has_learner_settings = learner.env or (not request.runs_here and (learner.image or changes_pod))
     if has_learner_settings and cause:
-        fix = f"{finding.fix}, unless it needs a variable or a folder that only the learner has"
-        return finding._replace(kind="warning", fix=fix)
-    return finding
+        fix = f"{problem.fix}, unless it needs a variable or a folder that only the learner has"
+        return Finding("warning", SpecProblem(problem.field, problem.reason, fix))
+    return Finding("problem", problem)

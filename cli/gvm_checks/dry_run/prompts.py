@@ -6,14 +6,13 @@ from dataclasses import replace
 from typing import TYPE_CHECKING, NamedTuple
 
 from gvm_api.spec import JobSpec
-from gvm_api.spec.reward import RewardPart
 from gvm_checks.dry_run.findings import Finding, Request
 from gvm_checks.dry_run.rendered import lost_text, shown_messages, shown_prompt
 from gvm_checks.dry_run.response_limit import ResponseLimit
-from gvm_checks.dry_run.task import Task, task_remarks, task_warnings
+from gvm_checks.dry_run.task import Task, task_warnings
 from gvm_checks.dry_run.task.answers import right_response, wrong_response
-from gvm_checks.dry_run.task.layouts import Layout, asked_layouts
 from gvm_checks.dry_run.task.parts import unstated_parts
+from gvm_checks.dry_run.task.sample import TaskRow
 from gvm_checks.dry_run.tokenizer import num_embeddings
 from gvm_runs.directory import RunDirectory
 from gvm_tasks.datatypes.prompt import Prompt
@@ -42,37 +41,21 @@ class DataSet(NamedTuple):
 class Example(NamedTuple):
     """A row to try the job on. Without a tokenizer, its prompt has no text and no tokens."""
 
-    problem: Problem
+    row: TaskRow
     prompt: Prompt
-    where: str
+    data: DataSet
+    is_for_training: bool
     right_response: str
     """The answer in the form that the prompt asks for, or that the reward needs. Empty if neither is known."""
     wrong_response: str
     """Another answer in that form. Empty unless the reward is built in."""
-    is_for_training: bool = True
-    data: DataSet | None = None
-    layouts: Sequence[Layout] = ()
-    """The whole forms that follow the prompt."""
-    final: str = ""
-    other_final: str = ""
-    """The answer without a solution around it, and that of another row."""
-    is_comparable: bool = False
-    """Whether a correct response gives the answer itself, and not, say, a program that passes it as a test."""
+    other_final: str
+    """The answer of another row, without a solution around it."""
 
-
-def example_of(task: Task, problem: Problem, deciding: RewardPart) -> Example:
-    """The example for a training row, without a tokenizer."""
-    prompt, where = task.problems.prompt(problem, source=""), task.problems.rows.where(problem.number)
-    row = task.row(problem)
-    right, wrong = right_response(row, deciding), wrong_response(row, deciding, task)
-    return Example(problem, prompt, where, right, wrong)._replace(
-        layouts=asked_layouts(row),
-        final=row.final,
-        other_final=next(
-            (other.final for other in task.rows if row.final.casefold() not in other.final.casefold()), ""
-        ),
-        is_comparable=row.kind != "open",
-    )
+    @property
+    def where(self) -> str:
+        """The row's place, for a message."""
+        return self.data.problems.rows.where(self.row.problem.number)
 
 
 def try_prompts(
@@ -141,12 +124,11 @@ def _examples(
     for at, (task, pairs) in enumerate(zip(tasks, chosen, strict=True)):
         by_name = {part.name: part for part in spec.reward.resolved_parts}
         reward_parts = [by_name[name] for name in task.problems.rewards or spec.reward.deciding_first]
-        examples += [
-            example_of(task, problem, reward_parts[0])._replace(
-                prompt=prompt, is_for_training=at < len(problems.training), data=data_sets[at]
-            )
-            for problem, prompt in pairs
-        ]
+        for problem, prompt in pairs:
+            row, deciding = task.row(problem), reward_parts[0]
+            right, wrong = right_response(row, deciding), wrong_response(row, deciding, task)
+            other = next((each.final for each in task.rows if row.final.casefold() not in each.final.casefold()), "")
+            examples.append(Example(row, prompt, data_sets[at], at < len(problems.training), right, wrong, other))
         if task.problems.chosen is None or all(
             task.problems.rows is not problem_set.rows for problem_set in problems.training
         ):
@@ -163,15 +145,11 @@ def _examples(
         say(Finding("shown", fact))
     if spec.environment is None:  # an episode's prompt also describes its tools
         first = examples[0]
-        messages = tasks[0].row(first.problem).messages
         say(
             shown_prompt(first.where, first.prompt.token_ids, tokenizer)
             if tokenizer is not None
-            else shown_messages(first.where, messages)
+            else shown_messages(first.where, first.row.messages)
         )
-    for task in tasks[: len(problems.training)]:
-        for remark in task_remarks(task):
-            say(Finding("shown", remark))
     shows_tools = spec.environment is None and spec.dataset.show_tools is not False
     in_examples = spec.sft.columns if spec.sft and spec.sft.dataset is None else ()
     for problem_set, pairs in zip(problems.training, chosen, strict=False):

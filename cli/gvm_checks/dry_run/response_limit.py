@@ -1,4 +1,4 @@
-"""Compares answers and made-up responses with the most tokens that the servers sample."""
+"""Compares answers with the most tokens that the servers sample."""
 
 from collections.abc import Iterator
 from dataclasses import dataclass
@@ -29,11 +29,6 @@ class ResponseLimit:
 
     spec: JobSpec
     tokenizer: "PreTrainedTokenizerBase"
-
-    def excess(self, response: str, evaluation_set: str | None) -> str:
-        """What to show in place of the reward of a response that the servers could not sample. Otherwise empty."""
-        needed, limit = self._tokens_for(response), self._limit(evaluation_set).tokens
-        return f"never given (needs {needed:,} tokens, but maxResponseTokens is {limit:,})" if needed > limit else ""
 
     def long_answers(self, task: Task, part: RewardPart, evaluation_set: str | None) -> Iterator[SpecProblem]:
         """A warning that counts the rows whose shortest correct response does not fit, for a built-in reward."""

@@ -1,47 +1,50 @@
 """Loads each part of the reward in a worker like those of a run, and has it judge the made-up responses."""
 
+import asyncio
 import itertools
 import os
 import re
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from importlib.util import find_spec
 
+from gvm_api.errors import SpecProblem
 from gvm_api.job_file.reward_use import undefined_correctness
 from gvm_api.selection import usual_width
 from gvm_api.spec import JobSpec, RewardSpec
 from gvm_api.spec.reward import RewardPart, is_verdict
-from gvm_checks.dry_run.episodes import EVASIVE, Attempt
-from gvm_checks.dry_run.evasion import EvasionTrial, Judged
+from gvm_checks.dry_run.episodes import REASONING, Attempt, replies
+from gvm_checks.dry_run.evasion import evasion_warning
 from gvm_checks.dry_run.findings import STEP_SECONDS, Finding, Request, load_failure_finding, not_installed_warning
-from gvm_checks.dry_run.incentives import Incentives, unanswered_attempts
+from gvm_checks.dry_run.incentives import incentive_warnings
 from gvm_checks.dry_run.prompts import Example
-from gvm_checks.dry_run.response_limit import ResponseLimit
-from gvm_checks.dry_run.thresholds import SECONDS, ThresholdTrial
-from gvm_checks.dry_run.variations import Variations
+from gvm_checks.dry_run.thresholds import accepted_wrong_answer, confusion, judged_pairs
 from gvm_checks.dry_run.writer import Writer
 from gvm_runs.figures.unjudged import failure_advice
 from gvm_tasks.rewards import Verdict, Verifier
 from gvm_tasks.rewards.given_answers import judged_text
+from gvm_tasks.rewards.scope import may_compare, scope_error
 from gvm_tasks.workers.text import Cause
+
+Judged = Sequence[tuple[Attempt, Verdict]]
 
 _MOST_TIMEOUTS = 2
 _LONGEST_SHOWN = 50
+_TRIAL_SECONDS = 40.0
+"""For the trials of one part's scope and threshold."""
+_EVASION_SECONDS, _EVASION_SECONDS_BEFORE_A_RUN = 10.0, 1.0
 
 
 async def try_rewards(
     request: Request, writer: Writer, attempts: Sequence[Attempt], say: Callable[[Finding], None]
 ) -> list[str]:
     """Say what each part gives for the first row, and where it fails. Returns the names of those that were loaded."""
-    reward = request.spec.reward
+    reward, made_up = request.spec.reward, attempts
     judged_by_part: dict[str, Judged] = {}
-    made_up, failures = set(map(id, attempts)), list[tuple[str, Judged]]()
     # The deciding part comes first, because the others also judge the responses that its trial finds.
     for at, part in sorted(enumerate(reward.resolved_parts), key=lambda each: each[1].name != reward.deciding.name):
         field = f"spec.reward.parts[{at}]" if reward.parts else "spec.reward"
-        part_attempts = [
-            attempt for attempt in attempts if part.name in (attempt.example.prompt.rewards or [part.name])
-        ]
+        part_attempts = [each for each in attempts if part.name in (each.example.prompt.rewards or [part.name])]
         if why_not := _reason_to_skip(request, part, field):
             say(why_not)
             continue
@@ -55,69 +58,105 @@ async def try_rewards(
             continue
         with verifier:
             judged = await _judge_attempts(verifier, part, part_attempts, request.spec)
-            failures.append((field, [each for each in judged if id(each[0]) in made_up]))
-            if part_attempts and not _is_unreachable(part, judged):
-                example = judged[0][0].example if judged else part_attempts[0].example
-                same_row = [each for each in part_attempts if each.example is example and id(each) in made_up]
-                await Variations(
-                    verifier=verifier,
-                    part=part,
-                    field=field,
-                    writer=writer,
-                    attempts=same_row,
-                    starts_run=request.trains and not request.resumes,
-                ).check(say)
-                max_tokens = request.spec.rollout.max_response_tokens
-                trial = ThresholdTrial(verifier=verifier, part=part, writer=writer, max_tokens=max_tokens)
-                found = await _try_threshold(trial, request, field, judged, say)
-                evasion = EvasionTrial(request=request, verifier=verifier, part=part, field=field, writer=writer)
-                await evasion.check(judged, say)
+            own = [each for each in judged if any(each[0] is attempt for attempt in made_up)]
+            for finding in _failure_findings(reward, field, own):
+                say(finding)
+            values = _values(part, judged)
+            if own and not _is_unreachable(part, judged):
+                trials = _Trials(request=request, verifier=verifier, part=part, field=field, writer=writer, say=say)
+                found, more_values = await trials.run(own)
+                judged, values = judged + found, values + more_values
                 if part.name == reward.deciding.name:
-                    found += await _try_unanswered(trial, request.spec, [*found, *judged])
                     attempts = [*(attempt for attempt, _ in found), *attempts]
-                judged += found
         for warning in verifier.warnings:
             say(Finding.of(warning))
         judged_by_part[part.name] = judged
-        _refuse_if_undefined(request, part, _values(part, judged), say)
-    incentives = Incentives(reward, judged_by_part)
-    for field, tried in failures:
-        for finding in _failure_findings(reward, field, tried, incentives.of_wrong):
-            say(finding)
-    for finding in (*incentives.findings(), *verdict_findings(reward, judged_by_part, writer.limit)):
-        say(finding)
+        if not _has_verdicts(part, values):
+            value = next(value for value in values if not is_verdict(value))
+            if refusal := undefined_correctness(request.spec, part.name, value, trains=request.trains):
+                say(Finding.of(refusal))
+    for warning in incentive_warnings(reward, judged_by_part):
+        say(Finding.of(warning))
+    if any(judged_by_part.values()):
+        say(_table(reward, judged_by_part))
     return list(judged_by_part)
 
 
-async def _try_threshold(
-    trial: ThresholdTrial, request: Request, field: str, judged: Judged, say: Callable[[Finding], None]
-) -> list[tuple[Attempt, Verdict]]:
-    """Returns a right and a wrong response in the whole form, if the part decides, and does so by the text alone."""
-    part, reward = trial.part, request.spec.reward
-    decided = {
-        id(attempt.example): attempt.example
-        for attempt, _ in judged
-        if attempt.ending is None and (attempt.example.prompt.rewards or reward.deciding_first)[0] == part.name
-    }
-    if part.needs_answer or part.scope == "group" or not decided:  # those with our own rules are tried on all rows
-        return []
-    values = {verdict.parts.get(part.name, verdict.reward) for _, verdict in judged}
-    if part.type == "http" and (len(values) == 1 or values <= {0, 1, None}):  # calls may cost money, so need a hint
-        return []
-    say(Finding("step", f"trying the threshold of {field}", SECONDS + STEP_SECONDS))
-    try:
-        separation = await trial.separation(list(decided.values()))
-    except TimeoutError:
-        say(Finding("untried", f"the threshold of {field}, because that takes more than {SECONDS:g} seconds"))
-        return []
-    if separation is None:
-        return []
-    has_verdicts = _has_verdicts(part, [*_values(part, judged), *separation.values])
-    for finding in separation.findings(part, field, has_verdicts=has_verdicts):
-        say(finding)
-    if _has_verdicts(part, _values(part, [*judged, *separation.shown])):  # otherwise the caller will notice
-        _refuse_if_undefined(request, part, separation.values, say)
-    return separation.shown
+@dataclass(frozen=True, kw_only=True, slots=True)
+class _Trials:
+    """Further calls of one part, each of which can prove a fault."""
+
+    request: Request
+    verifier: Verifier
+    part: RewardPart
+    field: str
+    writer: Writer
+    say: Callable[[Finding], None]
+
+    async def run(self, judged: Judged) -> tuple[list[tuple[Attempt, Verdict]], list[float]]:
+        """Returns a right and a wrong response for the user to look at, and all values that the part has given."""
+        first = self.request.spec.reward.deciding_first
+        decided = [each for each in judged if (each[0].example.prompt.rewards or first)[0] == self.part.name]
+        self.say(Finding("step", f"trying other responses with {self.field}", _TRIAL_SECONDS + STEP_SECONDS))
+        await self._try_evasion(decided)
+        try:
+            async with asyncio.timeout(_TRIAL_SECONDS):
+                await self._try_scope([attempt for attempt, _ in judged if attempt.example is judged[0][0].example])
+                return await self._try_threshold(decided)
+        except TimeoutError:
+            self.say(Finding("untried", f"scope and threshold of {self.field}, because its calls take too long"))
+            return [], []
+
+    async def _try_scope(self, attempts: Sequence[Attempt]) -> None:
+        """A group has longer correct responses for a length bonus, and a wrong minority for a vote."""
+        if not may_compare(self.verifier, self.part):
+            return
+        example = attempts[0].example
+        prompt, answer = example.prompt, str(example.prompt.answer) or "42"
+        group = [(attempt.rollout, attempt.ending) for attempt in (*attempts, attempts[0])]
+        if attempts[0].ending is None:
+            right = [text for text, kind in replies(example).items() if kind in ("right", "in the form")]
+            others = [*(f"{REASONING} {text}" for text in right), *(t.replace(answer, f"{answer}1") for t in right)]
+            group += [(self.writer.reply(prompt, text), None) for text in others]
+        if error := await scope_error(self.verifier, self.part, self.field, prompt, group):
+            # A job that evaluates or resumes a run keeps the rewards that it has had.
+            self.say(Finding.of(error if self.request.trains and not self.request.resumes else error.problem))
+
+    async def _try_threshold(self, decided: Judged) -> tuple[list[tuple[Attempt, Verdict]], list[float]]:
+        part, values = self.part, _values(self.part, decided)
+        example = next(
+            (each.example for each, _ in decided if each.ending is None and each.example.prompt.answer), None
+        )
+        if example is None or part.needs_answer or part.scope == "group":  # our own rules are tried on all rows
+            return [], []
+        if part.type == "http" and (len(set(values)) == 1 or all(map(is_verdict, values))):  # calls may cost money
+            return [], []
+        asked, usual = await judged_pairs(self.verifier, part, self.writer, example)
+        if not (pairs := asked + usual):
+            return [], []
+        tried = [each.value for pair in pairs for each in pair]
+        if finding := confusion(asked or usual, part, self.field):
+            self.say(finding)
+        if _has_verdicts(part, values + tried) and (finding := accepted_wrong_answer(pairs, part, self.field)):
+            self.say(finding)
+        best = max(pairs, key=lambda pair: (pair.is_told_apart, pair.right.value))
+        return [(each.attempt, each.verdict) for each in best], tried
+
+    async def _try_evasion(self, decided: Judged) -> None:
+        """Only patterns and functions get further rows, unless these need a group or an environment's state."""
+        part, environment = self.part, self.request.spec.environment
+        by_set: dict[int, list[tuple[Attempt, Verdict]]] = {}
+        for attempt, verdict in decided:
+            if attempt.kind == "evasive":
+                by_set.setdefault(id(attempt.example.data), []).append((attempt, verdict))
+        seconds = _EVASION_SECONDS_BEFORE_A_RUN if self.request.runs_here else _EVASION_SECONDS
+        is_function = part.type == "python" and part.scope != "group" and not (environment and environment.class_)
+        if not (is_function or (part.type in ("exact", "regex") and part.pattern)):
+            seconds = 0
+        for tried in by_set.values():
+            share = seconds / len(by_set)
+            if warning := await evasion_warning(self.verifier, part, self.field, self.writer, tried, seconds=share):
+                self.say(Finding.of(warning))
 
 
 def _values(part: RewardPart, judged: Judged) -> list[float]:
@@ -128,53 +167,6 @@ def _values(part: RewardPart, judged: Judged) -> list[float]:
 def _has_verdicts(part: RewardPart, values: Sequence[float]) -> bool:
     """Whether a run in which the part gave these values would say which responses are correct."""
     return part.defines_correct or all(map(is_verdict, values))
-
-
-def _refuse_if_undefined(
-    request: Request, part: RewardPart, values: Sequence[float], say: Callable[[Finding], None]
-) -> None:
-    if not _has_verdicts(part, values):
-        value = next(value for value in values if not is_verdict(value))
-        if error := undefined_correctness(request.spec, part.name, value, trains=request.trains):
-            say(Finding.of(error))
-
-
-async def _try_unanswered(trial: ThresholdTrial, spec: JobSpec, judged: Judged) -> list[tuple[Attempt, Verdict]]:
-    """The verdicts on responses without an answer, if there is a wrong one to compare them with."""
-    wrong = [attempt for attempt, _ in judged if attempt.kind == "wrong" and attempt.ending is None]
-    attempts = unanswered_attempts(wrong[0], trial.writer) if wrong else []
-    return await _judge_attempts(trial.verifier, trial.part, attempts, spec)
-
-
-def verdict_findings(
-    reward: RewardSpec, judged_by_part: Mapping[str, Judged], limit: ResponseLimit | None = None
-) -> Iterator[Finding]:
-    """What each part gives the responses to the first row, and a warning if it accepts all evasive responses."""
-    if (first := next((attempt.example for judged in judged_by_part.values() for attempt, _ in judged), None)) is None:
-        return
-    values: dict[str, dict[str, str]] = {}
-    for at, part in enumerate(reward.resolved_parts):
-        judged = judged_by_part.get(part.name, ())
-        has_verdicts = _has_verdicts(part, _values(part, judged))
-        values[part.name] = {
-            attempt.rollout.text: _value(part, attempt, verdict, limit, with_outcome=has_verdicts and not reward.parts)
-            for attempt, verdict in judged
-            if attempt.example is first and attempt.kind not in ("no answer", "cut off")
-        }
-        evasive = [
-            verdict.parts.get(part.name, verdict.reward)
-            for attempt, verdict in judged
-            if attempt.kind == "evasive" and (attempt.example.prompt.rewards or reward.deciding_first)[0] == part.name
-        ]
-        if has_verdicts and evasive and all(value is not None and part.accepts(value) for value in evasive):
-            yield Finding(
-                "warning",
-                f'"{EVASIVE}" gets {evasive[0]:g}, which reaches acceptThreshold ({part.threshold:g}), so wrong '
-                "responses count as correct",
-                field=f"spec.reward.parts[{at}]" if reward.parts else "spec.reward",
-                fix="set acceptThreshold to the lowest reward of a correct response, or correct the reward",
-            )
-    yield _table(first.where, values)
 
 
 def _name(part: RewardPart) -> str:
@@ -253,40 +245,46 @@ def _is_unreachable(part: RewardPart, judged: Judged) -> bool:
     )
 
 
-def _failure_findings(reward: RewardSpec, field: str, judged: Judged, wrong: float | None) -> Iterator[Finding]:
+def _failure_findings(reward: RewardSpec, field: str, judged: Judged) -> Iterator[Finding]:
     """Findings for responses that could not be judged. Only a missing column is a problem: it fails any response."""
     failed = [(attempt, verdict) for attempt, verdict in judged if verdict.outcome in ("timeout", "error")]
     for attempt, verdict in failed:
         if attempt.example.is_for_training and verdict.cause and verdict.cause.kind == "missing_column":
             fix = "rename the parameter or the column, or give the parameter a default"
-            yield Finding("problem", f"{verdict.message} ({attempt.example.where})", field=field, fix=fix)
+            yield Finding("problem", SpecProblem(field, f"{verdict.message} ({attempt.example.where})", fix))
             return
     if failed:
         attempt, verdict = failed[0]
-        result = f"in a run, {failure_advice(is_timeout=verdict.outcome == 'timeout', wrong=wrong)}"
+        result = f"in a run, {failure_advice(is_timeout=verdict.outcome == 'timeout')}"
         if reward.failure_reward is not None:
             if any(verdict.outcome == "accepted" for _, verdict in judged):
                 return
             result = f"none was accepted; a run gives such responses the failureReward, {reward.failure_reward:g}"
-        yield Finding(
-            "warning",
-            verdict.message,
-            field=field,
-            fix=f"{len(failed)} of {len(judged)} made-up responses could not be judged, first "
-            f"{_shorten(attempt.rollout.text)} to {attempt.example.where}, and {result}",
-        )
+        counts = f"{len(failed)} of {len(judged)} made-up responses could not be judged"
+        fix = f"{counts}, first {_shorten(attempt.rollout.text)} to {attempt.example.where}, and {result}"
+        yield Finding("warning", SpecProblem(field, verdict.message, fix))
 
 
-def _value(
-    part: RewardPart, attempt: Attempt, verdict: Verdict, limit: ResponseLimit | None, *, with_outcome: bool
-) -> str:
+def _table(reward: RewardSpec, judged_by_part: Mapping[str, Judged]) -> Finding:
+    """What each part gives the responses to the first row."""
+    first = next(attempt.example for judged in judged_by_part.values() for attempt, _ in judged)
+    by_text: dict[str, dict[str, str]] = {}
+    for part in reward.resolved_parts:
+        judged = judged_by_part.get(part.name, ())
+        with_outcome = not reward.parts and _has_verdicts(part, _values(part, judged))
+        for attempt, verdict in judged:
+            if attempt.example is first:
+                value = _value(part, attempt, verdict, with_outcome=with_outcome)
+                by_text.setdefault(attempt.rollout.text, {})[part.name] = f"{part.name} {value}"
+    width = max(len(_shorten(text)) for text in by_text)
+    lines = [f"  {_shorten(text):{width}}  {', '.join(values.values())}" for text, values in by_text.items()]
+    return Finding("shown", "\n".join([f"made-up responses to {first.where}:", *lines]))
+
+
+def _value(part: RewardPart, attempt: Attempt, verdict: Verdict, *, with_outcome: bool) -> str:
     if verdict.reward is None:
         return verdict.outcome or "not asked"
     value, text = verdict.parts.get(part.name, verdict.reward), judged_text(attempt.rollout, part)
-    if limit is not None and part.accepts(value):
-        evaluation_set = None if attempt.example.is_for_training else attempt.example.prompt.source
-        if excess := limit.excess(attempt.rollout.text, evaluation_set):
-            return excess
     is_unmatched = not value and part.pattern and (part.type == "regex" or not re.search(part.pattern, text))
     outcome = (", accepted" if part.accepts(value) else ", rejected") if with_outcome else ""
     return f"{value:g}{outcome}{' (the pattern does not match)' if is_unmatched else ''}"
@@ -295,14 +293,3 @@ def _value(
 def _shorten(text: str) -> str:
     line = " ".join(text.split())
     return f'"{line}"' if len(line) <= _LONGEST_SHOWN else f'"{line[: _LONGEST_SHOWN - 1]}…"'
-
-
-def _table(where: str, values: dict[str, dict[str, str]]) -> Finding:
-    texts = list(dict.fromkeys(text for by_text in values.values() for text in by_text))
-    width = max(len(_shorten(text)) for text in texts)
-    lines = [
-        f"  {_shorten(text):{width}}  "
-        + ", ".join(f"{name} {by_text[text]}" for name, by_text in values.items() if text in by_text)
-        for text in texts
-    ]
-    return Finding("shown", "\n".join([f"made-up responses to {where}:", *lines]))

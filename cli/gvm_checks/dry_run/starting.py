@@ -1,6 +1,5 @@
 """Starts a job's dry run, in a process of its own, because the user's code may load a lot or never end."""
 
-import json
 import os
 import queue
 import signal
@@ -63,7 +62,7 @@ def _findings(output: IO[bytes], log: IO[bytes]) -> Iterator[Finding]:
     step = Finding("step", "starting", STEP_SECONDS)
     try:
         while line := lines.get(timeout=step.seconds):
-            finding = Finding(*json.loads(line))
+            finding = Finding.from_line(line)
             if finding.kind == "done":
                 return
             step = finding if finding.kind == "step" else step

@@ -1,147 +1,125 @@
-"""Tries a reward on right and wrong answers in the same form, each short and long, to check its threshold."""
+"""Looks for a wrong answer that a user's reward accepts. Finding none proves nothing, so it derives no threshold."""
 
-import asyncio
-import math
+import re
 import string
-from collections.abc import Sequence
-from dataclasses import dataclass, replace
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
+from typing import NamedTuple
 
+from gvm_api.errors import SpecProblem
 from gvm_api.spec.reward import RewardPart
-from gvm_checks.dry_run.episodes import EVASIVE, Attempt, ResponseKind, answer_text, nearly
+from gvm_api.wording import quoted
+from gvm_checks.dry_run.episodes import REASONING, Attempt, ResponseKind, answer_text
+from gvm_checks.dry_run.findings import Finding
 from gvm_checks.dry_run.prompts import Example
-from gvm_checks.dry_run.separation import Pair, Scored, Separation
 from gvm_checks.dry_run.task.answers import USUAL_FORMS
-from gvm_checks.dry_run.task.forms import Form
-from gvm_checks.dry_run.task.layouts import Layout
-from gvm_checks.dry_run.variations import PREAMBLE
+from gvm_checks.dry_run.task.forms import BARE, BOX, Form
+from gvm_checks.dry_run.task.sample import TaskRow
 from gvm_checks.dry_run.writer import Writer
-from gvm_tasks.rewards import Verifier
+from gvm_tasks.rewards import Verdict, Verifier
 from gvm_tasks.rewards.math.answers import inside_tags
-from gvm_tasks.rewards.scope import TOLERANCE
 
-SECONDS = 20.0
-_NUM_EXAMPLES = 3
-_LENGTH_SHARES = (0.005, 0.02, 0.1, 0.3, 0.6, 0.9)
-"""Lengths of the longer responses, as shares of the limit."""
-_CHARACTERS_PER_TOKEN = 5
-_USUAL_LAYOUTS = [Layout(form) for form in (*USUAL_FORMS, Form("#"))]
+_USUAL_FORMS = (*USUAL_FORMS, Form("#"))
+_SHOWN_TAG = re.compile(r"(?s)<(think)>|<(\w{2,30})>.{0,200}?</\2>")
 _OTHER_CHARACTERS = str.maketrans(
     string.digits + string.ascii_lowercase + string.ascii_uppercase,
     "9876543210" + string.ascii_lowercase[::-1] + string.ascii_uppercase[::-1],
 )
 
 
-@dataclass(frozen=True, kw_only=True, slots=True)
-class ThresholdTrial:
-    """Tries the part that decides acceptance, in the form that the prompts ask for, or else in the usual ones."""
+class Scored(NamedTuple):
+    """A made-up response, after the value of the part that decides."""
 
-    verifier: Verifier
-    part: RewardPart
-    writer: Writer
-    max_tokens: int
+    value: float
+    attempt: Attempt
+    verdict: Verdict
 
-    async def separation(self, examples: Sequence[Example]) -> Separation | None:
-        """None if the rows have no answers, or if the reward fails on them or is random.
+    @property
+    def text(self) -> str:
+        """The response and its value, for a message."""
+        return f"{quoted(self.attempt.rollout.text, 100)} gets {self.value:g}"
 
-        Raises:
-            TimeoutError: the reward takes more than `SECONDS` for all responses.
-        """
-        answered = [example for example in examples if example.prompt.answer and answer_text(example)]
-        async with asyncio.timeout(SECONDS):
-            return await self._separation(answered[:_NUM_EXAMPLES]) if answered else None
 
-    async def _separation(self, examples: Sequence[Example]) -> Separation | None:
-        first, *others = examples
-        asked = [pair for layout in first.layouts if (pair := await self._pair(first, layout))]
-        tried = asked if any(pair.is_told_apart for pair in asked) else [*asked, *await self._usual_pairs(first)]
-        if not tried:
-            return None
-        best = max(tried, key=lambda pair: (pair.is_told_apart, pair.right.value))
-        again = await self._scored(first, "in the form", best.layout.around(best.answer))
-        if not (again and math.isclose(again[0].value, best.right.value, rel_tol=TOLERANCE)):
-            return None
-        confused = None if best.is_told_apart and (best in asked or not asked) else tried[0]
-        if not best.is_told_apart:
-            return Separation(best=tried[0], confused=confused)
-        pairs = [best]
-        for example in others:
-            pair = await self._pair(example, best.layout) if example.layouts == first.layouts else None
-            pairs += [pair] if pair and pair.is_told_apart else []
-        wrong = [pair.wrong for pair in (*tried, *pairs) if pair.is_told_apart or pair in asked]
-        for pair in pairs:
-            wrong += await self._other_wrong(pair)
-        longer = await self._longer_pairs(best)
-        return Separation(
-            best=best,
-            confused=confused,
-            right=[pair.right for pair in pairs],
-            wrong=wrong,
-            long_right=[pair.right for pair in longer if pair.is_told_apart],
-            long_wrong=[pair.wrong for pair in longer if pair.is_told_apart],
-        )
+class Pair(NamedTuple):
+    """Two responses that only differ in their answer."""
 
-    async def _usual_pairs(self, example: Example) -> list[Pair]:
-        """One for each usual form, up to the first in which the threshold separates the two."""
-        pairs: list[Pair] = []
-        for layout in (layout for layout in _USUAL_LAYOUTS if layout not in example.layouts):
-            if pair := await self._pair(example, layout):
-                pairs.append(pair)
-                if self.part.accepts(pair.right.value) and not self.part.accepts(pair.wrong.value):
-                    break
-        return pairs
+    right: Scored
+    wrong: Scored
 
-    async def _pair(self, example: Example, layout: Layout) -> Pair | None:
-        """Where the column has a worked solution, the reward may expect its result, or all of it."""
-        pairs: list[Pair] = []
-        for answer in dict.fromkeys(filter(None, [example.final, inside_tags(answer_text(example))])):
-            if pair := await self._pair_with(example, layout, answer):
-                if pair.is_told_apart:
-                    return pair
-                pairs.append(pair)
-        return next(iter(pairs), None)
+    @property
+    def is_told_apart(self) -> bool:
+        """Whether the right one gets more."""
+        return self.right.value > self.wrong.value
 
-    async def _pair_with(self, example: Example, layout: Layout, answer: str, reasoning: str = "") -> Pair | None:
-        right = await self._scored(example, "in the form", layout.around(answer, reasoning))
-        # The reward may fail on a text that is no possible answer, but not on another row's.
-        for other in filter(None, [_unlike(answer), example.other_final] if right else []):
-            if wrong := await self._scored(example, "wrong", layout.around(other, reasoning)):
-                return Pair(layout, answer, right[0], wrong[0])
+
+async def judged_pairs(
+    verifier: Verifier, part: RewardPart, writer: Writer, example: Example
+) -> tuple[list[Pair], list[Pair]]:
+    """Pairs in the form that the prompt asks for, and if the reward tells none of them apart, in the usual forms."""
+    prompt = replace(example.prompt, rewards=(part.name,))
+
+    async def scored(kind: ResponseKind, response: str) -> Scored | None:
+        attempt = Attempt(example, kind, writer.reply(prompt, response), None)
+        verdict = await verifier.score(prompt, attempt.rollout)
+        value = verdict.parts.get(part.name, verdict.reward)
+        return None if value is None else Scored(value, attempt, verdict)
+
+    async def pairs_of(answer: str, form: Form) -> list[Pair]:
+        if (right := await scored("in the form", form.around(answer))) is None:
+            return []
+        wrong = await scored("wrong", form.around(_unlike(answer)))
+        if wrong is None and example.other_final:  # the reward may fail on a text that is no possible answer
+            wrong = await scored("wrong", form.around(example.other_final))
+        if wrong is None or wrong.value >= right.value:
+            return [Pair(right, wrong)] if wrong else []
+        near = await scored("wrong", form.around(answer[:-1] + ("2" if answer.endswith("1") else "1")))
+        # A near miss that gets all is within the reward's tolerance.
+        return [Pair(right, each) for each in (wrong, near) if each and each.value < right.value]
+
+    async def pairs_in(forms: Sequence[Form]) -> list[Pair]:
+        # Where the column has a worked solution, the reward may expect its result, or all of it.
+        answers = dict.fromkeys(filter(None, [example.row.final, inside_tags(answer_text(example))]))
+        return [pair for answer in answers for form in forms for pair in await pairs_of(answer, form)]
+
+    forms = list(_asked_forms(example.row))
+    asked = await pairs_in(forms)
+    if any(pair.is_told_apart for pair in asked):
+        return asked, []
+    return asked, await pairs_in([form for form in _USUAL_FORMS if form not in forms])
+
+
+def confusion(pairs: Sequence[Pair], part: RewardPart, field: str) -> Finding | None:
+    """A warning if the part tells none of these pairs apart. Only a remark if it may need what cannot be made up."""
+    if any(pair.is_told_apart for pair in pairs):
         return None
+    right, wrong = pairs[0]
+    reason = f"a right answer gets no more than a wrong one: {right.text}, and {wrong.text}"
+    row = right.attempt.example.row
+    if row.kind == "open" or not (part.accepts(wrong.value) or len(list(_asked_forms(row))) == 1):
+        return Finding("shown", f"among the made-up responses, {reason}; try real ones with gvm score --job")
+    fix = "unless it needs more than the row's answer, correct the reward, or ask for its form in the prompt"
+    return Finding("warning", SpecProblem(field, reason, f"{fix}; gvm score --job tries other responses"))
 
-    async def _other_wrong(self, pair: Pair) -> list[Scored]:
-        """Wrong responses that may get more than the pair's. One that gets all is within the reward's tolerance."""
-        example = pair.right.attempt.example
-        near = [pair.layout.around(answer) for answer in (nearly(pair.answer), example.other_final) if answer]
-        scored = await self._scored(example, "near miss", *near, _unlike(pair.answer), EVASIVE)
-        return [each for each in scored if each.value < pair.right.value]
 
-    async def _longer_pairs(self, pair: Pair) -> list[Pair]:
-        """The pair with more and more reasoning. Empty if the form has no room for any."""
-        example, layout = pair.right.attempt.example, pair.layout
-        reasonings = ["So,", *self._reasonings(example, len(layout.around(pair.answer)))]
-        longer = [each for text in reasonings if (each := await self._pair_with(example, layout, pair.answer, text))]
-        is_same_deduction = len({each.right.value for each in longer}) == 1
-        return [] if layout.reasoning is None and is_same_deduction else longer
+def accepted_wrong_answer(pairs: Sequence[Pair], part: RewardPart, field: str) -> Finding | None:
+    """A warning if the threshold accepts a wrong answer, although the reward has noticed that it is wrong."""
+    wrong = max((pair.wrong for pair in pairs if pair.is_told_apart), key=lambda each: each.value, default=None)
+    if wrong is None or not part.accepts(wrong.value):
+        return None
+    reason = f"{part.threshold:g} makes wrong answers count as correct, also in the accuracy: {wrong.text}"
+    fix = "set it to the lowest reward of a correct response, or let a part that only judges the answer decide"
+    return Finding("warning", SpecProblem(f"{field}.acceptThreshold", reason, f"{fix} (acceptBy)"))
 
-    def _reasonings(self, example: Example, num_other_characters: int) -> list[str]:
-        """Longer and longer texts, as far as they fit into the limit beside the rest of a response."""
-        typical = PREAMBLE if self.writer.can_spell(PREAMBLE) else answer_text(example) * 20  # besides the end token
-        token_ids = self.writer.verbatim(example.prompt, typical).token_ids
-        tokens_per_character = len(token_ids) / max(len(typical), 1)
-        room = self.max_tokens / max(tokens_per_character, 1 / _CHARACTERS_PER_TOKEN)
-        reasoning = PREAMBLE * (1 + int(room) // len(PREAMBLE))
-        lengths = [round(share * room) - num_other_characters - 1 for share in _LENGTH_SHARES]
-        return [reasoning[:length] for length in lengths if length > 0]
 
-    async def _scored(self, example: Example, kind: ResponseKind, *responses: str) -> list[Scored]:
-        """The responses that could be judged."""
-        prompt, scored = replace(example.prompt, rewards=(self.part.name,)), []
-        for response in dict.fromkeys(responses):
-            attempt = Attempt(example, kind, self.writer.reply(prompt, response), None)
-            verdict = await self.verifier.score(prompt, attempt.rollout)
-            if (value := verdict.parts.get(self.part.name, verdict.reward)) is not None:
-                scored.append(Scored(value, attempt, verdict))
-        return scored
+def _asked_forms(row: TaskRow) -> Iterator[Form]:
+    """The form of the answer, after any tags for reasoning that the prompt shows, with the usual white space."""
+    names = ("".join(groups) for groups in _SHOWN_TAG.findall(row.text))
+    if not (tag := next((name for name in names if not (row.form and f"<{name}>" in row.form.before)), "")):
+        yield from filter(None, [row.form])
+        return
+    for before, after in [row.form] if row.form else [BARE, BOX]:
+        yield from (Form(f"<{tag}>{REASONING}</{tag}>{gap}{before}", after) for gap in ("\n", ""))
+        yield Form(f"<{tag}>\n{REASONING}\n</{tag}>\n" + before.replace(">", ">\n", 1), after.replace("</", "\n</"))
 
 
 def _unlike(answer: str) -> str:

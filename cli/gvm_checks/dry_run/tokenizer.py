@@ -8,6 +8,7 @@ from concurrent.futures import Future
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from gvm_api.errors import SpecProblem
 from gvm_api.spec import ModelSpec
 from gvm_checks.dry_run.findings import STEP_SECONDS, Finding, Request, not_installed_warning
 from gvm_checks.dry_run.weights import models_to_load
@@ -50,7 +51,7 @@ def find_tokenizer(request: Request, say: Callable[[Finding], None]) -> "PreTrai
             say(Finding("warning", not_installed_warning("the chat template was", error.name)))
         elif Path(model.path, "tokenizer.json").is_file() and not may_need_torch:
             reason = f"its tokenizer cannot be loaded ({cause})"
-            say(Finding("problem", reason, field="spec.model.path", fix="save it again"))
+            say(Finding("problem", SpecProblem("spec.model.path", reason, "save it again")))
         else:
             say(Finding("untried", f"the chat template, because {model.path!r} gave no tokenizer ({cause})"))
     return None

@@ -5,7 +5,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
 
-from gvm_api.errors import SpecError
+from gvm_api.errors import SpecError, SpecProblem
 from gvm_api.spec import ModelSpec
 from gvm_checks.dry_run.findings import STEP_SECONDS, Finding, Request, not_installed_warning
 from gvm_host.adapter_fields import check_fields
@@ -38,7 +38,7 @@ def try_weights(request: Request, say: Callable[[Finding], None]) -> None:
         except SpecError as error:
             say(Finding.of(error if error.field.startswith("spec.model.lora") else error.at(field)))
         except Exception as error:  # noqa: BLE001 - each format has its own errors, and the learner's image may differ
-            say(Finding("warning", f"its weights cannot be loaded here ({one_line(error)[:200]})", field=field))
+            say(Finding.of(SpecProblem(field, f"its weights cannot be loaded here ({one_line(error)[:200]})")))
 
 
 def _load(model: ModelSpec) -> None:
@@ -73,7 +73,7 @@ def _try_hub_adapters(request: Request, say: Callable[[Finding], None]) -> None:
 
             if isinstance(file := try_to_load_from_cache(model.path, ADAPTER_CONFIG, revision=model.revision), str):
                 for warning in check_fields(model.path, read_adapter_config(str(Path(file).parent)), ()):
-                    say(Finding.of(warning)._replace(field=field))
+                    say(Finding.of(SpecProblem.of(warning).at(field)))
         except ModuleNotFoundError:
             return  # nothing has been downloaded
         except SpecError as error:

@@ -7,7 +7,6 @@ from typing import TYPE_CHECKING
 import numpy as np
 
 from gvm_api.spec import JobSpec
-from gvm_checks.dry_run.response_limit import ResponseLimit
 from gvm_tasks.datatypes.frame import Frame
 from gvm_tasks.datatypes.prompt import Prompt
 from gvm_tasks.datatypes.samples import Rollout
@@ -21,11 +20,10 @@ if TYPE_CHECKING:
 class Writer:
     """Writes responses in place of the job's policy. Without a tokenizer, their tokens are bytes."""
 
-    def __init__(self, spec: JobSpec | None = None, tokenizer: "PreTrainedTokenizerBase | None" = None) -> None:
-        self.stops: Sequence[str] = spec.rollout.stop if spec else ()
-        self.limit = None if spec is None or tokenizer is None else ResponseLimit(spec, tokenizer)
+    def __init__(self, spec: JobSpec, tokenizer: "PreTrainedTokenizerBase | None" = None) -> None:
+        self.stops: Sequence[str] = spec.rollout.stop
         self._tokenizer = tokenizer
-        if spec is not None and tokenizer is not None:
+        if tokenizer is not None:
             from gvm_tasks.rewards.response_text import ResponseText  # it needs the learner's packages
 
             self._text = ResponseText(tokenizer, spec.reward, self.stops)
@@ -46,13 +44,13 @@ class Writer:
         """A response with this text. It is read from its tokens, unless the vocabulary cannot spell it."""
         tokenizer, stop = self._tokenizer, from_stop(text, self.stops)
         token_ids = list(text.encode()) if tokenizer is None else tokenizer.encode(text, add_special_tokens=False)
-        if tokenizer is not None and self.can_spell(text):
+        if tokenizer is not None and self._can_spell(text):
             end = [] if stop or tokenizer.eos_token_id is None else [tokenizer.eos_token_id]
             return _rollout(prompt, token_ids + end, *self._text.read(prompt, token_ids + end, is_cut_off=not end))
         opening = thinking.opening(prompt.text, prompt.messages)
         return _rollout(prompt, token_ids, opening.by_template + text, Frame(opening.by_row, stop))
 
-    def can_spell(self, text: str) -> bool:
+    def _can_spell(self, text: str) -> bool:
         """Whether the text survives the tokenizer. That of a model for sums may have no letters."""
         tokenizer = self._tokenizer
         if tokenizer is None:

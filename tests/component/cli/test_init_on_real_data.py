@@ -8,7 +8,7 @@ from job_cases import ROOT
 from typer.testing import CliRunner
 
 from gvm_api.load import load_job
-from gvm_checks.dry_run.task import Task, task_remarks, task_warnings
+from gvm_checks.dry_run.task import Task, task_warnings
 from gvm_checks.dry_run.task.parts import unstated_parts
 from gvm_cli.main import app
 from gvm_tasks.prompts.job_problems import read_problems
@@ -354,10 +354,9 @@ def test_a_request_that_is_not_understood_can_be_followed_before_the_answer(rows
     assert rewards(spec, ["(Lima)\nAnswer: Lima", "Oslo", "(Rome)\nAnswer: Oslo"]) == [1, 1, 0]
 
 
-def test_a_rare_conflict_between_answers_is_named_without_a_warning():
+def test_a_rare_conflict_between_answers_gets_no_warning():
     spec, _ = new_job(simple("Entry #?", range(1, 41)) + simple("Entry #?", [-1]))
     assert warnings(spec) == []
-    assert "rows 1 and 41 differ in the answer" in next(task_remarks(task_of(spec)))
 
 
 def test_booleans_need_a_prompt_that_offers_them():

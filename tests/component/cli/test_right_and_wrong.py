@@ -96,7 +96,6 @@ def test_a_function_that_compares_responses_is_refused_without_a_scope():
     ("function", "settings", "says"),
     [
         ("raising", ["failureReward=0"], "makes the reward fail gets 0, and a wrong answer -1"),
-        pytest.param("raising", [], "no more than a wrong answer gets, which is -1", marks=pytest.mark.slow),
         pytest.param("raising", ["requireFinished=true", "failureReward=-1"], "", marks=pytest.mark.slow),
         ("lenient", [], "without an answer"),
     ],

@@ -83,7 +83,7 @@ def test_the_alpha_of_a_job_is_compared_with_that_in_the_file(tmp_path: Path, pl
     model = {"path": str(copy(plain, tmp_path, use_rslora=True, lora_alpha=3)), "lora": {"alpha": alpha}}
     spec, found = JobSpec.model_validate({"model": model, "dataset": {"path": "org/data"}}), []
     try_weights(Request(spec=spec, runs_here=False, has_code=True, calls_services=False), found.append)
-    assert [each.field for each in found if each.kind != "step"] == fields
+    assert [each.text.field for each in found if each.kind != "step"] == fields
 
 
 @pytest.mark.parametrize(

@@ -113,7 +113,7 @@ def test_validate_names_the_rows(has_tokenizer):
         "1 example left out for exceeding rollout.maxResponseTokens, 4 with the end token (sft.jsonl: row 3)",
         "1 example left out because text follows ';', where sampling ends (sft.jsonl: row 5)",
     }
-    assert {finding.text for finding in findings if finding.kind == "warning"} == {
+    assert {finding.text.reason for finding in findings if finding.kind == "warning"} == {
         "1 example left out because the response is empty (sft.jsonl: row 4)",
         *(by_tokens if has_tokenizer else ["2 examples rejected by the reward (sft.jsonl: row 2, row 5)"]),
     }

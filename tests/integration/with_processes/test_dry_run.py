@@ -35,7 +35,6 @@ def misnamed(completions, labels, **kwargs): return [1.0]
 def elsewhere(completions, **kwargs): return [None]
 def strict(completion, answer): return float(int(completion) == int(answer))
 def with_key(completion, answer): return float(os.environ["JUDGE"])
-def brief(completion, answer): return (answer in completion) - 0.001 * max(len(completion) - 100, 0)
 def lenient(completion, answer): return float(answer.endswith("7") or answer in completion)
 
 def asks_judge(completion, answer):
@@ -116,7 +115,7 @@ def test_a_response_limit_that_fits_no_answer_is_refused():
     assert "spec.rollout.maxResponseTokens: 4 is too few for the answer in 2 of 2 rows" in result.stderr
 
 
-def test_answers_beyond_the_response_limit_are_counted_and_never_shown_as_accepted():
+def test_answers_beyond_the_response_limit_are_counted():
     shutil.copytree(ROOT / "examples/arithmetic/policy", "model")
     Path("rows.csv").write_text("prompt,label\n1+1=,123456\n2+2=,1234\n3+3=,12345\n")
     dataset = {"path": "rows.csv", "answerField": "label", "maxPromptTokens": 32}
@@ -128,14 +127,6 @@ def test_answers_beyond_the_response_limit_are_counted_and_never_shown_as_accept
     assert "spec.rollout.maxResponseTokens: 4 is too few for the answer in 2 of 3 rows" in result.stderr
     assert "datasets[0].maxResponseTokens: 5 is too few for the answer in 1 of 3 rows" in result.stderr
     assert "raise it to at least 6" in result.stderr
-    assert ", accepted" not in result.stderr
-
-
-def test_a_threshold_that_long_correct_responses_miss_is_named():
-    result = gvm(
-        "validate", reward={"type": "python", "function": "own:brief", "timeoutSeconds": 600, "acceptThreshold": 1}
-    )
-    assert "spec.reward.acceptThreshold: 1 makes correct answers count as wrong" in result.stderr
 
 
 @pytest.mark.slow
@@ -281,14 +272,17 @@ def test_a_service_is_only_called_if_asked(serve):
 
 
 def test_a_step_that_misses_its_deadline_is_a_warning_and_leaves_no_process(monkeypatch):
-    def shortened(kind, text="", seconds=0.0, *rest):
+    read = Finding.from_line
+
+    def shortened(line):
         """The step of the reward is given no more time once its function has begun."""
-        wait_for(lambda: not text.startswith("trying") or Path("pid").exists())
-        return Finding(kind, text, 0.01 if text.startswith("trying") else 10 * seconds, *rest)
+        is_reward = (finding := read(line)).text.startswith("trying")
+        wait_for(lambda: not is_reward or Path("pid").exists())
+        return finding._replace(seconds=0.01) if is_reward else finding
 
     gvm("validate", "--static", reward=parts("hangs"))
     job = load_job(Path("job.yaml"))
-    monkeypatch.setattr(dry_run, "Finding", shortened)
+    monkeypatch.setattr(Finding, "from_line", shortened)
     *_, last = dry_run.dry_run(job, Request(spec=job.spec, runs_here=False, has_code=True, calls_services=False))
     assert (last.kind, last.text.endswith("(own:hangs) took longer than 0.01 s")) == ("warning", True)
     wait_for(lambda: not is_running(int(Path("pid").read_text())))
@@ -325,7 +319,7 @@ def test_a_judge_gets_no_call_for_further_rows(monkeypatch):
     write_sums(200)
     with judging_service() as service:
         monkeypatch.setenv("JUDGE", service.url)
-        assert "calls a service, which may cost money" in gvm("validate", reward=parts("asks_judge")).output
-        assert service.attempts["say 0"] < 200
+        gvm("validate", reward=parts("asks_judge"))
+        assert 0 < service.attempts["say 0"] < 200
         gvm("validate", "--call-services", reward={"type": "http", "url": service.url}, evaluation={"datasets": []})
         assert service.attempts["I do not know."] == 3

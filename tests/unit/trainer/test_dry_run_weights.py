@@ -24,7 +24,7 @@ def save_without(folder, weights, removed):
 def findings_for(folder):
     spec, findings = JobSpec.model_validate({"model": {"path": str(folder)}, "dataset": {"path": "a.jsonl"}}), []
     try_weights(Request(spec=spec, runs_here=False, has_code=True, calls_services=False), findings.append)
-    return [(each.kind, each.field) for each in findings if each.kind != "step"]
+    return [(each.kind, each.text.field) for each in findings if each.kind != "step"]
 
 
 @pytest.mark.parametrize("is_tied", [False, True])

@@ -3,12 +3,11 @@
 from collections.abc import Iterator, Sequence
 
 from gvm_api.spec.reward import RewardPart
-from gvm_api.wording import counted
 from gvm_checks.dry_run.task.answers import reward_warnings
 from gvm_checks.dry_run.task.questions import instruction_warnings, question_warnings
 from gvm_checks.dry_run.task.sample import Task
 
-__all__ = ["Task", "task_remarks", "task_warnings"]
+__all__ = ["Task", "task_warnings"]
 
 
 def task_warnings(task: Task, parts: Sequence[RewardPart], *, has_environment: bool = False) -> Iterator[str]:
@@ -18,11 +17,3 @@ def task_warnings(task: Task, parts: Sequence[RewardPart], *, has_environment: b
         yield from question_warnings(task)
     for part in parts:
         yield from reward_warnings(part, task) if part.needs_answer else ()
-
-
-def task_remarks(task: Task) -> Iterator[str]:
-    """What is worth knowing about a training set, although it need not be a fault."""
-    if (repeats := task.repeats).num_prompts < repeats.num_rows:
-        different = counted(repeats.num_prompts, "different prompt")
-        conflict = "; rows {} and {} differ in the answer".format(*repeats.conflicts[0]) if repeats.conflicts else ""
-        yield f"{repeats.num_rows:,} rows of {task.problems.rows.source} have only {different}{conflict}"

@@ -31,6 +31,7 @@ def test_groups_have_the_size_of_the_job(size, tmp_path, monkeypatch):
         Request(spec=JobSpec.model_validate(spec), runs_here=True, has_code=True, calls_services=False),
         [],
     )
-    asyncio.run(try_rewards(request, Writer(), made_up_attempts(try_prompts(request, None, print)), findings.append))
+    attempts = made_up_attempts(try_prompts(request, None, print), writer := Writer(request.spec))
+    asyncio.run(try_rewards(request, writer, attempts, findings.append))
     assert [finding.text for finding in findings if finding.kind in ("warning", "problem")] == []
     assert '"I do not know." reward 0, rejected' in " ".join(findings[-1].text.split())

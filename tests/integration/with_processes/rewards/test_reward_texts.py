@@ -109,15 +109,14 @@ def validate(tmp_path, monkeypatch):
         writer, findings = Writer(request.spec, TOKENIZER), []
         attempts = made_up_attempts(try_prompts(request, TOKENIZER, print), writer)
         asyncio.run(try_rewards(request, writer, attempts, findings.append))
-        return " ".join(findings[-1].text.split()), {each.field: each.text for each in findings if each.field}
+        return " ".join(findings[-1].text.split()), [each.text.field for each in findings if each.kind == "problem"]
 
     return run
 
 
-def test_validate_opens_the_thoughts_and_names_a_stop_text_that_spoils_the_answer(validate):
-    table, warnings = validate("own_lines", stop=["\nQ:"])
+def test_validate_opens_the_thoughts_and_shows_a_stop_text_that_spoils_the_answer(validate):
+    table, _ = validate("own_lines", stop=["\nQ:"])
     assert '"<think> Hm </think> 7 Q:" reward 0, rejected' in table
-    assert r"accepts '<think>\nHm\n</think>\n7', but not" in warnings["spec.rollout.stop"]
 
 
 @pytest.mark.parametrize(
@@ -132,4 +131,4 @@ def test_validate_opens_the_thoughts_and_names_a_stop_text_that_spoils_the_answe
     ],
 )
 def test_validate_names_the_scope_if_a_group_reproducibly_changes_the_results(validate, function, scope, warns):
-    assert list(validate(function, scope=scope)[1]) == ["spec.reward.scope"] * warns
+    assert validate(function, scope=scope)[1] == ["spec.reward.scope"] * warns
