@@ -14,9 +14,9 @@ from pydantic import BaseModel
 from gvm_api import names
 from gvm_api.base import section_of
 from gvm_api.job_file.changes import ON_RESUME, WHILE_SUSPENDED
-from gvm_api.job_file.recommended import POLICY
 from gvm_api.spec import API_VERSION, KIND, JobSpec, PodSpec
 from gvm_api.spec.affects import Affects
+from gvm_api.spec.defaults import POLICY
 from tools.crd.definition import schema
 from tools.crd.immutability import fields
 from tools.crd.rules import declared_rules

@@ -10,8 +10,8 @@ from gvm_api.job_file.overrides import apply_overrides
 from gvm_api.load import validate_job
 from gvm_api.spec import GVMTrainingJob
 from gvm_checks.plan.estimate import Estimate, estimate
+from gvm_checks.plan.machine import Machine
 from gvm_checks.plan.workload import Assumptions
-from gvm_cli.init.machine import Machine
 from gvm_cli.init.model import Model
 from gvm_cli.init.plan import DataPlan, RewardPlan
 from gvm_cli.init.recipe import Recipe

@@ -24,7 +24,6 @@ from gvm_checks.model_support import (
     check_learner_knows,
     kernel_warnings,
     unless_other_image,
-    untried_kernels,
 )
 from gvm_checks.queue_checks import queue_warnings
 from gvm_cli.terminal import printable
@@ -111,7 +110,7 @@ def check_job(
 
     data = partial(_data, progress=progress)
     make(
-        partial(_model, is_new=pins.is_new, show=show),
+        partial(_model, is_new=pins.is_new),
         *([_teacher] if trains else []),
         _chat_template,
         data,
@@ -160,9 +159,8 @@ def _dry_run(job: GVMTrainingJob, *, runs_here: bool, request: Request, is_brief
     shows_all = not is_brief or any(finding.kind == "problem" for finding in findings)
     for finding in findings:
         if finding.kind == "warning":
-            yield (
-                finding.text if request.trains else SpecProblem(*SpecProblem.of(finding.text).parts)
-            )  # nothing is proved
+            warning = SpecProblem.of(finding.text)
+            yield SpecProblem(*warning.parts, is_proved=warning.is_proved and request.trains)
         elif finding.kind == "problem":
             problems.append(finding.text)
         elif finding.kind != "step" and not runs_here and (shows_all or finding.kind == "untried"):
@@ -177,7 +175,7 @@ def warn(warnings: Iterable[str]) -> None:
         typer.echo(f"gvm: warning: {printable(warning)}", err=True)
 
 
-def _model(job: GVMTrainingJob, *, runs_here: bool, is_new: bool, show: Show) -> Iterator[str]:
+def _model(job: GVMTrainingJob, *, runs_here: bool, is_new: bool) -> Iterator[str]:
     model = job.spec.model
     if not runs_here and (problem := ambiguous_model(job.spec)):
         yield str(problem)
@@ -195,8 +193,6 @@ def _model(job: GVMTrainingJob, *, runs_here: bool, is_new: bool, show: Show) ->
     if not is_hub_id(model.path):
         check_model_files(model.path)
     yield from kernel_warnings(job.spec, configuration)
-    if not runs_here and (untried := untried_kernels(job.spec, configuration)):
-        show(f"not tried: {untried}")
 
 
 def _start(job: GVMTrainingJob, *, runs_here: bool) -> list[str]:

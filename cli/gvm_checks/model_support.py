@@ -15,7 +15,7 @@ from gvm_api.spec import JobSpec, ModelSpec
 from gvm_checks.dry_run.findings import not_installed_warning
 from gvm_checks.local_gpus import detect_gpus
 from gvm_checks.model_configuration import meta_model, without_adapter
-from gvm_host.linear_attention import COST, KERNELS, has_linear_attention, missing_kernels_warning
+from gvm_host.linear_attention import KERNELS, has_linear_attention, missing_kernels_warning
 from gvm_host.model_folder import base_of, check_positions
 from gvm_host.model_verdict import OTHER_CODE, architecture_of, verdict_on, verdicts
 
@@ -26,7 +26,7 @@ _WITHOUT_ATTENTION = {"linear_attention", "mamba", "conv", "recurrent", "mlp", "
 
 
 def check_job_model(spec: JobSpec, config: Mapping[str, Any], *, runs_here: bool) -> Iterator[str]:
-    """What `gvm validate` checks with a model's config.json, and `gvm init` for the job that it writes.
+    """What `gvm validate` checks with a model's config.json.
 
     Raises:
         ValueError: the job cannot train the model.
@@ -142,24 +142,11 @@ def unless_other_image(
     return SpecProblem(error.field, f"{error.reason} here", "try the job's container images with gvm doctor --cluster")
 
 
-def untried_kernels(spec: JobSpec, config: Mapping[str, Any]) -> str:
-    """What this machine cannot show about the kernels of a learner on GPUs. Empty if the model needs none."""
-    if not _needs_kernels(spec, config) or detect_gpus().devices:
-        return ""
-    return (
-        "whether the learner has fla-core for this model's linear attention, because this machine has no GPU. The "
-        f"CUDA image and gvm setup install it. Without it transformers has no kernels; {COST}"
-    )
-
-
 def kernel_warnings(spec: JobSpec, config: Mapping[str, Any]) -> Iterator[str]:
     """The warning if the learner would train linear attention on this machine's GPUs without its kernels."""
-    if _needs_kernels(spec, config) and find_spec(KERNELS) is None and detect_gpus().devices:
+    needs_kernels = spec.learner.resources.num_gpus > 0 and has_linear_attention(config)
+    if needs_kernels and find_spec(KERNELS) is None and detect_gpus().devices:
         yield missing_kernels_warning()
-
-
-def _needs_kernels(spec: JobSpec, config: Mapping[str, Any]) -> bool:
-    return spec.learner.resources.num_gpus > 0 and has_linear_attention(config)
 
 
 def _runs_in_vllm(code: Any, model: ModelSpec) -> bool:

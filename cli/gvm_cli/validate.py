@@ -11,7 +11,6 @@ from gvm_api.job_file.changes import as_in_job
 from gvm_api.job_file.small_data import fitted
 from gvm_api.spec import GVMTrainingJob, JobSpec, defaults
 from gvm_checks.data_size import training_sizes
-from gvm_checks.job_advice import efficiency_advice
 from gvm_checks.job_checks import STATIC_CHECKS, is_static
 from gvm_checks.plan.volume import volume_warnings
 from gvm_cli.checking import Static, check_job
@@ -52,7 +51,13 @@ def report_valid(file: Path, job: GVMTrainingJob, warnings: Sequence[str], *, st
     sizes = training_sizes(job.spec, asks_hub=not is_static(static))
     typer.echo(_derived(job.spec, sizes), nl=False)
     typer.echo(f"{file}: OK ({job.metadata.name})")
-    for advice in efficiency_advice(job.spec, sizes):
+    rollout, learner = job.spec.rollout, job.spec.learner
+    has_own_gpus = rollout.resources.num_gpus and learner.resources.num_gpus and not rollout.colocate
+    if has_own_gpus and not job.spec.algorithm.max_staleness:
+        fix = "algorithm.maxStaleness: 1 overlaps them"
+        if job.spec.allocation.has_two_stages:
+            fix = "gvm_paper cannot overlap them, but rollout.colocate lets both use all GPUs of a node"
+        advice = f"the GPUs of servers and learner take turns, so one side is always idle; {fix}"
         typer.echo(f"gvm: advice: {advice}", err=True)
 
 

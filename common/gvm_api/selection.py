@@ -3,8 +3,8 @@
 import math
 from typing import Any, TypeVar, cast
 
-from gvm_api.job_file.recommended import SHORT_RESPONSE_TOKENS
 from gvm_api.spec import AllocationSpec, JobSpec
+from gvm_api.spec.defaults import SHORT_RESPONSE_TOKENS
 from gvm_api.spec.policies import GROUP as GROUP
 from gvm_api.spec.policies import EstimatorKind, estimator_kind
 

@@ -7,7 +7,7 @@ from gvm_api.errors import SpecProblem
 
 KERNELS = "fla"
 """The module of the package fla-core, which transformers uses if it can import it."""
-COST = (
+_COST = (
     "its reference code keeps over three times the memory of an ordinary layer, and its time grows with the square of "
     "the length: an update on 8,000 tokens per sequence takes about seven times as long"
 )
@@ -25,6 +25,6 @@ def missing_kernels_warning(cause: str = "is not installed") -> SpecProblem:
     return SpecProblem(
         "spec.model.path",
         f"this model has linear attention, and the package fla-core {cause}, so transformers does without its kernels; "
-        f"{COST}",
+        f"{_COST}",
         "use the CUDA image, run gvm setup --device cuda, or pip install fla-core",
     )

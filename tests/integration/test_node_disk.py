@@ -11,7 +11,7 @@ from real_runs import ROOT, TIMEOUT_SECONDS, finish, short_job, start
 from gvm_api.load import load_job
 from gvm_checks.model_configuration import read_configuration
 from gvm_checks.plan.model_shape import model_shape
-from gvm_cli.init.resources import disk_bytes
+from gvm_checks.plan.resources import disk_bytes
 
 pytestmark = pytest.mark.slow
 

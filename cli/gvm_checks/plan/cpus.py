@@ -9,6 +9,7 @@ from dataclasses import dataclass, replace
 
 from gvm_api import resolved
 from gvm_api.spec import JobSpec
+from gvm_checks.plan.fields import Fields, as_advice, with_fields
 from gvm_checks.plan.gpus import GB
 from gvm_checks.plan.learner import checkpoint_bytes, learner_memory, model_bytes, num_trained
 from gvm_checks.plan.model_shape import ModelShape
@@ -16,7 +17,9 @@ from gvm_checks.plan.model_shape import ModelShape
 _SERVER, _LEARNER, _OTHERS = GB, round(0.7 * GB), round(0.3 * GB)
 """Bytes of Python and its libraries: in a server, in a learner process, and in allocator and rewards together."""
 _COPY, _LIBRARIES = "learner: copy for a checkpoint", "Python and libraries"
-_LAST_RESORT = "train an adapter (model.lora, with ten times the learningRate) or a smaller model"
+_LAST_RESORT = "train an adapter (model.lora) or a smaller model"
+_FEWEST_TOKENS = 512
+"""Smaller micro-batches would save little memory, and cost time."""
 _CACHE = "VLLM_CPU_KVCACHE_SPACE"
 """The variable with a server's KV cache in GiB. The operator sets it to 1 unless the job does."""
 
@@ -52,9 +55,8 @@ def estimate_on_cpus(spec: JobSpec, shape: ModelShape, sequence_tokens: int | No
     value_bytes = resolved.value_bytes(spec.model, on_gpu=False)
     num_servers, num_learners = spec.rollout.replicas, spec.learner.replicas * spec.learner.processes_per_node
     # What is offloaded stays in the same memory.
-    per_learner = learner_memory(
-        _with_learner(spec, offload="none", offload_activations=None), shape, value_bytes=value_bytes
-    )
+    kept = with_fields(spec, {"learner.offload": "none", "learner.offloadActivations": None})
+    per_learner = learner_memory(kept, shape, value_bytes=value_bytes)
     filled = min(
         1.0, _tokens_per_update(spec, sequence_tokens or spec.longest_sequence) / spec.learner.micro_batch_tokens
     )
@@ -84,9 +86,9 @@ def cpu_faults(spec: JobSpec, shape: ModelShape, room: Room, sequence_tokens: in
     needs, lines = estimate_on_cpus(spec, shape, sequence_tokens).needs, []
     if needs.memory > room.memory:
         helping = (
-            fix
-            for fix, lean in _memory_remedies(spec)
-            if estimate_on_cpus(lean, shape, sequence_tokens).needs.memory <= room.memory
+            as_advice(fields)
+            for fields, _ in leaner_settings(spec, shape)
+            if estimate_on_cpus(with_fields(spec, fields), shape, sequence_tokens).needs.memory <= room.memory
         )
         lines.append(
             f"spec.learner: the run needs up to {needs.memory / GB:.1f} GB of memory, but this machine has "
@@ -106,13 +108,17 @@ def _tokens_per_update(spec: JobSpec, sequence_tokens: int) -> int:
     return math.ceil(num_samples / spec.algorithm.updates_per_iteration) * sequence_tokens
 
 
-def _memory_remedies(spec: JobSpec) -> Iterator[tuple[str, JobSpec]]:
-    """Changes that save memory and leave the gradient as it is, the cheapest first."""
-    tokens = spec.learner.micro_batch_tokens
-    while (tokens := tokens // 2) >= spec.longest_sequence:
-        yield f"set learner.microBatchTokens: {tokens}", _with_learner(spec, micro_batch_tokens=tokens)
-    yield "set learner.gradientCheckpointing: true", _with_learner(spec, gradient_checkpointing=True)
+def leaner_settings(spec: JobSpec, shape: ModelShape) -> Iterator[tuple[Fields, float]]:
+    """Settings with the same gradient from the fastest to the smallest, and the share of the memory that each may take.
 
-
-def _with_learner(spec: JobSpec, **changes: object) -> JobSpec:
-    return spec.model_copy(update={"learner": spec.learner.model_copy(update=changes)})
+    Smaller micro-batches cost almost no time on a CPU, so they are used to leave half of the memory to other programs.
+    """
+    fewest, tokens = max(_FEWEST_TOKENS, spec.longest_sequence), spec.learner.micro_batch_tokens
+    while tokens > fewest:
+        yield {"learner.microBatchTokens": tokens}, 0.5
+        tokens //= 2
+    fields: Fields = {"learner.microBatchTokens": fewest}
+    yield fields, 1.0
+    yield fields | {"learner.zeroStage": 0}, 1.0  # without ZeRO's second copy of the weights
+    if shape.details.can_recompute:
+        yield fields | {"learner.zeroStage": 0, "learner.gradientCheckpointing": True}, 1.0

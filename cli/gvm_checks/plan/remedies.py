@@ -1,24 +1,22 @@
 """Finds the field that makes a job fit, by trying changes on copies of the job. Pure."""
 
 import math
-from collections.abc import Iterator, Mapping
-from typing import Any
+from collections.abc import Iterable, Iterator
 
 from kubernetes.utils.quantity import parse_quantity
 
 from gvm_api import resolved
 from gvm_api.gpu_time.server_memory import FIXED_CACHE, SHARE_TAKEN
-from gvm_api.job_file.recommended import ADAPTER_LEARNING_RATE
 from gvm_api.load import InvalidJobError, validate_job
-from gvm_api.spec import GVMTrainingJob, LoraSpec
+from gvm_api.paths import value_at
+from gvm_api.spec import GVMTrainingJob, JobSpec
 from gvm_checks.plan.estimate import Estimate, estimate
+from gvm_checks.plan.fields import Fields, as_advice
 from gvm_checks.plan.gpus import GB, GPUS, GPUS_PER_NODE
+from gvm_checks.plan.layout import ONCE, learner_settings
 from gvm_checks.plan.learner import host_gibibytes
 from gvm_checks.plan.model_shape import ModelShape
 from gvm_checks.plan.workload import Assumptions
-
-Changes = Mapping[str, Any]
-"""Values by field, e.g. learner.zeroStage."""
 
 
 def faults(job: GVMTrainingJob, shape: ModelShape, planned: Estimate, assumed: Assumptions) -> list[str]:
@@ -27,7 +25,7 @@ def faults(job: GVMTrainingJob, shape: ModelShape, planned: Estimate, assumed: A
     if not planned.learner_fits:
         parts = sorted(planned.learner_parts.items(), key=lambda part: -part[1])[:2]
         most = " and ".join(f"{size / GB:.1f} GB of {name}" for name, size in parts)
-        fix = _first_that_helps(job, shape, planned.gpu, assumed, _learner_remedies(job), "learner_fits")
+        fix = _first_that_helps(job, shape, planned.gpu, assumed, _learner_remedies(job, shape), "learner_fits")
         lines.append(
             f"spec.learner: needs {sum(planned.learner_parts.values()) / GB:.1f} GB on each GPU, including {most}, but "
             f"the {planned.gpu} has {memory:g} GB; {fix}"
@@ -35,7 +33,7 @@ def faults(job: GVMTrainingJob, shape: ModelShape, planned: Estimate, assumed: A
     if more := _host_remedy(job, shape, planned):
         lines.append(
             f"spec.learner.resources.limits.memory: {job.spec.learner.resources.limits['memory']} is less than the "
-            f"{planned.offloaded / GB:.1f} GB that each pod may offload; {_describe_changes(more)}"
+            f"{planned.offloaded / GB:.1f} GB that each pod may offload; {as_advice(more)}"
         )
     split = job.spec.rollout.tensor_parallel_size
     if not shape.can_be_split(split):
@@ -67,50 +65,22 @@ def faults(job: GVMTrainingJob, shape: ModelShape, planned: Estimate, assumed: A
     return lines
 
 
-def _learner_remedies(job: GVMTrainingJob) -> Iterator[Changes]:
-    """Changes in the order of their cost, free ones first, and an adapter instead of all weights last."""
-    learner, spec = job.spec.learner, job.spec
-    longest = spec.dataset.max_prompt_tokens + spec.rollout.max_response_tokens
-    cheap: dict[str, Any] = {}
-    if spec.model.dtype == "float32":
-        cheap["model.dtype"] = "bfloat16"
-    if learner.reduce_once_per_update:
-        cheap["learner.reduceOncePerUpdate"] = False
-    if not learner.gradient_checkpointing:
-        cheap["learner.gradientCheckpointing"] = True
-    if learner.micro_batch_tokens > longest:
-        cheap["learner.microBatchTokens"] = longest
-    can_shard = learner.zero_stage < 3 and not spec.rollout.colocate
-    if can_shard and learner.replicas * learner.processes_per_node > 1:
-        cheap["learner.zeroStage"] = 3
-    yield from ({field: value} for field, value in cheap.items())
-    yield cheap
-    sharded = cheap | ({"learner.zeroStage": 3} if can_shard else {})
-    more_gpus = [
-        sharded | {"learner.processesPerNode": num_gpus, **_gpu_limit(job, "learner", num_gpus)}
-        for num_gpus in (2, 4, GPUS_PER_NODE)
-        if num_gpus > learner.processes_per_node
-    ]
-    inputs = {} if learner.offload_activations else {"learner.offloadActivations": True}
-    yield from (inputs, cheap | inputs)
-    offloaded = {"learner.offload": "optimizer"} if learner.offload == "none" else {}
-    yield from (offloaded, cheap | offloaded, sharded | offloaded, sharded | offloaded | inputs)
-    yield from more_gpus
-    yield from (sharded | {"learner.offload": "all"} | extra for extra in ({}, inputs))
-    if spec.model.lora is None:
-        adapter: dict[str, Any] = {"model.lora": {"rank": LoraSpec().rank}}
-        adapter["learner.learningRate"] = max(ADAPTER_LEARNING_RATE, min(10 * learner.learning_rate, 1e-4))
-        yield from (changes | adapter for changes in ({}, cheap, cheap | inputs, *more_gpus))
+def _learner_remedies(job: GVMTrainingJob, shape: ModelShape) -> list[Fields]:
+    """Those without offloading first, which is slow, and among them the fewest changes."""
+    spec = job.spec
+    base = {"model.dtype": "bfloat16"} if spec.model.dtype == "float32" else {}
+    tries = (
+        {path: value for path, value in (base | {ONCE: False} | fields).items() if _differs(spec, path, value)}
+        for fields in learner_settings(spec, shape)
+    )
+    return sorted([base, *tries], key=lambda changes: ("learner.offload" in changes, len(changes)))
 
 
-def _gpu_limit(job: GVMTrainingJob, role: str, num_gpus: int) -> Changes:
-    """A role's limits with another number of the GPUs that it already uses."""
-    resources = getattr(job.spec, role).resources
-    name = next(iter(resources.gpu_names), "nvidia.com/gpu")
-    return {f"{role}.resources.limits": {**resources.limits, name: num_gpus}}
+def _differs(spec: JobSpec, path: str, value: object) -> bool:
+    return (value_at(spec, path) or False) != value
 
 
-def _host_remedy(job: GVMTrainingJob, shape: ModelShape, planned: Estimate, *, is_new: bool = False) -> Changes:
+def _host_remedy(job: GVMTrainingJob, shape: ModelShape, planned: Estimate, *, is_new: bool = False) -> Fields:
     """A memory limit for the pod's peak. A job's present settings only get one if the offloaded state cannot fit."""
     limit = job.spec.learner.resources.limits.get("memory")
     needed = host_gibibytes(job.spec, shape, value_bytes=resolved.value_bytes(job.spec.model, on_gpu=True))
@@ -121,21 +91,20 @@ def _host_remedy(job: GVMTrainingJob, shape: ModelShape, planned: Estimate, *, i
     return {f"learner.resources.{kind}.memory": f"{needed}Gi" for kind in kinds}
 
 
-def _server_remedies(job: GVMTrainingJob, shape: ModelShape) -> Iterator[Changes]:
-    current_gpus = job.spec.rollout.resources.num_gpus
+def _server_remedies(job: GVMTrainingJob, shape: ModelShape) -> Iterator[Fields]:
+    resources = job.spec.rollout.resources
     if job.spec.model.dtype == "float32":
         yield {"model.dtype": "bfloat16"}
     if "gpu-memory-utilization" in job.spec.rollout.engine_args:
         yield {"rollout.engineArgs.gpu-memory-utilization": SHARE_TAKEN}
     for num_gpus in (2, 4, GPUS_PER_NODE):
-        if num_gpus > current_gpus and shape.can_be_split(num_gpus):
-            yield _gpu_limit(job, "rollout", num_gpus)
-    correction = {} if job.spec.algorithm.importance_cap else {"algorithm.importanceCap": 2}
-    yield {"rollout.engineArgs.kv-cache-dtype": "fp8", **correction}  # last, because it changes the samples
+        if num_gpus > resources.num_gpus and shape.can_be_split(num_gpus):
+            name = next(iter(resources.gpu_names), "nvidia.com/gpu")
+            yield {"rollout.resources.limits": {**resources.limits, name: num_gpus}}
 
 
 def _first_that_helps(
-    job: GVMTrainingJob, shape: ModelShape, gpu: str, assumed: Assumptions, tries: Iterator[Changes], wanted: str
+    job: GVMTrainingJob, shape: ModelShape, gpu: str, assumed: Assumptions, tries: Iterable[Fields], wanted: str
 ) -> str:
     servers_fitted = estimate(job, shape, gpu, assumed).servers_fit
     for changes in tries:
@@ -144,11 +113,11 @@ def _first_that_helps(
         planned = estimate(changed, shape, gpu, assumed)
         if getattr(planned, wanted) and (planned.servers_fit or not servers_fitted):
             memory = _host_remedy(changed, shape, planned, is_new=True) if wanted == "learner_fits" else {}
-            return _describe_changes({**changes, **memory})
-    return "use a GPU with more memory, or a smaller model"
+            return as_advice({**changes, **memory})
+    return "use more GPUs or larger ones, or train an adapter; gvm init finds a layout that fits"
 
 
-def _with_changes(job: GVMTrainingJob, changes: Changes) -> GVMTrainingJob | None:
+def _with_changes(job: GVMTrainingJob, changes: Fields) -> GVMTrainingJob | None:
     """The job with other values, or None if the spec does not allow them."""
     manifest = job.model_dump(mode="json", by_alias=True, exclude_unset=True)
     for field, value in changes.items():
@@ -161,15 +130,3 @@ def _with_changes(job: GVMTrainingJob, changes: Changes) -> GVMTrainingJob | Non
         return validate_job(manifest)
     except InvalidJobError:
         return None
-
-
-def _describe_changes(changes: Changes) -> str:
-    return "set " + " and ".join(f"{field}: {_format_value(value)}" for field, value in changes.items())
-
-
-def _format_value(value: Any) -> str:
-    if isinstance(value, dict):
-        return "{" + ", ".join(f"{key}: {element}" for key, element in value.items()) + "}"
-    if isinstance(value, float) and value < 1e-3:
-        return f"{value:.1e}"  # YAML 1.1 reads 1e-05 as text
-    return str(value).lower() if isinstance(value, bool) else str(value)

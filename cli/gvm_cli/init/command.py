@@ -146,7 +146,6 @@ def init(
         plan = with_token_counts(recipe, tokenizer)
         text, sizes = sized_job(replace(recipe, data=plan), machine)
         job = parse_job(text, source="the new job")
-        policy.check_job(job.spec)
         warnings = _write_if_valid(file, text, job)
     except InvalidJobError:
         raise

@@ -13,7 +13,7 @@ from pydantic import ValidationError
 from gvm_api import names
 from gvm_api.load import parse_job
 from gvm_api.spec import GVMTrainingJob, JobSpec
-from gvm_cli.init.plan import Fields
+from gvm_checks.plan.fields import Fields
 
 _COMMENTS = {
     "dataset.maxPromptTokens": "longer prompts are dropped",

@@ -7,9 +7,8 @@ from pathlib import Path
 from typing import Any
 
 from gvm_api.errors import SpecError
-from gvm_api.spec import DatasetSpec, JobSpec, ModelSpec
+from gvm_api.spec import DatasetSpec, ModelSpec
 from gvm_checks.model_configuration import DamagedFileError, read_chat_template, read_configuration, without_adapter
-from gvm_checks.model_support import check_job_model
 from gvm_checks.plan.model_shape import ModelShape, model_shape
 from gvm_host.model_verdict import Verdict, verdict_on
 
@@ -43,19 +42,11 @@ class Model:
         except SpecError as error:
             raise error.at("--model") from error
 
-    def check_job(self, spec: JobSpec) -> None:
-        """Raise ValueError if `gvm validate` would refuse this model, and no field of the job can change that."""
-        try:
-            list(check_job_model(spec, self.config, runs_here=False) if self.config else ())
-        except SpecError as error:
-            is_sketch = "model_type" not in self.config  # such as a file with only the number of positions
-            if not (self._needs_trust or is_sketch):
-                raise error.at("--model") from error
-
-    @property
-    def _needs_trust(self) -> bool:
-        """Whether it may only work with model.trustRemoteCode, which is for the user to set."""
-        return "AutoConfig" in (self.config.get("auto_map") or ())
+    def downloaded_bytes(self, shape: ModelShape) -> int:
+        """The bytes of its weights, unless they are on this machine."""
+        stored = self.config.get("dtype") or self.config.get("torch_dtype")
+        is_local = Path(self.path, "config.json").is_file()
+        return 0 if is_local else shape.num_parameters * (2 if stored in ("bfloat16", "float16") else 4)
 
     @property
     def longest_sequence(self) -> int | None:

@@ -2,16 +2,13 @@
 
 from collections.abc import Sequence
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from gvm_api.spec.reward import Difference
 
 if TYPE_CHECKING:  # they load pyarrow, for which the command's help should not wait
     from gvm_checks.dry_run.task import Task
     from gvm_tasks.prompts.problems import Problem
-
-Fields = dict[str, Any]
-"""Values of a job by their path below spec, e.g. learner.zeroStage."""
 
 DEFAULT_DATASET = "open-r1/Big-Math-RL-Verified-Processed"
 

@@ -3,10 +3,11 @@
 import math
 from dataclasses import dataclass
 
-from gvm_api.job_file.recommended import group_size
+from gvm_api.spec.policies import GROUP
+from gvm_checks.plan.fields import Fields
 from gvm_cli.init.lengths import context_tokens, prompt_limit
 from gvm_cli.init.model import Model
-from gvm_cli.init.plan import DataPlan, Fields, RewardPlan
+from gvm_cli.init.plan import DataPlan, RewardPlan
 from gvm_host.model_verdict import needs_bfloat16_on_cpus
 
 _MAX_SAMPLES_PER_PROMPT = 100
@@ -86,7 +87,7 @@ def _budget(recipe: Recipe, num_gpus: int, num_rows: int) -> Fields:
     On small data, at most half of the prompts are sampled in an iteration, so that the allocation has a choice.
     """
     wanted = min(num_gpus, 4) * (512 if recipe.model.thinks else 1024) or 128
-    width, num_usable = group_size(recipe.algorithm or "grpo"), num_rows - num_rows // 10  # more may be too long
+    width, num_usable = 1 if recipe.algorithm == "raftpp" else GROUP, num_rows - num_rows // 10  # more may be too long
     num_samples = min(wanted, max(1, width * num_usable // 2))
     most_iterations = 10 * math.floor(_MAX_SAMPLES_PER_PROMPT * max(1, num_rows) / num_samples / 10)
     return {

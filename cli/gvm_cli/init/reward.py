@@ -3,8 +3,8 @@
 import re
 from collections.abc import Callable
 
-from gvm_api.job_file.recommended import BASELINE
 from gvm_api.spec import RewardSpec
+from gvm_api.spec.defaults import BASELINE
 from gvm_api.spec.rules.rewards import IS_ADDRESS
 from gvm_cli.init.built_in_reward import built_in_reward
 from gvm_cli.init.plan import ANSWER_PARTS, DataPlan, RewardPlan

@@ -4,24 +4,22 @@ from collections.abc import Iterator
 from dataclasses import replace
 from operator import attrgetter
 
-from gvm_api.job_file.recommended import baseline_advice
 from gvm_api.job_file.small_data import fitted
 from gvm_api.spec import GVMTrainingJob, JobSpec
 from gvm_api.wording import counted
 from gvm_checks.plan import remembered
+from gvm_checks.plan.cpus import estimate_on_cpus, leaner_settings
 from gvm_checks.plan.estimate import estimate
+from gvm_checks.plan.fields import Fields, with_fields
+from gvm_checks.plan.layout import cheapest_layout, node_gibibytes, unsized_layout
 from gvm_checks.plan.learner import PROCESS_MEMORY
+from gvm_checks.plan.machine import Machine
 from gvm_checks.plan.model_shape import ModelShape
+from gvm_checks.plan.resources import disk_requests, grace_period, sized_resources
 from gvm_checks.plan.workload import Assumptions, default_assumptions
-from gvm_cli.init.cpu_sizing import sized_for_cpus
-from gvm_cli.init.grace_period import grace_period
 from gvm_cli.init.job_text import job_of, job_text
-from gvm_cli.init.layout import cheapest_layout, node_gibibytes, unsized_layout, with_fields
 from gvm_cli.init.lengths import mean_prompt_tokens, prompt_limit
-from gvm_cli.init.machine import Machine
-from gvm_cli.init.plan import Fields
 from gvm_cli.init.recipe import Recipe, recipe_fields
-from gvm_cli.init.resources import sized_resources
 from gvm_cli.plan.remarks import unmeasured_remarks
 from gvm_cli.plan.tables import run_cost
 
@@ -69,8 +67,22 @@ def _on_cpus(recipe: Recipe, machine: Machine) -> tuple[Fields, list[str]]:
     if shape.details.unmeasured_factor and shape.details.can_recompute:
         fields |= {"learner.gradientCheckpointing": True}
     spec = _as_it_runs(fields, recipe).spec
-    sized, note = sized_for_cpus(spec, shape, recipe.model, machine)
-    return fields | sized, [note, *unmeasured_remarks(spec, shape)]
+    for lean, share in leaner_settings(spec, shape):
+        planned = estimate_on_cpus(with_fields(spec, lean), shape)
+        if planned.needs.memory <= share * machine.node_memory:
+            break
+    needed, least = (f"{size / 2**30:.1f} GiB" for size in (planned.needs.memory, planned.least_memory))
+    note = f"It needs up to {needed} of memory, of {machine.described_memory}."
+    if planned.least_memory > machine.node_memory and machine.memory_option:  # otherwise it may be for another machine
+        raise ValueError(
+            f"--host-memory {machine.memory_option}: host memory is the limit, because training on CPUs needs at least "
+            f"{least}; use {'' if spec.model.lora else '--lora, '}a smaller model or a larger machine"
+        )
+    if planned.needs.memory > machine.node_memory:
+        note += f" Warning: it may run out, and needs at least {least}. --lora or a smaller model needs less."
+    learner, server = disk_requests(spec, shape, downloaded=recipe.model.downloaded_bytes(shape))
+    fields |= lean | {"learner.resources.requests": learner, "rollout.resources.requests": server}
+    return fields, [note, *unmeasured_remarks(spec, shape)]
 
 
 def _on_gpus(recipe: Recipe, machine: Machine) -> tuple[Fields, list[str]]:
@@ -113,7 +125,8 @@ def _first_that_fits(recipe: Recipe, shape: ModelShape, machine: Machine) -> Fie
         layout = cheapest_layout(job, shape, machine, assumed, allows_nccl=not recipe.model.needs_adapter)
         if layout is not None:
             spec = with_fields(job.spec, layout)
-            resources = sized_resources(spec, shape, recipe.model, per_process=machine.process_memory)
+            downloaded = recipe.model.downloaded_bytes(shape)
+            resources = sized_resources(spec, shape, downloaded=downloaded, per_process=machine.process_memory)
             return fields | layout | resources | grace_period(spec, shape, machine.gpu, assumed)
     return None
 
@@ -216,8 +229,6 @@ def _budget_notes(recipe: Recipe, spec: JobSpec, machine: Machine) -> Iterator[s
         f"samples{f' ({total:.3g} samples per prompt in all)' if data.is_counted else ''}, "
         f"of up to {spec.rollout.max_response_tokens:,} tokens (--max-response-tokens)."
     )
-    if recipe.response_tokens and (advice := baseline_advice(spec, recipe.response_tokens, as_option=True)):
-        yield f"{advice[0].upper()}{advice[1:]}."
     limit, num_short = prompt_limit(recipe.model, data, has_gpus=machine.num_gpus > 0)
     if num_short < 0.9 * data.num_prompts:
         yield (

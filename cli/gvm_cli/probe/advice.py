@@ -3,15 +3,14 @@
 from dataclasses import dataclass
 from typing import Any
 
-from gvm_api.job_file.recommended import POLICY
 from gvm_api.job_file.small_data import fitted
-from gvm_api.job_file.training_warnings import allocation_advice
 from gvm_api.load import InvalidJobError, validate_job
 from gvm_api.paths import is_stated
 from gvm_api.spec import GVMTrainingJob, JobSpec
+from gvm_api.spec.defaults import POLICY
+from gvm_api.spec.policies import GROUP
 from gvm_api.spec.training import MAX_PROMPTS
 from gvm_api.trial import Forecast, Interval, Probe
-from gvm_checks.job_advice import repeats_advice
 
 _WORTH_IT = 1.15
 """With a smaller ceiling, choosing prompts does not pay."""
@@ -37,9 +36,11 @@ def advise(job: GVMTrainingJob, probe: Probe) -> Advice:
         return Advice(settings={}, reasons=[_too_few(probe)])
     if spec.reward.compares_groups and not algorithm.needs_groups:
         return Advice(settings={}, reasons=["the reward has scope group, so savings from single samples do not apply"])
-    if allocation.policy == POLICY and not allocation_advice(spec, probe.num_training_prompts):
-        return Advice(settings={}, reasons=_remarks(job, {}, probe.num_training_prompts))
     num_samples = allocation.samples_per_prompt * algorithm.prompts_per_iteration
+    width = max(GROUP if algorithm.needs_groups else 1, allocation.min_samples)
+    has_no_choice = num_samples >= width * probe.num_training_prompts
+    if allocation.policy == POLICY and (allocation.samples_per_prompt < width or has_no_choice):
+        return Advice(settings={}, reasons=[])
     per_prompt = allocation.model_copy(update={"policy": POLICY}).default_size(needs_groups=algorithm.needs_groups)
     reasons = [_reason(spec, forecast)]
     wanted = max(algorithm.updates_per_iteration, round(num_samples / per_prompt))
@@ -59,7 +60,7 @@ def advise(job: GVMTrainingJob, probe: Probe) -> Advice:
     if allocation.parity != "none":
         needed["allocation"]["parity"] = "none"
     needed["algorithm"] |= _kept_method(job, needed)
-    return Advice(settings=needed, reasons=[*reasons, *_remarks(job, needed, probe.num_training_prompts)])
+    return Advice(settings=needed, reasons=[*reasons, *_remarks(job, needed)])
 
 
 def _kept_method(job: GVMTrainingJob, settings: dict[str, Fields]) -> Fields:
@@ -93,14 +94,13 @@ def _reason(spec: JobSpec, forecast: Forecast) -> str:
     return f"choosing prompts could pay, and {POLICY} chooses by their own and similar results"
 
 
-def _remarks(job: GVMTrainingJob, settings: dict[str, Fields], num_prompts: int) -> list[str]:
-    """What gvm validate would say: what else has to change, or that gvm_auto has little to choose by."""
+def _remarks(job: GVMTrainingJob, settings: dict[str, Fields]) -> list[str]:
+    """What else has to change."""
     try:
-        spec = validate_job(changed_manifest(job, settings)).spec
+        validate_job(changed_manifest(job, settings))
     except InvalidJobError as error:
         return [f"with these settings, {problem}" for problem in error.problems]
-    advice = repeats_advice(spec, num_prompts)
-    return [advice] if advice else []
+    return []
 
 
 def _too_few(probe: Probe) -> str:

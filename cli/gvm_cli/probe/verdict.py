@@ -3,9 +3,12 @@
 from dataclasses import dataclass
 from typing import Literal
 
-from gvm_api.job_file.recommended import BASELINE, POLICY, SHORT_RESPONSE_TOKENS, baseline_conflict
+from pydantic import ValidationError
+
+from gvm_api.errors import SpecProblem
 from gvm_api.load import validate_job
-from gvm_api.spec import GVMTrainingJob
+from gvm_api.spec import GVMTrainingJob, JobSpec
+from gvm_api.spec.defaults import BASELINE, POLICY, SHORT_RESPONSE_TOKENS
 from gvm_api.spec.values import WITH_BASELINES
 from gvm_api.trial import Interval, Probe
 from gvm_cli.probe.advice import Fields, advise, changed_manifest, format_saving
@@ -37,11 +40,7 @@ def verdict_on(job: GVMTrainingJob, probe: Probe) -> Verdict:
     """The baseline to use. If neither is clearly better, the job keeps its own."""
     spec, forecast = job.spec, probe.forecast
     saving = forecast.baseline if forecast else None
-    if (
-        conflict := "the reward compares a group's responses"
-        if spec.reward.compares_groups
-        else baseline_conflict(spec)
-    ):
+    if conflict := _need_for_groups(spec):
         reason = f"use groups, which this job needs: {conflict}"
         return Verdict(baseline="group", reason=reason, settings=advise(job, probe).settings)
     if saving is None:
@@ -76,3 +75,18 @@ def _settings(job: GVMTrainingJob, probe: Probe, choice: Choice) -> dict[str, Fi
         switch["algorithm"]["weights"] = "prompt_mean"
     further = advise(validate_job(changed_manifest(job, switch)), probe).settings
     return {part: fields | further.get(part, {}) for part, fields in switch.items()}
+
+
+def _need_for_groups(spec: JobSpec) -> str:
+    """Why the job cannot have the fitted baseline with the recommended allocation. Empty if it can."""
+    if spec.reward.compares_groups:
+        return "the reward compares a group's responses"
+    fields = spec.model_dump(mode="json", exclude_unset=True)
+    fields["algorithm"] = fields.get("algorithm", {}) | {"name": "grpo", "baseline": BASELINE, "weights": "prompt_mean"}
+    fields["allocation"] = {"policy": POLICY}
+    try:
+        JobSpec.model_validate(fields)
+    except ValidationError as error:
+        first = error.errors()[0]
+        return SpecProblem.of(first.get("ctx", {}).get("error", first["msg"])).finding
+    return ""

@@ -4,16 +4,10 @@ from collections.abc import Iterator
 
 from gvm_api.errors import SpecProblem
 from gvm_api.job_file.proved_faults import RUINOUS_RATE, learning_rates
-from gvm_api.job_file.recommended import (
-    CHOSEN_SHARE,
-    POLICY,
-    is_rate_too_low,
-)
+from gvm_api.job_file.recommended import is_rate_too_low
 from gvm_api.job_file.small_data import idle_updates
 from gvm_api.paths import is_stated
-from gvm_api.selection import GROUP
 from gvm_api.spec import JobSpec
-from gvm_api.spec.training import MAX_PROMPTS
 
 _HIGHEST_RATE = 1e-2
 """Adam moves each weight by about the rate in every step, and a typical weight is not much larger than this."""
@@ -35,31 +29,6 @@ def training_warnings(spec: JobSpec) -> list[str]:
         idle_updates,
     )
     return [warning for check in checks for warning in check(spec)]
-
-
-def allocation_advice(spec: JobSpec, max_prompts: int = MAX_PROMPTS) -> str:
-    """The recommended settings, for the same number of samples. Empty if the job has them, or chose another policy.
-
-    The data set is known to have at most `max_prompts`.
-    """
-    algorithm, allocation = spec.algorithm, spec.allocation
-    width = max(GROUP if algorithm.needs_groups else 1, allocation.min_samples)
-    if spec.reward.compares_groups and width == 1:
-        return ""  # a smaller budget would leave single samples
-    if not allocation.selects or allocation.samples_per_prompt < width:
-        return ""
-    per_prompt = width * CHOSEN_SHARE
-    num_samples = algorithm.prompts_per_iteration * allocation.samples_per_prompt
-    num_prompts = min(round(num_samples / per_prompt), max_prompts, MAX_PROMPTS)
-    if num_prompts < round(num_samples / per_prompt):
-        per_prompt = round(num_samples / num_prompts, 3)
-        if per_prompt >= width:  # every prompt would still be sampled
-            return ""
-    fields = f"allocation: {{policy: {POLICY}, samplesPerPrompt: {per_prompt:g}}}"
-    if num_prompts != algorithm.prompts_per_iteration:
-        condition = "each source has its share of them" if spec.dataset.sources else "the data has that many"
-        fields += f" and algorithm.promptsPerIteration: {num_prompts}, if {condition}"
-    return f"the recommended settings are {fields}; gvm probe forecasts what they save"
 
 
 def _extreme_rates(spec: JobSpec) -> Iterator[str]:

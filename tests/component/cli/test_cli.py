@@ -17,7 +17,6 @@ import psutil
 import pytest
 import yaml
 from cluster_in_memory import new_job
-from tests.support.job_files import RAFT_JOB
 from typer.testing import CliRunner
 from validate_output import without_defaults
 
@@ -159,29 +158,6 @@ def wait_until(is_so: Callable[[], bool]) -> None:
 def test_validate_says_ok_and_names_the_job() -> None:
     result = CliRunner().invoke(app, ["validate", str(EXAMPLE)])
     assert (result.exit_code, without_defaults(result.stdout)) == (0, f"{EXAMPLE}: OK (arithmetic)\n")
-
-
-@pytest.mark.slow
-@pytest.mark.parametrize(
-    ("changes", "lines"),
-    [
-        (
-            "allocation.samplesPerPrompt=1",
-            ["the recommended settings are allocation: {policy: gvm_auto, samplesPerPrompt: 0.125}"],
-        ),
-        ("allocation.policy=uniform allocation.samplesPerPrompt=1", []),
-        ("allocation.policy=gvm_auto", ["up to 80 tokens, we recommend algorithm.baseline: weighted"]),
-        (
-            "allocation.policy=gvm_auto allocation.prior.source=population",
-            ["we recommend algorithm.baseline: weighted", "too rarely.*remove allocation.prior.source"],
-        ),
-    ],
-)
-def test_validate_advises_the_recommended_settings_of_gvm_auto(changes, lines) -> None:
-    options = [f"--set={change}" for change in changes.split()]
-    said = CliRunner().invoke(app, ["validate", str(RAFT_JOB), "--static", *options]).stderr.splitlines()
-    advice = [line for line in said if line.startswith("gvm: advice: ")]
-    assert all(re.search(pattern, line) for pattern, line in zip(lines, advice, strict=True)), advice
 
 
 def test_render_prints_the_children_with_the_images_asked_for_and_no_token() -> None:

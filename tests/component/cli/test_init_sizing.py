@@ -18,9 +18,10 @@ from gvm_api.load import load_with_warnings, parse_job
 from gvm_checks.plan.cpus import estimate_on_cpus
 from gvm_checks.plan.estimate import Estimate, estimate
 from gvm_checks.plan.learner import checkpoint_bytes
+from gvm_checks.plan.machine import Machine
 from gvm_checks.plan.model_shape import model_shape
 from gvm_checks.plan.workload import Assumptions, default_assumptions, workload
-from gvm_cli.init.machine import Machine, choose_machine
+from gvm_cli.init.machine import choose_machine
 from gvm_cli.init.model import Model, read_model
 from gvm_cli.init.plan import DataPlan, RewardPlan
 from gvm_cli.init.recipe import Recipe
@@ -193,21 +194,6 @@ def test_a_fitted_baseline_is_planned_with_its_thinning_and_groups_of_four(tmp_p
     assert 0 < work.tokens_shared <= 0.8 * 4096 * assumed.prompt_tokens * 3 / 4
 
 
-@pytest.mark.parametrize(
-    ("options", "expected"),
-    [
-        ({}, []),
-        ({"response_tokens": 100}, ["weighted"]),
-        ({"baseline": "weighted", "response_tokens": 2000}, ["group"]),
-        ({"baseline": "weighted", "response_tokens": 100}, []),
-    ],
-    ids=str,
-)
-def test_the_notes_recommend_the_baseline_that_suits_the_length_of_the_responses(tmp_path, options, expected):
-    said = " ".join(sized(tmp_path, "Qwen2.5-1.5B", choose_machine(8, "H100"), **options)[1])
-    assert re.findall(r"we recommend --baseline (\w+)", said) == expected
-
-
 @pytest.mark.parametrize(("options", "algorithm"), [([], "grpo"), (["--algorithm", "raftpp"], "raftpp")])
 def test_the_command_writes_the_recipe_and_validate_names_what_wastes_it(tmp_path, options, algorithm):
     (data := tmp_path / "sums.csv").write_text("prompt,answer\n" + "".join(f"{n}+1,{n + 1}\n" for n in range(1000)))
@@ -222,7 +208,6 @@ def test_the_command_writes_the_recipe_and_validate_names_what_wastes_it(tmp_pat
     assert "take turns" in turns
     shorter = ("validate", file, "--set", "algorithm.maxIterations=4", "--set", "learner.warmupSteps=1")
     assert gvm(*shorter).stderr == ""
-    assert "visits each for 900 prompts" in gvm(*shorter, "--set", "allocation.prior.source=population").stderr
 
 
 @pytest.mark.parametrize(

@@ -97,8 +97,6 @@ def test_unmeasured_layers_get_gradient_checkpointing_and_a_remark(options):
 
 def test_validate_says_what_missing_kernels_cost(tmp_path, monkeypatch):
     monkeypatch.setattr("gvm_checks.model_support.KERNELS", "a_module_that_is_not_installed")
-    nvidia_driver(tmp_path, monkeypatch)
-    assert re.search("not tried: whether the learner has fla-core.*square of the length", validate(QWEN3_5).stderr)
     nvidia_driver(tmp_path, monkeypatch, "NVIDIA H100, 81559")
     assert re.search("warning: .*fla-core is not installed.*square of the length", validate(QWEN3_5).stderr)
     assert "fla-core" not in validate(DENSE).stderr

@@ -2,7 +2,7 @@
 
 import pytest
 
-from gvm_api.job_file.training_warnings import allocation_advice, training_warnings
+from gvm_api.job_file.training_warnings import training_warnings
 from gvm_api.job_file.unused_fields import unused_fields
 from gvm_api.spec import JobSpec
 
@@ -39,10 +39,9 @@ def test_one_prompt_in_eight_is_sampled_unless_the_job_says_otherwise(algorithm,
 
 
 @pytest.mark.parametrize("name", ["grpo", "raftpp"])
-def test_the_shortest_job_gets_no_warning_or_advice(name):
+def test_the_shortest_job_gets_no_warning(name):
     spec = job({"name": name})
     assert unused_fields(spec, written({"name": name})) == training_warnings(spec) == []
-    assert allocation_advice(spec) == ""
 
 
 @pytest.mark.parametrize("name", ["grpo", "raftpp"])

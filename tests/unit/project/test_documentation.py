@@ -12,12 +12,10 @@ import yaml
 from page_jobs import jobs_of_a_reader
 from tools.command_reference import reference
 
-from gvm_api.job_file.training_warnings import allocation_advice, training_warnings
+from gvm_api.job_file.training_warnings import training_warnings
 from gvm_api.job_file.unused_fields import unused_fields
 from gvm_api.load import load_job, load_with_warnings, validate_job
 from gvm_api.spec.defaults import unset
-from gvm_checks.data_size import training_sizes
-from gvm_checks.job_advice import efficiency_advice
 from gvm_cli.main import COMMANDS, load
 
 ROOT = Path(__file__).parents[3]
@@ -47,15 +45,10 @@ def test_a_job_that_a_page_shows_is_valid_and_sets_nothing_without_effect(job: d
 
 
 @pytest.mark.parametrize("job", [job for job in SHOWN if not job.id.startswith("CHANGELOG")])
-def test_a_job_that_a_page_shows_draws_no_advice_or_training_warning(job: dict[str, Any], monkeypatch) -> None:
+def test_a_job_that_a_page_shows_draws_no_training_warning(job: dict[str, Any]) -> None:
     """Baselines keep another trainer's settings."""
     spec = validate_job(job).spec
-    monkeypatch.chdir(ROOT)
-    has_data = Path(spec.dataset.path).is_file()  # gvm validate then advises by the number of its rows
-    advice = (
-        "".join(efficiency_advice(spec, training_sizes(spec, asks_hub=False))) if has_data else allocation_advice(spec)
-    )
-    assert spec.allocation.policy == "uniform" or (advice, training_warnings(spec)) == ("", [])
+    assert spec.allocation.policy == "uniform" or training_warnings(spec) == []
 
 
 @pytest.mark.parametrize(
@@ -63,10 +56,10 @@ def test_a_job_that_a_page_shows_draws_no_advice_or_training_warning(job: dict[s
     sorted([*ROOT.glob("examples/*.yaml"), *ROOT.glob("examples/*/job.yaml")]),
     ids=lambda path: str(path.relative_to(ROOT)),
 )
-def test_an_example_draws_no_advice_or_training_warning(path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_an_example_draws_no_training_warning(path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.chdir(ROOT)
     spec = load_with_warnings(path)[0].spec
-    assert [*efficiency_advice(spec, training_sizes(spec, asks_hub=False)), *training_warnings(spec)] == []
+    assert training_warnings(spec) == []
 
 
 def num_settings(value: Any) -> int:

@@ -291,20 +291,3 @@ def test_the_verdict_follows_the_measurement_and_keeps_the_budget(algorithm, all
 def test_the_advice_says_what_else_has_to_change():
     job = validate_job(job_with(GROUPS | {"spec/allocation/maxSamples": 8}))
     assert "raise maxSamples" in advise(job, probe_of(num_training_prompts=16)).reasons[-1]
-
-
-@pytest.mark.parametrize(
-    ("prior", "visits", "is_too_rare"),
-    [("population", 0.5, True), ("population", 1.5, True), ("population", 2, False), ("predicted", 0.5, False)],
-)
-def test_the_advice_about_prompts_that_rarely_come_back_is_that_of_validate(prior, visits, is_too_rare):
-    algorithm = {
-        "name": "grpo",
-        "maxIterations": 60,
-        "promptsPerIteration": 4096,
-        "replay": {"responsesPerIteration": 0},
-    }
-    allocation = {"policy": "gvm_auto", "prior": {"source": prior}}
-    job = validate_job(job_with({"spec/algorithm": algorithm, "spec/allocation": allocation}))
-    reasons = advise(job, probe_of(realised=1.05, num_training_prompts=round(60 * 512 / visits))).reasons
-    assert (f"too rarely for allocation to help much ({visits} visits" in " ".join(reasons)) == is_too_rare

@@ -7,7 +7,6 @@ import pytest
 from job_cases import job_with
 
 from gvm_api.job_file.small_data import fitted, idle_updates
-from gvm_api.job_file.training_warnings import allocation_advice
 from gvm_api.load import validate_job
 from gvm_tasks.prompts.file_checks import check_files
 
@@ -71,7 +70,6 @@ def test_the_advice_keeps_as_much_of_the_batch_as_groups_of_four_allow(num_rows,
 
     assert spec.algorithm.prompts_per_iteration * spec.allocation.samples_per_prompt == num_samples
     assert [*check_files(spec), *idle_updates(spec)] == []
-    assert allocation_advice(spec, num_rows) == ""
 
 
 def test_fewer_groups_than_updates_get_a_warning() -> None:
@@ -81,9 +79,3 @@ def test_fewer_groups_than_updates_get_a_warning() -> None:
     (warning,) = idle_updates(spec_of(small | {"spec/algorithm/updatesPerIteration": 4}))
 
     assert "is 4, but an iteration only draws about 6 samples (12 prompts × 0.5) in 2 groups" in warning
-
-
-def test_the_recommended_settings_keep_the_batch_if_the_data_cannot_fill_their_iteration() -> None:
-    spec = spec_of(AUTO | {"spec/algorithm/promptsPerIteration": 32, "spec/allocation/samplesPerPrompt": 4})
-
-    assert "samplesPerPrompt: 1.28} and algorithm.promptsPerIteration: 100" in allocation_advice(spec, 100)

@@ -2,7 +2,7 @@
 
 import pytest
 
-from gvm_api.job_file.training_warnings import allocation_advice, training_warnings
+from gvm_api.job_file.training_warnings import training_warnings
 from gvm_api.spec import JobSpec
 
 GPU = {"resources": {"limits": {"nvidia.com/gpu": 1}}}
@@ -10,22 +10,6 @@ GPU = {"resources": {"limits": {"nvidia.com/gpu": 1}}}
 
 def job(**sections: object) -> JobSpec:
     return JobSpec.model_validate({"model": {"path": "m"}, "dataset": {"path": "d"}, **sections})
-
-
-@pytest.mark.parametrize(
-    ("name", "allocation", "advised"),
-    [
-        ("raftpp", {"policy": "gvm_auto", "samplesPerPrompt": 1}, "0.125} and algorithm.promptsPerIteration: 8192,"),
-        ("grpo", {"samplesPerPrompt": 4}, "samplesPerPrompt: 0.5} and algorithm.promptsPerIteration: 8192,"),
-        ("grpo", {"policy": "gvm_auto", "samplesPerPrompt": 4}, "samplesPerPrompt: 0.5}"),
-        ("grpo", {"policy": "gvm_auto", "samplesPerPrompt": 1}, ""),
-        ("grpo", {"policy": "uniform"}, ""),
-    ],
-)
-def test_the_recommended_allocation_is_advised_for_the_same_samples(name, allocation, advised) -> None:
-    spec = {"model": {"path": "m"}, "dataset": {"path": "d"}, "algorithm": {"name": name}, "allocation": allocation}
-    advice = allocation_advice(JobSpec.model_validate(spec))
-    assert advised in advice if advised else not advice
 
 
 @pytest.mark.parametrize(

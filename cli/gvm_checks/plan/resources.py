@@ -1,15 +1,17 @@
-"""What a new job requests besides GPUs: host memory, CPUs, the node's disk and its volume."""
+"""What a new job requests besides GPUs: host memory, CPUs, the node's disk, its volume, and time to stop."""
 
 import math
-from pathlib import Path
+from dataclasses import replace
 
 from gvm_api import resolved
+from gvm_api.grace_period import DEFAULT_GRACE_SECONDS, GRACE_KEY, MIN_STOP_SECONDS
 from gvm_api.spec import JobSpec
+from gvm_checks.plan.duration import training
+from gvm_checks.plan.fields import Fields
+from gvm_checks.plan.gpus import GPUS
 from gvm_checks.plan.learner import PROCESS_MEMORY, checkpoint_bytes, host_gibibytes, model_bytes
 from gvm_checks.plan.model_shape import ModelShape
-from gvm_checks.plan.workload import synced_bytes
-from gvm_cli.init.model import Model
-from gvm_cli.init.plan import Fields
+from gvm_checks.plan.workload import Assumptions, default_assumptions, synced_bytes, workload
 
 VALUE_BYTES = 2
 """New jobs run in bfloat16 on GPUs."""
@@ -36,20 +38,17 @@ def disk_bytes(spec: JobSpec, shape: ModelShape, *, downloaded: int) -> tuple[in
     return downloaded + 2 * sent, 0 if spec.rollout.colocate else downloaded + sent
 
 
-def disk_requests(spec: JobSpec, shape: ModelShape, model: Model) -> tuple[Fields, Fields]:
+def disk_requests(spec: JobSpec, shape: ModelShape, *, downloaded: int) -> tuple[Fields, Fields]:
     """The requests of a learner's pod and of a server. Without them, Kubernetes may choose a node that evicts them."""
-    stored = model.config.get("dtype") or model.config.get("torch_dtype")
-    is_local = Path(model.path, "config.json").is_file()
-    downloaded = 0 if is_local else shape.num_parameters * (2 if stored in ("bfloat16", "float16") else 4)
     learner, server = (math.ceil((size + _CACHES) / 2**30) for size in disk_bytes(spec, shape, downloaded=downloaded))
     return {DISK: f"{learner}Gi"}, {DISK: f"{server}Gi"}
 
 
-def sized_resources(spec: JobSpec, shape: ModelShape, model: Model, *, per_process: int) -> Fields:
+def sized_resources(spec: JobSpec, shape: ModelShape, *, downloaded: int, per_process: int) -> Fields:
     """The resources and the volume of a job on GPUs. Limits always leave the processes their usual memory."""
     requested = pod_gibibytes(spec, shape, per_process=per_process)
     fields = resources(spec, requested, usual=pod_gibibytes(spec, shape, per_process=PROCESS_MEMORY))
-    for role, disk in zip(("learner", "rollout"), disk_requests(spec, shape, model), strict=True):
+    for role, disk in zip(("learner", "rollout"), disk_requests(spec, shape, downloaded=downloaded), strict=True):
         fields[f"{role}.resources.requests"] |= disk
     return fields | {"storage.size": f"{_volume_gibibytes(spec, shape)}Gi"}
 
@@ -84,3 +83,21 @@ def _volume_gibibytes(spec: JobSpec, shape: ModelShape) -> int:
         spec.algorithm.max_iterations * spec.algorithm.prompts_per_iteration * spec.allocation.samples_per_prompt
     )
     return 10 * math.ceil(1.1 * (size + 4 * num_samples * spec.longest_sequence) / 2**30 / 10)
+
+
+def grace_period(spec: JobSpec, shape: ModelShape, gpu: str, expected: Assumptions) -> Fields:
+    """The default period, plus an iteration's updates and two checkpoints, in whole minutes.
+
+    A stop only waits for the updates after the first, which leaves room for longer responses than the plan assumes.
+    It may also have to wait for the previous checkpoint, and a volume is usually reached over the network.
+    """
+    usual_tokens = default_assumptions(spec).response_tokens  # responses that begin short often grow during a run
+    assumed = replace(expected, response_tokens=max(expected.response_tokens, usual_tokens))
+    work = workload(spec, shape, assumed, value_bytes=VALUE_BYTES)
+    updates = training(spec, shape, GPUS[gpu], work, assumed).seconds
+    checkpoint = checkpoint_bytes(spec, shape, value_bytes=VALUE_BYTES) / assumed.network
+    seconds = DEFAULT_GRACE_SECONDS + 60 * math.ceil((updates + 2 * checkpoint) / 60)
+    fields: Fields = {"learner.podTemplate.spec": {GRACE_KEY: seconds}}
+    if seconds > MIN_STOP_SECONDS:  # a restart waits for the old pod, and a frozen one uses up its grace period
+        fields["runPolicy.startupDeadlineSeconds"] = spec.run_policy.startup_deadline_seconds + seconds
+    return fields

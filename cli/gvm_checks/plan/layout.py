@@ -1,37 +1,30 @@
-"""Finds the cheapest way to put a job on its GPUs, by the estimates of `gvm plan`. Pure."""
+"""Finds the cheapest way to put a job on its GPUs. Pure."""
 
 import itertools
 import math
 from collections.abc import Iterator
-from functools import cache
-from typing import Any, TypeVar
-
-from pydantic import BaseModel
-from pydantic.alias_generators import to_snake
 
 from gvm_api.spec import GVMTrainingJob, JobSpec
 from gvm_checks.plan.duration import training
 from gvm_checks.plan.estimate import estimate, learner_parts
+from gvm_checks.plan.fields import Fields, with_fields
 from gvm_checks.plan.gpus import GPUS, GPUS_PER_NODE
 from gvm_checks.plan.learner import learner_memory
+from gvm_checks.plan.machine import Machine
 from gvm_checks.plan.model_shape import ModelShape
+from gvm_checks.plan.resources import VALUE_BYTES, pod_gibibytes, resources
 from gvm_checks.plan.workload import Assumptions, workload
-from gvm_cli.init.machine import Machine
-from gvm_cli.init.plan import Fields
-from gvm_cli.init.resources import VALUE_BYTES, pod_gibibytes, resources
-
-Part = TypeVar("Part", bound=BaseModel)
 
 _MARGIN = 0.15
 """Added to the learner's memory other than weights and optimiser, for fragmentation and errors of the plan."""
 _MIN_GAIN = 1.05
 """A less usual setting must be faster by this factor, because the plan cannot resolve smaller differences."""
 _MICRO_BATCHES = (16_384, 8192, 4096, 32_768, 65_536)
-_ONCE = "learner.reduceOncePerUpdate"
+ONCE = "learner.reduceOncePerUpdate"
 _STATES: tuple[Fields, ...] = (
-    {"learner.zeroStage": 2, _ONCE: True},
+    {"learner.zeroStage": 2, ONCE: True},
     {"learner.zeroStage": 2},
-    {"learner.zeroStage": 2, _ONCE: True, "learner.offload": "optimizer"},
+    {"learner.zeroStage": 2, ONCE: True, "learner.offload": "optimizer"},
     {"learner.zeroStage": 2, "learner.offload": "optimizer"},
     {"learner.zeroStage": 3},
     {"learner.zeroStage": 3, "learner.offload": "optimizer"},
@@ -42,7 +35,6 @@ _ACTIVATIONS: tuple[Fields, ...] = (
     {"learner.gradientCheckpointing": True},
     {"learner.gradientCheckpointing": True, "learner.offloadActivations": True},
 )
-_attribute = cache(to_snake)
 
 
 def cheapest_layout(
@@ -105,16 +97,21 @@ def _split(num_nodes: int, per_node: int, *, colocate: bool) -> Fields:
     }
 
 
-def _fastest_learner(base: JobSpec, shape: ModelShape, machine: Machine, assumed: Assumptions) -> Fields | None:
-    card, best, least = GPUS[machine.gpu], None, math.inf
+def learner_settings(base: JobSpec, shape: ModelShape) -> Iterator[Fields]:
+    """The ways of trading a learner's speed for memory, the usual ones first."""
     states = [state for state in _STATES if state["learner.zeroStage"] < 3 or not base.rollout.colocate]
     if base.learner.processes_per_node == 1:
-        states = [state for state in states if _ONCE not in state]
+        states = [state for state in states if ONCE not in state]
     micro_batches = [min(_MICRO_BATCHES)] if shape.has_unknown_layers else _MICRO_BATCHES
     sizes = dict.fromkeys(max(tokens, base.longest_sequence) for tokens in micro_batches)
     ways = _ACTIVATIONS if shape.details.can_recompute else _ACTIVATIONS[:1]
     for state, activations, tokens in itertools.product(states, ways[1:] if shape.needs_checkpointing else ways, sizes):
-        fields = {**state, **activations, "learner.microBatchTokens": tokens}
+        yield {**state, **activations, "learner.microBatchTokens": tokens}
+
+
+def _fastest_learner(base: JobSpec, shape: ModelShape, machine: Machine, assumed: Assumptions) -> Fields | None:
+    card, best, least = GPUS[machine.gpu], None, math.inf
+    for fields in learner_settings(base, shape):
         spec = with_fields(base, fields)
         memory = learner_memory(spec, shape, value_bytes=VALUE_BYTES)
         peak = sum(learner_parts(memory, is_shared=spec.rollout.colocate).values())
@@ -155,17 +152,3 @@ def node_gibibytes(spec: JobSpec, shape: ModelShape, machine: Machine) -> int:
 
 def _fits_host(spec: JobSpec, shape: ModelShape, machine: Machine) -> bool:
     return node_gibibytes(spec, shape, machine) * 2**30 <= machine.node_memory
-
-
-def with_fields(part: Part, fields: Fields) -> Part:
-    """A copy with other values. It is not validated, which would take too long for thousands of candidates."""
-    changes: dict[str, Any] = {}
-    sections: dict[str, Fields] = {}
-    for path, value in fields.items():
-        name, _, rest = path.partition(".")
-        if rest:
-            sections.setdefault(_attribute(name), {})[rest] = value
-        else:
-            changes[_attribute(name)] = value
-    changes |= {name: with_fields(getattr(part, name), inner) for name, inner in sections.items()}
-    return part.model_copy(update=changes)
