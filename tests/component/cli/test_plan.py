@@ -359,7 +359,7 @@ def test_json_has_the_same_in_bytes_and_adds_up(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("changes", "gpu", "expected"),
     [
-        ({"learner": {"gradientCheckpointing": False}}, "A100-40", "set learner.gradientCheckpointing: true"),
+        ({"learner": {"gradientCheckpointing": False}}, "A100-40", "set learner.microBatchTokens: "),
         ({"learner": {"microBatchTokens": 400_000}}, "A100-80", "set learner.microBatchTokens: "),
         ({"learner": {"microBatchTokens": 28_672}}, "RTX-4090", "needs 24.8 GB on each GPU"),  # with CUDA's own 1.5 GB
         ({"learner": ONE_GPU, "rollout": {"replicas": 1, "colocate": True}}, "RTX-4090", "offload: optimizer"),

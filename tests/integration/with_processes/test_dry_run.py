@@ -311,8 +311,8 @@ def write_sums(num_rows):
 
 def test_the_rows_that_accept_an_evasive_response_are_counted():
     write_sums(40)
-    result = gvm("validate", reward=parts("lenient"))
-    assert '"I do not know." gets 1 or more for 4 of 40 rows tried, first rows.csv: row 7,' in result.output
+    result = gvm("validate", reward=parts("lenient"), evaluation={"datasets": []})
+    assert '"I do not know." gets 1 or more for 4 of 40 rows tried, first rows.csv: row 7;' in result.output
 
 
 def test_a_judge_gets_no_call_for_further_rows(monkeypatch):

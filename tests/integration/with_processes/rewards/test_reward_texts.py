@@ -94,7 +94,7 @@ def validate(tmp_path, monkeypatch):
     (tmp_path / "tried.py").write_text(TRIED)
     (tmp_path / "rows.csv").write_text("prompt,answer\n3+4=,7\n")
     monkeypatch.syspath_prepend(tmp_path)
-    monkeypatch.setattr("gvm_checks.dry_run.variations._SECONDS", 600)
+    monkeypatch.setattr("gvm_checks.dry_run.rewards._TRIAL_SECONDS", 600)
 
     def run(function, stop=(), **fields):
         spec = {
