@@ -44,17 +44,9 @@ class SpecProblem(str):
         """The text without the fix."""
         return str(SpecProblem(self.field, self.reason))
 
-    @property
-    def error(self) -> Self:
-        """The problem itself."""
-        return self
-
     def at(self, field: str) -> "SpecProblem":
         """The same problem about another field, such as the option that supplied the value."""
         return SpecProblem(field, self.reason, self.fix, is_proved=self.is_proved)
-
-
-SpecWarning = SpecProblem
 
 
 def refusals(warnings: Iterable[str]) -> list[SpecProblem]:

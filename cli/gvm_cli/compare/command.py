@@ -9,7 +9,7 @@ from gvm_cli.compare.comparability import DEFAULT_TOKEN_TOLERANCE, caveats, chec
 from gvm_cli.compare.costs import CostName
 from gvm_cli.compare.groups import read_groups
 from gvm_cli.files import check_page_name, replace_file
-from gvm_cli.terminal import exit_on_problems, new_console, print_table, printable
+from gvm_cli.terminal import exit_on_problems, new_console, print_table, printable, warn
 
 
 @exit_on_problems()
@@ -108,7 +108,6 @@ def compare(
 
 def _with_selected_jobs(named: list[str], selector: str, namespace: str | None) -> tuple[str, list[str]]:
     """The namespace, and the named jobs followed by the selected ones. Those without an iteration are left out."""
-    from gvm_checks.job_checks import warn
     from gvm_cli.cluster_job import select_jobs  # its client is slow to load
     from gvm_operator.clients.cluster import ClusterError
     from gvm_operator.decision.observed import read_status

@@ -8,7 +8,7 @@ therefore compared as recorded, not only as configured. Budgets may differ if th
 import math
 from collections.abc import Callable, Iterator, Sequence
 
-from gvm_api.errors import SpecWarning
+from gvm_api.errors import SpecProblem
 from gvm_cli.compare import settings
 from gvm_cli.compare.differences import (
     evaluation_difference,
@@ -96,7 +96,7 @@ def _by_training(groups: Sequence[Group]) -> list[list[Group]]:
     return list(cells.values())
 
 
-def _unfair_differences(groups: Sequence[Group], token_tolerance: float) -> list[SpecWarning]:
+def _unfair_differences(groups: Sequence[Group], token_tolerance: float) -> list[SpecProblem]:
     """Differences in the configuration or, only if there are none to explain them, in what the runs recorded."""
     runs = [run for group in groups for run in group.runs]
     return _configured_differences(groups, runs) or [
@@ -126,8 +126,8 @@ def caveats(groups: Sequence[Group]) -> list[str]:
     return _as_caveats([*differences, *input_differences(runs)])
 
 
-def _as_caveats(differences: Sequence[SpecWarning]) -> list[str]:
-    findings = "; ".join(difference.error.finding for difference in differences)
+def _as_caveats(differences: Sequence[SpecProblem]) -> list[str]:
+    findings = "; ".join(difference.finding for difference in differences)
     return [f"Not like for like: {findings}."] if findings else []
 
 
@@ -140,14 +140,14 @@ def _at_least_two(groups: Sequence[Group]) -> list[Run]:
     return runs
 
 
-def _configured_differences(groups: Sequence[Group], runs: Sequence[Run]) -> list[SpecWarning]:
+def _configured_differences(groups: Sequence[Group], runs: Sequence[Run]) -> list[SpecProblem]:
     differences = list(_job_differences(runs[0], runs[1:], settings.training))
     if math.isnan(token_means(groups)[0]) or token_excess(groups) > DEFAULT_TOKEN_TOLERANCE:
         differences += _budget_differences(runs[0], runs[1:])
     return differences
 
 
-def _job_differences(first: Run, others: Sequence[Run], read: _Read) -> Iterator[SpecWarning]:
+def _job_differences(first: Run, others: Sequence[Run], read: _Read) -> Iterator[SpecProblem]:
     """One line per field and value that differs from the first run's."""
     by_difference: dict[tuple[str, str, str], list[str]] = {}
     for run in others:
@@ -155,10 +155,10 @@ def _job_differences(first: Run, others: Sequence[Run], read: _Read) -> Iterator
             by_difference.setdefault((key, repr(left), repr(right)), []).append(str(run.directory))
     for (key, left, right), directories in by_difference.items():
         listed = ", ".join(directories)
-        yield SpecWarning(f"spec.{key}", f"{left} in {first.directory} but {right} in {listed}", _FIXES.get(key, _FIX))
+        yield SpecProblem(f"spec.{key}", f"{left} in {first.directory} but {right} in {listed}", _FIXES.get(key, _FIX))
 
 
-def _budget_differences(first: Run, others: Sequence[Run]) -> Iterator[SpecWarning]:
+def _budget_differences(first: Run, others: Sequence[Run]) -> Iterator[SpecProblem]:
     """Compare the budgets per iteration."""
     budget = _budget(first)
     by_budget: dict[tuple[float, str], list[str]] = {}
@@ -167,7 +167,7 @@ def _budget_differences(first: Run, others: Sequence[Run]) -> Iterator[SpecWarni
         if not math.isclose(budget, run_budget, rel_tol=_BUDGET_TOLERANCE):
             by_budget.setdefault((run_budget, _as_product(run)), []).append(str(run.directory))
     for (run_budget, product), directories in by_budget.items():
-        yield SpecWarning(
+        yield SpecProblem(
             "spec.allocation",
             f"{budget:,.0f} samples per iteration in {first.directory} ({_as_product(first)}) but {run_budget:,.0f} in "
             f"{', '.join(directories)} ({product})",
@@ -191,19 +191,19 @@ def _check_averaged(groups: Sequence[Group]) -> None:
         raise ValueError("\n".join(dict.fromkeys(problems)))
 
 
-def _differences_within(group: Group) -> Iterator[SpecWarning]:
+def _differences_within(group: Group) -> Iterator[SpecProblem]:
     by_seed: dict[int, Run] = {}
     for run, seed in zip(group.runs, group.seeds, strict=True):
         first, same_seed = group.runs[0], by_seed.setdefault(seed, run)
         for key, left, right in _differing_settings(first, run, settings.experiment):
-            yield SpecWarning(
+            yield SpecProblem(
                 f"spec.{key}",
                 f"{left!r} in {first.directory} but {right!r} in {run.directory}",
                 f"runs of {group.label} are averaged, so leave out the label, or give one its own: "
                 f"LABEL={run.directory}",
             )
         if same_seed is not run:
-            yield SpecWarning(
+            yield SpecProblem(
                 "spec.algorithm.seed",
                 f"{same_seed.directory} and {run.directory} are both in group {group.label} and have seed {seed}",
                 f"use a different seed for each run, or give one a label: LABEL={run.directory}",

@@ -5,7 +5,7 @@ from bisect import bisect_left, bisect_right
 from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
-from gvm_api.errors import SpecWarning
+from gvm_api.errors import SpecProblem
 from gvm_api.iteration import IterationRecord
 from gvm_api.spec.job import POLICY_PATH
 from gvm_api.wording import counted
@@ -20,7 +20,7 @@ _STEP_TOLERANCE = 0.05
 chance."""
 
 
-def recorded_differences(a: Run, b: Run, last: int | None) -> Iterator[SpecWarning]:
+def recorded_differences(a: Run, b: Run, last: int | None) -> Iterator[SpecProblem]:
     """Differences in learning rates, and in evaluations up to the last common iteration."""
     yield from _rate_difference(a, b)
     yield from evaluation_difference(a, b, last)
@@ -34,7 +34,7 @@ class _Input(NamedTuple):
     fix: str = "repeat one run with the other's files"
 
 
-def input_differences(runs: Sequence[Run]) -> Iterator[SpecWarning]:
+def input_differences(runs: Sequence[Run]) -> Iterator[SpecProblem]:
     """Inputs that two jobs name alike, but whose content differed, as after replacing a file between the runs."""
     first: dict[_Input, tuple[object, Run]] = {}
     for run in runs:
@@ -42,7 +42,7 @@ def input_differences(runs: Sequence[Run]) -> Iterator[SpecWarning]:
             expected, first_run = first.setdefault(source, (content, run))
             if content != expected:
                 reason = f"{source.difference} in {run.directory} than in {first_run.directory}"
-                yield SpecWarning(source.field, reason, source.fix)
+                yield SpecProblem(source.field, reason, source.fix)
 
 
 def _inputs(run: Run) -> Iterator[tuple[_Input, object]]:
@@ -70,7 +70,7 @@ def _inputs(run: Run) -> Iterator[tuple[_Input, object]]:
         yield _Input("spec.reward", functions, "the reward or the environment had other code"), inputs.code
 
 
-def step_differences(runs: Sequence[Run], last: int | None) -> Iterator[SpecWarning]:
+def step_differences(runs: Sequence[Run], last: int | None) -> Iterator[SpecProblem]:
     """Runs with more optimiser steps than configured, and different numbers of steps at the last common iteration."""
     steps = [(or_nan(_line(run, last).step), run) for run in runs] if last is not None else []
     recorded = sorted(((taken, run) for taken, run in steps if not math.isnan(taken)), key=lambda pair: pair[0])
@@ -78,14 +78,14 @@ def step_differences(runs: Sequence[Run], last: int | None) -> Iterator[SpecWarn
         return
     too_many = [(taken, run) for taken, run in recorded if taken > _asked_steps(run, last)]
     for taken, run in too_many:
-        yield SpecWarning(
+        yield SpecProblem(
             f"optimiser steps at iteration {last}",
             f"{taken:,.0f} in {run.directory}, whose job asks for {_asked_steps(run, last):,}",
             "more updates are not a better allocation; repeat the run with its job.yaml unchanged",
         )
     (fewest, fewest_run), (most, most_run) = recorded[0], recorded[-1]
     if not too_many and most - fewest > _STEP_TOLERANCE * most:
-        yield SpecWarning(
+        yield SpecProblem(
             f"optimiser steps at iteration {last}",
             f"{fewest:,.0f} in {fewest_run.directory} but {most:,.0f} in {most_run.directory}, "
             f"more than {_STEP_TOLERANCE:.0%} apart",
@@ -94,7 +94,7 @@ def step_differences(runs: Sequence[Run], last: int | None) -> Iterator[SpecWarn
         )
 
 
-def token_differences(groups: Sequence[Group], tolerance: float) -> Iterator[SpecWarning]:
+def token_differences(groups: Sequence[Group], tolerance: float) -> Iterator[SpecProblem]:
     """The group that used most tokens compared with the one that used fewest, independent of their order."""
     last = last_shared([run for group in groups for run in group.runs])
     means = token_means(groups)
@@ -102,7 +102,7 @@ def token_differences(groups: Sequence[Group], tolerance: float) -> Iterator[Spe
     excess = means[most] / means[fewest] - 1 if means[fewest] > 0 else 0.0
     if excess > tolerance:
         spent = [f"{means[i]:,.0f} for {groups[i].label} ({groups[i].directories})" for i in (fewest, most)]
-        yield SpecWarning(
+        yield SpecProblem(
             f"generated tokens at iteration {last}",
             f"{spent[0]} but {spent[1]}, {excess:.0%} more while --token-tolerance allows {tolerance:.0%}",
             f"to compare up to the tokens that both used, add --token-tolerance {math.ceil(100 * excess) / 100:g}",
@@ -158,7 +158,7 @@ def token_excess(groups: Sequence[Group]) -> float:
     return max(means) / min(means) - 1 if means else 0.0
 
 
-def _rate_difference(a: Run, b: Run) -> Iterator[SpecWarning]:
+def _rate_difference(a: Run, b: Run) -> Iterator[SpecProblem]:
     """The first step at which a's learning rate differs from b's at that step and at the steps around it."""
     # Iterations without an update, because no prompt had a gradient, are recorded with 0.
     rates = {or_nan(line.step): or_nan(line.learning_rate) for line in b.trained}
@@ -171,7 +171,7 @@ def _rate_difference(a: Run, b: Run) -> Iterator[SpecWarning]:
         low, high = sorted((rates[steps[before]], rates[steps[after]]))
         if not low * (1 - 1e-6) <= rate <= high * (1 + 1e-6):
             b_rates = f"{low:g}" if low == high else f"{low:g} to {high:g}"
-            yield SpecWarning(
+            yield SpecProblem(
                 f"learning rate at step {step:,.0f}",
                 f"{rate:g} in {a.directory} but {b_rates} in {b.directory}",
                 "see learner.deepspeed and warmupSteps, and repeat one run with the other's",
@@ -179,7 +179,7 @@ def _rate_difference(a: Run, b: Run) -> Iterator[SpecWarning]:
             return
 
 
-def evaluation_difference(a: Run, b: Run, last: int | None) -> Iterator[SpecWarning]:
+def evaluation_difference(a: Run, b: Run, last: int | None) -> Iterator[SpecProblem]:
     """Compares how often runs were evaluated, because a curve with more evaluations has a higher maximum."""
     if last is None:
         return
@@ -189,7 +189,7 @@ def evaluation_difference(a: Run, b: Run, last: int | None) -> Iterator[SpecWarn
         first = min(set(iterations[0]) ^ set(iterations[1]))
         evaluated, unevaluated = (a, b) if first in iterations[0] else (b, a)
         field = "everyIterations" if first else "beforeTraining"
-        yield SpecWarning(
+        yield SpecProblem(
             f"evaluation at iteration {first}",
             f"in {evaluated.directory} but not in {unevaluated.directory}",
             f"more evaluations find a higher maximum; repeat one run with the other's spec.evaluation.{field}",
