@@ -64,12 +64,8 @@ async def try_sft(
     if num_judged:
         summary += f"; the reward accepts {num_judged - num_rejected:,} of the {num_judged:,} that it judged"
     say(Finding("shown", f"spec.sft trains on {summary}"))
-    num_unanswered = sum(prompt.answer == "" for _, prompt, _ in responses)
-    if not num_judged and num_unanswered == len(responses):
-        cause = "they have no answer" if responses else "they end with a tool call or a later question"
-        say(Finding("untried", f"the reward on the examples of spec.sft, because {cause}"))
-    elif num_unanswered and num_judged < len(responses):
-        say(Finding("untried", f"the reward on {counted(num_unanswered, 'example')} of spec.sft without an answer"))
+    if not num_judged:
+        say(Finding("untried", "the reward on the examples of spec.sft, of which it could judge none"))
 
 
 async def _judge(spec: JobSpec, responses: Sequence[_Response], loaded: Iterable[str], say: _Say) -> tuple[int, int]:
@@ -154,28 +150,16 @@ def _tokenised(
     warnings += lost_text(first.row.problems, [(first.row.problem, prompt_of(first.row))], tokenizer)
     say(shown_example(first.row.where, [list(parts_of(sequence)) for sequence in first.sequences], tokenizer))
     _report_rows(spec, examples.rows, warnings, say)
-    num_used = len(examples.used) + examples.num_unchecked
-    summary = _share(num_used, examples.num_spare)
-    num_left_out = len(examples.rows.places) - num_used - examples.num_spare
-    if num_left_out and examples.num_spare:  # the rows that the steps do not need probably have the same faults
-        summary = f"{counted(num_used, 'example')} (limited by steps × batchSize)"
-        spare = counted(examples.num_spare, "example")
-        say(Finding("untried", f"the tokens of {spare} of spec.sft that its steps do not need"))
+    summary = _share(len(examples.used) + examples.num_unchecked, examples.num_spare)
     if examples.num_unchecked:
         unchecked = counted(examples.num_unchecked, "further example")
         say(Finding("untried", f"the tokens of {unchecked} of spec.sft, which the learner checks when it starts"))
         summary = f"at most {summary}"
-    else:
-        num_turns = sum(turn.is_learned for row in examples.rows.at(examples.used) for turn in row.turns)
-        if num_turns > len(examples.used):
-            summary += f" with {counted(num_turns, 'turn')} of the assistant"
     return summary, (as_sampled(example) for example in examples if _ends_with_reply(example.row))
 
 
 def _share(num_used: int, num_spare: int) -> str:
-    if not num_spare:
-        return counted(num_used, "example")
-    return f"{num_used:,} of {num_used + num_spare:,} usable examples (limited by steps × batchSize)"
+    return counted(num_used, "example") + (" (limited by steps × batchSize)" if num_spare else "")
 
 
 def _ends_with_reply(row: WorkedRow) -> bool:

@@ -117,7 +117,6 @@ def test_validate_names_the_rows(has_tokenizer):
         "1 example left out because the response is empty (sft.jsonl: row 4)",
         *(by_tokens if has_tokenizer else ["2 examples rejected by the reward (sft.jsonl: row 2, row 5)"]),
     }
-    assert findings[-1].text == "the reward on 1 example of spec.sft without an answer"
 
 
 @pytest.mark.parametrize("has_tokenizer", [True, False])
@@ -126,16 +125,6 @@ def test_validate_says_what_limits_the_examples(has_tokenizer):
     request = Request(spec=spec, runs_here=True, has_code=True, calls_services=False)
     asyncio.run(try_sft(request, tokenizer_with() if has_tokenizer else None, ["reward"], findings.append))
     assert [finding.text for finding in findings[-2:]] == [
-        "spec.sft trains on 2 of 8 usable examples (limited by steps × batchSize)",
-        "the reward on the examples of spec.sft, because they have no answer",
+        "spec.sft trains on 2 examples (limited by steps × batchSize)",
+        "the reward on the examples of spec.sft, of which it could judge none",
     ]
-
-
-def test_validate_does_not_call_untried_examples_usable_if_it_has_left_some_out():
-    rows = [{"prompt": str(n), "response": "1" * (1 if n % 4 == 0 else 5000)} for n in range(40)]
-    request = Request(spec=spec_of(rows, {"spec/sft/steps": 4}), runs_here=True, has_code=True, calls_services=False)
-    findings = []
-    asyncio.run(try_sft(request, tokenizer_with(), ["reward"], findings.append))
-    texts = [finding.text for finding in findings]
-    assert "spec.sft trains on 4 examples (limited by steps × batchSize)" in texts
-    assert any(text.endswith("of spec.sft that its steps do not need") for text in texts)
