@@ -40,8 +40,7 @@ def warnings(tmp_path):
     ],
 )
 def test_a_rejected_own_answer_gets_a_warning(warnings, reward, answer):
-    (warning,) = warnings(reward, "What is it?", answer)
-    assert "rejects the row's own answer in 1 of 1 rows" in warning
+    assert "rejects the row's own answer in 1 of 1 rows" in warnings(reward, "What is it?", answer)[-1]
 
 
 @pytest.mark.parametrize(

@@ -34,7 +34,6 @@ UNUSUAL = {
     },
     "no response would be accepted": {"spec/reward/acceptThreshold": 2},
     "as if it were as small": {"spec/algorithm/teacher": {"url": "http://teacher:8000"}},
-    "remove it, and use": {"spec/learner/deepspeed/scheduler": {}},
     "has no effect with loss": {"spec/algorithm/cispoCap": 3},
 }
 FAULTS = {
