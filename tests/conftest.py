@@ -5,6 +5,7 @@ import functools
 import gc
 import os
 import ssl
+import tempfile
 import threading
 from collections.abc import Callable, Iterator
 from importlib.metadata import version
@@ -44,6 +45,8 @@ os.environ.setdefault("OMP_NUM_THREADS", "1")
 os.environ.setdefault("GOGC", "400")
 # A dry run starts processes and asks the hub. Tests that are about it use the fixture `dry_runs`.
 os.environ["GVM_STATIC_CHECKS"] = "1"
+# Runs remember the address of their live page there.
+os.environ["XDG_STATE_HOME"] = str(Path(tempfile.gettempdir()) / f"gvm-tests-state-{os.getuid()}")
 
 _STARTUP = str(Path(__file__).parent / "support/startup")
 os.environ["PYTHONPATH"] = os.pathsep.join(filter(None, [os.environ.get("PYTHONPATH"), _STARTUP]))

@@ -2,15 +2,25 @@
 
 import os
 import signal
+import socket
 import sys
 from pathlib import Path
+from typing import cast
 
 import uvicorn
+from fastapi import FastAPI
 
 from gvm_allocator.app import create_app
+from gvm_allocator.live.run_routes import await_last_poll
 from gvm_allocator.service.store import open_store
 from gvm_api import env
 from gvm_runs.directory import RunDirectory
+
+
+class _Server(uvicorn.Server):
+    async def shutdown(self, sockets: list[socket.socket] | None = None) -> None:
+        await await_last_poll(cast("FastAPI", self.config.app))
+        await super().shutdown(sockets)
 
 
 def main() -> None:
@@ -28,7 +38,7 @@ def main() -> None:
     store = open_store(RunDirectory(run_dir).database)
     try:
         app = create_app(store, token, run_dir=run_dir, namespace=os.environ.get(env.NAMESPACE) or "default")
-        uvicorn.run(
+        config = uvicorn.Config(
             app,
             host=env.require(env.HOST),
             port=port,
@@ -36,6 +46,7 @@ def main() -> None:
             log_level="warning",
             timeout_graceful_shutdown=10,
         )
+        _Server(config).run()
     finally:
         store.close()
 

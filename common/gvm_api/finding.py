@@ -31,8 +31,9 @@ class Finding(Contract):
     """An excerpt of the training data, which only those who may read samples get to see."""
 
     def for_run(self, arguments: str) -> Self:
-        """The finding with a command that can be pasted. `arguments` name the run, as in "first -n research"."""
-        return self.model_copy(update={"advice": self.advice.replace(RESUME, f"gvm resume {arguments}")})
+        """The finding with commands that can be pasted. `arguments` name the run, as in "first -n research"."""
+        advice = re.sub(r"(gvm \w+) RUN\b", lambda match: f"{match[1]} {arguments}", self.advice)
+        return self.model_copy(update={"advice": advice})
 
     @property
     def resume_command(self) -> str:

@@ -20,7 +20,7 @@ import pytest
 from featured_records import MESSAGES, featured
 from graded_runs import graded_results
 from image_models import encoded, picture
-from live_run import JOB, TOKEN, Learner, Run, metrics_line, plan, sample
+from live_run import JOB, Learner, Run, metrics_line, plan, sample
 from needed import CHROMIUM, NO_CHROMIUM, NO_PLAYWRIGHT
 
 from gvm_cli.run.ports import free_ports
@@ -101,8 +101,13 @@ def expect(page: Any, selector: str, text: str) -> None:
     playwright_api.expect(page.locator(selector)).to_contain_text(text)
 
 
+def unfold(page: Any) -> None:
+    page.locator("#allocation details").evaluate("details => { details.open = true; }")
+
+
 def table_of(page: Any, chart: str) -> list[list[str]]:
     """Rows of a chart's table, which is shown for that."""
+    unfold(page)
     toggle = page.locator(f"#{chart}-chart button")
     if toggle.get_attribute("aria-pressed") == "false":
         toggle.click()
@@ -112,30 +117,18 @@ def table_of(page: Any, chart: str) -> list[list[str]]:
     return rows
 
 
-def test_fewer_samples_than_prompts_are_not_shown_as_a_fraction_of_a_sample(run, open_page):
-    paper = "gvm_paper, samplesPerPrompt: 4, pilotSamples: 2"
-    (run.folder / "job.yaml").write_text(JOB.replace(paper, "gvm_auto, samplesPerPrompt: 0.125"))
-    with run.served():
-        expect(open_page(), "#facts", "allocation gvm_auto · 1 sample per 8 prompts")
-
-
 def test_a_run_is_shown_and_a_new_iteration_appears_by_itself(run: Run, open_page: Open) -> None:
     run.fill(2)
     with run.served():
         page = open_page()
         expect(page, "#name", "arithmetic")
-        expect(page, "#facts", "model tiny · raftpp · allocation gvm_paper · 4 samples per prompt")
+        expect(page, "#facts", "model tiny · raftpp")
         expect(page, "#numbers", "50.0 %95 % interval 43.9 % to 56.1 %")
-        names = [
-            "Accuracy, heldout",
-            "Prompts with a gradient",
-            "Reward",
-            "Response length",
-            "Entropy",
-            "KL to old policy",
-        ]
+        names = ["Accuracy, heldout", "Reward", "Response length", "Cut off"]
         assert page.locator("#numbers dt").all_inner_texts() == names
         expect(page, "#speed-numbers", "40K")
+        assert page.locator("#variance-chart").is_hidden(), "the allocation is folded away"
+        unfold(page)
         for chart in ("accuracy", "reward", "variance", "sizes", "histogram", "stages", "loss", "length"):
             playwright_api.expect(page.locator(f"#{chart}-plot .main-svg").first).to_be_visible()
         assert page.locator("#acceptance-chart").is_hidden(), "it would repeat the reward"
@@ -175,13 +168,13 @@ def test_a_reward_that_stops_being_0_or_1_ends_the_accuracy(run: Run, open_page:
 def test_progress_of_the_stage_and_the_run_is_shown(run: Run, open_page: Open) -> None:
     run.fill(2)
     with run.served(), Learner(run) as learner:
-        learner.say(stage="main", stageFraction=0.25, iteration=2)
         page = open_page()
+        learner.say(stage="main", stageFraction=0.25, iteration=2)
         expect(page, "#phase", "Running")
         expect(page, "#stage", "Sampling")
         expect(page, "#stage-text", "25 %")
-        expect(page, "#run-text", "iteration 2 of 16")
-        expect(page, "#time-left", "16 s per iteration")
+        expect(page, "#run-text", "2 of 16 iterations done")
+        expect(page, "#time-left", "about 3 min 27 s left")  # 14 × 14.3 s, and 4 evaluations of 1.7 s
         assert page.locator("#run-bar").get_attribute("value") == "0.125"
         learner.say(phase="Succeeded", iteration=16)
         expect(page, "#stage", "Done")
@@ -383,7 +376,7 @@ def test_a_long_run_is_thinned_and_still_quick(run: Run, open_page: Open) -> Non
     run.append(*range(2500))
     with run.served():
         page = open_page()
-        expect(page, "#run-text", "iteration 0")
+        expect(page, "#run-text", "2,499 of")
         rows = table_of(page, "loss")
         assert (len(rows), rows[-1][0]) == (501, "2,499")
         expect(page, "#loss-table", "The last 500 of 1,999 rows.")
@@ -427,8 +420,8 @@ def test_all_controls_work_by_keyboard(run: Run, open_page: Open) -> None:
             "#convergence",
             "#samples",
             "#health",
-            "#allocation",
             "#cost",
+            "#time",
         ]
         for name in (
             "progress-by",
@@ -482,8 +475,10 @@ def test_every_chart_has_an_accessible_label_axis_titles_and_a_table(run: Run, o
     with run.served():
         page = open_page()
         expect(page, "#detail", "accepted")
+        unfold(page)
+        expect(page, "#histogram-plot", "prompts")
         charts = [chart for chart in page.locator("figure.chart").all() if chart.is_visible()]
-        assert len(charts) == 15
+        assert len(charts) == 14
         for chart in charts:
             label = chart.locator(".plot").get_attribute("aria-label")
             title = chart.locator("h3").inner_text()
@@ -515,8 +510,8 @@ def test_samples_are_filtered_by_verdict_and_text(run: Run, open_page: Open) -> 
         page.get_by_label("Find text").fill("#36")
         assert shown.count() == 1
         expect(page, "#detail", "train-0011")
-        expect(page, "#detail", "6 (budget: 4 on average)")
         page.get_by_label("Find text").fill("no such text")
+        expect(page, "#none-found", "None of the 12 samples on this page matches. To search all: gvm samples")
         assert page.locator("#none-found").is_visible()
         assert page.locator("#detail").is_hidden()
 
@@ -526,7 +521,7 @@ def test_held_samples_stay_until_released(run: Run, open_page: Open) -> None:
     with run.served():
         page = open_page()
         expect(page, "#samples-of", "iteration 2")
-        page.locator("#hold").click()
+        page.locator("#list [role=option]").nth(2).click()  # reading one is enough
         run.write_samples(3, [sample(40, images=[{"name": "a.png", "thumbnail": THUMBNAIL}])])
         expect(page, "#samples-of", "12 selected samples of iteration 2. Kept; iteration 3 is available too.")
         page.locator("#hold").click()
@@ -567,6 +562,7 @@ def test_model_output_is_rendered_as_text_not_markup(run: Run, open_page: Open) 
         page = open_page()
         expect(page, "#detail", evil)
         expect(page, "#list", evil[:80])
+        unfold(page)
         page.locator("#sizes-plot .points path").hover(force=True)
         expect(page, "#sizes-plot .hoverlayer", "3 samples")
         assert table_of(page, "sizes")[1][0] == evil
@@ -595,7 +591,7 @@ def test_without_a_token_the_page_asks_for_it_and_says_when_it_is_wrong(run: Run
             page.get_by_label("Token", exact=True).fill(wrong)
             page.keyboard.press("Enter")
             expect(page, "#token-why", "The token was rejected")
-        page.get_by_label("Token", exact=True).fill(TOKEN)
+        page.get_by_label("Token", exact=True).fill(run.url)
         page.get_by_role("button", name="Open").click()
         expect(page, "#connection", "Live")
         assert page.locator("#token-form").is_hidden()
@@ -607,6 +603,8 @@ def test_lost_connection_is_shown_and_recovers(run: Run, open_page: Open) -> Non
         page = open_page(may_fail=True)
         expect(page, "#connection", "Live")
     expect(page, "#connection", "No answer since")
+    assert (page.inner_text("#phase"), page.is_visible("#time-left")) == ("Not connected", False)
+    expect(page, "#stage-help", "report.html")
     assert page.locator("#connection").get_attribute("data-state") == "away"
     expect(page, "#numbers", "50.0 %")
     run.append(3, 4)
@@ -622,7 +620,40 @@ def test_finished_run_is_not_shown_as_a_connection_failure(run: Run, open_page: 
         learner.say(phase="Succeeded", iteration=16)
         page = open_page(may_fail=True)
         expect(page, "#connection", "The run has finished")
-    expect(page, "#connection", "its allocator has stopped. This page shows the final state")
+    with page.expect_event("requestfailed"):
+        pass
+    expect(page, "#connection", "The run has finished. For its results, see report.html")
+    assert page.locator("#connection").get_attribute("data-state") == "ended"
+
+
+def test_a_run_that_is_interrupted_restarts_or_fails_is_never_shown_as_running(run: Run, open_page: Open) -> None:
+    run.fill(7)
+    (run.folder / "checkpoints/iteration-000005").mkdir(parents=True)
+    with run.served(), Learner(run) as learner:
+        learner.say(stage="main", iteration=7)
+        run.set_status("Suspended")
+        page = open_page(may_fail=True)
+        expect(page, "#stage", "Interrupted after iteration 7")
+        assert (page.inner_text("#phase"), page.is_visible("#time-left")) == ("Interrupted", False)
+    run.set_status("Starting")
+    with run.served():
+        expect(page, "#stage", "Restarting from iteration 5")
+        run.set_status("Failed", "no memory left")
+        expect(page, "#stage-help", "no memory left")
+        assert page.inner_text("#phase") == "Failed"
+
+
+def test_the_histogram_counts_all_samples_and_ties_are_rounded_as_in_the_report(run: Run, open_page: Open) -> None:
+    run.append(0)
+    with (run.folder / "metrics.jsonl").open("a") as file:
+        file.write(json.dumps(metrics_line(1) | {"eval": {"heldout": {"accuracy": 0.8125}}}) + "\n")
+    of_all = {"num_samples": 128, "reward_histogram": [["0.1", 100], ["0.7", 26], ["1", 2]]}
+    run.put("latest_samples.json", {"iteration": 1, "samples": [sample(0), sample(1)], **of_all})
+    with run.served():
+        page = open_page()
+        expect(page, "#numbers", "Accuracy, heldout81.2 %")
+        expect(page, "#samples-of", "2 of the 128 samples of iteration 1")
+        assert table_of(page, "rewards") == [["reward", "responses"], ["0.1", "100"], ["0.7", "26"], ["1", "2"]]
 
 
 def test_progress_from_before_an_allocator_restart_is_marked_as_stale(run: Run, open_page: Open) -> None:
@@ -632,6 +663,7 @@ def test_progress_from_before_an_allocator_restart_is_marked_as_stale(run: Run, 
     with run.served():
         page = open_page()
         expect(page, "#message", "has not reported since the allocator started")
+        assert page.inner_text("#phase") == "Not reporting"
 
 
 def test_hidden_tab_does_not_poll(run: Run, open_page: Open) -> None:

@@ -202,7 +202,7 @@ def test_two_colocated_ranks_resume_on_real_servers(tmp_path):
     )
     run_dir = tmp_path / "run"
     kill_after(0, start(file, run_dir, is_warm=True), run_dir)
-    assert "SFT: 2 steps on 32 examples" in finish(start(file, run_dir, draws=False, is_warm=True), run_dir)
+    assert "2 steps on 32 examples" in finish(start(file, run_dir, draws=False, is_warm=True), run_dir)
     check_records(run_dir, iterations=1)
     assert metrics(run_dir)[1]["reference_kl"] == pytest.approx(0, abs=1e-9)
     assert json.loads((run_dir / "status.json").read_text())["progress"]["sft"]["step"] == 2

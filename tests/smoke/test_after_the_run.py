@@ -16,7 +16,7 @@ def test_the_best_checkpoint_is_linked_and_named(run) -> None:
     progress = json.loads((run.run_dir / "status.json").read_text())["progress"]
     assert (progress["bestIteration"], progress["bestCheckpoint"]) == (best, "checkpoints/best")
     assert f"{run.run_dir}/checkpoints/best" in run.output
-    assert re.search(r"change .*95 % interval .* on 32 prompts", run.output)
+    assert re.search(r"change .*95 % interval .* on 32 prompts", " ".join(run.output.split()))
 
 
 def test_saved_evaluation_responses_match_the_recorded_accuracy(run) -> None:

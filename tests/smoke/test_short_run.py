@@ -9,13 +9,11 @@ import pytest
 from advised_displays import check_displays
 from real_runs import check_final_checkpoint, check_records, ledger, metrics, processes_of
 
-from gvm_api.wording import percent
-
 
 def test_the_terminal_and_the_log_follow_the_run(run) -> None:
     assert re.search(r"optimiser steps .* in 4 iterations", run.output)
     assert re.search(r"live page: http://127\.0\.0\.1:\d+/#token=", run.output)
-    assert re.search(r"iteration +4/4 ", run.output)
+    assert re.search(r"iteration +4/4 .* cut off ", run.output)
     assert re.search(r"iteration +4/4 ", (run.run_dir / "logs/learner-0.log").read_text())
 
 
@@ -36,8 +34,6 @@ def test_the_groups_with_a_gradient_are_those_with_both_verdicts(run) -> None:
         verdicts[row["iteration"], row["prompt_id"]].add(row["outcome"])
     mixed = Counter(iteration for (iteration, _), seen in verdicts.items() if seen >= {"accepted", "rejected"})
     assert [line["num_with_gradient"] for line in metrics(run.run_dir)[1:]] == [mixed[at] for at in (1, 2, 3, 4)]
-    share = percent(mixed.total() / len(verdicts))
-    assert f"{share} of groups gave a useful gradient; random groups" in (run.run_dir / "report.html").read_text()
 
 
 def test_the_estimates_for_random_groups_begin_with_a_random_choice(run) -> None:
@@ -50,10 +46,10 @@ def test_the_estimates_for_random_groups_begin_with_a_random_choice(run) -> None
 
 def test_the_displays_are_those_of_the_recommended_job(run) -> None:
     plots = {path.stem for path in (run.run_dir / "plots").iterdir()}
-    assert {"groups_with_gradient", "prompts_sampled"} <= plots
+    assert {"groups_with_gradient", "prompts_sampled", "reward_histogram"} <= plots
     assert "kl" not in plots
     assert max(abs(line["kl"] or 0) for line in metrics(run.run_dir)[1:]) < 1e-6
-    assert "KL to old policy" not in run.output
+    assert "hidden states" not in run.output, "the allocator's decisions are in the log"
 
 
 def test_no_display_is_empty_or_describes_the_run_as_a_loss(run) -> None:

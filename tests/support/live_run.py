@@ -12,7 +12,11 @@ import httpx
 import uvicorn
 
 from gvm_allocator.app import create_app
+from gvm_allocator.live.run_phase import RunPhase
+from gvm_allocator.live.run_record import RunRecord
+from gvm_allocator.live.views import RunFacts, RunView
 from gvm_allocator.service.store import Store
+from gvm_api.progress import Progress
 from gvm_api.tokens import read_token
 
 TOKEN = "s3cret"
@@ -102,6 +106,13 @@ def sample(number: int, **fields: Any) -> dict[str, Any]:
     }
 
 
+def poll(record: RunRecord, *, after: int = -1, revision: str = "") -> RunView:
+    """What the page gets while the learner is running."""
+    state = {"progress": Progress(phase="Running"), "phase": RunPhase(name="Running")}
+    view = RunView(job="a", facts=RunFacts(), progress_age_seconds=0, server_seconds=0, **state)
+    return record.completed(view, after=after, revision=revision)
+
+
 class Run:
     """A run directory, and an allocator that serves it on one port, started and stopped at will."""
 
@@ -142,6 +153,11 @@ class Run:
         self.put(f"plans/{num_iterations:06}.json", plan(num_iterations))
         self.write_samples(num_iterations, [sample(i) for i in range(12)])
         return self
+
+    def set_status(self, phase: str, message: str = "") -> None:
+        """What `gvm run` has written while its processes are there."""
+        self.put("processes.json", {})
+        self.put("status.json", {"phase": phase, "message": message})
 
     def write_samples(self, iteration: int, samples: list[dict[str, Any]]) -> None:
         self.put("latest_samples.json", {"iteration": iteration, "samples": samples})

@@ -27,7 +27,6 @@ from gvm_host import hub
 from gvm_host.model_source import locate
 from gvm_runs.continuation import check_continuation
 from gvm_runs.directory import RunDirectory
-from gvm_runs.display.choice import choice_warning
 from gvm_runs.inputs import RunInputs
 from gvm_runs.pins import RunPins
 from gvm_runs.rewind import run_arguments
@@ -194,7 +193,6 @@ class LeaderSetup:
             models=self._models,
             troubles=self._troubles,
             judge=self._findings,
-            judge_choice=partial(choice_warning, spec),
         )
         return reporter, prices, mirror
 

@@ -1,11 +1,11 @@
 """A recorded plan for the page: a limited number of points, and a histogram of all sizes."""
 
-from collections.abc import Mapping
+import math
+from collections.abc import Iterable, Mapping
 from typing import Any
 
 from gvm_allocator.live.metrics_file import evenly_spaced
 from gvm_allocator.live.views import PlanView, ReliabilityBin
-from gvm_runs.figures.calibration import calibration
 from gvm_runs.figures.histogram import histogram
 
 MOST_POINTS = 2000
@@ -43,8 +43,15 @@ def view_plan(plan: Mapping[str, Any]) -> PlanView:
         sample_sizes=tuple(row[0] for row in shown),
         mean_size=sum(sizes) / max(len(sizes), 1),
         histogram=histogram(sizes),
-        reliability=tuple(
-            ReliabilityBin(believed=rate_bin.estimated, realised=rate_bin.accepted, num_judged=rate_bin.num_judged)
-            for rate_bin in calibration(results)
-        ),
+        reliability=_reliability(results),
     )
+
+
+def _reliability(prompts: Iterable[tuple[float | None, int, int]]) -> tuple[ReliabilityBin, ...]:
+    """Bins by tenths of the estimate, from each prompt's estimate and its numbers of judged and accepted samples."""
+    tenths: dict[int, list[tuple[float, int, int]]] = {}
+    for p, n, k in prompts:
+        if p is not None and not math.isnan(p) and n:
+            tenths.setdefault(min(int(10 * p), 9), []).append((p * n, k, n))
+    sums = (map(sum, zip(*tenths[tenth], strict=True)) for tenth in sorted(tenths))
+    return tuple(ReliabilityBin(believed=expected / n, realised=k / n, num_judged=n) for expected, k, n in sums)

@@ -4,50 +4,37 @@ A poll without news costs a few stats. This never takes the lock of the allocato
 other versions may lack some of the files.
 """
 
+import json
 import threading
 from bisect import bisect_right
-from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
 from gvm_allocator.live.kept_file import KeptFile, version_of
-from gvm_allocator.live.metrics_file import Line, MetricsFile, thin_out
+from gvm_allocator.live.metrics_file import MetricsFile, thin_out
 from gvm_allocator.live.plan_points import view_plan
-from gvm_allocator.live.views import EvaluationsView, RunFacts, SamplesView, SetView
+from gvm_allocator.live.run_phase import RunPhase, run_phase
+from gvm_allocator.live.views import EvaluationsView, RunFacts, RunView, SamplesView, SetView
 from gvm_api.finite_json import read_object
 from gvm_api.job_file.small_data import fitted
 from gvm_api.spec import GVMTrainingJob
+from gvm_api.status import JobStatus
 from gvm_runs.directory import RunDirectory
 from gvm_runs.display.before_and_after import BeforeAndAfter, before_and_after
+from gvm_runs.display.decisions import decision_text
 from gvm_runs.display.traits import policy_traits
-from gvm_runs.figures.decisions import decision_text
 from gvm_runs.figures.evaluations import superseded
 from gvm_runs.figures.score_limits import limits_in_run
+from gvm_runs.figures.time_left import seconds_left
 from gvm_runs.figures.variance import RECENT_ITERATIONS, variance_verdict
+from gvm_runs.rewind import due_rewind, run_arguments
 from gvm_runs.verdicts.judgement import findings
 
 MOST_LINES = 2000
 """Largest number of records in one answer."""
 
 _MOST_SAMPLES, _MOST_CHARACTERS = 48, 8000
-
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class Excerpt:
-    """A part of the record and what else is available. The fields are described in `views.RunView`."""
-
-    lines: Sequence[Line]
-    is_whole: bool
-    revision: str
-    num_recorded: int
-    num_unreadable: int
-    plan_version: str | None
-    samples_version: str | None
-    evaluations_version: str | None = None
-    variance_text: str = ""
-    decision_texts: tuple[str, ...] = ()
-    finding_texts: tuple[str, ...] = ()
 
 
 class RunRecord:
@@ -58,6 +45,7 @@ class RunRecord:
         self._lock = threading.Lock()
         self._metrics = MetricsFile(self._directory.metrics)
         self._job_file = KeptFile(lambda _: self._directory.read_job())
+        self._status_file = KeptFile(lambda content: JobStatus.model_validate_json(content, extra="ignore"))
         self._plan_file = KeptFile(_read_plan)
         self._samples_file = KeptFile(_read_samples)
         self._plans: tuple[int, list[int]] = (0, [])
@@ -94,8 +82,8 @@ class RunRecord:
             evaluation_sets=tuple(dataset.name for dataset in job.spec.evaluation.datasets),
         )
 
-    def excerpt(self, *, after: int, revision: str) -> Excerpt:
-        """The lines after an iteration, or all lines if `revision` is outdated.
+    def completed(self, view: RunView, *, after: int, revision: str) -> RunView:
+        """The view with the lines after an iteration, or with all lines if `revision` is outdated.
 
         More than MOST_LINES lines are thinned out, but the first, those with evaluations and the last ones are kept.
         """
@@ -103,26 +91,45 @@ class RunRecord:
         with self._lock:
             self._metrics.refresh()
             is_whole = after < 0 or revision not in ("", self._metrics.revision)
-            lines = self._metrics.lines
+            lines, relevant = self._metrics.lines, self._metrics.relevant
             first = 0 if is_whole else bisect_right(lines, after, key=lambda line: line.iteration)
             recent = max(first, len(lines) - RECENT_ITERATIONS)
+            shown = [*thin_out(lines[first:recent], MOST_LINES - RECENT_ITERATIONS), *lines[recent:]]
             ratio = lines[-1].derived.variance_ratios["realised"] if lines else None
             decisions = (self._metrics.newest and self._metrics.newest.decisions) or {}
-            return Excerpt(
-                lines=[*thin_out(lines[first:recent], MOST_LINES - RECENT_ITERATIONS), *lines[recent:]],
-                is_whole=is_whole,
-                revision=self._metrics.revision,
-                num_recorded=len(self._metrics.lines),
-                num_unreadable=self._metrics.num_unreadable,
-                plan_version=version_of(self._newest_plan()),
-                samples_version=version_of(self._directory.latest_samples),
-                evaluations_version=self._evaluations_version(),
-                variance_text="" if ratio is None else variance_verdict(ratio),
-                decision_texts=tuple(decision_text(name, decision) for name, decision in decisions.items()),
-                finding_texts=tuple(finding.text for finding in findings(job.spec, self._metrics.relevant))
-                if job
-                else (),
-            )
+            update = {
+                "phase": self._phase(view, job),
+                "lines": tuple(json.loads(line.text) for line in shown),
+                "derived": tuple(line.derived for line in shown),
+                "is_whole": is_whole,
+                "revision": self._metrics.revision,
+                "num_recorded": len(lines),
+                "num_unreadable": self._metrics.num_unreadable,
+                "plan_version": version_of(self._newest_plan()),
+                "samples_version": version_of(self._directory.latest_samples),
+                "evaluations_version": self._evaluations_version(),
+                "variance_text": "" if ratio is None else variance_verdict(ratio),
+                "decision_texts": tuple(decision_text(name, decision) for name, decision in decisions.items()),
+            }
+            if job is not None:
+                run = run_arguments(job, self._directory)
+                update["finding_texts"] = tuple(each.for_run(run).text for each in findings(job.spec, relevant))
+                update["seconds_left"] = seconds_left(job.spec, relevant, view.server_seconds)
+        return view.model_copy(update=update)
+
+    def _phase(self, view: RunView, job: GVMTrainingJob | None) -> RunPhase:
+        directory, newest = self._directory, self._metrics.newest
+        # A directory that was copied to a cluster still has the status with which `gvm run` left it.
+        status = self._status_file.content(directory.status) if directory.processes.exists() else None
+
+        def find_checkpoint() -> int | None:
+            rewind = None if job is None else due_rewind(job, directory)
+            return rewind.iteration if rewind else max(directory.find_checkpoints(), default=None)
+
+        iteration = newest.iteration if newest else 0
+        return run_phase(
+            view.progress, view.progress_age_seconds, status, iteration=iteration, find_checkpoint=find_checkpoint
+        )
 
     def plan(self) -> tuple[str, bytes] | None:
         """Version and JSON (a PlanView) of the newest plan, or None if there is no readable one."""
@@ -190,7 +197,8 @@ def _read_samples(content: bytes) -> bytes:
     if not isinstance(samples, list) or not isinstance(iteration, int):
         raise ValueError("samples or iteration: is missing in the latest samples")
     cut = tuple(_truncate_texts(sample) for sample in samples[:_MOST_SAMPLES] if isinstance(sample, Mapping))
-    return SamplesView(iteration=iteration, samples=cut).model_dump_json().encode()
+    of_all = {key: preview[key] for key in ("num_samples", "reward_histogram") if key in preview}
+    return SamplesView(iteration=iteration, samples=cut, **of_all).model_dump_json().encode()
 
 
 def _set_view(comparison: BeforeAndAfter) -> SetView:

@@ -1,28 +1,29 @@
 """The live page's routes: jobs, iterations, last plan, samples and evaluations. GET only."""
 
-import json
+import asyncio
+import math
 import time
 from typing import Annotated
 
-from fastapi import APIRouter, Depends, Query, Request, Response
+from fastapi import APIRouter, Depends, FastAPI, Query, Request, Response
 
 from gvm_allocator.live.answers import json_answer
-from gvm_allocator.live.run_record import Excerpt, RunRecord
+from gvm_allocator.live.run_phase import run_phase
+from gvm_allocator.live.run_record import RunRecord
 from gvm_allocator.live.views import EvaluationsView, JobList, PlanView, RunFacts, RunView, SamplesView
 from gvm_allocator.service.bearer import Bearer
 from gvm_allocator.service.jobs import Jobs, NotFoundError
 from gvm_api.progress import Progress
 from gvm_runs.display.traits import policy_traits
 
-_NOTHING = Excerpt(
-    lines=(),
-    is_whole=True,
-    revision="",
-    num_recorded=0,
-    num_unreadable=0,
-    plan_version=None,
-    samples_version=None,
-)
+_POLL_SECONDS = 2.0
+"""As in client.js."""
+
+
+async def await_last_poll(app: FastAPI) -> None:
+    """Before the server stops, give an open page the time to learn how the run has ended."""
+    if time.monotonic() - getattr(app.state, "page_polled_at", -math.inf) < 2 * _POLL_SECONDS:
+        await asyncio.sleep(1.5 * _POLL_SECONDS)
 
 
 def run_routes(jobs: Jobs, record: RunRecord | None, bearer: Bearer) -> APIRouter:
@@ -51,6 +52,7 @@ def run_routes(jobs: Jobs, record: RunRecord | None, bearer: Bearer) -> APIRoute
         ] = "",
     ) -> Response:
         """Read the run's state and its lines of `metrics.jsonl`, thinned out if there are many."""
+        request.app.state.page_polled_at = time.monotonic()
         return json_answer(request, reader.view(job, after, revision).model_dump_json().encode())
 
     @job_router.get("/plan", response_model=PlanView)
@@ -126,26 +128,15 @@ class _Reader:
             progress, age = Progress(phase="Starting"), None
         else:
             progress, age = self._jobs.progress(job), self._jobs.progress_age_seconds(job)
-        excerpt = self._record.excerpt(after=after, revision=revision) if self._record and is_here else _NOTHING
-        return RunView(
+        view = RunView(
             job=job,
             facts=self._facts(job, is_here=is_here),
             progress=progress,
             progress_age_seconds=age,
+            phase=run_phase(progress, age, None, iteration=0, find_checkpoint=lambda: None),
             server_seconds=time.time(),
-            revision=excerpt.revision,
-            is_whole=excerpt.is_whole,
-            num_recorded=excerpt.num_recorded,
-            num_unreadable=excerpt.num_unreadable,
-            lines=tuple(json.loads(line.text) for line in excerpt.lines),
-            derived=tuple(line.derived for line in excerpt.lines),
-            variance_text=excerpt.variance_text,
-            decision_texts=excerpt.decision_texts,
-            finding_texts=excerpt.finding_texts,
-            evaluations_version=excerpt.evaluations_version,
-            plan_version=excerpt.plan_version,
-            samples_version=excerpt.samples_version,
         )
+        return self._record.completed(view, after=after, revision=revision) if self._record and is_here else view
 
     def _facts(self, job: str, *, is_here: bool) -> RunFacts:
         """The job's settings, from the job file, or from the learner's registration if there is no job file."""

@@ -4,6 +4,7 @@ from typing import Any
 
 from pydantic import Field
 
+from gvm_allocator.live.run_phase import RunPhase
 from gvm_api.base import Contract, Count
 from gvm_api.progress import Progress
 from gvm_runs.display.traits import Trait
@@ -48,22 +49,26 @@ class RunView(Contract):
     progress_age_seconds: float | None
     """Seconds since the learner's last report. None if this process has not received one."""
 
+    phase: RunPhase
+    seconds_left: float | None = None
+    """An estimate, including evaluations."""
+
     server_seconds: float
     """Unix time of the answer on the server's clock."""
 
-    revision: str
+    revision: str = ""
     """Version of the records. Changes if earlier lines may be invalid because the learner resumed."""
 
-    is_whole: bool
+    is_whole: bool = True
     """Whether the lines start at the first iteration and replace everything received before."""
 
-    num_recorded: Count
+    num_recorded: Count = 0
     """Number of recorded iterations. More than the number of lines if the answer was thinned out."""
 
-    num_unreadable: Count
+    num_unreadable: Count = 0
     """Number of incomplete lines that were skipped."""
 
-    lines: tuple[dict[str, Any], ...]
+    lines: tuple[dict[str, Any], ...] = ()
     """Lines of metrics.jsonl, with the same keys. null means not measured."""
 
     derived: tuple[Derived, ...] = ()
@@ -78,10 +83,10 @@ class RunView(Contract):
     finding_texts: tuple[str, ...] = ()
     """What is wrong with the run, each with its evidence and what to try. See `gvm_runs.verdicts`."""
 
-    plan_version: str | None
+    plan_version: str | None = None
     """Changes with every new plan. None if there is none."""
 
-    samples_version: str | None
+    samples_version: str | None = None
     """The same for the latest samples."""
 
     evaluations_version: str | None = None
@@ -135,6 +140,12 @@ class SamplesView(Contract):
     iteration: Count
     samples: tuple[dict[str, Any], ...]
     """With the keys of latest_samples.json."""
+
+    num_samples: Count | None = Field(default=None, exclude_if=lambda num: num is None)
+    """Number of all samples of the iteration."""
+
+    reward_histogram: tuple[tuple[str, Count], ...] = Field(default=(), exclude_if=lambda bins: not bins)
+    """How many of all samples got each reward, or one in each range."""
 
 
 class SetView(Contract):

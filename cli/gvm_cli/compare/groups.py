@@ -74,7 +74,7 @@ def _read_job(text: str, namespace: str) -> tuple[str, list[Run]]:
     if equals:
         _check_label(label, text)
     with open_location(Path(name), namespace) as location:
-        return label, [location.read(with_plans=False)]
+        return label, [location.read()]
 
 
 def _check_label(label: str, text: str) -> None:

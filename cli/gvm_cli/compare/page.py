@@ -51,7 +51,7 @@ def comparison_plots(groups: Sequence[Group], comparison: Comparison) -> list[Pl
         next(f"by_{name}" for name, kind in COSTS.items() if kind is cost),
         f"{subject} by {cost.name}",
         f"{about} {cost.meaning} It ends at the smallest total of any run. The dashed line is "
-        f"{comparison.baseline}'s best mean at one evaluation. It can lie above the curve, because seeds get there at "
+        f"{comparison.baseline}'s best mean up to there. It can lie above the curve, because seeds reach it at "
         "different costs.",
         _figure(groups, metric, comparison.by_cost, cost.name, comparison.best),
     )

@@ -43,14 +43,6 @@ METHOD = (
         "ratio of a single pair, each with its own best, are given in brackets. With few seeds the bootstrap is too "
         "narrow. The best of noisy evaluations is hard to reach, which favours the baseline.",
     ),
-    (
-        "what had to match",
-        "In a sweep, the reward and the evaluation sets. Between allocation policies also "
-        "model, data, algorithm, KL penalty, number of updates, learning rate as set and as recorded at equal "
-        "steps, learner.deepspeed, rollout.engineArgs, evaluation sets and iterations; optimiser steps taken within 5% "
-        "(an update without a gradient is skipped), and generated tokens within --token-tolerance. The budget too, "
-        "unless generated tokens agree within 10%. With --allow-differences, exceptions are listed at the top.",
-    ),
 )
 
 
@@ -202,7 +194,8 @@ def caption(comparison: Comparison) -> str:
         "~ marks what is interpolated between two evaluations, not measured. "
         f"{unit.capitalize()} to a score and their ratio always are. ± and intervals: 95%, Student's t over seeds. "
         "Without one, brackets list the seeds' values. "
-        f"{form.value(comparison.best)} is {comparison.baseline}'s best mean {comparison.metric}. "
+        f"{form.value(comparison.best)} is {comparison.baseline}'s best mean {comparison.metric} "
+        f"within {comparison.limit:,.0f} {unit}. "
         f"Fewer {unit}: how many times "
         "as many the baseline needed, with a 95% bootstrap interval and, if seeds are paired, the smallest and "
         f"largest pair in brackets. None: not within {comparison.limit:,.0f} {unit}."

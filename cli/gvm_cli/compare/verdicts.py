@@ -10,6 +10,12 @@ from gvm_cli.records.figures import MetricFormat
 
 def verdicts(comparison: Comparison) -> list[str]:
     """The conclusions, one or two sentences for each group except the baseline."""
+    if len(comparison.results) == 1:
+        (only,) = comparison.results
+        return [
+            f"These {only.num_seeds} runs repeat one experiment with different seeds, so they were averaged. "
+            "To compare them with each other, give each a label: A=RUN_DIR B=RUN_DIR."
+        ]
     say = partial(_verdict, comparison)
     return [text for result in comparison.results if result.difference is not None for text in say(result)]
 
@@ -25,7 +31,8 @@ def _about_score(comparison: Comparison, result: Result, difference: Interval) -
     points = comparison.form.difference(difference.mean)
     points += " (interpolated)" if comparison.is_difference_interpolated(result) else ""
     if math.isnan(difference.half):
-        return f"{place} {result.label} and {base} differ by {points}{_without_interval(comparison, result)}"
+        side = "is ahead of" if difference.mean > 0 else "is behind" if difference.mean < 0 else "is level with"
+        return f"{place} {result.label} {side} {base}: {points}{_without_interval(comparison, result)}"
     ends = comparison.form.interval(difference.mean - difference.half, difference.mean + difference.half, "+")
     interval = f"{points}, 95% interval {ends} ({_seeds(result)})"
     if not difference.excludes_zero:
@@ -60,12 +67,12 @@ def listed(interval: Interval, form: MetricFormat, sign: str = "") -> str:
 
 
 def _about_cost(comparison: Comparison, result: Result, ratio: Ratio) -> str:
-    best = f"{comparison.baseline}'s best mean {comparison.metric} ({comparison.form.value(comparison.best)})"
-    unit = comparison.cost.unit
+    unit, value = comparison.cost.unit, comparison.form.value(comparison.best)
+    best = f"{comparison.baseline}'s best within {comparison.limit:,.0f} {unit} ({value})"
     if math.isnan(ratio.estimate):
         return f"{comparison.baseline} was best at its first evaluation, so there is no ratio of {unit}."
     if math.isnan(result.cost_to_best) or ratio.estimate == 0:
-        return f"{result.label} does not reach {best} within {comparison.limit:,.0f} {unit}."
+        return f"{result.label} does not reach {best}."
     if math.isinf(ratio.estimate):
         return f"{result.label} is at {best} from the start, so there is no ratio of {unit}."
     text = f"{result.label} reaches {best} with {times(ratio.estimate)} {unit}"

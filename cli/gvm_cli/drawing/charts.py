@@ -24,24 +24,21 @@ _LONGEST_LABEL = 48
 def draw_lines(axes: Axes, curves: Sequence[Curve]) -> None:
     """A line for each curve. When the colours run out, they are used again with other dashes."""
     for index, curve in enumerate(curves):
-        colour, label = _colour(curve, index, SERIES), _legend_label(curve.label)
+        colour, label = _colour(curve, index), _legend_label(curve.label)
         if curve.intervals:
             low, high = np.array(curve.intervals, dtype=float).T
             axes.fill_between(curve.x, low, high, color=colour, alpha=0.18, linewidth=0)
-        if curve.style == "points":
-            axes.scatter(curve.x, curve.y, s=9, color=colour, linewidths=0, label=label, zorder=1)
-        else:
-            dashes = ":" if curve.style == "dotted" else _DASHES[index // len(SERIES) % len(_DASHES)]
-            marker = "o" if len(curve.x) <= _MOST_DOTS else None
-            axes.plot(curve.x, curve.y, color=colour, linestyle=dashes, marker=marker, markersize=3, label=label)
+        dashes = ":" if curve.style == "dotted" else _DASHES[index // len(SERIES) % len(_DASHES)]
+        marker = "o" if len(curve.x) <= _MOST_DOTS else None
+        axes.plot(curve.x, curve.y, color=colour, linestyle=dashes, marker=marker, markersize=3, label=label)
 
 
-def draw_stack(axes: Axes, parts: Sequence[Curve], colours: Sequence[str] = SERIES) -> None:
+def draw_stack(axes: Axes, parts: Sequence[Curve]) -> None:
     """A bar per iteration with its parts stacked in the given order. Parts that are always 0 are left out."""
     edges, below = bar_edges(parts[0].x), np.zeros(len(parts[0].x))
     for index, part in enumerate(parts):
         if np.nansum(part.y) > 0:
-            top, colour = below + np.nan_to_num(part.y), _colour(part, index, colours)
+            top, colour = below + np.nan_to_num(part.y), _colour(part, index)
             axes.stairs(top, edges, baseline=below, fill=True, color=colour, label=_legend_label(part.label))
             below = top
 
@@ -51,8 +48,8 @@ def draw_level(axes: Axes, y: float, label: str) -> None:
     axes.axhline(y, color=INK, linewidth=1, linestyle="--", label=label)
 
 
-def _colour(curve: Curve, index: int, colours: Sequence[str]) -> str:
-    return colours[index % len(colours)] if curve.colour is None else (*colours, MUTED)[curve.colour]
+def _colour(curve: Curve, index: int) -> str:
+    return SERIES[index % len(SERIES)] if curve.colour is None else (*SERIES, MUTED)[curve.colour]
 
 
 def _legend_label(label: str) -> str:

@@ -52,9 +52,6 @@ pre {{ overflow-x: auto; margin: .5rem 0; padding: .75rem; background: var(--car
   font-size: .8rem; line-height: 1.45; }}
 dt {{ font-weight: 600; margin-top: .6rem; }}
 dd {{ margin: 0; max-width: 54rem; color: var(--muted); }}
-.beside {{ display: flex; flex-wrap: wrap; gap: 0 3rem; align-items: flex-start; }}
-.beside > * {{ min-width: 0; max-width: 100%; }}
-.beside > .plots {{ flex: 1 1 29rem; max-width: 36rem; grid-template-columns: 1fr; }}
 .samples {{ display: grid; gap: 1rem; grid-template-columns: repeat(auto-fill, minmax(min(100%, 29rem), 1fr)); }}
 .sample {{ background: var(--card); border-radius: .5rem; padding: .75rem; min-width: 0; break-inside: avoid; }}
 .sample h3 span {{ font-weight: normal; }}
@@ -177,19 +174,14 @@ def definitions(terms: Iterable[tuple[str, str]]) -> str:
     return f"<dl>{''.join(lines)}</dl>"
 
 
-def side_by_side(*parts: str) -> str:
-    """Parts next to each other if there is room, otherwise below each other."""
-    return f'<div class="beside">{"".join(parts)}</div>' if any(parts) else ""
-
-
 def preformatted(text: str) -> str:
     """Text without formatting, e.g. YAML."""
     return f"<pre>{escape(text)}</pre>"
 
 
 def collapsible(label: str, inner: str) -> str:
-    """HTML that opens with a click, and is not printed."""
-    return f"<details><summary>{escape(label)}</summary>\n{inner}\n</details>"
+    """HTML that opens with a click, and is not printed. Empty if `inner` is."""
+    return f"<details><summary>{escape(label)}</summary>\n{inner}\n</details>" if inner else ""
 
 
 def _anchor(heading: str) -> str:

@@ -31,9 +31,6 @@ SERIES = (
 )
 """Colours of series, in order of use. They can be told apart with the common colour-vision deficiencies."""
 
-CLASSES = ("#8f3209", "#d9681d", "#e8b44c", "#7db4d6", "#2b6aa8")
-"""Colours of ordered classes, from one end to the other."""
-
 _DARK_SERIES = (
     "#6cb0f5",
     "#f2a154",
@@ -47,17 +44,10 @@ _DARK_SERIES = (
     "#cfa184",
     "#a5d35f",
 )
-_DARK_CLASSES = ("#c05a2e", "#ec8a45", "#f0cd7e", "#93c7e6", "#4f8fd0")
-_DARK: Mapping[str, str] = dict(
-    zip(
-        (INK, MUTED, GRID, *SERIES, *CLASSES),
-        ("#ececef", "#a8a8b0", "#3b3b42", *_DARK_SERIES, *_DARK_CLASSES),
-        strict=True,
-    )
-)
+_DARK = dict(zip((INK, MUTED, GRID, *SERIES), ("#ececef", "#a8a8b0", "#3b3b42", *_DARK_SERIES), strict=True))
 """The colour that replaces each one in dark mode."""
 
-Draft = tuple[str, str, str, Figure | None]
+Draft = tuple[str, str, str, Figure]
 """A plot's name, title, caption and figure."""
 
 Size = Literal["small", "normal", "wide"]
@@ -95,7 +85,7 @@ class Plot:
     """A finished plot in both output formats."""
 
     name: str
-    """Base name of its file, e.g. accuracy_by_tokens."""
+    """Base name of its file, e.g. accuracy_by_iteration."""
 
     title: str
     caption: str
@@ -139,17 +129,16 @@ def _legend_columns(labels: Sequence[str], inches: float) -> int:
 
 
 def finish_plots(*drafts: Draft) -> list[Plot]:
-    """Render drafts as SVG and PNG. Drafts without a figure are left out.
+    """Render drafts as SVG and PNG.
 
     The figures must not be changed afterwards.
     """
     plots = []
     for name, title, caption, figure in drafts:
-        if figure is not None:
-            svg = to_svg(figure)
-            # Keep the layout, because calculating it again would take as long as drawing.
-            figure.set_layout_engine(None)  # with "none", savefig would still draw twice
-            plots.append(Plot(name=name, title=title, caption=caption, svg=svg, png=to_png(figure)))
+        svg = to_svg(figure)
+        # Keep the layout, because calculating it again would take as long as drawing.
+        figure.set_layout_engine(None)  # with "none", savefig would still draw twice
+        plots.append(Plot(name=name, title=title, caption=caption, svg=svg, png=to_png(figure)))
     return plots
 
 

@@ -11,11 +11,6 @@ Table = list[tuple[str, ...]]
 """Header and rows."""
 
 
-def has_pilot(lines: Sequence[IterationRecord]) -> bool:
-    """Whether a pilot was sampled. There is none with the sequential schedule, or before the first visit."""
-    return total(lines, lambda line: line.num_samples_pilot) > 0
-
-
 def total_samples(line: IterationRecord) -> int:
     """Number of samples up to and including this record, in all stages. 0 before training."""
     return line.samples_total or 0

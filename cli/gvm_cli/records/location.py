@@ -62,10 +62,10 @@ class Location:
             for path in self.files.find([folder.name]):
                 (folder / Path(path).name).touch()
 
-    def read(self, *, with_plans: bool = True) -> Run:
+    def read(self) -> Run:
         """See `read_run`."""
         run = RunDirectory(self.directory)
-        self.fetch([run.metrics, run.path / RunInputs.FILE, *([run.plans] if with_plans else [])])
+        self.fetch([run.metrics, run.path / RunInputs.FILE])
         if self.files is not None and self.files.status.phase == "Failed" and not run.read_metrics().records:
             raise ValueError(f"{self.name}: has no iteration; {self.files.state}")
         self.fetch_history()

@@ -46,7 +46,7 @@ class Run:
     """A run as far as it has got.
 
     `lines` are the records in metrics.jsonl, one per iteration, in order. Iteration 0 is the evaluation before
-    training. `num_unreadable` counts incomplete lines and plans, which a killed process leaves behind.
+    training. `num_unreadable` counts incomplete lines, which a killed process leaves behind.
     """
 
     directory: Path
@@ -56,7 +56,6 @@ class Run:
     """None if it was not recorded, as in a cluster, where the resource contains it."""
 
     lines: tuple[IterationRecord, ...]
-    plans: tuple[RecordedPlan, ...]
     num_unreadable: int
     inputs: RunInputs | None = None
     """None before release 0.6.0."""
@@ -120,8 +119,6 @@ def read_run(run_dir: Path) -> Run:
     # If an iteration was repeated after a restart, its last record counts.
     by_iteration = {line.iteration: line for line in metrics.records}
     last = max(by_iteration)
-    # Later plans belong to iterations that are unfinished or were undone.
-    plans = [read_plan(path) for iteration, path in directory.find_plans().items() if iteration <= last]
     lines = tuple(by_iteration[iteration] for iteration in sorted(by_iteration))
     history = History.read(directory, directory.read_job(), until=last)
     job = without_skipped_sft(history.job, directory, lines)
@@ -130,8 +127,7 @@ def read_run(run_dir: Path) -> Run:
         job=job.model_copy(update={"spec": fitted(job.spec, lines[-1].num_prompts or 0)}),
         status=local_runs.read_status(run_dir) if directory.status.exists() else None,
         lines=lines,
-        plans=tuple(plan for plan in plans if plan is not None and plan.prompt_ids),  # an empty one shows nothing
-        num_unreadable=metrics.num_unreadable + plans.count(None),
+        num_unreadable=metrics.num_unreadable,
         inputs=RunInputs.read(run_dir),
         switches=history.switches,
     )

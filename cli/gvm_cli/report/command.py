@@ -27,10 +27,9 @@ def report(
     """Write a report of a run.
 
     Writes RUN_DIR/report.html and its plots as PNG files to RUN_DIR/plots. The page
-    is a single file that works offline. It shows accuracy, reward, the share of
-    prompts with a gradient, responses before and after training, how samples were divided among
-    prompts, cost, failures, and how to reproduce the run. Runs that are still going
-    or were stopped are reported as far as they got.
+    is a single file that works offline. It shows held-out scores, rewards,
+    responses before and after training, cost, failures, and how to reproduce the
+    run. Runs that are still going or were stopped are reported as far as they got.
 
     The report of a job in a cluster goes to JOB.html. This needs kubectl, and also
     works after the job has ended.
@@ -61,8 +60,8 @@ def write_report(run_dir: Path, output: Path | None = None) -> Path:
 def _write(location: Location, output: Path | None) -> Path:
     # Imported here, because matplotlib takes a second to load.
     from gvm_cli.drawing.plots import to_png
-    from gvm_cli.report import page, plots, plots_allocation
-    from gvm_cli.report.samples import newest_samples
+    from gvm_cli.report import page, plots
+    from gvm_cli.report.samples import newest_rewards, newest_samples
 
     run, run_dir = location.read(), location.directory
     files = RunDirectory(run_dir)
@@ -72,7 +71,8 @@ def _write(location: Location, output: Path | None) -> Path:
     run = replace(run, num_unreadable=run.num_unreadable + num_torn)
     data = ChartData(run.lines)
     drawn = {section: plots.section_plots(run, data, section) for section in get_args(Section)}
-    drawn["allocation"] += plots_allocation.plan_plots(run)
+    if samples and (rewards := newest_rewards(run_dir, iteration := samples[0]["iteration"])):
+        drawn["convergence"] += plots.reward_plot(rewards, iteration)
     path = output or files.report
     # With --output nothing is written to the run directory, which may be read-only.
     folder = run_dir / "plots" if output is None else path.with_name(f"{path.stem}-plots")

@@ -3,79 +3,47 @@
 import math
 from collections.abc import Sequence
 
-from gvm_api.iteration import EvaluationScore, IterationRecord, VarianceKind
-from gvm_api.wording import counted, finite, percent
+from gvm_api.iteration import IterationRecord
+from gvm_api.wording import counted, percent
 from gvm_cli.records.figures import (
     Table,
     duration,
-    has_pilot,
     share,
     total,
     total_samples,
     total_tokens,
 )
 from gvm_cli.records.run import Read, Run, or_nan
-from gvm_runs.display.traits import policy_traits
-from gvm_runs.figures.derived import accept_rate_repeats_reward
-from gvm_runs.figures.evaluations import code_change, since_code_change
-from gvm_runs.figures.stages import STAGES, other_seconds, stage_name
-from gvm_runs.figures.variance import variance_basis, variance_ratio
+from gvm_runs.figures.spending import PARTS, spending
 
 _IDLE: dict[str, Read] = {"rollout": lambda line: line.idle_rollout, "learner": lambda line: line.idle_learner}
 _RETRIES: dict[str, Read] = {
     "rollout": lambda line: line.num_retries_rollout,
     "allocator": lambda line: line.num_retries_allocator,
 }
-_STAGES: dict[str, tuple[Read, Read]] = {
-    "samples": (lambda line: line.num_samples_pilot, lambda line: line.num_samples_main),
-    "prompt tokens": (lambda line: line.tokens_prompt_pilot, lambda line: line.tokens_prompt_main),
-    "tokens generated": (lambda line: line.tokens_generated_pilot, lambda line: line.tokens_generated_main),
-}
-"""Names of the rows in the sampling table, for the pilot and the main stage."""
-
-
-def sampling_table(run: Run) -> Table:
-    """Header and rows of samples and tokens: training, by stage if there were two, and evaluation."""
-    lines = run.trained
-    if not lines:
-        return []
-    scores = [score for line in run.evaluated for score in line.scores.values()]
-    evaluated = [_evaluation_cost(score) for score in scores]
-    names = ("pilot", "main") if has_pilot(lines) else ()
-    rows: Table = [("", *names, "training", "evaluation")]
-    in_all = total_samples(lines[-1]), _sum_if_recorded(lines, lambda line: line.tokens_prompt), total_tokens(lines[-1])
-    for place, (name, reads) in enumerate(_STAGES.items()):
-        stages = [_sum_if_recorded(lines, read) for read in reads]
-        # If recorded, each prompt counts once per stage, because its samples share the prefill.
-        whole = sum(stages) if name == "prompt tokens" and not math.isnan(sum(stages)) else in_all[place]
-        cells = (*(stages if names else ()), whole, sum(cost[place] for cost in evaluated))
-        rows.append((name, *("–" if math.isnan(cell) else f"{cell:,.0f}" for cell in cells)))
-    return rows
 
 
 def cost_table(run: Run) -> Table:
-    """Rows (name, value, remark) with time, machines and the result of sampling."""
+    """Rows (name, value, remark) with samples, time and machines."""
     lines, last = run.trained, run.lines[-1]
     if not lines:
         return []
-    is_measured = "has_pilot" in policy_traits(run.job.spec.allocation)
     return [
         ("iterations", f"{len(lines):,}", f"of {run.job.spec.algorithm.max_iterations:,}"),
         ("optimiser steps", "not recorded" if last.step is None else f"{last.step:,}", ""),
+        ("samples", f"{total_samples(last):,}", "without evaluations"),
+        ("tokens generated", f"{total_tokens(last):,}", "likewise"),
+        *_priced_cost(last),
         ("wall time", duration(or_nan(last.elapsed_seconds)), "including repeated iterations"),
         *(row for role in _IDLE for row in _machines(run, role)),
-        *_accept_rate(run),
-        *(_variance(lines, kind) for kind in ("predicted", "realised") if is_measured),
     ]
 
 
-def _accept_rate(run: Run) -> Table:
-    """No row if it would only repeat the reward."""
-    judged = [line for line in since_code_change(run.lines) if line.accept_rate is not None]
-    if run.lines[-1].has_only_rewards or all(map(accept_rate_repeats_reward, judged)):
+def _priced_cost(line: IterationRecord) -> Table:
+    if (spent := spending(line)) is None:
         return []
-    span = "first with the reward's current code" if code_change(run.lines) else "first"
-    return [("accept rate", f"{judged[0].accept_rate:.1%} to {judged[-1].accept_rate:.1%}", f"{span}, last iteration")]
+    shares = ", ".join(f"{percent(share)} {PARTS[part]}" for part, share in spent.shares.items() if share)
+    return [("cost in generated tokens", f"{spent.cost.total:,.0f}", shares)]
 
 
 def problem_table(run: Run) -> Table:
@@ -115,26 +83,11 @@ def problem_table(run: Run) -> Table:
     return rows
 
 
-def idle_share(lines: Sequence[IterationRecord], role: str) -> float:
-    """Share of the iterations' time in which a role was idle. NaN if not recorded."""
-    return _time_share(lines, _IDLE[role])
-
-
 def _time_share(lines: Sequence[IterationRecord], read: Read) -> float:
     recorded = [(or_nan(read(line)), or_nan(line.stage_seconds("total"))) for line in lines]
     recorded = [(idle, seconds) for idle, seconds in recorded if not math.isnan(idle + seconds)]
     seconds = sum(seconds for _, seconds in recorded)
     return sum(idle * seconds for idle, seconds in recorded) / seconds if seconds else math.nan
-
-
-def stage_table(run: Run) -> Table:
-    """Header and a row for each stage of the loop: seconds and share of the iterations' time."""
-    lines = [line for line in run.trained if finite(line.stage_seconds("total"))]
-    in_all = total(lines, lambda line: line.stage_seconds("total"))
-    by_stage = {stage: sum(line.stage_seconds(stage) or 0.0 for line in lines) for stage in STAGES}
-    by_stage["other"] = total(lines, other_seconds)
-    rows = [(stage_name(name), duration(spent), f"{spent / in_all:.1%}") for name, spent in by_stage.items() if spent]
-    return [("stage", "time", "share"), *rows] if rows else []
 
 
 def num_gpus(run: Run, role: str) -> int:
@@ -146,7 +99,7 @@ def num_gpus(run: Run, role: str) -> int:
 
 
 def _machines(run: Run, role: str) -> Table:
-    gpus, idle = num_gpus(run, role), idle_share(run.trained, role)
+    gpus, idle = num_gpus(run, role), _time_share(run.trained, _IDLE[role])
     rows: Table = []
     if gpus:
         hours = gpus * or_nan(run.lines[-1].elapsed_seconds) / 3600
@@ -157,20 +110,6 @@ def _machines(run: Run, role: str) -> Table:
     if role == "rollout" and not math.isnan(unused := _time_share(run.trained, lambda line: line.unused_rollout)):
         rows.append(("unused, rollout", f"{unused:.0%}", "including weight syncs and stragglers"))
     return rows
-
-
-def _variance(lines: Sequence[IterationRecord], which: VarianceKind) -> tuple[str, str, str]:
-    name, ratio = f"variance ratio, {which}", variance_ratio(lines, which)
-    return (name, "not measured", "") if ratio is None else (name, f"{ratio:.2f}", variance_basis(lines))
-
-
-def _evaluation_cost(score: EvaluationScore) -> tuple[float, float, float]:
-    """Samples, prompt tokens and generated tokens of one evaluation. NaN if not recorded."""
-    num_samples = score.num_samples or math.nan
-    generated = or_nan(score.tokens_generated)
-    if math.isnan(generated):  # the mean was taken over all samples, so this is exact
-        generated = num_samples * or_nan(score.response_tokens_mean)
-    return num_samples, or_nan(score.tokens_prompt), generated
 
 
 def _sum_if_recorded(lines: Sequence[IterationRecord], read: Read) -> float:

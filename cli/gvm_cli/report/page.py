@@ -7,25 +7,20 @@ from gvm_cli.drawing.html import (
     cards,
     collapsible,
     contents,
-    definitions,
     page,
     paragraph,
     plots,
     preformatted,
     section,
-    side_by_side,
     table,
     tiles,
 )
 from gvm_cli.drawing.plots import Plot
-from gvm_cli.records import allocation
 from gvm_cli.records.run import Run
 from gvm_cli.records.sample_query import Row
-from gvm_cli.report import balance, cost, prices, spending, summary
-from gvm_cli.report.glossary import glossary
+from gvm_cli.report import balance, cost, prices, summary
 from gvm_cli.report.job import job_yaml, operator_version
 from gvm_cli.report.samples import before_and_after_cards, pick_varied_samples, sample_card
-from gvm_runs.display.choice import choice_facts, choice_warning
 from gvm_runs.display.series import Section
 from gvm_runs.figures.evaluations import code_change, scoring_change
 from gvm_runs.figures.score_limits import limits_in_run
@@ -47,12 +42,10 @@ def render(
         "Samples": _samples(samples, arguments),
         "Rewards, sources and tools": [table(summary.source_table(run), kind="numbers"), plots(drawn["task"])],
         "Training health": [plots(drawn["health"], size="small")],
-        "Allocation": _allocation(run, drawn),
         "Cost": _cost(run, drawn),
-        "Time by stage": [side_by_side(table(cost.stage_table(run), kind="numbers"), plots(drawn["stages"]))],
-        "Failures": [table(cost.problem_table(run), has_header=False), plots(drawn["failures"])],
+        "Failures": [table(cost.problem_table(run), has_header=False)],
+        "Allocation": [collapsible("Which prompts were sampled", plots(drawn["allocation"]))],
         "How to reproduce": _reproduction(run),
-        "Glossary": [definitions(glossary(run.job.spec.allocation))],
     }
     shown = {heading: section(heading, *parts) for heading, parts in sections.items()}
     return page(
@@ -73,7 +66,6 @@ def _facts(run: Run) -> str:
         f"model {spec.model.path}",
         f"data {spec.dataset.paths}",
         f"algorithm {spec.algorithm.name}",
-        f"allocation {spec.allocation.policy}",
         f"seed {spec.algorithm.seed}",
         f"job started {run.status.start_time}" if run.status and run.status.start_time else "",
     ]
@@ -89,8 +81,10 @@ def _remarks(run: Run) -> list[str]:
             remarks.append(f"Recorded up to iteration {place}; whether the run is still going is unknown.")
     elif run.status.phase == "Failed":
         remarks.append(f"The run failed: {run.status.message or 'see its logs'}.")
+    elif run.status.phase == "Suspended" and not run.is_whole:
+        remarks.append(f"The run was interrupted after iteration {run.lines[-1].iteration:,}.")
     elif run.status.phase not in TERMINAL and not run.is_whole:
-        remarks.append(f"The run has not finished ({run.status.phase}); this report shows its progress so far.")
+        remarks.append("The run had not finished when this report was written.")
     if rewind := Rewind.of(run.job):
         remarks.append(
             f"The run went back to iteration {rewind.iteration:,}. The iterations that it gave up are in "
@@ -98,7 +92,7 @@ def _remarks(run: Run) -> list[str]:
         )
     remarks += [f"Settings changed {switch.text}." for switch in run.switches]
     if changed := code_change(run.lines):
-        remarks.append(f"Training rewards and accept rates begin late, because {changed}.")
+        remarks.append(f"Training rewards begin late, because {changed}.")
     for name in run.evaluation_sets:
         if changed := scoring_change(run.lines, name):
             remarks.append(f"For {name}, {changed}.")
@@ -117,19 +111,8 @@ def _learning_section(run: Run, drawn: Plots, compared: summary.Compared) -> lis
     return [
         table(summary.accuracy_table(run, compared), kind="numbers"),
         paragraph(note if run.evaluation_sets else "", kind="note"),
-        paragraph(_choice(run)),
         plots(drawn["convergence"], size="small"),
-        table(summary.evaluation_table(run), kind="numbers"),
     ]
-
-
-def _choice(run: Run) -> str:
-    """What choosing prompts has found. Empty if the run has no estimates for random groups."""
-    facts = choice_facts(run.job.spec, run.lines)
-    if not facts:
-        return ""
-    clauses = [*facts, choice_warning(run.job.spec, run.lines), "only a run with plain groups can show a speed-up"]
-    return " ".join(f"{clause[0].upper()}{clause[1:]}." for clause in clauses if clause)
 
 
 def _before_and_after(compared: summary.Compared, arguments: str) -> list[str]:
@@ -139,35 +122,12 @@ def _before_and_after(compared: summary.Compared, arguments: str) -> list[str]:
 
 
 def _cost(run: Run, drawn: Plots) -> list[str]:
-    note = (
-        "Prompt tokens count once per prompt and stage, because samples share the prefill. Samples and tokens of "
-        "iterations that were repeated after a restart count once, but their time counts each time. Unfinished "
-        "iterations and the time until a restart are not included."
-    )
-    if not run.trained:
-        return []
     return [
-        paragraph(spending.headline(run)),
-        table(spending.cost_table(run), kind="numbers"),
-        paragraph(spending.cost_note(run), kind="note"),
+        table(cost.cost_table(run), has_header=False),
         paragraph(prices.comparison(run)),
-        side_by_side(
-            table(cost.sampling_table(run), kind="numbers"),
-            table(cost.cost_table(run), has_header=False),
-        ),
-        paragraph(note, kind="note"),
         paragraph(balance.advice(run)),
-        plots([*drawn["cost"], *drawn["time"]]),
+        plots([*drawn["cost"], *drawn["time"], *drawn["stages"]]),
     ]
-
-
-def _allocation(run: Run, drawn: Plots) -> list[str]:
-    parts = [tiles(summary.allocation_tiles(run))]
-    if run.plans:
-        parts.append(paragraph(f"Samples of iteration {run.plans[-1].iteration:,} by difficulty:"))
-        parts.append(table(allocation.difficulty_table(run.plans[-1]), kind="numbers"))
-    inner = "\n".join(filter(None, [*parts, plots(drawn["allocation"])]))
-    return [collapsible("Which prompts got how many samples", inner)] if inner else []
 
 
 def _samples(samples: Sequence[Row], arguments: str) -> list[str]:

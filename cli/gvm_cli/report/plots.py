@@ -8,9 +8,9 @@ from matplotlib.axes import Axes
 from matplotlib.figure import Figure
 
 from gvm_cli.drawing.charts import draw_level, draw_lines, draw_stack, in_short, scale_axes, whole_numbers
-from gvm_cli.drawing.plots import Plot, add_legend, finish_plots, new_figure
+from gvm_cli.drawing.plots import SERIES, Plot, add_legend, finish_plots, new_figure
 from gvm_cli.records.run import Run
-from gvm_runs.display.charts import ACCURACY, CHARTS, HELD_OUT_REWARD
+from gvm_runs.display.charts import ACCURACY, CHARTS, HELD_OUT_REWARD, REWARDS
 from gvm_runs.display.curves import ChartData, Curve
 from gvm_runs.display.series import Chart, Section
 from gvm_runs.display.traits import policy_traits
@@ -20,16 +20,26 @@ def section_plots(run: Run, data: ChartData, section: Section) -> list[Plot]:
     """The charts of a section that suit the run's policy."""
     traits, plots = policy_traits(run.job.spec.allocation), []
     for chart in CHARTS:
-        if chart.section != section or not chart.in_report or chart.needs not in (None, *traits):
+        if chart.section != section or chart.needs not in (None, *traits):
             continue
         curves = data.curves(chart)
         if not curves or (chart.is_stacked and not np.nansum([part.y for part in curves])):
             continue
-        figure, (axes,) = new_figure(y=chart.unit, size="small" if section == "health" else "normal")
+        figure, (axes,) = new_figure(y=chart.unit, size="small" if section in ("convergence", "health") else "normal")
         _draw(axes, chart, curves)
         caption = " ".join([chart.caption, *(curve.remark for curve in curves if curve.remark)])
         plots += finish_plots((chart.in_report, chart.title, caption, figure))
     return plots
+
+
+def reward_plot(histogram: Sequence[tuple[str, int]], iteration: int) -> list[Plot]:
+    """The `reward_histogram` of an iteration."""
+    figure, (axes,) = new_figure(x=REWARDS.x, y=REWARDS.y, size="small")
+    labels, counts = zip(*histogram, strict=True)
+    axes.bar(labels, counts, color=SERIES[0])
+    axes.yaxis.set_major_locator(whole_numbers())
+    axes.tick_params(axis="x", labelrotation=90 if len(labels) > 5 else 0)
+    return finish_plots(("reward_histogram", f"{REWARDS.title}, iteration {iteration:,}", REWARDS.caption, figure))
 
 
 def convergence(run: Run, data: ChartData) -> Figure | None:

@@ -3,6 +3,7 @@
 from collections.abc import Sequence
 from dataclasses import replace
 from pathlib import Path
+from typing import Any
 
 from gvm_api.finite_json import read_object
 from gvm_api.wording import counted
@@ -12,6 +13,7 @@ from gvm_cli.records.samples import find, scores_of, texts_of
 from gvm_cli.terminal import printable
 from gvm_runs.directory import RunDirectory
 from gvm_runs.display.before_and_after import BeforeAndAfter
+from gvm_runs.figures.histogram import reward_histogram
 
 _NUM_SAMPLES, _NUM_PAIRS = 8, 4
 _MOST_CHARACTERS = 1500
@@ -22,9 +24,9 @@ _VERDICTS = {"accepted": "good", "rejected": "bad"}
 def newest_samples(run_dir: Path) -> tuple[list[Row], int]:
     """Samples of the newest iteration that has any, and the number of newer files that are incomplete."""
     directory = RunDirectory(run_dir)
-    latest = _latest(directory.latest_samples)
-    if latest:
-        return latest, 0
+    preview = _read_preview(directory.latest_samples)
+    if rows := [row for row in preview.get("samples") or [] if isinstance(row, dict)]:
+        return [row | {"iteration": preview.get("iteration")} for row in rows], 0
     files = directory.find_samples()
     for num_torn, (iteration, path) in enumerate(reversed(files.items())):
         try:
@@ -32,6 +34,19 @@ def newest_samples(run_dir: Path) -> tuple[list[Row], int]:
         except ValueError:  # incomplete after a kill; the previous one is used, and the caller reports it
             continue
     return [], len(files)
+
+
+def newest_rewards(run_dir: Path, iteration: int) -> list[tuple[str, int]]:
+    """The `reward_histogram` of the iteration of `newest_samples`. Empty if neither it nor its samples can be read."""
+    directory = RunDirectory(run_dir)
+    if recorded := _read_preview(directory.latest_samples).get("reward_histogram"):
+        return [(label, count) for label, count in recorded]
+    if not (path := directory.sample_file(iteration)).exists():
+        return []
+    try:
+        return reward_histogram(row["reward"] for row in find(run_dir, {iteration: path}, Query(), ("reward",)))
+    except ValueError:  # incomplete after a kill
+        return []
 
 
 def pick_varied_samples(rows: Sequence[Row]) -> list[Row]:
@@ -50,10 +65,8 @@ def sample_card(row: Row) -> Card:
     outcome = row.get("outcome") or "not judged"
     reward = row.get("reward")
     length = "– tokens" if row.get("num_tokens") is None else counted(row["num_tokens"], "token")
-    numbers = _NUMBERS[:1] if outcome == "scored" else _NUMBERS
     facts = [
         length + (f" ({row['finish_reason']})" if row.get("finish_reason") else ""),
-        *(f"{name} {row[key]:.3g}" for name, key in numbers if row.get(key) is not None),
         *map(printable, scores_of(row)),
     ]
     return Card(
@@ -65,9 +78,6 @@ def sample_card(row: Row) -> Card:
     )
 
 
-_NUMBERS = (("samples of this prompt", "sample_size"), ("its estimated acceptance rate", "accept_rate"))
-
-
 def before_and_after_cards(name: str, comparison: BeforeAndAfter) -> list[Card]:
     """For a few prompts of a set, the response in the first evaluation, and that in the last."""
     whens = [
@@ -76,7 +86,7 @@ def before_and_after_cards(name: str, comparison: BeforeAndAfter) -> list[Card]:
     ]
     return [
         replace(
-            sample_card(row | {key: None for _, key in _NUMBERS}),
+            sample_card(row),
             heading=printable(f"{name} {row.get('prompt_id')}, {when}"),
         )
         for pair in comparison.pairs[:_NUM_PAIRS]
@@ -84,14 +94,12 @@ def before_and_after_cards(name: str, comparison: BeforeAndAfter) -> list[Card]:
     ]
 
 
-def _latest(path: Path) -> list[Row]:
-    """The samples in latest_samples.json. Empty if it is missing or incomplete."""
+def _read_preview(path: Path) -> dict[str, Any]:
+    """The content of latest_samples.json. Empty if it is missing or incomplete."""
     try:
-        content = read_object(path.read_bytes()) or {}
+        return read_object(path.read_bytes()) or {}
     except OSError:
-        return []
-    rows = content.get("samples")
-    return [row | {"iteration": content.get("iteration")} for row in rows or [] if isinstance(row, dict)]
+        return {}
 
 
 def _one_per_prompt(rows: Sequence[Row], outcome: str) -> list[Row]:

@@ -11,30 +11,19 @@ from gvm_cli.records.figures import (
     Table,
     duration,
     total_samples,
-    total_tokens,
 )
-from gvm_cli.records.run import Read, Run, or_nan
+from gvm_cli.records.run import Run, or_nan
 from gvm_runs.display.before_and_after import BeforeAndAfter
-from gvm_runs.display.traits import policy_traits
-from gvm_runs.figures.derived import gradient_share, has_estimated_reward, has_moved_since_sampling, reward_curve
-from gvm_runs.figures.evaluations import scores_of, since_code_change
+from gvm_runs.figures.derived import has_estimated_reward, reward_curve
+from gvm_runs.figures.evaluations import since_code_change
 from gvm_runs.figures.intervals import score_estimate
 from gvm_runs.figures.sft import sft_summary
 from gvm_runs.figures.summary import source_shares, unchanged_message
 from gvm_runs.figures.unjudged import reward_caveat
-from gvm_runs.figures.variance import PILOT_CAVEAT, variance_basis, variance_ratio, variance_verdict
 
 Compared = Mapping[str, BeforeAndAfter]
 """By evaluation set."""
 NONE: Compared = MappingProxyType({})
-
-_TRAINING: dict[str, tuple[Read, str]] = {
-    "response length": (lambda line: line.response_tokens_mean, "tokens"),
-    "entropy": (lambda line: line.entropy, "nats per token"),
-    "KL to old policy": (lambda line: line.kl if has_moved_since_sampling(line) else None, "nats per token"),
-}
-_MOST_EVALUATIONS = 24
-"""Number of rows in the table of evaluations. If there are more evaluations, evenly spaced ones are shown."""
 
 
 def headline(run: Run, compared: Compared = NONE) -> str:
@@ -84,19 +73,15 @@ def tiles(run: Run, compared: Compared = NONE) -> list[tuple[str, str, str]]:
         before, *later = (FORMATS[metric].value(value) for _, _, value in scored)
         remark = _change(compared.get(name), metric) if later else "measured once"
         shown.append((f"{scored[-1][1].label(metric)}, {name}", " → ".join([before, *later[-1:]]), remark))
-    if (with_gradient := gradient_share(run.trained)) is not None:
-        shown.append(("prompts with a gradient", percent(with_gradient), "of all sampled prompts"))
     rewarded = [line for line in since_code_change(run.lines) if line.iteration > 0]
     about_reward = reward_caveat([*rewarded[:1], *rewarded[-1:]]) or (
         "estimate for the whole data set" if has_estimated_reward(rewarded) else "mean of the training samples"
     )
-    courses = {"reward": (reward_curve(rewarded), about_reward)}
-    for name, (read, remark) in _TRAINING.items():
-        courses[name] = [value for value in map(read, run.trained) if value is not None], remark
-    for name, (values, remark) in courses.items():
+    lengths = [line.response_tokens_mean for line in run.trained if line.response_tokens_mean is not None]
+    courses = (("reward", reward_curve(rewarded), ".3g", about_reward), ("response length", lengths, ",.0f", "tokens"))
+    for name, values, form, remark in courses:
         if values:
-            ends = [values[0], *values[1:][-1:]]
-            shown.append((name, " → ".join(map(_format_number, ends)), remark))
+            shown.append((name, " → ".join(format(value, form) for value in [values[0], *values[1:][-1:]]), remark))
     done = f"{len(run.trained):,} of {counted(run.job.spec.algorithm.max_iterations, 'iteration')}"
     return [*shown, ("wall time", duration(or_nan(run.lines[-1].elapsed_seconds)), done)]
 
@@ -109,25 +94,6 @@ def _measured_metrics(run: Run, names: Sequence[str]) -> list[tuple[str, Metric]
 
 def _title(run: Run, name: str, metric: Metric) -> str:
     return f"{name}, {run.curve(name, metric)[-1][1].label(metric)}" if run.is_graded else name
-
-
-def _format_number(value: float) -> str:
-    return f"{value:,.0f}" if abs(value) >= 100 else f"{value:.3g}" if abs(value) >= 0.1 else f"{value:.2g}"
-
-
-def allocation_tiles(run: Run) -> list[tuple[str, str, str]]:
-    """The variance ratio (name, value, remark) with its caveat, if the policy measures it."""
-    lines = run.trained
-    if not lines or "has_pilot" not in policy_traits(run.job.spec.allocation):
-        return []
-
-    realised, predicted = variance_ratio(lines, "realised"), variance_ratio(lines, "predicted")
-    remarks = [] if realised is None else [f"{variance_verdict(realised)}, {variance_basis(lines)}"]
-    if predicted is not None:
-        remarks.append(f"predicted {predicted:.2f}")
-    if realised is not None:
-        remarks.append(PILOT_CAVEAT)
-    return [("variance ratio", "not measured" if realised is None else f"{realised:.2f}", "; ".join(remarks))]
 
 
 def accuracy_table(run: Run, compared: Compared = NONE) -> Table:
@@ -171,28 +137,6 @@ def source_table(run: Run) -> Table:
     """Header and a row for each of `dataset.sources`: its shares of the whole run."""
     rows = [(name, *map(percent, shares)) for name, shares in source_shares(run.trained).items()]
     return [("source", "of the prompts", "of the samples"), *rows]
-
-
-def evaluation_table(run: Run) -> Table:
-    """Header and a row for each evaluation: the cost until then, and the results on each set."""
-    measured = _measured_metrics(run, run.evaluation_sets)
-    scores = {name: scores_of(run.lines, name) for name in run.evaluation_sets}
-    header = ("iteration", "samples", "tokens generated", "wall time", *(_title(run, *column) for column in measured))
-    chosen = run.evaluated
-    if len(chosen) > _MOST_EVALUATIONS:
-        last = len(chosen) - 1
-        chosen = tuple(chosen[round(place * last / (_MOST_EVALUATIONS - 1))] for place in range(_MOST_EVALUATIONS))
-    rows = [
-        (
-            f"{line.iteration:,}",
-            f"{total_samples(line):,}",
-            f"{total_tokens(line):,}",
-            duration(or_nan(line.elapsed_seconds)),
-            *(_result(scores[name].get(line.iteration), metric) for name, metric in measured),
-        )
-        for line in chosen
-    ]
-    return [header, *rows]
 
 
 def _change(compared: BeforeAndAfter | None, metric: Metric, *, with_verdict: bool = True) -> str:

@@ -1,5 +1,7 @@
 """`gvm run`: run a job on this machine and show its progress."""
 
+from collections.abc import Callable
+from functools import partial
 from pathlib import Path
 from typing import Annotated
 
@@ -25,6 +27,7 @@ from gvm_cli.run.display import Display
 from gvm_cli.run.going_back import check_request, plain_resume, recording_request
 from gvm_cli.run.gpus import visible_gpus
 from gvm_cli.run.local import SAME_COMMAND, LocalRun, RunFailedError
+from gvm_cli.run.page_address import PageAddress, recall_address, remember_address
 from gvm_cli.run.results import closing_rows, closing_table, resume_command
 from gvm_cli.run.resuming import (
     check_goes_on,
@@ -64,7 +67,7 @@ def run(
 
     Starts vLLM servers, the allocator and the learner as processes, and prints the
     address of a live page. Then it prints one line per iteration: held-out
-    accuracy, reward, response length, entropy and time.
+    score, reward, response length, the share of cut-off responses, and time.
 
     If the run was interrupted or failed, the same command resumes it from its last
     checkpoint. If it succeeded, or with --new, a new run starts next to it
@@ -222,7 +225,7 @@ def _execute(
     display = Display(
         console=console, run_dir=run_dir, spec=job.spec, quiet=quiet, as_json=as_json, printed_warnings=printed_warnings
     )
-    local = LocalRun(job=job, run_dir=run_dir, on_poll=display.show, again=again)
+    local = _at_its_address(partial(LocalRun, job=job, run_dir=run_dir, on_poll=display.show, again=again), chosen)
     end_on_signals(local)
     if not quiet:
         verb, hint = ("resuming", "; use gvm run --new to start a new run") if chosen.resumes else ("starting", "")
@@ -231,7 +234,7 @@ def _execute(
             console.print(f"it will go back to iteration {rewind.iteration}")
         elif chosen.resumes and files.find_checkpoints():
             console.print(f"it will {files.resumption()}")
-        console.print(f"live page: {local.page_url}")
+        local.on_page = lambda: console.print(f"live page: {local.page_url}")
     try:
         with display:
             status = local.execute()
@@ -251,7 +254,7 @@ def _execute(
         peak_memory_bytes=local.peak_memory_bytes,
         num_restarts=status.restarts,
     )
-    console.print(closing_table(rows))
+    console.print(closing_table(rows, console.width), soft_wrap=True)
     if unchanged := unchanged_message(lines):
         console.print(unchanged, style="yellow", soft_wrap=False)
     if stopped := recorded_stop_message(job.spec, lines):
@@ -261,6 +264,18 @@ def _execute(
     if lack := RunModels(files, job.spec).lack_of_good_model:
         typer.echo(f"gvm: {printable(lack)}", err=True)
         raise typer.Exit(1)
+
+
+def _at_its_address(new_run: Callable[..., LocalRun], chosen: local_runs.Choice) -> LocalRun:
+    """The run, with the live page that it had before if it is resumed."""
+    known = recall_address(chosen.path) if chosen.resumes else None
+    local = new_run() if known is None else new_run(token=known.token, page_port=known.port)
+    assert local.page_port is not None
+    try:
+        remember_address(chosen.path, PageAddress(port=local.page_port, token=local.token))
+    except OSError as error:
+        warn([f"the live page will have another address after gvm resume, because it cannot be stored: {error}"])
+    return local
 
 
 def _write_report(run_dir: Path) -> str:

@@ -2,8 +2,9 @@
 
 import shlex
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Collection, Sequence
 from dataclasses import dataclass, field
+from datetime import timedelta
 from pathlib import Path
 
 from rich.console import Console
@@ -11,7 +12,6 @@ from rich.progress import BarColumn, Progress, TaskID, TextColumn, TimeElapsedCo
 
 from gvm_allocator.live.kept_file import version_of
 from gvm_api import names
-from gvm_api.finding import Finding
 from gvm_api.iteration import IterationRecord
 from gvm_api.progress import Progress as LearnerProgress
 from gvm_api.progress import Waiting
@@ -22,14 +22,15 @@ from gvm_cli.records.figures import duration
 from gvm_cli.run.startup import startup_step
 from gvm_cli.terminal import printable
 from gvm_runs.directory import RunDirectory
+from gvm_runs.display.summary import iteration_warnings, summary_line
 from gvm_runs.figures.stages import stage_name
-from gvm_runs.figures.summary import LEGEND, iteration_warnings, remarks, summary_line
+from gvm_runs.figures.time_left import seconds_left
 from gvm_runs.verdicts.judgement import findings
 
 _REMINDER_SECONDS = 30.0
 """Interval after which a log gets a line of progress if nothing else was printed."""
 _LOG_COLUMNS = 125
-"""Width of an iteration's line in a file or pipe: enough for two KL divergences and the time."""
+"""Width of a line of progress in a file or pipe."""
 _BAR_COLUMNS = 12
 
 
@@ -44,7 +45,7 @@ class Display:
     console: Console
     run_dir: Path
     spec: JobSpec | None = None
-    """If given, the start says what is being loaded, and what the columns mean."""
+    """If given, the start says what is being loaded, and there are findings and a time left."""
     as_json: bool = False
     quiet: bool = False
     printed_warnings: Sequence[str] = ()
@@ -62,15 +63,10 @@ class Display:
     _task: TaskID | None = None
     _message: str = ""
     _waiting: Waiting | None = None
-    _first: tuple[float, int] | None = None
-    """When training began or went on, and the number of completed iterations at that time."""
-    _last: tuple[float, int] = (0.0, 0)
-    """When the last iteration was completed, and its number."""
     _printed_at: float = field(init=False)
     _began_at: float = field(init=False)
-    _has_legend: bool = False
-    _findings: dict[str, Finding] = field(default_factory=dict)
-    """The findings that were printed and still hold, by reason."""
+    _findings: Collection[str] = ()
+    """The reasons of the findings that were printed and still hold."""
 
     def __post_init__(self) -> None:
         self._printed_at = self._began_at = self.clock()
@@ -114,7 +110,6 @@ class Display:
                 self._print(news, style="yellow")
         if progress is not None:
             self._show_waiting(progress.waiting)
-            self._note_iteration(progress)
         where = self._describe_position(status, progress)
         if self._bar is not None and self._task is not None:
             done = progress.iteration / progress.max_iterations if progress and progress.max_iterations else 0.0
@@ -165,24 +160,19 @@ class Display:
             self._printed_at = self.clock()
             print(line.to_json(), flush=True)
             return
-        width = self.console.width if self.console.is_terminal else _LOG_COLUMNS
-        if self.spec is not None and not self._has_legend:
-            self._has_legend = True
-            self._print(LEGEND, style="dim")
-        self._print(summary_line(line, max_iterations, width=width))
-        for remark in remarks(line, earlier):
-            self._print(f"  {remark}", style="yellow" if remark in iteration_warnings(line) else "")
+        self._print(summary_line(line, max_iterations))
+        for warning in iteration_warnings(line, earlier):
+            self._print(f"  {warning}", style="yellow")
 
     def _print_findings(self, lines: Sequence[IterationRecord]) -> None:
-        """Print a finding when it begins and when it ends."""
+        """Print each finding when it begins. The closing table has those that still hold."""
         if self.spec is None:
             return
-        before, self._findings = self._findings, {finding.reason: finding for finding in findings(self.spec, lines)}
-        for reason, finding in (before | self._findings).items():
-            if reason not in before:
+        current = findings(self.spec, lines)
+        before, self._findings = self._findings, {finding.reason for finding in current}
+        for finding in current:
+            if finding.reason not in before:
                 self._print(f"  warning: {finding.for_run(shlex.quote(str(self.run_dir))).text}", style="yellow")
-            elif reason not in self._findings:
-                self._print(f"  no longer true: {finding.summary}")
 
     def _describe_position(self, status: JobStatus, progress: LearnerProgress | None) -> str:
         """The current iteration and its stage, e.g. iteration 3/20 sampling 45 % done."""
@@ -208,9 +198,8 @@ class Display:
         return [
             self._wait(progress.waiting),
             self._time_left(progress),
-            _fact("accuracy", progress.accuracy, ".3f"),
+            "" if progress.accuracy is None else f"accuracy {progress.accuracy:.3f}",
             f"mean reward {reward.text}" if reward and reward.mean != progress.accuracy else "",
-            _fact("accepted", progress.accept_rate, ".2f"),
             "" if progress.samples_per_second is None else f"samples/s {compact(progress.samples_per_second)}",
         ]
 
@@ -219,28 +208,11 @@ class Display:
             return ""
         return printable(f"waiting for {waiting.target} ({self.unix_clock() - waiting.since:.0f} s)")
 
-    def _note_iteration(self, progress: LearnerProgress) -> None:
-        if progress.sft is not None and not self._seen:  # its time says nothing about that of an iteration
-            self._first = None
-            return
-        # Until a learner is running, it has not loaded its checkpoint, and reports iteration 0.
-        if progress.phase == "Running" and (self._first is None or progress.iteration != self._last[1]):
-            self._last = (self.clock(), progress.iteration)
-            self._first = self._first or self._last
-
     def _time_left(self, progress: LearnerProgress) -> str:
-        """The time until the end, if the other iterations take as long as those so far."""
-        reached, iteration = self._last
-        since, first = self._first or self._last
-        if iteration <= first:
+        if self.spec is None or progress.phase != "Running":
             return ""
-        end = reached + (reached - since) / (iteration - first) * (progress.max_iterations - iteration)
-        left = max(0, int(end - self.clock()))
-        return f"left {left // 3600}:{left % 3600 // 60:02}:{left % 60:02}"
-
-
-def _fact(name: str, value: float | None, form: str) -> str:
-    return "" if value is None else f"{name} {value:{form}}"
+        left = seconds_left(self.spec, self._lines, self.unix_clock())
+        return "" if left is None else f"left {timedelta(seconds=round(left))}"
 
 
 def _join_within_width(width: int, texts: Sequence[str]) -> str:

@@ -24,14 +24,17 @@ class Layout:
             has fewer GPUs than the job requests.
     """
 
-    def __init__(self, job: GVMTrainingJob, run_dir: Path, token: str) -> None:
+    def __init__(self, job: GVMTrainingJob, run_dir: Path, token: str, page_port: int | None = None) -> None:
         self._job, self._token = job, token
         learners = [f"{names.LEARNER}-{i}" for i in range(job.spec.learner.replicas)]
         rollouts = [f"{names.ROLLOUT}-{i}" for i in range(job.spec.rollout.replicas)]
         self.servers = (names.ALLOCATOR, *rollouts)
         """The processes that are restarted one by one, unlike the learner's gang."""
         wanted = [*self.servers, *learners, "weights", "rendezvous"]
-        self.ports = dict(zip(wanted, ports.free_ports(len(wanted)), strict=True))
+        free = ports.free_ports(len(wanted))
+        if page_port is not None and ports.is_free(page_port):
+            free = [page_port, *(port for port in free if port != page_port)]
+        self.ports = dict(zip(wanted, free, strict=False))
         self.site = Site(
             allocator_url=f"http://{env.LOOPBACK}:{self.ports[names.ALLOCATOR]}",
             rollout_urls=tuple(f"http://{env.LOOPBACK}:{self.ports[name]}" for name in rollouts),

@@ -23,6 +23,8 @@ class LearnerReports:
         self._allocator = httpx.Client(base_url=allocator_url, headers=bearer, timeout=2.0, trust_env=False)
         self.learner_id = ""
         """Distinguishes the running gang from earlier ones, whose last report the allocator still has."""
+        self.has_answered = False
+        """Whether the allocator has answered yet."""
         self._last_message = ""
         self._is_silent = False
         self._startup_stage: tuple[str, float | None] = ("", None)
@@ -37,6 +39,7 @@ class LearnerReports:
             response = self._allocator.get(self._route)
         except httpx.TransportError:
             return None  # starting or restarting
+        self.has_answered = True
         if response.status_code != httpx.codes.OK:
             return None
         progress = Progress.model_validate(response.json())

@@ -68,6 +68,10 @@ class LocalRun:
     again: str = SAME_COMMAND
     """The command that continues the run if it is interrupted."""
     token: str = field(default_factory=lambda: secrets.token_urlsafe(24))
+    page_port: int | None = None
+    """The port of the live page. Another one is chosen if it is taken."""
+    on_page: Callable[[], None] | None = None
+    """Called once, as soon as the live page answers."""
     most_restarts: int = MAX_RESTARTS
     """How often in a row a server or the allocator is restarted."""
     clock: Callable[[], float] = time.monotonic
@@ -95,7 +99,8 @@ class LocalRun:
 
     def __post_init__(self) -> None:
         self.started, self._files = self.clock(), RunDirectory(self.run_dir)
-        self._layout = Layout(self.job, self.run_dir, self.token)
+        self._layout = Layout(self.job, self.run_dir, self.token, self.page_port)
+        self.page_port = self._layout.ports[names.ALLOCATOR]
         self._reports = LearnerReports(self.job, self._files, self._layout.site.allocator_url, self.token)
         self._restarts = {name: Restarts(clock=self.clock, most=self.most_restarts) for name in self._layout.servers}
         self._gang = Restarts(clock=self.clock, most=None)  # limited by the job's backoffLimit
@@ -314,6 +319,9 @@ class LocalRun:
         progress = self._reports.latest()
         self._set_progress(progress)
         self._read_memory()
+        if self.on_page is not None and self._reports.has_answered:
+            self.on_page()
+            self.on_page = None
         self.on_poll(self._status, progress)
         self._end_silent_gang(progress)
 

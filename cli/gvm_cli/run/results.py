@@ -2,9 +2,8 @@
 
 import shlex
 from collections.abc import Mapping, Sequence
+from textwrap import TextWrapper
 
-from rich.constrain import Constrain
-from rich.table import Table
 from rich.text import Text
 
 from gvm_api.finding import Finding
@@ -14,19 +13,16 @@ from gvm_api.wording import counted, percent
 from gvm_cli.records.figures import duration, total
 from gvm_cli.terminal import printable
 from gvm_runs.directory import RunDirectory
-from gvm_runs.figures.derived import gradient_share, has_estimated_reward, reward_curve
+from gvm_runs.figures.derived import has_estimated_reward, reward_curve
 from gvm_runs.figures.evaluations import change, code_change, scores_of, scoring_change, values_of
 from gvm_runs.figures.intervals import score_text
 from gvm_runs.figures.score_limits import limits_in_run
 from gvm_runs.figures.sft import sft_summary, start_label
-from gvm_runs.figures.stages import largest_stages
-from gvm_runs.figures.summary import source_facts
 from gvm_runs.figures.unjudged import reward_caveat
 from gvm_runs.models import RunModels
 from gvm_runs.verdicts.judgement import findings
 
-_WARNING_COLUMNS = 100
-"""A pipe has no width, and a finding in one line would stretch the table."""
+_COLUMNS = 100
 
 
 def closing_rows(
@@ -46,7 +42,7 @@ def closing_rows(
         "SFT": "\n".join([sft_summary(lines).replace(", ", "\n"), *_limits_of_other_sets(lines)]),
         **_held_out_rows(run, job.spec, lines),
         "warning": "\n".join(finding.text for finding in _findings(run, job.spec, lines)),
-        **(_training_rows(job.spec, trained, has_one_reward=not code_change(lines)) if trained else {}),
+        **(_training_rows(trained, has_one_reward=not code_change(lines)) if trained else {}),
         "time, memory": "\n".join([*_time(trained), *restarts, f"peak memory {peak_memory_bytes / 2**30:.1f} GiB"]),
         "checkpoint": str(run.final_model),
         "best checkpoint": _best(run, job.spec, lines),
@@ -65,17 +61,19 @@ def _findings(run: RunDirectory, spec: JobSpec, lines: Sequence[IterationRecord]
     return [finding.for_run(shlex.quote(str(run.path))) for finding in findings(spec, lines)]
 
 
-def closing_table(rows: Mapping[str, str]) -> Table:
-    """The rows as a table."""
-    table = Table(show_header=False, title="run")
-    table.add_column(overflow="fold")
-    table.add_column(overflow="fold")
+def closing_table(rows: Mapping[str, str], width: int = _COLUMNS) -> Text:
+    """The rows, at most 100 columns wide. Paths and commands are never broken, so that they can be copied."""
+    indent = min(max(map(len, rows)), _COLUMNS // 4) + 2
+    room, table = max(min(width, _COLUMNS) - indent, 20), Text()
+    wrapper = TextWrapper(room, break_long_words=False, break_on_hyphens=False)
     for name, value in rows.items():
-        label, text = Text(printable(name)), Text(printable(value))  # brackets in them are not markup
-        if name == "warning":
-            table.add_row(label, Constrain(text, _WARNING_COLUMNS), style="yellow")
-        else:
-            table.add_row(label, text)
+        lines = printable(value).splitlines()
+        if name != "next":
+            lines = [part for line in lines for part in wrapper.wrap(line)]
+        if len(name) + 2 > indent:
+            lines.insert(0, "")
+        table.append(f"\n{printable(name):<{indent}}", style="bold")
+        table.append(("\n" + " " * indent).join(lines), style="yellow" if name == "warning" else "")
     return table
 
 
@@ -97,7 +95,7 @@ def _held_out_rows(run: RunDirectory, spec: JobSpec, lines: Sequence[IterationRe
         return {f"{last.label('reward')} {name}": "\n".join([reward, *remarks])}
     return {
         f"accuracy {name}": "\n".join(filter(None, [accuracy, *remarks])),
-        f"{last.label('reward')} {name}": "equal to the accuracy" if reward and reward == accuracy else reward,
+        f"{last.label('reward')} {name}": "" if reward == accuracy else reward,
     }
 
 
@@ -113,25 +111,17 @@ def _describe_change(run: RunDirectory, lines: Sequence[IterationRecord], name: 
     return "\n".join(parts)
 
 
-def _training_rows(spec: JobSpec, lines: Sequence[IterationRecord], *, has_one_reward: bool) -> dict[str, str]:
+def _training_rows(lines: Sequence[IterationRecord], *, has_one_reward: bool) -> dict[str, str]:
     last = lines[-1]
     num_samples = last.samples_total or total(lines, lambda line: line.num_samples)
     num_tokens = last.tokens_total or total(lines, lambda line: line.tokens_generated)
     parts = [counted(num_samples, "response") + (f" with {counted(num_tokens, 'token')}" if num_tokens else "")]
-    with_gradient, rewards = gradient_share(lines), reward_curve(lines)
-    if with_gradient is not None:
-        parts.append(f"{percent(with_gradient)} of the sampled prompts gave a gradient")
-    if num_replayed := total(lines, lambda line: line.num_replayed):
-        parts.append(f"{counted(num_replayed, 'stored response')} replayed")
-    if has_one_reward and len(rewards) > 1:
+    if has_one_reward and len(rewards := reward_curve(lines)) > 1:
         parts.append(f"mean reward {rewards[0]:.3f} at first, {rewards[-1]:.3f} at the end")
         if caveat := reward_caveat([lines[0], last]):
             parts.append(f"({caveat})")
         elif has_estimated_reward(lines):
             parts.append("(estimated for the whole data set)")
-        elif not spec.allocation.is_uniform:
-            parts.append("(this also depends on which prompts were sampled)")
-    parts += source_facts(lines)
     return {
         "training samples": "\n".join(parts),
         "optimiser steps": "" if last.step is None else f"{last.step:,} in {counted(last.iteration, 'iteration')}",
@@ -140,11 +130,7 @@ def _training_rows(spec: JobSpec, lines: Sequence[IterationRecord], *, has_one_r
 
 def _time(lines: Sequence[IterationRecord]) -> list[str]:
     seconds = total(lines, lambda line: line.stage_seconds("total"))
-    largest = largest_stages(lines)
-    if largest and (rest := seconds - sum(largest.values())) >= 0.01 * seconds:
-        largest["other"] = rest
-    stages = ", ".join(f"{name} {percent(spent / seconds)}" for name, spent in largest.items())
-    return [f"{duration(seconds)} in iterations{': ' if stages else ''}{stages}"] if seconds else []
+    return [f"{duration(seconds)} in iterations"] if seconds else []
 
 
 def _export_commands(run: RunDirectory, spec: JobSpec, lines: Sequence[IterationRecord]) -> list[str]:

@@ -23,23 +23,15 @@ def sample_text(row: Row, *, has_colours: bool = False) -> Text:
     """A sample in a few lines: its ID and result, then prompt, answer, and the completion or the episode.
 
     Example:
-        train-0448  iteration 16  sample 1  accepted  reward 1
-          20 tokens  policy version 15  of the prompt: 4 samples, estimated share of high rewards 0.773, …
+        train-0448  iteration 16  sample 1  accepted  reward 1  20 tokens
           prompt      12+25=
           answer      37
           completion  2+5+0=7;1+2+0=3;#37
     """
     stage = "pilot sample" if row.get("stage") == "pilot" else "sample"
     number = "–" if row.get("index") is None else row["index"] + 1
-    size = counted(row["sample_size"], "sample") if row.get("sample_size") else "– samples"
     place = f"  iteration {_format_or_dash(row.get('iteration'))}  {stage} {number}  "
-    facts = [
-        _length(row),
-        f"policy version {_format_or_dash(row.get('policy_version'))}",
-        f"of the prompt: {size}, estimated share of high rewards {_format_or_dash(row.get('accept_rate'), '.3f')}, "
-        f"gradient norm {_format_or_dash(row.get('grad_norm'), '.3g')}",
-    ]
-    shown = Text.assemble((printable(str(row["prompt_id"])), "bold"), place, _result(row), f"\n  {'  '.join(facts)}\n")
+    shown = Text.assemble((printable(str(row["prompt_id"])), "bold"), place, _result(row), f"  {_length(row)}\n")
     if scores := scores_of(row):
         shown.append(f"  {printable('  '.join(scores))}\n")
     return shown.append_text(_images(row, has_colours)).append_text(_texts(texts_of(row)))

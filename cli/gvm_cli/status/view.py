@@ -21,7 +21,7 @@ Manifest = dict[str, Any]
 
 _ROOM_FOR_MESSAGES = 150
 """Terminal width from which the table includes messages."""
-_ROOM_FOR_ALL, _LEFT_OUT = 120, ("ACCEPT", "VAR RATIO", "ALLOC", "RESTARTS")
+_ROOM_FOR_ALL, _LEFT_OUT = 120, ("ALLOC", "RESTARTS")
 """Terminal width below which some facts are only shown in the detailed view."""
 _PHASE_STYLES = {"Running": "green", "Succeeded": "green", "Failed": "red"}
 _NUM_EVENTS = 10
@@ -76,6 +76,8 @@ class _Jobs:
         left_out += _LEFT_OUT if options.max_width < _ROOM_FOR_ALL else ()
         rows = [_row(job, read_status(job), self.now) for job in self.jobs]
         left_out += ["REWARD"] if all(row["REWARD"].plain in (_UNKNOWN, row["ACCURACY"].plain) for row in rows) else []
+        if "REWARD" not in left_out and all(row["ACCURACY"].plain == _UNKNOWN for row in rows):
+            left_out.append("ACCURACY")
         columns = [column for column in rows[0] if column not in left_out]
         shown = _table(*columns)
         for row in rows:
@@ -135,8 +137,6 @@ def _row(job: Manifest, status: JobStatus, now: datetime) -> dict[str, Text]:
         "ITER": Text(_iterations(status)),
         "ACCURACY": Text(_number(status.progress.accuracy, ".3f")),
         "REWARD": Text(_number(reward.mean if reward else None, ".3f")),
-        "ACCEPT": Text(_number(status.progress.accept_rate, ".3f")),
-        "VAR RATIO": Text(_variance_ratio(status)),
         "ROLLOUT": Text(status.role(names.ROLLOUT).summary or _UNKNOWN),
         "ALLOC": Text(status.role(names.ALLOCATOR).summary or _UNKNOWN),
         "LEARNER": Text(status.role(names.LEARNER).summary or _UNKNOWN),
@@ -156,8 +156,6 @@ def _head(job: Manifest, status: JobStatus, now: datetime) -> list[Text]:
         "iteration": _iterations(status),
         **({"accuracy": _number(status.progress.accuracy, ".3f")} if has_verdicts else {}),
         **({"held-out mean reward": status.progress.eval_reward.text} if status.progress.eval_reward else {}),
-        **({"accept rate": _number(status.progress.accept_rate, ".3f")} if has_verdicts else {}),
-        "variance ratio": _variance_ratio(status),
         "samples/s": _number(status.progress.samples_per_second, ".0f"),
         "restarts": str(status.restarts),
     }
@@ -246,12 +244,6 @@ def _phase(status: JobStatus) -> Text:
 
 def _iterations(status: JobStatus) -> str:
     return status.progress.summary or _UNKNOWN
-
-
-def _variance_ratio(status: JobStatus) -> str:
-    """The measured variance ratio, from the field that the operators of all releases that measure it publish."""
-    reduction = status.progress.realised_variance_reduction
-    return _number(None if reduction is None else 1 - reduction, ".2f")
 
 
 def _number(value: float | None, form: str) -> str:

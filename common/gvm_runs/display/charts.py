@@ -3,9 +3,7 @@
 To show another field of `IterationRecord` or of `Derived`, add a chart here.
 """
 
-from dataclasses import replace
-
-from gvm_runs.display.series import GREY, Chart, PlanChart, Series
+from gvm_runs.display.series import GREY, Chart, Series, SnapshotChart
 from gvm_runs.figures.spending import PARTS
 from gvm_runs.figures.stages import STAGES, stage_name
 from gvm_runs.figures.variance import RECENT_ITERATIONS
@@ -46,35 +44,19 @@ CHARTS = (
         unit="reward",
         scale="free",
         series=(
-            Series(
-                "reward_mean_uniform",
-                "all prompts (estimate)",
-                colour=0,
-                remark="The estimate corrects for how the prompts were chosen.",
-            ),
+            Series("reward_mean_uniform", "all prompts (estimate)", colour=0),
             Series(
                 "derived.values.chosen_reward",
-                "chosen prompts",
+                "sampled prompts",
                 colour=GREY,
-                remark="Their own mean need not rise, because they are chosen for being neither solved nor hopeless.",
+                remark="The run samples the prompts that it can learn from, so their own mean need not rise.",
             ),
-            Series(
-                "derived.values.sampled_reward",
-                "mean",
-                colour=0,
-                remark="Sampling harder prompts can lower the samples’ mean even while the model improves.",
-            ),
-            Series(
-                "reward_std",
-                "standard deviation",
-                style="dotted",
-                colour=1,
-                remark="Without spread there is little to learn from.",
-            ),
+            Series("derived.values.sampled_reward", "mean", colour=0),
+            Series("reward_std", "standard deviation", style="dotted", colour=1),
         ),
     ),
     Chart(
-        section="convergence",
+        section="allocation",
         on_page="gradient-share",
         in_report="groups_with_gradient",
         title="Prompts with a gradient",
@@ -103,7 +85,7 @@ CHARTS = (
         series=(Series("response_tokens_mean", "response length"),),
     ),
     Chart(
-        section="convergence",
+        section="health",
         on_page="entropy",
         in_report="entropy",
         title="Entropy of the policy",
@@ -113,7 +95,7 @@ CHARTS = (
         series=(Series("entropy", "entropy"),),
     ),
     Chart(
-        section="convergence",
+        section="health",
         on_page="kl",
         in_report="kl",
         title="KL divergence",
@@ -159,14 +141,6 @@ CHARTS = (
         scale="share",
         series=(Series("eval.*.pass_at.*", "{} pass@{}"),),
     ),
-    replace(
-        ACCURACY,
-        on_page="",
-        in_report="accuracy_by_tokens",
-        title="Accuracy by generated tokens",
-        caption="The tokens generated for training are only a part of the cost.",
-        by="generated tokens",
-    ),
     Chart(
         section="cost",
         on_page="cost-parts",
@@ -177,38 +151,6 @@ CHARTS = (
         scale="count",
         is_stacked=True,
         series=tuple(Series(f"cost.{part}", name) for part, name in PARTS.items()),
-    ),
-    Chart(
-        section="cost",
-        on_page="no-gradient",
-        in_report="tokens_without_gradient",
-        title="Tokens without gradient",
-        caption="Generated tokens that the model learned nothing from: in rejected responses under RAFT, "
-        "in groups with equal rewards under GRPO, not judged, or masked. A fitted baseline also skips responses with "
-        "a small gradient, on purpose.",
-        unit="share of the generated tokens",
-        scale="whole",
-        series=(Series("no_gradient_token_fraction", "no gradient"),),
-    ),
-    Chart(
-        section="cost",
-        in_report="generated_tokens",
-        title="Generated tokens",
-        caption="Response tokens per iteration, by stage.",
-        unit="tokens",
-        is_stacked=True,
-        series=(Series("tokens_generated_pilot", "pilot", needs_nonzero=True), Series("tokens_generated_main", "main")),
-    ),
-    Chart(
-        section="task",
-        on_page="source-prompts",
-        in_report="prompts_by_source",
-        title="Prompts by source",
-        caption="They follow the sources’ weights.",
-        unit="share of the prompts",
-        scale="whole",
-        is_stacked=True,
-        series=(Series("sources.*.num_prompts", "{}"),),
     ),
     Chart(
         section="task",
@@ -271,24 +213,6 @@ CHARTS = (
         series=(Series("num_tool_calls", "all"), Series("num_tool_errors", "with an exception")),
     ),
     Chart(
-        section="task",
-        on_page="tool-tokens",
-        in_report="tool_tokens",
-        title="Tool tokens",
-        caption="Tokens that the environment added. They are prefilled and trained through, but carry no loss.",
-        unit="tokens",
-        series=(Series("tokens_tool", "tool tokens"),),
-    ),
-    Chart(
-        section="task",
-        on_page="tool-seconds",
-        in_report="tool_time",
-        title="Tool time",
-        caption="Summed over the episodes, which wait at the same time, so it can exceed the iteration’s time.",
-        unit="seconds",
-        series=(Series("tool_seconds", "tool time"),),
-    ),
-    Chart(
         section="allocation",
         on_page="variance",
         in_report="gradient_variance",
@@ -308,7 +232,6 @@ CHARTS = (
                 style="dotted",
                 remark="Predicted is what the allocator expects.",
             ),
-            Series("derived.values.variance_ratio", "single iterations", colour=GREY, style="points"),
         ),
     ),
     Chart(
@@ -327,23 +250,6 @@ CHARTS = (
     ),
     Chart(
         section="allocation",
-        in_report="gini",
-        title="Inequality of the budget",
-        caption="Gini coefficient: 0 if all prompts get equally many samples, near 1 if one gets them all.",
-        unit="Gini coefficient",
-        needs="varies_sizes",
-        series=(Series("sample_size_gini", "Gini coefficient"),),
-    ),
-    Chart(
-        section="allocation",
-        in_report="belief_log_loss",
-        title="Log loss of the estimates",
-        caption="How well acceptance rates were estimated before sampling. Lower is better; a coin toss has 0.69.",
-        unit="nats per sample",
-        series=(Series("belief_log_loss", "log loss"),),
-    ),
-    Chart(
-        section="allocation",
         on_page="replay",
         in_report="replayed_responses",
         title="Replayed responses",
@@ -351,15 +257,6 @@ CHARTS = (
         unit="responses",
         scale="count",
         series=(Series("num_replayed", "replayed", needs_nonzero=True),),
-    ),
-    Chart(
-        section="time",
-        on_page="samples-per-second",
-        title="Samples per second",
-        caption="Training samples divided by the time it took to generate them. It should be steady. After a dip, look "
-        "for a slow server or long responses.",
-        unit="samples / second",
-        series=(Series("samples_per_second", "samples per second"),),
     ),
     Chart(
         section="time",
@@ -419,9 +316,10 @@ CHARTS = (
     Chart(
         section="health",
         on_page="shares",
-        title="Lost signal",
-        caption="Samples cut off at maxResponseTokens, clipped tokens, and any responses masked as too far off policy. "
-        "Lower is better.",
+        in_report="cut_off_and_clipped",
+        title="Cut off, clipped and masked",
+        caption="Responses cut off at maxResponseTokens, tokens whose importance ratio was clipped, and responses "
+        "masked as too far off policy. Lower is better.",
         unit="share",
         scale="share",
         series=(
@@ -430,50 +328,17 @@ CHARTS = (
             Series("masked_fraction", "masked"),
         ),
     ),
-    Chart(
-        section="health",
-        in_report="clip_fraction",
-        title="Clip fraction",
-        caption="Share of tokens whose importance ratio was clipped.",
-        unit="share of the tokens",
-        scale="share",
-        series=(Series("clip_fraction", "clipped"),),
-    ),
-    Chart(
-        section="health",
-        in_report="masked_share",
-        title="Masked responses",
-        caption="Share of the responses in the updates that were further off policy than maskMismatchAbove.",
-        unit="share of the responses",
-        scale="share",
-        series=(Series("masked_fraction", "masked"),),
-    ),
-    Chart(
-        section="health",
-        in_report="truncated_share",
-        title="Truncated responses",
-        caption="Share of samples cut off at maxResponseTokens.",
-        unit="share of the samples",
-        scale="share",
-        series=(Series("truncated_fraction", "cut off"),),
-    ),
-    Chart(
-        section="failures",
-        in_report="failures",
-        title="Failures and retries",
-        caption="Samples that could not be judged, and repeated requests, per iteration.",
-        unit="count",
-        series=(
-            Series("num_timeouts", "verifier timeouts", needs_nonzero=True),
-            Series("num_errors", "verifier errors", needs_nonzero=True),
-            Series("num_retries_rollout", "requests repeated, servers", needs_nonzero=True),
-            Series("num_retries_allocator", "requests repeated, allocator", needs_nonzero=True),
-        ),
-    ),
 )
 """In the order in which they are shown."""
 
-SIZES = PlanChart(
+REWARDS = SnapshotChart(
+    on_page="rewards",
+    title="Histogram of rewards",
+    caption="All judged training responses of one iteration.",
+    x="reward",
+    y="responses",
+)
+SIZES = SnapshotChart(
     on_page="sizes",
     title="Samples by difficulty",
     caption="Prompts of the last iteration. Those that only sometimes get a high reward should be above the mean, and "
@@ -481,7 +346,7 @@ SIZES = PlanChart(
     x="estimated share of high rewards",
     y="samples per prompt",
 )
-HISTOGRAM = PlanChart(
+HISTOGRAM = SnapshotChart(
     on_page="histogram",
     title="Prompts by their samples",
     caption="Prompts of the last iteration by number of samples; 0 are skipped prompts. Uniform sampling has a single "
@@ -489,7 +354,7 @@ HISTOGRAM = PlanChart(
     x="samples per prompt",
     y="prompts",
 )
-RELIABILITY = PlanChart(
+RELIABILITY = SnapshotChart(
     on_page="reliability",
     title="Estimated and actual acceptance",
     caption="Accepted share of the prompts’ first samples, by their estimated acceptance rate in steps of 10 %. It "
@@ -498,4 +363,4 @@ RELIABILITY = PlanChart(
     y="accepted share",
 )
 PLAN_CHARTS = (SIZES, HISTOGRAM, RELIABILITY)
-"""They follow the other charts of the allocation."""
+"""On the live page, they follow the other charts of the allocation."""

@@ -8,12 +8,11 @@ from typing import Literal
 
 from gvm_runs.display.traits import Trait
 
-Section = Literal["convergence", "task", "health", "allocation", "cost", "time", "stages", "failures"]
+Section = Literal["convergence", "task", "health", "allocation", "cost", "time", "stages"]
 Scale = Literal["free", "from zero", "count", "percent", "share", "whole", "ratio"]
 """The y-axis. free: depends on the values. count: whole numbers, from zero. percent: free, in percent. share: percent,
 from zero. whole: percent, 0 to 100. ratio: logarithmic, with a level at 1."""
-Style = Literal["solid", "dotted", "points"]
-"""Points are not joined. The live page leaves them out, because a long run has thousands."""
+Style = Literal["solid", "dotted"]
 GREY = -1
 """The colour that follows the palette."""
 
@@ -49,11 +48,11 @@ class Chart:
     """Series with the same unit, by iteration."""
 
     section: Section
-    on_page: str = ""
-    """Its ID on the live page. Empty if it is not shown there."""
+    on_page: str
+    """Its ID on the live page."""
 
-    in_report: str = ""
-    """Base name of its picture in the report. Empty if it is not shown there."""
+    in_report: str
+    """Base name of its picture in the report."""
 
     title: str
     caption: str
@@ -91,8 +90,8 @@ class Chart:
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class PlanChart:
-    """A chart of an iteration's prompts. The page and the report each add a remark on the marks that they draw."""
+class SnapshotChart:
+    """A chart of a single iteration's prompts or responses."""
 
     on_page: str
     title: str

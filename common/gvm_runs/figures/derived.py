@@ -53,7 +53,6 @@ def chart_values(line: IterationRecord) -> dict[str, float | None]:
         "sampled_share": _share(line.num_sampled, line.num_prompts),
         "explored_share": _share(line.num_explored, line.num_prompts),
         "old_policy_kl": line.kl if has_moved_since_sampling(line) else None,
-        "variance_ratio": variance_ratio([line], "realised"),
         "other_seconds": other_seconds(line),
         "num_graded_sets": sum(score.is_graded for score in line.scores.values()),
         "accept_rate_differs": float(line.accept_rate is not None and not accept_rate_repeats_reward(line)),

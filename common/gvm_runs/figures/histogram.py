@@ -1,11 +1,12 @@
-"""How many prompts got how many samples. Pure."""
+"""How many prompts got how many samples, and how many responses got which reward. Pure."""
 
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 
 from gvm_api.base import Contract, Count
+from gvm_api.wording import finite
 
-_MOST_BINS = 48
+_MOST_BINS, _MOST_REWARD_BINS = 48, 12
 
 
 class SizeBin(Contract):
@@ -31,3 +32,19 @@ def histogram(sizes: Sequence[int]) -> tuple[SizeBin, ...]:
         SizeBin(low=low + at * width, high=low + (at + 1) * width - 1, num_prompts=counts[at])
         for at in range(max(counts) + 1)
     )
+
+
+def reward_histogram(rewards: Iterable[float | None]) -> list[tuple[str, int]]:
+    """The number of responses with each reward, ascending, or in 12 equal ranges if there are more values than that.
+
+    Example:
+        [1, 0.7, None, 0.9999999999999999] → [("0.7", 1), ("1", 2)]
+    """
+    values = sorted(reward for reward in map(finite, rewards) if reward is not None)
+    if len(counts := Counter(f"{value:z.6g}" for value in values)) <= _MOST_REWARD_BINS:
+        return list(counts.items())
+    low, width = values[0], (values[-1] - values[0]) / _MOST_REWARD_BINS
+    bins = Counter(min(int((value - low) / width), _MOST_REWARD_BINS - 1) for value in values)
+    edges = [low + at * width for at in range(_MOST_REWARD_BINS + 1)]
+    digits = next(num for num in range(3, 18) if len({f"{edge:.{num}g}" for edge in edges}) == len(edges))
+    return [(f"{edges[at]:z.{digits}g} to {edges[at + 1]:z.{digits}g}", bins[at]) for at in range(_MOST_REWARD_BINS)]

@@ -17,8 +17,6 @@ PARTS: Mapping[str, str] = {
     "teacher": "the teacher",
 }
 """The fields of `Cost`, and their display names."""
-UNKNOWN = "an earlier release started this run"
-"""Why a run that has trained has no `spending`."""
 EARLIER_ACCOUNTING = "releases before 0.8.0 count a shared prefix again for every prompt and response"
 """Why the cost of a run without `IterationRecord.accounting` differs."""
 
@@ -50,35 +48,10 @@ class Spending:
         return cost_of(self.work, self.prices)
 
     @property
-    def tokens(self) -> dict[str, int]:
-        """Number of tokens by the keys of PARTS."""
-        work = self.work
-        return {
-            "prefill": work.predicted + work.prefilled,
-            "generation": work.generated,
-            "training": work.scored + work.measured + work.trained,
-            "replay": work.replayed,
-            "teacher": work.teacher,
-        }
-
-    @property
     def shares(self) -> dict[str, float]:
         """Share of the cost by the keys of PARTS, with the teacher only if there is one."""
         cost = self.cost
         return {part: getattr(cost, part) / cost.total for part in PARTS if part != "teacher" or cost.teacher}
-
-    @property
-    def total_text(self) -> str:
-        """The whole cost in words, which must not be taken for a count of tokens."""
-        return f"as much as generating {self.cost.total:,.0f} tokens"
-
-    @property
-    def basis(self) -> str:
-        """The prices in words."""
-        return (
-            f"a generated token counts 1, a prefilled one {self.prices.prefilled:g} and a trained one "
-            f"{self.prices.trained:g}"
-        )
 
 
 def spending(line: IterationRecord) -> Spending | None:

@@ -40,12 +40,6 @@ def variance_verdict(ratio: float) -> str:
     return f"{amount} gradient noise than uniform sampling"
 
 
-def variance_basis(lines: Sequence[IterationRecord]) -> str:
-    """The iterations that `variance_ratio` covers, in words."""
-    num = sum(line.iteration > 0 for line in _recent_records(lines))
-    return f"last {num} iterations" if num > 1 else "last iteration"
-
-
 def _recent_records(lines: Sequence[IterationRecord]) -> list[IterationRecord]:
     return [line for line in lines[-RECENT_ITERATIONS:] if line.iteration > lines[-1].iteration - RECENT_ITERATIONS]
 

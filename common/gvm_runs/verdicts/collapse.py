@@ -45,7 +45,7 @@ def falling_reward(spec: JobSpec, models: GoodModels) -> Finding | None:
     """The warning about a fall in training that the held-out scores do not confirm."""
     if models.collapse is not None or (curve := models.falling) is None:
         return None
-    if not (curve.speaks_for_all_prompts or models.awaits_evaluation):  # the policy has turned to harder prompts
+    if not (curve.is_unbiased or models.awaits_evaluation):  # the policy has turned to harder prompts
         return None
     verdict = "no evaluation has followed yet" if models.awaits_evaluation else "the held-out set shows no worse model"
     order = "" if spec.dataset.shuffle else " (dataset.shuffle is false)"

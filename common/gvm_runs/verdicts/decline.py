@@ -50,7 +50,11 @@ def mean_reward(points: Sequence[Point]) -> float:
 
 
 def find_decline(curve: Sequence[Point]) -> Decline | None:
-    """The decline that holds at the end of the curve, if there is one."""
+    """The decline that holds at the end of the curve, if there is one.
+
+    For example, with 64 prompts per iteration and rewards of 0 or 1, the means 0.8, 0.8, 0.8, 0.1, 0.1 are a decline.
+    0.8, 0.8, 0.8, 0.6, 0.6 lose too little, and 0.8, 0.8, 0.8, 0.8, 0.1 may be one bad batch.
+    """
     if len(curve) < _FEWEST_POINTS and any(point.deviation is None for point in curve):
         return None
     for num_best, num_newest in _LENGTHS:

@@ -59,22 +59,34 @@ class GoodModels:
 
     @cached_property
     def collapse(self) -> Collapse | None:
-        """The collapse that holds. None if there was none, or if the model has recovered."""
+        """The collapse that holds. None if there was none, or if the model has recovered.
+
+        A collapse stops runs and withholds models, so a fall in training needs a held-out score to confirm it. If the
+        training reward drops from 0.8 to 0.1 after iteration 10, the run has
+
+        - collapsed, if the held-out accuracy falls from 0.80 at iteration 10 to 0.15 at 15;
+        - not collapsed, if that accuracy stays at 0.80, because only the training prompts have become harder;
+        - not collapsed yet, before iteration 15 is evaluated (see `awaits_evaluation`);
+        - collapsed, if the job has no held-out set, because no better evidence will come.
+        """
         fallen = [trend for trend in self._trends if trend.has_fallen]
         by_scores = [trend.evidence for trend in fallen]
         if (curve := self.falling) is None:
+            # Without a fall in training the scores are the only evidence, so a small fall is not enough.
             if not any(trend.has_collapsed for trend in fallen):
                 return None
-            return Collapse(last_good=self._weighed(fallen, 0), evidence=", and ".join(dict.fromkeys(by_scores)))
+            return Collapse(
+                last_good=self._last_good_by_both(fallen, 0), evidence=", and ".join(dict.fromkeys(by_scores))
+            )
         by_training = min(each.last_good for each in self._curves if each.fall)
         if any(iteration > by_training for iteration in self._scores):
             is_confirmed = bool(fallen) or self._is_peak_lost
-        else:
+        else:  # no score is newer than the fall
             is_confirmed = not self._spec.evaluation.datasets or any(trend.has_collapsed for trend in fallen)
         if not is_confirmed:
             return None
         evidence = ", and ".join(dict.fromkeys([curve.evidence, *by_scores]))
-        return Collapse(last_good=self._weighed(fallen, by_training), evidence=evidence)
+        return Collapse(last_good=self._last_good_by_both(fallen, by_training), evidence=evidence)
 
     @cached_property
     def falling(self) -> TrainingCurve | None:
@@ -104,13 +116,16 @@ class GoodModels:
 
     @cached_property
     def last_good(self) -> int:
-        """The models up to this iteration are good. Later ones have collapsed, or have yet to prove themselves."""
+        """The models up to this iteration are good. Later ones have collapsed, or have yet to prove themselves.
+
+        If the training reward vouches for iteration 7 and the evaluation after 10 is as good as any, this is 10.
+        """
         if self.collapse is not None:
             return self.collapse.last_good
         by_training = min((curve.last_good for curve in self._curves), default=0)
         if fallen := [trend for trend in self._trends if trend.has_fallen]:
-            return self._weighed(fallen, by_training)
-        return by_training if self._is_peak_lost else max(by_training, self._evaluated_well)
+            return self._last_good_by_both(fallen, by_training)
+        return by_training if self._is_peak_lost else max(by_training, self._last_good_by_scores)
 
     @property
     def recorded_checkpoints(self) -> set[int]:
@@ -131,9 +146,9 @@ class GoodModels:
 
         The result of sft, which is iteration 0, takes the place of a model that is clearly worse.
         """
-        if (leading := self._leading(checkpoints)) and not self._is_worthless(leading.iteration):
-            return leading
-        if 0 in checkpoints and not self._is_worthless(0):
+        if (candidate := self._candidate(checkpoints)) and not self._is_unusable(candidate.iteration):
+            return candidate
+        if 0 in checkpoints and not self._is_unusable(0):
             return Default(0, "best" if 0 in self._scores else "last good", self._scores.get(0))
         return None
 
@@ -141,8 +156,8 @@ class GoodModels:
         """Why there is no `default`, as a clause. Empty if there is one, or before the first checkpoint."""
         if self.default(checkpoints) is not None or not (checkpoints or self.collapse):
             return ""
-        if (leading := self._leading(checkpoints)) is not None:
-            return self.cannot_learn or self.shortfall(leading.iteration)
+        if (candidate := self._candidate(checkpoints)) is not None:
+            return self.cannot_learn or self.shortfall(candidate.iteration)
         return f"no checkpoint is from before the {'collapse' if self.collapse else 'fall of its training reward'}"
 
     def best(self, checkpoints: Collection[int]) -> int | None:
@@ -171,18 +186,22 @@ class GoodModels:
 
         All must fit into `max_checkpoints`, for which volumes are sized, so the most important go first. The last are
         those that may yet turn out to be good.
+
+        For example, take the checkpoints 5, 10, 15 and 20, with the best score at 5 and a collapse after 10. If 20 is
+        kept as the newest, this returns 5 to hand out and 10 to go back to. With room for only one, it returns 5.
         """
-        leading, newest = self._leading(checkpoints), self.newest_good(checkpoints)
+        candidate, newest = self._candidate(checkpoints), self.newest_good(checkpoints)
         # The next evaluation may show that the training reward was wrong about all models since the last one.
-        bounds = (min(self.last_good, self._evaluated_well), self.last_good)
+        bounds = (min(self.last_good, self._last_good_by_scores), self.last_good)
         best = [self._best_among(checkpoints, until=bound) for bound in bounds]
         unproven = [] if self.collapse else sorted(at for at in checkpoints if at > self.last_good)
-        first = None if leading is None or leading.role == "latest" else leading.iteration
+        first = None if candidate is None or candidate.role == "latest" else candidate.iteration
         ranked = dict.fromkeys([0, first, *(best if any(best) else [newest]), former_best, newest, *unproven])
         wanted = [at for at in ranked if at is not None and at in checkpoints and at not in kept]
+        # One place stays free for the checkpoint that is being written.
         return set(wanted[: max(self._spec.max_checkpoints - 1 - len(kept), 0)])
 
-    def _leading(self, checkpoints: Collection[int]) -> Default | None:
+    def _candidate(self, checkpoints: Collection[int]) -> Default | None:
         """The best or the newest model from before any collapse, whatever the start was like."""
         if self.excludes_later_models:
             best, newest = self._best_among(checkpoints, until=self.last_good), self.newest_good(checkpoints)
@@ -198,7 +217,7 @@ class GoodModels:
         best = best_of(saved, self._spec.evaluation)
         return None if best is None else best.latest_among(checkpoints)
 
-    def _is_worthless(self, iteration: int) -> bool:
+    def _is_unusable(self, iteration: int) -> bool:
         return bool((iteration and self.cannot_learn) or self.shortfall(iteration))
 
     @cached_property
@@ -214,7 +233,7 @@ class GoodModels:
         return scores_of(self._evaluated, first_set(self._evaluated))
 
     @property
-    def _evaluated_well(self) -> int:
+    def _last_good_by_scores(self) -> int:
         return min((trend.last_good for trend in self._trends), default=0)
 
     @cached_property
@@ -222,6 +241,7 @@ class GoodModels:
         """Whether the reward rose and fell between two evaluations, and the newest one agrees with its low end.
 
         The scores then show no fall, because none is from the peak. Ordered data could explain such a curve as well.
+        For example, the reward climbs from 0.1 to 0.9 and drops back, and the evaluations around it both say 0.1.
         """
         if not (self._curves and self._scores and self._spec.dataset.shuffle):
             return False
@@ -232,8 +252,12 @@ class GoodModels:
         has_score_of_peak = any(iteration in peak for iteration in self._scores)
         return not has_score_of_peak and is_stuck_below(list(scores.values()), curve.middle)
 
-    def _weighed(self, fallen: Sequence[ScoreTrend], by_training: int) -> int:
-        """The last good iteration. The training curve only adds those between a good evaluation and the next."""
+    def _last_good_by_both(self, fallen: Sequence[ScoreTrend], by_training: int) -> int:
+        """The last good iteration. The training curve only adds those between a good evaluation and the next.
+
+        With a good score at iteration 10 and a bad one at 15, a training reward that held until 13 makes it 13. One
+        that held until 16 has missed the fall, so it is not trusted, and the answer is 10.
+        """
         if not fallen:
             return by_training
         by_scores = min(trend.last_good for trend in fallen)

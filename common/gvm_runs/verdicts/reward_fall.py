@@ -26,7 +26,7 @@ _LOST_IF_CHOSEN = 0.9
 """A policy that turns to harder prompts can lose most of the reward, but it also samples some prompts at random."""
 _LOST_BY_SAMPLES = 0.4
 """The share of their own reward whose loss by the chosen samples confirms a fall of the estimate."""
-_WITNESSES, _MOST_WITNESSING = 16, 3
+_FEWEST_RANDOM_PROMPTS, _MOST_POOLED_ITERATIONS = 16, 3
 """So many random prompts, from up to so many iterations, must be behind the estimates that call a model good."""
 _OTHER_MIXTURE = 0.1
 """Rewards are not compared if this share of the prompts has moved to other sources."""
@@ -46,7 +46,7 @@ class TrainingCurve:
     """Whether the points are estimates for the whole data set, and not the means of the samples."""
 
     @cached_property
-    def speaks_for_all_prompts(self) -> bool:
+    def is_unbiased(self) -> bool:
         """Whether the curve is independent of which prompts the policy prefers."""
         allocation = self.spec.allocation
         if allocation.is_uniform or self.is_estimated:
@@ -63,7 +63,7 @@ class TrainingCurve:
         if _moved_share(best, newest) > _OTHER_MIXTURE:
             return None
         whole = mean_reward(decline.best) - min(0.0, *(point.reward for point in self.points))
-        return decline if self.speaks_for_all_prompts or decline.size >= _LOST_IF_CHOSEN * whole else None
+        return decline if self.is_unbiased or decline.size >= _LOST_IF_CHOSEN * whole else None
 
     @property
     def evidence(self) -> str:
@@ -86,15 +86,17 @@ class TrainingCurve:
     def first_good(self) -> int:
         """The first iteration whose model has reached `middle`."""
         middle = self.middle
-        return _sampler(next(line for line, at in zip(self.lines, self.points, strict=True) if at.reward >= middle))
+        return _policy_version(
+            next(line for line, at in zip(self.lines, self.points, strict=True) if at.reward >= middle)
+        )
 
     @cached_property
     def last_good(self) -> int:
         """The last iteration whose model was about as good as the best. It is known before any fall is."""
-        point = last_good_point(self.points, TOLERATED if self.speaks_for_all_prompts else 0.5)
-        line = self._with_witnesses([line for line in self.lines if line.iteration <= point.iteration])
+        point = last_good_point(self.points, TOLERATED if self.is_unbiased else 0.5)
+        line = self._last_with_enough_evidence([line for line in self.lines if line.iteration <= point.iteration])
         # Noise must not take back an earlier verdict, on which older checkpoints have been deleted.
-        return max(_sampler(line), *(each.last_good_iteration or 0 for each in self.lines[-2:]))
+        return max(_policy_version(line), *(each.last_good_iteration or 0 for each in self.lines[-2:]))
 
     @property
     def is_fall_evaluated(self) -> bool:
@@ -123,16 +125,17 @@ class TrainingCurve:
         share = self.spec.allocation.exploration
         return find_decline([at._replace(num_prompts=math.ceil(share * at.num_prompts) or 1) for at in self.points])
 
-    def _with_witnesses(self, good: Sequence[IterationRecord]) -> IterationRecord:
+    def _last_with_enough_evidence(self, good: Sequence[IterationRecord]) -> IterationRecord:
         """The newest of these records for which enough prompts speak, in it and in the later ones.
 
         An estimate stays at its forecast until prompts that seemed solved are sampled and fail, so it can fall late.
+        With 8 random prompts per iteration, 16 take two iterations, so a curve that is good up to 12 vouches for 11.
         """
         last = good[-1]
         if not self.is_estimated or last.num_sampled in (None, last.num_prompts):
             return last
         num_random = self.spec.allocation.exploration * (last.num_sampled or 0)
-        return good[-min(math.ceil(_WITNESSES / max(num_random, 1)), _MOST_WITNESSING, len(good))]
+        return good[-min(math.ceil(_FEWEST_RANDOM_PROMPTS / max(num_random, 1)), _MOST_POOLED_ITERATIONS, len(good))]
 
 
 def training_curves(spec: JobSpec, lines: Sequence[IterationRecord]) -> list[TrainingCurve]:
@@ -171,8 +174,8 @@ def _point(line: IterationRecord, value: float, deviation: float | None) -> Poin
     return Point(iteration=line.iteration, reward=value, num_prompts=num_prompts, deviation=deviation)
 
 
-def _sampler(line: IterationRecord) -> int:
-    """The iteration whose model has drawn this one's samples."""
+def _policy_version(line: IterationRecord) -> int:
+    """The iteration whose model has drawn this one's samples: 9 for iteration 10, or 8 with a staleness of 1."""
     return line.iteration - 1 - (line.staleness or 0)
 
 

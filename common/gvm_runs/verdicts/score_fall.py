@@ -85,6 +85,7 @@ def _is_lower(score: EvaluationScore, start: EvaluationScore, metric: Metric) ->
     before, after, errors = start.value(metric), score.value(metric), _standard_errors((start, score), metric)
     if before is None or after is None or (score.num_prompts or 0) < FEWEST_PROMPTS:
         return False
+    # Unjudged responses count as wrong, so an outage of the judge could explain that share of the score.
     return before - after > _WORSE * math.hypot(*errors) + score.unjudged_fraction * abs(before)
 
 
@@ -94,18 +95,23 @@ def _standard_errors(scores: Sequence[EvaluationScore], metric: Metric) -> list[
 
 
 def _trend(lines: Sequence[IterationRecord], name: str, metric: Metric) -> ScoreTrend:
+    """Compare the newest score with the best.
+
+    For example, after a best accuracy of 0.80 on 500 prompts, a difference has a standard error of about 0.03. Then
+    0.70 is still good (within 15 %), 0.60 has fallen (by over 3 errors), and 0.50 has collapsed (by over a third).
+    """
     scores, values = scores_of(lines, name), values_of(lines, name, metric)
     best, newest = max(reversed(values), key=values.__getitem__), max(values)
     fall, num_prompts = values[best] - values[newest], scores[newest].num_prompts or 0
     errors = _standard_errors((scores[best], scores[newest]), metric)
-    whole = values[best]
+    score_range = values[best]
     if metric == "reward":  # 0 need not be the worst one. Rewards of 0 and 1 span about two standard deviations.
         spread = 2 * fmean(errors or [0.0]) * math.sqrt(num_prompts)
-        whole = max(values[best] - min(values.values()), spread)
-    good = {at: value for at, value in values.items() if value >= values[best] - TOLERATED * whole}
+        score_range = max(values[best] - min(values.values()), spread)
+    good = {at: value for at, value in values.items() if value >= values[best] - TOLERATED * score_range}
     last_good, error = max(good), math.hypot(*errors)
     is_lower = last_good < newest and (bool(errors) or num_prompts >= FEWEST_PROMPTS)
-    has_collapsed = is_lower and fall >= _LOST * whole and fall >= _CERTAIN * error
+    has_collapsed = is_lower and fall >= _LOST * score_range and fall >= _CERTAIN * error
     # The best of many scores has had luck, so a smaller fall is measured from all that are near it.
     has_fallen = has_collapsed or (is_lower and fmean(good.values()) - values[newest] > _CLEAR * error)
     when = f"after iteration {best:,}" if best else "at the start"

@@ -20,7 +20,7 @@ from cluster_in_memory import new_job
 from typer.testing import CliRunner
 from validate_output import without_defaults
 
-from gvm_api import yaml_format
+from gvm_api import env, yaml_format
 from gvm_cli.main import COMMANDS, app
 
 ROOT = Path(__file__).parents[3]
@@ -275,7 +275,11 @@ METRICS = {
 def fake_job(tmp_path: Path, learner: str) -> Path:
     """A job whose containers are tiny programs."""
     forever = "import time\nwhile True: time.sleep(1)"
-    codes = {"learner": ("learner", learner), "rollout": ("vllm", forever), "allocator": ("allocator", forever)}
+    answering = (
+        "import http.server as web, os\n"
+        f"web.HTTPServer(('127.0.0.1', int(os.environ[{env.PORT!r}])), web.BaseHTTPRequestHandler).serve_forever()"
+    )
+    codes = {"learner": ("learner", learner), "rollout": ("vllm", forever), "allocator": ("allocator", answering)}
     spec = {
         role: {"podTemplate": {"spec": {"containers": [{"name": name, "command": ["python", "-c", code]}]}}}
         for role, (name, code) in codes.items()
@@ -325,10 +329,9 @@ def test_a_run_that_fails_is_exit_1_and_the_same_command_resumes_it(tmp_path: Pa
     ):
         done = run_gvm("run", "job.yaml", *options, cwd=tmp_path, gvm=WITHOUT_DRAWING)
         assert done.returncode == 1
-        started, page, loading, *_ = done.stdout.splitlines()
+        started, loading, *_ = done.stdout.splitlines()
         assert started == line
         assert loading.startswith("loading ")
-        assert re.fullmatch(LIVE_PAGE, page)
         first, *rest = done.stderr.splitlines()
         end = f"learner-0 ended with exit code 1: no memory left; see {directory}/logs/learner-0.log"
         assert first == f"gvm: {end} (restarts: 0)"
@@ -396,7 +399,7 @@ def test_a_run_into_a_file_prints_no_control_characters_even_where_colours_are_f
     assert not re.search(r"[\x00-\x09\x0b-\x1f\x7f-\x9f]", text)
     lines = text.splitlines()
     assert lines[0].startswith("starting a in runs/a")
-    assert re.fullmatch(LIVE_PAGE, lines[1])
+    assert any(re.fullmatch(LIVE_PAGE, line) for line in lines)
     (iteration,) = [line for line in lines if line.startswith("iteration   1/100  accuracy 0.500  reward ")]
     assert len(iteration) <= 125
     assert any(re.search(r"accuracy held-out.*0\.500 \(.*\) after iteration 1", line) for line in lines[3:])
@@ -440,8 +443,8 @@ def test_a_run_on_a_terminal_draws_a_bar_and_leaves_the_iteration_in_one_line(tm
     assert "\x1b[" in text
     assert re.search(LIVE_PAGE, text)
     (iteration,) = re.findall(r"iteration   1/100  accuracy 0\.500[^\r\n]*", text)
-    assert 80 <= len(re.sub(r"\x1b\[[\d;]*m", "", iteration)) <= 100
-    assert iteration.endswith(" 2.0 s  entropy –")
+    assert len(re.sub(r"\x1b\[[\d;]*m", "", iteration)) <= 100
+    assert iteration.endswith(" 2.0 s")
     assert "━" in text
 
 

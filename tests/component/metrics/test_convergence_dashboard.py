@@ -92,7 +92,7 @@ class Job:
 
     def compared(self, panel):
         """Pairs of x and the score."""
-        run = Run(directory=None, job=self.job, status=None, lines=tuple(self.lines), plans=(), num_unreadable=0)
+        run = Run(directory=None, job=self.job, status=None, lines=tuple(self.lines), num_unreadable=0)
         ((x, accuracies),) = overlay([Group(label="job", runs=(run,))], SPENT[panel]).points
         return list(zip(x, accuracies, strict=True))
 

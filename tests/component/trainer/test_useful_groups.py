@@ -1,4 +1,4 @@
-"""Shifting or scaling all rewards, or adding a small term, changes neither the choice of prompts nor the verdict.
+"""Shifting or scaling all rewards, or adding a small term, changes neither the choice of prompts nor its estimates.
 
 A prompt's length gives away its kind. One kind in ten is sometimes solved, so chance gives it a tenth of the samples.
 """
@@ -7,23 +7,13 @@ import numpy as np
 import pytest
 
 from gvm_api.iteration import IterationRecord
-from gvm_api.spec import JobSpec
-from gvm_runs.display.choice import choice_facts, choice_warning
 from gvm_trl.selector import Selector
 
 RATES = {"hard": [0] * 9 + [0.05], "easy": [1] * 9 + [0.95], "mixed": [1] * 4 + [0] * 5 + [0.5]}
-SPEC = JobSpec.model_validate(
-    {
-        "model": {"path": "m"},
-        "dataset": {"path": "d"},
-        "algorithm": {"name": "grpo"},
-        "allocation": {"policy": "gvm_auto"},
-    }
-)
 
 
 def run(data, seed, *, scale=1.0, shift=0.0, term=0.0, num_failing_iterations=0):
-    """The chosen rows of each iteration, and what the run says about them. The threshold always stays at 1."""
+    """The chosen rows of each iteration, and the shares of useful groups. The threshold always stays at 1."""
 
     def tokenise(rows):
         return [[1] * (6 + 2 * (row % 10)) for row in rows]
@@ -37,7 +27,7 @@ def run(data, seed, *, scale=1.0, shift=0.0, term=0.0, num_failing_iterations=0)
         rewards = scale * (is_right + term * rng.random(rows.size)) + shift
         estimates = selector.observe(rows, rewards, rewards, threshold=1.0)
         lines.append(IterationRecord.of(estimates, iteration=iteration, num_prompts=512, num_sampled=64))
-    return chosen, choice_facts(SPEC, lines), choice_warning(SPEC, lines)
+    return chosen, [(line.useful_fraction, line.useful_fraction_uniform) for line in lines]
 
 
 def useful_share(chosen):
@@ -45,10 +35,9 @@ def useful_share(chosen):
 
 
 @pytest.mark.parametrize(("seed", "data"), list(enumerate(RATES)))
-def test_choice_and_verdict_depend_only_on_which_responses_are_right(seed, data):
+def test_choice_and_estimates_depend_only_on_which_responses_are_right(seed, data):
     rng, plain = np.random.default_rng(seed), run(data, seed)
     assert useful_share(plain[0]) > 0.3
-    assert plain[2] == ""
     assert run(data, seed, shift=-1.0, term=0.02) == plain
     for _ in range(2):
         change = {"scale": 10 ** rng.uniform(-3, 3), "shift": rng.normal(0, 10), "term": rng.uniform(-0.04, 0.04)}

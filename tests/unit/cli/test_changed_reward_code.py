@@ -1,6 +1,5 @@
 """No view of a run compares rewards from before and after a change of the reward's code."""
 
-from dataclasses import replace
 from types import SimpleNamespace
 
 import pytest
@@ -9,7 +8,7 @@ from health_records import iteration
 
 from gvm_cli.export import card
 from gvm_cli.records.run import read_run
-from gvm_cli.report import cost, summary
+from gvm_cli.report import summary
 from gvm_cli.samples.evaluations import evaluation_files
 from gvm_runs.display.charts import CHARTS
 from gvm_runs.display.curves import ChartData
@@ -42,8 +41,6 @@ def test_samples_begin_with_the_new_code_unless_others_are_asked_for(files, aske
 def test_training_rewards_and_findings_begin_with_the_new_code(files):
     run = read_run(files.path)
     assert ("reward", "0.25 → 0.5", "mean of the training samples") in summary.tiles(run)
-    graded = replace(run, lines=tuple(line.model_copy(update={"reward_mean": 2.0}) for line in run.lines))
-    assert any(row[:2] == ("accept rate", "25.0% to 50.0%") for row in cost.cost_table(graded))
     drawn = {chart.on_page: curve.x for chart in CHARTS for curve in ChartData(run.lines).curves(chart)}
     assert (drawn["reward"], drawn["accuracy"], drawn["gradient-share"]) == ([3, 4], [3, 4], [1, 2, 3, 4])
     kept = []

@@ -9,6 +9,7 @@ from types import SimpleNamespace
 
 import pytest
 from health_records import iteration, job_spec, scores
+from live_run import poll
 from rich.console import Console
 
 from gvm_allocator.live.run_record import RunRecord
@@ -70,25 +71,26 @@ def test_table_report_and_card_show_the_finding_and_no_improvement(files):
 def test_a_finding_does_not_stretch_the_table_in_a_pipe():
     console = Console(record=True, width=10_000)
     console.print(closing_table({"warning": FINDING}))
-    assert max(map(len, console.export_text().splitlines())) < 120 < len(FINDING)
+    assert max(map(len, console.export_text().splitlines())) <= 100 < len(FINDING)
 
 
 def test_the_live_page_follows_the_findings_also_when_the_run_goes_back(files):
     record = RunRecord(files.path)
-    assert record.excerpt(after=-1, revision="").finding_texts[0].startswith(FINDING)
+    first = poll(record).finding_texts[0]
+    assert first.startswith(FINDING)
     assert json.loads(record.evaluations()[1])["sets"]["heldout"]["verdict"] == VERDICT
     write_lines(files, [*LINES, iteration(2, eval=scores(0.9))])
-    assert record.excerpt(after=1, revision="").finding_texts == ()
+    assert poll(record, after=1).finding_texts == ()
+    assert "gvm samples tickets -n default --eval" in first
     write_lines(files, [*LINES, iteration(2, eval=scores(0.9)), iteration(2)])
-    assert record.excerpt(after=1, revision="").finding_texts[0].startswith(FINDING)
+    assert poll(record, after=1).finding_texts[0].startswith(FINDING)
 
 
-def test_the_terminal_prints_a_finding_once_and_says_when_it_ends(files):
+def test_the_terminal_prints_a_finding_once(files):
     write_lines(files, [*LINES, iteration(2), iteration(3, eval=scores(0.9))])
     out = io.StringIO()
     Display(console=Console(file=out), run_dir=files.path, spec=SPEC).show(JobStatus(), None)
     assert out.getvalue().count(FINDING) == 1
-    assert out.getvalue().endswith("no longer true: the model gives nearly the same answer to every prompt\n")
 
 
 def test_gvm_status_shows_the_findings_below_the_figures():

@@ -18,7 +18,7 @@ from gvm_cli.export import card
 from gvm_cli.records.run import read_run
 from gvm_cli.report import summary
 from gvm_runs.display.before_and_after import before_and_after
-from gvm_runs.figures.summary import remarks, summary_line
+from gvm_runs.display.summary import summary_line
 
 LAST = "-4.000 (-4.324 to -3.676)"
 """Rewards of -4 ± 1 on 40 prompts: Student's t is 2.023, and the standard error is 1 / √39."""
@@ -27,12 +27,12 @@ LAST = "-4.000 (-4.324 to -3.676)"
 def test_terminal_card_and_report_show_the_mean_reward(tmp_path):
     files = write_graded_run(tmp_path, [-8, -6, -4])
     run = read_run(tmp_path)
-    assert f"mean reward on test {LAST}" in remarks(run.lines[-1])
+    assert "test: mean reward -4.00" in summary_line(run.lines[-1], 2)
     _, reward = card.evaluation(files, run.job.spec, run.lines, SimpleNamespace(iteration=2, role="best"))
     assert reward.startswith(f"test (greedy): mean reward {LAST}; -8.000 before training; change +4.000")
     compared = before_and_after(files, run.lines)
     assert summary.headline(run, compared).startswith("Mean reward on test went from -8.000 to -4.000")
-    assert summary.accuracy_table(run, compared)[-1][2] == summary.evaluation_table(run)[-1][-1] == LAST
+    assert summary.accuracy_table(run, compared)[-1][2] == LAST
 
 
 def test_eval_shows_the_mean_reward_and_its_change():
@@ -65,6 +65,5 @@ def test_compare_judges_by_the_metric_of_the_jobs(tmp_path):
 
 def test_a_kl_names_its_other_policy_and_is_left_out_if_it_was_not_measured():
     line = IterationRecord(iteration=1, kl=0.005, reference_kl=0.0, teacher_kl=0.25)
-    assert "KL to teacher 0.250" in summary_line(line, 20, width=80)
-    assert summary_line(line, 20).count("KL") == summary_line(line, 20).count("KL to ") == 2
-    assert "KL to reference 0.020" in summary_line(line.model_copy(update={"reference_kl": 0.02}), 20)
+    assert "KL to teacher 0.250" in summary_line(line, 20)
+    assert "KL" not in summary_line(line.model_copy(update={"teacher_kl": None}), 20)

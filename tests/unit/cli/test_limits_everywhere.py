@@ -23,8 +23,8 @@ from gvm_cli.run.results import closing_rows
 from gvm_cli.status import view
 from gvm_runs.directory import RunDirectory
 from gvm_runs.display.before_and_after import before_and_after
+from gvm_runs.display.summary import iteration_warnings, summary_line
 from gvm_runs.figures.score_limits import score_limits
-from gvm_runs.figures.summary import remarks, summary_line
 from gvm_runs.verdicts.judgement import findings
 
 SPEC = job_spec(evaluation={"datasets": [{"name": "heldout", "path": "e"}]}, reward=PYTHON)
@@ -65,12 +65,13 @@ def test_log_table_report_card_and_live_page_show_the_limits(tmp_path):
     run, chosen = run_with(tmp_path), SimpleNamespace(iteration=2, role="")
     for text in (
         *table_and_report(run),
-        " ".join(remarks(run.lines[-1], run.lines)),
         " ".join(card.evaluation(RunDirectory(tmp_path), SPEC, run.lines, chosen)),
         RunRecord(tmp_path).evaluations()[1].decode(),
     ):
         assert all(limit in text for limit in (f"{CUT_OFF} (40 % before training)", LEFT_OUT)), text
         assert "mostly that" not in text, "nothing has shown what the responses that were cut off would have got"
+    assert LEFT_OUT in iteration_warnings(run.lines[0])[0]
+    assert f"{CUT_OFF} (40 % before training)" in iteration_warnings(run.lines[1], run.lines)[0]
 
 
 def test_a_comparison_shows_them_against_the_baseline(tmp_path):
@@ -124,4 +125,4 @@ def test_the_training_reward_says_what_it_leaves_out(tmp_path):
         assert "leaves out 25 % that were not judged" in text
         assert "whole data set" not in text
     assert "reward 1.000 (judged only)" in summary_line(iteration(1, **figures), 2)
-    assert "raise reward.timeoutSeconds" in remarks(iteration(1, **figures))[-1]
+    assert "raise reward.timeoutSeconds" in iteration_warnings(iteration(1, **figures))[-1]

@@ -29,8 +29,8 @@ from gvm_runs.directory import RunDirectory
 from gvm_runs.display.before_and_after import before_and_after
 from gvm_runs.display.charts import ACCURACY, HELD_OUT_REWARD
 from gvm_runs.display.curves import ChartData
+from gvm_runs.display.summary import summary_line
 from gvm_runs.figures.evaluations import EvaluationResults, SetResults
-from gvm_runs.figures.summary import summary_line
 from gvm_runs.verdicts.judgement import findings
 
 SPEC = job_spec(evaluation={"datasets": [{"name": "heldout", "path": "e"}]}, reward=PYTHON)

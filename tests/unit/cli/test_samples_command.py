@@ -56,9 +56,7 @@ def run(*arguments: str | Path) -> Result:
 
 def test_sample_text_shows_header_prompt_answer_and_completion() -> None:
     assert sample_text(ROW).plain == (
-        "q-1  iteration 3  sample 1  accepted  reward 1\n"
-        "  9 tokens  policy version 2  of the prompt: 4 samples, estimated share of high rewards 0.750, "
-        "gradient norm 12.5\n"
+        "q-1  iteration 3  sample 1  accepted  reward 1  9 tokens\n"
         "  prompt      12+25=\n"
         "  answer      37\n"
         "  completion\n"
@@ -69,7 +67,7 @@ def test_sample_text_shows_header_prompt_answer_and_completion() -> None:
 
 def test_unknown_sample_fields_are_shown_as_dashes() -> None:
     text = sample_text(dict.fromkeys(ROW) | {"prompt_id": "q-1", "outcome": "timeout"}).plain
-    assert text.startswith("q-1  iteration –  sample –  timeout  reward –\n  – tokens  policy version –")
+    assert text.startswith("q-1  iteration –  sample –  timeout  reward –  – tokens\n")
 
 
 def test_json_is_strict_and_has_no_control_characters() -> None:

@@ -30,11 +30,12 @@ from gvm_api.progress import Progress
 from gvm_api.status import LearnerCondition, MeanReward, Resumed
 from gvm_api.wording import shortened, without_numbers
 from gvm_runs.directory import resumption_after
-from gvm_runs.display.choice import JUDGED_ITERATIONS
+from gvm_runs.display.decisions import decision_text
+from gvm_runs.display.summary import iteration_warnings, summary_line
 from gvm_runs.figures.score_limits import limits_in_run
 from gvm_runs.figures.sft import sft_progress
 from gvm_runs.figures.spending import cost_of
-from gvm_runs.figures.summary import remarks, summary_line, tool_trouble, unchanged_message, unjudged_fraction
+from gvm_runs.figures.summary import tool_trouble, unchanged_message, unjudged_fraction
 from gvm_runs.figures.variance import RECENT_ITERATIONS, VARIANCES, variance_saved
 from gvm_runs.history import Switch
 from gvm_runs.verdicts.relevant import relevant_records
@@ -66,7 +67,6 @@ class Reporter:
         models: reads the fields of `Progress` that name checkpoints, which are written in the background.
         troubles: where other threads and tasks leave messages for `trouble`.
         judge: turns the run's records into findings about its health.
-        judge_choice: turns the newest records into a warning about the choice of prompts, or an empty string.
     """
 
     def __init__(
@@ -84,7 +84,6 @@ class Reporter:
         models: Callable[[], Mapping[str, object]] = dict,
         troubles: dict[LearnerCondition, str] | None = None,
         judge: Callable[[Sequence[IterationRecord]], Sequence[Finding]] = lambda _: (),
-        judge_choice: Callable[[Sequence[IterationRecord]], str] = lambda _: "",
     ) -> None:
         self._allocator, self._client = allocator, client
         self._records, self._metrics, self._trackers = records, metrics, trackers
@@ -93,10 +92,6 @@ class Reporter:
         self._judge = judge
         self.relevant: list[IterationRecord] = []
         """The records that `judge` needs."""
-        self._judge_choice = judge_choice
-        self._chosen: deque[IterationRecord] = deque(maxlen=JUDGED_ITERATIONS)
-        """The records that `judge_choice` needs."""
-        self._has_warned_of_choice = False
         self._retries = {names.ROLLOUT: 0, names.ALLOCATOR: 0}
         self._prices = prices
         self._conclusion = self._unchanged = ""
@@ -330,7 +325,6 @@ class Reporter:
         self._write_and_log(line)
         self._metrics.count(line, response_lengths)
         self._trackers.log(line)
-        self._watch_choice(line)
         if (trouble := shortened(self._episode_fault) or tool_trouble(line)) or line.num_tool_calls is not None:
             self.trouble("EnvironmentWorking", trouble)
 
@@ -342,23 +336,13 @@ class Reporter:
         self._metrics.count_evaluations(line)
         self._trackers.log(IterationRecord.of(iteration=line.iteration, eval=line.eval))  # they have the other figures
 
-    def _watch_choice(self, line: IterationRecord) -> None:
-        """Warn if choosing prompts does not pay, but only once."""
-        if line.zero_gradient_fraction_uniform is None:
-            return
-        # The first record of a resumed run brings the earlier ones with it.
-        self._chosen.extend([line] if self._chosen else self._records.newest(JUDGED_ITERATIONS))
-        warning = self._judge_choice(list(self._chosen))
-        if warning and not self._has_warned_of_choice:
-            self._has_warned_of_choice = True
-            self.warn(warning)
-
     def _write_and_log(self, line: IterationRecord) -> None:
         self._records.write_metrics(line)
         earlier_reasons = {finding.reason for finding in self._progress.findings}
         self.show(line)
         summary = summary_line(line, self._progress.max_iterations)
-        for text in (summary, *remarks(line, [*self.relevant, *self._recent])):
+        decisions = [decision_text(name, decision) for name, decision in (line.decisions or {}).items()]
+        for text in (summary, *decisions, *iteration_warnings(line, self.relevant)):
             logger.info("%s", text)
         for finding in self._progress.findings:
             if finding.reason not in earlier_reasons:

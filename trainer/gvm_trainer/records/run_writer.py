@@ -24,6 +24,7 @@ from gvm_runs.continuation import history_to_resume
 from gvm_runs.directory import RunDirectory
 from gvm_runs.disk.storage import replace_text, writing
 from gvm_runs.figures.evaluations import SetResults
+from gvm_runs.figures.histogram import reward_histogram
 from gvm_runs.history import HISTORY, History
 from gvm_tasks.datatypes.samples import Group, PlanFigures
 from gvm_trainer.records.sample_rows import evaluation_preview, preview_rows, write_parquet
@@ -179,7 +180,9 @@ class Records:
         with writing(path):
             write_parquet(path, iteration, groups)
             self._run.previews.mkdir(exist_ok=True)
-        preview = _strict_json({"iteration": iteration, "samples": preview_rows(groups)})
+        rewards = [rollout.reward for group in groups for rollout in group.rollouts]
+        of_all = {"num_samples": len(rewards), "reward_histogram": reward_histogram(rewards)}
+        preview = _strict_json({"iteration": iteration, **of_all, "samples": preview_rows(groups)})
         replace_text(self._run.preview_file(iteration), preview)
         replace_text(self.latest, preview)
 

@@ -23,7 +23,7 @@ from pathlib import Path
 from fastapi import Request, Response
 
 from gvm_allocator.live.answers import accepts_gzip, has_content, not_modified
-from gvm_runs.display.charts import CHARTS, PLAN_CHARTS
+from gvm_runs.display.charts import CHARTS, PLAN_CHARTS, REWARDS
 from gvm_runs.figures.spending import PARTS
 from gvm_runs.figures.variance import PILOT_CAVEAT, RECENT_ITERATIONS
 
@@ -122,9 +122,9 @@ def assemble() -> Document:
         "CHARTS": [
             asdict(chart) | {"is_of_evaluations": chart.is_of_evaluations, "is_of_rewards": chart.is_of_rewards}
             for chart in CHARTS
-            if chart.on_page
         ],
         "PLAN_CHARTS": [asdict(chart) for chart in PLAN_CHARTS],
+        "REWARDS": asdict(REWARDS),
         "COST_PARTS": PARTS,
         "RECENT": RECENT_ITERATIONS,
         "PILOT_CAVEAT": PILOT_CAVEAT,

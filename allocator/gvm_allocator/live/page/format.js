@@ -5,7 +5,7 @@ const isNumber = (value) => typeof value === "number" && Number.isFinite(value);
 
 const COUNT = new Intl.NumberFormat("en");
 const COMPACT = new Intl.NumberFormat("en", { notation: "compact", maximumFractionDigits: 1 });
-const SHORT = new Intl.NumberFormat("en", { maximumSignificantDigits: 3 });
+const SHORT = new Intl.NumberFormat("en", { maximumSignificantDigits: 3, roundingMode: "halfEven" });
 
 const count = (value) => (isNumber(value) ? COUNT.format(Math.round(value)) : DASH);
 const counted = (value, noun) => `${count(value)} ${noun}${Math.round(value) === 1 ? "" : "s"}`;
@@ -18,10 +18,17 @@ function short(value) {
   return withMinus(size && (size < 1e-4 || size >= 1e9) ? value.toExponential(1) : SHORT.format(value));
 }
 
-const withMinus = (text) => text.replace("-", "−").replace("e-", "e−");
-const percent = (share, digits = 1) => (isNumber(share) ? `${withMinus((100 * share).toFixed(digits))} %` : DASH);
+/** Rounds as Python does for the terminal and the report: an exact tie such as 81.25 goes to the even digit. */
+function fixed(value, digits) {
+  const below = Math.floor(value * 10 ** digits);
+  const isTie = Math.abs((value * 2 ** (digits + 1)) % 2) === 1;
+  return (isTie && below % 2 === 0 ? below / 10 ** digits : value).toFixed(digits);
+}
 
-const points = (change) => `${change < 0 ? "−" : "+"}${Math.abs(100 * change).toFixed(1)} points`;
+const withMinus = (text) => text.replace("-", "−").replace("e-", "e−");
+const percent = (share, digits = 1) => (isNumber(share) ? `${withMinus(fixed(100 * share, digits))} %` : DASH);
+
+const points = (change) => `${change < 0 ? "−" : "+"}${fixed(Math.abs(100 * change), 1)} points`;
 
 /** 45 s, 5 min 11 s, 2 h 4 min, 3 d 5 h. */
 function duration(seconds) {

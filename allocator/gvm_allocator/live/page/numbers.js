@@ -53,21 +53,17 @@ function numbers(state) {
   if (!lines.length) return results;
   const since = codeChange(state);
   const rewarded = lines.filter((line) => line.iteration >= since);
-  const gradient = trainingNumber(lines, "Prompts with a gradient", derivedValue("gradient_share"), "of those sampled in the last iteration", percent);
   const leftOut = last(lines).derived.rewardCaveat;
   const cards = [
-    ...(lines.some(derivedValue("gradient_share_differs")) ? [gradient] : []),
     rewarded.some((line) => isNumber(line.reward_mean_uniform))
       ? trainingNumber(rewarded, "Reward", key("reward_mean_uniform"), leftOut ?? "estimate for the whole data set")
       : trainingNumber(rewarded, "Reward", key("reward_mean"), leftOut ?? "mean of the last iteration"),
     trainingNumber(lines, "Response length", key("response_tokens_mean"), "tokens"),
-    trainingNumber(lines, "Entropy", key("entropy"), "nats per token"),
+    trainingNumber(lines, "Cut off", key("truncated_fraction"), "of the responses hit the length limit", percent),
   ];
-  const kl = trainingNumber(lines, "KL to old policy", derivedValue("old_policy_kl"), "nats per token");
-  return [...results, ...cards, ...(kl.curve.some(isNumber) ? [kl] : [])];
+  return [...results, ...cards];
 }
 
-const derivedValue = (name) => (line) => line.derived.values[name];
 const trainingNumber = (lines, name, read, more, write = short) => ({ name, value: write(read(last(lines))), more, curve: lines.map(read) });
 
 const signed = (change) => points(change).replace(" points", "");

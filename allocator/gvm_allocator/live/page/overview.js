@@ -9,9 +9,9 @@ const STAGES = {
   sft: ["Supervised fine-tuning", "The learner is training on the worked examples."],
   pilot: ["Sampling, first stage", "New prompts get a few samples, which show how hard they are."],
   grad_norms: ["Gradient norms", "The learner is measuring the gradients of the accepted samples."],
-  plan: ["Planning", "The allocator is deciding which prompts are worth sampling, and when each has enough samples."],
+  plan: ["Planning", "The run is deciding which prompts are worth sampling."],
   main: ["Sampling", "The servers are generating responses, and the reward is judging them."],
-  score: ["Scoring", "The learner is computing what the allocation and the updates need."],
+  score: ["Scoring", "The learner is computing what the updates need."],
   train: ["Training", "The learner is updating the model."],
   sync: ["Syncing weights", "The learner is sending the new weights to the servers and checking that both agree."],
   records: ["Recording", "The iteration’s results are being written."],
@@ -20,17 +20,24 @@ const STAGES = {
   uploading: ["Uploading", "The last checkpoint and the model are being sent to storage.mirror."],
 };
 
-const SILENT_SECONDS = 20;
+const REPORT_HINT = "For its results, see report.html in the run directory, which gvm report writes.";
+
+/** The allocator stops with the run, and a tab in the background misses the end. */
+const lostPhase = ({ lines }) => ({
+  name: LOST,
+  title: `The run has ended, or cannot be reached`,
+  message: `The last iteration seen was ${count(last(lines).iteration ?? 0)}. ${REPORT_HINT} If it is resumed, this page goes on.`,
+});
 
 /** Iterations that there are to be: the learner's word, or the job's. */
 const maxIterations = (state) => state.progress.maxIterations || state.facts.maxIterations || 0;
 
 function showOverview(state) {
-  const { facts, progress } = state;
+  const { facts, phase } = state;
   say("name", state.job);
   document.title = `${state.job} · GVM training`;
-  const badge = say("phase", progress.phase);
-  badge.dataset.phase = progress.phase;
+  const badge = say("phase", phase.name);
+  badge.dataset.phase = phase.name;
   badge.classList.toggle("warned", state.findingTexts.length > 0);
   badge.hidden = false;
   say("facts", factsText(facts));
@@ -46,29 +53,15 @@ function showOverview(state) {
   sayOrHide("notes", notesText(state));
 }
 
-/** A policy that chooses among the prompts can have fewer samples than prompts. */
-const budgetText = (perPrompt) =>
-  perPrompt < 1
-    ? `1 sample per ${Number((1 / perPrompt).toPrecision(3))} prompts`
-    : `${perPrompt} sample${perPrompt === 1 ? "" : "s"} per prompt`;
+const factsText = (facts) => [facts.model && `model ${facts.model}`, facts.algorithm].filter(Boolean).join(" · ");
 
-const factsText = (facts) =>
-  [
-    facts.model && `model ${facts.model}`,
-    facts.algorithm,
-    facts.policy && `allocation ${facts.policy}`,
-    facts.samplesPerPrompt && budgetText(facts.samplesPerPrompt),
-    facts.promptsPerIteration && `${counted(facts.promptsPerIteration, "prompt")} per iteration`,
-    facts.namespace && `namespace ${facts.namespace}`,
-  ]
-    .filter(Boolean)
-    .join(" · ");
-
-function stageText({ progress, lines }) {
-  if (progress.phase === "Succeeded" && last(lines).step === 0)
+function stageText({ phase, progress, lines }) {
+  if (phase.title) return [phase.title, phase.message];
+  if (phase.name === "Starting" && progress.phase !== "Starting") return STAGES[""]; // the report is a former learner's
+  if (phase.name === "Succeeded" && last(lines).step === 0)
     return ["Done, without an update", `The run has finished, but no update was made; the model is unchanged${progress.sft ? " since SFT" : ""}.`];
-  if (progress.phase === "Succeeded") return ["Done", "The run has finished, and the trained model is saved."];
-  if (progress.phase === "Failed")
+  if (phase.name === "Succeeded") return ["Done", "The run has finished, and the trained model is saved."];
+  if (phase.name === "Failed")
     return ["Failed", "The run has ended without a trained model. The learner’s log says why."];
   const [title, help] = STAGES[progress.stage] ?? [words(progress.stage), ""];
   if (progress.stage === "evaluate" && !lines.length)
@@ -76,35 +69,25 @@ function stageText({ progress, lines }) {
   return [title, help];
 }
 
-function showBars({ progress, ...state }) {
-  const total = maxIterations({ progress, ...state });
+function showBars(state) {
+  const { phase, progress } = state;
+  const total = maxIterations(state);
+  const done = phase.title ? (last(state.lines).iteration ?? 0) : progress.iteration;
   const fraction = progress.stageFraction;
   const bar = byId("stage-bar");
-  bar.parentElement.hidden = isOver({ progress });
+  bar.parentElement.hidden = !["Starting", "Running"].includes(phase.name);
+  byId("run-bar").parentElement.hidden = phase.name === "Restarting";
   if (isNumber(fraction)) bar.value = fraction;
   else bar.removeAttribute("value");
   say("stage-text", isNumber(fraction) ? percent(fraction, 0) : "");
-  byId("run-bar").value = total ? progress.iteration / total : 0;
-  say(
-    "run-text",
-    total ? `iteration ${count(progress.iteration)} of ${count(total)}` : `iteration ${count(progress.iteration)}`,
-  );
+  byId("run-bar").value = total ? done / total : 0;
+  say("run-text", total ? `${count(done)} of ${counted(total, "iteration")} done` : `${counted(done, "iteration")} done`);
 }
 
-/** By the mean of the last iterations; what the current one has spent already is taken off. */
-function timeText(state) {
-  const lines = trained(state);
-  const newest = last(state.lines);
-  if (isOver(state)) return isNumber(newest.elapsed_seconds) ? `took ${duration(newest.elapsed_seconds)}` : "";
-  const recent = lines
-    .slice(-8)
-    .map((line) => line.seconds?.total)
-    .filter(isNumber);
-  const left = maxIterations(state) - state.progress.iteration;
-  if (!recent.length || left <= 0) return "";
-  const mean = recent.reduce((sum, seconds) => sum + seconds, 0) / recent.length;
-  const spent = isNumber(newest.time) ? Math.min(mean, Math.max(0, state.serverSeconds - newest.time)) : 0;
-  return `about ${duration(left * mean - spent)} left · ${duration(mean)} per iteration`;
+function timeText({ phase, secondsLeft, lines }) {
+  const elapsed = last(lines).elapsed_seconds;
+  if (phase.name === "Succeeded" && isNumber(elapsed)) return `took ${duration(elapsed)}`;
+  return phase.name === "Running" && isNumber(secondsLeft) ? `about ${duration(secondsLeft)} left` : "";
 }
 
 function waitingText({ who, target, cause, since }, now) {
@@ -112,15 +95,17 @@ function waitingText({ who, target, cause, since }, now) {
 }
 
 function messageText(state) {
-  const { progress, progressAgeSeconds: age } = state;
-  const silent = !isOver(state) && isNumber(age) && age > SILENT_SECONDS;
+  const { phase, progress, progressAgeSeconds: age } = state;
+  if (phase.title) return "";
+  const silent = phase.name === "Not reporting";
   const parts = [
-    progress.message,
+    phase.message || progress.message,
     progress.waiting && waitingText(progress.waiting, state.serverSeconds),
-    progress.phase === "Running" &&
+    silent &&
       !isNumber(age) &&
       "The learner has not reported since the allocator started. This page shows what it reported before.",
     silent &&
+      isNumber(age) &&
       `The learner has not reported for ${duration(age)}. If it restarts, it continues from its last checkpoint.`,
     state.numUnreadable && `Ignored: ${counted(state.numUnreadable, "incomplete record")}.`,
   ];

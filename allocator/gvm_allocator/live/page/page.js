@@ -6,6 +6,8 @@ const state = {
   by: "iteration",
   facts: { evaluationSets: [], traits: [] },
   progress: null,
+  phase: null,
+  secondsLeft: null,
   lines: [],
   revision: "",
   numRecorded: 0,
@@ -26,6 +28,7 @@ const state = {
 const MOST_LINES = 4000;
 const charts = [
   ...CHARTS.map((chart) => new Chart({ ...chart, read: seriesContent })),
+  new Chart({ ...REWARDS, section: "convergence", read: rewardHistogram }),
   ...PLAN_CHARTS.map((chart) => new Chart({ ...chart, section: "allocation", read: PLAN_CONTENT[chart.on_page] })),
 ];
 const samples = new Samples((iteration) => askIfThere(`${runPath()}/samples?iteration=${iteration}`, state.token));
@@ -73,6 +76,7 @@ async function look() {
 function take(view) {
   const { facts, progress, progressAgeSeconds, revision, numRecorded, numUnreadable } = view;
   Object.assign(state, { facts, progress, progressAgeSeconds, revision, numRecorded, numUnreadable });
+  Object.assign(state, { phase: view.phase, secondsLeft: view.secondsLeft });
   Object.assign(state, { varianceText: view.varianceText, decisionTexts: view.decisionTexts, findingTexts: view.findingTexts });
   view.lines.forEach((line, at) => Object.assign(line, { derived: view.derived[at] }));
   state.answeredAt = new Date();
@@ -89,9 +93,10 @@ function show({ hasNewLines, hasNewPlan, hasNewSamples }) {
   byId("run").hidden = false;
   showOverview(state);
   byId("recorded").hidden = !state.lines.length && !state.plan && !state.samples;
-  if (hasNewSamples) samples.draw(state.samples, state.facts);
-  tell("live", isOver(state) ? "Connected. The run has finished." : "Live, updated every 2 s.");
-  if (hasNewLines || hasNewPlan) drawCharts();
+  if (hasNewSamples) samples.draw(state.samples);
+  if (isOver(state)) tellEnd();
+  else tell("live", "Live, updated every 2 s.");
+  if (hasNewLines || hasNewPlan || hasNewSamples) drawCharts();
 }
 
 /** Places first, then plots one after the other, so that the page answers keys and clicks in between. */
@@ -111,6 +116,7 @@ function tell(kind, text) {
 
 /** Say what went wrong; how long to wait, Infinity for until something is entered. */
 function tellFailure(error, wait) {
+  if (state.phase && !isOver(state)) showOverview(Object.assign(state, { phase: lostPhase(state) }));
   if (error instanceof Refused && error.status === 401) {
     return askForToken(state.token ? `The token was rejected: ${error.message}.` : "");
   }
@@ -120,7 +126,7 @@ function tellFailure(error, wait) {
   } else if (error instanceof Refused) {
     tell("away", `The allocator answers ${error.status}: ${error.message}. Next try in ${duration(wait / 1000)}.`);
   } else if (error instanceof Away) {
-    tellAway(wait);
+    return tellAway();
   } else {
     tell("away", `This page has a problem: ${error.message}. Reload it.`);
     throw error;
@@ -128,12 +134,13 @@ function tellFailure(error, wait) {
   return wait;
 }
 
-function tellAway(wait) {
-  const since = state.answeredAt ? `No answer since ${clock(state.answeredAt)}` : "No answer";
-  const end = isOver(state)
-    ? "The run has finished, and its allocator has stopped. This page shows the final state."
-    : `Next try in ${duration(wait / 1000)}.`;
-  tell("away", isOver(state) ? end : `${since}. ${end}`);
+const tellEnd = () => tell("ended", `The run has ${state.phase.name === "Succeeded" ? "finished" : "stopped"}. ${REPORT_HINT}`);
+
+/** Keeps asking, because a resumed run answers at the same address. */
+function tellAway() {
+  if (isOver(state) && state.phase.name !== LOST) tellEnd();
+  else tell("away", `No answer${state.answeredAt ? ` since ${clock(state.answeredAt)}` : ""}. This page keeps trying.`);
+  return POLL_MS;
 }
 
 function askForToken(why) {
@@ -159,7 +166,7 @@ function offer(jobs) {
 function start() {
   byId("token-form").addEventListener("submit", (event) => {
     event.preventDefault();
-    state.token = byId("token").value.trim();
+    state.token = byId("token").value.trim().replace(/^.*#token=/, "");
     rememberToken(state.token);
     poll.soon();
   });

@@ -139,7 +139,7 @@ function barTrace(trace, content, colours) {
     width: trace.width * 0.9,
     customdata: trace.names,
     marker: { color: colours.series.at(trace.colour) },
-    hovertemplate: "%{customdata} samples: %{y:,d} prompts<extra></extra>",
+    hovertemplate: `${content.x.title} %{customdata}: %{y:,d} ${content.y.title}<extra></extra>`,
   };
 }
 
@@ -207,7 +207,7 @@ function layoutOf(content, colours) {
   };
 }
 
-function axis({ title, kind, range, fromZero, isLog, isNarrow, step }, colours, more) {
+function axis({ title, kind, range, fromZero, isLog, isNarrow, step, names }, colours, more) {
   const digits = isNarrow ? [1, 2, 3, 4, 5, 6, 7, 8, 9] : [1, 2, 5];
   const ticks = isLog ? { type: "log", tickvals: roundValues(1e-6, 1e6, digits), tickformat: "~g" } : { nticks: 7 };
   return {
@@ -222,6 +222,7 @@ function axis({ title, kind, range, fromZero, isLog, isNarrow, step }, colours, 
     rangemode: fromZero ? "tozero" : "normal",
     ...ticks,
     ...(step ? { dtick: step } : {}),
+    ...(names ? { tickvals: names.map((_, at) => at), ticktext: names.map(literal) } : {}),
     ...(range ? { range, autorange: false } : {}),
     ...more,
   };

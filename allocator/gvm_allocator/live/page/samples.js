@@ -24,6 +24,9 @@ class Samples {
       const option = event.target.closest("[role=option]");
       if (option) this.choose(Number(option.dataset.at));
     });
+    // What somebody is reading or typing must not be replaced by the next iteration.
+    for (const [id, kind] of [["list", "click"], ["detail", "pointerdown"], ["search", "input"], ["iteration", "input"]])
+      byId(id).addEventListener(kind, () => this.keep());
     byId("verdicts").addEventListener("change", () => this.filter());
     byId("search").addEventListener("input", () => this.filter());
     byId("hold").addEventListener("click", () => this.hold());
@@ -32,6 +35,10 @@ class Samples {
 
   get isHeld() {
     return byId("hold").getAttribute("aria-pressed") === "true";
+  }
+
+  keep() {
+    byId("hold").setAttribute("aria-pressed", "true");
   }
 
   hold() {
@@ -57,8 +64,7 @@ class Samples {
   }
 
   /** New samples; they wait while the old ones are held. */
-  draw(view, facts) {
-    this.facts = facts;
+  draw(view) {
     this.newest = view;
     byId("samples").hidden = !view;
     if (!view) return;
@@ -81,9 +87,12 @@ class Samples {
       this.newest.iteration !== this.view.iteration
         ? ` Kept; iteration ${count(this.newest.iteration)} is available too.`
         : "";
+    const { iteration, numSamples } = this.view;
+    const which = numSamples ? `${count(this.all.length)} of the ${count(numSamples)}` : `${count(this.all.length)} selected`;
+    say("samples-of", `${which} samples of iteration ${count(iteration)}.${trouble || newer}`);
     say(
-      "samples-of",
-      `${count(this.all.length)} selected samples of iteration ${count(this.view.iteration)}.${trouble || newer}`,
+      "none-found",
+      `None of the ${count(this.all.length)} samples on this page matches. To search all: gvm samples with -i ${iteration} --search TEXT`,
     );
   }
 
@@ -121,7 +130,7 @@ class Samples {
     this.reveal(option);
     const detail = byId("detail");
     detail.hidden = !option;
-    if (option) detail.replaceChildren(...detailOfSample(this.shown[this.chosen], this.facts));
+    if (option) detail.replaceChildren(...detailOfSample(this.shown[this.chosen]));
   }
 
   /** Scrolls the list, never the page. */
@@ -139,6 +148,7 @@ class Samples {
     if (event.key in steps) this.choose(this.chosen + steps[event.key]);
     else if (event.key === "Enter") byId("detail").focus();
     else return;
+    this.keep();
     event.preventDefault();
   }
 }
@@ -174,15 +184,11 @@ function verdictParts(sample) {
   return [make("span", { class: "verdict", "data-outcome": sample.outcome, "aria-hidden": "true" }, sign), ` ${meaning}`];
 }
 
-function detailOfSample(sample, facts) {
-  const average = facts?.samplesPerPrompt ? ` (budget: ${facts.samplesPerPrompt} on average)` : "";
+function detailOfSample(sample) {
   const figures = [
     ["reward", short(sample.reward)],
     ["length", isNumber(sample.num_tokens) ? counted(sample.num_tokens, "token") : DASH],
     ["ended by", sample.finish_reason ?? DASH],
-    ["samples of this prompt", isNumber(sample.sample_size) ? `${count(sample.sample_size)}${average}` : DASH],
-    ...(sample.outcome === "scored" ? [] : [["its estimated acceptance rate", percent(sample.accept_rate)]]),
-    ["drawn after iteration", count(sample.policy_version)],
     ...(sample.source ? [["source", String(sample.source)]] : []),
     ...[sample.reward_parts, sample.reward_metrics]
       .flatMap((scores) => Object.entries(scores ?? {}))

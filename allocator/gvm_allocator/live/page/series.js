@@ -16,8 +16,10 @@ const BY = {
   time: { title: "minutes since the start", read: (line) => line.elapsed_seconds / 60, kind: "number" },
 };
 
+const LOST = "Not connected";
+
 const last = (lines) => lines[lines.length - 1] ?? {};
-const isOver = (state) => ["Succeeded", "Failed"].includes(state.progress?.phase);
+const isOver = (state) => ["Succeeded", "Failed", "Interrupted", LOST].includes(state.phase?.name);
 const trained = (state) => state.lines.filter((line) => line.iteration > 0);
 const evaluated = (state) => state.lines.filter((line) => Object.keys(line.eval ?? {}).length);
 const key = (name) => (line) => line[name];
@@ -85,6 +87,20 @@ function sizeHistogram(chart, state) {
         width: bins[0].high - bins[0].low + 1,
       },
     ],
+  };
+}
+
+function rewardHistogram(chart, { samples }) {
+  const bins = samples?.rewardHistogram ?? [];
+  if (!bins.length) return null;
+  const [x, names] = [bins.map((_, at) => at), bins.map(([name]) => name)];
+  return {
+    form: "bars",
+    x: { title: chart.x, kind: "count", names },
+    y: { title: chart.y, kind: "count", fromZero: true },
+    traces: [{ name: chart.y, colour: 0, x, y: bins.map(([, num]) => num), names, width: 1 }],
+    summary: `${bins.map(([name, num]) => `${name}: ${counted(num, "response")}`).join("; ")}.`,
+    remark: `Iteration ${count(samples.iteration)}.`,
   };
 }
 
@@ -184,10 +200,10 @@ function seriesContent(chart, state) {
   if (chart.needs && !state.facts.traits.includes(chart.needs)) return null;
   const since = chart.is_of_rewards ? codeChange(state) : 0;
   const lines = (chart.is_of_evaluations ? comparable(state) : trained(state)).filter((line) => line.iteration >= since);
+  if (chart.series[0].key.endsWith("accept_rate") && lines.some((line) => line.graded_rewards)) return null;
   if (chart.only_if && !lines.some((line) => valueAt(line, chart.only_if))) return null;
   const by = chart.section === "convergence" ? BY[state.by] : BY.iteration;
   const measured = chart.series
-    .filter((series) => series.style !== "points")
     .flatMap((series) => seriesTraces(chart, series, lines, by))
     .map(styled);
   const traces = chart.is_stacked ? stacked(measured, chart.scale) : measured;

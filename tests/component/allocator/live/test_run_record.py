@@ -23,6 +23,7 @@ import httpx
 import pytest
 from app_requests import request
 from fastapi import FastAPI
+from live_run import poll
 
 from gvm_allocator.app import create_app
 from gvm_allocator.live.metrics_file import Line, MetricsFile, evenly_spaced, thin_out
@@ -182,7 +183,7 @@ def test_a_poll_without_news_opens_no_file(run_dir: Path, monkeypatch: pytest.Mo
     (run_dir / "metrics.jsonl").write_text(lines(*range(50)))
     (run_dir / "plans" / "000049.json").write_text(json.dumps(plan(49)))
     record = RunRecord(run_dir)
-    before = record.excerpt(after=-1, revision="")
+    before = poll(record)
     assert record.plan() is not None
 
     def fail(*_: Any, **__: Any) -> None:
@@ -190,8 +191,8 @@ def test_a_poll_without_news_opens_no_file(run_dir: Path, monkeypatch: pytest.Mo
 
     monkeypatch.setattr(Path, "open", fail)
     monkeypatch.setattr(Path, "iterdir", fail)
-    after = record.excerpt(after=49, revision=before.revision)
-    assert (after.lines, after.is_whole, after.num_recorded) == ([], False, 50)
+    after = poll(record, after=49, revision=before.revision)
+    assert (after.lines, after.is_whole, after.num_recorded) == ((), False, 50)
     assert after.plan_version == before.plan_version
     assert record.plan() is not None
 
@@ -209,7 +210,7 @@ def test_long_records_are_thinned_and_keep_first_last_and_evaluated_lines() -> N
 
 def test_a_thinned_record_keeps_its_last_ten_iterations(run_dir: Path) -> None:
     (run_dir / "metrics.jsonl").write_text(lines(*range(3000)))
-    kept = [each.iteration for each in RunRecord(run_dir).excerpt(after=-1, revision="").lines]
+    kept = [each["iteration"] for each in poll(RunRecord(run_dir)).lines]
     assert (len(kept), kept[0], kept[-10:]) == (2000, 0, list(range(2990, 3000)))
 
 
@@ -292,9 +293,9 @@ def test_newest_plan_ignores_rolled_back_iterations(run_dir: Path) -> None:
     assert newest_plan(record) == 4
     (run_dir / "metrics.jsonl").write_text(lines(0, 1))
     assert newest_plan(record) == 2, "3 and 4 are of an earlier attempt"
-    version = record.excerpt(after=-1, revision="").plan_version
+    version = poll(record).plan_version
     write_plan(run_dir, 2, grad_norms=[9.0] * 3)
-    assert record.excerpt(after=-1, revision="").plan_version != version
+    assert poll(record).plan_version != version
 
 
 def test_unreadable_file_is_logged_once_and_treated_as_absent(run_dir: Path, caplog: pytest.LogCaptureFixture) -> None:
@@ -341,7 +342,7 @@ def test_variance_ratio_excludes_rolled_back_iterations(run_dir: Path, file: Met
     (run_dir / "metrics.jsonl").write_text(text)
     assert iterations(file) == [1, 2]
     assert [each.derived.variance_ratios["realised"] for each in file.lines] == [0.5, 1.5]
-    assert RunRecord(run_dir).excerpt(after=2, revision="").variance_text.startswith("a loss: 50 % more")
+    assert poll(RunRecord(run_dir), after=2).variance_text.startswith("a loss: 50 % more")
 
 
 def test_run_facts_come_from_the_job_file(run_dir: Path) -> None:

@@ -413,6 +413,6 @@ def test_a_sweep_keeps_the_definition_of_accuracy(tmp_path: Path) -> None:
 def test_the_laptop_tutorial_s_baseline_differs_only_in_its_allocation() -> None:
     overrides = re.findall(r"--set (\S+)", (ROOT / "docs/tutorials/laptop.md").read_text())
     jobs = [load_with_warnings(ROOT / "examples/first.yaml", changes)[0] for changes in ((), overrides)]
-    runs = [Run(directory=Path(), job=job, status=None, lines=(), plans=(), num_unreadable=0) for job in jobs]
+    runs = [Run(directory=Path(), job=job, status=None, lines=(), num_unreadable=0) for job in jobs]
     assert settings.differing(list(map(settings.training, runs))) == []
     assert "allocation.policy" in settings.differing(list(map(settings.experiment, runs)))

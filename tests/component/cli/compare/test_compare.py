@@ -148,7 +148,7 @@ def test_interpolated_accuracy_is_marked_wherever_it_is_shown(tmp_path: Path) ->
     _, uniform, gvm = result_table(comparison)
     assert (uniform[3], gvm[3], gvm[4]) == ("78.0%", "~70.0%", "~-8.0 points")
     assert [row[4] for row in run_table(groups, comparison)[1:]] == ["78.0%", "~70.0%"]
-    assert "differ by -8.0 points (interpolated)" in verdicts(comparison)[0]
+    assert "is behind uniform: -8.0 points (interpolated)" in verdicts(comparison)[0]
     assert "~ marks what is interpolated" in caption(comparison)
     (remark,) = coarse_remarks(groups, comparison)
     assert remark.startswith(f"{groups[1].runs[0].directory} was not evaluated between 0 and 28,000 tokens.")
@@ -164,7 +164,7 @@ def test_verdict_claims_only_what_its_interval_supports(tmp_path: Path) -> None:
             "gvm is more accurate than uniform: +5.1 points, 95% interval +4.8 to +5.4 (3 pairs of seeds)",
         ),
         "worse": ([rising(0.5), rising(0.51), rising(0.5)], "gvm is less accurate than uniform: -9.7 points"),
-        "once": ([rising(0.9)], "differ by +30.0 points, but one seed has no spread"),
+        "once": ([rising(0.9)], "is ahead of uniform: +30.0 points, but one seed has no spread"),
     }
     for name, (gvm, said) in cases.items():
         accuracy, _ = verdicts(compare_groups(groups_of(tmp_path / name, uniform=uniform, gvm=gvm)))
@@ -179,7 +179,7 @@ def test_token_ratio_is_significant_only_with_five_seeds(tmp_path: Path) -> None
         groups = groups_of(tmp_path / name, uniform=[rising(0.6)] * num_seeds, gvm=seeds)
         return verdicts(compare_groups(groups))[1]
 
-    fast = "gvm reaches uniform's best mean accuracy (60.0%) with 2.00 times fewer tokens"
+    fast = "gvm reaches uniform's best within 4,000 tokens (60.0%) with 2.00 times fewer tokens"
     few, many = (about_tokens(str(num), num, rising(0.6, share=0.5), spread=0.1) for num in (3, 5))
     assert few == f"{fast} (95% bootstrap interval 1.82 to 2.22); with 3 seeds this interval is too narrow to rely on."
     assert re.fullmatch(rf"{re.escape(fast)} \(95% bootstrap interval 1\.8\d to 2\.1\d\)\.", many)
@@ -188,9 +188,7 @@ def test_token_ratio_is_significant_only_with_five_seeds(tmp_path: Path) -> None
     assert "within the spread over seeds" in about_tokens(
         "similar", 5, [(0, 0.2), (3000, 0.5), (4000, 0.6), (6000, 0.6)], 0.2
     )
-    assert about_tokens("never", 5, rising(0.5)) == (
-        "gvm does not reach uniform's best mean accuracy (60.0%) within 4,000 tokens."
-    )
+    assert about_tokens("never", 5, rising(0.5)) == ("gvm does not reach uniform's best within 4,000 tokens (60.0%).")
     falling = groups_of(tmp_path / "falling", uniform=[rising(0.1)] * 2, gvm=[rising(0.6)] * 2)
     assert verdicts(compare_groups(falling))[1].startswith("uniform was best at its first evaluation")
 
@@ -204,7 +202,7 @@ def test_runs_that_learn_nothing_save_nothing_even_if_they_were_first_evaluated_
 def test_group_at_target_accuracy_from_the_start_has_no_infinite_ratio(tmp_path: Path) -> None:
     level: Curve = [(0, 0.7), (2000, 0.7), (4000, 0.7)]
     comparison = compare_groups(groups_of(tmp_path, uniform=[rising(0.6)] * 2, gvm=[level] * 2))
-    assert verdicts(comparison)[1].startswith("gvm is at uniform's best mean accuracy (60.0%) from the start")
+    assert verdicts(comparison)[1].startswith("gvm is at uniform's best within 4,000 tokens (60.0%) from the start")
     assert result_table(comparison)[2][-2:] == ("from the start", "from the start")
     assert "inf" not in str(result_table(comparison))
     mixed = compare_groups(groups_of(tmp_path / "mixed", uniform=[rising(0.6)] * 3, gvm=[level, *[rising(0.5)] * 2]))

@@ -33,7 +33,7 @@ def run_of(*, sampling: float, used: float, training: float, overlaps: bool = Fa
         seconds={"main": waited, "train": training, "sync": 10, "total": total},
     )
     job = validate_job(new_job("sums", **sections))
-    return Run(directory=Path(), job=job, status=None, lines=(line,), plans=(), num_unreadable=0)
+    return Run(directory=Path(), job=job, status=None, lines=(line,), num_unreadable=0)
 
 
 @pytest.mark.parametrize(("overlaps", "expected"), [(False, 140 + 120 + 10), (True, 140 + 10)])

@@ -42,7 +42,7 @@ def run_of(*, training, overlaps=False, assumed=(0.2, 0.6), num_trained=600_000)
             )
         )
     job = validate_job(new_job("sums", **sections))
-    return Run(directory=Path(), job=job, status=None, lines=tuple(lines), plans=(), num_unreadable=0)
+    return Run(directory=Path(), job=job, status=None, lines=tuple(lines), num_unreadable=0)
 
 
 @pytest.mark.parametrize("overlaps", [False, True])

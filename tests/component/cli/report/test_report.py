@@ -22,21 +22,18 @@ from earlier_releases import ARCHIVES, release_of, unpack
 from gvm_api.iteration import EvaluationScore, IterationRecord
 from gvm_api.load import parse_job
 from gvm_api.status import JobStatus
-from gvm_cli.records.allocation import difficulty_table, shares_by_difficulty
 from gvm_cli.records.figures import duration
 from gvm_cli.records.run import Run, read_run
 from gvm_cli.report.command import write_report
-from gvm_cli.report.cost import cost_table, idle_share, problem_table, sampling_table, stage_table
+from gvm_cli.report.cost import cost_table, problem_table
 from gvm_cli.report.page import render
 from gvm_cli.report.plots import section_plots
-from gvm_cli.report.plots_allocation import plan_plots
-from gvm_cli.report.samples import newest_samples, pick_varied_samples
-from gvm_cli.report.summary import accuracy_table, allocation_tiles, evaluation_table, headline, tiles
+from gvm_cli.report.samples import newest_rewards, newest_samples, pick_varied_samples
+from gvm_cli.report.summary import accuracy_table, headline, tiles
 from gvm_runs.directory import RunDirectory
 from gvm_runs.display.before_and_after import before_and_after
 from gvm_runs.display.curves import ChartData
 from gvm_runs.figures.intervals import accuracy_estimate, score_estimate
-from gvm_runs.figures.variance import PILOT_CAVEAT, variance_saved
 
 FloatArray = npt.NDArray[np.float64]
 
@@ -153,13 +150,8 @@ TODAY = {
 """What lines have besides, since the first version."""
 PLOTS = [
     "accuracy_by_iteration",
-    "accuracy_by_tokens",
-    "budget_by_difficulty",
-    "clip_fraction",
+    "cut_off_and_clipped",
     "entropy",
-    "failures",
-    "generated_tokens",
-    "gini",
     "gradient_norm",
     "gradient_variance",
     "idle_time",
@@ -167,10 +159,9 @@ PLOTS = [
     "loss",
     "response_length",
     "reward",
-    "sample_size_by_accept_rate",
+    "reward_histogram",
     "stage_times",
     "throughput",
-    "truncated_share",
 ]
 
 
@@ -200,7 +191,9 @@ def whole(tmp_path_factory: pytest.TempPathFactory) -> Path:
     manifest = job("gvm_paper", allocation={"schedule": "two_stage"})
     run_dir = write_run(tmp_path_factory.mktemp("whole") / "run", lines, manifest=manifest)
     samples = [sample("7", "accepted", 0.5), sample("8", "rejected", 0.1), sample("9", "timeout", None)]
-    (run_dir / "latest_samples.json").write_text(json.dumps({"iteration": 6, "samples": samples}))
+    (run_dir / "latest_samples.json").write_text(
+        json.dumps({"iteration": 6, "samples": samples, "reward_histogram": [["0", 9], ["1", 4]]})
+    )
     write_report(run_dir)
     return run_dir
 
@@ -241,7 +234,7 @@ def test_links_lead_to_sections_and_every_section_is_there(whole: Path) -> None:
     links, sections = re.findall(r'href="#([^"]+)"', html), re.findall(r'<section id="([^"]+)"', html)
     assert links == sections
     assert sections[0] == "learning"
-    assert len(set(sections)) == 9
+    assert len(set(sections)) == 7
 
 
 def test_every_colour_of_a_plot_follows_light_and_dark_mode(whole: Path) -> None:
@@ -280,13 +273,6 @@ def test_the_summary_counts_the_pilot(run: Run) -> None:
         f"{change}, an improvement, measured on 100 prompts",
     )
     assert [tile[:2] for tile in tiles(run)[1:]] == [("reward", "0.1 → 0.6"), ("wall time", "48.0 s")]
-    assert allocation_tiles(run) == [
-        (
-            "variance ratio",
-            "0.80",
-            f"20 % less gradient noise than uniform sampling, last 6 iterations; predicted 0.60; {PILOT_CAVEAT}",
-        ),
-    ]
 
 
 @pytest.mark.usefixtures("no_drawing")
@@ -331,34 +317,24 @@ def streamed(tmp_path: Path) -> Path:
 @pytest.mark.usefixtures("no_drawing")
 def test_report_of_a_run_that_skips_prompts_shows_sampled_prompts_and_no_pilot(streamed: Path) -> None:
     run = read_run(streamed)
-    assert allocation_tiles(run) == []
-    assert sampling_table(run) == [
-        ("", "training", "evaluation"),
-        ("samples", "768", "400"),
-        ("prompt tokens", "900", "–"),
-        ("tokens generated", "6,000", "–"),
-    ]
-    assert [row[0] for row in stage_table(run)[1:]] == ["sampling", "training"]
+    assert ("samples", "768", "without evaluations") in cost_table(run)
     html = write_report(streamed).read_text(encoding="utf-8")
     body = re.sub(r"<style>.*?</style>|<svg.*?</svg>", "", html, flags=re.DOTALL)
-    before_glossary, _, _ = body.partition("Glossary</h2>")
-    assert "pilot" not in before_glossary.partition("How to reproduce</h2>")[0].lower()
+    assert "pilot" not in body.partition("How to reproduce</h2>")[0].lower()
     assert "nan" not in re.sub(r"<[^>]*>", " ", body).lower().split()
     assert "variance ratio" not in body.lower()
     written = {path.stem for path in (streamed / "plots").glob("*.png")}
-    assert {"prompts_sampled", "replayed_responses", "sample_size_by_accept_rate"} <= written
+    assert {"prompts_sampled", "replayed_responses"} <= written
 
 
-def test_the_plots_of_beliefs_and_variance_can_be_rendered(streamed: Path) -> None:
+def test_the_plot_of_the_variance_can_be_rendered(streamed: Path) -> None:
     measured = {"belief_log_loss": 0.5, "realised_variance": 0.9, "realised_variance_uniform": 1.2}
     lines = [each | (measured if each["iteration"] else {}) for each in map(json.loads, open_lines(streamed))]
     (streamed / "metrics.jsonl").write_text("".join(json.dumps(each) + "\n" for each in lines))
     (streamed / "job.yaml").write_text(yaml.safe_dump(job()))
     run = read_run(streamed)
-    drawn = {
-        plot.name: plot.png for plot in (*section_plots(run, ChartData(run.lines), "allocation"), *plan_plots(run))
-    }
-    assert {"belief_log_loss", "gradient_variance"} <= drawn.keys()
+    drawn = {plot.name: plot.png for plot in section_plots(run, ChartData(run.lines), "allocation")}
+    assert "gradient_variance" in drawn
     assert all(png.startswith(b"\x89PNG") for png in drawn.values())
 
 
@@ -379,12 +355,9 @@ def test_the_recommended_job_shows_what_its_policy_does_and_no_rounding_noise(tm
     written = {path.stem for path in write_plots(run_dir)}
     assert {"groups_with_gradient", "prompts_sampled"} <= written
     assert written.isdisjoint({"gini", "kl"})
-    shown = {name: value for name, value, _ in tiles(read_run(run_dir))}
-    assert shown["prompts with a gradient"] == "60 %"
-    assert "KL to old policy" not in shown
-    glossary = html_of(run_dir).partition("Glossary</h2>")[2]
-    assert "considered and sampled prompts" in glossary
-    assert "threshold for drawing a sample" not in glossary
+    first_screen = html_of(run_dir).partition("</style>")[2].partition("<nav>")[0]
+    assert not re.search("gradient|allocation|KL|entropy", first_screen)
+    assert "<details><summary>Which prompts were sampled" in html_of(run_dir)
 
 
 @pytest.mark.usefixtures("no_drawing")
@@ -394,39 +367,6 @@ def test_a_uniform_run_has_neither_a_price_nor_bounds(tmp_path: Path) -> None:
     write_report(run_dir)
     written = {path.stem for path in (run_dir / "plots").glob("*.png")}
     assert written.isdisjoint({"prompts_sampled", "replayed_responses"})
-
-
-def test_evaluation_table_shows_the_cumulative_cost(run: Run) -> None:
-    header, *rows = evaluation_table(run)
-    assert header == ("iteration", "samples", "tokens generated", "wall time", "held-out")
-    assert rows[0] == ("0", "0", "0", "1.5 s", "10.0% (5.3 to 17.6)")
-    assert rows[2] == ("4", "512", "4,000", "32.0 s", "50.0% (40.4 to 59.6)")
-
-
-def test_of_many_evaluations_the_table_has_some_with_the_first_and_the_last(tmp_path: Path) -> None:
-    run = read_run(write_run(tmp_path / "run", [line(i, 0.5) for i in range(1, 101)]))
-    rows = evaluation_table(run)[1:]
-    assert (len(rows), rows[0][0], rows[-1][0]) == (24, "1", "100")
-
-
-def test_samples_and_tokens_are_counted_by_stage_and_evaluation_apart(whole: Path, run: Run) -> None:
-    # 4 evaluations of 100 prompts; their tokens were not recorded.
-    assert sampling_table(run) == [
-        ("", "pilot", "main", "training", "evaluation"),
-        ("samples", "288", "480", "768", "400"),
-        ("prompt tokens", "–", "–", "960", "–"),
-        ("tokens generated", "1,800", "4,200", "6,000", "–"),
-    ]
-    assert sampling_table(read_run(whole))[2] == ("prompt tokens", "600", "960", "1,560", "–")
-
-
-def test_the_tokens_of_evaluations_are_known_from_their_mean_or_their_count(tmp_path: Path) -> None:
-    old, new = evaluation(0.5), evaluation(0.5)
-    old["held-out"]["response_tokens_mean"] = 7.5
-    new["held-out"] |= {"tokens_prompt": 900, "tokens_generated": 800}
-    for name, scores, expected in (("old", old, ("–", "750")), ("new", new, ("900", "800"))):
-        run = read_run(write_run(tmp_path / name, [line(1, eval=scores)]))
-        assert tuple(row[-1] for row in sampling_table(run)[2:]) == expected
 
 
 def test_the_cost_counts_gpu_hours_where_the_job_asks_for_gpus(tmp_path: Path, run: Run) -> None:
@@ -439,22 +379,12 @@ def test_the_cost_counts_gpu_hours_where_the_job_asks_for_gpus(tmp_path: Path, r
     assert rows["GPU-hours, learner"] == ("6.00", "4 GPUs during the whole run")
     assert rows["idle, rollout"][0] == "50%"
     assert rows["wall time"] == ("1 h 30 min", "including repeated iterations")
-    assert "accept rate" not in rows, "it equals the reward"
-    assert rows["variance ratio, realised"] == ("0.80", "last 2 iterations")
 
 
 def test_short_run_on_one_gpu_shows_a_singular_unit_and_nonzero_hours(tmp_path: Path) -> None:
     manifest = job(learner={"resources": {"limits": {"nvidia.com/gpu": 1}}})
     rows = cost_table(read_run(write_run(tmp_path / "gpu", [line(1)], manifest=manifest)))
     assert ("GPU-hours, learner", "less than 0.01", "1 GPU during the whole run") in rows
-
-
-def test_report_final_table_and_status_have_the_same_variance_ratio(tmp_path: Path) -> None:
-    early = {"realised_variance": 100.0, "realised_variance_uniform": 100.0}
-    run = read_run(write_run(tmp_path / "run", [line(n, **early if n < 4 else {}) for n in range(1, 14)]))
-    assert ("variance ratio, realised", "0.80", "last 10 iterations") in cost_table(run)
-    assert {name: value for name, value, _ in allocation_tiles(run)}["variance ratio"] == "0.80"
-    assert variance_saved(run.lines, "realised") == pytest.approx(0.2)
 
 
 def test_headline_of_a_run_without_updates_claims_no_gain(tmp_path: Path) -> None:
@@ -491,14 +421,22 @@ def test_the_same_question_is_shown_before_and_after(run: Run) -> None:
     assert "<script>" not in html
 
 
-def test_idle_shares_are_weighed_by_time_and_missing_ones_left_out() -> None:
-    lines = [
+def test_idle_shares_are_weighed_by_time_and_missing_ones_left_out(run: Run) -> None:
+    lines = (
         IterationRecord(iteration=1, idle_rollout=1.0, seconds={"total": 1.0}),
         IterationRecord(iteration=2, idle_rollout=0.2, seconds={"total": 9.0}),
         IterationRecord(iteration=3, seconds={"total": 90.0}),
-    ]
-    assert idle_share(lines, "rollout") == pytest.approx(0.28)
-    assert math.isnan(idle_share(lines, "learner"))
+    )
+    assert [row[:2] for row in cost_table(replace(run, lines=lines)) if "idle" in row[0]] == [("idle, rollout", "28%")]
+
+
+def test_the_histogram_of_an_earlier_run_counts_all_stored_samples(tmp_path: Path) -> None:
+    rows = [sample(str(at), "accepted" if at else "rejected", 0.5) for at in range(5)]
+    (tmp_path / "latest_samples.json").write_text(json.dumps({"iteration": 3, "samples": rows[:2]}))
+    assert newest_rewards(tmp_path, 3) == []
+    (tmp_path / "samples").mkdir()
+    pq.write_table(pa.Table.from_pylist(rows), tmp_path / "samples/000003.parquet")
+    assert newest_rewards(tmp_path, 3) == [("0", 1), ("1", 4)]
 
 
 def test_failure_counts_are_distinguished_from_unrecorded_values(whole: Path, run: Run) -> None:
@@ -507,33 +445,6 @@ def test_failure_counts_are_distinguished_from_unrecorded_values(whole: Path, ru
     assert new["requests repeated, rollout"] == "12"
     assert new["prompts dropped"] == "3"
     assert old["requests repeated, rollout"] == "not recorded"
-
-
-def test_stage_table_shows_shares_of_iteration_time_and_the_remainder(run: Run) -> None:
-    rows = stage_table(run)
-    assert rows[0] == ("stage", "time", "share")
-    assert ("training", "18.0 s", "37.5%") in rows
-    assert ("other", "6.0 s", "12.5%") in rows
-
-
-def test_plan_sizes_are_those_of_both_stages(run: Run) -> None:
-    assert run.plans[0].sample_sizes == (4, 12) * (PROMPTS // 2)
-    assert sum(run.plans[0].sample_sizes) == PROMPTS * PER_PROMPT
-
-
-def test_the_budget_by_difficulty_has_both_stages_in_it(run: Run) -> None:
-    assert difficulty_table(run.plans[-1])[1:] == [
-        ("0–20%", "50%", "75%", "12.0"),
-        ("20–40%", "0%", "0%", "–"),
-        ("40–60%", "0%", "0%", "–"),
-        ("60–80%", "0%", "0%", "–"),
-        ("80–100%", "50%", "25%", "4.0"),
-    ]
-
-
-def test_difficulty_bins_include_their_lower_bound_and_the_last_includes_1(run: Run) -> None:
-    plan = replace(run.plans[0], accept_rates=(0.0, 0.2, 0.4, 0.6, 0.8, 1.0, math.nan), sample_sizes=(1,) * 7)
-    assert shares_by_difficulty(plan).samples.tolist() == pytest.approx([1 / 7] * 4 + [2 / 7])
 
 
 def test_samples_of_every_verdict_are_shown_escaped(whole: Path) -> None:
@@ -599,21 +510,11 @@ def test_all_text_is_escaped(whole: Path) -> None:
 @pytest.mark.usefixtures("no_drawing")
 def test_truncated_records_are_skipped_and_reported(tmp_path: Path) -> None:
     run_dir = write_run(tmp_path / "run", WHOLE[:4], phase="Running", torn='{"iteration": 4, "accu')
-    (run_dir / "plans" / "000003.json").write_text('{"prompt_ids": ["1"')
-    (run_dir / "plans" / "000004.json").write_text('{"prompt_ids": ["1"')
     run = read_run(run_dir)
     assert [each.iteration for each in run.lines] == [0, 1, 2, 3]
-    assert [each.iteration for each in run.plans] == [1, 2], "the plan of an iteration that is not done does not count"
     html = write_report(run_dir).read_text()
-    assert "2 incomplete records were ignored." in html
-    assert "The run has not finished (Running)" in html
-
-
-@pytest.mark.parametrize("broken", ['"text"', '{"prompt_ids": []}', '{"prompt_ids": ["1"], "pilot_sizes": []}'])
-def test_invalid_plan_is_skipped(tmp_path: Path, broken: str) -> None:
-    run_dir = write_run(tmp_path / "run", [line(1)])
-    (run_dir / "plans" / "000001.json").write_text(broken)
-    assert (read_run(run_dir).plans, read_run(run_dir).num_unreadable) == ((), 1)
+    assert "1 incomplete record was ignored." in html
+    assert "The run had not finished when this report was written" in html
 
 
 def test_completion_is_inferred_without_a_status_file(tmp_path: Path) -> None:
@@ -636,23 +537,13 @@ def test_the_headline_names_the_cost_of_what_was_evaluated(tmp_path: Path) -> No
 def test_total_is_omitted_if_some_lines_lack_the_value(tmp_path: Path) -> None:
     lines = [line(1, num_retries_rollout=2, tokens_prompt_pilot=1, tokens_prompt_main=1), line(2, tokens_prompt=None)]
     run = read_run(write_run(tmp_path / "run", lines))
-    assert sampling_table(run)[2] == ("prompt tokens", "–", "–", "–", "0")
     assert dict(row[:2] for row in problem_table(run))["requests repeated, rollout"] == "not recorded"
 
 
-def test_stage_shares_are_of_the_lines_with_a_total(tmp_path: Path) -> None:
-    half = {key: seconds for key, seconds in line(2)["seconds"].items() if key != "total"}
-    run = read_run(write_run(tmp_path / "run", [line(1), line(2, seconds=half)]))
-    assert ("training", "3.0 s", "37.5%") in stage_table(run)
-
-
 @pytest.mark.usefixtures("no_drawing")
-def test_a_set_without_a_score_and_a_plan_without_prompts_are_passed_over(tmp_path: Path) -> None:
+def test_a_set_without_a_score_is_passed_over(tmp_path: Path) -> None:
     run_dir = write_run(tmp_path / "run", [line(1, eval={"held-out": None}), line(2)])
-    nothing = {key: [] for key in ("prompt_ids", "pilot_sizes", "sample_sizes", "accept_rates", "grad_norms")}
-    (run_dir / "plans" / "000002.json").write_text(json.dumps(nothing))
     assert "No score was measured" in write_report(run_dir).read_text()
-    assert [each.iteration for each in read_run(run_dir).plans] == [1]
     assert read_run(run_dir).num_unreadable == 0
 
 
@@ -703,15 +594,6 @@ def test_a_run_without_anything_measured_has_a_report(tmp_path: Path) -> None:
     assert "No score was measured; add spec.evaluation.datasets" in html
     assert "<svg" not in html
     assert "nan" not in re.sub(r"<style>.*?</style>", "", html, flags=re.DOTALL).lower()
-
-
-@pytest.mark.parametrize("sizes", [[0] * 16, [8] * 16, [1] * 15 + [5000], list(range(16))])
-def test_plans_of_any_shape_can_be_drawn(tmp_path: Path, sizes: list[int]) -> None:
-    run_dir = write_run(tmp_path / "run", [line(1)])
-    shape = {"pilot_sizes": [0] * 16, "sample_sizes": sizes, "accept_rates": [None] * 15 + [0.5]}
-    (run_dir / "plans" / "000001.json").write_text(json.dumps(plan(1) | shape))
-    drawn = {plot.name: plot.png for plot in plan_plots(read_run(run_dir))}
-    assert drawn["sample_size_by_accept_rate"].startswith(b"\x89PNG")
 
 
 def test_a_directory_without_a_run_is_refused(tmp_path: Path) -> None:

@@ -1,7 +1,6 @@
 """The report of a job with every feature, and of a run whose cost was not counted."""
 
 import html
-from collections import defaultdict
 
 from cluster_in_memory import new_job
 from featured_records import MESSAGES, featured
@@ -9,8 +8,7 @@ from featured_records import MESSAGES, featured
 from gvm_api.iteration import IterationRecord
 from gvm_api.spec import GVMTrainingJob
 from gvm_cli.records.run import Run
-from gvm_cli.report import cost, plots, spending, summary
-from gvm_cli.report.page import render
+from gvm_cli.report import cost, plots, summary
 from gvm_cli.report.samples import sample_card
 from gvm_runs.display.curves import ChartData
 
@@ -20,27 +18,21 @@ PLAIN = [{"iteration": i, "eval": {"held": {"accuracy": 0.5}} if i % 4 == 0 else
 def run_of(lines):
     records = tuple(IterationRecord(**line) for line in lines)
     job = GVMTrainingJob.model_validate(new_job("sums"))
-    return Run(directory=None, job=job, status=None, lines=records, plans=(), num_unreadable=0)
+    return Run(directory=None, job=job, status=None, lines=records, num_unreadable=0)
 
 
 RUN = run_of(map(featured, PLAIN))
 
 
-def test_the_cost_and_the_tokens_without_gradient_follow_the_learning():
-    lead = (
-        "The cost went 11 % to prefill, 22 % to generation, 44 % to training on new responses and 22 % to training on "
-        "stored responses. Of the generated tokens, 40 % produced no gradient."
-    )
-    page = render(RUN, defaultdict(list), [], arguments="")
-    assert page.index(lead) > page.index('id="learning"')
-    assert spending.cost_table(RUN)[3][:4] == ("training on new responses", "4,000", "8,000", "44.4%")
+def test_the_cost_is_shown_with_its_parts():
+    parts = "11 % prefill, 22 % generation, 44 % training on new responses, 22 % training on stored responses"
+    assert ("cost in generated tokens", "18,000", parts) in cost.cost_table(RUN)
 
 
-def test_a_run_of_an_earlier_release_has_an_unknown_cost():
+def test_a_run_of_an_earlier_release_shows_no_cost():
     run = run_of(PLAIN)
     data = ChartData(run.lines)
-    assert spending.headline(run) == "Where the cost went is unknown, because an earlier release started this run."
-    assert spending.cost_table(run) == []
+    assert "cost in generated tokens" not in [row[0] for row in cost.cost_table(run)]
     assert [plot for section in ("cost", "task") for plot in plots.section_plots(run, data, section)] == []
 
 

@@ -163,11 +163,11 @@ def test_jobs_in_the_current_namespace_are_listed_sorted_by_name(api: Api, kubec
     result = gvm(kubeconfig)
     assert (result.exit_code, result.stderr) == (0, "")
     header, poems, sums = result.stdout.splitlines()
-    names = "NAME PHASE ITER ACCURACY ACCEPT VAR RATIO ROLLOUT ALLOC LEARNER RESTARTS AGE MESSAGE"
+    names = "NAME PHASE ITER ACCURACY ROLLOUT ALLOC LEARNER RESTARTS AGE MESSAGE"
     assert cells(header) == names.split()
-    assert cells(poems)[:10] == ["poems", "Pending", *"–––––––", "0"]
-    expected = ["sums", "Running", "3/20", "0.500", "0.312", "0.58", "1/2", "1/1", "1/1", "2"]
-    assert cells(sums)[:10] == expected
+    assert cells(poems)[:8] == ["poems", "Pending", *"–––––", "0"]
+    expected = ["sums", "Running", "3/20", "0.500", "1/2", "1/1", "1/1", "2"]
+    assert cells(sums)[:8] == expected
     assert sums.endswith("iteration 3 of 20"), "a pipe gets whole lines, whatever COLUMNS says"
     assert api.requests == [(JOBS_OF_RED, {"limit": ["500"]}, "Bearer sesame")]
 
@@ -459,7 +459,7 @@ def test_the_detail_of_a_job_without_a_status_is_short() -> None:
     text = rendered(detail(job(), (), NOW), 120)
     assert [line.rstrip() for line in text.splitlines()[:2]] == [
         "sums in red  Pending  3h old",
-        "iteration –  accuracy –  accept rate –  variance ratio –  samples/s –  restarts 0",
+        "iteration –  accuracy –  samples/s –  restarts 0",
     ]
     assert "CONDITION" not in text
     assert "checkpoints" not in text

@@ -10,6 +10,7 @@ from local_runs import ATTEMPT, job_of, run_of
 from gvm_api.status import JobStatus
 from gvm_cli.records import local_runs
 from gvm_cli.run.local import LocalRun, RunFailedError
+from gvm_cli.run.page_address import PageAddress, recall_address, remember_address
 
 
 def allocator_port(run: LocalRun) -> int:
@@ -74,3 +75,24 @@ def test_a_port_that_was_taken_before_the_start_fails_the_run_and_nothing_is_sta
         run.execute()
     assert not (tmp_path / "logs").exists()
     assert local_runs.read_status(tmp_path).phase == "Failed"
+
+
+def test_the_page_gets_its_former_address_unless_the_port_is_taken(tmp_path: Path) -> None:
+    def new_run(**address) -> LocalRun:
+        return LocalRun(job=job_of(learner="pass"), run_dir=tmp_path, on_poll=lambda *_: None, **address)
+
+    first = new_run()
+    address = {"token": first.token, "page_port": first.page_port}
+    assert new_run(**address).page_url == first.page_url
+    with socket.create_server(("127.0.0.1", first.page_port)):
+        moved = new_run(**address)
+        assert moved.page_port != first.page_port
+        assert moved.execute().phase == "Succeeded"
+
+
+def test_the_address_is_kept_outside_the_run_and_only_for_its_user(tmp_path: Path, monkeypatch) -> None:
+    monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path / "state"))
+    remember_address(tmp_path / "run", address := PageAddress(port=20001, token="s3cret"))
+    assert (recall_address(tmp_path / "run"), recall_address(tmp_path / "other")) == (address, None)
+    (file,) = (path for path in tmp_path.rglob("*") if path.is_file())
+    assert (file.parent, file.stat().st_mode & 0o777) == (tmp_path / "state/gvm/pages", 0o600)

@@ -7,7 +7,7 @@ import pytest
 from graded_runs import write_graded_run
 from rich.console import Console
 
-from gvm_api.iteration import EvaluationScore, IterationRecord, Source
+from gvm_api.iteration import EvaluationScore, IterationRecord
 from gvm_api.spec import SftSpec
 from gvm_cli.run import results
 
@@ -34,35 +34,13 @@ def test_it_has_nine_rows_at_most_however_many_sets_there_are(tmp_path):
     assert change.startswith("change +4.000 (95 % interval +3.")
     assert rows["training samples"] == "200 responses with 2,000 tokens"
     assert rows["optimiser steps"] == "4 in 2 iterations"
-    assert rows["time, memory"] == "8.0 s in iterations: training 75 %, other 25 %\npeak memory 1.0 GiB"
+    assert rows["time, memory"] == "8.0 s in iterations\npeak memory 1.0 GiB"
 
 
 def test_unrecorded_figures_have_no_row(tmp_path):
     rows = rows_of(write_graded_run(tmp_path, [-8, -6]), [IterationRecord(iteration=1, num_samples_main=7)])
     assert list(rows) == ["training samples", "time, memory", "checkpoint", "report", "next"]
     assert rows["training samples"] == "7 responses"
-
-
-def test_it_says_how_many_of_the_sampled_groups_gave_a_gradient(tmp_path):
-    line = IterationRecord(iteration=1, num_samples_main=64, num_sampled=16, zero_gradient_fraction=0.75)
-    rows = rows_of(write_graded_run(tmp_path, [-8, -6]), [line])
-    assert rows["training samples"] == "64 responses\n25 % of the sampled prompts gave a gradient"
-
-
-def test_the_shares_of_the_sources_are_those_of_the_whole_run(tmp_path):
-    def line(iteration, reward, **samples):
-        sources = {name: Source(num_prompts=8, num_samples=num) for name, num in samples.items()}
-        return IterationRecord(iteration=iteration, num_samples_main=8, reward_mean=reward, sources=sources)
-
-    rows = rows_of(
-        write_graded_run(tmp_path, [-8, -6]), [line(1, 0.25, long=4, short=4), line(2, 0.5, long=0, short=8)]
-    )
-    assert rows["training samples"].splitlines()[1:] == [
-        "mean reward 0.250 at first, 0.500 at the end",
-        "(this also depends on which prompts were sampled)",
-        "long 50 % of prompts, 25 % of samples",
-        "short 50 % of prompts, 75 % of samples",
-    ]
 
 
 def test_the_mean_reward_chooses_the_best_checkpoint(tmp_path):
@@ -110,3 +88,11 @@ def test_brackets_are_text():
     console = Console(record=True, width=100, file=io.StringIO())
     console.print(results.closing_table({"report": "uniform [three seeds] took more [/x]"}))
     assert "uniform [three seeds] took more [/x]" in console.export_text()
+
+
+def test_it_fits_100_columns_but_never_breaks_a_command():
+    command = f"gvm export {'long/' * 30} my-model"
+    rows = {f"mean reward {'x' * 40}": "many words " * 40, "warning": "more words " * 40, "next": command}
+    *prose, last = results.closing_table(rows, 300).plain.splitlines()
+    assert 90 < max(map(len, prose)) <= 100
+    assert last.endswith(command)

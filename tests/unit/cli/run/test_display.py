@@ -14,7 +14,7 @@ from gvm_api.progress import Progress, Waiting
 from gvm_api.spec import JobSpec
 from gvm_api.status import JobProgress, JobStatus
 from gvm_cli.run.display import Display
-from gvm_runs.figures.summary import summary_line
+from gvm_runs.display.summary import summary_line
 
 SECONDS = {"pilot": 1.0, "main": 2.5, "plan": 0.01, "train": 4.0, "total": 8.0}
 
@@ -157,7 +157,7 @@ RUNNING = Progress(
 )
 
 
-def test_on_a_terminal_a_bar_tells_stage_rates_and_time_left(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_on_a_terminal_a_bar_tells_stage_and_rates(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("TERM", "xterm")
     clock = Clock()
     to, out = console(terminal=True)
@@ -170,36 +170,31 @@ def test_on_a_terminal_a_bar_tells_stage_rates_and_time_left(tmp_path: Path, mon
         display.show(JobStatus(phase="Running"), RUNNING.model_copy(update={"iteration": 3, "stage_fraction": None}))
     text = out.getvalue()
     assert "iteration 4/20 sampling" in text
-    assert "left 0:17:00  accuracy 0.500  accepted 0.25  samples/s 412" in text
+    assert "accuracy 0.500  samples/s 412" in text
 
 
-def test_the_time_left_does_not_count_iterations_from_before_a_run_was_resumed(tmp_path: Path) -> None:
-    clock = Clock()
-    to, out = console()
-    with Display(console=to, run_dir=tmp_path, clock=clock) as display:
-        for phase, iteration in (("Starting", 0), ("Starting", 10), ("Running", 10), ("Running", 11)):
-            clock.now += 60.0
-            update = {"phase": phase, "iteration": iteration}
-            display.show(JobStatus(phase="Running"), RUNNING.model_copy(update=update))
-    lefts = [text.partition("  left ")[2][:7] for text in out.getvalue().splitlines()]
-    assert lefts == ["", "", "", "0:09:00"]
+@pytest.mark.parametrize(("waited", "left"), [(0, "0:04:24"), (4, "0:04:20"), (86_400, "0:04:18")])
+def test_the_time_left_includes_the_evaluations(tmp_path: Path, waited: int, left: str) -> None:
+    clock, (to, out) = Clock(), console()
+    held_out = {"everyIterations": 5, "datasets": [{"name": "held-out", "path": "e"}]}
+    sections = {"algorithm": {"maxIterations": 30}, "evaluation": held_out}
+    spec = JobSpec.model_validate({"model": {"path": "m"}, "dataset": {"path": "d"}, **sections})
+    append(tmp_path, BEFORE | {"seconds": {"evaluate": 15, "total": 16}}, line(1, seconds={"total": 6}, time=50))
+    with Display(console=to, run_dir=tmp_path, spec=spec, clock=clock, unix_clock=lambda: 50 + waited) as display:
+        clock.now += 60.0
+        display.show(JobStatus(phase="Running"), RUNNING)
+    assert f"left {left}" in out.getvalue(), "29 iterations of 6 s and 6 evaluations of 15 s"
 
 
-@pytest.mark.parametrize(
-    ("terminal", "width", "end"), [(True, 60, "len    –"), (True, 155, "412 samples/s"), (False, 300, "old policy –")]
-)
-def test_a_line_has_the_columns_that_fit_the_terminal_or_a_log_and_its_warnings_stay_whole(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, terminal: bool, width: int, end: str
-) -> None:
+def test_a_line_and_its_warnings_stay_whole(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("TERM", "xterm")
     append(tmp_path, line(1, num_timeouts=1, unjudged_message="reward math took longer than 5 s"))
     out = io.StringIO()
-    to = Console(file=out, width=width, force_terminal=terminal, color_system=None)
+    to = Console(file=out, width=60, force_terminal=True, color_system=None)
     Display(console=to, run_dir=tmp_path).show(JobStatus(progress=JobProgress(max_iterations=20)), None)
     first, warning, advice = out.getvalue().splitlines()
     assert advice.endswith("above it; give them no more than a wrong answer gets")
-    assert summary_line(IterationRecord(**line(1)), 20).startswith(first)
-    assert first.endswith(end)
+    assert summary_line(IterationRecord(**line(1)), 20) == first
     assert warning == "  warning: 1.0 % of the samples were not judged: reward math took longer than 5 s"
 
 
@@ -256,10 +251,9 @@ def test_log_or_dumb_terminal_gets_a_progress_line_after_30_silent_seconds(
         clock.now += 31.0
         display.show(JobStatus(phase="Starting"), None)
     texts = [text.rstrip() for text in out.getvalue().splitlines()]
-    assert texts[0] == "before training: evaluation 45 % done  accuracy 0.500  accepted 0.25  samples/s 0.3"
+    assert texts[0] == "before training: evaluation 45 % done  accuracy 0.500  samples/s 0.3"
     assert [text[:15] for text in texts[1:4]] == ["before training", "iteration  1/20", "iteration  2/20"]
-    facts = "left 0:02:43  accuracy 0.500  accepted 0.25"  # 18 iterations of 10.75 s, less 30 s
-    assert texts[4] == f"iteration 3/20 sampling 45 % done  {facts}  samples/s 412"
+    assert texts[4] == "iteration 3/20 sampling 45 % done  accuracy 0.500  samples/s 412"
     assert texts[5].startswith("starting, step 1 of 3")
     assert not re.search(r"[^\x20-\x7e\n–]", out.getvalue())
 

@@ -9,6 +9,7 @@ from gvm_api.iteration import IterationRecord
 from gvm_runs.display.charts import ACCURACY, CHARTS, PLAN_CHARTS
 from gvm_runs.display.curves import ChartData
 from gvm_runs.figures.derived import chart_values
+from gvm_runs.figures.histogram import reward_histogram
 from gvm_runs.figures.stages import STAGES
 from gvm_runs.figures.variance import VARIANCES
 
@@ -82,8 +83,15 @@ def test_the_parts_of_a_whole_are_divided_by_their_sum() -> None:
     assert {label: curve.y for label, curve in drawn.items()} == {"code": [0.25], "math": [0.75]}
 
 
-def test_every_chart_is_shown_somewhere_under_a_name_of_its_own() -> None:
-    assert [chart.title for chart in CHARTS if not chart.on_page and not chart.in_report] == []
+def test_every_chart_is_shown_under_a_name_of_its_own() -> None:
     charts = (*CHARTS, *PLAN_CHARTS)
-    for names in ([c.on_page for c in charts if c.on_page], [c.in_report for c in CHARTS if c.in_report]):
+    for names in ([c.on_page for c in charts], [c.in_report for c in CHARTS]):
         assert len(names) == len(set(names))
+
+
+def test_the_histogram_has_a_bar_for_each_of_a_few_rewards_and_ranges_for_many() -> None:
+    assert reward_histogram([1, 0.7, None, math.nan, 0.1 + 0.3 * 3, -0.0, 0]) == [("0", 2), ("0.7", 1), ("1", 2)]
+    assert reward_histogram([None]) == []
+    for offset in (0, -12, 10_000):
+        labels, counts = zip(*reward_histogram(offset + at / 2 for at in range(25)), strict=True)
+        assert (labels[0], counts) == (f"{offset} to {offset + 1}", (*[2] * 11, 3))

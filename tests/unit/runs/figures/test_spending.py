@@ -1,12 +1,13 @@
-"""The cost breakdown, and the terminal's remarks on costs, tuning decisions, reward parts, sources and tools."""
+"""The cost breakdown, and the log's remarks on decisions and tools."""
 
 import pytest
 from featured_records import COST, WORK, featured
 
 from gvm_api.cost import Prices
 from gvm_api.iteration import IterationRecord, Work, read_record
+from gvm_runs.display.decisions import decision_text
 from gvm_runs.figures.spending import cost_of, spending
-from gvm_runs.figures.summary import remarks, task_facts, tool_trouble
+from gvm_runs.figures.summary import tool_trouble
 
 
 def line(iteration, **changes):
@@ -34,38 +35,11 @@ def test_missing_or_zero_work_has_no_shares():
     assert Work().no_gradient_fraction is None
 
 
-def test_the_first_iteration_and_every_tenth_get_an_overview():
-    overview = [
-        "reward parts in this iteration: correct 0.500, format 0.900",
-        "sources in this iteration: code 25 % of prompts, 5.0 % of samples; math 75 % of prompts, 95 % of samples",
-        "per episode in this iteration: 2.5 turns, 1.5 calls, 12 tool tokens, 0.05 s in tools",
-        "cost so far: 11 % prefill, 22 % generation, 44 % training on new responses, 22 % training on stored responses",
-    ]
-    assert remarks(line(1, decisions=None)) == remarks(line(20), [line(19)]) == overview
-    assert remarks(line(21), [line(20)]) == []
-
-
-def test_decision_is_not_repeated_if_only_its_numbers_change():
-    assert remarks(line(2), [line(1), line(2)]) == []
-    assert remarks(line(3), [line(1), line(2)]) == ["stored responses trained on again: 0 (replay does not pay)"]
-    assert remarks(line(2)) == [
+def test_a_decision_is_given_with_its_reason():
+    assert [decision_text(*named) for named in line(2).decisions.items()] == [
         "stored responses trained on again: 52 (replay pays: worth 72% of a new one)",
         "baseline for the advantages: token (fitted on earlier iterations)",
     ]
-
-
-def test_pass_at_k_is_printed_with_its_evaluation():
-    assert remarks(IterationRecord(iteration=0, eval={"a": {"accuracy": 0.5, "pass_at": {"1": 0.5, "8": 0.75}}})) == [
-        "a: pass@1 0.500, pass@8 0.750"
-    ]
-
-
-def test_means_over_a_run_weigh_iterations_by_their_samples():
-    few = line(2, num_samples_main=25, turns_mean=5.0, reward_parts={"format": {"mean": 0.0, "num_scored": 20}})
-    facts = task_facts([line(1), few])
-    assert facts["reward parts"] == "correct 0.500, format 0.720"
-    assert facts["per episode"].startswith("3.0 turns, 2.4 calls")
-    assert task_facts([IterationRecord(iteration=1, num_samples_main=5)]) == {}
 
 
 def test_failed_tool_calls_are_reported_with_their_error():

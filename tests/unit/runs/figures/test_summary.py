@@ -7,10 +7,11 @@ from typing import Any
 import pytest
 
 from gvm_api.iteration import IterationRecord, read_record
-from gvm_api.wording import counted, percent
+from gvm_api.wording import compact, counted, percent
+from gvm_runs.display.summary import iteration_warnings, summary_line
 from gvm_runs.figures.derived import chart_values
-from gvm_runs.figures.summary import accept_rate, remarks, summary_line, unchanged_message
-from gvm_runs.figures.variance import variance_basis, variance_ratio, variance_saved, variance_verdict
+from gvm_runs.figures.summary import accept_rate, unchanged_message
+from gvm_runs.figures.variance import variance_ratio, variance_saved, variance_verdict
 
 SECONDS = {"pilot": 1.0, "main": 2.5, "plan": 0.01, "train": 4.0, "sync": 0.4, "total": 8.0}
 
@@ -42,56 +43,48 @@ BEFORE = IterationRecord(
 )
 
 
-def test_a_line_leads_with_accuracy_reward_length_and_the_groups_with_a_gradient() -> None:
-    groups = {"num_sampled": 16, "num_with_gradient": 7, "zero_gradient_fraction": 9 / 16}
-    assert summary_line(line(4, eval={"held-out": {"accuracy": 0.8071}}, **groups), 20) == (
-        "iteration  4/20  accuracy 0.807  reward 0.400  len   48  gradient  44 %   8.0 s  entropy 0.033  "
-        "KL to old policy 0.005  19.1k tokens    412 samples/s  accepted 0.250  loss -0.500  "
-        "(training 4.0, sampling 2.5, pilot sampling 1.0)"
-    )
-    assert summary_line(BEFORE, 20) == "before training  accuracy 0.125   1.0 s  (weight sync 0.2)"
-    assert "  KL to reference 0.120  " in summary_line(line(4, reference_kl=0.12), 20)
-    assert "KL" not in summary_line(line(4, step=4, kl=2e-10), 20), "with one update it is rounding noise"
+def test_a_line_has_the_score_the_reward_the_length_and_the_share_that_was_cut_off() -> None:
+    record = line(4, eval={"held-out": {"accuracy": 0.8071}}, truncated_fraction=0.77)
+    assert summary_line(record, 20) == "iteration  4/20  accuracy 0.807  reward 0.400  len   48  cut off  77 %   8.0 s"
+    assert summary_line(BEFORE, 20) == "before training  accuracy 0.125   1.0 s"
+    assert summary_line(BEFORE.model_copy(update={"eval": {}}), 20) == "start             1.0 s"
 
 
-@pytest.mark.parametrize("value", [0.5, 3e-5, -0.396, 9.9996, -123.456, 99_999.7])
-def test_eighty_columns_hold_the_main_figures_whatever_the_values(value: float) -> None:
-    record = line(4, reward_mean=value, teacher_kl=value, loss=value, entropy=11.9, response_tokens_mean=abs(value))
-    text = summary_line(record, 20, width=80)
-    for figure in (
-        text.partition("  KL to teacher ")[2],
-        text.split()[5],
-        summary_line(record, 20).split("loss ")[1][:6],
-    ):
-        assert float(figure) == pytest.approx(value, rel=0.02)
+def test_the_reward_is_the_estimate_for_all_prompts_if_there_is_one() -> None:
+    record = line(4, reward_mean_uniform=0.25)
+    assert " reward 0.250" in summary_line(record, 20)
+    assert (chart_values(record)["chosen_reward"], chart_values(record)["sampled_reward"]) == (0.4, None)
 
 
-def test_a_line_has_no_repeated_figure_no_noise_and_no_evaluation_that_was_not_made() -> None:
-    assert "412 samples/s  (training" in summary_line(line(4, reward_mean=0.25, loss=4e-9), 20)
-    assert "reward 0.000" in summary_line(line(4, reward_mean=0.0), 20)
-    assert summary_line(BEFORE.model_copy(update={"eval": {}}), 20) == "start             1.0 s  (weight sync 0.2)"
+def test_a_limit_of_a_score_is_a_warning_only_when_it_is_new() -> None:
+    score = {"accuracy": 0.5, "num_rows": 90, "num_too_long": 10}
+    first, second = (line(at, eval={"a": score}) for at in (1, 2))
+    assert iteration_warnings(first) == [
+        "warning: in a, 10 of 100 rows were left out for exceeding dataset.maxPromptTokens"
+    ]
+    assert iteration_warnings(second, [first]) == []
+
+
+def test_eighty_columns_hold_the_line_whatever_the_values() -> None:
+    for value in (0.5, 3e-5, -0.396, 9.9996, -123.456, 99_999.7):
+        text = summary_line(line(4, reward_mean=value, response_tokens_mean=16_000, truncated_fraction=1.0), 20)
+        assert float(text.split()[5]) == pytest.approx(value, rel=0.02)
+        assert len(text) <= 80
 
 
 @pytest.mark.parametrize(("num_samples", "reward", "is_shown"), [(16, 0.25, False), (64, 0.25, True), (16, 0.3, True)])
 def test_the_share_with_a_gradient_has_no_chart_if_single_samples_make_it_the_reward(num_samples, reward, is_shown):
     groups = {"num_sampled": 16, "num_with_gradient": 4, "zero_gradient_fraction": 0.75}
     record = line(4, num_samples_main=num_samples, reward_mean=reward, **groups)
-    assert "gradient  25 %" in summary_line(record, 20), "widths vary by iteration, and columns must not move"
     assert chart_values(record)["gradient_share_differs"] == is_shown
 
 
-def test_a_narrower_line_loses_whole_columns_from_its_end() -> None:
-    whole = summary_line(line(4), 100_000)
-    for width in range(23, len(whole)):
-        text = summary_line(line(4), 100_000, width=width)
-        assert len(text) <= width
-        assert whole.startswith(f"{text}  ")
-
-
-def test_further_evaluation_sets_have_a_line_of_their_own() -> None:
-    three = line(4, eval={"a": {"accuracy": 0.5}, "b": {"accuracy": 1.0}, "c": {"accuracy": 0.1}})
+def test_further_evaluation_sets_end_the_line() -> None:
+    three = line(
+        4, eval={"a": {"accuracy": 0.5}, "b": {"accuracy": 1.0}, "c": {"accuracy": 0.1, "pass_at": {"8": 0.75}}}
+    )
     assert summary_line(three, 20).startswith("iteration  4/20  accuracy 0.500  ")
-    assert remarks(three) == ["accuracy on b 1.000, c 0.100"]
+    assert summary_line(three, 20).endswith(" s  b: accuracy 1.000  c: accuracy 0.100, pass@8 0.750")
 
 
 def test_columns_stay_aligned_for_any_values() -> None:
@@ -112,7 +105,7 @@ def test_columns_stay_aligned_for_any_values() -> None:
         line(3, predicted_variance_uniform=0.0),
     ]
     texts = [summary_line(each, 20) for each in lines]
-    for word in ("accuracy", "reward", "len", "entropy", "KL", "accepted", "loss", "samples/s", "tokens", " s ", "("):
+    for word in ("accuracy", "reward", "len", "cut off", "8.0 s"):
         assert len({text.index(word) for text in texts}) == 1, (word, texts)
 
 
@@ -128,18 +121,22 @@ def test_samples_without_a_verdict_get_a_warning_with_their_share_and_the_reason
     counts = {"num_samples_pilot": 56, "num_samples_main": 200}
     warned = [line(3, **counts, num_errors=1)]  # the advice is only given once
     why = {"unjudged_message": "my_rewards:score raised ValueError:\nno digits in 'seven'"}
-    assert remarks(line(4, **counts, num_errors=0, num_timeouts=0, unjudged_message=None)) == []
-    assert remarks(line(4, **counts, **why, num_errors=30, num_timeouts=2), warned) == [
+    assert iteration_warnings(line(4, **counts, num_errors=0, num_timeouts=0, unjudged_message=None)) == []
+    assert iteration_warnings(line(4, **counts, **why, num_errors=30, num_timeouts=2), warned) == [
         "warning: 12 % of the samples were not judged: my_rewards:score raised ValueError: no digits in 'seven'"
     ]
-    assert remarks(line(4, **counts, num_timeouts=1), warned) == ["warning: 0.4 % of the samples were not judged"]
-    (long,) = remarks(line(4, **counts, num_errors=1, unjudged_message="x" * 300), warned)
+    assert iteration_warnings(line(4, **counts, num_timeouts=1), warned) == [
+        "warning: 0.4 % of the samples were not judged"
+    ]
+    (long,) = iteration_warnings(line(4, **counts, num_errors=1, unjudged_message="x" * 300), warned)
     assert long.endswith(": " + "x" * 199 + "…")
     assert summary_line(line(4, **counts, **why, num_errors=3), 20) == summary_line(line(4, **counts), 20)
 
 
 def test_skipped_updates_get_a_warning() -> None:
-    assert remarks(line(4, num_updates_skipped=1)) == ["warning: 1 update skipped: loss or gradient not finite"]
+    assert iteration_warnings(line(4, num_updates_skipped=1)) == [
+        "warning: 1 update skipped: loss or gradient not finite"
+    ]
 
 
 @pytest.mark.parametrize(
@@ -177,7 +174,7 @@ def test_missing_and_null_values_are_dashes(broken: dict[str, Any]) -> None:
     [(0.0, "0"), (3.44, "3.4"), (9.96, "10"), (412.3, "412"), (999.6, "1.00k"), (19_140, "19.1k"), (99_960, "100k")],
 )
 def test_counts_take_five_characters(rate: float, text: str) -> None:
-    assert f"  {text:>5} samples/s  " in summary_line(line(1, samples_per_second=rate), 20)
+    assert compact(rate) == text
 
 
 def test_the_variance_saved_is_of_sums_over_the_lines_that_were_measured() -> None:
@@ -194,18 +191,13 @@ def test_the_variance_ratio_is_that_of_the_last_ten_iterations() -> None:
     assert variance_ratio(lines, "realised") == pytest.approx(0.75)
     assert variance_ratio(lines[:-1], "realised") == pytest.approx(127 / 136)
     assert variance_ratio([*early, lines[-1]], "realised") == pytest.approx(0.75), "lost records do not widen it"
-    assert [variance_basis(lines[:end]) for end in (2, 4, 16)] == [
-        "last iteration",
-        "last 3 iterations",
-        "last 10 iterations",
-    ]
 
 
 def test_an_evaluation_says_how_many_of_its_samples_were_not_judged_and_why() -> None:
     score = {"accuracy": 0.5, "num_prompts": 36, "samples": 2, "num_unjudged": 18, "unjudged_message": "f:g raised"}
     before = IterationRecord.model_validate({"iteration": 0, "eval": {"held-out": score}})
     assert summary_line(before, 20).startswith("before training  accuracy 0.500  ")
-    assert remarks(before) == ["warning: 25 % of the samples of held-out were not judged: f:g raised"]
+    assert iteration_warnings(before) == ["warning: 25 % of the samples of held-out were not judged: f:g raised"]
 
 
 @pytest.mark.parametrize(

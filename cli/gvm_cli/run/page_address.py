@@ -1,0 +1,46 @@
+"""Remembers the port and the token of a run's live page, so that its address works again when the run is resumed.
+
+They are kept in the user's own state directory, because run directories are shared, mirrored and downloaded.
+"""
+
+import hashlib
+import os
+from pathlib import Path
+
+from gvm_api.base import Contract
+from gvm_runs.directory import replace_file
+
+
+class PageAddress(Contract):
+    """The allocator's port and token."""
+
+    port: int
+    token: str
+
+
+def recall_address(run_dir: Path) -> PageAddress | None:
+    """The address with which this user last started the run on this machine, if it is known."""
+    try:
+        return PageAddress.model_validate_json(_file(run_dir).read_bytes())
+    except (OSError, ValueError):
+        return None
+
+
+def remember_address(run_dir: Path, address: PageAddress) -> None:
+    """Store the address where only this user can read it.
+
+    Raises:
+        OSError: the state directory cannot be written.
+    """
+    path = _file(run_dir)
+    path.parent.mkdir(parents=True, exist_ok=True)
+    path.parent.chmod(0o700)  # before the token is in it
+    replace_file(path, address.model_dump_json())
+    path.chmod(0o600)
+
+
+def _file(run_dir: Path) -> Path:
+    state = Path(os.environ.get("XDG_STATE_HOME") or os.path.expanduser("~/.local/state"))  # noqa: PTH111
+    if not state.is_absolute():  # as for a container's user without a home
+        raise FileNotFoundError("there is no home directory; set XDG_STATE_HOME to an absolute path")
+    return state / "gvm" / "pages" / f"{hashlib.sha256(bytes(run_dir.resolve())).hexdigest()}.json"

@@ -1,0 +1,91 @@
+"""An iteration as one line and its warnings, for the terminal and the log."""
+
+from collections.abc import Iterable, Iterator
+
+from gvm_api.iteration import EvaluationScore, IterationRecord
+from gvm_api.wording import MISSING, counted, finite, percent, shortened, without_numbers
+from gvm_runs.figures.derived import training_reward
+from gvm_runs.figures.score_limits import limits_in_run
+from gvm_runs.figures.sft import start_label
+from gvm_runs.figures.summary import unjudged_fraction
+from gvm_runs.figures.unjudged import reward_caveat, unjudged_advice, unjudged_share
+
+
+def summary_line(line: IterationRecord, max_iterations: int) -> str:
+    """One iteration as text. Columns keep their position, with a dash for what was not measured.
+
+    The score on the first held-out set comes first, and any other scores last.
+
+    Example:
+        iteration  4/20  accuracy 0.807  reward 0.677  len   48  cut off  12 %   6.1 s
+    """
+    place = f"iteration {line.iteration:>{len(str(max_iterations))}}/{max_iterations}".ljust(len("before training"))
+    first = next(iter((line.eval or {}).values()), None)
+    held_out, seconds = _score(first or EvaluationScore(), line), f"{_seconds(finite(line.stage_seconds('total'))):>6}"
+    if not line.iteration:
+        columns = [(start_label([line]) if line.eval else "start").ljust(len(place)), held_out if line.eval else ""]
+    else:
+        length, cut_off = finite(line.response_tokens_mean), finite(line.truncated_fraction)
+        columns = [
+            place,
+            held_out,
+            f"reward {_number(training_reward(line))}{' (judged only)' if reward_caveat([line]) else ''}",
+            f"len {MISSING if length is None else f'{length:.0f}':>4}",
+            f"cut off {MISSING if cut_off is None else f'{100 * cut_off:.0f} %':>5}",
+            "" if line.teacher_kl is None else f"KL to teacher {_number(line.teacher_kl)}",
+        ]
+    return "  ".join(filter(None, [*columns, seconds, *_other_scores(line)])).rstrip()
+
+
+def _score(score: EvaluationScore, line: IterationRecord) -> str:
+    if score.has_only_rewards or (score.accuracy is None and line.has_only_rewards):
+        return f"mean reward {_number(score.reward_mean)}"
+    return f"accuracy {_number(score.accuracy)}"
+
+
+def _other_scores(line: IterationRecord) -> Iterator[str]:
+    for place, (name, score) in enumerate(line.scores.items()):
+        parts = [_score(score, line)] if place else []
+        if score.is_graded and not score.has_only_rewards:
+            parts.append(f"{score.label('reward')} {_number(score.reward_mean)}")
+        parts += [f"pass@{k} {_number(chance)}" for k, chance in (score.pass_at or {}).items()]
+        if parts:
+            yield f"{name}: {', '.join(parts)}"
+
+
+def iteration_warnings(line: IterationRecord, earlier: Iterable[IterationRecord] = ()) -> list[str]:
+    """What went wrong in an iteration. Advice, and what limits a score, is only said when it is new."""
+    earlier = [record for record in earlier if record.iteration < line.iteration]
+    unjudged = [("", unjudged_fraction(line), line.unjudged_message)]
+    unjudged += [(f" of {name}", each.unjudged_fraction, each.unjudged_message) for name, each in line.scores.items()]
+    warnings = [
+        f"{percent(fraction)} of the samples{where} were not judged" + (f": {shortened(why)}" if why else "")
+        for where, fraction, why in unjudged
+        if fraction
+    ]
+    if unjudged_share([line]) and not unjudged_share(earlier):
+        warnings.append(f"the reward leaves out what was not judged: {unjudged_advice([line])}")
+    if line.num_penalised:
+        warnings.append(f"{counted(line.num_penalised, 'sample')} failed or timed out, and count as wrong")
+    if line.num_updates_skipped:
+        warnings.append(f"{counted(line.num_updates_skipped, 'update')} skipped: loss or gradient not finite")
+    for name in line.scores:
+        before, now = (limits_in_run(lines, name, with_unjudged=False) for lines in (earlier, [*earlier, line]))
+        if new := [limit for limit in now if without_numbers(limit) not in map(without_numbers, before)]:
+            warnings.append(f"in {name}, {'; '.join(new)}")
+    return [f"warning: {warning}" for warning in warnings]
+
+
+def _number(value: float | None) -> str:
+    """Five characters, with as many decimals as fit: 0.395, 12.25, -0.25. A tiny value has an exponent: 4e-05."""
+    if (value := finite(value)) is None:
+        return MISSING.ljust(5)
+    fitting = (text for digits in (3, 2, 1, 0) if len(text := f"{value:z.{digits}f}") <= 5)
+    return (f"{value:.0e}" if 0 < value < 1e-3 else next(fitting, f"{value:.0e}")).ljust(5)
+
+
+def _seconds(value: float | None) -> str:
+    """A duration in at most six characters: 6.1 s, 1234 s, 3.5 h."""
+    if value is None:
+        return f"{MISSING} s"
+    return f"{value:.1f} s" if value < 99.95 else f"{value:.0f} s" if value < 9999.5 else f"{value / 3600:.1f} h"
