@@ -35,41 +35,40 @@ validation:
 
 nav:
 - Home: index.md
-- Start:
-  - Concepts: concepts.md
+- Tutorials:
   - Laptop: tutorials/laptop.md
+  - Your own task: tutorials/own-task.md
   - GPU node: tutorials/gpu-node.md
   - Kubernetes cluster: tutorials/cluster.md
   - Sweep, continue and serve: tutorials/sweep.md
   - Coming from TRL or verl: tutorials/from-trl.md
-- Guides:
+- Your task:
   - Data: tutorials/own-data.md
-  - Supervised fine-tuning: sft.md
   - Rewards: tutorials/own-reward.md
   - Tools and agents: tutorials/tools.md
+  - Models, adapters and images: models.md
+  - Supervised fine-tuning: sft.md
   - Learning from a teacher: distillation.md
   - Your own loss: tutorials/own-loss.md
-  - Prompts with images: vision.md
-  - Models and adapters: models.md
+- Training:
   - Learning rate, batch and length: tuning.md
   - Checking a job: doctor.md
+  - Monitoring: monitoring.md
   - After training: after-training.md
-  - Python client: python-client.md
-  - The allocator in another trainer: tutorials/other-trainer.md
-- Choosing an allocation:
-  - Savings and advice: convergence.md
-  - Policies: policies.md
-  - Probing a model: probe.md
-  - Your own policy: examples/own_policy/README.md
+  - Troubleshooting: troubleshooting.md
+  - Reliability: reliability.md
 - Cluster:
   - Installation: install.md
   - Container images: container-images.md
   - Operations: operations.md
   - GPUs and scheduling: scheduling.md
-  - Monitoring: monitoring.md
   - Alerts: alerts.md
-  - Troubleshooting: troubleshooting.md
   - Security: security.md
+  - Upgrading: api-policy.md
+- From Python:
+  - Python client: python-client.md
+  - The allocator in another trainer: tutorials/other-trainer.md
+  - Your own policy: examples/own_policy/README.md
 - Examples:
   - examples/README.md
   - First job: examples/first/README.md
@@ -83,12 +82,11 @@ nav:
   - Word problems: examples/word-problems/README.md
   - Shapes: examples/shapes/README.md
   - The paper's experiments: examples/paper/README.md
-- How it works:
-  - How samples are allocated: algorithm.md
+- The method:
+  - What it saves: convergence.md
+  - How it works: algorithm.md
   - Training objectives: objectives.md
-  - Architecture: architecture.md
 - Results:
-  - Reliability: reliability.md
   - The recommended job against plain GRPO: benchmarks/results/recipe.md
   - Collapses: benchmarks/results/collapse.md
   - Prediction on real word problems: benchmarks/results/prediction.md
@@ -98,17 +96,15 @@ nav:
   - Benchmark programs: benchmarks/README.md
 - Reference:
   - Job fields: job-reference.md
-  - Rules for worked examples: sft-reference.md
-  - Cost, replay and variance: allocation-options.md
   - Commands: commands.md
-  - Chart values: charts/gvm-operator/README.md
-  - Prometheus metrics: metrics.md
   - Run directory: run-directory.md
   - Keys of metrics.jsonl: metrics-jsonl.md
+  - Prometheus metrics: metrics.md
+  - Chart values: charts/gvm-operator/README.md
   - Allocator API: allocator-api.md
-  - Compatibility: api-policy.md
 - Contributing:
   - CONTRIBUTING.md
+  - Architecture: architecture.md
   - Changelog: CHANGELOG.md
   - Decisions:
     - Dependencies: adr/0001-dependencies.md

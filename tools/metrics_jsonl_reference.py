@@ -22,8 +22,6 @@ every key, for your own plots and scripts. `make generate` writes it from the mo
   `null` too.
 - Iteration 0 is the evaluation before reinforcement learning, after any [supervised fine-tuning](sft.md). Its line has
   no keys about samples or updates.
-- Runs of releases up to 0.12.0 may also have `price`, `predicted_error`, `predicted_error_uniform`, `gradient_noise`
-  and `gradient_signal`. These stay in the file, but no chart shows them.
 
 This command prints the accuracy of each evaluation on the set `heldout`:
 
@@ -42,7 +40,7 @@ _SECTIONS = {
     "that affects the variance of the gradient.\n[How samples are allocated](algorithm.md) explains the terms.",
     "reward_mean_uniform": "## Random groups\n\nThese keys [estimate](algorithm.md#what-random-groups-would-show) what "
     "the iteration would have shown with randomly chosen prompts.",
-    "num_replayed": "## Replay\n\nWith [replay](allocation-options.md#replay), updates also train on stored "
+    "num_replayed": "## Replay\n\nWith [replay](algorithm.md#replay), updates also train on stored "
     "responses from earlier iterations.",
     "num_updates_skipped": "## Updates\n\nMeasurements of the optimiser steps are averaged over the iteration's "
     "updates, and are null if there were none.",

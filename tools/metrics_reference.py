@@ -77,7 +77,7 @@ Then add http://127.0.0.1:9090 to Grafana and import `training.json` and `conver
 `charts/gvm-operator/dashboards/`. To watch several runs, list the `targets.json` of each, and name the jobs
 differently.
 
-For a cluster, see [Installation](install.md#monitoring)."""
+For a cluster, see [Monitoring](monitoring.md#grafana-and-prometheus)."""
 
 _VLLM = """\
 ## vLLM

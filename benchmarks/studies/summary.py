@@ -25,7 +25,7 @@ from gvm_cli.probe.advice import format_saving
 from gvm_cli.probe.verdict import choice_of
 
 _DOCS = Path(__file__).parents[2] / "docs"
-PAGES = (_DOCS / "convergence.md", _DOCS / "probe.md", PUBLISHED.with_name("recipe.md"))
+PAGES = (_DOCS / "convergence.md", PUBLISHED.with_name("recipe.md"))
 _PICTURE = _DOCS / "images/learning-curves.png"
 _EARLIER = "0.11.0"
 """The release whose recommended job has its records in a folder of that name."""

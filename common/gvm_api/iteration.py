@@ -89,7 +89,7 @@ class EvaluationScore(Nested):
 
     reward_mean: float | None = None
     """Mean reward, averaged over prompts. A sample that was not judged counts as 0, or as the evaluation's lowest
-    reward if that is negative. Null if no sample was judged, and before release 0.6.0."""
+    reward if that is negative. Null if no sample was judged."""
 
     reward_interval: tuple[float, float] | None = None
     """95 % interval of the mean reward. Null if all prompts have the same reward, so that its spread is unknown."""
@@ -102,7 +102,7 @@ class EvaluationScore(Nested):
 
     code: str | None = None
     """Identifies the user's code for rewards and the environment. Scores with different code are never compared. Null
-    if the job has no such code, and before release 0.7.0."""
+    if the job has no such code."""
 
     pass_at: dict[str, float | None] | None = None
     """By k: the chance that at least one of k samples is accepted, averaged over prompts."""
@@ -114,19 +114,19 @@ class EvaluationScore(Nested):
     """Samples per row, the k of avg@k."""
 
     num_rows: int | None = None
-    """Number of rows in the set. Before release 0.6.0, `num_prompts` counted rows."""
+    """Number of rows in the set."""
 
     num_in_training: int | None = None
     """Rows whose prompt is also in the run's training set."""
 
     num_too_long: int | None = None
-    """Further rows that were left out for exceeding `dataset.maxPromptTokens`. Null before release 0.11.0."""
+    """Further rows that were left out for exceeding `dataset.maxPromptTokens`."""
 
     num_unanswered: int | None = None
-    """Further rows that were left out because their answer is empty. Null before release 0.11.0."""
+    """Further rows that were left out because their answer is empty."""
 
     cut_off_fraction: float | None = None
-    """Share of samples that reached the limit on tokens or turns, averaged over prompts. Null before release 0.11.0."""
+    """Share of samples that reached the limit on tokens or turns, averaged over prompts."""
 
     cut_off_wrong_fraction: float | None = None
     """Like `cut_off_fraction`, but only counts the samples that were not accepted."""
@@ -156,10 +156,10 @@ class EvaluationScore(Nested):
     """Tokens of all responses."""
 
     top_answer: CommonAnswer | None = None
-    """The answer that the model gave most often. Null before release 0.7.0, and if episodes are judged by actions."""
+    """The answer that the model gave most often. Null if episodes are judged by actions."""
 
     top_reference: CommonAnswer | None = None
-    """The most frequent reference answer. Null before release 0.7.0, and unless the reward compares answers."""
+    """The most frequent reference answer. Null unless the reward compares answers."""
 
     def value(self, metric: Metric) -> float | None:
         """The accuracy or the mean reward."""
@@ -355,7 +355,7 @@ class Sampled(Figures):
     """Mean reward of the judged samples."""
 
     reward_std: float | None = None
-    """Standard deviation of the judged samples' rewards. Null in runs of releases before 0.5.0."""
+    """Standard deviation of the judged samples' rewards."""
 
     response_tokens_mean: float | None = None
     """Mean length of a response, in tokens."""
@@ -530,8 +530,7 @@ class Updated(Figures):
     noise."""
 
     reference_kl: Annotated[float | None, Gauge("gvm_reference_kl_nats", unit="nats")] = None
-    """KL(π, π_ref), in nats per token. Only measured if `algorithm.klCoefficient` is above 0; otherwise 0, or null in
-    runs of releases 0.3 and 0.4."""
+    """KL(π, π_ref), in nats per token. Only measured if `algorithm.klCoefficient` is above 0; otherwise 0."""
 
     teacher_kl: Annotated[float | None, Gauge("gvm_teacher_kl_nats", unit="nats")] = None
     """KL(π, π_teacher), in nats per token, at the positions of the samples. Null without `algorithm.teacher`."""
@@ -559,15 +558,14 @@ class RandomGroups(Figures):
 
     reward_mean_uniform: Annotated[float | None, Gauge("gvm_reward_mean_uniform")] = None
     """Estimate of `reward_mean` if every prompt had been equally likely to be sampled: the mean reward on the whole
-    data set. Only under `gvm_auto`, with an `allocation.exploration` of at least 0.01, and since
-    release 0.10.0."""
+    data set. Only under `gvm_auto`, with an `allocation.exploration` of at least 0.01."""
 
     zero_gradient_fraction_uniform: Annotated[float | None, Gauge("gvm_zero_gradient_fraction_uniform")] = None
     """The same estimate of `zero_gradient_fraction`, for groups of the same size."""
 
     useful_fraction: Annotated[float | None, Gauge("gvm_useful_fraction")] = None
     """Share of the sampled groups whose rewards differ clearly, and not just by a small term such as a length penalty.
-    Null unless prompts are chosen for such differences and get several samples, and before release 0.11.0."""
+    Null unless prompts are chosen for such differences and get several samples."""
 
     useful_fraction_uniform: Annotated[float | None, Gauge("gvm_useful_fraction_uniform")] = None
     """The estimate of `useful_fraction` for random groups."""
@@ -649,14 +647,14 @@ class IterationRecord(Synced, RetryCounts, Updated, Replayed, RandomGroups, Plan
     """Prompts of the data set that were dropped because they are longer than `dataset.maxPromptTokens`."""
 
     num_with_gradient: int | None = None
-    """Sampled prompts that contributed a gradient, apart from a KL penalty's. Null in runs of releases before 0.7.0."""
+    """Sampled prompts that contributed a gradient, apart from a KL penalty's."""
 
     zero_gradient_fraction: Annotated[float | None, Gauge("gvm_zero_gradient_fraction")] = None
     """Share of the sampled prompts that contributed no gradient."""
 
     rejections: dict[str, Rejection] | None = None
     """Samples that were rejected for their length or form, by cause, such as `cut_off` or `other_form`. A sample can
-    have several causes. Null before release 0.7.0."""
+    have several causes."""
 
     graded_rewards: tuple[str, ...] | None = None
     """The rewards that say nothing about correctness, because they have no `acceptThreshold` and have given other
@@ -664,7 +662,7 @@ class IterationRecord(Synced, RetryCounts, Updated, Replayed, RandomGroups, Plan
 
     task: str | None = None
     """Identifies the code and the settings that decide a given model's mean reward. A fall between iterations that
-    differ in it is no collapse. Null before release 0.11.0."""
+    differ in it is no collapse."""
 
     last_good_iteration: int | None = None
     """The newest iteration whose model has proved to be about as good as the run's best."""
@@ -679,18 +677,17 @@ class IterationRecord(Synced, RetryCounts, Updated, Replayed, RandomGroups, Plan
     """Response tokens since the start of the run, without evaluations."""
 
     accounting: str | None = None
-    """`shared_prefixes` if `work` counts a shared prefix only as often as it is computed. Null if a release before
-    0.8.0 started the run; that release counted the prefix for every prompt and response, so the run's totals cannot be
-    compared with others."""
+    """`shared_prefixes` if `work` counts a shared prefix only as often as it is computed. Only runs with the same value
+    have comparable totals."""
 
     work: Work | None = None
-    """Tokens of the iteration by the kind of pass. Null in runs of releases before 0.4.0."""
+    """Tokens of the iteration by the kind of pass."""
 
     work_total: Work | None = None
-    """`work` since the start of the run. Null if a release before 0.4.0 started the run."""
+    """`work` since the start of the run."""
 
     prices: TokenPrices | None = None
-    """The job's token prices. Null in runs of releases before 0.4.0."""
+    """The job's token prices."""
 
     cost: Cost | None = None
     """`work` at these prices."""

@@ -358,7 +358,7 @@ class JobStatus(Contract):
     """Where to find the checkpoints: the volume and the directory on it."""
 
     claim_retention: ClaimRetention | None = UNSET
-    """What deleting the job does to its claim. RetainedByUpgrade: it stays, as earlier releases filled in Delete."""
+    """What deleting the job does to its claim. RetainedByUpgrade: it stays, although the stored job says Delete."""
 
     message: str = ""
     """What the job is doing or waiting for, in one line."""

@@ -142,7 +142,7 @@ LEARNER = (
         "gauge",
         "tokens",
         "Cost of the whole run so far at the job's prices, in generated tokens, by part: prefill, generation, training "
-        "(on new responses), replay or teacher. Absent if a release before 0.4.0 started the run.",
+        "(on new responses), replay or teacher.",
         "part",
     ),
     of_job("gvm_iteration_cost_tokens", "gauge", "tokens", "The same for the last iteration.", "part"),

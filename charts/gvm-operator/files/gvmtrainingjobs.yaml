@@ -3126,7 +3126,7 @@ spec:
                 description: 'Where to find the checkpoints: the volume and the directory on it.'
               claimRetention:
                 type: string
-                description: 'What deleting the job does to its claim. RetainedByUpgrade: it stays, as earlier releases filled in Delete.'
+                description: 'What deleting the job does to its claim. RetainedByUpgrade: it stays, although the stored job says Delete.'
                 enum:
                 - Retain
                 - Delete

@@ -1,4 +1,4 @@
-"""What breadth and the choice of prompts can save on a pool of samples. Pure; docs/probe.md explains the figures.
+"""What breadth and the choice of prompts can save on a pool of samples; docs/convergence.md explains the figures.
 
 A design's expense is the noise of its gradient times its total cost, and a saving is the ratio of two expenses. All
 designs estimate the same gradient, that of the mean acceptance rate, so none gains by leaving out hard prompts.
