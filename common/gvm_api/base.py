@@ -14,6 +14,8 @@ from pydantic.fields import FieldInfo
 
 from gvm_api.rule import Rule
 
+Manifest = dict[str, Any]
+"""A Kubernetes object, or a part of one, as JSON."""
 Count = Annotated[int, Field(ge=0, le=2**53)]
 _Item = TypeVar("_Item")
 Items = Annotated[tuple[_Item, ...], FailFast()]

@@ -36,7 +36,7 @@ def parse_json(text: str, *, line: int = 1, decoder: json.JSONDecoder | None = N
     else:
         if text.count("[") + text.count("{") <= MAX_DEPTH or not is_too_deep(value):
             return value
-    raise LimitError(f"line {line + _lines_before_too_deep(text)}: {TOO_DEEP}")
+    raise LimitError(f"line {line}: {TOO_DEEP}")
 
 
 def is_too_deep(value: Any) -> bool:
@@ -75,16 +75,3 @@ def excess(job: dict[str, Any]) -> str | None:
 def too_many(limit: int) -> str:
     """The message for a job with more keys and values than that."""
     return f"the job has more than {limit} keys and values; move large data into a file of its own"
-
-
-def _lines_before_too_deep(text: str) -> int:
-    """Number of lines before the nesting gets too deep. Counted line by line, as JSON strings have no line breaks."""
-    depth = 0
-    *lines, _ = text.rstrip().split("\n")  # if no earlier line is too deep, the last one is
-    for index, line in enumerate(lines):
-        outside_strings = "".join(line.replace("\\\\", "").replace('\\"', "").split('"')[::2])
-        for character in outside_strings:
-            depth += (character in "[{") - (character in "]}")
-            if depth > MAX_DEPTH:
-                return index
-    return len(lines)

@@ -6,13 +6,12 @@ from pathlib import Path
 from typing import Any
 
 from gvm_api import names
+from gvm_api.base import Manifest
 from gvm_api.load import InvalidJobError, validate_job
 from gvm_api.spec import GVMTrainingJob
 from gvm_host.model_folder import has_model_in_code
 from gvm_operator.children import model_copy, placement
 from gvm_operator.children.site import CODE_DIR, RUN_DIR
-
-Manifest = dict[str, Any]
 
 _ROW_FIELDS = ("name", "path", "config", "split", "limit", "holdOut")
 """Fields of an evaluation set that say which rows it has, and not how they are read and answered."""

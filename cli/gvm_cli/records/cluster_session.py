@@ -13,11 +13,12 @@ import time
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from datetime import UTC, datetime
-from typing import TYPE_CHECKING, Any, Self
+from typing import TYPE_CHECKING, Self
 
 import typer
 
 from gvm_api import names
+from gvm_api.base import Manifest as Manifest
 from gvm_api.errors import NO_OPERATOR
 from gvm_api.load import one_line
 from gvm_api.spec import API_VERSION, KIND
@@ -28,7 +29,6 @@ from gvm_operator.decision.observed import end_of, is_active, runs
 if TYPE_CHECKING:
     from gvm_operator.clients.cluster import Cluster
 
-Manifest = dict[str, Any]
 
 ANSWER_SECONDS = 60.0
 """How long the operator or a program in a pod may be silent."""

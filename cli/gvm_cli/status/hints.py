@@ -6,13 +6,12 @@ from datetime import datetime, timedelta
 from typing import Any
 
 from gvm_api import names
+from gvm_api.base import Manifest
 from gvm_api.spec import OPERATOR
 from gvm_api.status import TERMINAL, Condition, JobStatus
 from gvm_operator.children.labels import JOB_LABEL, ROLE_LABEL
 from gvm_operator.decision import conditions, events
 from gvm_operator.decision.observed import time_of
-
-Manifest = dict[str, Any]
 
 _ROLES = {
     conditions.ROLLOUT_READY: names.ROLLOUT,

@@ -7,15 +7,13 @@ their command and their variables through the environment.
 import json
 import math
 import re
-from typing import Any
 
 from gvm_api import env
+from gvm_api.base import Manifest
 from gvm_api.spec import GVMTrainingJob, LearnerSpec
 from gvm_operator.children import containers
 from gvm_operator.children.merge import merge
 from gvm_operator.children.site import CODE_DIR, RUN_DIR, Site
-
-Manifest = dict[str, Any]
 
 _ADDED = ("cpu", "memory", "ephemeral-storage")
 """Resources that servers and learner both hold. Devices are shared, and only the learner's count."""

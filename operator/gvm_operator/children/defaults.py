@@ -8,7 +8,7 @@ from typing import Any, Literal, Self
 from pydantic import Field, ValidationError, model_validator
 
 from gvm_api import names
-from gvm_api.base import Contract
+from gvm_api.base import Contract, Manifest
 from gvm_api.errors import SpecError
 from gvm_api.load import spec_error
 from gvm_api.spec import GVMTrainingJob, JobSpec, PodSpec
@@ -16,7 +16,6 @@ from gvm_operator.children.labels import metadata
 from gvm_operator.children.merge import item_key
 from gvm_operator.children.unknown_keys import POD_FIELDS, unknown_keys_in
 
-Manifest = dict[str, Any]
 Entries = tuple[Manifest, ...]
 Key = Callable[[Manifest], object]
 

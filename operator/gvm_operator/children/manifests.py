@@ -4,9 +4,9 @@ import json
 import math
 from collections.abc import Sequence
 from functools import lru_cache
-from typing import Any
 
 from gvm_api import names, yaml_format
+from gvm_api.base import Manifest
 from gvm_api.migrations.jobs import DERIVED_ANNOTATION
 from gvm_api.spec import API_VERSION, KIND, GVMTrainingJob, PodSpec
 from gvm_api.spec.defaults import unset
@@ -25,7 +25,6 @@ from gvm_operator.children.pods import pod_template
 from gvm_operator.children.site import JOB_FILE_NAME, PORT, RENDEZVOUS_PORT, WEIGHTS_PORT, Site
 from gvm_runs.rewind import requests_of
 
-Manifest = dict[str, Any]
 _PORT = {"name": "http", "containerPort": PORT}
 _ALIVE_SECONDS, _NUM_FAILURES = 20, 6
 _STARTED_LATE = 600

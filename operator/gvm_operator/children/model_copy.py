@@ -10,6 +10,7 @@ from collections.abc import Mapping
 from typing import Any
 
 from gvm_api import env, names
+from gvm_api.base import Manifest
 from gvm_api.errors import InvalidJobError, SpecError
 from gvm_api.job_models import SCHEME, JobModel
 from gvm_api.spec import GVMTrainingJob
@@ -19,8 +20,6 @@ from gvm_operator.children import containers, image_check, placement
 from gvm_operator.children.labels import metadata
 from gvm_operator.children.pods import helper_template
 from gvm_operator.children.site import Site
-
-Manifest = dict[str, Any]
 
 MODELS_LABEL = "gvm.rlhflow.dev/models"
 """On the Job and its pods: a checksum of what is copied where."""

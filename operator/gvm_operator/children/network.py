@@ -4,14 +4,13 @@ They add to the job's token, and are the only protection of torchrun's rendezvou
 """
 
 from dataclasses import dataclass
-from typing import Any
 
 from gvm_api import names
+from gvm_api.base import Manifest
 from gvm_api.spec import GVMTrainingJob
 from gvm_operator.children.labels import labels, metadata
 from gvm_operator.children.site import PORT, WEIGHTS_PORT
 
-Manifest = dict[str, Any]
 _TUNNEL_PORT = 15008  # of Istio's ambient mode, which encrypts connections between pods
 _NAMESPACE_LABEL = "kubernetes.io/metadata.name"  # set by Kubernetes on every namespace
 

@@ -5,16 +5,15 @@ The scheduler does not do this: it would place the pods anywhere, and all but th
 
 from collections.abc import Iterator, Mapping, Sequence
 from types import MappingProxyType
-from typing import Any
 
 from gvm_api import names
+from gvm_api.base import Manifest
 from gvm_api.errors import SpecProblem
 from gvm_api.job_models import JobModel
 from gvm_api.spec import GVMTrainingJob, LearnerSpec, PodSpec, RolloutSpec
 from gvm_host.model_folder import has_model_in_code
 from gvm_operator.children.labels import JOB_LABEL, ROLE_LABEL
 
-Manifest = dict[str, Any]
 AccessModes = Mapping[str, Sequence[str]]
 """The access modes of existing claims, by name."""
 
@@ -203,33 +202,21 @@ def without_nodes(spec: Manifest, nodes: Sequence[str]) -> Manifest:
     return {**spec, "affinity": {**affinity, "nodeAffinity": node_affinity}}
 
 
-def one_node_warnings(job: GVMTrainingJob, modes: AccessModes = UNKNOWN, *, is_default: bool = False) -> Iterator[str]:
-    """A warning for each group of several pods with GPUs that claims tie to one node.
-
-    `is_default` says that the operator's jobDefaults have chosen `storage.accessModes`.
-    """
+def one_node_warnings(job: GVMTrainingJob, modes: AccessModes = UNKNOWN) -> Iterator[str]:
+    """A warning for each group of several pods with GPUs that claims tie to one node."""
     spec, claims, tied = job.spec, single_node_claims(job, modes), followers(job, modes)
     groups = [(names.LEARNER, names.ROLLOUT)] if names.ROLLOUT in tied else [(names.LEARNER,), (names.ROLLOUT,)]
     pods: dict[str, LearnerSpec | RolloutSpec] = {names.LEARNER: spec.learner, names.ROLLOUT: spec.rollout}
     for group in groups:
         roles = [role for role in group if pods[role].resources.num_gpus]
         causes = sorted({claim for role in roles for claim in claims[role]})
-        if not causes or sum(pods[role].replicas for role in roles) < 2:
+        num_pods = sum(pods[role].replicas for role in roles)
+        if not causes or num_pods < 2:
             continue
-        who = " and ".join(_pods_text(role, pods[role].replicas) for role in roles)
         num_gpus = sum(pods[role].replicas * pods[role].resources.num_gpus for role in roles)
-        if is_default and names.run_claim(job.metadata.name) in causes:
-            cause = "the operator's jobDefaults leave out ReadWriteMany, so"
-        else:
-            cause = f"without ReadWriteMany for claim {' and '.join(causes)},"
         yield SpecProblem(
             "spec.storage.accessModes",
-            f"{cause} {who} must fit on one node, with {num_gpus} GPUs",
+            f"without ReadWriteMany for claim {' and '.join(causes)}, the {num_pods} pods of {' and '.join(roles)} "
+            f"must fit on one node, with {num_gpus} GPUs",
             "if they do not, use a new claim with accessModes: [ReadWriteMany], of a storage class that has it",
         )
-
-
-def _pods_text(role: str, number: int) -> str:
-    if role == names.LEARNER:
-        return "the learner" if number == 1 else f"all {number} of the learner's pods"
-    return "the server" if number == 1 else f"all {number} servers"

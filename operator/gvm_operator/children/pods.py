@@ -1,9 +1,9 @@
 """The pod template of a role: restricted security context, volumes and placement, merged with the user's."""
 
 from pathlib import Path
-from typing import Any
 
 from gvm_api import env, names
+from gvm_api.base import Manifest as Manifest
 from gvm_api.grace_period import DEFAULT_GRACE_SECONDS, GRACE_KEY
 from gvm_api.spec import GVMTrainingJob, PodSpec
 from gvm_host.model_folder import has_model_in_code
@@ -12,8 +12,6 @@ from gvm_operator.children.labels import common, labels
 from gvm_operator.children.merge import merge
 from gvm_operator.children.site import CODE_DIR, JOB_DIR, RUN_DIR, Site
 from gvm_runs.directory import RunDirectory
-
-Manifest = dict[str, Any]
 
 USER_ID = 1000
 """User ID in the images."""

@@ -2,12 +2,10 @@
 
 import re
 from collections.abc import Iterator
-from typing import Any
 
+from gvm_api.base import Manifest
 from gvm_api.errors import SpecProblem
 from gvm_api.load import one_line
-
-Manifest = dict[str, Any]
 
 QUEUE_LABEL = "kueue.x-k8s.io/queue-name"
 """The LocalQueue in which the job waits."""

@@ -12,12 +12,11 @@ from itertools import pairwise
 from typing import Any
 
 from gvm_api import names
+from gvm_api.base import Manifest
 from gvm_api.errors import SpecError, SpecProblem
 from gvm_api.load import one_line
 from gvm_operator.children.labels import ROLE_LABEL
 from gvm_operator.children.placement import depends_on_other_pods, is_beside_learner
-
-Manifest = dict[str, Any]
 
 PREFIX = "kueue.x-k8s.io/podset-"
 """Begins each of these annotations."""

@@ -6,17 +6,15 @@ Kueue reads the Workload and decides when the job may run. The operator creates 
 import hashlib
 import json
 from collections.abc import Collection, Mapping, Sequence
-from typing import Any
 
 from gvm_api import names
+from gvm_api.base import Manifest
 from gvm_api.spec import GVMTrainingJob
 from gvm_operator.children import topology
 from gvm_operator.children.labels import JOB_LABEL, ROLE_LABEL, metadata
 from gvm_operator.children.manifests import WORKLOADS
 from gvm_operator.children.placement import is_beside_learner, without_nodes
 from gvm_operator.children.queue_labels import TIME_LIMIT_LABEL
-
-Manifest = dict[str, Any]
 
 KUEUE_WORKLOAD = "Workload"
 ADMITTED = {"gvm.rlhflow.dev/admitted": "true"}

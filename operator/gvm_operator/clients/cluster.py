@@ -18,33 +18,34 @@ import urllib3
 import yaml
 from kubernetes import client, config
 
+from gvm_api.base import Manifest as Manifest
 from gvm_api.spec import API_VERSION, KIND
 from gvm_operator.children.labels import JOB_LABEL
 
 logger = logging.getLogger(__name__)
 
-Manifest = dict[str, Any]
 OnRequest = Callable[[str, str, int], None]
 """Called after each request with verb, resource and HTTP code (0 for none)."""
 
 RESOURCES = {
-    KIND: f"apis/{API_VERSION}/gvmtrainingjobs",
-    "ConfigMap": "api/v1/configmaps",
-    "Secret": "api/v1/secrets",
-    "Service": "api/v1/services",
-    "PersistentVolumeClaim": "api/v1/persistentvolumeclaims",
-    "Pod": "api/v1/pods",
-    "Node": "api/v1/nodes",
-    "Event": "api/v1/events",
-    "Deployment": "apis/apps/v1/deployments",
-    "Job": "apis/batch/v1/jobs",
-    "NetworkPolicy": "apis/networking.k8s.io/v1/networkpolicies",
-    "PodDisruptionBudget": "apis/policy/v1/poddisruptionbudgets",
-    "PriorityClass": "apis/scheduling.k8s.io/v1/priorityclasses",
-    "Workload": "apis/kueue.x-k8s.io/v1beta2/workloads",
-    "ResourceFlavor": "apis/kueue.x-k8s.io/v1beta2/resourceflavors",
-    "WorkloadPriorityClass": "apis/kueue.x-k8s.io/v1beta2/workloadpriorityclasses",
+    KIND: (API_VERSION, "gvmtrainingjobs"),
+    "ConfigMap": ("v1", "configmaps"),
+    "Secret": ("v1", "secrets"),
+    "Service": ("v1", "services"),
+    "PersistentVolumeClaim": ("v1", "persistentvolumeclaims"),
+    "Pod": ("v1", "pods"),
+    "Node": ("v1", "nodes"),
+    "Event": ("v1", "events"),
+    "Deployment": ("apps/v1", "deployments"),
+    "Job": ("batch/v1", "jobs"),
+    "NetworkPolicy": ("networking.k8s.io/v1", "networkpolicies"),
+    "PodDisruptionBudget": ("policy/v1", "poddisruptionbudgets"),
+    "PriorityClass": ("scheduling.k8s.io/v1", "priorityclasses"),
+    "Workload": ("kueue.x-k8s.io/v1beta2", "workloads"),
+    "ResourceFlavor": ("kueue.x-k8s.io/v1beta2", "resourceflavors"),
+    "WorkloadPriorityClass": ("kueue.x-k8s.io/v1beta2", "workloadpriorityclasses"),
 }
+"""The API version and the plural of each kind."""
 CHILD_KINDS = (
     "ConfigMap",
     "Service",
@@ -416,6 +417,7 @@ def _answer(code: int, content: bytes, verb: str, resource: str) -> Manifest:
 
 def _path(kind: str, namespace: str, name: str = "") -> str:
     """/apis/GROUP/VERSION/namespaces/NAMESPACE/PLURAL/NAME, without empty parts."""
-    base, _, plural = RESOURCES[kind].rpartition("/")
+    version, plural = RESOURCES[kind]
+    base = "api/v1" if version == "v1" else f"apis/{version}"
     scope = f"{base}/namespaces/{namespace}" if namespace else base
     return f"{scope}/{plural}" + (f"/{name}" if name else "")

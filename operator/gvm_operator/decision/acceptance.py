@@ -110,9 +110,7 @@ def with_placement_warnings(observed: Observed, acceptance: Acceptance, defaults
     """Say if claims tie several pods with GPUs to one node. Those of the operator's defaults count too."""
     if acceptance.job is None or acceptance.reason != "Accepted":
         return acceptance
-    job, stored = defaults.applied_to(acceptance.job), observed.job["spec"].get("storage") or {}
-    is_default = "accessModes" not in stored and job.spec.storage.access_modes == defaults.access_modes
-    warnings = placement.one_node_warnings(job, observed.access_modes, is_default=is_default)
+    warnings = placement.one_node_warnings(defaults.applied_to(acceptance.job), observed.access_modes)
     return with_warnings(acceptance, list(warnings))
 
 

@@ -43,14 +43,7 @@ class Adopt:
     version: str
 
 
-@dataclass(frozen=True, kw_only=True, slots=True)
-class DeleteJob:
-    """Delete the GVMTrainingJob itself, because its time to live has ended."""
-
-    uid: str
-
-
-Action = Create | Patch | Adopt | Delete | DeleteJob
+Action = Create | Patch | Adopt | Delete
 
 
 def deletions(children: Sequence[dict[str, Any]]) -> list[Action]:
@@ -64,10 +57,6 @@ def deletions(children: Sequence[dict[str, Any]]) -> list[Action]:
 
 def describe(action: Action) -> str:
     """The object of an action in words, e.g. Deployment arithmetic-rollout."""
-    match action:
-        case Create(manifest=manifest):
-            return f"{manifest['kind']} {manifest['metadata']['name']}"
-        case Patch(kind=kind, name=name) | Adopt(kind=kind, name=name) | Delete(kind=kind, name=name):
-            return f"{kind} {name}"
-        case DeleteJob():
-            return "the job"
+    if isinstance(action, Create):
+        return f"{action.manifest['kind']} {action.manifest['metadata']['name']}"
+    return f"{action.kind} {action.name}"

@@ -4,9 +4,9 @@ from dataclasses import replace
 from datetime import datetime, timedelta
 
 from gvm_api import names
-from gvm_api.spec import GVMTrainingJob
+from gvm_api.spec import KIND, GVMTrainingJob
 from gvm_operator.decision import chains, job_status, retention, stopping
-from gvm_operator.decision.actions import Action, Delete, DeleteJob, deletions
+from gvm_operator.decision.actions import Action, Delete, deletions
 from gvm_operator.decision.observed import Observed, is_active, time_of
 from gvm_operator.decision.result import SETTLE, ReconcileResult
 
@@ -24,7 +24,8 @@ def after_the_end(observed: Observed, job: GVMTrainingJob | None) -> ReconcileRe
     if expires_at is not None and expires_at <= observed.now:
         if retention.is_pending(observed):
             return ReconcileResult(status=observed.status, requeue_at=observed.now + SETTLE)
-        return ReconcileResult(actions=(DeleteJob(uid=observed.job["metadata"]["uid"]),), status=observed.status)
+        deletion = Delete(kind=KIND, name=job.metadata.name, uid=observed.job["metadata"]["uid"])
+        return ReconcileResult(actions=(deletion,), status=observed.status)
     keeps_servers = job.spec.run_policy.cleanup_policy == "None"
     status = job_status.with_pod_counts(observed, keeps_servers=keeps_servers)
     decision = ReconcileResult(actions=tuple(_cleanup(observed, job)), status=status, requeue_at=expires_at)

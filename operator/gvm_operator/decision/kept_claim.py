@@ -34,13 +34,9 @@ def unapplied_settings(observed: Observed, job: GVMTrainingJob) -> Iterator[str]
         return SpecProblem(f"spec.storage.{field}", f"{wanted} was not applied, because claim {name} has {actual}", fix)
 
     size = spec.get("resources", {}).get("requests", {}).get("storage", storage.size)
-    # A claim that has grown since its job was created was enlarged on purpose.
-    is_older = claim["metadata"].get("creationTimestamp", "") < observed.job["metadata"].get("creationTimestamp", "")
     if parse_quantity(size) < parse_quantity(storage.size):
         fix = f"raise its request with kubectl edit pvc {name} if its class allows expansion, or use another job name"
         yield warning("size", storage.size, size, fix)
-    elif is_older and parse_quantity(size) > parse_quantity(storage.size):
-        yield warning("size", storage.size, size)
     if storage.storage_class_name and storage.storage_class_name != spec.get("storageClassName"):
         yield warning("storageClassName", storage.storage_class_name, spec.get("storageClassName") or "none")
 

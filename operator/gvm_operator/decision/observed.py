@@ -3,17 +3,16 @@
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from datetime import datetime
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 from pydantic import ValidationError
 
 from gvm_api import env, names
+from gvm_api.base import Manifest as Manifest
 from gvm_api.progress import Progress
 from gvm_api.spec import GVMTrainingJob
 from gvm_api.status import JobStatus
 from gvm_operator.children.labels import ATTEMPT_LABEL, ROLE_LABEL, UID_LABEL
-
-Manifest = dict[str, Any]
 
 CLAIM = "PersistentVolumeClaim"
 NODE_LOST = "gvm.rlhflow.dev/NodeLost"

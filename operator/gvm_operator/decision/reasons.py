@@ -5,15 +5,13 @@ import signal
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from datetime import datetime, timedelta
-from typing import Any
 
 from gvm_api import env
+from gvm_api.base import Manifest
 from gvm_api.load import one_line
 from gvm_host import gpus
 from gvm_host.root_cause import last_line, root_cause
 from gvm_operator.decision.observed import condition_of, is_active, is_out_of_reach, node_of, phase_of, time_of
-
-Manifest = dict[str, Any]
 
 _ABOUT_PREEMPTION = re.compile(r"\. (no new claims to deallocate|preemption: |not found$).*")
 """What the scheduler adds to every reason."""

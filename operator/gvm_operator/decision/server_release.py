@@ -9,7 +9,7 @@ from collections.abc import Sequence
 
 from gvm_api import names
 from gvm_api.spec import GVMTrainingJob
-from gvm_operator.decision.actions import Action, Delete, DeleteJob, Patch
+from gvm_operator.decision.actions import Action, Delete, Patch
 from gvm_operator.decision.adoption import owner_reference
 from gvm_operator.decision.observed import Manifest, Observed, is_finished, is_leaving
 
@@ -20,9 +20,9 @@ SECONDS = 30
 
 def actions(observed: Observed, job: GVMTrainingJob, planned: Sequence[Action]) -> list[Action]:
     """What has to happen before the `planned` actions, so that deleting a learner's Job only deletes that."""
-    if is_leaving(observed.job) or any(isinstance(action, DeleteJob) for action in planned):
-        return []
     deleted = {action.uid for action in planned if isinstance(action, Delete)}
+    if is_leaving(observed.job) or observed.job["metadata"]["uid"] in deleted:
+        return []
 
     def staying(children: Sequence[Manifest]) -> list[Manifest]:
         return [child for child in children if not is_leaving(child) and child["metadata"]["uid"] not in deleted]

@@ -5,14 +5,13 @@ complete listing finds.
 """
 
 from collections.abc import Collection, Iterable
-from typing import Any
 
 from gvm_api import names
+from gvm_api.base import Manifest
 from gvm_api.spec import KIND
 from gvm_operator.children.labels import IMAGE_ANNOTATION, JOB_LABEL, MANAGED_BY, READER_ANNOTATION, UID_LABEL
 from gvm_operator.decision.observed import attempt_of, job_uid_in
 
-Manifest = dict[str, Any]
 JobKey = tuple[str, str]
 """Namespace and name of a job."""
 _ObjectKey = tuple[str, str]

@@ -5,17 +5,16 @@ from collections.abc import Collection, Iterable
 from dataclasses import dataclass, field
 from typing import Any
 
+from gvm_api.base import Manifest
 from gvm_api.spec import KIND
 from gvm_api.status import JobStatus
 from gvm_operator.children.manifests import WORKLOADS
 from gvm_operator.clients.cluster import Cluster, ClusterError
-from gvm_operator.decision.actions import Action, Adopt, Create, Delete, DeleteJob, Patch, describe
+from gvm_operator.decision.actions import Action, Adopt, Create, Delete, Patch, describe
 from gvm_operator.decision.adoption import owner_reference
 from gvm_operator.decision.observed import job_uid_in
 
 logger = logging.getLogger(__name__)
-
-Manifest = dict[str, Any]
 
 
 @dataclass(kw_only=True, slots=True)
@@ -80,8 +79,6 @@ class Executor:
                 self._cluster.delete(kind, self._namespace, name, uid=uid, force=True)
             case Delete(kind=kind, name=name, uid=uid):
                 self._cluster.delete(kind, self._namespace, name, uid=uid)
-            case DeleteJob(uid=uid):
-                self._cluster.delete(KIND, self._namespace, self._job["metadata"]["name"], uid=uid)
         return None
 
     def _adopt(self, orphan: Adopt) -> Manifest | None:

@@ -9,22 +9,15 @@ from typing import Any
 
 import kopf
 
-from gvm_api.spec import API_VERSION, KIND
+from gvm_api.spec import KIND
 from gvm_operator.children.labels import JOB_LABEL
+from gvm_operator.children.workload import KUEUE_WORKLOAD
+from gvm_operator.clients.cluster import CHILD_KINDS, RESOURCES
 from gvm_operator.decision.observed import Manifest
 from gvm_operator.runtime.controller import Controller
 
-_CHILDREN = (
-    ("v1", "configmaps", "ConfigMap"),
-    ("v1", "services", "Service"),
-    ("v1", "persistentvolumeclaims", "PersistentVolumeClaim"),
-    ("v1", "pods", "Pod"),
-    ("apps/v1", "deployments", "Deployment"),
-    ("batch/v1", "jobs", "Job"),
-    ("networking.k8s.io/v1", "networkpolicies", "NetworkPolicy"),
-)
+_WATCHED = [kind for kind in CHILD_KINDS if kind != "PodDisruptionBudget"]
 """PodDisruptionBudgets are only found by listing, because not every cluster supports policy/v1."""
-_WORKLOADS = ("kueue.x-k8s.io/v1beta2", "workloads", "Workload")
 
 
 def registry(
@@ -56,10 +49,10 @@ def registry(
             raise RuntimeError(f"no complete listing for {controller.seconds_since_resync:.0f} s")
         return controller.seconds_since_resync
 
-    kopf.on.event(API_VERSION, "gvmtrainingjobs", registry=handlers, id=KIND)(_event_handler(controller, KIND))
-    for version, plural, kind in (*_CHILDREN, *((_WORKLOADS,) if serves_queues else ())):
+    kopf.on.event(*RESOURCES[KIND], registry=handlers, id=KIND)(_event_handler(controller, KIND))
+    for kind in (*_WATCHED, *((KUEUE_WORKLOAD,) if serves_queues else ())):
         has_label = {JOB_LABEL: kopf.PRESENT}
-        kopf.on.event(version, plural, labels=has_label, registry=handlers, id=kind)(_event_handler(controller, kind))
+        kopf.on.event(*RESOURCES[kind], labels=has_label, registry=handlers, id=kind)(_event_handler(controller, kind))
     return handlers
 
 
@@ -88,6 +81,6 @@ def settings() -> kopf.OperatorSettings:
     settings.watching.client_timeout = 330
     settings.watching.connect_timeout = 5
     settings.queueing.worker_limit = 64
-    for version, plural, _ in (*_CHILDREN, _WORKLOADS):
-        settings.watching.label_selectors[version, plural] = JOB_LABEL
+    for kind in (*_WATCHED, KUEUE_WORKLOAD):
+        settings.watching.label_selectors[RESOURCES[kind]] = JOB_LABEL
     return settings

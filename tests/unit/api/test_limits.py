@@ -22,11 +22,5 @@ def test_deep_json_is_refused_with_its_line(text):
         parse_json(text + "\n", line=7)
 
 
-def test_in_a_whole_file_the_line_is_the_one_that_goes_too_deep():
-    text = '[\n"' + "[" * 99 + '\\"\\\\",\n' + nested(5000) + ",\n1\n]"
-    with pytest.raises(LimitError, match=r"^line 3: "):
-        parse_json(text)
-
-
 def test_a_decoder_chooses_how_numbers_are_read():
     assert parse_json("[0.50]", decoder=json.JSONDecoder(parse_float=str)) == ["0.50"]

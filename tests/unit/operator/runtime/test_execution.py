@@ -15,7 +15,7 @@ import pytest
 
 from gvm_api.status import Condition, JobProgress, JobStatus, RoleStatus
 from gvm_operator.clients.cluster import ClusterError
-from gvm_operator.decision.actions import Create, Delete, DeleteJob, Patch
+from gvm_operator.decision.actions import Create, Delete, Patch
 from gvm_operator.runtime.execution import ActionResults, Executor, status_patch
 
 
@@ -154,9 +154,9 @@ def test_delete_removes_only_the_object_with_the_given_uid(cluster, job) -> None
 
 
 def test_the_job_itself_is_deleted_by_its_uid(cluster, job) -> None:
-    perform(cluster, job, DeleteJob(uid="uid-of-an-earlier-one"))
+    perform(cluster, job, Delete(kind=job["kind"], name=job["metadata"]["name"], uid="uid-of-an-earlier-one"))
     assert cluster.names("GVMTrainingJob") == ["a"]
-    perform(cluster, job, DeleteJob(uid=job["metadata"]["uid"]))
+    perform(cluster, job, Delete(kind=job["kind"], name=job["metadata"]["name"], uid=job["metadata"]["uid"]))
     assert cluster.names("GVMTrainingJob") == []
 
 

@@ -21,7 +21,7 @@ import pytest
 import yaml
 from aiohttp import web
 
-from gvm_operator.clients.cluster import CHILD_KINDS, RESOURCES
+from gvm_operator.clients.cluster import CHILD_KINDS, RESOURCES, _path
 from gvm_operator.runtime import handlers
 
 WATCHED = {"GVMTrainingJob", *CHILD_KINDS} - {"PodDisruptionBudget"}
@@ -29,7 +29,7 @@ LABEL = "gvm.rlhflow.dev/job"
 
 
 SERVED = {
-    **RESOURCES,
+    **{kind: _path(kind, "") for kind in RESOURCES},
     "Namespace": "api/v1/namespaces",
     "CustomResourceDefinition": "apis/apiextensions.k8s.io/v1/customresourcedefinitions",
 }
@@ -219,7 +219,7 @@ def test_controller_receives_existing_added_modified_and_deleted_objects(kubecon
     assert controller.said[-1] == "stop"
     assert {method for method, *_ in api.requests} == {"GET"}, "kopf leaves no annotation and no finalizer"
     looked_at = {path for _, path, query in api.requests if "watch" in query}
-    assert looked_at == {RESOURCES[kind] for kind in WATCHED}
+    assert looked_at == {_path(kind, "") for kind in WATCHED}
 
 
 def test_watches_are_limited_to_job_children_in_the_configured_namespaces(kubeconfig: Path) -> None:

@@ -56,10 +56,7 @@ def test_a_claim_is_only_shared_between_nodes_if_the_job_needs_that(cluster, ope
 def test_a_default_that_ties_gpu_pods_to_one_node_is_named_and_so_is_a_late_override(cluster, operator):
     with_default(operator, access_modes=(ONCE,))
     start(cluster, operator, new_job, until="Starting", learner=TWO_NODES, rollout=SERVERS)
-    assert (
-        "jobDefaults leave out ReadWriteMany, so all 2 of the learner's pods must fit on one node, with 16 GPUs"
-        in accepted(cluster)
-    )
+    assert "claim a-run, the 2 pods of learner must fit on one node, with 16 GPUs" in accepted(cluster)
     cluster.edit("storage", accessModes=[MANY])
     operator.run(1)
     assert "ReadWriteMany was not applied, because claim a-run has ReadWriteOnce" in accepted(cluster)

@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 from job_lives import ALL_KINDS, DONE, start, told
 
-from gvm_operator.decision.actions import DeleteJob
+from gvm_operator.decision.actions import Delete
 
 END = {
     "Running": ["ConfigMap", "Job", "NetworkPolicy", "PersistentVolumeClaim", "Secret", "Service"],
@@ -52,7 +52,7 @@ def test_a_finished_job_is_deleted_when_its_time_to_live_is_over(cluster, operat
     assert operator.refresh().look().actions == ()
     cluster.wait(1)
     uid = cluster.job()["metadata"]["uid"]
-    assert operator.refresh().look().actions == (DeleteJob(uid=uid),)
+    assert operator.refresh().look().actions == (Delete(kind="GVMTrainingJob", name="a", uid=uid),)
     cluster.step(2)
     assert [*cluster.objects] == [("PersistentVolumeClaim", "default", "a-run")]
 
@@ -63,7 +63,7 @@ def test_zero_ttl_deletes_the_job_as_soon_as_it_finishes(cluster, operator, make
     operator.progress = DONE
     cluster.step()
     decision = operator.refresh().look()
-    assert told(decision) == ["DeleteJob the job"]
+    assert told(decision) == ["Delete GVMTrainingJob a"]
     assert decision.status.phase == "Succeeded"
     assert cluster.names("GVMTrainingJob") == []
 
@@ -75,7 +75,7 @@ def test_a_time_to_live_can_be_set_when_the_job_is_finished(cluster, operator, m
     operator.run(3)
     cluster.wait(1000)
     cluster.edit("runPolicy", ttlSecondsAfterFinished=60)
-    assert told(operator.refresh().look()) == ["DeleteJob the job"]
+    assert told(operator.refresh().look()) == ["Delete GVMTrainingJob a"]
 
 
 def test_servers_that_were_kept_go_when_the_cleanup_policy_changes(cluster, operator, make_job) -> None:

@@ -165,7 +165,7 @@ def test_a_claim_that_can_only_be_read(cluster, operator):
 def test_a_kept_claim_that_is_too_small(cluster, operator):
     start(cluster, operator, new_job, storage=RETAIN | {"accessModes": ["ReadWriteOnce"]})
     create_again(cluster, storage={"size": "1Gi", "storageClassName": "fast", "accessModes": ["ReadWriteMany"]})
-    for value in ("1Gi", "fast", "ReadWriteMany"):
+    for value in ("fast", "ReadWriteMany"):
         says(operator, f"{value} was not applied")
     says(operator, "has ReadWriteOnce; the pods are placed to suit the claim")
     create_again(cluster, storage={"size": "1024Gi", "accessModes": ["ReadWriteOnce"]})
