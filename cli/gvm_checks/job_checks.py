@@ -2,13 +2,10 @@
 
 import os
 import re
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, nullcontext
 from functools import partial
 from pathlib import Path
-from typing import Annotated
-
-import typer
 
 from gvm_api.errors import SpecError, SpecProblem, refusals
 from gvm_api.job_file.proved_faults import proved_faults
@@ -26,7 +23,6 @@ from gvm_checks.model_support import (
     unless_other_image,
 )
 from gvm_checks.queue_checks import queue_warnings
-from gvm_cli.terminal import printable
 from gvm_host.model_folder import (
     ambiguous_model,
     check_folder,
@@ -41,13 +37,6 @@ from gvm_operator.children.placement import one_node_warnings
 from gvm_runs.pins import NEW_RUN, RunPins
 
 STATIC_CHECKS = "GVM_STATIC_CHECKS"
-Static = Annotated[
-    bool,
-    typer.Option(
-        "--static",
-        help=f"Skip the dry run: run none of the job's code, and download no tokenizer. So does {STATIC_CHECKS}=1.",
-    ),
-]
 Show = Callable[[str], None]
 Progress = Callable[[str], AbstractContextManager[Callable[[int, int], None]]]
 """Takes a title, and gives a function that is told how much of a total is done."""
@@ -167,12 +156,6 @@ def _dry_run(job: GVMTrainingJob, *, runs_here: bool, request: Request, is_brief
             show(f"not tried: {finding.text}" if finding.kind == "untried" else finding.text)
     if problems:
         raise InvalidJobError(problems)
-
-
-def warn(warnings: Iterable[str]) -> None:
-    """Print each warning once, to standard error."""
-    for warning in dict.fromkeys(warnings):
-        typer.echo(f"gvm: warning: {printable(warning)}", err=True)
 
 
 def _model(job: GVMTrainingJob, *, runs_here: bool, is_new: bool) -> Iterator[str]:

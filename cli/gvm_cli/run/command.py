@@ -17,7 +17,7 @@ from gvm_api.paths import with_value
 from gvm_api.spec import GVMTrainingJob
 from gvm_api.spec.affects import Affects
 from gvm_api.spec.defaults import conflicts
-from gvm_checks.job_checks import Static, check_job, warn
+from gvm_cli.checking import Static, check_job
 from gvm_cli.job_argument import JobFile, Overrides, read_here
 from gvm_cli.packages import exit_unless_installed
 from gvm_cli.records import local_runs
@@ -37,7 +37,7 @@ from gvm_cli.run.resuming import (
     without_known_rates,
 )
 from gvm_cli.run.signals import end_on_signals
-from gvm_cli.terminal import exit_on_problems, new_console, printable
+from gvm_cli.terminal import exit_on_problems, new_console, printable, warn
 from gvm_operator.children.unknown_keys import refuse_unknown_keys
 from gvm_runs.continuation import length_obstacle
 from gvm_runs.directory import RunDirectory
