@@ -73,7 +73,6 @@ nav:
   - examples/README.md
   - First job: examples/first/README.md
   - Reasoning: examples/reasoning/README.md
-  - Reverse: examples/reverse/README.md
   - Arithmetic: examples/arithmetic/README.md
   - Sorting: examples/sorting/README.md
   - Countdown: examples/countdown/README.md

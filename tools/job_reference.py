@@ -16,7 +16,7 @@ from gvm_api.base import section_of
 from gvm_api.job_file.changes import ON_RESUME, WHILE_SUSPENDED
 from gvm_api.spec import API_VERSION, KIND, JobSpec, PodSpec
 from gvm_api.spec.affects import Affects
-from gvm_api.spec.defaults import POLICY
+from tools.crd import retired
 from tools.crd.definition import schema
 from tools.crd.immutability import fields
 from tools.crd.rules import declared_rules
@@ -38,8 +38,6 @@ metadata:
 spec:
   model: {{path: Qwen/Qwen2.5-Math-1.5B}}
   dataset: {{path: train.jsonl}}
-  algorithm: {{name: grpo}}                # for short responses, add baseline: weighted
-  allocation: {{policy: {POLICY}}}
 ```
 
 Fields marked “–” have no default; the description says what happens if they are unset. A quantity is an amount in
@@ -52,11 +50,8 @@ MAIN_FIELDS = {
     "dataset.promptField": "the column with the question",
     "dataset.answerField": "the column with the answer",
     "reward.type": "how responses are judged",
-    "algorithm.name": "the objective",
     "algorithm.maxIterations": "the length of the run",
-    "algorithm.promptsPerIteration": "how many prompts an iteration considers",
-    "allocation.policy": "which of them are sampled",
-    "allocation.samplesPerPrompt": "the budget",
+    "algorithm.samplesPerIteration": "the batch",
     "rollout.maxResponseTokens": "the longest response",
     "rollout.resources": "each server's GPUs",
     "learner.resources": "the learner's GPUs",
@@ -96,6 +91,7 @@ class Row(NamedTuple):
 def text() -> str:
     """The whole page as Markdown."""
     whole = schema()
+    retired.drop_from(whole)
     _add_defaults_in_lists(whole)
     job = whole["properties"]
     rows = [row for row in _rows(job["status"], "") if row.top not in names.ROLES or "." not in row.path]  # as roles[]

@@ -24,6 +24,15 @@ def keep_in(job: Schema) -> None:
             section[name]["enum"] = [*section[name]["enum"], *row.values]
 
 
+def drop_from(job: Schema) -> None:
+    """Undo `keep_in`, which leaves what a new job may have."""
+    for row, section, name in _rows(job):
+        if not row.values:
+            del section[name]
+        elif "enum" in section[name]:
+            section[name]["enum"] = [value for value in section[name]["enum"] if value not in row.values]
+
+
 def rules(job: Schema) -> Iterator[Validation]:
     """Rules for the whole job. Only one that is being created has no status."""
     for row, _, _ in _rows(job):

@@ -395,12 +395,12 @@ def test_gpus_that_cannot_share_the_heads_are_refused_with_the_most_that_can(tmp
 
 def test_a_model_of_the_hub_that_cannot_be_reached_is_one_line_with_the_fix(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("huggingface_hub.constants.HF_HUB_OFFLINE", True)
-    done = planned(str(ROOT / "examples/grpo.yaml"))
+    done = planned(str(ROOT / "examples/qwen2.5-math-1.5b.yaml"))
     assert done.exit_code == 2
     (line,) = done.output.splitlines()
     assert "cannot be downloaded from the hub" in line
     assert "put the model's config.json into a folder and pass it with --model" in line
-    other = planned(str(ROOT / "examples/grpo.yaml"), "--model", "org/other")
+    other = planned(str(ROOT / "examples/qwen2.5-math-1.5b.yaml"), "--model", "org/other")
     assert "config.json of 'org/other' cannot be downloaded from the hub" in other.output
 
 

@@ -35,7 +35,6 @@ def test_example_list_is_complete_and_job_names_are_unique() -> None:
         "countdown",
         "distillation",
         "first",
-        "grpo",
         "private-model",
         "queue",
         "qwen2.5-math-1.5b",
@@ -117,8 +116,8 @@ def test_the_example_of_two_nodes_shards_over_sixteen_gpus() -> None:
     assert num_gpus(spec) == (8, 16)
 
 
-def test_the_grpo_example_gives_every_sampled_prompt_a_group() -> None:
-    spec = spec_of("grpo")
+def test_the_1_5b_run_gives_every_sampled_prompt_a_group() -> None:
+    spec = spec_of("qwen2.5-math-1.5b")
     assert (spec.algorithm.name, spec.allocation.policy) == ("grpo", "gvm_auto")
     budget = samples_per_iteration(spec) / spec.algorithm.prompts_per_iteration
     assert selected_width("rloo", budget, spec.allocation) == 4

@@ -33,6 +33,9 @@ def test_every_field_is_listed_in_its_section_with_type_default_and_meaning(api_
             continue
         if re.search(r"(env|volumes|volumeMounts)\[\]|podTemplate\.", field):
             continue  # pieces of the Kubernetes API, which are documented there
+        if node.get("description") == "Retired.":
+            assert field not in fields_by_section[f"spec.{section}"]
+            continue
         row = (
             fields_by_section[f"spec.{section}"].get(field)
             or fields_by_section["Pod settings" if section in ROLES else "Two stages"][field]
@@ -42,6 +45,7 @@ def test_every_field_is_listed_in_its_section_with_type_default_and_meaning(api_
         assert row[2] == " ".join(node["description"].split()).replace("|", "\\|"), path
         checked += 1
     assert checked > 120
+    assert fields_by_section["spec.algorithm"]["baseline"][0] == "`group`, `weighted`"
     assert fields_by_section["spec.reward"]["parts[].url"] == ["string", "–", "As `reward.url`."]
     assert fields_by_section["spec.model"]["path"][:2] == ["string", "**required**"]
     assert fields_by_section["spec.model"]["revision"][:2] == ["string", "–"]
