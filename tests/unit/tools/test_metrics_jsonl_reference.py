@@ -42,7 +42,8 @@ def test_every_key_of_a_recorded_run_is_listed(archive):
     with tarfile.open(archive) as packed:
         lines = [json.loads(line) for line in packed.extractfile("run/metrics.jsonl")]
     assert len(lines) > 1
-    retired = set(re.findall(r"`(\w+)`", LINE.partition("may also have")[2].partition("\n\n")[0]))
+    upgrading = (ROOT / "docs/api-policy.md").read_text()
+    retired = set(re.findall(r"`(\w+)`", upgrading.partition("may also have")[2].partition("\n")[0]))
     assert [undocumented(line, types_by_key(LINE)) - retired for line in lines] == [set()] * len(lines)
 
 
