@@ -136,22 +136,6 @@ def sft_remark(groups: Sequence[Group]) -> str:
     return f"{remark}, and its cost is not counted." if starts else ""
 
 
-def steps_remark(groups: Sequence[Group]) -> str:
-    """A remark if runs took different numbers of optimiser steps, otherwise empty."""
-    runs = [run for group in groups for run in group.runs]
-    last = last_shared(runs)
-    if last is None:
-        return ""
-    steps = [(run, or_nan(_line(run, last).step)) for run in runs]
-    recorded = [(run, taken, _asked_steps(run, last)) for run, taken in steps if not math.isnan(taken)]
-    if len({taken for _, taken, _ in recorded}) < 2:
-        return ""
-    skipped = ", ".join(
-        f"{run.directory} {asked - taken:,.0f} of {asked:,}" for run, taken, asked in recorded if taken < asked
-    )
-    return f"Updates skipped for lack of a gradient, up to iteration {last}: {skipped}."
-
-
 def token_excess(groups: Sequence[Group]) -> float:
     """Largest relative difference of `token_means`. 0 if nothing is known."""
     means = [mean for mean in token_means(groups) if mean > 0]

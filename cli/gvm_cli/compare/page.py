@@ -9,7 +9,6 @@ from matplotlib.ticker import FuncFormatter
 from gvm_api.iteration import Metric
 from gvm_cli.compare.comparison import ITERATIONS, WALL_TIME, Comparison, Overlay, overlay, overlay_if_known
 from gvm_cli.compare.costs import COSTS, from_totals
-from gvm_cli.compare.differences import steps_remark
 from gvm_cli.compare.groups import Group
 from gvm_cli.compare.seed_statistics import FEWEST_SEEDS, mean_half
 from gvm_cli.compare.tables import METHOD, caption, result_table, run_table
@@ -90,9 +89,7 @@ def render(
             plots(drawn[:1], size="wide"),
             plots(drawn[1:]),
         ),
-        section(
-            "Runs", table(run_table(groups, comparison), kind="numbers"), paragraph(steps_remark(groups), kind="note")
-        ),
+        section("Runs", table(run_table(groups, comparison), kind="numbers")),
         section("How it was compared", definitions(METHOD)),
     )
 

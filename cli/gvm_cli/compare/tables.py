@@ -50,7 +50,6 @@ def remarks(groups: Sequence[Group], token_tolerance: float) -> list[str]:
     """Remarks on how reliable the comparison is. Generated tokens get one if they differ by more than the tolerance."""
     few = [group.label for group in groups if len(group.runs) < FEWEST_SEEDS]
     notes = [f"Fewer than three seeds for {', '.join(few)}: a difference may be chance."] if few else []
-    notes += [f"{group.label} has only one seed, so it has no interval." for group in groups if len(group.runs) == 1]
     excess = token_excess(groups)
     if excess > token_tolerance:
         spent = ", ".join(f"{group.label} {mean:,.0f}" for group, mean in zip(groups, token_means(groups), strict=True))
@@ -71,10 +70,7 @@ def remarks(groups: Sequence[Group], token_tolerance: float) -> list[str]:
         notes.append(f"The estimators differ too (spec.algorithm.baseline: {named}), so not all is due to allocation.")
     first, *others = dict.fromkeys(name for group in groups for run in group.runs for name in run.evaluation_sets)
     if others:
-        verbs = ("was", "is") if len(others) == 1 else ("were", "are")
-        notes.append(
-            f"Compared on {first} only; {', '.join(others)} {verbs[0]} measured too but {verbs[1]} not compared."
-        )
+        notes.append(f"Compared on {first} only, not on {', '.join(others)}.")
     return notes + [remark for group in groups for run in group.runs if (remark := _incomplete_remark(run))]
 
 

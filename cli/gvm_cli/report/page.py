@@ -2,6 +2,7 @@
 
 from collections.abc import Mapping, Sequence
 
+from gvm_api.migrations.new_jobs import refusals
 from gvm_api.status import TERMINAL
 from gvm_cli.drawing.html import (
     cards,
@@ -144,6 +145,8 @@ def _reproduction(run: Run) -> list[str]:
         f"{run.job.spec.algorithm.seed}. This report was written by gvm-operator {operator_version()}. Values of "
         "environment variables are hidden."
     )
+    if retired := refusals(run.job.spec.model_dump(mode="json")):
+        about += f" A new run needs changes first: {'; '.join(map(str, retired))}."
     if run.switches:
         about += " These are the run's last settings. It began with others, so this job alone does not repeat it."
     return [

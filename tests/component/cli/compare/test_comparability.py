@@ -14,7 +14,7 @@ from gvm_api.load import load_with_warnings
 from gvm_api.status import JobStatus
 from gvm_cli.compare import settings
 from gvm_cli.compare.comparability import caveats, check_comparable, sweep_remarks
-from gvm_cli.compare.differences import steps_remark, token_excess, token_means
+from gvm_cli.compare.differences import token_excess, token_means
 from gvm_cli.compare.groups import Group, read_groups
 from gvm_cli.compare.tables import remarks
 from gvm_cli.records.run import Run
@@ -219,14 +219,10 @@ def rewrite(run_dir: Path, key: str, values: dict[int, Any]) -> Path:
     return run_dir
 
 
-def test_updates_without_a_gradient_may_be_skipped_and_are_named(tmp_path: Path) -> None:
+def test_updates_without_a_gradient_may_be_skipped(tmp_path: Path) -> None:
     a = write_run(tmp_path / "a", policy="uniform", num_iterations=10)
     b = rewrite(write_run(tmp_path / "b", num_iterations=10), "step", {9: 35, 10: 38})
     assert not problems(a, b)
-    assert steps_remark(read_groups([str(a), str(b)])) == (
-        f"Updates skipped for lack of a gradient, up to iteration 10: {b} 2 of 40."
-    )
-    assert steps_remark(read_groups([str(a), str(a)])) == ""
     (problem,) = problems(a, rewrite(b, "step", {10: 37}))
     assert problem.startswith(f"optimiser steps at iteration 10: 37 in {b} but 40 in {a}, more than 5% apart; ")
 

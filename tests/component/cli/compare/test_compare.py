@@ -172,6 +172,11 @@ def test_verdict_claims_only_what_its_interval_supports(tmp_path: Path) -> None:
         assert said in accuracy
 
 
+def test_runs_that_were_all_averaged_are_said_to_be(tmp_path: Path) -> None:
+    (verdict,) = verdicts(compare_groups(groups_of(tmp_path, gvm=[rising(0.6), rising(0.9)])))
+    assert verdict.startswith("These 2 runs repeat one experiment with different seeds, so they were averaged.")
+
+
 def test_token_ratio_is_significant_only_with_five_seeds(tmp_path: Path) -> None:
     def about_tokens(name: str, num_seeds: int, gvm: Curve, spread: float = 0.0) -> str:
         shifts = np.linspace(-spread, spread, num_seeds) if num_seeds > 1 else [0]
@@ -223,12 +228,12 @@ def test_further_evaluation_sets_are_named_as_not_compared(tmp_path: Path) -> No
     file = groups[0].runs[0].directory / "metrics.jsonl"
     file.write_text(file.read_text().replace('"num_prompts": 100}}', '"num_prompts": 100}, "hard": {"accuracy": 0.1}}'))
     groups = read_groups([str(run.directory) for group in groups for run in group.runs])
-    assert remarks(groups, 0.1) == ["Compared on held-out only; hard was measured too but is not compared."]
+    assert remarks(groups, 0.1) == ["Compared on held-out only, not on hard."]
     file.write_text(
         file.read_text().replace('"hard": {"accuracy": 0.1}', '"hard": {"accuracy": 0.1}, "new": {"accuracy": 0.2}')
     )
     groups = read_groups([str(run.directory) for group in groups for run in group.runs])
-    assert remarks(groups, 0.1) == ["Compared on held-out only; hard, new were measured too but are not compared."]
+    assert remarks(groups, 0.1) == ["Compared on held-out only, not on hard, new."]
 
 
 def test_runs_are_paired_by_seed_where_both_have_the_same(tmp_path: Path) -> None:
@@ -274,8 +279,6 @@ def test_remarks_cover_few_seeds_unfinished_runs_and_unequal_tokens(tmp_path: Pa
     text = remarks(groups, 0.1)
     assert text == [
         "Fewer than three seeds for gvm, uniform: a difference may be chance.",
-        "gvm has only one seed, so it has no interval.",
-        "uniform has only one seed, so it has no interval.",
         "Generated tokens differ by 19% at the last shared iteration (gvm 3,570, uniform 3,000 on average). "
         "Results by tokens therefore compare different numbers of updates, "
         "and results by iterations different numbers of tokens.",

@@ -20,7 +20,7 @@ from cluster_in_memory import new_job
 from earlier_releases import ARCHIVES, release_of, unpack
 
 from gvm_api.iteration import EvaluationScore, IterationRecord
-from gvm_api.load import parse_job
+from gvm_api.load import validate_job
 from gvm_api.status import JobStatus
 from gvm_cli.records.figures import duration
 from gvm_cli.records.run import Run, read_run
@@ -624,8 +624,10 @@ def test_the_job_under_how_to_reproduce_is_what_the_run_of_any_release_used(tmp_
     run = read_run(unpack(archive, tmp_path) / "run")
     html = text_of(run).partition("How to reproduce</h2>")[2]
     _, *texts = re.findall(r"<pre[^>]*>(?:<code>)?(.*?)(?:</code>)?</pre>", html, flags=re.DOTALL)
-    short, whole = (parse_job(unescape(text), source="report").spec for text in texts)
+    short, whole = (validate_job(yaml.safe_load(unescape(text)), is_recorded=True).spec for text in texts)
     used = run.job.spec
+    if used.allocation.policy == "gvm":
+        assert "A new run needs changes first: " in html
     assert (
         (short.algorithm, short.allocation) == (whole.algorithm, whole.allocation) == (used.algorithm, used.allocation)
     )
