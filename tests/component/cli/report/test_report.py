@@ -21,6 +21,7 @@ from earlier_releases import ARCHIVES, release_of, unpack
 
 from gvm_api.iteration import EvaluationScore, IterationRecord
 from gvm_api.load import validate_job
+from gvm_api.paths import with_value
 from gvm_api.status import JobStatus
 from gvm_cli.records.figures import duration
 from gvm_cli.records.run import Run, read_run
@@ -626,8 +627,10 @@ def test_the_job_under_how_to_reproduce_is_what_the_run_of_any_release_used(tmp_
     _, *texts = re.findall(r"<pre[^>]*>(?:<code>)?(.*?)(?:</code>)?</pre>", html, flags=re.DOTALL)
     short, whole = (validate_job(yaml.safe_load(unescape(text)), is_recorded=True).spec for text in texts)
     used = run.job.spec
-    if used.allocation.policy == "gvm":
-        assert "A new run needs changes first: " in html
+    assert all(f"policy: {used.allocation.policy}\n" in text for text in texts)
+    if used.allocation.policy == "gvm":  # it is read as its successor
+        assert "A new run needs changes first: spec.allocation.policy: gvm is retired" in html
+        used = with_value(used, "allocation.policy", "gvm_auto")
     assert (
         (short.algorithm, short.allocation) == (whole.algorithm, whole.allocation) == (used.algorithm, used.allocation)
     )
