@@ -79,7 +79,7 @@ def signal_per_cost(
             Requests(spec, iteration, iteration - 1),
         )
         prompts = [Prompt(id=str(at), text="", answer="", token_ids=_PROMPT) for at in drawn]
-        costs = tuner.costs(tuner.for_sampling(len(prompts)).width) if baseline else None
+        costs = tuner.costs(tuner.for_sampling(len(prompts)).group_size) if baseline else None
         ids = [prompt.id for prompt in prompts]
         rules = allocator.rules(requests.rules(ids, seed=seed, costs=costs))
         groups = []
@@ -93,7 +93,7 @@ def signal_per_cost(
             baseline.prepare(groups)
         trained = training_samples(groups, estimator)
         generated = sum(rollout.num_generated for group in groups for rollout in group.rollouts)
-        scale, signals = trl_scale(groups, (), estimator, width=1) * generated, defaultdict[str, float](float)
+        scale, signals = trl_scale(groups, (), estimator) * generated, defaultdict[str, float](float)
         lengths = np.array([len(sample.response_token_ids) for sample in trained])
         for sample, length in zip(trained, lengths.tolist(), strict=True):
             weight = sample.weight * scale * sample.advantages[0]

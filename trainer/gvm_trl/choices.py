@@ -8,7 +8,7 @@ from typing import NamedTuple
 import numpy as np
 
 from gvm_allocator.allocation.arrays import FloatArray
-from gvm_trainer.method.predictor.cost_aware import Forecast
+from gvm_trainer.method.predictor.groups import Forecast
 from gvm_trainer.method.selection.uniform_estimates import ChosenGroup
 
 _MOST_AWAITED = 256

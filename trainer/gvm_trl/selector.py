@@ -134,7 +134,7 @@ class Selector:
                 self._predictor.forget(choice.forecast)
             results = [(len(judged.get(row, ())), better.get(row, 0)) for row in choice.candidates]
             num_judged, num_better = np.array(results, dtype=np.float64).T
-            self._predictor.learn(choice.forecast, num_judged, num_better)  # it warns if it has to start again
+            self._predictor.learn(choice.forecast, num_judged, num_better)
         is_complete = choice.rows and not choice.awaited
         return self._uniform.estimate(choice.chances, choice.beliefs, choice.groups()) if is_complete else None
 

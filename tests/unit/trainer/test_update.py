@@ -96,7 +96,7 @@ def trained_on(
     estimator = build_estimator(spec)
     replay = Replay(spec=spec, estimator=estimator, prices=GPU_LIKE, training=cast(Any, None), code_checksum="")
     replay.buffer.add(1, stored)
-    fitting = [BaselineFitting(estimator.baseline, pytest.fail)] if estimator.baseline else []
+    fitting = [BaselineFitting(estimator.baseline)] if estimator.baseline else []
     updater = Updater(
         spec, estimator, [*fitting, replay], collective=cast(Any, updates), reporter=listener, parity=AsyncMock()
     )

@@ -27,9 +27,8 @@ from gvm_trainer.method.estimator.choice import estimator_of
 from gvm_trainer.method.estimator.weighting import Estimator
 from gvm_trainer.method.extension import Extension
 from gvm_trainer.method.predictor.groups import GroupPredictor
-from gvm_trainer.method.predictor.prediction import BudgetedPrediction, PromptReader
+from gvm_trainer.method.predictor.prediction import BudgetedPrediction
 from gvm_trainer.method.schedules.base import Schedule
-from gvm_trainer.method.schedules.parts import Prediction
 from gvm_trainer.method.schedules.requests import chooses_by_spread
 from gvm_trainer.method.schedules.sequential import Sequential
 from gvm_trainer.method.schedules.two_stage.schedule import TwoStage
@@ -84,7 +83,7 @@ def build_schedule(
             focus=focus,
             spread=spread,
             tuner=tuner if is_tuned else None,
-            predictor=_prediction(spec, tuner, PromptReader(collective), reporter),
+            predictor=_prediction(spec, tuner, collective, reporter),
         )
     schedule = kind(
         spec=spec,
@@ -98,12 +97,12 @@ def build_schedule(
     return schedule, parts
 
 
-def _prediction(spec: JobSpec, tuner: Tuner, reader: PromptReader, reporter: Reporter) -> Prediction | None:
+def _prediction(spec: JobSpec, tuner: Tuner, collective: Collective, reporter: Reporter) -> BudgetedPrediction | None:
     if not spec.predicts_accept_rates:
         return None
     sources = [source.name for source in spec.dataset.sources]
     predictor = GroupPredictor(sources, is_broad=chooses_by_spread(spec))
-    return BudgetedPrediction(predictor, tuner, reader, reporter, is_colocated=spec.rollout.sleeps)
+    return BudgetedPrediction(predictor, tuner, collective, reporter, is_colocated=spec.rollout.sleeps)
 
 
 async def open_extensions(
@@ -122,7 +121,7 @@ async def open_extensions(
     """The job's extensions, in the order in which they act. Their connections last as long as the stack is open."""
     extensions: list[Extension] = []
     if (baseline := fitted_baseline(estimator)) is not None:
-        extensions.append(BaselineFitting(baseline, warn))
+        extensions.append(BaselineFitting(baseline))
     if spec.replays:
         extensions.append(
             Replay(spec=spec, estimator=estimator, prices=prices, training=training, code_checksum=code_checksum)

@@ -13,7 +13,7 @@ from scipy.optimize import nnls  # type: ignore[import-untyped]  # no stubs
 from scipy.special import betaincinv, comb  # type: ignore[import-untyped]  # no stubs
 
 from gvm_trainer.allocation.saved_arrays import FloatArray
-from gvm_trainer.factory.checks import Predictor
+from gvm_trainer.method.predictor.regression import Predictor
 
 _NUM_RATES = 100
 _NUM_FOLDS = 8

@@ -66,7 +66,11 @@ def test_the_tuner_expects_the_work_that_a_group_adds(estimator, width):
         samples = [sample for sample, is_kept in zip(samples_of([group]), is_trained, strict=True) if is_kept]
         added += p**k * (1 - p) ** (width - k) * counted([other, group], samples_of([other]) + samples)
 
-    choices = {"rejected_share": float(estimator == "baseline"), "width": width, "selection": Selection(False, 0.1)}
+    choices = {
+        "rejected_share": float(estimator == "baseline"),
+        "group_size": width,
+        "selection": Selection(False, 0.1),
+    }
     one = np.ones(1)
     tokens = {
         "prompt_tokens": 270 * one,
@@ -101,7 +105,7 @@ def test_expected_shared_tokens_are_the_mean_over_all_batches():
 def test_long_questions_are_a_reason_for_groups_but_a_template_is_not(tmp_path, prices, template, question, has_groups):
     tuner, resumed = Tuner(SPEC, prices, None), Tuner(SPEC, prices, None)
     tuner.observe_samples(iteration(template=template, question=question))
-    assert (tuner.for_sampling(512).width > 1) == has_groups
+    assert (tuner.for_sampling(512).group_size > 1) == has_groups
     tuner.save(tmp_path)
     if prices.sharing is None:
         file = tmp_path / "sampled.safetensors"

@@ -267,7 +267,7 @@ def test_no_width_is_chosen_for_another_policy() -> None:
     assert (min(run.sizes - {0}), "width" in run.decisions) == (1, False)
 
 
-def test_nan_hidden_states_reset_the_predictor_and_keep_rates_finite() -> None:
+def test_nan_hidden_states_reset_the_predictor_and_keep_rates_finite(caplog) -> None:
     run = Run(CHEAP, by_hidden=3.0)
     run.iterate(5)
 
@@ -275,7 +275,9 @@ def test_nan_hidden_states_reset_the_predictor_and_keep_rates_finite() -> None:
         return np.full((len(prompts), 8), np.nan)
 
     run.read = read
-    assert run.iterate().reason == "the predictor starts again, because the policy's hidden states are not all numbers"
+    with caplog.at_level("INFO"):
+        run.iterate()
+    assert "starts again, because the policy's hidden states are not all numbers" in caplog.text
     assert len(run.rates) == NUM_CONSIDERED
     assert np.isfinite(run.rates).all()
 
@@ -337,7 +339,7 @@ def test_the_tuner_simulates_the_chances_that_gvm_auto_gives(is_broad, share):
 def test_hidden_states_are_worth_less_to_a_broad_choice_and_nothing_if_every_prompt_is_sampled():
     def saving(is_broad, num_samples):
         lengths = {"prompt_tokens": np.full(512, 10.0), "accepted_tokens": 400, "rejected_tokens": 400}
-        method = {"estimator": "rloo", "width": 4, "rejected_share": 0, "selection": Selection(is_broad, 0.1)}
+        method = {"estimator": "rloo", "group_size": 4, "rejected_share": 0, "selection": Selection(is_broad, 0.1)}
         model = CostModel(rates=np.full(512, 0.3), num_samples=num_samples, prices=CHEAP, **lengths, **method)
         return best_stride(model, 0.3)[1]
 

@@ -1,13 +1,11 @@
 """Fits the job's baseline after each iteration. The estimator subtracts it in the next one."""
 
-from collections.abc import Callable
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
 
 import numpy as np
 
-from gvm_api.wording import percent
 from gvm_tasks.datatypes.samples import SampledBatch
 from gvm_trainer.engine.gang import Tensors
 from gvm_trainer.engine.hooks import ForwardHook
@@ -19,17 +17,12 @@ from gvm_trainer.method.extension import Extension
 from gvm_trainer.records.iteration_metrics import Trained
 from gvm_trainer.records.work import Updates
 
-_MOSTLY_GRADED = 0.3
-"""A `Levels.graded_share` that partial credit rarely reaches. A threshold through a normal distribution leaves 0.36."""
-
 
 @dataclass
 class BaselineFitting(Extension):
-    """Keeps a baseline up to date, and warns if it lacks the groups that it needs."""
+    """Keeps a baseline up to date."""
 
     baseline: Baseline
-    warn: Callable[[str], None]
-    _has_advised_groups: bool = field(default=False, init=False)
 
     def prepare(self, batch: SampledBatch) -> None:
         """See `Baseline.prepare`."""
@@ -39,22 +32,9 @@ class BaselineFitting(Extension):
         """Record the baseline that was used, and fit the next one."""
         decisions = {**trained.decisions, "baseline": self.baseline.decision}
         self.baseline.learn(batch.groups, [(samples, stats.for_baseline) for samples, stats in updates])
-        self._advise_groups(batch)
         # Thinning prefers surprising responses, so the updates would overstate the entropy.
         updated = trained.updated.model_copy(update={"entropy": _entropy(batch)}) if updates else trained.updated
         return replace(trained, decisions=decisions, updated=updated)
-
-    def _advise_groups(self, batch: SampledBatch) -> None:
-        if self._has_advised_groups or any(len(group.rollouts) > 1 for group in batch.groups):
-            return
-        share = max((levels.graded_share for levels in self.baseline.levels.by_source.values()), default=0.0)
-        if share > _MOSTLY_GRADED:
-            self._has_advised_groups = True
-            self.warn(
-                f"{percent(share)} of the rewards' variance lies among responses with the same verdict. If that is "
-                "because their level depends on the prompt, a baseline for single samples cannot remove it, and groups "
-                "learn faster: use policy gvm_auto with allocation.maxSamples of at least 4"
-            )
 
     def save(self, directory: Path) -> None:
         """See `Part.save`."""

@@ -41,10 +41,9 @@ class Levels(NamedTuple):
     """The mean rewards of the two kinds of responses between which p̂ decides, see `Group.better_rollouts`."""
     correlation: float = FIRST_CORRELATION
     """c of `other_responses`."""
-    graded_share: float = 0.0
-    """The share of the rewards' variance that acceptance does not explain."""
     prompt_share: float = 0.0
-    """The part of that which lies between prompts. 0 as long as no prompt has had two samples."""
+    """The share of the rewards' variance that lies between prompts and that acceptance does not explain. 0 as long as
+    no prompt has had two samples."""
     verdict_weight: float = 1.0
     """The variance within a prompt, relative to that of rewards with two levels and the same mean, up to 1. It is small
     if middling rewards come from prompts with a middling level, and not from a mix of right and wrong responses."""
@@ -119,7 +118,6 @@ def measure_levels(rows: FloatArray) -> Levels:
     beyond_verdict = rewards - np.where(is_accepted, accepted, rejected)
     return levels._replace(
         correlation=measure_correlation(prompts, rewards - worse - (better - worse) * rates),
-        graded_share=float(np.mean(beyond_verdict**2)) / variance,
         prompt_share=max(covariance_within(2 * prompts + is_accepted, beyond_verdict), 0.0) / variance,
         verdict_weight=_verdict_weight(prompts, (rewards - low) / span),
         has_both_verdicts=0 < is_accepted.sum() < is_accepted.size,

@@ -12,7 +12,7 @@ from gvm_trainer.method.estimator.weighting import Estimator, StoredResponse
 
 
 def trl_scale(
-    groups: Sequence[Group], replayed: Sequence[StoredResponse], estimator: Estimator, *, width: int
+    groups: Sequence[Group], replayed: Sequence[StoredResponse], estimator: Estimator, *, group_size: int = 1
 ) -> float:
     """The factor for the weights of an iteration's samples.
 
@@ -25,12 +25,12 @@ def trl_scale(
         groups: all considered prompts.
         replayed: the stored responses that are trained on too. Each counts as a prompt.
         estimator: the one that gave the weights.
-        width: the plan's. With a fitted baseline, a group has the weight of that many prompts.
+        group_size: the plan's `width`. With a fitted baseline, a group has the weight of that many prompts.
     """
     if estimator.weighting == "token_mean":
         return 1.0
     sampled, num_considered = [group for group in groups if group.rollouts], len(groups) + len(replayed)
-    worth = 1 if estimator.baseline is None else width
+    worth = 1 if estimator.baseline is None else group_size
     if estimator.weighting == "sequence_mean":
         return num_considered / max(worth * len(sampled) + len(replayed), 1)
     num_tokens = worth * sum(_mean_length(group, estimator) for group in sampled)

@@ -77,13 +77,13 @@ def training_samples(
     estimator: Estimator,
     *,
     focus: float = 0.0,
-    width: int = 1,
+    group_size: int = 1,
     replayed: Sequence[StoredResponse] = (),
     scale: float = 1.0,
 ) -> list[TrainingSample]:
     """The samples of a mini-batch, with their advantages and weights.
 
-        weight = share of the mini-batch · thinning / tokens · width · share of new prompts · scale
+        weight = share of the mini-batch · thinning / tokens · group size · share of new prompts · scale
 
     Example: 8 prompts were considered, two were sampled twice each, and 2 stored responses are replayed. The job has
     prompt_mean with T0 = 100 and a fitted baseline, and `trl_scale` is 5. For a response that thinning kept with
@@ -92,7 +92,7 @@ def training_samples(
         share of the mini-batch  1/8 · 1/2  its prompt is one of 8, and it is one of that prompt's 2 responses
         thinning                 4          it also stands for the 3 like it that were dropped
         tokens                   100
-        width                    2          a pair stands for two prompts with one sample each
+        group size               2          a pair stands for two prompts with one sample each
         share of new prompts     8/10       each stored response counts as one more prompt
         weight                   1/16 · 4 / 100 · 2 · 8/10 · 5 = 0.02
 
@@ -102,8 +102,8 @@ def training_samples(
         groups: every prompt of the mini-batch, including those without rollouts.
         estimator: advantage and weighting.
         focus: the plan's focus. Above 0, RAFT's advantages are the `accepted_weight` of their prompt.
-        width: the plan's width. It only counts with a fitted baseline, whose gradient would otherwise shrink when the
-            groups grow, so that Adam, which remembers earlier gradients, would take smaller steps.
+        group_size: the plan's `width`. It only counts with a fitted baseline, whose gradient would otherwise shrink
+            when the groups grow, so that Adam, which remembers earlier gradients, would take smaller steps.
         replayed: stored responses, one for each further prompt. They keep the log-probabilities of the policy that
             drew them, so losses with a ratio apply importance weights.
         scale: one factor for the whole iteration, see `trl_scale`.
@@ -122,7 +122,7 @@ def training_samples(
 
     samples = []
     for group, rollout, advantage, share in kept:
-        thinning, num_prompts = (1.0, 1) if baseline is None else (baseline.factor(rollout), width)
+        thinning, num_prompts = (1.0, 1) if baseline is None else (baseline.factor(rollout), group_size)
         weight = share * thinning / tokens(rollout) * num_prompts * (num_new / num_all) * scale
         samples.append(_training_sample(group, rollout, advantage, weight, estimator))
     for stored in replayed:

@@ -39,7 +39,11 @@ class Evidence:
 
     @property
     def trust(self) -> float:
-        """The real change that is expected, as a multiple of the proposed one."""
+        """The real change that is expected, as a multiple of the proposed one.
+
+        Example: it is ½ without results. Once the `information` is 96, it is 0.98 if the proposed changes have all come
+        true, and 0.02 if they were unrelated to the results.
+        """
         slope = (self.products + _PRIOR_TRUST * _PRIOR_INFORMATION) / (self.information + _PRIOR_INFORMATION)
         return min(max(slope, 0.0), _MOST_TRUST)
 
@@ -55,7 +59,7 @@ class Correction:
     """One regression on top of given rates. `name` names its files in a checkpoint."""
 
     def __init__(self, name: str) -> None:
-        self.predictor = Predictor(f"predictor-{name}", spread=_SPREAD)
+        self._predictor = Predictor(f"predictor-{name}", spread=_SPREAD)
         self.evidence = Evidence()
         self._file = f"predictor-{name}-evidence.safetensors"
 
@@ -80,21 +84,21 @@ class Correction:
                 rates.size,
             )
             self.evidence = Evidence(*(FORGETTING * np.array(astuple(self.evidence)) + sums).tolist())
-        self.predictor.observe(features, judged, accepted, offsets=log_odds(rates))
+        self._predictor.observe(features, judged, accepted, offsets=log_odds(rates))
 
     def save(self, directory: Path) -> None:
         """Write the state into `directory`."""
-        self.predictor.save(directory)
+        self._predictor.save(directory)
         save_arrays(directory / self._file, sums=np.array(astuple(self.evidence)))
 
     def load(self, directory: Path) -> None:
         """Restore what `save` wrote, see `load_arrays`."""
-        self.predictor.load(directory)
+        self._predictor.load(directory)
         arrays = load_arrays(directory / self._file, "sums")
         self.evidence = Evidence(*arrays["sums"].tolist()) if arrays else Evidence()
 
     def _changes(self, rates: FloatArray, features: FloatArray) -> FloatArray:
-        proposed = self.predictor.predict(features, offsets=log_odds(rates))
+        proposed = self._predictor.predict(features, offsets=log_odds(rates))
         return np.zeros(rates.size) if proposed is None else proposed - rates
 
 

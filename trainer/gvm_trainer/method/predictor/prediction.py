@@ -9,13 +9,12 @@ import numpy as np
 
 from gvm_api.iteration import Decision
 from gvm_tasks.datatypes.prompt import Prompt
-from gvm_tasks.datatypes.samples import SampledBatch
+from gvm_tasks.datatypes.samples import Group
 from gvm_tasks.prompts.anticipation import Anticipated
 from gvm_trainer.engine.collective import Collective
-from gvm_trainer.method.predictor.cost_aware import Forecast, results_of
-from gvm_trainer.method.predictor.groups import GroupPredictor
+from gvm_trainer.method.predictor.groups import Forecast, GroupPredictor, results_of
 from gvm_trainer.method.schedules.base import SamplingPlan
-from gvm_trainer.method.schedules.parts import SamplingSettings
+from gvm_trainer.method.schedules.requests import SamplingSettings
 from gvm_trainer.method.tuning.reading import Reading
 from gvm_trainer.method.tuning.tuner import Tuner
 from gvm_trainer.records.reporter import Reporter
@@ -23,51 +22,27 @@ from gvm_trainer.records.reporter import Reporter
 _NO_RESULTS = Reading(reason="there are no results to predict from yet")
 
 
-class PromptReader:
-    """Lets the model read prompts, and counts their tokens."""
-
-    def __init__(self, collective: Collective) -> None:
-        self._collective, self._num_tokens = collective, 0
-
-    async def read(self, prompts: Sequence[Prompt]) -> np.ndarray:
-        """Count the prompts, and return their `hidden_states`."""
-        self.count(prompts)
-        return await self.hidden_states(prompts)
-
-    def count(self, prompts: Sequence[Prompt]) -> None:
-        """Charge the prompts to the current plan."""
-        self._num_tokens += sum(len(prompt.token_ids) for prompt in prompts)
-
-    async def hidden_states(self, prompts: Sequence[Prompt]) -> np.ndarray:
-        """The prompts' features, shape (m, D)."""
-        token_ids = [prompt.token_ids for prompt in prompts]
-        features = await self._collective.call(self._collective.engine.prompt_features, token_ids)
-        assert features is not None, "the leader gets the result"
-        return features
-
-    def charge(self, plan: SamplingPlan, **decisions: Decision) -> SamplingPlan:
-        """The plan with the tokens that were counted since the last one, and with these decisions."""
-        tokens, self._num_tokens = self._num_tokens, 0
-        figures = replace(plan.figures, tokens_predicted=tokens, decisions=decisions | plan.figures.decisions)
-        return replace(plan, figures=figures)
-
-
 class BudgetedPrediction:
-    """Reads as many prompts as the tuner says. `is_colocated`: the learner has no GPUs while the servers sample."""
+    """Reads as many prompts as the tuner says. `is_colocated`: the learner has no GPUs while the servers sample.
+
+    Each iteration calls `predict`, `follow` and `learn`, in this order.
+    """
 
     def __init__(
         self,
         predictor: GroupPredictor,
         tuner: Tuner,
-        reader: PromptReader,
+        collective: Collective,
         reporter: Reporter,
         *,
         is_colocated: bool,
     ) -> None:
-        self._predictor, self._tuner, self._reader, self._reporter = predictor, tuner, reader, reporter
+        self._predictor, self._tuner, self._collective, self._reporter = predictor, tuner, collective, reporter
         self._is_colocated = is_colocated
         self._forecast: Forecast | None = None
         self._reading = _NO_RESULTS
+        self._read: list[int] = []
+        """Positions of the prompts that were read before the choice."""
         self._postponed: list[int] = []
         """Positions of the trial reads that wait for the end of sampling."""
 
@@ -76,15 +51,14 @@ class BudgetedPrediction:
         return self._predictor.anticipated()
 
     async def predict(self, prompts: Sequence[Prompt], settings: SamplingSettings, iteration: int) -> SamplingSettings:
-        """See `Prediction.predict`."""
+        """The settings with the predictions."""
         predictor, reading = self._predictor, _NO_RESULTS
         with self._reporter.timed("score"):
             forecast = predictor.begin(prompts, iteration)
             if forecast.by_tokens is not None:
-                reading = self._tuner.reading(prompts, settings.width, forecast.by_tokens, predictor.evidence)
-            if reading.stride:
-                positions = forecast.unread(range(len(prompts)))[:: reading.stride]
-                await predictor.read(forecast, positions, self._reader.read)
+                reading = self._tuner.reading(prompts, settings.group_size, forecast.by_tokens, predictor.evidence)
+            self._read = forecast.unread(range(len(prompts)))[:: reading.stride] if reading.stride else []
+            await predictor.read(forecast, self._read, self._hidden_states)
             self._forecast, self._reading = forecast, reading
             return replace(
                 settings,
@@ -102,27 +76,29 @@ class BudgetedPrediction:
             # They choose no prompt, so a colocated learner makes them when it gets the GPUs for its update.
             if self._is_colocated:
                 self._postponed = tried
-                self._reader.count([forecast.prompts[at] for at in tried])
             else:
-                await self._predictor.read(forecast, tried, self._reader.read)
+                await self._predictor.read(forecast, tried, self._hidden_states)
         measured = self._predictor.statistics(forecast) | {"expected_saving": reading.saving}
-        num_read = len(forecast.features) + len(self._postponed) - forecast.num_reused
-        return self._reader.charge(plan, predictor=Decision(value=num_read, reason=reading.reason, measured=measured))
+        read = [forecast.prompts[at] for at in (*self._read, *tried)]
+        decisions = {"predictor": Decision(value=len(read), reason=reading.reason, measured=measured)}
+        num_tokens = sum(len(prompt.token_ids) for prompt in read)
+        figures = replace(plan.figures, tokens_predicted=num_tokens, decisions=decisions | plan.figures.decisions)
+        return replace(plan, figures=figures)
 
     def forget(self) -> None:
-        """See `Prediction.forget`."""
+        """Drop what earlier iterations have taught, because their results have turned out to be misleading."""
         assert self._forecast is not None, "predict comes first"
         self._predictor.forget(self._forecast)
 
-    async def learn(self, batch: SampledBatch) -> SampledBatch:
-        """See `Prediction.learn`."""
+    async def learn(self, groups: Sequence[Group]) -> None:
+        """Learn from the results."""
         assert self._forecast is not None, "predict comes first"
         if self._postponed:
             with self._reporter.timed("score"):
-                await self._predictor.read(self._forecast, self._postponed, self._reader.hidden_states)
+                await self._predictor.read(self._forecast, self._postponed, self._hidden_states)
             self._postponed = []
         with self._reporter.timed("plan", shown_as="main"):
-            return _with_fault(batch, self._predictor.learn(self._forecast, *results_of(batch.groups)))
+            self._predictor.learn(self._forecast, *results_of(groups))
 
     def save(self, directory: Path) -> None:
         """See `Part.save`."""
@@ -132,15 +108,12 @@ class BudgetedPrediction:
         """See `Part.load`."""
         self._predictor.load(directory)
 
+    async def _hidden_states(self, prompts: Sequence[Prompt]) -> np.ndarray:
+        token_ids = [prompt.token_ids for prompt in prompts]
+        features = await self._collective.call(self._collective.engine.prompt_features, token_ids)
+        assert features is not None, "the leader gets the result"
+        return features
+
 
 def _as_tuple(rates: np.ndarray | None) -> tuple[float, ...]:
     return () if rates is None else tuple(rates.tolist())
-
-
-def _with_fault(batch: SampledBatch, fault: str) -> SampledBatch:
-    """The batch with a record that the predictor starts again, if it does."""
-    if not fault:
-        return batch
-    decided = batch.plan.decisions.get("predictor", Decision(value=len(batch.groups)))
-    decision = decided.model_copy(update={"reason": f"the predictor starts again, because {fault}"})
-    return replace(batch, plan=replace(batch.plan, decisions={**batch.plan.decisions, "predictor": decision}))

@@ -7,6 +7,7 @@ Uses only NumPy and no random numbers, so that a resumed run repeats its predict
 carry the posterior's precision matrix from one batch to the next.
 """
 
+import logging
 from dataclasses import astuple, dataclass, replace
 from pathlib import Path
 
@@ -15,6 +16,8 @@ import numpy.typing as npt
 
 from gvm_trainer.allocation.saved_arrays import FloatArray, load_arrays, save_arrays
 from gvm_trainer.method.predictor.logistic import most_likely, sigmoid
+
+logger = logging.getLogger(__name__)
 
 FORGETTING = 0.9
 """Weight of earlier results after each iteration, because features and rates change with the policy."""
@@ -64,8 +67,6 @@ class Predictor:
     def __init__(self, name: str = "predictor", *, spread: float = _SPREAD) -> None:
         self._file, self._spread = f"{name}.safetensors", spread
         self._learnt: _FittedState | None = None
-        self.fault = ""
-        """Why the last call of `observe` forgot everything. Empty if it did not."""
 
     def predict(self, features: npt.NDArray[np.floating], *, offsets: FloatArray | float = 0.0) -> FloatArray | None:
         """Predicted acceptance rates for prompts with these features [m, D], shape (m,). `offsets` add to the log odds.
@@ -98,7 +99,7 @@ class Predictor:
             accepted: number of accepted samples among them, shape (m,).
             offsets: as in `predict`.
         """
-        self.fault, is_judged = "", judged > 0
+        is_judged = judged > 0
         if not is_judged.any():
             return
         if not np.isfinite(features).all():
@@ -138,7 +139,8 @@ class Predictor:
             self._learnt = None
 
     def _start_again(self, why: str) -> None:
-        self._learnt, self.fault = None, why
+        logger.info("the prediction of acceptance rates starts again, because %s", why)
+        self._learnt = None
 
 
 def _initial_state(features: FloatArray, spread_of_odds: float) -> _FittedState:

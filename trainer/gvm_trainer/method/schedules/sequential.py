@@ -10,11 +10,12 @@ from gvm_api import wire
 from gvm_tasks.datatypes.prompt import Prompt
 from gvm_tasks.datatypes.samples import Group, PlanFigures, SampledBatch
 from gvm_tasks.prompts.anticipation import Anticipated
+from gvm_trainer.method.predictor.prediction import BudgetedPrediction
 from gvm_trainer.method.schedules.base import SamplingPlan, Schedule
-from gvm_trainer.method.schedules.parts import Prediction, SamplingSettings, Tuning
-from gvm_trainer.method.schedules.requests import Requests, chooses_by_spread
+from gvm_trainer.method.schedules.requests import Requests, SamplingSettings, chooses_by_spread
 from gvm_trainer.method.selection.focus import Focus
 from gvm_trainer.method.selection.reward_spread import JudgedGroup, RewardSpread
+from gvm_trainer.method.tuning.tuner import Tuner
 
 logger = logging.getLogger(__name__)
 
@@ -26,8 +27,8 @@ class Sequential(Schedule):
     focus: Focus
     spread: RewardSpread | None = None
     """None unless prompts are chosen for the differences between their rewards."""
-    tuner: Tuning | None = None
-    predictor: Prediction | None = None
+    tuner: Tuner | None = None
+    predictor: BudgetedPrediction | None = None
 
     def anticipated(self) -> list[Anticipated[Any]]:
         """See `Schedule.anticipated`."""
@@ -39,8 +40,6 @@ class Sequential(Schedule):
         settings = self._settings(len(prompts))
         if self.predictor is not None:
             settings = await self.predictor.predict(prompts, settings, iteration)
-        if self.tuner is not None:
-            settings = replace(settings, costs=self.tuner.costs(settings.width))
         plan = await self._plan(prompts, settings, requests)
         return plan if self.predictor is None else await self.predictor.follow(plan)
 
@@ -53,7 +52,9 @@ class Sequential(Schedule):
             self.focus.observe(batch.groups)
             if self.tuner is not None:
                 self.tuner.observe_samples(batch.groups)
-        return batch if self.predictor is None else await self.predictor.learn(batch)
+        if self.predictor is not None:
+            await self.predictor.learn(batch.groups)
+        return batch
 
     def save(self, directory: Path) -> None:
         """See `Schedule.save`."""
@@ -82,14 +83,12 @@ class Sequential(Schedule):
         return replace(batch, groups=groups)
 
     def _settings(self, num_prompts: int) -> SamplingSettings:
-        """The width and the focus."""
+        """The group size and the focus."""
         settings = SamplingSettings() if self.tuner is None else self.tuner.for_sampling(num_prompts)
         if not self.spec.allocation.selects:
             return settings
-        decision = self.focus.decide()
-        if decision is None:
-            return replace(settings, focus=1.0)
-        return replace(settings, focus=float(decision.value or 0.0), decisions=settings.decisions | {"focus": decision})
+        decisions = {} if (decision := self.focus.decide()) is None else {"focus": decision}
+        return replace(settings, focus=self.focus.value, decisions=settings.decisions | decisions)
 
     async def _plan(self, prompts: Sequence[Prompt], settings: SamplingSettings, requests: Requests) -> SamplingPlan:
         ids = [prompt.id for prompt in prompts]
@@ -99,7 +98,7 @@ class Sequential(Schedule):
                 seed=self.spec.algorithm.seed,
                 predicted_rates=settings.predicted_rates,
                 predicted_disagreements=settings.predicted_disagreements,
-                costs=settings.costs,
+                costs=None if self.tuner is None else self.tuner.costs(settings.group_size),
                 sources=[prompt.source for prompt in prompts],
                 focus=settings.focus,
                 known=self.known_rates.results_for(ids) if self.known_rates else ((), ()),
@@ -112,7 +111,7 @@ class Sequential(Schedule):
             num_explored=answer.num_explored,
             prior=answer.prior,
             prior_strength=answer.prior_strength,
-            width=settings.width,
+            width=settings.group_size,
             focus=settings.focus,
             decisions=settings.decisions,
         )

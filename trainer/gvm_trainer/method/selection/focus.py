@@ -18,7 +18,7 @@ from gvm_trainer.allocation.saved_arrays import FloatArray, add_arrays, load_arr
 _ALIKE, _VARIED = 10.0, 40.0
 """Entropies in nats, between which the focus rises from 0 to 1."""
 _FEW_RESPONSES = 16
-_KEPT = 0.9
+_DISCOUNT = 0.9
 """Discount factor applied to the measurements at each iteration."""
 _FILE = "sampled.safetensors"
 
@@ -30,8 +30,13 @@ class Focus:
         self._entropy: FloatArray = np.zeros(2)
         """Discounted sum of −log π of accepted responses, and their number."""
 
+    @property
+    def value(self) -> float:
+        """The next iteration's focus, from 0 to 1. It is 1 until there is a decision."""
+        return 1.0 if (decision := self.decide()) is None else float(decision.value or 0.0)
+
     def decide(self) -> Decision | None:
-        """The next iteration's focus. None until a response has been accepted."""
+        """The focus with its reason, for the records. None until a response has been accepted."""
         entropy, num_accepted = self._entropy.tolist()
         return choose_focus(entropy / num_accepted, num_responses=num_accepted) if num_accepted else None
 
@@ -39,7 +44,7 @@ class Focus:
         """Measure an iteration's judged rollouts."""
         entropies = [-r.logprobs.sum(dtype=np.float64) for g in groups for r in g.better_rollouts]
         finite = list(filter(np.isfinite, entropies))
-        self._entropy = _KEPT * self._entropy + (sum(finite), len(finite))
+        self._entropy = _DISCOUNT * self._entropy + (sum(finite), len(finite))
 
     def save(self, directory: Path) -> None:
         """See `Part.save`."""

@@ -56,7 +56,7 @@ class CostModel:
     rejected_share: float
     """With a fitted baseline, the share of rejected responses that are trained on. With RAFT 0."""
     prices: Prices
-    width: int = 1
+    group_size: int = 1
     """Samples of a chosen prompt, which share the work on it."""
     selection: Selection
 
@@ -67,7 +67,7 @@ class CostModel:
 
     def sample_cost(self, rates: FloatArray) -> FloatArray:
         """Expected total cost of a sample of each prompt at these rates, which are broadcast with the prompts."""
-        p, q, size = rates, 1.0 - rates, self.width
+        p, q, size = rates, 1.0 - rates, self.group_size
         work = PromptWork.of(self.prompt_tokens, self.prices.sharing, self.shared_tokens)
         accepted = p * (work.trained_each + self.accepted_tokens)
         rejected = q * (work.trained_each + self.rejected_tokens)
@@ -92,5 +92,5 @@ class CostModel:
 
     def sampled_shares(self, benefit: FloatArray, shares: FloatArray) -> FloatArray:
         """How much of each kind of prompt the allocator samples. `shares` are the kinds' fractions of all prompts."""
-        chosen = self.num_samples / self.width / self.rates.size
+        chosen = self.num_samples / self.group_size / self.rates.size
         return self.selection.sampled_shares(benefit, shares, chosen=min(chosen, 1.0))

@@ -13,6 +13,9 @@ def duplicate_probability(groups: Sequence[Group]) -> float:
     """The chance that two accepted responses to the same prompt are the same, 0 to 1; 0 if none was accepted.
 
     It is π(response)/p on average over accepted responses. p is the prompt's estimate together with its new results.
+
+    Example: if a prompt is solved half of the time, and an accepted response has the probability 0.4, then 4 of 5
+    accepted responses are that one.
     """
     total_probability, total_rate = 0.0, 0.0
     for group in groups:

@@ -53,7 +53,7 @@ def choose_reading(model: CostModel, evidence: Evidence) -> Reading:
     if not best_stride(model, _AT_BEST)[0]:
         return Reading(reason="reading prompts to predict their difficulty would cost more than it could save")
     # Results are forgotten, so small iterations never have many.
-    is_early = evidence.num_prompts < min(_ENOUGH, _ENOUGH_ITERATIONS * model.num_samples / model.width)
+    is_early = evidence.num_prompts < min(_ENOUGH, _ENOUGH_ITERATIONS * model.num_samples / model.group_size)
     if is_early or best_stride(model, evidence.explained(errors=2.0) or 0.0)[0]:
         return Reading(
             trial_budget=EXPLORATION * model.cost,

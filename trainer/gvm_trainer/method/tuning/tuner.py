@@ -1,4 +1,4 @@
-"""Turns a run's measurements into the settings that save cost: the width, and the prompts to read."""
+"""Turns a run's measurements into the settings that save cost: the group size, and the prompts to read."""
 
 from collections.abc import Sequence
 from dataclasses import replace
@@ -10,7 +10,6 @@ import numpy as np
 
 from gvm_api import wire
 from gvm_api.cost import Prices
-from gvm_api.iteration import Decision
 from gvm_api.selection import selected_width
 from gvm_api.spec import JobSpec
 from gvm_api.spec.policies import estimator_kind
@@ -20,16 +19,16 @@ from gvm_trainer.allocation.saved_arrays import FloatArray, add_arrays, load_arr
 from gvm_trainer.losses.prefixes import expected_shared
 from gvm_trainer.method.baselines.baseline import Baseline
 from gvm_trainer.method.predictor.correction import Evidence
-from gvm_trainer.method.schedules.parts import SamplingSettings
+from gvm_trainer.method.schedules.requests import SamplingSettings
 from gvm_trainer.method.tuning.cost_model import CostModel, Selection
 from gvm_trainer.method.tuning.duplicates import duplicate_probability
+from gvm_trainer.method.tuning.group_size import baseline_group_size, cheapest_group_size
 from gvm_trainer.method.tuning.reading import Reading, choose_reading, trial_reads
-from gvm_trainer.method.tuning.width import baseline_width, choose_width
 
-_KEPT = 0.9
+_DISCOUNT = 0.9
 """Discount factor applied to the measurements at each iteration."""
 _FEW_RESPONSES = 16
-"""Fewer recent accepted responses say too little about how alike they are."""
+"""Fewer recent accepted responses say too little about how often they are duplicates."""
 
 _LENGTHS_FILE, _DUPLICATES_FILE, _SAMPLED_FILE = "reading.safetensors", "alikeness.safetensors", "sampled.safetensors"
 
@@ -47,7 +46,7 @@ class Tuner:
         """Discounted sum of the duplicate probability of accepted responses, and their number."""
         self._sampled: FloatArray = np.zeros((3, 0))
         """Estimated rates, lengths and shared tokens of the prompts that the last iteration sampled."""
-        self._width = 1
+        self._group_size = 1
         """The most samples that the last iteration drew of a prompt."""
         self._reading_budget = 0.0
         """Cost that has been put aside for trial reads, and not spent yet."""
@@ -64,58 +63,65 @@ class Tuner:
         allocation, rates, prompt_tokens = self._spec.allocation, self._sampled[0], self._sampled[1:]
         if not allocation.selects:
             return SamplingSettings()
-        decision = None
+        decision, (duplicates, num_accepted) = None, self._duplicates.tolist()
+        p_duplicate = duplicates / num_accepted if num_accepted else 1.0
+        # Cost only decides where the estimator could do with one sample. It is reckoned for the prompts that were last
+        # sampled, because the next ones have not been chosen yet.
         if rates.size and selected_width(self._estimator, allocation.samples_per_prompt, allocation) == 1:
-            decision = self._width_by_cost(self._cost_model(np.clip(rates, 0.01, 0.99), prompt_tokens, num_prompts))
+            model = self._cost_model(np.clip(rates, 0.01, 0.99), prompt_tokens, num_prompts)
+            decision = cheapest_group_size(model, self._spec, p_duplicate=p_duplicate)
+        # A fitted baseline also gains from a prompt's other responses, so it may want more than the cost suggests.
         if self._baseline is not None:
-            total, num_better = self._duplicates.tolist()
-            decision = baseline_width(
+            decision = baseline_group_size(
                 self._spec,
-                earlier=self._width,
+                earlier=self._group_size,
                 by_cost=decision,
-                p_duplicate=total / num_better if num_better >= _FEW_RESPONSES else None,
+                p_duplicate=p_duplicate if num_accepted >= _FEW_RESPONSES else None,
                 prompt_share=max((each.prompt_share for each in self._baseline.levels.by_source.values()), default=0.0),
             )
-        return _with_width(decision)
+        if decision is None:
+            return SamplingSettings()
+        return SamplingSettings(group_size=int(decision.value or 1), decisions={"width": decision})
 
-    def reading(self, prompts: Sequence[Prompt], width: int, rates: FloatArray, evidence: Evidence) -> Reading:
-        """The prompts to read. `rates` are predicted without reading, and `width` is that of `for_sampling`."""
+    def reading(self, prompts: Sequence[Prompt], group_size: int, rates: FloatArray, evidence: Evidence) -> Reading:
+        """The prompts to read. `rates` are predicted without reading, and `group_size` is that of `for_sampling`."""
         allocation = self._spec.allocation
         if allocation.is_uniform:
             return Reading(reason="policy uniform does not choose prompts by their rates")
         model = self._cost_model(rates, self._considered_tokens(prompts), len(prompts))
-        asked = 1 if self._baseline is None else width
-        width = selected_width(self._estimator, allocation.samples_per_prompt, allocation, asked=asked)
-        return choose_reading(replace(model, width=width), evidence)
+        asked = 1 if self._baseline is None else group_size
+        group_size = selected_width(self._estimator, allocation.samples_per_prompt, allocation, asked=asked)
+        return choose_reading(replace(model, group_size=group_size), evidence)
 
     def num_trial_reads(self, reading: Reading, unread: Sequence[Prompt]) -> int:
         """How many of these sampled prompts to read, in their order, to find out what hidden states would predict."""
         if not reading.trial_budget:
             return 0
+        # An iteration's allowance rarely pays for a useful batch, so what is left is saved for the next one.
         costs = self._prices.prefilled * np.cumsum([0, *(len(prompt.token_ids) for prompt in unread)])
         num, self._reading_budget = trial_reads(costs, self._reading_budget + reading.trial_budget)
         return num
 
-    def costs(self, width: int) -> wire.SampleCosts:
+    def costs(self, group_size: int) -> wire.SampleCosts:
         """The sample costs to send to the allocator."""
         rejected_share = 1.0 if self._baseline is None else self._baseline.rejected_share()
-        return wire.SampleCosts(rejected_share=rejected_share, width=width)
+        return wire.SampleCosts(rejected_share=rejected_share, width=group_size)
 
     def observe_samples(self, groups: Sequence[Group]) -> None:
         """Measure an iteration's judged rollouts."""
         lengths, sampled = np.zeros((2, 2)), [group for group in groups if group.rollouts]
         for rollout in (rollout for group in sampled for rollout in group.rollouts):
             lengths[0 if rollout.is_accepted else 1] += (rollout.num_generated, 1)
-        self._lengths = _KEPT * self._lengths + lengths
+        self._lengths = _DISCOUNT * self._lengths + lengths
         num_better = sum(len(group.better_rollouts) for group in sampled)
-        self._duplicates = _KEPT * self._duplicates + num_better * np.array([duplicate_probability(sampled), 1.0])
-        self._width = max((len(group.rollouts) for group in sampled), default=self._width)
+        self._duplicates = _DISCOUNT * self._duplicates + num_better * np.array([duplicate_probability(sampled), 1.0])
+        self._group_size = max((len(group.rollouts) for group in sampled), default=self._group_size)
         self._sampled = np.array([[g.accept_rate for g in sampled], *self._prompt_tokens([g.prompt for g in sampled])])
 
     def save(self, directory: Path) -> None:
         """See `Part.save`."""
         save_arrays(directory / _LENGTHS_FILE, lengths=self._lengths, allowance=np.array([self._reading_budget]))
-        save_arrays(directory / _DUPLICATES_FILE, alike=self._duplicates, width=np.array([self._width]))
+        save_arrays(directory / _DUPLICATES_FILE, alike=self._duplicates, width=np.array([self._group_size]))
         add_arrays(directory / _SAMPLED_FILE, sampled=self._sampled)
 
     def load(self, directory: Path) -> None:
@@ -123,25 +129,18 @@ class Tuner:
         if arrays := load_arrays(directory / _LENGTHS_FILE, "lengths", "allowance"):
             self._lengths, self._reading_budget = arrays["lengths"], float(arrays["allowance"][0])
             saved = load_arrays(directory / _DUPLICATES_FILE)
-            self._duplicates, self._width = saved.get("alike", self._duplicates), int(saved.get("width", [1])[0])
+            self._duplicates, self._group_size = saved.get("alike", self._duplicates), int(saved.get("width", [1])[0])
         sampled = load_arrays(directory / _SAMPLED_FILE, "sampled").get("sampled", self._sampled)
         self._sampled = np.pad(sampled, ((0, 3 - len(sampled)), (0, 0)))  # formats up to 6 have no shared tokens
-
-    @property
-    def _response_tokens(self) -> float:
-        tokens, numbers = self._lengths.T
-        return max(float(tokens.sum() / max(numbers.sum(), 1e-9)), 1.0)
 
     def _num_samples(self, num_prompts: int) -> float:
         return self._spec.allocation.samples_per_prompt * num_prompts
 
-    def _width_by_cost(self, sampled: CostModel) -> Decision:
-        total, num_accepted = self._duplicates.tolist()
-        return choose_width(sampled, self._spec, p_duplicate=total / num_accepted if num_accepted else 1.0)
-
     def _cost_model(self, rates: FloatArray, prompt_tokens: FloatArray, num_prompts: int) -> CostModel:
         tokens, numbers = self._lengths.T
-        accepted, rejected = ((tokens + self._response_tokens) / (numbers + 1.0)).tolist()
+        mean_length = max(float(tokens.sum() / max(numbers.sum(), 1e-9)), 1.0)
+        # One more response of the mean length gives each kind a length before it has been seen.
+        accepted, rejected = ((tokens + mean_length) / (numbers + 1.0)).tolist()
         return CostModel(
             rates=rates,
             prompt_tokens=prompt_tokens[0],
@@ -154,12 +153,6 @@ class Tuner:
             prices=self._prices,
             selection=self._selection,
         )
-
-
-def _with_width(decision: Decision | None) -> SamplingSettings:
-    if decision is None:
-        return SamplingSettings()
-    return SamplingSettings(width=int(decision.value or 1), decisions={"width": decision})
 
 
 def _prompt_tokens(prompts: Sequence[Prompt], *, num_drawn: float) -> FloatArray:

@@ -66,7 +66,7 @@ def test_other_responses_are_ignored_if_the_prediction_is_exact():
     rates = draw.uniform(0.1, 0.9, 1000)
     levels = levels_of(groups_of(draw.random((1000, 4)) < rates[:, None], rates=rates))
     assert levels.expected(0.3, [1.0]) == pytest.approx(0.3, abs=0.03)
-    assert levels.prompt_share == levels.graded_share == 0
+    assert levels.prompt_share == 0
 
 
 @pytest.mark.parametrize("threshold", [1.0, -100.0, 100.0], ids=["in the middle", "all accepted", "none accepted"])
@@ -141,17 +141,11 @@ def test_levels_resume_exactly_and_follow_a_change(tmp_path):
     assert [each[:2] for each in resumed.by_source.values()] in ([(-1, 2), (4, 5)], [(4, 5), (-1, 2)])
 
 
-@pytest.mark.parametrize(("size", "spread", "num_warnings"), [(1, 2.0, 1), (2, 2.0, 0), (1, 0.05, 0)])
-def test_single_samples_are_told_once_that_levels_may_need_groups(size, spread, num_warnings):
-    draw, made, warnings = np.random.default_rng(0), estimator(), []
-    fitting = BaselineFitting(made.baseline, warnings.append)
-    for iteration in (1, 2):
-        groups = groups_of(draw.normal(0, spread, (200, 1)) + (draw.random((200, size)) < 0.5))
-        plan = PlanFigures(policy="uniform")
-        batch = SampledBatch(iteration=iteration, policy_version=0, groups=groups, plan=plan, sampling_seconds=1.0)
-        fitting.prepare(batch)
-        samples = training_samples(groups, made)[:5]
-        updates = [(samples, SimpleNamespace(for_baseline=np.ones(5)))]
-        trained = Trained(step=1, updated=Updated(entropy=9.0), num_with_gradient=5, work=Work())
-        assert asyncio.run(fitting.after_updates(batch, updates, trained)).updated.entropy == 0.5, "of all samples"
-    assert ["groups learn faster" in warning for warning in warnings] == [True] * num_warnings
+def test_the_recorded_entropy_is_that_of_all_samples_and_not_of_those_trained_on():
+    made, groups = estimator(), groups_of([[0, 1]] * 50)
+    fitting, plan = BaselineFitting(made.baseline), PlanFigures(policy="uniform")
+    batch = SampledBatch(iteration=1, policy_version=0, groups=groups, plan=plan, sampling_seconds=1.0)
+    fitting.prepare(batch)
+    updates = [(training_samples(groups, made)[:5], SimpleNamespace(for_baseline=np.ones(5)))]
+    trained = Trained(step=1, updated=Updated(entropy=9.0), num_with_gradient=5, work=Work())
+    assert asyncio.run(fitting.after_updates(batch, updates, trained)).updated.entropy == 0.5

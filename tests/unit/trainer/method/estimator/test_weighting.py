@@ -54,7 +54,7 @@ def test_the_worked_example_has_every_factor_of_a_weight() -> None:
     groups = [group(name, pair if name in "ab" else []) for name in "abcdefgh"]
     stored = [StoredResponse(prompt=group(name, []).prompt, rollout=pair[0], iteration=1) for name in "yz"]
     estimator = Estimator(advantage=RawReward(), baseline=KeepsEveryFourth(), response_length=100)
-    trained = training_samples(groups, estimator, width=2, replayed=stored, scale=5.0)
+    trained = training_samples(groups, estimator, group_size=2, replayed=stored, scale=5.0)
     assert weights(trained) == pytest.approx([0.02, 0.02, 0.005, 0.005])
 
 

@@ -1,11 +1,12 @@
-"""Decides how many samples a prompt gets where one would do. Pure.
+"""Decides the group size where one sample per prompt would do. Pure.
 
-`choose_width` weighs the cost. A second sample of a prompt is cheaper, but teaches less than the first of another
-prompt, because a prompt's accepted responses have part of their gradient in common. The width with the most squared
-signal per noise and total cost wins. That is 1 unless prompts, apart from a common template, are long in comparison
-with responses.
+`cheapest_group_size` weighs the cost. A second sample of a prompt is cheaper, but teaches less than the first of
+another prompt, because a prompt's accepted responses have part of their gradient in common. The size with the most
+squared signal per noise and total cost wins. That is 1 unless prompts, apart from a common template, are long in
+comparison with responses. For example, if a sample in a pair costs 60 % of a single one and has 75 % of its
+`information`, pairs learn 0.75/0.6 = 1.25 times as much per cost.
 
-`baseline_width` adds what a fitted baseline gains from a prompt's other responses.
+`baseline_group_size` adds what a fitted baseline gains from a prompt's other responses.
 """
 
 from dataclasses import replace
@@ -20,8 +21,7 @@ from gvm_api.spec.policies import GROUP, EstimatorKind
 from gvm_trainer.method.tuning.cost_model import STRENGTH, CostModel, FloatArray
 from gvm_trainer.method.tuning.duplicates import common_share
 
-_WIDTHS = {2: "two", 4: "four", 8: "eight"}
-"""Spelled out, because the terminal hides messages that differ only in digits."""
+_SIZES = (2, 4, 8)
 _WORTHWHILE = 1.1
 """Smallest saving that counts. Prompts also differ in what they teach, which the calculation ignores."""
 _FEWEST_PROMPTS = 8
@@ -32,27 +32,27 @@ _LEVELS_DIFFER = 0.1
 """The `Levels.prompt_share` from which the level of the rewards counts as depending on the prompt."""
 
 
-def choose_width(model: CostModel, spec: JobSpec, *, p_duplicate: float) -> Decision:
-    """The width with which the iteration learns most per cost.
+def cheapest_group_size(model: CostModel, spec: JobSpec, *, p_duplicate: float) -> Decision:
+    """The group size with which the iteration learns most per cost.
 
     Args:
-        model: the cost model of typical sampled prompts, at width 1.
+        model: the cost model of typical sampled prompts, at group size 1.
         p_duplicate: the chance that two accepted responses to a prompt are the same.
     """
-    max_width = min(
+    largest = min(
         spec.allocation.max_samples, model.num_samples / spec.algorithm.updates_per_iteration / _FEWEST_PROMPTS
     )
-    if not (widths := [candidate for candidate in _WIDTHS if candidate <= max_width]):
+    if not (sizes := [candidate for candidate in _SIZES if candidate <= largest]):
         return Decision(value=1, reason="maxSamples or the size of an update leaves no room for groups")
-    saving, width = max((_saving(model, candidate, p_duplicate), candidate) for candidate in widths)
+    saving, size = max((_saving(model, candidate, p_duplicate), candidate) for candidate in sizes)
     if saving < _WORTHWHILE:
-        saving, width, reason = 1.0, 1, "one sample each of more prompts is the better use of the budget"
+        saving, size, reason = 1.0, 1, "one sample each of more prompts is the better use of the budget"
     else:
-        reason = f"prompts are long, so it is cheaper to draw {_WIDTHS[width]} samples of each"
-    return Decision(value=width, reason=reason, measured={"alike": p_duplicate, "expected_saving": saving})
+        reason = f"prompts are long, so it is cheaper to draw {size} samples of each"
+    return Decision(value=size, reason=reason, measured={"alike": p_duplicate, "expected_saving": saving})
 
 
-def baseline_width(
+def baseline_group_size(
     spec: JobSpec,
     *,
     earlier: int = 1,
@@ -60,15 +60,15 @@ def baseline_width(
     p_duplicate: float | None = None,
     prompt_share: float = 0.0,
 ) -> Decision:
-    """The width of gvm_auto with a fitted baseline: pairs, or more if there is a reason.
+    """The group size of gvm_auto with a fitted baseline: pairs, or more if there is a reason.
 
     Pairs learn as much per cost as single samples, and show how much a prompt's responses say about each other. The
-    width never falls, because responses become alike as a model learns, whatever their task is.
+    size never falls, because responses become alike as a model learns, whatever their task is.
 
     Args:
         spec: the job, whose maxSamples and size of an update are the limits.
-        earlier: the width so far.
-        by_cost: the result of `choose_width`, if there have been samples.
+        earlier: the group size so far.
+        by_cost: the result of `cheapest_group_size`, if there have been samples.
         p_duplicate: as there. None until enough responses have been accepted.
         prompt_share: the largest `Levels.prompt_share` of any source.
     """
@@ -83,25 +83,21 @@ def baseline_width(
     if prompt_share > _LEVELS_DIFFER:
         wanted[GROUP] = "the level of the rewards differs between prompts, so samples are compared within groups"
     per_update = allocation.samples_per_prompt * algorithm.prompts_per_iteration / algorithm.updates_per_iteration
-    width, most = max(wanted), min(allocation.max_samples, max(int(round(per_update, 6)), 1))
-    reason = wanted[width] if width <= most else "maxSamples or the size of an update leaves no room for larger groups"
-    if (least := selected_width("baseline", allocation.samples_per_prompt, allocation)) > min(width, most):
-        width, most, reason = least, least, "minSamples or samplesPerPrompt asks for groups of this size"
-    return Decision(
-        value=min(width, most), reason=reason, measured={"alike": p_duplicate, "prompt_share": prompt_share}
-    )
+    size, most = max(wanted), min(allocation.max_samples, max(int(round(per_update, 6)), 1))
+    reason = wanted[size] if size <= most else "maxSamples or the size of an update leaves no room for larger groups"
+    if (least := selected_width("baseline", allocation.samples_per_prompt, allocation)) > min(size, most):
+        size, most, reason = least, least, "minSamples or samplesPerPrompt asks for groups of this size"
+    return Decision(value=min(size, most), reason=reason, measured={"alike": p_duplicate, "prompt_share": prompt_share})
 
 
-def _saving(model: CostModel, width: int, p_duplicate: float) -> float:
-    grouped, single = (
-        information(model.rates, size, common_share(p_duplicate), model.estimator) for size in (width, 1)
-    )
+def _saving(model: CostModel, size: int, p_duplicate: float) -> float:
+    grouped, single = (information(model.rates, each, common_share(p_duplicate), model.estimator) for each in (size, 1))
     # Groups give hard prompts more weight, which can look like a gain. The choice of prompts has that gain already.
-    return min(grouped / single, 1.0) * model.cost / replace(model, width=width).cost
+    return min(grouped / single, 1.0) * model.cost / replace(model, group_size=size).cost
 
 
-def information(rates: FloatArray, width: int, common: float, estimator: EstimatorKind) -> float:
-    """Squared signal per noise and sample, if each prompt gets `width` samples.
+def information(rates: FloatArray, size: int, common: float, estimator: EstimatorKind) -> float:
+    """Squared signal per noise and sample, if each prompt gets `size` samples.
 
     The mean of k ≥ 1 accepted responses has the signal q and the noise q² + σ²/k, in units of ‖δ‖². RAFT takes that
     mean, and a fitted baseline k times it. The noise that the baseline itself removes is left out.
@@ -119,8 +115,8 @@ def information(rates: FloatArray, width: int, common: float, estimator: Estimat
 
     variance = mean(1, 2) / mean(1, 0) * (1.0 / common - 1.0)
     signal = noise = 0.0
-    for k in range(1, width + 1):
+    for k in range(1, size + 1):
         weight = 1 if estimator == "raft" else k
-        signal += comb(width, k) * weight * mean(k, width - k + 1)
-        noise += comb(width, k) * weight**2 * (mean(k, width - k + 2) + mean(k, width - k) * variance / k)
-    return signal**2 / noise / width
+        signal += comb(size, k) * weight * mean(k, size - k + 1)
+        noise += comb(size, k) * weight**2 * (mean(k, size - k + 2) + mean(k, size - k) * variance / k)
+    return signal**2 / noise / size

@@ -10,24 +10,24 @@ from gvm_api.spec import JobSpec
 from gvm_tasks.datatypes.samples import Group
 from gvm_trainer.method.baselines.baseline import Baseline
 from gvm_trainer.method.tuning.cost_model import STRENGTH, CostModel, Selection
+from gvm_trainer.method.tuning.group_size import cheapest_group_size, information
 from gvm_trainer.method.tuning.tuner import Tuner
-from gvm_trainer.method.tuning.width import choose_width, information
 
 
-@pytest.mark.parametrize("width", [1, 2, 8])
+@pytest.mark.parametrize("group_size", [1, 2, 8])
 @pytest.mark.parametrize("common", [0.15, 1.0])
 @pytest.mark.parametrize("estimator", ["raft", "baseline"])
-def test_information_is_that_of_simulated_gradients(width, common, estimator) -> None:
+def test_information_is_that_of_simulated_gradients(group_size, common, estimator) -> None:
     draw, predicted = np.random.default_rng(0), np.array([0.1, 0.6])
     rates = np.tile(predicted, 200_000)
     p = draw.beta(STRENGTH * rates, STRENGTH * (1 - rates))
-    is_accepted = draw.random((width, p.size)) < p
+    is_accepted = draw.random((group_size, p.size)) < p
     spread = np.sqrt(np.average((1 - p) ** 2, weights=p) * (1 / common - 1))
     scores = 1 - p + spread * draw.choice([-1, 1], is_accepted.shape)
-    counts = np.maximum(is_accepted.sum(axis=0), 1) if estimator == "raft" else width
+    counts = np.maximum(is_accepted.sum(axis=0), 1) if estimator == "raft" else group_size
     gradients = (is_accepted * scores).sum(axis=0) / counts
-    drawn = gradients.mean() ** 2 / (gradients**2).mean() / width
-    assert information(predicted, width, common, estimator) == pytest.approx(drawn, rel=0.04)
+    drawn = gradients.mean() ** 2 / (gradients**2).mean() / group_size
+    assert information(predicted, group_size, common, estimator) == pytest.approx(drawn, rel=0.04)
 
 
 def chosen(*, rate=0.1, prompt=60, response=50, p_duplicate=0.0, most=64, num_samples=256, kept=0.0):
@@ -47,7 +47,7 @@ def chosen(*, rate=0.1, prompt=60, response=50, p_duplicate=0.0, most=64, num_sa
         "allocation": {"policy": "gvm_auto", "maxSamples": most},
     }
     spec = {"model": {"path": "m"}, "dataset": {"path": "d"}, **parts}
-    return choose_width(model, JobSpec.model_validate(spec), p_duplicate=p_duplicate)
+    return cheapest_group_size(model, JobSpec.model_validate(spec), p_duplicate=p_duplicate)
 
 
 def test_short_varied_responses_share_a_prefill_and_the_saving_is_no_more_than_that_prefill() -> None:
@@ -70,16 +70,16 @@ def test_a_fitted_baseline_has_groups_unless_training_on_rejected_responses_is_m
     ],
     ids=["long reasoning", "one correct answer that is found often", "mostly solved"],
 )
-def test_width_is_one_if_more_prompts_are_the_better_use_of_the_budget(task) -> None:
+def test_group_size_is_one_if_more_prompts_are_the_better_use_of_the_budget(task) -> None:
     decision = chosen(**task)
     assert (decision.value, decision.reason) == (1, "one sample each of more prompts is the better use of the budget")
 
 
 @pytest.mark.parametrize(
-    ("limit", "width"), [({"most": 3}, 2), ({"most": 1}, 1), ({"num_samples": 64}, 2), ({"num_samples": 63}, 1)]
+    ("limit", "group_size"), [({"most": 3}, 2), ({"most": 1}, 1), ({"num_samples": 64}, 2), ({"num_samples": 63}, 1)]
 )
-def test_max_samples_and_small_updates_limit_the_width(limit, width) -> None:
-    assert chosen(**limit).value == width
+def test_max_samples_and_small_updates_limit_the_group_size(limit, group_size) -> None:
+    assert chosen(**limit).value == group_size
 
 
 def recommended(**allocation):
@@ -89,8 +89,8 @@ def recommended(**allocation):
     return JobSpec.model_validate(paths | {"algorithm": algorithm, "allocation": {"policy": "gvm_auto", **allocation}})
 
 
-def widths(spec, *iterations, tuner=None):
-    """The width before the first iteration and after each. One is the log-probability of its responses, and levels."""
+def group_sizes(spec, *iterations, tuner=None):
+    """The size before the first iteration and after each. One is the log-probability of its responses, and levels."""
     baseline, draw = Baseline(), np.random.default_rng(0)
     tuner = tuner or Tuner(spec, GPU_LIKE, baseline, is_broad=True)
     decisions = [tuner.for_sampling(1024).decisions["width"]]
@@ -126,7 +126,7 @@ ALIKE, VARIED, LEVELS = (-0.5, 0.0), (-6.0, 0.0), (-0.5, 1.0)
     ],
 )
 def test_the_recommended_job_draws_pairs_until_it_has_a_reason_for_more(iterations, expected, reason) -> None:
-    drawn, last_reason = widths(recommended(), *iterations)
+    drawn, last_reason = group_sizes(recommended(), *iterations)
     assert (drawn, last_reason[: len(reason)]) == (expected, reason)
 
 
@@ -143,13 +143,13 @@ def test_the_recommended_job_draws_pairs_until_it_has_a_reason_for_more(iteratio
     ids=str,
 )
 def test_the_recommended_job_keeps_to_its_limits(limits, expected) -> None:
-    assert widths(recommended(**limits), VARIED)[0] == expected
+    assert group_sizes(recommended(**limits), VARIED)[0] == expected
 
 
-def test_a_resumed_run_keeps_its_width(tmp_path) -> None:
+def test_a_resumed_run_keeps_its_group_size(tmp_path) -> None:
     spec = recommended()
     tuner, resumed = (Tuner(spec, GPU_LIKE, Baseline()) for _ in range(2))
-    widths(spec, VARIED, ALIKE, ALIKE, ALIKE, tuner=tuner)
+    group_sizes(spec, VARIED, ALIKE, ALIKE, ALIKE, tuner=tuner)
     tuner.save(tmp_path)
     resumed.load(tmp_path)
-    assert widths(spec, tuner=resumed) == ([4], "earlier iterations have shown that larger groups suit this task")
+    assert group_sizes(spec, tuner=resumed) == ([4], "earlier iterations have shown that larger groups suit this task")
