@@ -91,7 +91,7 @@ def test_gvm_samples_prints_and_finds_the_episodes_that_were_written(tmp_path: P
         assert result.exit_code == 0, result.exception
         return result.stdout
 
-    assert printed("--search", "<B>5").splitlines()[2:10] == [
+    assert printed("--search", "<B>5").splitlines()[1:9] == [
         "  right 1  n 3",
         "  prompt      math/a?",
         "  answer      4",
