@@ -135,8 +135,6 @@ def _accuracy_row(result: Result, *, is_compared: bool) -> dict[str, str]:
 
 def _sentences(results: Sequence[Result]) -> Iterator[str]:
     is_graded = any(result.score.is_graded for result in results)
-    if all(result.score.reward_mean == result.score.accuracy for result in results):
-        yield f"the {results[0].score.label('reward')} equals the accuracy"
     for result in results:
         if result.difference:
             verdict = verdict_on(result.difference, result.score, "accuracy")

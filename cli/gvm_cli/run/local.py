@@ -224,11 +224,8 @@ class LocalRun:
         port_names = [name, "weights", "rendezvous"] if name == f"{names.LEARNER}-0" else [name]
         for port in (self._layout.ports[key] for key in port_names):
             if not ports.is_free(port):
-                raise RunFailedError(
-                    f"{name}: port {port} is used by {ports.holder(port)}; "
-                    f"stop that process, or run {self.again} again to resume with other ports",
-                    name,
-                )
+                fix = f"stop that, or run {self.again} again to resume with other ports"
+                raise RunFailedError(f"{name}: port {port} is used by another program; {fix}", name)
 
     def _await_gang(self) -> None:
         """Ignore reports of earlier gangs from now on."""

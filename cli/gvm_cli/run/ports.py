@@ -1,10 +1,7 @@
-"""TCP ports on the loopback interface: finds free ones, and names the process that uses one."""
+"""TCP ports on the loopback interface, and which of them are free."""
 
-import contextlib
 import random
 import socket
-
-import psutil
 
 _HOST = "127.0.0.1"
 _FIRST, _LAST = 20000, 29999
@@ -32,12 +29,3 @@ def is_free(port: int) -> bool:
         except OSError:
             return False
     return True
-
-
-def holder(port: int) -> str:
-    """The process that uses a port, if the system reveals it, e.g. "python3 (pid 17)"."""
-    with contextlib.suppress(psutil.Error, OSError):
-        for connection in psutil.net_connections(kind="tcp"):
-            if connection.laddr and connection.laddr.port == port and connection.pid:
-                return f"{psutil.Process(connection.pid).name()} (pid {connection.pid})"
-    return "another program"

@@ -12,12 +12,11 @@ from rich.table import Table
 from rich.text import Text
 
 from gvm_api import names
+from gvm_api.base import Manifest
 from gvm_api.status import Condition, DefaultModel, JobStatus
 from gvm_cli.status.hints import is_bad, next_steps
 from gvm_operator.decision.conditions import HEALTH, LEARNING, find
 from gvm_operator.decision.observed import time_of
-
-Manifest = dict[str, Any]
 
 _ROOM_FOR_MESSAGES = 150
 """Terminal width from which the table includes messages."""

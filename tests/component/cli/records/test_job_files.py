@@ -126,6 +126,11 @@ def download(*paths):
         return files.download(Path("copy"), paths)
 
 
+def test_a_job_with_a_retired_value_can_be_read(cluster):
+    cluster.set(allocator=True, spec={"algorithm": {"name": "grpo", "baseline": "token"}})
+    assert download("job.yaml") == ["job.yaml"]
+
+
 def test_a_running_job_is_read_in_its_allocator(cluster):
     cluster.set(allocator=True)
     assert download("checkpoints", "nothing", "job.yaml") == ["checkpoints/final/model é.bin", "job.yaml"]

@@ -3,7 +3,6 @@
 import socket
 from pathlib import Path
 
-import psutil
 import pytest
 from local_runs import ATTEMPT, job_of, run_of
 
@@ -36,10 +35,9 @@ def test_a_server_whose_port_was_taken_meanwhile_waits_for_it_and_names_who_hold
 
     run = run_of(job_of(learner=learner, allocator=allocator), tmp_path, poll)
     assert run.execute().phase == "Succeeded"
-    me = psutil.Process()
     taken = dict.fromkeys(message for message in seen if "is used by" in message)
     assert list(taken) == [
-        f"allocator: port {allocator_port(run)} is used by {me.name()} (pid {me.pid}); stop that process, or run "
+        f"allocator: port {allocator_port(run)} is used by another program; stop that, or run "
         "the same command again to resume with other ports; restarting in 2 s"
     ]
 
@@ -68,9 +66,7 @@ def test_a_port_that_was_taken_before_the_start_fails_the_run_and_nothing_is_sta
     port = allocator_port(run)
     with (
         socket.create_server(("127.0.0.1", port)),
-        pytest.raises(
-            RunFailedError, match=rf"^allocator: port {port} is used by .* \(pid \d+\); stop that process, or"
-        ),
+        pytest.raises(RunFailedError, match=rf"^allocator: port {port} is used by another program; stop that, or"),
     ):
         run.execute()
     assert not (tmp_path / "logs").exists()

@@ -1,9 +1,6 @@
 """Finding free ports outside the ephemeral range, and the process that holds a port."""
 
-import os
 import socket
-
-import psutil
 
 from gvm_cli.run import ports
 
@@ -16,13 +13,11 @@ def test_free_ports_differ_and_can_be_bound() -> None:
         server.bind(("127.0.0.1", free_ports[0]))
 
 
-def test_occupied_port_reports_the_process_name_and_pid() -> None:
+def test_occupied_port_is_not_free() -> None:
     with socket.create_server(("127.0.0.1", 0)) as server:
         port = server.getsockname()[1]
         assert not ports.is_free(port)
-        assert ports.holder(port) == f"{psutil.Process().name()} (pid {os.getpid()})"
     assert ports.is_free(port)
-    assert ports.holder(port) == "another program"
 
 
 def test_a_port_whose_server_ended_a_moment_ago_is_free() -> None:
