@@ -2,11 +2,12 @@
 
 from collections.abc import Iterator
 
+from gvm_api.base import Manifest
 from gvm_api.errors import InvalidJobError, SpecError
 from gvm_api.spec import GVMTrainingJob
 from gvm_operator.children import manifests, queue_labels, topology
 from gvm_operator.children.site import Images, cluster_site
-from gvm_operator.children.workload import Manifest, pod_sets, workload
+from gvm_operator.children.workload import pod_sets, workload
 
 
 def workload_of(job: GVMTrainingJob, children: list[Manifest]) -> Manifest | None:

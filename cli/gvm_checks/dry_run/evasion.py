@@ -25,7 +25,7 @@ async def evasion_warning(
     seconds: float,
 ) -> SpecProblem | None:
     """The warning about one data set, of which `tried` has a few rows. Further rows are tried for `seconds`."""
-    first = tried[0][0]
+    first, its = tried[0]
     accepts = {attempt.example.row.problem.number: verdict.outcome == "accepted" for attempt, verdict in tried}
     for example in _other_rows(first.example, time.monotonic() + seconds):
         if part.type == "python" and await verifier.calls_service(part.name):  # which may cost money
@@ -34,7 +34,7 @@ async def evasion_warning(
         verdict = await verifier.score(replace(example.prompt, rewards=(part.name,)), attempt.rollout, attempt.ending)
         accepts[example.row.problem.number] = verdict.outcome == "accepted"
     numbers = [number for number, is_accepted in accepts.items() if is_accepted]
-    is_graded = not (part.defines_correct or is_verdict(tried[0][1].parts.get(part.name, tried[0][1].reward) or 0))
+    is_graded = not (part.defines_correct or is_verdict(its.parts.get(part.name, its.reward or 0.0)))
     if not numbers or (is_graded and len(numbers) == len(accepts)):  # a value that all rows get says nothing
         return None
     return SpecProblem(

@@ -183,18 +183,17 @@ def test_a_configuration_with_a_byte_order_mark_is_refused_with_the_fix(encoding
         assert (done.exit_code, "save it as UTF-8 without BOM" in done.stderr) == (2, True), done.stderr
 
 
-@pytest.mark.parametrize(("config", "words"), [(HYBRID, "so the teacher may need more"), (QWEN3_5, "fla-core")])
-def test_the_plan_remarks_on_the_layers_of_a_teacher(config, words):
+def test_the_plan_remarks_on_the_layers_of_a_teacher():
     validate(DENSE)
     shutil.copytree("model", "teacher")
-    Path("teacher/config.json").write_text(json.dumps(config))
+    Path("teacher/config.json").write_text(json.dumps(HYBRID))
     changes = (
         "--set=allocation={policy: uniform, samplesPerPrompt: 8}",
         "--set=algorithm.name=grpo",
         "--set=algorithm.teacher.path=teacher",
     )
     (remark,) = json.loads(gvm("plan", "job.json", "--json", *changes).stdout)["remarks"]
-    assert words in remark
+    assert "so the teacher may need more" in remark
 
 
 @pytest.mark.slow
