@@ -366,7 +366,10 @@ def test_plots_fill_their_cards_also_when_the_window_changes(run: Run, open_page
     })"""
     with run.served():
         page = open_page()
-        for width in (1280, 900, 400, 1100):
+        expect(page, "#histogram-plot", "prompts")
+        page.set_viewport_size({"width": 700, "height": 800})
+        unfold(page)  # these plots were drawn, and then resized, while they were folded away
+        for width in (700, 1280, 900, 400, 1100):
             page.set_viewport_size({"width": width, "height": 800})
             page.wait_for_function(fits)
         table_of(page, "loss")
