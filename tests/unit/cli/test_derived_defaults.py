@@ -8,7 +8,6 @@ from job_cases import ON_GPUS, RAFTPP, job_with
 from gvm_api.load import parse_job, validate_job
 from gvm_cli.compare.settings import experiment
 from gvm_cli.report.job import job_yaml
-from gvm_cli.run import baseline
 
 SHORT = {"spec/rollout/maxResponseTokens": 64}
 
@@ -36,4 +35,3 @@ def test_the_same_batch_in_other_words_is_the_same_experiment():
     jobs = [validate_job(job_with(changes)) for changes in ({}, {"spec/algorithm/promptsPerIteration": 256})]
     first, second = (experiment(SimpleNamespace(job=job, switches=(), inputs=None)) for job in jobs)
     assert first == second
-    assert baseline.differences(*(job.spec for job in jobs)) == []

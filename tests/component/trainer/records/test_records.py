@@ -320,7 +320,6 @@ def test_non_finite_metrics_in_a_checkpoint_are_restored_as_null() -> None:
         samples_total=1,
         tokens_total=1,
         elapsed_seconds=1.0,
-        best_accuracy=None,
         best_iteration=None,
         prompt_order={},
         metrics_line=line,

@@ -14,7 +14,6 @@ from gvm_api.spec import LearnerSpec
 from gvm_api.spec.affects import Affects
 from gvm_cli.compare.settings import experiment
 from gvm_cli.records.local_runs import changes
-from gvm_cli.run import baseline
 from gvm_operator.children.manifests import job_file
 from gvm_operator.children.site import JOB_FILE_NAME
 from gvm_operator.decision.acceptance import accept
@@ -79,6 +78,5 @@ def test_commands_learner_operator_and_crd_agree_about_a_change(api_server, chan
     assert accepted(suspended).job.spec == (now if resumes else before).spec.model_copy(update={"suspend": True})
     assert api_server.admit(running, BEFORE)
     assert (accepted(running).reason, accepted(running).job.spec) == ("ImmutableField", before.spec)
-    assert (not baseline.differences(before.spec, now.spec)) == is_same_experiment
     first, second = (experiment(SimpleNamespace(job=job, switches=(), inputs=None)) for job in (before, now))
     assert (first == second) == is_same_experiment
