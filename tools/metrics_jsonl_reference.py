@@ -44,8 +44,7 @@ _SECTIONS = {
     "responses from earlier iterations.",
     "num_updates_skipped": "## Updates\n\nMeasurements of the optimiser steps are averaged over the iteration's "
     "updates, and are null if there were none.",
-    "num_retries_rollout": "## Servers and weight sync\n\nThe weights are synced at the end of an iteration. With "
-    "`algorithm.maxStaleness` above 1, some iterations have no sync.",
+    "num_retries_rollout": "## Servers and weight sync\n\nThe weights are synced at the end of an iteration.",
     "num_prompts_dropped": "## Unused prompts and rejected samples",
     "samples_total": "## Totals and cost\n\n[What a sample costs](algorithm.md#what-a-sample-costs) explains the "
     "prices.",

@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import Any
 
 from benchmarks.chaos.invariants import faults
-from benchmarks.chaos.jobs import SCHEDULES, num_ranks, write_job
+from benchmarks.chaos.jobs import SCHEDULES, is_repeatable, num_ranks, write_job
 from benchmarks.chaos.points import Point, draw_outage_points, draw_points
 from benchmarks.chaos.run import DisturbedRun, StuckError
 from benchmarks.chaos.services import Services
@@ -110,5 +110,6 @@ class Campaign:
                 temporary=Path(temporary),
                 segments=run.segments,
                 tolerance=_ROUNDING if self.on_vllm else 0.0,
+                is_repeatable=is_repeatable(schedule),
             )
             return run.hits, wrong + (services.mirror_faults(run_dir) if services else [])

@@ -1,8 +1,10 @@
 """What must be true of a finished run, whatever was done to its processes."""
 
 import json
+import math
 import sqlite3
 import sys
+from collections import Counter
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -19,7 +21,13 @@ _HALF_DONE = (".writing-*", ".deleting-*", ".*.writing", "*.tmp", ".probe-*", "*
 
 
 def faults(
-    run_dir: Path, undisturbed: Path, *, temporary: Path, segments: set[str], tolerance: float = 0.0
+    run_dir: Path,
+    undisturbed: Path,
+    *,
+    temporary: Path,
+    segments: set[str],
+    tolerance: float = 0.0,
+    is_repeatable: bool = True,
 ) -> list[str]:
     """The problems with a run; empty if all is well.
 
@@ -29,16 +37,17 @@ def faults(
         temporary: directory that its processes had for temporary files.
         segments: shared memory segments that they used.
         tolerance: largest absolute difference between the final weights of the two runs.
+        is_repeatable: whether they must have the same samples and weights, and not only the same prompts.
     """
     return [
-        *_of_records(run_dir, undisturbed),
-        *_of_samples(run_dir, undisturbed),
-        *_of_weights(run_dir, undisturbed, tolerance),
+        *_of_records(run_dir, undisturbed, is_repeatable),
+        *(_of_samples if is_repeatable else _of_prompts)(run_dir, undisturbed),
+        *_of_weights(run_dir, undisturbed, tolerance if is_repeatable else math.inf),
         *_left(run_dir, temporary, segments),
     ]
 
 
-def _of_records(run_dir: Path, undisturbed: Path) -> Iterator[str]:
+def _of_records(run_dir: Path, undisturbed: Path, is_repeatable: bool) -> Iterator[str]:
     """Each iteration is recorded once, and lines, plans, samples and the ledger have the same counts and verdicts."""
     phase = local_runs.read_status(run_dir).phase
     if phase != "Succeeded":
@@ -48,14 +57,15 @@ def _of_records(run_dir: Path, undisturbed: Path) -> Iterator[str]:
         yield f"metrics.jsonl has iterations {iterations}"
         return
     for line, usual in zip(lines, expected, strict=True):
-        if _verdicts(line) != _verdicts(usual):
+        if is_repeatable and _verdicts(line) != _verdicts(usual):
             yield f"iteration {line.iteration} has the verdicts {_verdicts(line)}, and undisturbed {_verdicts(usual)}"
     counts = {
         "metrics.jsonl": (lines[-1].samples_total, lines[-1].tokens_total),
         "samples/": _sampled(run_dir),
         "the ledger": _counted(run_dir),
-        "an undisturbed run": (expected[-1].samples_total, expected[-1].tokens_total),
     }
+    if is_repeatable:
+        counts["an undisturbed run"] = expected[-1].samples_total, expected[-1].tokens_total
     if len(set(counts.values())) > 1:
         yield "samples and tokens differ: " + ", ".join(f"{where} has {count}" for where, count in counts.items())
     plans = [json.loads(path.read_text()) for path in sorted((run_dir / "plans").glob("*.json"))]
@@ -87,6 +97,21 @@ def _of_samples(run_dir: Path, undisturbed: Path) -> Iterator[str]:
         if not actual.exists() or _tokens(actual) != _tokens(expected):
             yield f"samples/{expected.name} has other tokens than in an undisturbed run"
             return
+
+
+def _of_prompts(run_dir: Path, undisturbed: Path) -> Iterator[str]:
+    """Each iteration has considered the same prompts in both runs, and has all the samples that it planned."""
+    for expected in sorted((undisturbed / "plans").glob("*.json")):
+        file, samples = run_dir / "plans" / expected.name, run_dir / "samples" / f"{expected.stem}.parquet"
+        if not (file.exists() and samples.exists()):
+            yield f"{expected.stem} lacks its plan or its samples"
+            return
+        plan = json.loads(file.read_text())
+        if plan["prompt_ids"] != json.loads(expected.read_text())["prompt_ids"]:
+            yield f"plans/{file.name} has other prompts than in an undisturbed run"
+        planned = Counter(dict(zip(plan["prompt_ids"], plan["sample_sizes"], strict=True)))
+        if Counter(row["prompt_id"] for row in _tokens(samples)) != planned:
+            yield f"samples/{samples.name} does not have the samples of its plan"
 
 
 def _tokens(file: Path) -> list[dict[str, Any]]:

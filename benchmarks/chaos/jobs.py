@@ -52,6 +52,12 @@ _SCHEDULES: dict[str, Spec] = {
         "allocation": {"policy": "gvm_auto", "samplesPerPrompt": 0.25},
         "learner": {"processesPerNode": 2, "zeroStage": 3},
     },
+    # Three iterations are open, and weights are synced while they are sampled.
+    "ahead": {
+        "algorithm": {"name": "grpo", "baseline": "weighted", "promptsPerIteration": 96, "maxStaleness": 2},
+        "allocation": {"policy": "gvm_auto", "samplesPerPrompt": 0.25},
+        "learner": {"zeroStage": 0},
+    },
 }
 SCHEDULES = tuple(_SCHEDULES)
 
@@ -86,6 +92,11 @@ def write_job(folder: Path, schedule: str, *, iterations: int, on_vllm: bool, se
 def num_ranks(schedule: str) -> int:
     """Number of learner processes."""
     return int(_SCHEDULES[schedule]["learner"].get("processesPerNode", 1))
+
+
+def is_repeatable(schedule: str) -> bool:
+    """Whether the job's samples and weights do not depend on timing."""
+    return bool(_SCHEDULES[schedule]["algorithm"].get("maxStaleness", 0) <= 1)
 
 
 def _on_vllm() -> Spec:

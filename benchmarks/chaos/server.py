@@ -76,6 +76,9 @@ class Server(sampler_app.SamplerApp):
         self._is_open = asyncio.Event()
         self._is_open.set()
         self._num_answering = 0
+        self._drawing = asyncio.Lock()
+        """Held for each sample, and during a pause that keeps the requests."""
+        self._keeps = False
         post = {
             "/pause": self._pause,
             "/resume": self._resume,
@@ -97,7 +100,7 @@ class Server(sampler_app.SamplerApp):
 
     @asynccontextmanager
     async def answering(self) -> AsyncIterator[None]:
-        """Requests wait while the server is paused, and pausing waits for current requests."""
+        """Requests wait while the server is paused, and pausing waits for current requests unless it keeps them."""
         await self._is_open.wait()
         self._num_answering += 1
         try:
@@ -109,16 +112,24 @@ class Server(sampler_app.SamplerApp):
         """See `SamplerApp.responses`."""
         options = {"max_tokens": call.max_tokens, "temperature": call.temperature}
         for prompt, seed in call.rows:
-            yield await self._engine.call("draw", call.prompts[prompt], seed, **options)
+            async with self._drawing:
+                response = await self._engine.call("draw", call.prompts[prompt], seed, **options)
+            yield response  # it gets its version before a pause can continue
             await asyncio.sleep(_SECONDS_PER_SAMPLE)
 
-    async def _pause(self, _: Request) -> Response:
+    async def _pause(self, request: Request) -> Response:
         self._is_open.clear()
-        while self._num_answering:
+        if request.query_params["mode"] == "keep" and not self._keeps:
+            await self._drawing.acquire()
+            self._keeps = True
+        while self._num_answering and not self._keeps:
             await asyncio.sleep(0.005)
         return PlainTextResponse("")
 
     async def _resume(self, _: Request) -> Response:
+        if self._keeps:
+            self._keeps = False
+            self._drawing.release()
         self._is_open.set()
         return PlainTextResponse("")
 

@@ -342,7 +342,10 @@ class RunPosition(Figures):
 
     staleness: Annotated[int | None, Gauge("gvm_sample_staleness_iterations", unit="iterations")] = None
     """How many policy versions the learner was ahead of the servers that drew the samples, when training on these
-    samples began. 0 unless `algorithm.maxStaleness` allows more."""
+    samples began. 0 unless `algorithm.maxStaleness` allows more. Above 1 it is a bound, and most tokens are newer."""
+
+    token_age_mean: Annotated[float | None, Gauge("gvm_token_age_steps", unit="steps")] = None
+    """Mean number of updates between drawing a token and training on it, without replayed responses."""
 
 
 class Sampled(Figures):
@@ -582,7 +585,7 @@ class RetryCounts(Figures):
 
 
 class Synced(Figures):
-    """The weight sync at the end of the iteration. With algorithm.maxStaleness above 1, some iterations have none."""
+    """The weight sync at the end of the iteration."""
 
     sync_seconds: float | None = None
     """Seconds until all servers had the new weights. 0 if no update has changed them."""

@@ -27,6 +27,9 @@ PriorSource = Literal["fixed", "population", "predicted"]
 Known = Annotated[float, Field(ge=0, le=2**53)]
 """A number of samples from before the run, which need not be whole."""
 
+MOST_OPEN_ITERATIONS = 64
+"""How many iterations may have their rules before the oldest of them has reported its results."""
+
 
 def _omitted_if_default(default: Any) -> Any:
     """A field that is left out while it has its default, so that requests without it keep the digest in a ledger."""
@@ -240,6 +243,9 @@ class RulesRequest(Mutation):
 
     budget: Annotated[float, Field(gt=0, le=2**53)]
     """How many samples the iteration may draw on average."""
+
+    num_pending: Count = _omitted_if_default(0)
+    """Samples of earlier rules that are still being drawn. Their budget is not left over."""
 
     family: Family = "raft"
     """How the samples will be used: `raft` averages accepted responses, and `rloo` compares them with rejected ones, as

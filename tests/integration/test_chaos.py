@@ -1,4 +1,4 @@
-"""A run whose processes are killed is bit-identical to an uninterrupted one. `make chaos` covers more cases."""
+"""A run whose processes are killed has the result of an uninterrupted one. `make chaos` covers more cases."""
 
 import json
 import os
@@ -28,8 +28,8 @@ print(json.dumps(campaign.disturb(0, points)))
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("schedule", ["raftpp", "recommended"])
-def test_run_result_is_unchanged_when_any_process_is_killed(schedule: str, tmp_path: Path) -> None:
+@pytest.mark.parametrize("schedule", ["raftpp", "recommended", "ahead"])
+def test_a_run_loses_nothing_when_any_process_is_killed(schedule: str, tmp_path: Path) -> None:
     variables = {**os.environ, "OMP_NUM_THREADS": "1", "PYTHONPATH": os.pathsep.join([str(ROOT), *sys.path])}
     command = [sys.executable, "-c", PROGRAM, str(tmp_path), schedule]
     done = subprocess.run(command, cwd=ROOT, env=variables, capture_output=True, text=True, timeout=900, check=False)

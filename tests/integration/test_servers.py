@@ -584,6 +584,53 @@ def lora_server(servers: Servers) -> Iterator[OwnServer]:
         server.process.wait()
 
 
+@pytest.mark.parametrize(
+    "kind", ["http", "filesystem", "merged adapter", pytest.param("served adapter", marks=pytest.mark.slow)]
+)
+def test_each_token_keeps_the_logprob_with_which_it_was_drawn_across_a_sync(
+    servers: Servers, request: pytest.FixtureRequest, tmp_path: Path, kind: str
+) -> None:
+    has_adapter = kind.endswith("adapter")
+    policies = {
+        version: with_adapter(servers.path, seed=version)
+        if has_adapter
+        else load_policy(servers.path, noise=0.02, seed=version)
+        for version in (1, 2)
+    }
+    sent = {v: adapter_of(p) if has_adapter else ListedWeights(p.named_parameters()) for v, p in policies.items()}
+    settings: dict[str, Any] = {"directory": tmp_path / "weights", "timeout_seconds": 60, "mid_response": True}
+    if kind == "filesystem":
+        sync: WeightSync = FilesystemWeightSync([url := servers.filesystem], **settings)
+    else:
+        url = request.getfixturevalue("lora_server").url if kind == "served adapter" else servers.http
+        sync = HttpWeightSync([url], advertise_host="127.0.0.1", bind_host="127.0.0.1", port=0, **settings)
+
+    async def run() -> list[Completion]:
+        await sync.push(sent[1], 1)
+        await sync.send_ahead(sent[2], 2)
+        async with open_client([url], max_tokens=96, concurrency=192, retries=0) as client, client.stream() as stream:
+            client.expected_version = 1
+            draws = [asyncio.create_task(stream.draw(each)) for each in sample_requests(192)]
+            await asyncio.wait(draws, return_when=asyncio.FIRST_COMPLETED)
+            async with client.syncing(2):
+                await sync.push(sent[2], 2)
+                client.expected_version = 2
+            return await asyncio.gather(*draws)
+
+    with closing(sync):
+        completions = asyncio.run(run())
+        if kind != "served adapter":  # for the other tests
+            asyncio.run(sync.push(ListedWeights(load_policy(servers.path).named_parameters()), 0))
+    mixed = [completion for completion in completions if completion.switches]
+    assert mixed
+    for completion in [*mixed[:16], *completions[-4:]]:
+        tokens = (*PROMPT.token_ids, *completion.token_ids.tolist())
+        old, new = (score(policy, tokens)[len(PROMPT.token_ids) - 1 :] for policy in policies.values())
+        num_old = 0 if completion.policy_version == 2 else len(old) - completion.later_versions
+        assert completion.logprobs.tolist() == pytest.approx(old[:num_old] + new[num_old:], abs=1e-4)
+        assert old != pytest.approx(new, abs=1e-3)
+
+
 @pytest.mark.slow
 def test_vllm_s_lora_support_samples_with_the_adapter_of_each_version(
     servers: Servers, lora_server: OwnServer, tmp_path: Path

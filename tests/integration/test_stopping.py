@@ -41,7 +41,6 @@ JOBS = {
     "overlap": {"algorithm.maxStaleness": 1},
     "long updates": {"learner.microBatchTokens": 20},
     "long updates with overlap": {"learner.microBatchTokens": 20, "algorithm.maxStaleness": 1},
-    "rare syncs": {"algorithm.maxStaleness": 2},
     "predictor and replay": {
         "algorithm.name": "raftpp",
         "allocation": {"policy": "gvm_auto", "samplesPerPrompt": 1},
@@ -49,6 +48,7 @@ JOBS = {
 }
 STAGES = {
     "sampling": (Schedule, "sample"),
+    "training": (Updater, "run"),
     "update": (Updater, "_prepared"),
     "sync": (TrainingLoop, "sync"),
     "evaluation": (Evaluator, "run"),
@@ -124,18 +124,28 @@ def assert_same(resumed, expected, *, atol=0.0):
         # Only an iteration's first update is abandoned.
         pytest.param("long updates", [("update", 3, 1), ("update", 2, 2)], marks=pytest.mark.slow),
         pytest.param("long updates with overlap", [("update", 3, 1)], marks=pytest.mark.slow),
-        pytest.param("rare syncs", [("update", 1, 2)], marks=pytest.mark.slow),
         pytest.param("predictor and replay", [("sampling", 4, 3), ("sampling", 3, 5)], marks=pytest.mark.slow),
     ],
 )
 def test_a_stopped_run_keeps_its_iterations_and_ends_like_an_uninterrupted_one(job, stops, uninterrupted):
     project.write_project(Path(), COMMON | JOBS[job])
     for stage, call, kept in stops:
-        outcome = stop_at(stage, call, loses_allocator=job != "rare syncs")  # which goes on until its next sync
+        outcome = stop_at(stage, call)
         assert f"stopped; the run will resume after iteration {kept}" in outcome.log, stage
         assert outcome.stderr.endswith(f"run the same command to resume after iteration {kept}\n")
     # With replay, any resumed run rounds differently. One update moves a weight by about 0.03.
     assert_same(finish(), uninterrupted(job), atol=1e-4 if "replay" in job else 0.0)
+
+
+def test_with_a_lead_a_stop_abandons_the_open_iterations_and_each_sample_counts_once():
+    project.write_project(Path(), COMMON | JOBS["long updates"] | {"algorithm.maxStaleness": 2})
+    assert "stopped; the run will resume after iteration 2" in stop_at("sync", 3).log
+    # The allocator already has the results of iteration 4 and the rules of 6, which the checkpoint must not have.
+    stop_at("training", 2, loses_allocator=False)
+    assert max(RUN.find_checkpoints()) == 3
+    _, figures, ledger, _ = finish()
+    assert [iteration for iteration, *_ in figures] == list(range(7))
+    assert ledger["numTokens"] == figures[-1][1]
 
 
 def test_a_kill_during_the_checkpoint_of_a_stop_leaves_the_previous_one(uninterrupted):

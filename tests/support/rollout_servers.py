@@ -32,6 +32,7 @@ def sample_lines(body: dict[str, Any], *versions: str) -> list[bytes]:
             "logprobs": logprobs,
             "finish_reason": "stop",
             "weight_versions": versions or ["default"],
+            "switches": [1] * len(versions[1:]),
         }
         for row, (_, seed) in enumerate(body["rows"])
     ]

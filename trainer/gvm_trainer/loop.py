@@ -1,14 +1,17 @@
 """The training loop on rank 0, from the last checkpoint or the beginning to maxIterations.
 
-An iteration draws rollouts, trains on them and sends the new policy to the servers. With maxStaleness above 0, the
+An iteration draws rollouts, trains on them and sends the new policy to the servers. With maxStaleness 1, the
 servers draw the next rollouts while the learner trains on the current ones, and they only stop to load the new weights.
-Above 1, some iterations have no weight sync.
 
     servers   sample 1 | sample 2        | load 1 | sample 3        | load 2 | sample 4
     learner            | train 1, send 1 |        | train 2, send 2 |        | train 3, send 3
 
 The servers load at these fixed points, so the weights that draw a sample do not depend on which side finishes first.
 A checkpoint also contains the next iteration's samples, because the ledger has counted them.
+
+With maxStaleness k above 1, the k iterations after the current one are open too, and the servers load in mid-response,
+so that none waits for the longest response. Iterations are still trained whole and in order, but timing decides which
+weights draw a token. A checkpoint contains the open plans, which the ledger has not counted, and they are drawn again.
 
 A request to stop abandons sampling, a sync, an evaluation and an iteration's first update, but lets its later updates
 finish. So the weights are those of a whole iteration, and are saved.
@@ -17,13 +20,14 @@ finish. So the weights are those of a whole iteration, and are saved.
 import asyncio
 import time
 from collections.abc import Sequence
-from contextlib import ExitStack, closing, suppress
-from dataclasses import dataclass
+from contextlib import ExitStack, aclosing, closing, suppress
+from dataclasses import dataclass, field
 from functools import partial
 
 from gvm_api.errors import InvalidInputError, refusals
 from gvm_api.iteration import EvaluationScore, IterationRecord, Synced
 from gvm_api.spec import JobSpec
+from gvm_api.wire import MOST_OPEN_ITERATIONS
 from gvm_tasks.datatypes.prompt import Prompt
 from gvm_tasks.datatypes.samples import Group, SampledBatch
 from gvm_tasks.prompts.mixture import prompt_order
@@ -31,6 +35,7 @@ from gvm_tasks.prompts.prompt_set import PromptSet, remarks
 from gvm_tasks.prompts.upcoming import UpcomingPrompts
 from gvm_tasks.rewards.watch import RewardWatch
 from gvm_trainer.method.schedules.base import Schedule
+from gvm_trainer.method.schedules.open_iterations import OpenIterations, without_rollouts
 from gvm_trainer.process import full_collections, stopping
 from gvm_trainer.process.stopping import StoppedError, interruptible
 from gvm_trainer.process.tasks import beside
@@ -63,6 +68,7 @@ class TrainingLoop:
     sft: SftPhase | None = None
     warnings: Sequence[str] = ()
     """Warnings about the inputs. They are issued when training starts, as the status shows only the latest message."""
+    open: OpenIterations = field(default_factory=OpenIterations)
 
     async def run(self) -> None:
         """Train until maxIterations or an early stop, and write the model.
@@ -77,9 +83,10 @@ class TrainingLoop:
         with stopping.deferred(self.checkpointer.announce_stop):
             with suppress(StoppedError), closing(self.upcoming), ExitStack() as at_end:
                 at_end.callback(full_collections.allow)
-                while self._continues(state):
-                    await self._iterate(state)
-                    self.checkpointer.check()
+                async with aclosing(self.open):
+                    while self._continues(state):
+                        await self._iterate(state)
+                        self.checkpointer.check()
             self.reporter.stage("saving")
             await self.checkpointer.saving.finish()
             if stopping.is_requested():
@@ -93,45 +100,67 @@ class TrainingLoop:
         """Sample, train, sync, evaluate and record."""
         algorithm = self.spec.algorithm
         self.reporter.restart_stopwatch()
+        if algorithm.max_staleness > 1:
+            await interruptible(self._plan_ahead(state))
         batch = await interruptible(self._sample(state)) if state.ahead is None else state.ahead
-        if algorithm.max_staleness and batch.iteration < algorithm.max_iterations:
+        if algorithm.max_staleness == 1 and batch.iteration < algorithm.max_iterations:
             trained, state.ahead = await self._train_while_sampling(state, batch)
         else:
-            trained, state.ahead = await self._train(state, batch), None
+            trained, state.ahead = await self._train(batch), None
+        if self.open.tasks:
+            self.reporter.stopwatch.hide("main", self.open.busy_seconds())
         state.count(batch)
-        synced = await self._sync_if_due(state, batch)
+        synced = await self._sync_unless_stopped(state, batch)
         scores = await self._evaluate(state) if self.spec.evaluates_after(state.iteration) else None
         await self._record(state, batch, trained, synced, scores)
 
+    async def _plan_ahead(self, state: RunState) -> None:
+        """Open the iterations that the weights on the servers are recent enough for."""
+        algorithm = self.spec.algorithm
+        last = min(state.iteration + min(1 + algorithm.max_staleness, MOST_OPEN_ITERATIONS), algorithm.max_iterations)
+        self.open.begin(self.schedule, state.planned)
+        for iteration in range(state.iteration + bool(state.ahead) + len(state.planned) + 1, last + 1):
+            plan = await self.schedule.plan(
+                await self._next_prompts(state),
+                iteration=iteration,
+                policy_version=state.iteration,
+                num_pending=sum(group.planned_size for batch in state.planned for group in batch.groups),
+            )
+            state.planned.append(without_rollouts(plan, self.upcoming.drawn))
+            self.open.begin(self.schedule, state.planned)
+            self._work_beside_sampling(state, iteration=iteration + 1)
+
     async def _sample(self, state: RunState) -> SampledBatch:
-        prompts = await self._next_prompts(state)
-        batch = await self.schedule.run(
-            prompts,
-            iteration=state.iteration + 1,
-            policy_version=state.served_version,
-            after_plan=partial(self._work_beside_sampling, state, iteration=state.iteration + 2),
-        )
+        if state.planned:
+            with self.reporter.timed("main"):
+                batch = await self.open.take_oldest()
+            del state.planned[0]
+            batch = await self.schedule.finish(batch)
+        else:
+            batch = await self.schedule.run(
+                await self._next_prompts(state),
+                iteration=state.iteration + 1,
+                policy_version=state.iteration,
+                after_plan=partial(self._work_beside_sampling, state, iteration=state.iteration + 2),
+            )
         full_collections.defer()
         return await self._check_reward(batch)
 
-    async def _train(self, state: RunState, batch: SampledBatch) -> Trained:
+    async def _train(self, batch: SampledBatch) -> Trained:
         async with beside(self.reporter.record_samples(self.reward_watch.reported(batch))) as recording:
-            trained = await self.updater.run(batch, may_stop=self._is_resumable(state))
+            trained = await self.updater.run(batch, may_stop=True)
             with self.reporter.timed("records"):
                 await recording
         return trained
 
-    async def _sync_if_due(self, state: RunState, batch: SampledBatch) -> Synced:
-        if self.spec.syncs_after(state.iteration):
-            with suppress(StoppedError), self.reporter.timed("sync"):  # a resumed run begins with a sync
-                return await interruptible(self.sync(state, batch.groups))
+    async def _sync_unless_stopped(self, state: RunState, batch: SampledBatch) -> Synced:
+        with suppress(StoppedError), self.reporter.timed("sync"):  # a resumed run begins with a sync
+            return await interruptible(self.sync(state, batch.groups))
         return Synced()
 
     async def sync(self, state: RunState, groups: Sequence[Group] = (), *, version: int | None = None) -> Synced:
         """Load the policy of `state` into the servers, and check that they have it."""
-        synced = await self.policy_sync.push(groups, version=state.iteration if version is None else version)
-        state.served_version = state.iteration
-        return synced
+        return await self.policy_sync.push(groups, version=state.iteration if version is None else version)
 
     async def _evaluate(self, state: RunState) -> dict[str, EvaluationScore] | None:
         try:
@@ -155,7 +184,7 @@ class TrainingLoop:
         line = reporter.record(state, batch, trained, synced, scores, num_dropped=self.training.num_dropped)
         rejections = await asyncio.to_thread(self.reward_watch.rejections, batch)
         line = line.model_copy(update={"rejections": rejections, "task": self.guard.task})
-        if not scores and self.spec.syncs_after(state.iteration) and self.guard.wants_evaluation(state, line):
+        if not scores and self.guard.wants_evaluation(state, line):
             line = line.model_copy(update={"eval": await self._evaluate(state)})
         line = await self.guard.observe(state, self.reward_watch.correctness.noted_in(line))
         is_best = state.best_iteration == state.iteration
@@ -164,7 +193,7 @@ class TrainingLoop:
         elif is_best or self.spec.checkpoints_after(state.iteration) or self._ends_early(state, line):
             with reporter.timed("checkpoint"):
                 await self.checkpointer.save(state, reporter.with_times(line, state))
-        elif self._is_resumable(state):
+        else:
             await self.checkpointer.remember(state, reporter.with_times(line, state))
         reporter.write(reporter.with_times(line, state), [rollout.num_generated for rollout in batch.rollouts])
         if failure:
@@ -230,9 +259,8 @@ class TrainingLoop:
         return self.guard.verdict(state, *unwritten).ends_run or bool(self.evaluator.early_stop_message(state))
 
     def _continues(self, state: RunState) -> bool:
-        if state.iteration >= self.spec.algorithm.max_iterations or self._ends_early(state):
-            return False
-        return not (stopping.is_requested() and self._is_resumable(state))
+        is_last = state.iteration >= self.spec.algorithm.max_iterations
+        return not (is_last or self._ends_early(state) or stopping.is_requested())
 
     async def _train_while_sampling(self, state: RunState, batch: SampledBatch) -> tuple[Trained, SampledBatch | None]:
         """Train and send the new weights, while the servers draw the next rollouts from the policy that they have.
@@ -242,16 +270,15 @@ class TrainingLoop:
         are None if a stop has abandoned them.
         """
         order_before, prompts = dict(state.order.state()), await self._next_prompts(state)
-        planning = self.schedule.plan(prompts, iteration=batch.iteration + 1, policy_version=state.served_version)
-        plan = await interruptible(planning, when=lambda: self._is_resumable(state) or self._stop_abandons_samples())
+        planning = self.schedule.plan(prompts, iteration=batch.iteration + 1, policy_version=state.iteration)
+        plan = await interruptible(planning)
         self._work_beside_sampling(state, iteration=batch.iteration + 2)
         started = time.perf_counter()
         async with beside(self.schedule.sample(plan)) as sampling:
-            trained = await self._train(state, batch)
+            trained = await self._train(batch)
             training_seconds = time.perf_counter() - started
-            if self.spec.syncs_after(batch.iteration):
-                with self.reporter.timed("sync"), suppress(StoppedError):
-                    await interruptible(self.policy_sync.send_ahead(version=batch.iteration))
+            with self.reporter.timed("sync"), suppress(StoppedError):
+                await interruptible(self.policy_sync.send_ahead(version=batch.iteration))
             try:
                 with self.reporter.timed("main"):
                     next_batch = await interruptible(sampling, when=self._stop_abandons_samples)
@@ -270,10 +297,6 @@ class TrainingLoop:
         Only with GPUs, whose samples are not repeatable anyway, and whose time is expensive.
         """
         return self.spec.rollout.resources.num_gpus > 0
-
-    def _is_resumable(self, state: RunState) -> bool:
-        """Whether this iteration may be saved. A resumed run gives the servers its weights, not any older ones."""
-        return self.spec.syncs_after(state.iteration) or state.iteration == 0 or self._may_resample()
 
     def _stop_abandons_samples(self) -> bool:
         """Whether a stop gives up the samples drawn ahead: they can be drawn again, or the servers are gone."""

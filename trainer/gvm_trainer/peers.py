@@ -34,7 +34,7 @@ async def connect_to_peers(
 ) -> Peers:
     """Connect to the servers and the allocator at the addresses in the environment."""
     spec = job.spec
-    sync = weight_sync(spec.weight_sync, settings)
+    sync = weight_sync(spec.weight_sync, settings, mid_response=spec.algorithm.max_staleness > 1)
     stack.callback(sync.close)
     client = await stack.enter_async_context(
         RolloutClient(

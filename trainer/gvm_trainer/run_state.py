@@ -19,10 +19,10 @@ class RunState:
     order: PromptOrder | MixtureOrder
     iteration: int = 0
     """Number of iterations that have been trained."""
-    served_version: int = 0
-    """The iteration whose weights the servers have. At a checkpoint it is the current one."""
     ahead: SampledBatch | None = None
     """The next iteration's rollouts, if they were drawn while the learner trained."""
+    planned: list[SampledBatch] = field(default_factory=list)
+    """The open iterations in their order, without rollouts. Empty unless maxStaleness is above 1."""
     sft: SftRecord | None = None
     """The supervised steps so far. Only known until the run resumes after an iteration."""
     samples_total: int = 0

@@ -192,8 +192,9 @@ def _line(row: int, output: "CompletionOutput") -> SampleLine | ErrorLine:
     logprobs = output.logprobs.logprobs  # flat: one number per token
     if len(logprobs) != len(output.token_ids):
         return ErrorLine(row, f"{len(logprobs)} logprobs for {len(output.token_ids)} tokens")
-    versions = dict.fromkeys(span.version for span in output.weight_versions or ())
-    return SampleLine(row, output.token_ids, pack_logprobs(logprobs), output.finish_reason, list(versions))
+    spans = output.weight_versions or []
+    versions, switches = [span.version for span in spans], [span.start for span in spans[1:]]
+    return SampleLine(row, output.token_ids, pack_logprobs(logprobs), output.finish_reason, versions, switches)
 
 
 def _sampling_params(call: Call, row: int) -> SamplingParams:

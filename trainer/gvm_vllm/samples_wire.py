@@ -59,13 +59,16 @@ class Options(msgspec.Struct, frozen=True):
 
 
 class SampleLine(msgspec.Struct, frozen=True):
-    """A finished row. `logprobs` are float32, little-endian, in base64. There is normally a single weight version."""
+    """A finished row. `logprobs` are float32, little-endian, in base64."""
 
     row: int
     token_ids: Sequence[int]
     logprobs: bytes
     finish_reason: str
     weight_versions: list[str]
+    """The labels of the weights that drew it, in their order."""
+    switches: list[int] = []
+    """For each label but the first, how many tokens came before it."""
 
 
 class ErrorLine(msgspec.Struct, frozen=True):

@@ -44,7 +44,7 @@ def make_rules(allocation: AllocationSpec, posterior: Posterior, totals: LedgerT
         allocation=allocation,
         family=request.family,
         asked=request.budget,
-        budget=corrected_budget(request.budget, totals.budget - totals.num_samples),
+        budget=corrected_budget(request.budget, totals.budget - totals.num_samples - request.num_pending),
         a=belief.a,
         b=belief.b,
         num_observed=belief.num_observed,

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from typing import Literal, NamedTuple
 
 from gvm_api.spec import AllocationSpec
-from gvm_api.wire import LedgerTotals, Mutation, ObserveRequest, Rules
+from gvm_api.wire import MOST_OPEN_ITERATIONS, LedgerTotals, Mutation, ObserveRequest, Rules
 
 Kind = Literal["observation", "plan", "rules"]
 
@@ -67,7 +67,10 @@ class Ledger:
     def oldest_open_iteration(self) -> int:
         """Changes in earlier iterations are rejected."""
         num_kept = KEPT_ITERATIONS_WITH_PLANS if self._has_plans else KEPT_ITERATIONS
-        return max((self._newest_iteration or 0) - num_kept + 1, 0)
+        newest = self._newest_iteration or 0
+        # A learner that samples ahead has yet to report the iterations after this one.
+        reported = max((identity.iteration for identity in self._entries if identity.kind == "observation"), default=0)
+        return max(min(newest - num_kept + 1, reported), newest - MOST_OPEN_ITERATIONS + 1, 0)
 
     @property
     def _has_plans(self) -> bool:

@@ -147,7 +147,7 @@ def _offloading_seconds(
 
 
 def weight_sync(spec: JobSpec, work: Workload, assumed: Assumptions, *, model_bytes: int, hand_over: float) -> Stage:
-    """The new weights on their way to the servers, averaged over iterations with and without a sync."""
+    """The new weights on their way to the servers."""
     num_servers = spec.rollout.replicas
     per_server = work.bytes_per_sync / num_servers
     if spec.rollout.colocate:
@@ -167,7 +167,7 @@ def weight_sync(spec: JobSpec, work: Workload, assumed: Assumptions, *, model_by
             f"servers read the model again to add the adapter, at an assumed {assumed.disk / 1e9:g} GB/s; "
             "model.lora.serving adapter avoids this, but samples more slowly"
         )
-    return Stage(name="weight sync", seconds=sync_share(spec) * seconds, bound=bound)
+    return Stage(name="weight sync", seconds=seconds, bound=bound)
 
 
 def allocation(spec: JobSpec, work: Workload) -> Stage:
@@ -175,14 +175,6 @@ def allocation(spec: JobSpec, work: Workload) -> Stage:
     per_prompt = _SECONDS_PER_PREDICTED_PROMPT if spec.predicts_accept_rates else _SECONDS_PER_PROMPT
     seconds = per_prompt * spec.algorithm.prompts_per_iteration + _SECONDS_PER_SAMPLE * work.num_samples
     return Stage(name="allocation", seconds=seconds, bound="one CPU core; fewer algorithm.promptsPerIteration help")
-
-
-def sync_share(spec: JobSpec) -> float:
-    """Share of the iterations that end with a weight sync."""
-    if spec.algorithm.max_staleness <= 1:
-        return 1.0
-    first = range(1, min(spec.algorithm.max_iterations, 10_000) + 1)  # enough for an average
-    return sum(map(spec.syncs_after, first)) / len(first)
 
 
 def _speed(spec: JobSpec, gpu: Gpu, assumed: Assumptions) -> Speed:

@@ -8,7 +8,7 @@ from gvm_api.errors import SpecError
 from gvm_api.gpu_time.server_memory import ServerMemory
 from gvm_api.gpu_time.speed import hand_over_seconds
 from gvm_api.spec import GVMTrainingJob, JobSpec
-from gvm_checks.plan.duration import Stage, allocation, evaluation, sampling, sync_share, training, weight_sync
+from gvm_checks.plan.duration import Stage, allocation, evaluation, sampling, training, weight_sync
 from gvm_checks.plan.gpus import GB, GPUS
 from gvm_checks.plan.learner import LearnerMemory, learner_memory, offloaded_bytes
 from gvm_checks.plan.model_shape import ModelShape
@@ -32,8 +32,6 @@ class Estimate:
     """Whether servers draw the next samples while the learner trains."""
     sends_ahead: bool
     """Whether they also go on sampling while the new weights are sent. They pause to add an adapter."""
-    sync_share: float
-    """Share of the iterations that have a weight sync."""
     num_iterations: int
     num_server_gpus: int
     num_learner_gpus: int
@@ -76,7 +74,7 @@ class Estimate:
         sampling, training, sync = (stage.seconds for stage in self.stages)
         if not self.is_overlapped:
             return sampling + training + sync + self.allocation.seconds
-        hidden = self.sync_share * max(0.0, sampling - training) if self.sends_ahead else 0.0
+        hidden = max(0.0, sampling - training) if self.sends_ahead else 0.0
         return max(sampling, training) + max(0.0, sync - hidden) + self.allocation.seconds
 
     @property
@@ -120,7 +118,6 @@ def estimate(job: GVMTrainingJob, shape: ModelShape, gpu: str, assumed: Assumpti
         sends_ahead=spec.algorithm.max_staleness > 0
         and spec.weight_sync.backend == "http"
         and not spec.merges_on_servers,
-        sync_share=sync_share(spec),
         num_iterations=spec.algorithm.max_iterations,
         num_server_gpus=spec.rollout.replicas * spec.rollout.resources.num_gpus,
         num_learner_gpus=spec.learner.replicas * spec.learner.resources.num_gpus,

@@ -83,9 +83,10 @@ def learner_seconds(line: IterationRecord) -> float:
 
 
 def steady_records(run: Run) -> list[IterationRecord]:
-    """The iterations that sampled one batch and trained on one. With overlap, the first samples two, the last none."""
+    """The iterations that sampled one batch and trained on one. With overlap, the first samples more, the last none."""
     algorithm = run.job.spec.algorithm
-    left_out = (1, algorithm.max_iterations) if algorithm.max_staleness else ()
+    last = range(algorithm.max_iterations - algorithm.max_staleness + 1, algorithm.max_iterations + 1)
+    left_out = (1, *last) if algorithm.max_staleness else ()
     return [line for line in run.trained if line.iteration not in left_out]
 
 

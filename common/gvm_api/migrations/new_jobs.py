@@ -4,12 +4,12 @@ import copy
 from typing import Any
 
 from gvm_api.errors import SpecError, SpecProblem
-from gvm_api.migrations import table
+from gvm_api.migrations import staleness, table
 
 
 def refusals(spec: Any) -> list[SpecError]:
     """An error with the replacement for each retired field or value, unless it is harmless."""
-    return [row.refusal(spec) for row in table.RETIRED if row.matters_in(spec)]
+    return [row.refusal(spec) for row in table.RETIRED if row.matters_in(spec)] + staleness.refusals(spec)
 
 
 def leftovers(spec: Any) -> list[str]:
@@ -23,6 +23,7 @@ def without_retired(spec: Any) -> Any:
     spec = copy.deepcopy(spec)
     for row in table.RETIRED:
         row.remove_from(spec)
+    staleness.limit_in_place(spec)
     return spec
 
 

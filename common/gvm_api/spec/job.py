@@ -164,18 +164,6 @@ class JobSpec(SpecPart):
         """Whether servers read the model again at each weight sync, to add an adapter to it."""
         return self.syncs_adapter and not self.serves_adapter
 
-    def syncs_after(self, iteration: int) -> bool:
-        """Whether the servers get new weights after this iteration.
-
-        An evaluation needs them. So does a checkpoint, because a resumed run cannot give the servers any older ones.
-        With NCCL every iteration has a sync, because only a sync gives a restarted server its weights.
-        """
-        if self.weight_sync.backend == "nccl":
-            return True
-        is_evaluated = bool(self.evaluation.datasets) and self.evaluates_after(iteration)
-        is_due = iteration % max(self.algorithm.max_staleness, 1) == 0
-        return is_due or is_evaluated or self.checkpoints_after(iteration)
-
     @property
     def counts_rewards(self) -> bool:
         """Whether training follows the values of rewards, and not only which responses were accepted."""

@@ -133,9 +133,10 @@ class AlgorithmSpec(SpecPart):
     max_staleness: Learning[Annotated[int, Field(ge=0)]] = 0
     """How many iterations the policy that drew the samples may be behind when training on them begins. 0: sampling and
     training take turns. 1: the servers draw the next iteration's samples while the learner trains, and importance
-    weights correct for the older policy. With a larger value k, the servers get new weights only every k iterations and
-    at evaluations and checkpoints, which saves time if weight syncs are slow; weightSync.backend nccl skips none.
-    Policy gvm_paper needs 0. Unset: 1 if servers and learner have separate GPUs, else 0."""
+    weights correct for the older policy. With a larger value k, they draw up to k iterations ahead and load new weights
+    in mid-response, so that none waits for the longest response. Timing then affects the results, and it needs
+    weightSync.backend http or filesystem. Policy gvm_paper needs 0. Unset: 1 if servers and learner have separate GPUs,
+    else 0."""
 
     seed: Learning[Annotated[int, Field(ge=0, le=2**32 - 1)]] = 0
     """Seed for prompt order, sampling and initialisation."""

@@ -53,7 +53,7 @@ def _stop_pods(observed: Observed, acceptance: Acceptance) -> list[Action]:
 def _is_still_sampling(observed: Observed, acceptance: Acceptance) -> bool:
     """Whether a stopping learner needs its servers. With overlap on CPUs, its checkpoint has the next samples."""
     spec = acceptance.job.spec if acceptance.job else None
-    if spec is None or not spec.algorithm.max_staleness or spec.rollout.resources.num_gpus:
+    if spec is None or spec.algorithm.max_staleness != 1 or spec.rollout.resources.num_gpus:
         return False
     return any(map(is_active, observed.learners_of(observed.attempt)))
 

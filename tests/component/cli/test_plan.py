@@ -4,7 +4,6 @@ Cases: parameters of every architecture; what fits; which field helps; hub and f
 """
 
 import json
-from dataclasses import replace
 from functools import reduce
 from operator import getitem
 from pathlib import Path
@@ -277,16 +276,6 @@ def test_overlapped_stages_take_as_long_as_the_slower_one(tmp_path: Path) -> Non
     assert whole == pytest.approx(max(sampling, training + sync))
 
 
-def test_only_iterations_with_a_weight_sync_can_hide_it(tmp_path: Path) -> None:
-    job, shape = load_job(write_job(tmp_path, algorithm={"maxStaleness": 4})), model_shape(QWEN_1_5B)
-    estimated = estimate(job, shape, "H100", Assumptions(prompt_tokens=100, response_tokens=100))
-    stages = tuple(
-        replace(stage, seconds=seconds) for stage, seconds in zip(estimated.stages, (10, 6, 16 / 4), strict=True)
-    )
-    changed = replace(estimated, stages=stages, allocation=replace(estimated.allocation, seconds=1), sync_share=1 / 4)
-    assert changed.seconds == (3 * 10 + (6 + 16)) / 4 + 1
-
-
 @pytest.mark.parametrize(
     "changes",
     [
@@ -298,21 +287,6 @@ def test_only_iterations_with_a_weight_sync_can_hide_it(tmp_path: Path) -> None:
 def test_each_server_gets_the_whole_model_once(tmp_path: Path, changes: dict[str, Any]) -> None:
     plan = json.loads(planned(str(write_job(tmp_path, **changes)), "--json").output)
     assert plan["iteration"]["bytes_per_sync"] == 4 * 2 * 1_543_714_304
-
-
-def test_iterations_without_a_weight_sync_shorten_the_average(tmp_path: Path) -> None:
-    def sync_seconds(staleness: int, backend: str = "http") -> float:
-        file = write_job(
-            tmp_path,
-            algorithm={"maxStaleness": staleness, "maxIterations": 12},
-            evaluation={"everyIterations": 6},
-            storage={"checkpointEveryIterations": 6},
-            weightSync={"backend": backend},
-        )
-        return float(json.loads(planned(str(file), "--json").output)["stages"][-1]["seconds"])
-
-    assert sync_seconds(4) == pytest.approx(sync_seconds(1) * len([4, 6, 8, 12]) / 12)
-    assert sync_seconds(4, "nccl") == sync_seconds(1, "nccl"), "a restarted server would wait for a skipped sync"
 
 
 def test_gpus_that_servers_and_learner_share_count_once(tmp_path: Path) -> None:

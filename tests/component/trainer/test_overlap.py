@@ -7,7 +7,7 @@ around pools whose policy is a number, which only equal runs have in common.
 | killed between checkpoints and run again | likewise, and the ledger has every sample once |
 | sampling is still going on after training | the new weights are on their way already |
 | maxStaleness 0 | nothing overlaps, and no file is written on the event loop |
-| maxStaleness above 1 | likewise, with fewer weight syncs, and evaluations see the current policy |
+| maxStaleness above 1 | after a kill the open plans are drawn again, and counted once |
 """
 
 import asyncio
@@ -77,6 +77,7 @@ def test_result_is_independent_of_stage_timing_and_of_a_kill(tmp_path: Path) -> 
     assert run(file, killed, update=pause, draw=at_once) == policy
     assert [without_times(line) for line in lines(killed)] == [without_times(line) for line in lines(whole)]
     assert [line.staleness for line in lines(whole)] == [None, 0, 1, 1, 1, 1]
+    assert all(2 <= (line.token_age_mean or 0) <= 3 for line in lines(whole)[2:])
     for run_dir in (whole, killed):
         state = json.loads((run_dir / "checkpoints/iteration-000005/loop.json").read_text())
         counted = state["allocator"]["state"]["totals"]
@@ -149,24 +150,50 @@ def test_samples_and_checkpoints_are_not_written_on_the_event_loop(
     assert on_the_loop == {"save": False, "write_samples": False}
 
 
-def test_with_a_larger_staleness_servers_get_weights_less_often_also_in_a_resumed_run(tmp_path: Path) -> None:
-    file = write_job(tmp_path, maxIterations=10, maxStaleness=3, checkpoint_every=4)
+def trained_prompts(run_dir: Path) -> list[list[str]]:
+    return [pq.read_table(each)["prompt_id"].to_pylist() for each in sorted(run_dir.glob("samples/*.parquet"))]
+
+
+def ledger(run_dir: Path, iteration: int) -> dict[str, Any]:
+    state = json.loads((run_dir / f"checkpoints/iteration-{iteration:06d}/loop.json").read_text())
+    totals: dict[str, Any] = state["allocator"]["state"]["totals"]
+    return totals
+
+
+@pytest.mark.parametrize("policy", ["uniform", "gvm_auto"])
+def test_with_a_lead_a_killed_run_counts_each_sample_once_and_skips_no_prompt(tmp_path: Path, policy: str) -> None:
+    """The lead is longer than the four iterations that the ledger remembers otherwise."""
+    file = write_job(tmp_path, policy=policy, maxIterations=9, maxStaleness=5)
     job = yaml.safe_load(file.read_text())
-    held_out = {"name": "some", "path": job["spec"]["dataset"]["path"], "limit": 4}
-    job["spec"]["evaluation"] = {"everyIterations": 7, "datasets": [held_out]}
+    job["spec"]["allocation"]["samplesPerPrompt"] = 1 if policy == "uniform" else 0.5
     file.write_text(yaml.safe_dump(job))
-    whole, killed = tmp_path / "whole", tmp_path / "killed"
-    policy = run(file, whole, update=at_once, draw=at_once)
-    assert [line.iteration for line in lines(whole) if line.sync_bytes] == [3, 4, 6, 7, 8, 9, 10]
-    assert [line.staleness for line in lines(whole)[1:]] == [0, 1, 2, 3, 1, 1, 2, 1, 1, 1]
-    drawn_by = [
-        set(pq.read_table(each)["policy_version"].to_pylist()) for each in sorted(whole.rglob("samples/*.parquet"))
-    ]
-    assert drawn_by == [{0}, {0}, {0}, {0}, {3}, {4}, {4}, {6}, {7}, {8}]
+    run_dir = tmp_path / "killed"
     with pytest.raises(KilledError):
-        run(file, killed, update=killing(at=11), draw=at_once)
-    assert run(file, killed, update=at_once, draw=at_once) == policy
-    assert [without_times(line) for line in lines(killed)] == [without_times(line) for line in lines(whole)]
+        run(file, run_dir, update=killing(at=5), draw=at_once)
+    saved = json.loads((run_dir / "checkpoints/iteration-000002/loop.json").read_text())["planned"]
+    assert [batch["iteration"] for batch in saved] == [3, 4, 5, 6, 7]
+    run(file, run_dir, update=at_once, draw=at_once)
+    planned = [[g["prompt"]["id"] for g in batch["groups"] for _ in range(g["planned_size"])] for batch in saved]
+    assert trained_prompts(run_dir)[2:7] == planned
+    records, totals = lines(run_dir)[1:], ledger(run_dir, 9)
+    assert [line.staleness for line in records] == [0, 1, 0, 1, 2, 3, 4, 5, 5]
+    assert totals["numMain"] == records[-1].samples_total == sum(map(len, trained_prompts(run_dir)))
+    per_iteration = 16 * job["spec"]["allocation"]["samplesPerPrompt"]
+    assert totals["budget"] == 9 * per_iteration
+    assert all(abs(len(prompts) - per_iteration) <= 2 for prompts in trained_prompts(run_dir))
+    if policy == "uniform":
+        run(write_job(tmp_path, policy=policy, maxIterations=9), tmp_path / "in turns", update=at_once, draw=at_once)
+        assert trained_prompts(run_dir) == trained_prompts(tmp_path / "in turns")
+
+
+def test_a_checkpoint_with_samples_drawn_ahead_resumes_with_a_lead(tmp_path: Path) -> None:
+    """Until 0.12.0, every maxStaleness above 0 wrote such checkpoints."""
+    file, run_dir = write_job(tmp_path, maxIterations=6, maxStaleness=1), tmp_path / "run"
+    with pytest.raises(KilledError):
+        run(file, run_dir, update=killing(at=5), draw=at_once)
+    run(write_job(tmp_path, maxIterations=6, maxStaleness=2), run_dir, update=at_once, draw=at_once)
+    assert [line.staleness for line in lines(run_dir)[1:]] == [0, 1, 1, 1, 2, 2]
+    assert ledger(run_dir, 6)["numMain"] == lines(run_dir)[-1].samples_total
 
 
 @pytest.mark.parametrize("staleness", [0, 1])

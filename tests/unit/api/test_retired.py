@@ -22,6 +22,10 @@ def stored(**spec):
     return validate_job(upgraded_manifest(manifest_with(spec))).spec
 
 
+def _gpus(num):
+    return {"resources": {"limits": {"nvidia.com/gpu": num}}}
+
+
 @pytest.mark.parametrize(("spec", "words"), RETIRED_SPECS, ids=[words for _, words in RETIRED_SPECS])
 def test_a_new_job_is_refused_with_the_replacement_and_a_stored_one_is_valid(spec, words):
     with pytest.raises(RetiredError, match=words):
@@ -63,3 +67,17 @@ def test_a_status_of_0_1_0_is_read_whole():
     role = {"desired": 2, "ready": 1, "failed": 0, "summary": "1/2"}
     status = JobStatus.model_validate({"iteration": 3, "maxIterations": 20, "accuracy": 0.5, "rollout": role})
     assert (status.progress.summary, status.progress.accuracy, status.role("rollout").ready) == ("3/20", 0.5, 1)
+
+
+@pytest.mark.parametrize(
+    ("spec", "obstacle"),
+    [
+        ({"weightSync": {"backend": "nccl"}, "rollout": _gpus(1), "learner": _gpus(1)}, "weightSync.backend nccl"),
+        ({"rollout": _gpus(2) | {"engineArgs": {"data-parallel-size": 2}}}, "data-parallel-size"),
+    ],
+)
+def test_servers_that_cannot_load_in_mid_response_only_sample_one_iteration_ahead(spec, obstacle):
+    with pytest.raises(RetiredError, match=f"maxStaleness: 4 syncs weights in mid-response, .* {obstacle}"):
+        validate_job(manifest_with(spec | {"algorithm": {"maxStaleness": 4}}))
+    assert stored(**spec, algorithm={"maxStaleness": 4}).algorithm.max_staleness == 1
+    assert stored(algorithm={"maxStaleness": 4}).algorithm.max_staleness == 4

@@ -114,7 +114,7 @@ def third_iteration(
     loop = TrainingLoop(
         spec=spec,
         training=PromptSet(prompts=(PROMPT,), num_dropped=0),
-        upcoming=UpcomingPrompts((PROMPT,), 1, lambda _: None),
+        upcoming=UpcomingPrompts((PROMPT,), 1, list, beside_training=False),
         schedule=cast(Any, schedule or ScheduleWithoutVerdicts()),
         reward_watch=RewardWatch(spec, nobody, needs_positive_rewards=False),
         updater=cast(Any, updater),
@@ -180,7 +180,7 @@ def test_a_run_is_running_during_its_first_evaluation() -> None:
     loop = TrainingLoop(
         spec=spec_of(),
         training=PromptSet(prompts=(PROMPT,), num_dropped=0),
-        upcoming=UpcomingPrompts((PROMPT,), 1, lambda _: None),
+        upcoming=UpcomingPrompts((PROMPT,), 1, list, beside_training=False),
         **parts,
     )
     with pytest.raises(RolloutError):

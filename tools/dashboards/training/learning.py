@@ -356,12 +356,13 @@ def _off_policy() -> tuple[panels.Lines, ...]:
             Frame(
                 "Age of responses",
                 "In iterations, when they are trained on. Replayed: mean age; normal is far below replay.maxAge. "
-                "New: at most algorithm.maxStaleness.",
+                "New: at most algorithm.maxStaleness. The mean age of their tokens is in updates.",
                 "none",
                 width=5,
             ),
             Query(JOB.newest("gvm_replay_age_iterations"), "replayed"),
             Query(JOB.newest("gvm_sample_staleness_iterations"), "fresh"),
+            Query(JOB.newest("gvm_token_age_steps"), "fresh tokens, in updates"),
             low=0,
         ),
     )

@@ -9,7 +9,7 @@ Tokens and log-probabilities are arrays from the server's answer to the optimise
 """
 
 import math
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from itertools import pairwise
 from typing import Any, Literal, NamedTuple, Self
@@ -101,7 +101,7 @@ class Rollout:
     token_ids: TokenIds
     """[T], exactly as they were sampled, including the end-of-sequence token if there is one."""
     logprobs: Logprobs
-    """[T], as the server computed them under `policy_version`; 0 outside the loss mask."""
+    """[T], under the weights that drew each token; 0 outside the loss mask."""
     loss_mask: Mask
     """[T]: which tokens the policy sampled. The others are only its context, and carry no loss."""
     starts: tuple[int, ...] = ()
@@ -111,6 +111,9 @@ class Rollout:
     frame: Frame = NO_FRAME
     finish_reason: FinishReason
     policy_version: int
+    """Of the weights that drew its first token."""
+    later_versions: int = 0
+    """By how many versions the weights were later than that, summed over its tokens. Not saved."""
     server: str = ""
     """URL of the server that drew its last turn. Not saved."""
     reward: float | None = None
@@ -277,13 +280,15 @@ class SampledBatch:
     iteration: int
     """The iteration that trains on them."""
     policy_version: int
-    """Version of the policy that drew them."""
+    """Version of the policy when they began. With maxStaleness above 1, later ones have drawn some of the tokens."""
     groups: list[Group]
     """One group per prompt, in the order in which the prompts were drawn."""
     plan: PlanFigures
     sampling_seconds: float
     realised: Variances | None = None
     """Variance of the gradient, if the schedule measures it before training."""
+    indices: Sequence[int] = ()
+    """Of the prompts in the training set. Only known while the rollouts are still to be drawn."""
 
     @property
     def rollouts(self) -> list[Rollout]:
@@ -292,7 +297,7 @@ class SampledBatch:
 
     @property
     def staleness(self) -> int:
-        """How many policy versions the learner is ahead of these rollouts when it starts to train on them."""
+        """How many policy versions the learner is ahead of these rollouts at most, when it starts to train on them."""
         return self.iteration - 1 - self.policy_version
 
 

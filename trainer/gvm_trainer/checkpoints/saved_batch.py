@@ -1,4 +1,4 @@
-"""Rollouts that were drawn ahead, as JSON in a checkpoint. Arrays are written in base64.
+"""Iterations that were drawn or planned ahead, as JSON in a checkpoint. Arrays are written in base64.
 
 Prompts are written without their rows, which are only needed until a rollout has been judged.
 """
@@ -40,7 +40,7 @@ def _write_group(group: Group) -> dict[str, Any]:
 def _write_rollout(rollout: Rollout) -> dict[str, Any]:
     assert rollout.score is None, "rollouts are scored by the iteration that trains on them"
     entries = _entries(rollout)
-    del entries["server"], entries["is_at_fault"]
+    del entries["server"], entries["is_at_fault"], entries["later_versions"]
     if rollout.frame == NO_FRAME:
         del entries["frame"]
     if rollout.episode is None:

@@ -40,7 +40,7 @@ FORMAT = 12
 ones in `migrations`. Each format lacks what the later ones have added:
 
     format  release  added
-    12      0.13.0   `pins` in place of `conventions`, the questions kept for evaluation, and graded rewards
+    12      0.13.0   `pins` in place of `conventions`, the questions kept for evaluation, graded rewards, open plans
     11      0.12.0   the levels and the ranges of rewards by source, and the group size so far
     10      0.11.0   recent rewards instead of their range, and which groups were useful
     9       0.10.0   the content hashes of sft's examples, a template's date, and prompts' tools and template arguments
@@ -80,6 +80,8 @@ class LoopState(Contract):
     """The changes that follow the snapshot. Only a checkpoint that was written during a stop has any."""
     ahead: SavedBatch | None = None
     """The next iteration's rollouts if they are already drawn and counted."""
+    planned: tuple[SavedBatch, ...] = ()
+    """See `RunState.planned`. The allocator has granted their samples, but not counted them."""
 
     @classmethod
     def read(cls, text: str) -> Self:

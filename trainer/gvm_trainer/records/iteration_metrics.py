@@ -28,6 +28,7 @@ class Trained:
     replayed: Replayed = field(default_factory=lambda: Replayed(num_replayed=0, replay_size=0, replay_age_mean=None))
     num_with_gradient: int
     """Prompts whose new rollouts were trained on."""
+    token_age_mean: float | None = None
     random_groups: RandomGroups = field(default_factory=RandomGroups)
     work: Work = field(default_factory=Work)
     """See `work.training_work`."""

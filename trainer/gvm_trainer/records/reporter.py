@@ -265,6 +265,7 @@ class Reporter:
             step=trained.step,
             policy_version=state.iteration,
             staleness=batch.staleness,
+            token_age_mean=trained.token_age_mean,
             num_servers=self._client.num_servers,
             num_prompts_dropped=num_dropped,
             num_with_gradient=trained.num_with_gradient,

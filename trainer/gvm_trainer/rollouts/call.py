@@ -33,10 +33,15 @@ class Endpoint(Protocol):
 
 
 class Route:
-    """Where the calls of one stream go: to an endpoint of any server, or only of the one at `url`."""
+    """Where the calls of one stream go: to an endpoint of any server, or only of the one at `url`.
 
-    def __init__(self, dispatcher: Dispatcher, endpoint: Endpoint, url: str | None) -> None:
-        self._dispatcher, self._endpoint, self._url = dispatcher, endpoint, url
+    Its first turns wait while `has_turn` is false.
+    """
+
+    def __init__(
+        self, dispatcher: Dispatcher, endpoint: Endpoint, url: str | None, has_turn: Callable[[], bool]
+    ) -> None:
+        self._dispatcher, self._endpoint, self._url, self._has_turn = dispatcher, endpoint, url, has_turn
         self._started = time.monotonic()
 
     async def reserve(self, wanted: Callable[[], CallDemand]) -> tuple[Call, int]:
@@ -44,7 +49,7 @@ class Route:
         dispatcher, url = self._dispatcher, self._url
         if url is not None:
             dispatcher.check_wait(url, time.monotonic() - self._started)
-        server, num_samples = await dispatcher.reserve(wanted, url)
+        server, num_samples = await dispatcher.reserve(wanted, url, self._has_turn)
         return _Call(dispatcher, server, self._endpoint, num_samples, is_pinned=url is not None), num_samples
 
 
@@ -86,12 +91,12 @@ class _Call:
         left = {id(row.request): row for row in rows}
         why_not_drawn, is_restored = "", False
         while left:
-            version_fault = ""
+            version_fault, oldest, skipped = "", dispatcher.expected_version, dispatcher.skipped_versions
             requests = [row.request for row in left.values()]
             num_urgent = sum(row.is_urgent for row in left.values())
             async with aclosing(self._answers(requests, num_urgent)) as answers:
                 async for answer in answers:
-                    if version_fault := dispatcher.version_fault(answer):
+                    if version_fault := dispatcher.version_fault(answer, oldest):
                         break  # the other samples come from the same weights
                     row = left.pop(id(answer.request))
                     self._release(1)
@@ -101,7 +106,7 @@ class _Call:
                     dispatcher.record_answer(server)
                     if not self._is_pinned:  # otherwise it is a probe
                         dispatcher.record_sample(answer)
-                    version = answer.policy_version + dispatcher.skipped_versions
+                    version = answer.policy_version + (skipped if answer.policy_version == oldest else 0)
                     yield row, replace(answer, server=server.url, policy_version=version)
             if version_fault and is_restored:
                 raise UnusableAnswerError(f"{version_fault}, although it has just been updated")

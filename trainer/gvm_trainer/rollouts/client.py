@@ -3,6 +3,8 @@
 A request goes one way: `stream` combines samples into calls, `call` makes one, and `dispatcher` gives it a server.
 """
 
+import itertools
+import math
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import AbstractAsyncContextManager, AsyncExitStack, asynccontextmanager
 from functools import partial
@@ -96,17 +98,23 @@ class RolloutClient:
         )
         self.heartbeat = Heartbeat(self.http, lambda: self._dispatcher.urls)
         self._stack = AsyncExitStack()
-        self._streams: set[SampleStream] = set()
+        self._streams: dict[SampleStream, float] = {}
+        """With their ranks. Free places go to the lowest."""
+        self._ranks = itertools.count(1)
         self._num_retries = 0
 
     @property
     def expected_version(self) -> int | None:
-        """The policy version that answers must have; None accepts any. The loop sets it after each sync."""
+        """The policy version that new calls must get; None accepts any. The loop sets it after each sync."""
         return self._dispatcher.expected_version
 
     @expected_version.setter
     def expected_version(self, version: int | None) -> None:
         self._dispatcher.expected_version, self._dispatcher.skipped_versions = version, 0
+
+    def syncing(self, version: int) -> AbstractAsyncContextManager[None]:
+        """See `Dispatcher.syncing`."""
+        return self._dispatcher.syncing(version)
 
     def after_restore(self, check: Callable[[str], Awaitable[None]]) -> None:
         """Await `check` with a server's URL after `on_stale`. If it raises a RolloutError, sampling fails."""
@@ -169,20 +177,27 @@ class RolloutClient:
     ) -> AsyncIterator[SampleStream]:
         """A stream of samples, from any server or the one at `url`. `params` defaults to those of training.
 
+        Streams for training get free places in the order in which they began, and after all others.
+
         Besides its own errors, `SampleStream.draw` raises a ServerGoneError if the server at `url` is not listed.
         """
+        rank = next(self._ranks) if params is None else 0
         params = params or self.training
+
+        def has_turn() -> bool:
+            return not any(other.wants_room for other, its_rank in self._streams.items() if its_rank < rank)
+
         silence = samples_api.silence_limit(params.max_tokens, floor_seconds=self._timeout_seconds)
         endpoint = partial(samples_api.stream, self.http, params=params, stop=self._stop, silence_seconds=silence)
         await self.prepare()
         await self._dispatcher.look_up()
-        route = Route(self._dispatcher, endpoint, url)
+        route = Route(self._dispatcher, endpoint, url, has_turn)
         async with SampleStream(route.reserve, retries=self._retries) as stream:
-            self._streams.add(stream)
+            self._streams[stream] = rank if url is None else math.inf  # nobody waits for a probe of a failing server
             try:
                 yield stream
             finally:
-                self._streams.discard(stream)
+                del self._streams[stream]
                 self._num_retries += stream.num_retries
 
     def while_listed(self, url: str) -> AbstractAsyncContextManager[None]:

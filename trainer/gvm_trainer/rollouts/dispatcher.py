@@ -3,8 +3,8 @@
 import asyncio
 import logging
 import time
-from collections.abc import Awaitable, Callable
-from contextlib import AbstractAsyncContextManager, suppress
+from collections.abc import AsyncIterator, Awaitable, Callable
+from contextlib import AbstractAsyncContextManager, asynccontextmanager, suppress
 
 import httpx
 
@@ -40,7 +40,11 @@ class Dispatcher:
         self.waiting: Waiting | None = None
         """What requests are waiting for, if no server is available."""
         self.expected_version: int | None = None
-        """The policy version that answers must have; None accepts any."""
+        """The policy version that new calls must get; None accepts any."""
+        self._incoming_version: int | None = None
+        self._num_restoring = 0
+        self._loading = asyncio.Condition()
+        """Held during a sync, which must not load weights into a server at the same time as `restore`."""
         self.skipped_versions = 0
         """Later versions with the same weights, which the servers were not sent."""
         self.check_restored: Callable[[str], Awaitable[None]] | None = None
@@ -78,13 +82,29 @@ class Dispatcher:
             raise ServerGoneError(f"rollout server {url}: DNS no longer lists its address")
         return server.address.while_listed()
 
-    def version_fault(self, answer: Completion | NotDrawn) -> str:
-        """Why an answer does not have the expected policy version. Empty if it has, or failed for another reason."""
+    def version_fault(self, answer: Completion | NotDrawn, oldest: int | None) -> str:
+        """Why an answer is not from the weights of the syncs since its call, which expected the version `oldest`.
+
+        Empty if it is, or has failed for another reason.
+        """
         if isinstance(answer, NotDrawn):
             return answer.cause if answer.is_unversioned else ""
-        if self.expected_version in (None, answer.policy_version):
+        if oldest is None or self.expected_version is None:
             return ""
-        return f"is at policy version {answer.policy_version}, not {self.expected_version}"
+        newest = self.expected_version if self._incoming_version is None else self._incoming_version
+        wrong = [version for version in answer.versions if not oldest <= version <= newest]
+        return f"is at policy version {wrong[0]}, not {self.expected_version}" if wrong else ""
+
+    @asynccontextmanager
+    async def syncing(self, version: int) -> AsyncIterator[None]:
+        """Accept tokens of this version too, and restore no server during the block."""
+        async with self._loading:
+            await self._loading.wait_for(lambda: not self._num_restoring)
+            self._incoming_version = version
+            try:
+                yield
+            finally:
+                self._incoming_version = None
 
     def record_answer(self, server: Server) -> None:
         """Record a valid answer from a server."""
@@ -119,9 +139,16 @@ class Dispatcher:
         """
         if self._on_stale is None:
             raise UnusableAnswerError(fault)
-        await self._on_stale(server.url)
-        if self.check_restored is not None:
-            await self.check_restored(server.url)
+        async with self._loading:
+            self._num_restoring += 1
+        try:
+            await self._on_stale(server.url)
+            if self.check_restored is not None:
+                await self.check_restored(server.url)
+        finally:
+            self._num_restoring -= 1
+            async with self._loading:
+                self._loading.notify_all()
 
     async def find_servers(self) -> list[str]:
         """Wait until there are servers for a weight sync, and return their URLs.
@@ -143,11 +170,15 @@ class Dispatcher:
             self._fleet.update(urls)
             self._changed.set()
 
-    async def reserve(self, wanted: Callable[[], CallDemand], url: str | None) -> tuple[Server, int]:
+    async def reserve(
+        self, wanted: Callable[[], CallDemand], url: str | None, has_turn: Callable[[], bool]
+    ) -> tuple[Server, int]:
         """Wait until a server (or the one at `url`) has room for the samples waiting by then, and reserve places."""
         while True:
             self._changed.clear()
-            if (reservation := self._fleet.pick_room(*wanted(), url=url)) is not None:
+            demand = wanted()
+            if (demand.server or has_turn()) and (reservation := self._fleet.pick_room(*demand, url=url)) is not None:
+                self._changed.set()  # it may be another stream's turn now
                 if reservation[0].num_failures == 0:
                     self._clear_waiting()
                 return reservation

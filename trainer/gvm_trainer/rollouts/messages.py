@@ -1,6 +1,5 @@
 """What the learner asks of a rollout server and what comes back, whichever endpoint carries it."""
 
-from collections.abc import Collection
 from dataclasses import dataclass
 
 import httpx
@@ -57,13 +56,27 @@ class Completion:
     logprobs: Logprobs
     finish_reason: FinishReason
     policy_version: int
+    """Of the weights that drew its first token."""
+    switches: tuple[tuple[int, int], ...] = ()
+    """For each later version: how many tokens came before it, and the version."""
     server: str = ""
     """URL of the server that drew it."""
+
+    @property
+    def versions(self) -> list[int]:
+        """All that drew it, in their order."""
+        return [self.policy_version, *(version for _, version in self.switches)]
+
+    @property
+    def later_versions(self) -> int:
+        """See `Rollout.later_versions`."""
+        steps = zip(self.switches, self.versions, strict=False)
+        return sum((version - before) * (len(self.token_ids) - start) for (start, version), before in steps)
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class NotDrawn:
-    """A sample that the server could not draw, or drew while its weights changed."""
+    """A sample that the server could not draw, or drew with unknown weights."""
 
     request: SampleRequest
     cause: str
@@ -71,11 +84,8 @@ class NotDrawn:
     """Whether the server does not know the policy version of its weights, because a weight sync was interrupted."""
 
 
-def read_version(request: SampleRequest, labels: Collection[str]) -> int | NotDrawn:
-    """The policy version in the labels of the weights that answered a request, if they name exactly one."""
-    if len(labels) != 1:
-        return NotDrawn(request=request, cause=f"weights changed while it answered: versions {sorted(labels)}")
-    (label,) = labels
+def read_version(request: SampleRequest, label: str) -> int | NotDrawn:
+    """The policy version in a label of the weights that answered a request."""
     if label == INITIAL_VERSION:
         return UNSYNCED
     if not label.removeprefix("-").isdecimal():

@@ -172,9 +172,13 @@ class AnswerReader:
 def _read_row(request: SampleRequest, fields: dict[str, Any]) -> Completion | NotDrawn:
     if "error" in fields:
         return NotDrawn(request=request, cause=str(fields["error"]))
-    version = read_version(request, set(fields["weight_versions"]))
-    if isinstance(version, NotDrawn):
-        return version
+    versions: list[int] = []
+    for label in fields["weight_versions"]:
+        if isinstance(version := read_version(request, label), NotDrawn):
+            return version
+        versions.append(version)
+    if not versions:
+        return NotDrawn(request=request, cause="it does not say which weights answered")
     token_ids = np.fromiter(fields["token_ids"], np.int32)
     logprobs = _read_logprobs(fields["logprobs"])
     if len(logprobs) != len(token_ids):
@@ -187,7 +191,8 @@ def _read_row(request: SampleRequest, fields: dict[str, Any]) -> Completion | No
         token_ids=token_ids,
         logprobs=logprobs,
         finish_reason=finish_reason,
-        policy_version=version,
+        policy_version=versions[0],
+        switches=tuple(zip(map(int, fields.get("switches", ())), versions[1:], strict=True)),
     )
 
 

@@ -228,6 +228,9 @@ class Fleet:
             raise ServerGoneError(f"rollout server {url}: DNS no longer lists its address")
         now = self._clock()
         fewest = min(fewest, self.concurrency)
+        if url is not None and self.is_healthy(url):  # a short probe, which must not wait for long responses to end
+            self._servers[url].num_samples += fewest
+            return self._servers[url], fewest
         rooms = [
             (self._num_places(server, fewest), server) for server in self._candidates(url) if server.retry_at <= now
         ]

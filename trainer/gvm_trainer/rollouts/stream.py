@@ -143,6 +143,11 @@ class SampleStream:
         self.num_drawn = 0
         self.num_retries = 0
 
+    @property
+    def wants_room(self) -> bool:
+        """Whether samples that prefer no server are waiting to be sent."""
+        return "" in self._queues and bool(self._queues[""].rows)
+
     async def __aenter__(self) -> Self:
         self._queue("")
         return self

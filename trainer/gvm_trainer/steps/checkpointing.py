@@ -29,6 +29,8 @@ from gvm_runs.pins import RunPins
 from gvm_runs.rewind import Rewind, due_rewind
 from gvm_runs.verdicts.best import best_of
 from gvm_runs.verdicts.good_models import GoodModels
+from gvm_tasks.datatypes.samples import SampledBatch
+from gvm_tasks.prompts.lazy_prompts import prompts_at
 from gvm_tasks.prompts.mixture import prompt_order
 from gvm_tasks.prompts.prompt_set import PromptSet, other_prompts
 from gvm_tasks.prompts.tokenizer import end_of_turn
@@ -192,19 +194,19 @@ class Checkpointer:
     async def remember(self, state: RunState, line: IterationRecord) -> None:
         """Copy what planning and sampling will change, so that `save_on_stop` can still save this iteration."""
         empty = Snapshot(allocation=self.spec.allocation, state={})
-        self._unsaved = self._loop_state(state, line, empty), await asyncio.to_thread(copy_parts, self.parts)
+        last = state.iteration + bool(state.ahead) + len(state.planned)  # a stop may have abandoned a later plan
+        journal = tuple(entry for entry in self.allocator.journal if entry.iteration <= last)
+        saved = self._loop_state(state, line, empty).model_copy(update={"allocator_journal": journal})
+        self._unsaved = saved, await asyncio.to_thread(copy_parts, self.parts)
 
     async def save_on_stop(self) -> None:
         """Save the remembered iteration if the weights have not changed since. Needs no allocator or servers."""
         await self.saving.finish()
         if self._unsaved is not None and self._unsaved[0].step == self.collective.engine.num_updates:
             saved, write_parts = self._unsaved
-            last_sampled = saved.ahead.iteration if saved.ahead else saved.iteration
-            journal = tuple(entry for entry in self.allocator.journal if entry.iteration <= last_sampled)
             latest = self.checkpoints.latest()
             earlier = saved if latest is None else await asyncio.to_thread(self.checkpoints.load, latest)
-            allocator_fields = {"allocator": earlier.allocator, "allocator_journal": journal}
-            await self._start_save(saved.model_copy(update=allocator_fields), write_parts)
+            await self._start_save(saved.model_copy(update={"allocator": earlier.allocator}), write_parts)
             await self.saving.finish()
         self.reporter.stopped(max(RunDirectory(self.run_dir).find_checkpoints(), default=None))
         if self.mirror is not None:
@@ -237,6 +239,7 @@ class Checkpointer:
             metrics_line=line,
             allocator=allocator,
             ahead=state.ahead,
+            planned=tuple(state.planned),
         )
 
     async def _start_save(self, saved: LoopState, write_parts: Callable[[Path], None]) -> None:
@@ -308,6 +311,7 @@ class Checkpointer:
             order=order,
             iteration=saved.iteration,
             ahead=ahead,
+            planned=[await asyncio.to_thread(self._reopened, batch, saved.iteration) for batch in saved.planned],
             samples_total=saved.samples_total,
             tokens_total=saved.tokens_total,
             evaluations=[line for line in lines if line.eval and line.iteration <= saved.iteration],
@@ -327,6 +331,16 @@ class Checkpointer:
         await self.allocator.register(self.spec.allocation, self.spec.algorithm.family)
         self._rewind_records(saved)
         return state
+
+    def _reopened(self, batch: SampledBatch, policy_version: int) -> SampledBatch:
+        """A saved plan for these weights to draw, with its prompts' rows, which only the data set keeps."""
+        ascending = sorted(batch.indices)
+        by_index = dict(zip(ascending, prompts_at(self.training.prompts, ascending), strict=True))
+        prompts = [by_index[index] for index in batch.indices]
+        if [prompt.id for prompt in prompts] != [group.prompt.id for group in batch.groups]:
+            raise InvalidInputError.wrapping(other_prompts(self.spec))
+        groups = [replace(group, prompt=prompt) for group, prompt in zip(batch.groups, prompts, strict=True)]
+        return replace(batch, groups=groups, policy_version=policy_version)
 
     def _keep_job(self, iteration: int) -> None:
         with as_invalid_input():

@@ -149,8 +149,20 @@ class Updater:
             step=self._collective.engine.num_updates,
             updated=update_metrics([stats for _, stats in updates]),
             num_with_gradient=num_with_gradient(updates),
+            token_age_mean=self._token_age(batch, updates),
             work=training_work(batch.groups, updates, measures_grad_norms=self._spec.allocation.has_two_stages),
         )
+
+    def _token_age(self, batch: SampledBatch, updates: Updates) -> float | None:
+        """See `IterationRecord.token_age_mean`."""
+        rollouts, per_version = {r.key: r for r in batch.rollouts}, self._spec.algorithm.updates_per_iteration
+        num_tokens = ages = 0
+        for number, (samples, _) in enumerate(updates):
+            for rollout in (rollouts[s.key] for s in samples if s.key in rollouts and not s.is_replayed):
+                versions = (batch.iteration - 1 - rollout.policy_version) * rollout.num_generated
+                ages += (versions - rollout.later_versions) * per_version + number * rollout.num_generated
+                num_tokens += rollout.num_generated
+        return ages / num_tokens if num_tokens else None
 
 
 def _split(items: Sequence[_T], num_parts: int) -> list[list[_T]]:

@@ -11,8 +11,8 @@ from gvm_trainer.weight_sync.nccl import CudaEndpoint, NcclWeightSync
 from gvm_trainer.weight_sync.staged import FilesystemWeightSync, HttpWeightSync
 
 
-def weight_sync(spec: WeightSyncSpec, settings: LearnerEnv) -> WeightSync:
-    """Create the backend named by `spec`.
+def weight_sync(spec: WeightSyncSpec, settings: LearnerEnv, *, mid_response: bool) -> WeightSync:
+    """Create the backend named by `spec`. No job asks nccl to sync in `mid_response`.
 
     Raises:
         WeightSyncError: nccl was requested without a CUDA device or its library.
@@ -28,6 +28,7 @@ def weight_sync(spec: WeightSyncSpec, settings: LearnerEnv) -> WeightSync:
             settings.rollout_urls,
             directory=settings.run_dir / "weights",
             timeout_seconds=spec.timeout_seconds,
+            mid_response=mid_response,
         )
     return HttpWeightSync(
         settings.rollout_urls,
@@ -36,6 +37,7 @@ def weight_sync(spec: WeightSyncSpec, settings: LearnerEnv) -> WeightSync:
         port=settings.weights_port,
         bind_host="127.0.0.1" if settings.weights_host == "127.0.0.1" else "",
         timeout_seconds=spec.timeout_seconds,
+        mid_response=mid_response,
     )
 
 

@@ -48,10 +48,10 @@ class ServerControl:
         self._timeout_seconds = timeout_seconds
         self.url = url
 
-    async def pause(self) -> None:
-        """Stop generating after the current requests, and clear the prefix cache."""
-        # They began with the old weights, whose cached keys and values must not be used with the new ones.
-        await self._call("pause", params={"mode": "wait", "clear_cache": "true"})
+    async def pause(self, *, mid_response: bool = False) -> None:
+        """Stop generating, at once or after the current requests, and clear the cache."""
+        # Keys and values of the old weights must not be used with the new ones. Unfinished responses are read again.
+        await self._call("pause", params={"mode": "keep" if mid_response else "wait", "clear_cache": "true"})
 
     @retry(
         retry=retry_if_exception_type(WeightSyncError),

@@ -63,7 +63,8 @@ class PolicySync:
         await self.client.find_servers()  # waits, and reports it, if there are none
         # Other backends restore a server when it is next used.
         rejoins = self.spec.weight_sync.backend == "nccl" and await self._arrival.has_stale_server()
-        pushed = await self._send(version) if self._has_new_weights or rejoins else None
+        async with self.client.syncing(version):
+            pushed = await self._send(version) if self._has_new_weights or rejoins else None
         self.client.count_samples_as(version)
         is_due = pushed is not None and (self._num_pushes <= 2 or self._num_pushes % _PROBE_EVERY == 0)
         if is_due:

@@ -74,7 +74,7 @@ async def draw_probes(client: RolloutClient, url: str, contexts: Sequence[ModelI
     requests = [SampleRequest(token_ids=context, seed=seed) for seed, context in enumerate(contexts)]
     try:
         async with client.stream(params, url=url) as stream:
-            completions = await asyncio.gather(*map(stream.draw, requests))
+            completions = await asyncio.gather(*(stream.draw(request, is_urgent=True) for request in requests))
     except ServerGoneError:
         return []
     return [

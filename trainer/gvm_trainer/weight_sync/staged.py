@@ -49,8 +49,15 @@ class StagedWeightSync(ABC):
     """Whether servers read the files themselves, perhaps on other machines."""
 
     def __init__(
-        self, urls: Sequence[str], *, directory: Path, timeout_seconds: float, shard_bytes: int = SHARD_BYTES
+        self,
+        urls: Sequence[str],
+        *,
+        directory: Path,
+        timeout_seconds: float,
+        shard_bytes: int = SHARD_BYTES,
+        mid_response: bool = False,
     ) -> None:
+        self._mid_response = mid_response
         self._names = Names(urls)
         self._directory = directory
         self._timeout_seconds = timeout_seconds
@@ -157,7 +164,7 @@ class StagedWeightSync(ABC):
         shards = [shard.announce(self._location(shard)) for shard in self._shards]
         async with self._connect(addresses) as reachable:
             try:
-                await reachable.call_all(ServerControl.pause)
+                await reachable.call_all(partial(ServerControl.pause, mid_response=self._mid_response))
                 await self._fetch_all(reachable, shards)
                 await reachable.call_all(partial(_commit, version=version))
             finally:
@@ -208,6 +215,7 @@ class HttpWeightSync(StagedWeightSync):
         port: port to listen on; 0 chooses a free one.
         bind_host: address to bind; "" for all.
         timeout_seconds: time limit for each step on each server.
+        mid_response: whether servers load at once, and continue their responses with the new weights.
     """
 
     _is_shared = False
@@ -222,8 +230,15 @@ class HttpWeightSync(StagedWeightSync):
         bind_host: str = "",
         timeout_seconds: float,
         shard_bytes: int = SHARD_BYTES,
+        mid_response: bool = False,
     ) -> None:
-        super().__init__(urls, directory=directory, timeout_seconds=timeout_seconds, shard_bytes=shard_bytes)
+        super().__init__(
+            urls,
+            directory=directory,
+            timeout_seconds=timeout_seconds,
+            shard_bytes=shard_bytes,
+            mid_response=mid_response,
+        )
         # Both ends belong to this run, so the token does not have to be configured or stored.
         self._token = secrets.token_urlsafe(32)
         directory.mkdir(parents=True, exist_ok=True)

@@ -132,7 +132,7 @@ async def incomplete(body: dict[str, Any]) -> httpx.Response:
 
 
 async def across_versions(body: dict[str, Any]) -> httpx.Response:
-    return httpx.Response(200, content=b"".join(sample_lines(body, "default", "1")))
+    return httpx.Response(200, content=b"".join(sample_lines(body, "1", "undefined")))
 
 
 @pytest.mark.parametrize(
@@ -140,7 +140,7 @@ async def across_versions(body: dict[str, Any]) -> httpx.Response:
     [
         (failing, "HTTP 500: engine died"),
         (incomplete, "ended after 4 rows with 4 of 4 samples to come"),
-        (across_versions, r"versions \['1', 'default'\]"),
+        (across_versions, "its weights are 'undefined'"),
         (serving("undefined"), "its weights are 'undefined'"),
     ],
 )

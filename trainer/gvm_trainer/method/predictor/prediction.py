@@ -9,7 +9,7 @@ import numpy as np
 
 from gvm_api.iteration import Decision
 from gvm_tasks.datatypes.prompt import Prompt
-from gvm_tasks.datatypes.samples import Group
+from gvm_tasks.datatypes.samples import SampledBatch
 from gvm_tasks.prompts.anticipation import Anticipated
 from gvm_trainer.engine.collective import Collective
 from gvm_trainer.method.predictor.groups import Forecast, GroupPredictor, results_of
@@ -25,7 +25,7 @@ _NO_RESULTS = Reading(reason="there are no results to predict from yet")
 class BudgetedPrediction:
     """Reads as many prompts as the tuner says. `is_colocated`: the learner has no GPUs while the servers sample.
 
-    Each iteration calls `predict`, `follow` and `learn`, in this order.
+    Each iteration calls `predict`, `follow` and `learn`, in this order. Several may be open.
     """
 
     def __init__(
@@ -39,7 +39,8 @@ class BudgetedPrediction:
     ) -> None:
         self._predictor, self._tuner, self._collective, self._reporter = predictor, tuner, collective, reporter
         self._is_colocated = is_colocated
-        self._forecast: Forecast | None = None
+        self._forecasts: dict[int, Forecast] = {}
+        """Those of the open iterations."""
         self._reading = _NO_RESULTS
         self._read: list[int] = []
         """Positions of the prompts that were read before the choice."""
@@ -59,7 +60,7 @@ class BudgetedPrediction:
                 reading = self._tuner.reading(prompts, settings.group_size, forecast.by_tokens, predictor.evidence)
             self._read = forecast.unread(range(len(prompts)))[:: reading.stride] if reading.stride else []
             await predictor.read(forecast, self._read, self._hidden_states)
-            self._forecast, self._reading = forecast, reading
+            self._forecasts[iteration], self._reading = forecast, reading
             return replace(
                 settings,
                 predicted_rates=_as_tuple(predictor.rates(forecast)),
@@ -68,8 +69,7 @@ class BudgetedPrediction:
 
     async def follow(self, plan: SamplingPlan) -> SamplingPlan:
         """Also read some of the chosen prompts, to find out what hidden states would predict."""
-        forecast, reading = self._forecast, self._reading
-        assert forecast is not None, "predict comes first"
+        forecast, reading = self._forecasts[plan.iteration], self._reading
         with self._reporter.timed("score"):
             unread = forecast.unread([at for at, size in enumerate(plan.sizes) if size])
             tried = unread[: self._tuner.num_trial_reads(reading, [forecast.prompts[at] for at in unread])]
@@ -85,20 +85,27 @@ class BudgetedPrediction:
         figures = replace(plan.figures, tokens_predicted=num_tokens, decisions=decisions | plan.figures.decisions)
         return replace(plan, figures=figures)
 
-    def forget(self) -> None:
+    def forget(self, batch: SampledBatch) -> None:
         """Drop what earlier iterations have taught, because their results have turned out to be misleading."""
-        assert self._forecast is not None, "predict comes first"
-        self._predictor.forget(self._forecast)
+        for forecast in (self._forecast_of(batch), *self._forecasts.values()):
+            self._predictor.forget(forecast)
 
-    async def learn(self, groups: Sequence[Group]) -> None:
+    async def learn(self, batch: SampledBatch) -> None:
         """Learn from the results."""
-        assert self._forecast is not None, "predict comes first"
+        forecast = self._forecast_of(batch)
+        del self._forecasts[batch.iteration]
         if self._postponed:
             with self._reporter.timed("score"):
-                await self._predictor.read(self._forecast, self._postponed, self._hidden_states)
+                await self._predictor.read(forecast, self._postponed, self._hidden_states)
             self._postponed = []
         with self._reporter.timed("plan", shown_as="main"):
-            self._predictor.learn(self._forecast, *results_of(groups))
+            self._predictor.learn(forecast, *results_of(batch.groups))
+
+    def _forecast_of(self, batch: SampledBatch) -> Forecast:
+        if batch.iteration not in self._forecasts:  # it was planned before the run resumed
+            prompts = [group.prompt for group in batch.groups]
+            self._forecasts[batch.iteration] = self._predictor.begin(prompts, batch.iteration)
+        return self._forecasts[batch.iteration]
 
     def save(self, directory: Path) -> None:
         """See `Part.save`."""

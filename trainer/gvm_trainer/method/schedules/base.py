@@ -7,8 +7,7 @@ learner and the allocator, `sample` needs only servers and reward, and `finish` 
 import time
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass, replace
-from functools import partial
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any
 
@@ -55,6 +54,7 @@ class Schedule(ABC):
     collective: Collective
     reporter: Reporter
     known_rates: KnownRates | None = None
+    _drawing: set[int] = field(default_factory=set, init=False)
 
     async def run(
         self,
@@ -76,8 +76,10 @@ class Schedule(ABC):
         return []
 
     @abstractmethod
-    async def plan(self, prompts: Sequence[Prompt], *, iteration: int, policy_version: int) -> SamplingPlan:
-        """Decide how the policy of `policy_version` samples the prompts."""
+    async def plan(
+        self, prompts: Sequence[Prompt], *, iteration: int, policy_version: int, num_pending: int = 0
+    ) -> SamplingPlan:
+        """Decide how the policy of `policy_version` samples the prompts. See `wire.RulesRequest.num_pending`."""
 
     async def sample(self, plan: SamplingPlan) -> SampledBatch:
         """Draw the planned rollouts."""
@@ -93,7 +95,7 @@ class Schedule(ABC):
 
     @abstractmethod
     async def finish(self, batch: SampledBatch) -> SampledBatch:
-        """Learn from the results of the last plan, for the next ones. Returns the batch to train on."""
+        """Learn from the results of the oldest open plan, for the next ones. Returns the batch to train on."""
 
     def strata(self, group: Group) -> Strata:
         """See `Estimator.strata`."""
@@ -108,15 +110,19 @@ class Schedule(ABC):
     async def _draw(self, groups: list[Group], sizes: Sequence[int], stage: Stage, iteration: int) -> list[Group]:
         if not any(sizes):
             return groups
-        return await sample_groups(
-            self.client,
-            self.environment,
-            groups,
-            sizes,
-            stage=stage,
-            seed=sample_seed(self.spec.algorithm.seed, iteration, stage),
-            on_progress=partial(self.reporter.fraction, stage),
-        )
+
+        def show(fraction: float) -> None:
+            if iteration == min(self._drawing):  # the learner waits for the oldest
+                self.reporter.fraction(stage, fraction)
+
+        seed = sample_seed(self.spec.algorithm.seed, iteration, stage)
+        self._drawing.add(iteration)
+        try:
+            return await sample_groups(
+                self.client, self.environment, groups, sizes, stage=stage, seed=seed, on_progress=show
+            )
+        finally:
+            self._drawing.remove(iteration)
 
     async def _report(self, groups: Sequence[Group], stage: Stage, iteration: int, policy_version: int) -> None:
         """Enter the results of a stage in the allocator's ledger."""

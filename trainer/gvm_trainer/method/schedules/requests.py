@@ -36,6 +36,7 @@ class Requests:
     spec: JobSpec
     iteration: int
     policy_version: int
+    num_pending: int = 0
 
     def rules(
         self,
@@ -56,6 +57,7 @@ class Requests:
             policy_version=self.policy_version,
             prompt_ids=tuple(prompt_ids),
             budget=self.spec.allocation.samples_per_prompt * len(prompt_ids),
+            num_pending=self.num_pending,
             family=self.spec.algorithm.family,
             seed=seed,
             predicted_rates=tuple(predicted_rates),

@@ -51,9 +51,7 @@ async def sample_groups(
         rollouts = await _rollouts(environment, prompt, policies, seed=sample_seed(seed, prompt.id))
         num_done += 1
         on_progress(num_done / num)
-        return tuple(
-            replace(rollout, stage=stage, index=at, server=policies[at].server) for at, rollout in enumerate(rollouts)
-        )
+        return tuple(policies[at].noted_in(rollout, stage, at) for at, rollout in enumerate(rollouts))
 
     sized = list(zip(groups, sizes, strict=True))
     async with client.stream(sampling) as stream:
@@ -78,13 +76,28 @@ class _Turns:
     stream: SampleStream
     max_tokens: int
     server: str = ""
-    has_begun: bool = False
+    first_version: int | None = None
+    later_versions: int = 0
 
     async def __call__(self, token_ids: ModelInput, seed: int, max_tokens: int | None = None) -> Completion:
         request = SampleRequest(token_ids=token_ids, seed=seed, max_tokens=max_tokens, server=self.server)
-        completion = await self.stream.draw(request, is_urgent=self.has_begun)
-        self.server, self.has_begun = completion.server, True
+        completion = await self.stream.draw(request, is_urgent=self.first_version is not None)
+        self.server, version = completion.server, completion.policy_version
+        self.first_version = version if self.first_version is None else self.first_version
+        self.later_versions += completion.later_versions + (version - self.first_version) * len(completion.token_ids)
         return completion
+
+    def noted_in(self, rollout: Rollout, stage: Stage, index: int) -> Rollout:
+        """The rollout with its place in the group, and with who drew it."""
+        version = rollout.policy_version if self.first_version is None else self.first_version
+        return replace(
+            rollout,
+            stage=stage,
+            index=index,
+            server=self.server,
+            policy_version=version,
+            later_versions=self.later_versions,
+        )
 
 
 def sample_seed(*parts: object) -> int:

@@ -34,9 +34,11 @@ class Sequential(Schedule):
         """See `Schedule.anticipated`."""
         return [each for part in (self.predictor, self.tuner) if part is not None for each in part.anticipated()]
 
-    async def plan(self, prompts: Sequence[Prompt], *, iteration: int, policy_version: int) -> SamplingPlan:
+    async def plan(
+        self, prompts: Sequence[Prompt], *, iteration: int, policy_version: int, num_pending: int = 0
+    ) -> SamplingPlan:
         """See `Schedule.plan`."""
-        requests = Requests(self.spec, iteration, policy_version)
+        requests = Requests(self.spec, iteration, policy_version, num_pending)
         settings = self._settings(len(prompts))
         if self.predictor is not None:
             settings = await self.predictor.predict(prompts, settings, iteration)
@@ -53,7 +55,7 @@ class Sequential(Schedule):
             if self.tuner is not None:
                 self.tuner.observe_samples(batch.groups)
         if self.predictor is not None:
-            await self.predictor.learn(batch.groups)
+            await self.predictor.learn(batch)
         return batch
 
     def save(self, directory: Path) -> None:
@@ -79,7 +81,7 @@ class Sequential(Schedule):
                 num_better=num_better if decides else None,
             )
         if decides and self.spread.has_widened and self.predictor is not None:
-            self.predictor.forget()
+            self.predictor.forget(batch)
         return replace(batch, groups=groups)
 
     def _settings(self, num_prompts: int) -> SamplingSettings:

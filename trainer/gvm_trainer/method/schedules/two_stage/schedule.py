@@ -21,8 +21,11 @@ from gvm_trainer.method.schedules.two_stage.pilot import Pilot
 class TwoStage(Schedule):
     """Samples a pilot, and divides the rest of the budget by its acceptance rates and gradient norms."""
 
-    async def plan(self, prompts: Sequence[Prompt], *, iteration: int, policy_version: int) -> SamplingPlan:
+    async def plan(
+        self, prompts: Sequence[Prompt], *, iteration: int, policy_version: int, num_pending: int = 0
+    ) -> SamplingPlan:
         """See `Schedule.plan`."""
+        assert not num_pending, "the stages need the learner, so no other iteration is open"
         begun, ids = time.perf_counter(), [prompt.id for prompt in prompts]
         with self.reporter.timed("pilot"):
             sizes = pilot_sizes(ids, await self.allocator.posterior(ids), self.spec.allocation)
