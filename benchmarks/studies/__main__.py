@@ -1,8 +1,8 @@
 """Runs what a study's records lack, and prints its table. Call it again to continue after an interruption.
 
     python -m benchmarks.studies recipe --parallel 2      # every study whose name begins like this
-    python -m benchmarks.studies overlap --records runs/overlap     # repeat one, without the published records
-    python -m benchmarks.studies overlap --records runs/overlap --variant 'eager:allocation.exploration=0.3'
+    python -m benchmarks.studies overlap-digits --records runs/overlap     # repeat one, without the published records
+    python -m benchmarks.studies overlap-digits --records runs/overlap --variant 'eager:allocation.exploration=0.3'
 
 Learning rates are tuned on other seeds and held-out prompts than those of the results.
 """
@@ -34,6 +34,8 @@ def new_parser() -> argparse.ArgumentParser:
     add(
         "--variant", action="append", default=[], metavar="NAME:FIELD=VALUE;...", help="add a design: the last, changed"
     )
+    add("--designs", nargs="+", default=[], metavar="NAME", help="only these, and those that they depend on")
+    add("--seeds", type=int, help="only the first so many")
     add("--records", type=Path, default=PUBLISHED, help="folder of the records, to which new ones are added")
     add("--folder", type=Path, default=Path("runs/studies"), help="for data, initial models and checkpoints")
     add("--publish", action="store_true", help="update the table in benchmarks/results/policies.md")
@@ -44,7 +46,18 @@ def chosen_studies(options: argparse.Namespace) -> list[Study]:
     """The studies with their variants. Raises ValueError if there are none, or a variant is invalid."""
     if not (studies := [study for name, study in STUDIES.items() if name.startswith(options.study)]):
         raise ValueError(f"there is no study {options.study!r}; choose from {', '.join(STUDIES)}")
-    return [_with_variants(study, options.variant) for study in studies]
+    return [_with_variants(_part_of(study, options.designs, options.seeds), options.variant) for study in studies]
+
+
+def _part_of(study: Study, names: Sequence[str], num_seeds: int | None) -> Study:
+    if unknown := [name for name in names if name not in study.designs]:
+        raise ValueError(f"--designs: {study.name} has no {unknown[0]!r}; choose from {', '.join(study.designs)}")
+    if num_seeds is not None and num_seeds < 2:
+        raise ValueError(f"--seeds {num_seeds}: an interval needs at least 2")
+    named = {*(names or study.designs), *study.references, *filter(None, [study.baseline])}
+    kept = named | {study.designs[name].learning_rate for name in named}
+    designs = {name: design for name, design in study.designs.items() if name in kept}
+    return replace(study, designs=designs, seeds=study.seeds[:num_seeds])
 
 
 def _with_variants(study: Study, variants: Sequence[str]) -> Study:
@@ -73,8 +86,8 @@ def _run(study: Study, options: argparse.Namespace) -> None:
     if progress.runs:
         print(table(progress))
     if options.publish:
-        if progress.missing or options.variant or options.records != PUBLISHED:
-            raise ValueError(f"--publish: needs all runs of {study.name}, without --variant and --records")
+        if progress.missing or options.variant or options.designs or options.seeds or options.records != PUBLISHED:
+            raise ValueError(f"--publish: needs all runs of {study.name}, without other options")
         PAGE.write_text(with_table(PAGE.read_text(), progress))
 
 

@@ -1,5 +1,6 @@
 """Ideas and ablations that no field of a job offers. Each changes the product's code in this process."""
 
+import asyncio
 from collections.abc import Sequence
 from dataclasses import replace
 from functools import wraps
@@ -11,6 +12,7 @@ import numpy as np
 from gvm_api.iteration import Decision
 from gvm_tasks.datatypes.samples import Group, SampledBatch, TokenSequence, TrainingSample
 from gvm_trainer.engine.engine import Engine
+from gvm_trainer.loop import TrainingLoop
 from gvm_trainer.method.baselines.baseline import Baseline
 from gvm_trainer.method.baselines.weighted import WeightedFit
 from gvm_trainer.method.schedules.two_stage.schedule import TwoStage
@@ -27,6 +29,17 @@ def patch(owner: object, name: str, replacement: object) -> None:
 def full_focus() -> None:
     """gvm_auto has the focus that long responses would give it."""
     patch(focus, "choose_focus", lambda *_, **__: Decision(value=1.0))
+
+
+def oldest_weights() -> None:
+    """A sync waits for all open iterations, so every token is as old as maxStaleness allows, whatever the timing."""
+    sync = TrainingLoop.sync
+
+    async def sync_after_sampling(loop: TrainingLoop, *arguments: Any, **options: Any) -> Any:
+        await asyncio.gather(*loop.open.tasks)
+        return await sync(loop, *arguments, **options)
+
+    patch(TrainingLoop, "sync", sync_after_sampling)
 
 
 def equal_noise() -> None:

@@ -30,6 +30,7 @@ def complete(study: Study, file: Path, folder: Path, *, parallel: int = 1, only_
         while True:
             progress = Progress(study, records := read_records(file))
             waiting = [t for t in progress.missing if t not in running and (t.split == "tune" or not only_tunes)]
+            waiting.sort(key=lambda trial: trial.seed)  # so that an interrupted study can compare all designs
             for trial in waiting[: parallel - len(running)]:
                 inputs = prepare_task(study, folder / study.task)
                 if any(record.inputs != inputs for record in records.values()):

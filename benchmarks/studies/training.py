@@ -63,6 +63,8 @@ def run_trial(study: Study, trial: Trial, folder: Path, start: Point | None = No
         final |= {f"pass@{k}": rate for k, rate in (score.pass_at or {}).items()}
         final |= {name: score.accuracy} if position and not score.pass_at else {}
     final["entropy"] = lines[-1].entropy
+    if any(line.staleness for line in lines):  # in updates, once the lead has built up
+        final["age"] = float(np.mean([line.token_age_mean for line in lines[len(lines) // 2 :] if line.token_age_mean]))
     if "pass" in scores:
         final["held-out entropy"] = (scores["pass"].model_extra or {})["entropy"]
     curve = [_point(line) for line in lines if line.scores]
