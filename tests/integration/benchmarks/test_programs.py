@@ -121,6 +121,28 @@ def test_idle_servers_are_simulated():
     assert 0 <= result["idle_percent"][1] <= result["unused_percent"][1] < 100
 
 
+def test_a_fleet_is_simulated_with_the_real_loop(tmp_path):
+    options = ["--gpus=16", "--settings=2/2", "--layouts=1", f"--records={tmp_path / 'fleet.jsonl'}", "--json"]
+    *prices, _ = results("scale", "fleet", *options)
+    assert [0.5 < price["age"] < 5 and 0 < price["unused"] < 1 for price in prices] == [True] * 3
+
+
+def test_servers_have_work_beside_stragglers():
+    (result,) = results("stragglers", "--leads=2", "--iterations=6", "--json")
+    assert 0 < result["long_percent"] < 5
+    assert result["mean_requests"] > 0
+
+
+def test_a_design_that_needs_twice_the_samples_has_half_the_speed(tmp_path):
+    with (tmp_path / "overlap-digits.jsonl").open("w") as file:
+        for design, slope in (("lead-1", 0.2), ("lead-2", 0.1)):
+            curve = [[n, 128 * n, n, min(0.1 + slope * n, 0.5)] for n in range(5)]
+            for seed in (9200, 9201):
+                record = {"trial": [design, 1e-4, "eval", seed, 4], "curve": curve, "final": {"age": 2.5}}
+                print(json.dumps(record), file=file)
+    assert "0.50 (0.50 to 0.50)" in rows("studies.overlap", f"--records={tmp_path}")["lead-2"]
+
+
 def test_worked_examples_are_read_by_both_trainers():
     assert len(results("sft_start", "--examples=4", "--tokens=50", "--trl")) == 2
 
