@@ -25,6 +25,8 @@ EFFICIENT_TRAFFIC = 0.25
 """Largest share of the training time for traffic between nodes that is called efficient."""
 _CPU_ADAM_RATE = 1e9
 """Parameters per second that a process updates with an offloaded optimiser. An estimate."""
+_PAUSE_SECONDS = 3.0
+"""For which servers stop to load weights in mid-response. An estimate."""
 _SECONDS_PER_PROMPT, _SECONDS_PER_PREDICTED_PROMPT, _SECONDS_PER_SAMPLE = 1e-5, 3e-5, 6e-5
 """For `allocation`, as benchmarks/planning.py measures them on an AMD EPYC."""
 
@@ -42,9 +44,19 @@ class Stage:
 
 
 def sampling(
-    spec: JobSpec, shape: ModelShape, gpu: Gpu, server: ServerMemory, work: Workload, assumed: Assumptions
+    spec: JobSpec,
+    shape: ModelShape,
+    gpu: Gpu,
+    server: ServerMemory,
+    work: Workload,
+    assumed: Assumptions,
+    *,
+    learner_seconds: float | None = None,
 ) -> Stage:
-    """Prefill and decoding, until the longest response has ended."""
+    """Prefill and decoding, until the longest response has ended.
+
+    With `learner_seconds`, for which the learner works on an iteration, it overlaps with the later ones that are open.
+    """
     speed, prompt = _speed(spec, gpu, assumed), assumed.prompt_tokens
     forward = forward_work(shape, prompt, value_bytes=speed.value_bytes)
     time = sampling_time(
@@ -65,11 +77,14 @@ def sampling(
     }
     together = sum(parts.values())
     bound = max(parts, key=lambda name: parts[name])
-    if time.tail > max(parts.values()):
+    waiting = time.tail
+    if learner_seconds is not None:
+        waiting = time.period(spec.algorithm.max_staleness, learner_seconds) + _PAUSE_SECONDS - together
+    if waiting > max(parts.values()):
         bound = "the longest responses; a larger batch shortens their share"
     if spec.serves_adapter:
         bound += "; the time of vLLM's LoRA layers is not included"
-    return Stage(name="sampling", seconds=together + time.tail, bound=bound, waiting=time.tail)
+    return Stage(name="sampling", seconds=together + waiting, bound=bound, waiting=waiting)
 
 
 def evaluation(

@@ -30,6 +30,8 @@ class Estimate:
     """Whether servers and learner take turns on the same GPUs."""
     is_overlapped: bool
     """Whether servers draw the next samples while the learner trains."""
+    has_lead: bool
+    """Whether several iterations are open, so that servers sample during all of the learner's work."""
     sends_ahead: bool
     """Whether they also go on sampling while the new weights are sent. They pause to add an adapter."""
     num_iterations: int
@@ -74,6 +76,8 @@ class Estimate:
         sampling, training, sync = (stage.seconds for stage in self.stages)
         if not self.is_overlapped:
             return sampling + training + sync + self.allocation.seconds
+        if self.has_lead:
+            return max(sampling + (0.0 if self.sends_ahead else sync), training + sync + self.allocation.seconds)
         hidden = max(0.0, sampling - training) if self.sends_ahead else 0.0
         return max(sampling, training) + max(0.0, sync - hidden) + self.allocation.seconds
 
@@ -111,10 +115,15 @@ def estimate(job: GVMTrainingJob, shape: ModelShape, gpu: str, assumed: Assumpti
     # An offloaded optimiser leaves a buffer of the size of the largest trained matrix on the GPU.
     buffer = value_bytes * shape.vocabulary_parameters * (spec.learner.offload != "none" and spec.model.lora is None)
     hand_over = hand_over_seconds(learner.persistent, server.weights)
+    trained, allocated = training(spec, shape, card, work, assumed), allocation(spec, work)
+    synced = weight_sync(spec, work, assumed, model_bytes=value_bytes * shape.num_parameters, hand_over=hand_over)
+    has_lead = spec.algorithm.max_staleness > 1
+    learner_seconds = trained.seconds + synced.seconds + allocated.seconds if has_lead else None
     return Estimate(
         gpu=gpu,
         is_shared=spec.rollout.colocate,
         is_overlapped=spec.algorithm.max_staleness > 0,
+        has_lead=has_lead,
         sends_ahead=spec.algorithm.max_staleness > 0
         and spec.weight_sync.backend == "http"
         and not spec.merges_on_servers,
@@ -126,13 +135,9 @@ def estimate(job: GVMTrainingJob, shape: ModelShape, gpu: str, assumed: Assumpti
         server=server,
         left_by_learner=GB + buffer if spec.rollout.colocate else 0,
         work=work,
-        allocation=allocation(spec, work),
+        allocation=allocated,
         evaluation=evaluation(spec, shape, card, server, work, assumed),
-        stages=(
-            sampling(spec, shape, card, server, work, assumed),
-            training(spec, shape, card, work, assumed),
-            weight_sync(spec, work, assumed, model_bytes=value_bytes * shape.num_parameters, hand_over=hand_over),
-        ),
+        stages=(sampling(spec, shape, card, server, work, assumed, learner_seconds=learner_seconds), trained, synced),
     )
 
 

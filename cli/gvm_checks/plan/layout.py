@@ -19,6 +19,8 @@ _MARGIN = 0.15
 """Added to the learner's memory other than weights and optimiser, for fragmentation and errors of the plan."""
 _MIN_GAIN = 1.05
 """A less usual setting must be faster by this factor, because the plan cannot resolve smaller differences."""
+_LEAD, _LEAD_GAIN = 2, 1.15
+"""The maxStaleness for a fleet, and how much faster it must be, because its samples are older."""
 _MICRO_BATCHES = (16_384, 8192, 4096, 32_768, 65_536)
 ONCE = "learner.reduceOncePerUpdate"
 _STATES: tuple[Fields, ...] = (
@@ -47,7 +49,7 @@ def cheapest_layout(
         if settings is None:
             continue
         with_learner = with_fields(job.spec, split | settings)
-        for servers in _servers(with_learner, shape, machine, allows_nccl=allows_nccl):
+        for servers in _with_leads(with_learner, _servers(with_learner, shape, machine, allows_nccl=allows_nccl)):
             spec = with_fields(with_learner, servers)
             planned = estimate(job.model_copy(update={"spec": spec}), shape, machine.gpu, assumed)
             unusual = (
@@ -57,7 +59,7 @@ def cheapest_layout(
                 spec.learner.replicas > 1,
                 planned.num_gpus < machine.num_gpus,
             )
-            cost = planned.run_seconds * _MIN_GAIN ** sum(unusual)
+            cost = planned.run_seconds * _MIN_GAIN ** sum(unusual) * (_LEAD_GAIN if planned.has_lead else 1)
             if cost < least and planned.servers_fit and _fits_host(spec, shape, machine):
                 best, least = split | settings | servers, cost
     return best
@@ -136,6 +138,14 @@ def _servers(spec: JobSpec, shape: ModelShape, machine: Machine, *, allows_nccl:
         yield fields
         if allows_nccl and not colocate:
             yield fields | {"weightSync.backend": "nccl"}
+
+
+def _with_leads(spec: JobSpec, layouts: Iterator[Fields]) -> Iterator[Fields]:
+    """Each layout of the servers, and the same with a lead if they can load weights in mid-response."""
+    for fields in layouts:
+        yield fields
+        if not spec.rollout.colocate and "weightSync.backend" not in fields:
+            yield fields | {"algorithm.maxStaleness": _LEAD}
 
 
 def node_gibibytes(spec: JobSpec, shape: ModelShape, machine: Machine) -> int:

@@ -181,6 +181,8 @@ def _layout_notes(recipe: Recipe, fields: Fields, shape: ModelShape, machine: Ma
     spec, assumed = job.spec, _assumptions(recipe, job.spec)
     planned = estimate(job, shape, machine.gpu, assumed)
     split = f"sampling on {counted(planned.num_server_gpus, 'GPU')} overlaps training on {planned.num_learner_gpus}"
+    if planned.has_lead:
+        split += f", up to {spec.algorithm.max_staleness} iterations ahead"
     if planned.is_shared:
         split = f"servers and learner share {counted(planned.num_gpus, 'GPU')}"
     trained = "all weights"

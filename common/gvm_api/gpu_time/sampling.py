@@ -34,11 +34,27 @@ class SamplingTime:
     arithmetic: float
     """The other work for each generated token."""
     prefill: float
+    rereading: float
+    """Not a part: the prefill of the unfinished responses after a weight sync in mid-response."""
 
     @property
     def decoding(self) -> float:
         """All but the prefill."""
         return self.steps + self.tail + self.cache + self.arithmetic
+
+    def period(self, lead: int, learner_seconds: float) -> float:
+        """Seconds between two iterations if `lead` further ones are open, and each then keeps the learner this long.
+
+        In a period P, the work W that grows with the batch leaves P − W for steps. An iteration needs S for its steps,
+        which so take S P / (P − W), and must be drawn and trained within lead + 1 periods.
+        """
+        work, steps, num_open = (
+            self.cache + self.arithmetic + self.prefill + self.rereading,
+            self.steps + self.tail,
+            lead + 1,
+        )
+        half = (num_open * work + learner_seconds + steps) / (2 * num_open)
+        return max(work + self.steps, half + math.sqrt(half**2 - learner_seconds * work / num_open))
 
 
 def sampling_time(
@@ -85,6 +101,7 @@ def sampling_time(
     num_busy = min(depth, at_once)
     step = max(depth * server.weights / speed.bandwidth, STEP_SECONDS) + latency
     matrices = (prompt_token.matrices / (num_gpus * speed.operations) + exchange) / num_busy
+    prefill = matrices + prompt_token.attention / (num_gpus * num_busy * speed.operations)
     width = usual_width(spec, num_samples / spec.algorithm.prompts_per_iteration)
     num_prefilled = max(1.0, per_server / width) * prompt_tokens  # a group shares its prefill
     cache = num_tokens * cached * depth / num_busy / speed.bandwidth
@@ -98,5 +115,6 @@ def sampling_time(
         tail=(num_steps - num_full_steps + steps_left) * step + slowest * deviation,
         cache=cache,
         arithmetic=num_tokens * (matrices + _BYTES_PER_LOGIT * size.num_vocab / speed.bandwidth),
-        prefill=num_prefilled * (matrices + prompt_token.attention / (num_gpus * num_busy * speed.operations)),
+        prefill=num_prefilled * prefill,
+        rereading=at_once * (prompt_tokens + lengths.mean_position) * prefill,
     )

@@ -124,7 +124,7 @@ def test_each_job_passes_without_a_warning_or_init_says_what_would_fit(tmp_path,
     assert accepted.message == VALID
     spec = accepted.job.spec
     assert fitting_warnings(spec, num_rows - min(500, num_rows // 10)) == []
-    assert spec.algorithm.max_staleness == (not spec.rollout.colocate)
+    assert spec.algorithm.max_staleness in ((0,) if spec.rollout.colocate else (1, 2))
     assert spec.algorithm.updates_per_iteration <= 2
     assert spec.learner.learning_rate == (3e-5 if spec.model.lora else 1e-6)
     assert (spec.rollout.max_response_tokens >= 8192) == name.startswith("Qwen3")
@@ -363,3 +363,10 @@ def test_the_recommended_job_is_busy_and_cheaper_than_the_calculated_peer(name, 
     planned, gain = against_peer(name, num_gpus, Assumptions(prompt_tokens=512, response_tokens=1536))
     assert planned.idle_share <= 0.25
     assert gain >= 1.4
+
+
+@pytest.mark.parametrize(("num_gpus", "lead"), [(16, 1), (64, 2)])
+def test_only_a_fleet_that_would_wait_for_the_longest_responses_samples_further_ahead(tmp_path, num_gpus, lead):
+    text, notes = sized(tmp_path, "Qwen3-8B", Machine(num_gpus=num_gpus, gpu="H100"), response_tokens=8192)
+    assert parse_job(text, source="job").spec.algorithm.max_staleness == lead
+    assert ("2 iterations ahead" in " ".join(notes)) == (lead == 2)
