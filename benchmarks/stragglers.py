@@ -24,7 +24,7 @@ from benchmarks.servers import rollout_server
 from benchmarks.studies.records import write_rows
 from benchmarks.studies.runner import in_new_process
 from tests.support.lab import run as lab
-from transformers import AutoTokenizer, LlamaConfig, LlamaForCausalLM
+from transformers import AutoConfig, AutoModelForCausalLM, AutoTokenizer
 
 from gvm_api import yaml_format
 from gvm_api.load import load_job
@@ -43,9 +43,10 @@ def _write_task(folder: Path) -> None:
     tokenizer = AutoTokenizer.from_pretrained(_TOKENIZER)
     (endless,) = tokenizer.encode(_ENDLESS, add_special_tokens=False)
     sizes = {"hidden_size": 64, "intermediate_size": 64, "num_hidden_layers": 1, "num_attention_heads": 2}
-    config = LlamaConfig(vocab_size=len(tokenizer), eos_token_id=tokenizer.eos_token_id, bos_token_id=None, **sizes)
+    tokens = {"vocab_size": len(tokenizer), "eos_token_id": tokenizer.eos_token_id, "bos_token_id": None}
     torch.manual_seed(0)
-    model = LlamaForCausalLM(config)  # type: ignore[no-untyped-call]  # transformers leaves it untyped
+    config = AutoConfig.for_model("llama", **sizes, **tokens)
+    model = AutoModelForCausalLM.from_config(config)  # type: ignore[no-untyped-call]  # transformers leaves it untyped
     with torch.no_grad():
         model.model.embed_tokens.weight[:, 0], model.model.embed_tokens.weight[endless, 0] = -10.0, 10.0
         model.lm_head.weight[:, 0], model.lm_head.weight[endless, 0] = 0.0, 2.0

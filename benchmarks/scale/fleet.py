@@ -29,15 +29,17 @@ from transformers import AutoConfig
 
 from gvm_api import yaml_format
 from gvm_api.gpu_time import sampling as decoding
+from gvm_api.gpu_time.speed import STEP_SECONDS
 from gvm_api.spec import API_VERSION, KIND, GVMTrainingJob
+from gvm_checks.plan import layout
 from gvm_checks.plan.duration import _speed
 from gvm_checks.plan.estimate import Estimate, estimate
+from gvm_checks.plan.fields import with_fields
 from gvm_checks.plan.gpus import GPUS
+from gvm_checks.plan.machine import Machine
 from gvm_checks.plan.model_shape import model_shape
 from gvm_checks.plan.operations import forward_work, size_of
 from gvm_checks.plan.workload import Assumptions
-from gvm_cli.init import layout
-from gvm_cli.init.machine import Machine
 from gvm_runs.directory import RunDirectory
 from gvm_tasks.datatypes.samples import Prompt, Rollout, SampledBatch, TrainingSample
 from gvm_tasks.prompts import upcoming
@@ -97,12 +99,12 @@ def _layouts(
     job = GVMTrainingJob.model_validate(_manifest(spec | {"rollout": {"maxResponseTokens": limit}}))
     machine = Machine(num_gpus=num_gpus, gpu="H100")
     for split in layout._splits(machine):
-        base = layout.with_fields(job.spec, split | {"algorithm.maxStaleness": algorithm["maxStaleness"]})
+        base = with_fields(job.spec, split | {"algorithm.maxStaleness": algorithm["maxStaleness"]})
         if base.rollout.colocate or (learner := layout._fastest_learner(base, _SHAPE, machine, assumed)) is None:
             continue
-        base = layout.with_fields(base, learner)
+        base = with_fields(base, learner)
         for servers in layout._servers(base, _SHAPE, machine, allows_nccl=False):
-            candidate = job.model_copy(update={"spec": layout.with_fields(base, servers)})
+            candidate = job.model_copy(update={"spec": with_fields(base, servers)})
             if (plan := estimate(candidate, _SHAPE, "H100", assumed)).servers_fit:
                 yield candidate, plan
 
@@ -117,7 +119,7 @@ def _times(job: GVMTrainingJob, plan: Estimate, assumed: Assumptions) -> Times:
     latency = 2 * size.num_layers * decoding._ALL_REDUCE_SECONDS * (num_gpus > 1)
     return Times(
         room=plan.server.cache / per_token,
-        step=max(plan.server.weights / speed.bandwidth, decoding.STEP_SECONDS) + latency,
+        step=max(plan.server.weights / speed.bandwidth, STEP_SECONDS) + latency,
         cached=per_token / speed.bandwidth,
         generated=matrices + decoding._BYTES_PER_LOGIT * size.num_vocab / speed.bandwidth,
         prefilled=matrices + work.attention / (num_gpus * speed.operations),
