@@ -578,7 +578,7 @@ MUTABLE_VALUES: Changes = {
 
 RETIRED_SPECS: list[tuple[dict[str, Any], str]] = [
     ({"allocation": {"policy": "gvm"}}, "retired; set policy: gvm_auto"),
-    ({"allocation": {"tokensPerPrompt": 200.5}}, "and set samplesPerPrompt"),
+    ({"allocation": {"tokensPerPrompt": 200.5}}, "set samplesPerPrompt to it divided"),
     ({"allocation": {"policy": "uniform", "schedule": "two_stage"}}, "policy gvm_paper has two stages"),
     ({"algorithm": {"partialCredit": False}}, "rewards always count in full"),
     ({"algorithm": {"baseline": "token"}}, "set baseline: weighted"),

@@ -10,7 +10,13 @@ from gvm_api.spec import API_VERSION, KIND, GVMTrainingJob
 from gvm_api.spec.defaults import DERIVED
 from gvm_host.redaction import without_secrets
 
-_METHOD = ("allocation.policy", "algorithm.name", "algorithm.baseline", "algorithm.promptsPerIteration")
+_METHOD = (
+    "allocation.policy",
+    "allocation.samplesPerPrompt",
+    "algorithm.name",
+    "algorithm.baseline",
+    "algorithm.promptsPerIteration",
+)
 """Always shown, because other defaults depend on whether a job states them."""
 
 

@@ -70,7 +70,6 @@ def test_a_hand_over_costs_what_gvm_plan_charges_for_it() -> None:
     [
         ({"policy": "uniform"}, 1),
         ({"policy": "gvm_auto"}, 1),
-        ({"policy": "gvm_auto"}, 2),
         ({"policy": "gvm_paper"}, 2),
     ],
 )

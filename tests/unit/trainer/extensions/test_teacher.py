@@ -108,7 +108,7 @@ def test_missing_weights_are_refused_by_the_learner_and_by_validate(tmp_path, re
         load_pretrained(spec.teacher_model, str(file.parent), dtype=torch.float32)
     try_weights(request, findings.append)
     assert findings[-1].kind == "problem"
-    assert findings[-1].field == "spec.algorithm.teacher.path"
+    assert findings[-1].text.field == "spec.algorithm.teacher.path"
     assert re.search(says, findings[-1].text)
 
 

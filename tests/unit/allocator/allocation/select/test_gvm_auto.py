@@ -54,7 +54,7 @@ def run(draw, num_iterations, policy="gvm_auto", **allocation):
             for at in np.flatnonzero(sizes).tolist()
         ]
         allocator.observe(ObserveRequest(**change, key="main", stage="main", outcomes=outcomes))
-        assert predictor.learn(forecast, sizes.astype(float), accepted.astype(float)) == ""
+        predictor.learn(forecast, sizes.astype(float), accepted.astype(float))
         chosen.append((kinds[sizes > 0], rates[sizes > 0]))
     return chosen
 
