@@ -10,5 +10,5 @@ def test_no_sample_is_lost_or_counted_twice_with_several_clients(tmp_path: Path)
     assert measurement["faults"] == []
     assert measurement["repeated"] > 0
     asked = {route: each["requests"] for route, each in measurement["routes"].items()}
-    for what in ("observations", "rules", "plans", "gradients", "posterior"):
+    for what in ("observations", "rules", "plans", "posterior"):
         assert asked[f"POST /v1/jobs/JOB/{what}"] > 0

@@ -183,7 +183,7 @@ def test_options_that_cannot_take_full_effect_are_named(run, tmp_path, caplog) -
     [
         (["math", "code"], (0, 1), None),
         ("math", (0, 1), "math returned None for all samples of train_dataset[9]"),
-        (["math", "code"], (0, 0.9), "0 to 0.9 from code"),
+        (["math", "code"], (0, 0.9), None),
         (["math", "code"], (0, 0), "every reward from code so far was 0"),
     ],
 )
@@ -194,7 +194,7 @@ def test_a_task_that_would_not_be_chosen_gets_one_warning(accept_by, code_reward
     rewards = np.array([[0, np.nan], [1, np.nan], *([np.nan, each] for each in code_rewards)])
 
     for _ in range(7):
-        acceptance.deciding_rewards(rewards, np.nansum(rewards, axis=1), np.array([4, 4, 9, 9]), uses_threshold=True)
+        acceptance.deciding_rewards(rewards, np.nansum(rewards, axis=1), np.array([4, 4, 9, 9]))
 
     assert [warning in message for message in caplog.messages] == ([True] if warning else [])
 

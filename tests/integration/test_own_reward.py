@@ -40,7 +40,8 @@ def test_a_reward_that_never_reaches_1_is_learned_and_only_called_a_reward():
     assert last.reward_mean > first.reward_mean + 0.05
     assert {(line.accept_rate, line.scores["heldout"].accuracy) for line in lines} == {(None, None)}
     assert gvm("export", RUN.path, "out").code == 0
-    for text in (resumed.stdout.partition("┌")[2], Path("out/README.md").read_text(), gvm("eval", RUN.path).stdout):
+    table = resumed.stdout[resumed.stdout.index("\nmean reward heldout") :]
+    for text in (table, Path("out/README.md").read_text(), gvm("eval", RUN.path).stdout):
         assert ("mean reward" in text, "accuracy" in text) == (True, False), text
 
 

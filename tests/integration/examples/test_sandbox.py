@@ -126,7 +126,8 @@ def test_every_claim_ends_with_its_episode_or_expires(cluster, tmp_path, monkeyp
                 await asyncio.create_task(play(kind=Interrupted))
             assert cluster.claims == {}
 
-            assert (await play(execute="the worker is killed"))[0] == "error"
+            assert await play(execute="the worker is killed") == ("accepted", {"6"})  # played again, in another pod
+            assert len(cluster.claims) == 1
             with caplog.at_level(logging.WARNING):
                 assert await play(delete="it is refused") == ("accepted", {"6"})
             assert "PodCalculator.__end_episode__ raised" in caplog.text
