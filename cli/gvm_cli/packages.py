@@ -18,7 +18,7 @@ _FOR_A_RUN = ("vllm", "torch", "deepspeed", "transformers", "mpmath")
 
 def bundled_folder(name: str) -> Path:
     """The repository's folder `examples` or `requirements`: the wheel's copy, or the folder itself in a clone."""
-    package = Path(__file__).parents[1]
+    package = Path(__file__).parent
     return package / "bundled" / name if (package / "bundled").is_dir() else package.parents[1] / name
 
 

@@ -9,7 +9,8 @@ from gvm_api import resolved
 from gvm_api.gpu_time.server_memory import FIXED_CACHE, SHARE_TAKEN
 from gvm_api.load import InvalidJobError, validate_job
 from gvm_api.paths import value_at
-from gvm_api.spec import GVMTrainingJob, JobSpec
+from gvm_api.spec import GVMTrainingJob, JobSpec, LoraSpec
+from gvm_api.spec.defaults import ADAPTER_LEARNING_RATE
 from gvm_checks.plan.estimate import Estimate, estimate
 from gvm_checks.plan.fields import Fields, as_advice
 from gvm_checks.plan.gpus import GB, GPUS, GPUS_PER_NODE
@@ -66,14 +67,21 @@ def faults(job: GVMTrainingJob, shape: ModelShape, planned: Estimate, assumed: A
 
 
 def _learner_remedies(job: GVMTrainingJob, shape: ModelShape) -> list[Fields]:
-    """Those without offloading first, which is slow, and among them the fewest changes."""
+    """Those without offloading first, which is slow, and among them the fewest changes. An adapter comes last."""
     spec = job.spec
     base = {"model.dtype": "bfloat16"} if spec.model.dtype == "float32" else {}
+    as_it_is = {"learner.microBatchTokens": spec.learner.micro_batch_tokens}
     tries = (
-        {path: value for path, value in (base | {ONCE: False} | fields).items() if _differs(spec, path, value)}
+        {path: value for path, value in (base | {ONCE: False} | fields | size).items() if _differs(spec, path, value)}
         for fields in learner_settings(spec, shape)
+        for size in (as_it_is, {})
     )
-    return sorted([base, *tries], key=lambda changes: ("learner.offload" in changes, len(changes)))
+    ordered = sorted([base, *tries], key=lambda changes: ("learner.offload" in changes, len(changes)))
+    if spec.model.lora is not None:
+        return ordered
+    rate = max(ADAPTER_LEARNING_RATE, spec.learner.learning_rate)
+    adapter: Fields = {"model.lora": {"rank": LoraSpec().rank}, "learner.learningRate": rate}
+    return [*ordered, *(changes | adapter for changes in ordered)]
 
 
 def _differs(spec: JobSpec, path: str, value: object) -> bool:
@@ -114,7 +122,7 @@ def _first_that_helps(
         if getattr(planned, wanted) and (planned.servers_fit or not servers_fitted):
             memory = _host_remedy(changed, shape, planned, is_new=True) if wanted == "learner_fits" else {}
             return as_advice({**changes, **memory})
-    return "use more GPUs or larger ones, or train an adapter; gvm init finds a layout that fits"
+    return "use more GPUs or larger ones; gvm init finds a layout that fits"
 
 
 def _with_changes(job: GVMTrainingJob, changes: Fields) -> GVMTrainingJob | None:

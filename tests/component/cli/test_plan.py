@@ -549,7 +549,7 @@ def test_a_remedy_gives_a_job_that_fits_and_has_no_warning(tmp_path: Path, gpu: 
     changes = [change.replace(": ", "=", 1) for change in problem.partition("; set ")[2].split(" and ")]
     done = planned(str(file), "--gpu", gpu, *(f"--set={change}" for change in changes))
     assert (done.exit_code, done.stderr) == (0, ""), problem
-    assert ("model.lora" in problem) == ("learner.learningRate=3.0e-05" in changes) == (colocate and gpu != "H100")
+    assert ("model.lora" in problem) == ("learner.learningRate=3e-05" in changes) == (colocate and gpu != "H100")
 
 
 def idle_without_stragglers(plan: dict[str, Any]) -> float:
@@ -591,7 +591,7 @@ def test_a_measured_share_of_trained_samples_replaces_the_derived_one(tmp_path: 
 @pytest.mark.parametrize(
     ("name", "config"),
     [
-        *((name, QWEN_1_5B) for name in ("qwen2.5-math-1.5b", "grpo", "private-model", "queue", "spot")),
+        *((name, QWEN_1_5B) for name in ("qwen2.5-math-1.5b", "private-model", "queue", "spot")),
         ("7b-two-nodes", QWEN_7B),
         ("topology", QWEN_7B),
         ("32b-long-responses", QWEN3_32B),

@@ -140,6 +140,7 @@ def _sizes() -> tuple[panels.Buckets | panels.Lines, ...]:
                 "better than the average of all prompts.",
                 "none",
                 none="not with gvm_paper",
+                width=12,
             ),
             Query(JOB.newest("gvm_prior_strength", "source"), "{{source}}"),
             low=0,
@@ -151,6 +152,7 @@ def _sizes() -> tuple[panels.Buckets | panels.Lines, ...]:
                 "maxSamples: raise it or lower the budget. All at minSamples: the budget is too small.",
                 panels.COUNT,
                 none="only with gvm_paper",
+                width=12,
             ),
             Query(per_plan("gvm_allocation_floor_hits_total"), "minSamples"),
             Query(per_plan("gvm_allocation_cap_hits_total"), "maxSamples"),
@@ -167,6 +169,7 @@ def _variance() -> tuple[panels.Lines, ...]:
                 "Variance of the gradient with the last allocation and with equal sample sizes at the same cost, as "
                 "expected and as measured. The measurement is a noisy estimate on its own scale.",
                 "sci",
+                width=12,
             ),
             Query(JOB.newest("gvm_predicted_variance"), "predicted"),
             Query(JOB.newest("gvm_predicted_variance_uniform"), "predicted, equal sizes"),
@@ -181,6 +184,7 @@ def _variance() -> tuple[panels.Lines, ...]:
                     "Variance of the gradient divided by that of equal sample sizes, each summed over 10 iterations. "
                     "Normal: at or below the line. It is not a saving of tokens.",
                     "none",
+                    width=12,
                 ),
                 Query(f"1 - {JOB.newest('gvm_variance_saved', 'kind')}", "{{kind}}"),
                 Query(JOB.newest("gvm_variance_ratio", where=('kind="realised"',)), "realised, single iteration"),
