@@ -580,6 +580,8 @@ RETIRED_SPECS: list[tuple[dict[str, Any], str]] = [
     ({"allocation": {"policy": "gvm"}}, "retired; set policy: gvm_auto"),
     ({"allocation": {"tokensPerPrompt": 200.5}}, "set samplesPerPrompt to it divided"),
     ({"allocation": {"policy": "uniform", "schedule": "two_stage"}}, "policy gvm_paper has two stages"),
+    ({"allocation": {"cost": "prefill"}}, "prefill and training always count"),
+    ({"allocation": {"discountPer": "visit"}}, "the discount is per iteration"),
     ({"algorithm": {"partialCredit": False}}, "rewards always count in full"),
     ({"algorithm": {"baseline": "token"}}, "set baseline: weighted"),
     ({"model": {"chatTemplateArgs": {"enable_thinking": False}}}, "chatTemplateKwargs"),

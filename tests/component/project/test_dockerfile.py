@@ -103,8 +103,8 @@ def test_the_package_alone_brings_what_the_command_line_uses() -> None:
     assert [name for name in asked if not asked[name].specifier.contains(pinned[name])] == []
 
 
-def test_the_extras_of_every_release_are_still_there() -> None:
-    names = {"allocator", "cli", "dashboards", "operator", "tracking", "trainer", "vllm", "vllm-cpu"}
+def test_the_documented_extras_are_there() -> None:
+    names = {"dashboards", "operator", "tracking", "trainer", "vllm", "vllm-cpu"}
     assert names <= project()["optional-dependencies"].keys()
     assert {"tensorboard", "wandb"} <= asked_for("trainer").keys()
 

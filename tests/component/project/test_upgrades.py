@@ -88,7 +88,8 @@ def test_every_command_reads_an_earlier_run(archive: Path, tmp_path: Path, monke
         assert done.exit_code == 0, f"gvm {' '.join(command)}: {done.output}"
     report, recorded = Path("run/report.html").read_text(), yaml_format.load_all(Path("run/job.yaml").read_text())[0]
     assert "accuracy" in report or not is_evaluated
-    assert ("gvm_auto" in report) <= (recorded["spec"]["allocation"]["policy"] == "gvm_auto")
+    about_the_run = report.replace("is retired; set policy: gvm_auto", "")
+    assert ("gvm_auto" in about_the_run) <= (recorded["spec"]["allocation"]["policy"] == "gvm_auto")
 
 
 @RELEASES

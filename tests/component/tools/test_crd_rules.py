@@ -9,7 +9,18 @@ from typing import Any
 
 import pytest
 import yaml
-from job_cases import BAD, FROZEN, FROZEN_FIELDS, GOOD, GOOD_CHANGES, MUTABLE_VALUES, RUNNING, Changes, job_with
+from job_cases import (
+    BAD,
+    FROZEN,
+    FROZEN_FIELDS,
+    GOOD,
+    GOOD_CHANGES,
+    MUTABLE_VALUES,
+    RETIRED_SPECS,
+    RUNNING,
+    Changes,
+    job_with,
+)
 from tools.crd.immutability import fields as declared_fields
 
 from gvm_api.job_file.changes import WHILE_SUSPENDED
@@ -96,7 +107,9 @@ def test_each_field_that_may_not_change_at_any_time_has_a_rule_that_notices_a_ch
 
 
 def test_no_rule_is_dead(api_server: Any) -> None:
-    refusals = [refusal for changes, _, _ in BAD for refusal in api_server.admit(job_with(changes))]
+    retired = [{f"spec/{at}/{name}": spec[at][name] for at in spec for name in spec[at]} for spec, _ in RETIRED_SPECS]
+    refused = [*(changes for changes, _, _ in BAD), *retired]
+    refusals = [refusal for changes in refused for refusal in api_server.admit(job_with(changes))]
     broken = {(refusal.path, refusal.rule) for refusal in refusals if refusal.rule}
     assert {(path, rule) for path, rule, _ in api_server.rules() if "oldSelf" not in rule} - broken == set()
     assert len(api_server.rules()) > 60

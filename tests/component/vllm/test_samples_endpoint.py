@@ -57,7 +57,7 @@ class FakeEngine:
             token_ids=tokens,
             logprobs=SimpleNamespace(logprobs=[float(np.float32(-0.1 * token)) for token in tokens]),
             finish_reason="abort" if params.seed == 902 else "stop",
-            weight_versions=[SimpleNamespace(version=version) for version in self.versions],
+            weight_versions=[SimpleNamespace(version=each, start=2 * at) for at, each in enumerate(self.versions)],
         )
         yield SimpleNamespace(outputs=[output])
 
@@ -133,18 +133,27 @@ def test_a_row_that_fails_is_named_with_its_cause_and_the_others_are_drawn() -> 
 @pytest.mark.parametrize(
     ("versions", "cause"),
     [
-        (["3", "4"], "weights changed while it answered: versions ['3', '4']"),
         (["undefined"], "its weights are 'undefined', not those of a policy version"),
-        ([], "weights changed while it answered: versions []"),
+        ([], "it does not say which weights answered"),
     ],
 )
-def test_row_without_a_single_policy_version_is_not_returned(versions: list[str], cause: str) -> None:
+def test_row_without_a_policy_version_is_not_returned(versions: list[str], cause: str) -> None:
     engine = FakeEngine()
     engine.versions = versions
 
     (answer,) = ask(engine, request(3, 5))
 
     assert answer == NotDrawn(request=request(3, 5), cause=cause, is_unversioned=versions == ["undefined"])
+
+
+def test_a_row_says_at_which_token_the_weights_changed() -> None:
+    engine = FakeEngine()
+    engine.versions = ["3", "4"]
+
+    (answer,) = ask(engine, request(3, 5))
+
+    assert isinstance(answer, Completion)
+    assert (answer.policy_version, answer.switches) == (3, ((2, 4),))
 
 
 def test_spans_with_the_same_version_count_as_one_version() -> None:

@@ -287,7 +287,7 @@ class SampledBatch:
     sampling_seconds: float
     realised: Variances | None = None
     """Variance of the gradient, if the schedule measures it before training."""
-    indices: Sequence[int] = ()
+    indices: Sequence[int] = field(default_factory=list)
     """Of the prompts in the training set. Only known while the rollouts are still to be drawn."""
 
     @property

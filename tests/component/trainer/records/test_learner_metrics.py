@@ -85,6 +85,7 @@ LINE: dict[str, Any] = {
     "idle_rollout": 0.5,
     "idle_learner": 0.7,
     "unused_rollout": 0.6,
+    "token_age_mean": 2.5,
     "eval": {
         "heldout": {
             "accuracy": 0.875,

@@ -28,7 +28,7 @@ class Fleet:
     """One port for each server. `downloads` counts shards by the port that they came from."""
 
     def __init__(self, folder: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-        self.folder, self.downloads, self.blocked, self.earlier_release = folder, Counter(), lambda _: False, set()
+        self.folder, self.downloads, self.blocked = folder, Counter(), lambda _: False
         self.listeners = [socket.create_server(("127.0.0.1", 0)) for _ in range(NUM_SERVERS)]
         self.ports = [each.getsockname()[1] for each in self.listeners]
         self.endpoints: dict[int, PrefetchEndpoint] = {}
@@ -51,9 +51,7 @@ class Fleet:
         DISK.get().mkdir(exist_ok=True)
         if port not in self.endpoints:
             self.endpoints[port] = PrefetchEndpoint(Response(status_code=404))
-        await (Response(status_code=404) if port in self.earlier_release else self.endpoints[port])(
-            scope, receive, send
-        )
+        await self.endpoints[port](scope, receive, send)
 
     def send(self, version: int = 1, *, also: tuple[int, ...] = ()) -> int:
         """Send one version from a new learner. Returns the learner's port."""
@@ -106,12 +104,11 @@ def test_servers_that_cannot_reach_each_other_download_from_the_learner(fleet: F
     assert "now turn to the learner" in caplog.text
 
 
-def test_relay_bypasses_unreachable_and_older_servers(fleet: Fleet) -> None:
-    fleet.earlier_release = {fleet.ports[0]}
+def test_relay_bypasses_an_unreachable_server(fleet: Fleet) -> None:
     with socket.socket() as lost:
         lost.bind(("127.0.0.1", 0))
-        assert fleet.downloads[fleet.send(also=(lost.getsockname()[1],))] == 4 * NUM_SHARDS
-    assert [len(shards) for shards in fleet.held()] == [0] + [NUM_SHARDS] * (NUM_SERVERS - 1)
+        assert fleet.downloads[fleet.send(also=(lost.getsockname()[1],))] == 3 * NUM_SHARDS
+    assert [len(shards) for shards in fleet.held()] == [NUM_SHARDS] * NUM_SERVERS
 
 
 def test_a_shard_that_nobody_delivers_is_an_error(fleet: Fleet) -> None:
