@@ -26,9 +26,10 @@ from tests.support.real_shapes import write_policy
 from transformers import AutoModelForCausalLM
 
 from gvm_api.spec import LoraSpec
+from gvm_tasks.datatypes.completion import Completion, SampleRequest
 from gvm_trainer.engine.model.adapter import adapter_parameters, add_adapter, weights
 from gvm_trainer.rollouts import samples_api
-from gvm_trainer.rollouts.messages import Completion, SampleRequest, SamplingParams
+from gvm_trainer.rollouts.messages import SamplingParams
 from gvm_trainer.weight_sync import HttpWeightSync
 
 WAYS = ("merged", "adapter")

@@ -29,10 +29,10 @@ from transformers import AutoTokenizer
 from gvm_api.load import load_job
 from gvm_api.spec import GVMTrainingJob
 from gvm_tasks.datatypes.samples import Group, Prompt, Stage
+from gvm_tasks.environments.single_turn import SingleTurn
 from gvm_tasks.prompts.loading import load_prompts
 from gvm_tasks.rewards import Verifier
 from gvm_tasks.rewards.response_text import ResponseText
-from gvm_trainer.environments.single_turn import SingleTurn
 from gvm_trainer.method.schedules.base import outcomes
 from gvm_trainer.method.schedules.requests import Requests
 from gvm_trainer.method.schedules.sampling import sample_groups

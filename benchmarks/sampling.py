@@ -26,11 +26,12 @@ from transformers import AutoTokenizer, PreTrainedTokenizerBase
 
 from gvm_api.load import load_job
 from gvm_api.spec import RewardSpec
+from gvm_tasks.datatypes.completion import Completion, SampleRequest
 from gvm_tasks.datatypes.samples import Prompt
 from gvm_tasks.prompts.loading import load_prompts
 from gvm_tasks.rewards.response_text import ResponseText
 from gvm_trainer.rollouts import samples_api
-from gvm_trainer.rollouts.messages import Completion, SampleRequest, SamplingParams
+from gvm_trainer.rollouts.messages import SamplingParams
 
 SHAPES = ((512, 1), (128, 4))
 PROMPTS_PER_CALL = 64

@@ -42,10 +42,10 @@ from gvm_checks.plan.operations import forward_work, size_of
 from gvm_checks.plan.workload import Assumptions
 from gvm_runs.directory import RunDirectory
 from gvm_tasks.datatypes.samples import Prompt, Rollout, SampledBatch, TrainingSample
+from gvm_tasks.environments.base import Generate
 from gvm_tasks.prompts import upcoming
 from gvm_trainer.allocation.client import AllocatorClient
 from gvm_trainer.engine.update_stats import UpdateStats
-from gvm_trainer.environments.base import Generate
 from gvm_trainer.leader_setup import LeaderSetup
 from gvm_trainer.method.schedules.sequential import Sequential
 from gvm_trainer.rollouts.client import RolloutClient

@@ -21,7 +21,7 @@ import numpy as np
 from benchmarks.scale.instant_servers import MOST_TOKENS
 
 from gvm_tasks.datatypes.samples import Group, Prompt, Rollout
-from gvm_trainer.environments.base import Generate
+from gvm_tasks.environments.base import Generate
 from gvm_trainer.method.schedules.sampling import sample_groups
 from gvm_trainer.rollouts import samples_api
 from gvm_trainer.rollouts.client import RolloutClient

@@ -33,13 +33,13 @@ from trl.trainer import grpo_trainer
 from gvm_api.load import load_job
 from gvm_api.spec import JobSpec, LoraSpec
 from gvm_tasks.datatypes.samples import Group
+from gvm_tasks.environments.choice import open_environment
 from gvm_tasks.prompts.loading import load_prompts
 from gvm_tasks.prompts.prompt_set import PromptSet
 from gvm_tasks.rewards import Verifier
 from gvm_tasks.rewards.response_text import ResponseText
 from gvm_tasks.workers.imports import resolve
 from gvm_trainer.engine.model import adapter
-from gvm_trainer.environments.choice import open_environment
 from gvm_trainer.method.schedules.sampling import sample_groups
 from gvm_trainer.rollouts.client import RolloutClient
 

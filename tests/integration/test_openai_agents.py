@@ -11,9 +11,9 @@ from pathlib import Path
 import pytest
 from scripted_episodes import Scripted, call, prompt_of, spec_with, tokenizer_with
 
+from gvm_tasks.environments.choice import open_environment
 from gvm_tasks.rewards import Verifier
 from gvm_tasks.rewards.response_text import ResponseText
-from gvm_trainer.environments.choice import open_environment
 
 FOLDER = os.environ.get("GVM_TEST_AGENTS")
 pytestmark = [pytest.mark.slow, pytest.mark.skipif(not FOLDER, reason="GVM_TEST_AGENTS does not name a folder")]

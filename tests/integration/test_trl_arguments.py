@@ -16,11 +16,11 @@ from trl import GRPOConfig, GRPOTrainer
 from trl.chat_template_utils import add_response_schema
 
 from gvm_api.spec import JobSpec, RewardSpec
+from gvm_tasks.datatypes.completion import Completion, SampleRequest
+from gvm_tasks.environments.choice import open_environment
 from gvm_tasks.prompts.loading import load_prompts
 from gvm_tasks.rewards import Verifier
 from gvm_tasks.rewards.response_text import ResponseText
-from gvm_trainer.environments.choice import open_environment
-from gvm_trainer.rollouts.messages import Completion, SampleRequest
 
 SPY = """
 import json

@@ -7,10 +7,10 @@ from typing import Any, cast
 
 import numpy as np
 
+from gvm_tasks.datatypes.completion import Completion, SampleRequest
 from gvm_tasks.datatypes.frame import Frame
 from gvm_tasks.datatypes.samples import Outcome, Prompt, Rollout, TrainingSample
-from gvm_trainer.environments.single_turn import SingleTurn
-from gvm_trainer.rollouts.messages import Completion, SampleRequest
+from gvm_tasks.environments.single_turn import SingleTurn
 
 REWARDS: dict[Outcome, float | None] = {"accepted": 1.0, "rejected": 0.0, "timeout": None, "error": None}
 

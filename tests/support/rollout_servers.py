@@ -10,8 +10,8 @@ from typing import Any
 import httpx
 import numpy as np
 
+from gvm_tasks.datatypes.completion import Completion
 from gvm_trainer.rollouts.client import RolloutClient, SampleRequest, SamplingParams
-from gvm_trainer.rollouts.messages import Completion
 
 A, B = "http://a:8000", "http://b:8000"
 

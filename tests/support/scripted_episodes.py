@@ -11,8 +11,8 @@ from transformers import PreTrainedTokenizerFast
 from trl import chat_template_utils
 
 from gvm_api.spec import JobSpec
+from gvm_tasks.datatypes.completion import Completion, SampleRequest
 from gvm_tasks.datatypes.prompt import Prompt
-from gvm_trainer.rollouts.messages import Completion, SampleRequest
 
 END = "<|im_end|>"
 TAGS = ["<tool_call>", "</tool_call>", "<tool_response>", "</tool_response>", "<think>", "</think>"]

@@ -13,6 +13,7 @@ from gvm_api.paths import with_value
 from gvm_api.spec import GVMTrainingJob
 from gvm_runs.inputs import RunInputs
 from gvm_runs.pins import RunPins
+from gvm_tasks.environments.base import Environment
 from gvm_tasks.prompts.mixture import largest_draw
 from gvm_tasks.prompts.prompt_set import PromptSet, decided_sets
 from gvm_tasks.prompts.tokenizer import end_of_turn
@@ -24,7 +25,6 @@ from gvm_trainer.checkpoints.model_record import ModelRecord
 from gvm_trainer.checkpoints.parts import Part
 from gvm_trainer.checkpoints.pins import date_warnings
 from gvm_trainer.engine.collective import Collective
-from gvm_trainer.environments.base import Environment
 from gvm_trainer.factory.training import build_estimator, build_schedule, open_extensions
 from gvm_trainer.leader_setup import LeaderSetup
 from gvm_trainer.loop import TrainingLoop

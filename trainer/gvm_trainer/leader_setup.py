@@ -32,6 +32,8 @@ from gvm_runs.pins import RunPins
 from gvm_runs.rewind import run_arguments
 from gvm_runs.verdicts.early_stop import default_model
 from gvm_runs.verdicts.judgement import findings
+from gvm_tasks.environments.base import Environment
+from gvm_tasks.environments.choice import open_environment
 from gvm_tasks.prompts.prompt_set import PromptSet, by_source
 from gvm_tasks.prompts.row_record import RowRecord
 from gvm_tasks.rewards import Verifier
@@ -43,8 +45,6 @@ from gvm_trainer.checkpoints import Checkpoints
 from gvm_trainer.checkpoints.mirror.uploading import Uploader
 from gvm_trainer.checkpoints.prices import run_prices
 from gvm_trainer.engine.collective import Collective
-from gvm_trainer.environments.base import Environment
-from gvm_trainer.environments.choice import open_environment
 from gvm_trainer.peers import Peers
 from gvm_trainer.process.termination import as_invalid_input
 from gvm_trainer.records.inputs import complete_inputs, describe_inputs, with_recorded_overlap

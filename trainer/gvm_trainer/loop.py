@@ -28,6 +28,7 @@ from gvm_api.errors import InvalidInputError, refusals
 from gvm_api.iteration import EvaluationScore, IterationRecord, Synced
 from gvm_api.spec import JobSpec
 from gvm_api.wire import MOST_OPEN_ITERATIONS
+from gvm_host.concurrency import beside
 from gvm_tasks.datatypes.prompt import Prompt
 from gvm_tasks.datatypes.samples import Group, SampledBatch
 from gvm_tasks.prompts.mixture import prompt_order
@@ -38,7 +39,6 @@ from gvm_trainer.method.schedules.base import Schedule
 from gvm_trainer.method.schedules.open_iterations import OpenIterations, without_rollouts
 from gvm_trainer.process import full_collections, stopping
 from gvm_trainer.process.stopping import StoppedError, interruptible
-from gvm_trainer.process.tasks import beside
 from gvm_trainer.records.iteration_metrics import Trained
 from gvm_trainer.records.reporter import Reporter
 from gvm_trainer.run_state import RunState

@@ -6,8 +6,8 @@ from dataclasses import dataclass
 
 from gvm_api import env
 from gvm_api.spec import GVMTrainingJob
+from gvm_host.concurrency import in_background
 from gvm_trainer.allocation.client import AllocatorClient
-from gvm_trainer.process.tasks import in_background
 from gvm_trainer.rollouts.client import RolloutClient
 from gvm_trainer.weight_sync import WeightSync
 from gvm_trainer.weight_sync.choice import weight_sync

@@ -13,16 +13,16 @@ from gvm_checks.dry_run.findings import STEP_SECONDS, Finding, Request, load_fai
 from gvm_checks.dry_run.prompts import Example
 from gvm_checks.dry_run.rendered import shown_prompt
 from gvm_checks.dry_run.writer import Writer
+from gvm_tasks.datatypes.completion import Completion, SampleRequest
 from gvm_tasks.datatypes.prompt import Prompt
 from gvm_tasks.datatypes.samples import Rollout
+from gvm_tasks.environments.startup import start_workers
 from gvm_tasks.images.placement import ModelInput
 from gvm_tasks.rewards import Verdict
 from gvm_tasks.rewards.context import Ending
 from gvm_tasks.rewards.math.answers import inside_tags
 from gvm_tasks.workers.text import CallError, Cause
 from gvm_tasks.workers.worker import LostError
-from gvm_trainer.environments.startup import start_workers
-from gvm_trainer.rollouts.messages import Completion, SampleRequest
 
 if TYPE_CHECKING:
     from transformers import PreTrainedTokenizerBase
@@ -125,8 +125,8 @@ async def _play_episodes(
             if tokenizer is None or find_spec("trl") is None:
                 await start_workers(stack, spec)
                 return None
+            from gvm_tasks.environments.choice import open_environment  # both need transformers
             from gvm_tasks.rewards.response_text import ResponseText
-            from gvm_trainer.environments.choice import open_environment  # both need transformers
 
             endings, text = _Endings(), ResponseText(tokenizer, spec.reward, spec.rollout.stop)
             environment = (await open_environment(stack, spec, tokenizer, text, endings)).environment

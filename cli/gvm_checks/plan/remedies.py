@@ -69,7 +69,7 @@ def faults(job: GVMTrainingJob, shape: ModelShape, planned: Estimate, assumed: A
 def _learner_remedies(job: GVMTrainingJob, shape: ModelShape) -> list[Fields]:
     """Those without offloading first, which is slow, and among them the fewest changes. An adapter comes last."""
     spec = job.spec
-    base = {"model.dtype": "bfloat16"} if spec.model.dtype == "float32" else {}
+    base: Fields = {"model.dtype": "bfloat16"} if spec.model.dtype == "float32" else {}
     as_it_is = {"learner.microBatchTokens": spec.learner.micro_batch_tokens}
     tries = (
         {path: value for path, value in (base | {ONCE: False} | fields | size).items() if _differs(spec, path, value)}

@@ -18,8 +18,9 @@ from starlette.responses import PlainTextResponse
 from starlette.routing import Route
 from vllm.exceptions import RetryableRequestError
 
+from gvm_tasks.datatypes.completion import Completion, SampleRequest
 from gvm_trainer.rollouts import samples_api
-from gvm_trainer.rollouts.messages import Completion, NotDrawn, SampleRequest, SamplingParams
+from gvm_trainer.rollouts.messages import NotDrawn, SamplingParams
 from gvm_trainer.rollouts.servers import RolloutError
 from gvm_vllm import samples_endpoint
 from gvm_vllm.samples_endpoint import PATH, SamplesEndpoint

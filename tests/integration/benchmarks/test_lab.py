@@ -15,8 +15,8 @@ from tests.support.lab.sampler import Row, Sampler
 from tests.support.lab.server import SamplerServer
 from transformers import AutoTokenizer, PreTrainedTokenizerBase
 
+from gvm_tasks.datatypes.completion import SampleRequest
 from gvm_trainer.rollouts.client import RolloutClient
-from gvm_trainer.rollouts.messages import SampleRequest
 
 pytestmark = pytest.mark.slow
 

@@ -19,9 +19,9 @@ from scripted_episodes import Scripted, call, prompt_of, spec_with, tokenizer_wi
 
 from gvm_api.load import load_job
 from gvm_api.outages import as_transient, of_response
+from gvm_tasks.environments.choice import open_environment
 from gvm_tasks.rewards import Verifier
 from gvm_tasks.rewards.response_text import ResponseText
-from gvm_trainer.environments.choice import open_environment
 
 EXAMPLES = Path(__file__).parents[3] / "examples"
 OPENENV = os.environ.get("GVM_TEST_OPENENV")

@@ -16,10 +16,10 @@ from scripted_episodes import Scripted, call, prompt_of, spec_with, tokenizer_wi
 
 from gvm_api.load import load_job
 from gvm_api.outages import policy
+from gvm_tasks.environments.choice import open_environment
 from gvm_tasks.rewards.response_text import ResponseText
 from gvm_tasks.rewards.verifier import Verdict
 from gvm_tasks.workers.services import Services
-from gvm_trainer.environments.choice import open_environment
 
 ROOT = Path(__file__).parents[3]
 READY = {"conditions": [{"type": "Ready", "status": "True"}], "sandbox": {"name": "box"}, "podIPs": ["127.0.0.1"]}

@@ -19,13 +19,14 @@ from gvm_api.spec import EvaluationDataset, JobSpec
 from gvm_runs.directory import RunDirectory
 from gvm_runs.figures.evaluations import read_results
 from gvm_runs.figures.intervals import score_estimate
+from gvm_tasks.datatypes.completion import Completion, SampleRequest
 from gvm_tasks.datatypes.samples import Group, Outcome, Prompt
 from gvm_tasks.prompts.prompt_set import PromptSet
 from gvm_tasks.rewards import Verdict
 from gvm_tasks.rewards.correctness import Correctness
 from gvm_trainer.records.run_writer import Records
 from gvm_trainer.rollouts.client import RolloutClient
-from gvm_trainer.rollouts.messages import Completion, SampleRequest, SamplingParams
+from gvm_trainer.rollouts.messages import SamplingParams
 from gvm_trainer.steps.evaluation import Evaluator, merge_repeats, score
 
 PROMPTS = tuple(named(str(i), answer=str(i)) for i in range(4))

@@ -9,6 +9,7 @@ from transformers import PreTrainedTokenizerBase
 
 from gvm_api.cost import Prices
 from gvm_api.spec import JobSpec
+from gvm_tasks.environments.base import Environment
 from gvm_tasks.prompts.prompt_set import PromptSet
 from gvm_tasks.workers.services import Services
 from gvm_trainer.allocation.client import AllocatorClient
@@ -16,7 +17,6 @@ from gvm_trainer.allocation.known_rates import KnownRates
 from gvm_trainer.checkpoints.parts import Part
 from gvm_trainer.engine.collective import Collective
 from gvm_trainer.engine.engine import Engine
-from gvm_trainer.environments.base import Environment
 from gvm_trainer.extensions.replay.extension import Replay
 from gvm_trainer.extensions.teacher.extension import Distillation
 from gvm_trainer.extensions.teacher.objective import with_teacher

@@ -29,6 +29,7 @@ from gvm_api.load import one_line
 from gvm_api.progress import Progress
 from gvm_api.status import LearnerCondition, MeanReward, Resumed
 from gvm_api.wording import shortened, without_numbers
+from gvm_host.concurrency import in_background
 from gvm_runs.directory import resumption_after
 from gvm_runs.display.decisions import decision_text
 from gvm_runs.display.summary import iteration_warnings, summary_line
@@ -43,7 +44,6 @@ from gvm_tasks.datatypes.samples import Group, PlanFigures, SampledBatch
 from gvm_tasks.rewards.watch import episode_fault
 from gvm_trainer.allocation.client import AllocatorClient, AllocatorError
 from gvm_trainer.process.pod_files import leave_result
-from gvm_trainer.process.tasks import in_background
 from gvm_trainer.process.termination import leave_stop_message
 from gvm_trainer.records.iteration_metrics import Trained, plan_metrics, sample_metrics
 from gvm_trainer.records.prometheus import RESTING, LearnerMetrics

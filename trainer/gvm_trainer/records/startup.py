@@ -15,12 +15,12 @@ from gvm_api.outages import Outage
 from gvm_api.progress import Progress
 from gvm_api.spec import GVMTrainingJob
 from gvm_api.status import LearnerCondition
+from gvm_host.concurrency import in_background
 from gvm_host.hub import HUB
 from gvm_runs.directory import RunDirectory
 from gvm_runs.disk.storage import StorageError
 from gvm_tasks.prompts.image_downloads import RunContext, run_context
 from gvm_trainer.allocation.client import AllocatorClient, AllocatorError
-from gvm_trainer.process.tasks import in_background
 
 T = TypeVar("T")
 

@@ -11,8 +11,9 @@ from typing import Protocol
 import httpx
 
 from gvm_api.outages.errors import with_causes
+from gvm_tasks.datatypes.completion import Completion, SampleRequest
 from gvm_trainer.rollouts.dispatcher import Dispatcher
-from gvm_trainer.rollouts.messages import Completion, NotDrawn, SampleRequest, UnusableAnswerError
+from gvm_trainer.rollouts.messages import NotDrawn, UnusableAnswerError
 from gvm_trainer.rollouts.servers import (
     RolloutError,
     Server,

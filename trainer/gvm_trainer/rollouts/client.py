@@ -14,12 +14,13 @@ import httpx
 
 from gvm_api import env
 from gvm_api.progress import Waiting
+from gvm_tasks.datatypes.completion import SampleRequest
 from gvm_trainer.process.readiness import wait_for
 from gvm_trainer.rollouts import samples_api
 from gvm_trainer.rollouts.call import Route
 from gvm_trainer.rollouts.dispatcher import Dispatcher
 from gvm_trainer.rollouts.heartbeat import Heartbeat
-from gvm_trainer.rollouts.messages import SampleRequest, SamplingParams, Stop
+from gvm_trainer.rollouts.messages import SamplingParams, Stop
 from gvm_trainer.rollouts.servers import (
     LOOKUP_SECONDS,
     Fleet,

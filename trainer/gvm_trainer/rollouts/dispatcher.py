@@ -9,9 +9,10 @@ from contextlib import AbstractAsyncContextManager, asynccontextmanager, suppres
 import httpx
 
 from gvm_api.progress import Waiting
+from gvm_tasks.datatypes.completion import Completion
 from gvm_trainer.rollouts import samples_api
 from gvm_trainer.rollouts.cache_room import CacheRoom
-from gvm_trainer.rollouts.messages import Completion, NotDrawn, UnusableAnswerError
+from gvm_trainer.rollouts.messages import NotDrawn, UnusableAnswerError
 from gvm_trainer.rollouts.servers import (
     Fleet,
     Names,

@@ -1,11 +1,10 @@
-"""What the learner asks of a rollout server and what comes back, whichever endpoint carries it."""
+"""How a rollout server is to sample, and how it can fail, whichever endpoint carries the request."""
 
 from dataclasses import dataclass
 
 import httpx
 
-from gvm_tasks.datatypes.samples import FinishReason, Logprobs, TokenIds
-from gvm_tasks.images.placement import ModelInput
+from gvm_tasks.datatypes.completion import SampleRequest
 from gvm_trainer.rollouts.servers import RolloutError
 
 INITIAL_VERSION = "default"
@@ -16,18 +15,6 @@ UNSYNCED = -1
 
 class UnusableAnswerError(RuntimeError):
     """The server answered, but not as expected. Another attempt may succeed."""
-
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class SampleRequest:
-    """One sample to draw after the given tokens. The same seed draws the same sample from the same weights."""
-
-    token_ids: ModelInput
-    seed: int
-    max_tokens: int | None = None
-    """Longest response of this sample, if it is to be shorter than that of the others."""
-    server: str = ""
-    """URL of a server that has the beginning of the tokens in its cache. It is preferred to others."""
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -45,33 +32,6 @@ class Stop:
 
     token_ids: tuple[int, ...] = ()
     strings: tuple[str, ...] = ()
-
-
-@dataclass(frozen=True, kw_only=True, slots=True, eq=False)
-class Completion:
-    """The T tokens that a server drew for a request, including the one that ended them."""
-
-    request: SampleRequest
-    token_ids: TokenIds
-    logprobs: Logprobs
-    finish_reason: FinishReason
-    policy_version: int
-    """Of the weights that drew its first token."""
-    switches: tuple[tuple[int, int], ...] = ()
-    """For each later version: how many tokens came before it, and the version."""
-    server: str = ""
-    """URL of the server that drew it."""
-
-    @property
-    def versions(self) -> list[int]:
-        """All that drew it, in their order."""
-        return [self.policy_version, *(version for _, version in self.switches)]
-
-    @property
-    def later_versions(self) -> int:
-        """See `Rollout.later_versions`."""
-        steps = zip(self.switches, self.versions, strict=False)
-        return sum((version - before) * (len(self.token_ids) - start) for (start, version), before in steps)
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)

@@ -15,13 +15,12 @@ import httpx
 import numpy as np
 from pydantic_core import from_json
 
+from gvm_tasks.datatypes.completion import Completion, SampleRequest
 from gvm_tasks.datatypes.samples import Logprobs
 from gvm_tasks.images.image import Image
 from gvm_tasks.images.placement import ModelInput, placed_in
 from gvm_trainer.rollouts.messages import (
-    Completion,
     NotDrawn,
-    SampleRequest,
     SamplingParams,
     Stop,
     UnusableAnswerError,

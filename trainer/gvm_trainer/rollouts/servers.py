@@ -12,7 +12,7 @@ from dataclasses import dataclass, field
 
 import httpx
 
-from gvm_trainer.process.tasks import in_background
+from gvm_host.concurrency import in_background
 from gvm_trainer.process.termination import ServerError as ServerError
 
 DNS_PREFIX = "dns+"

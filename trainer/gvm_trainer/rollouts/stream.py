@@ -13,9 +13,9 @@ from dataclasses import dataclass, field
 from functools import partial
 from typing import NamedTuple, Protocol, Self
 
+from gvm_tasks.datatypes.completion import Completion, SampleRequest
 from gvm_tasks.images.image import Image
 from gvm_tasks.images.placement import placed_in
-from gvm_trainer.rollouts.messages import Completion, SampleRequest
 from gvm_trainer.rollouts.servers import RolloutError
 
 FEWEST_ROWS = 16

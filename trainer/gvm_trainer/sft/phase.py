@@ -11,10 +11,10 @@ from dataclasses import dataclass
 
 from gvm_api.errors import InvalidInputError
 from gvm_api.iteration import SftRecord
+from gvm_host.concurrency import beside
 from gvm_tasks.datatypes.samples import TokenSequence
 from gvm_trainer.engine.collective import Collective
 from gvm_trainer.process import stopping
-from gvm_trainer.process.tasks import beside
 from gvm_trainer.process.termination import as_invalid_input
 from gvm_trainer.records.reporter import Reporter
 from gvm_trainer.rollouts.messages import UNSYNCED

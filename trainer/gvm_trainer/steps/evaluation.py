@@ -12,11 +12,11 @@ from gvm_api.spec import EvaluationDataset, JobSpec
 from gvm_runs.figures.evaluations import SetResults
 from gvm_runs.verdicts.early_stop import score_stop_message
 from gvm_tasks.datatypes.samples import Group, Rollout
+from gvm_tasks.environments.base import Environment
 from gvm_tasks.prompts.prompt_set import PromptSet
 from gvm_tasks.rewards.correctness import Correctness
 from gvm_tasks.rewards.given_answers import common_answers
 from gvm_tasks.rewards.watch import penalty_figures, unjudged_message
-from gvm_trainer.environments.base import Environment
 from gvm_trainer.method.schedules.sampling import sample_groups
 from gvm_trainer.records.reporter import Reporter
 from gvm_trainer.records.run_writer import Records

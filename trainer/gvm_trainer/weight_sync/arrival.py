@@ -15,9 +15,10 @@ from typing import NamedTuple
 
 import httpx
 
+from gvm_tasks.datatypes.completion import Completion, SampleRequest
 from gvm_trainer.rollouts import samples_api
 from gvm_trainer.rollouts.client import RolloutClient
-from gvm_trainer.rollouts.messages import Completion, SampleRequest, SamplingParams, UnusableAnswerError
+from gvm_trainer.rollouts.messages import SamplingParams, UnusableAnswerError
 from gvm_trainer.rollouts.servers import RolloutError, ServerGoneError
 from gvm_trainer.weight_sync.contract import UnreachableError, WeightSyncError
 from gvm_trainer.weight_sync.control import ServerControl

@@ -5,11 +5,11 @@ from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from itertools import islice
 
+from gvm_tasks.datatypes.completion import SampleRequest
 from gvm_tasks.datatypes.samples import Group, Logprobs, TokenSequence, TrainingKey
 from gvm_tasks.images.placement import ModelInput, placed_in
 from gvm_tasks.prompts.prompt_set import PromptSet
 from gvm_trainer.rollouts.client import RolloutClient
-from gvm_trainer.rollouts.messages import SampleRequest
 from gvm_trainer.rollouts.servers import ServerGoneError
 
 PROBE_TOKENS = 8

@@ -28,6 +28,7 @@ from gvm_checks.plan.model_shape import model_shape
 from gvm_cli.records.sample_query import COLUMNS, OPTIONAL_COLUMNS, Query
 from gvm_cli.records.samples import find
 from gvm_cli.samples.view import sample_text
+from gvm_tasks.datatypes.completion import SampleRequest
 from gvm_tasks.datatypes.samples import Group, Rollout
 from gvm_tasks.images.image import Image
 from gvm_tasks.prompts.loading import load_prompts, overlap
@@ -36,7 +37,7 @@ from gvm_tasks.prompts.tokenizer import load_tokenizer
 from gvm_trainer.engine.model.language_part import is_other_part
 from gvm_trainer.extensions.replay.buffer import ReplayBuffer
 from gvm_trainer.records.sample_rows import preview_rows, write_parquet
-from gvm_trainer.rollouts.messages import SampleRequest, SamplingParams
+from gvm_trainer.rollouts.messages import SamplingParams
 from gvm_trainer.rollouts.samples_api import call_body
 from gvm_trainer.weight_sync.probes import probe_contexts
 from gvm_vllm.samples_wire import BadCallError, read_call

@@ -18,13 +18,13 @@ from users_tools import Counter, shout
 
 from gvm_api import env
 from gvm_tasks.datatypes.samples import Prompt, Rollout
+from gvm_tasks.environments.agent_run import AgentRun
+from gvm_tasks.environments.choice import open_environment
+from gvm_tasks.environments.startup import start_workers
 from gvm_tasks.rewards.base import Ending
 from gvm_tasks.rewards.response_text import ResponseText
 from gvm_tasks.rewards.snapshot import Restored
 from gvm_tasks.rewards.verifier import Verdict
-from gvm_trainer.environments.agent_run import AgentRun
-from gvm_trainer.environments.choice import open_environment
-from gvm_trainer.environments.startup import start_workers
 from gvm_trainer.rollouts.servers import RolloutError
 
 COUNTING = [call("add", step=3) + "\n" + call("add", step=1), "This is half.\n" + call("add", step=3), "It is 7."]

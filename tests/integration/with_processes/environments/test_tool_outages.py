@@ -9,10 +9,10 @@ from transformers.utils import get_json_schema
 from users_tools import Counter
 
 from gvm_api.outages import policy
+from gvm_tasks.environments.choice import open_environment
 from gvm_tasks.rewards.response_text import ResponseText
 from gvm_tasks.rewards.verifier import Verdict
 from gvm_tasks.workers.services import Services
-from gvm_trainer.environments.choice import open_environment
 
 TOOLS = [get_json_schema(tool) for tool in (Counter().add, Counter().python)]
 REFUSED = "exec('raise ConnectionRefusedError(\"no server\")')"

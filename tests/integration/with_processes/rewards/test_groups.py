@@ -12,12 +12,12 @@ from scripted_episodes import Scripted, call, prompt_of, spec_with, tokenizer_wi
 
 from gvm_api.load import load_job
 from gvm_api.spec import DatasetSpec, RewardSpec
+from gvm_tasks.environments.choice import open_environment
 from gvm_tasks.rewards import Verifier, score_lines
 from gvm_tasks.rewards.context import Context, Response
 from gvm_tasks.rewards.python import PythonReward
 from gvm_tasks.rewards.response_text import ResponseText
 from gvm_tasks.workers.services import Services
-from gvm_trainer.environments.choice import open_environment
 
 COMPARING = """
 import asyncio

@@ -28,8 +28,8 @@ from rollout_servers import (
     without_drawing,
 )
 
+from gvm_tasks.datatypes.completion import Completion
 from gvm_trainer.rollouts.client import RolloutError
-from gvm_trainer.rollouts.messages import Completion
 from gvm_trainer.rollouts.servers import Fleet
 
 

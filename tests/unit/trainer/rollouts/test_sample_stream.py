@@ -7,8 +7,8 @@ from typing import TypeVar
 import pytest
 from drawn_samples import completion_of
 
+from gvm_tasks.datatypes.completion import Completion, SampleRequest
 from gvm_trainer.rollouts.client import RolloutError
-from gvm_trainer.rollouts.messages import Completion, SampleRequest
 from gvm_trainer.rollouts.stream import Call, CallDemand, CallEnd, Row, SampleStream
 
 T = TypeVar("T")

@@ -11,8 +11,9 @@ import numpy as np
 import pytest
 from drawn_samples import plain
 
+from gvm_tasks.datatypes.completion import Completion, SampleRequest
 from gvm_trainer.rollouts import samples_api
-from gvm_trainer.rollouts.messages import Completion, NotDrawn, SampleRequest, SamplingParams, Stop, UnusableAnswerError
+from gvm_trainer.rollouts.messages import NotDrawn, SamplingParams, Stop, UnusableAnswerError
 from gvm_trainer.rollouts.samples_api import AnswerReader, call_body, silence_limit
 from gvm_trainer.rollouts.servers import RolloutError
 

@@ -14,6 +14,7 @@ from pathlib import Path
 
 from gvm_api.iteration import Mirror
 from gvm_api.outages import Outage, backoff_seconds
+from gvm_host.concurrency import in_background
 from gvm_runs.directory import RunDirectory
 from gvm_runs.disk.checksums import SUMS, sums_text
 from gvm_runs.disk.storage import replace_text
@@ -23,7 +24,6 @@ from gvm_trainer.checkpoints.mirror.bucket import Bucket, MirrorError
 from gvm_trainer.checkpoints.mirror.fetching import Fetch
 from gvm_trainer.checkpoints.mirror.retrying import retried
 from gvm_trainer.checkpoints.public_job import public_content
-from gvm_trainer.process.tasks import in_background
 
 logger = logging.getLogger(__name__)
 

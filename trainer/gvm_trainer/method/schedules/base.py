@@ -17,11 +17,11 @@ from gvm_api import wire
 from gvm_api.spec import JobSpec
 from gvm_tasks.datatypes.prompt import Prompt
 from gvm_tasks.datatypes.samples import Group, PlanFigures, Rollout, SampledBatch, Stage
+from gvm_tasks.environments.base import Environment
 from gvm_tasks.prompts.anticipation import Anticipated
 from gvm_trainer.allocation.client import AllocatorClient
 from gvm_trainer.allocation.known_rates import KnownRates
 from gvm_trainer.engine.collective import Collective
-from gvm_trainer.environments.base import Environment
 from gvm_trainer.method.estimator.weighting import Strata, single_stratum
 from gvm_trainer.method.schedules.requests import Requests
 from gvm_trainer.method.schedules.sampling import sample_groups, sample_seed

@@ -7,14 +7,15 @@ import hashlib
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
 
+from gvm_host.concurrency import gather_or_cancel
+from gvm_tasks.datatypes.completion import Completion, SampleRequest
 from gvm_tasks.datatypes.samples import Group, Prompt, Rollout, Stage
+from gvm_tasks.environments.base import Environment
+from gvm_tasks.environments.groups import Groups
 from gvm_tasks.images.placement import ModelInput
 from gvm_tasks.rewards.penalties import with_penalties
-from gvm_trainer.environments.base import Environment
-from gvm_trainer.environments.groups import Groups
-from gvm_trainer.process.tasks import gather_or_cancel
 from gvm_trainer.rollouts.client import RolloutClient, SampleStream
-from gvm_trainer.rollouts.messages import Completion, SampleRequest, SamplingParams
+from gvm_trainer.rollouts.messages import SamplingParams
 
 
 async def sample_groups(

@@ -16,6 +16,7 @@ from drawn_samples import Names, completion_of, named, plain, single_turn
 from gvm_api import wire
 from gvm_api.cost import GPU_LIKE
 from gvm_api.spec import JobSpec
+from gvm_tasks.datatypes.completion import Completion, SampleRequest
 from gvm_tasks.datatypes.samples import Group, PlanFigures, SampledBatch, SequenceScore, TokenSequence
 from gvm_tasks.rewards import Verdict
 from gvm_tasks.rollout_logs import key_of
@@ -26,7 +27,7 @@ from gvm_trainer.factory.training import build_estimator, build_schedule
 from gvm_trainer.method.schedules.base import Schedule
 from gvm_trainer.records.reporter import Reporter
 from gvm_trainer.rollouts.client import RolloutClient
-from gvm_trainer.rollouts.messages import Completion, SampleRequest, SamplingParams
+from gvm_trainer.rollouts.messages import SamplingParams
 
 PROMPTS = [named(name) for name in ("a", "b", "c")]
 

@@ -1,4 +1,4 @@
-"""Tasks that last as long as a block."""
+"""Tasks of asyncio that last as long as a block."""
 
 import asyncio
 from collections.abc import AsyncIterator, Coroutine, Iterable

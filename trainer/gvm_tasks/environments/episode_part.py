@@ -4,8 +4,8 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
-from gvm_trainer.environments.chat_format import Message, Tools
-from gvm_trainer.rollouts.messages import Completion
+from gvm_tasks.datatypes.completion import Completion
+from gvm_tasks.environments.chat_format import Message, Tools
 
 
 @dataclass(slots=True)

@@ -5,10 +5,10 @@ from contextlib import AsyncExitStack
 from gvm_api.errors import SpecError
 from gvm_api.spec import JobSpec
 from gvm_api.spec.environment import MOST_EPISODES
+from gvm_tasks.environments import hosted
 from gvm_tasks.workers import credentials
 from gvm_tasks.workers.forks import Forks
 from gvm_tasks.workers.text import CallError
-from gvm_trainer.environments import hosted
 
 _IMPORT_SECONDS = 120.0
 """For transformers, which describes the tools."""

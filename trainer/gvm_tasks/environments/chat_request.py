@@ -4,7 +4,7 @@ from typing import Annotated, Any, Literal
 
 from pydantic import AliasChoices, BaseModel, Field, Json, field_validator
 
-from gvm_trainer.environments.chat_format import Message
+from gvm_tasks.environments.chat_format import Message
 
 MODEL = "policy"
 

@@ -12,11 +12,11 @@ from typing import Any, NamedTuple
 
 from gvm_api.outages import Transient, as_transient
 from gvm_api.spec.environment import EnvironmentSpec
+from gvm_tasks.environments.policy_errors import is_policy_error, unparsed_text
 from gvm_tasks.rewards.score import as_number
 from gvm_tasks.rewards.snapshot import ObjectSnapshot, snapshot_of
 from gvm_tasks.workers import imports
 from gvm_tasks.workers.text import CallError, line, raised
-from gvm_trainer.environments.policy_errors import is_policy_error, unparsed_text
 
 ROUTE_COLUMN = "environment"
 """Chooses the class of a row, if `environment.class` names a dictionary of them."""

@@ -10,15 +10,15 @@ from transformers import PreTrainedTokenizerBase
 
 from gvm_api.errors import SpecError
 from gvm_api.spec import JobSpec
+from gvm_tasks.environments.base import Environment
+from gvm_tasks.environments.events import WarnOnce
+from gvm_tasks.environments.groups import Groups
+from gvm_tasks.environments.repetition import Repeater
+from gvm_tasks.environments.single_turn import SingleTurn
+from gvm_tasks.environments.startup import start_workers
 from gvm_tasks.rewards.base import Reward
 from gvm_tasks.rewards.response_text import ResponseText
 from gvm_tasks.workers.services import Services
-from gvm_trainer.environments.base import Environment
-from gvm_trainer.environments.events import WarnOnce
-from gvm_trainer.environments.groups import Groups
-from gvm_trainer.environments.repetition import Repeater
-from gvm_trainer.environments.single_turn import SingleTurn
-from gvm_trainer.environments.startup import start_workers
 
 logger = logging.getLogger(__name__)
 
@@ -53,11 +53,11 @@ async def open_environment(
             raise SpecError("spec.reward", "type environment needs spec.environment", "add a class or an agent there")
         single_turn = SingleTurn(text, reward)
         return OpenEnvironment(Groups(single_turn, reward) if spec.reward.compares_groups else single_turn)
-    from gvm_trainer.environments.agent_run import AgentRun  # single turns need neither TRL nor a web server
-    from gvm_trainer.environments.chat_format import ChatFormat
-    from gvm_trainer.environments.endpoint import Endpoint
-    from gvm_trainer.environments.episodes import EpisodeRunner, Episodes
-    from gvm_trainer.environments.tool_loop import ToolLoop
+    from gvm_tasks.environments.agent_run import AgentRun  # single turns need neither TRL nor a web server
+    from gvm_tasks.environments.chat_format import ChatFormat
+    from gvm_tasks.environments.endpoint import Endpoint
+    from gvm_tasks.environments.episodes import EpisodeRunner, Episodes
+    from gvm_tasks.environments.tool_loop import ToolLoop
 
     chat = ChatFormat(spec, tokenizer, date)
     workers, description = await start_workers(stack, spec)

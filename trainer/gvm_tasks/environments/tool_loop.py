@@ -7,14 +7,14 @@ from typing import Any
 
 from gvm_api.outages import Transient
 from gvm_api.spec import JobSpec
+from gvm_tasks.environments.chat_format import Message, Tools
+from gvm_tasks.environments.episodes import prefix_error
+from gvm_tasks.environments.hosted import END_METHOD, ROUTE_COLUMN
+from gvm_tasks.environments.recorder import Recorder
 from gvm_tasks.prompts.prefill import without_prefill
 from gvm_tasks.rewards.snapshot import ObjectSnapshot
 from gvm_tasks.workers.text import CallError, line
 from gvm_tasks.workers.worker import Worker
-from gvm_trainer.environments.chat_format import Message, Tools
-from gvm_trainer.environments.episodes import prefix_error
-from gvm_trainer.environments.hosted import END_METHOD, ROUTE_COLUMN
-from gvm_trainer.environments.recorder import Recorder
 
 logger = logging.getLogger(__name__)
 

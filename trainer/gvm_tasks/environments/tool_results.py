@@ -2,10 +2,10 @@
 
 from gvm_api.spec import JobSpec
 from gvm_tasks.datatypes.prompt import Prompt
+from gvm_tasks.environments.chat_format import ChatFormat, Message
+from gvm_tasks.environments.events import Events
+from gvm_tasks.environments.hosted import max_result_characters
 from gvm_tasks.workers.credentials import redacted, secrets
-from gvm_trainer.environments.chat_format import ChatFormat, Message
-from gvm_trainer.environments.events import Events
-from gvm_trainer.environments.hosted import max_result_characters
 
 
 class ResultFilter:

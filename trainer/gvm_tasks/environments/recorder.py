@@ -14,19 +14,19 @@ from typing import Any, NamedTuple
 import numpy as np
 
 from gvm_api.spec import JobSpec
+from gvm_tasks.datatypes.completion import Completion
 from gvm_tasks.datatypes.frame import NO_FRAME, Frame
 from gvm_tasks.datatypes.prompt import Prompt
 from gvm_tasks.datatypes.samples import EpisodeRecord, Rollout
+from gvm_tasks.environments.base import Generate
+from gvm_tasks.environments.chat_format import ChatFormat, Message, RenderedText, Tools, UnrenderableError
+from gvm_tasks.environments.episode_part import EpisodePart
+from gvm_tasks.environments.events import Events
+from gvm_tasks.environments.hosted import MAX_CHARACTERS_PER_TOKEN
+from gvm_tasks.environments.tool_calls import converted_arguments, fits_a_tool, looks_like_call
+from gvm_tasks.environments.tool_results import ResultFilter
 from gvm_tasks.rewards.response_text import ResponseText
 from gvm_tasks.workers.text import CallError
-from gvm_trainer.environments.base import Generate
-from gvm_trainer.environments.chat_format import ChatFormat, Message, RenderedText, Tools, UnrenderableError
-from gvm_trainer.environments.episode_part import EpisodePart
-from gvm_trainer.environments.events import Events
-from gvm_trainer.environments.hosted import MAX_CHARACTERS_PER_TOKEN
-from gvm_trainer.environments.tool_calls import converted_arguments, fits_a_tool, looks_like_call
-from gvm_trainer.environments.tool_results import ResultFilter
-from gvm_trainer.rollouts.messages import Completion
 
 
 class Turn(NamedTuple):

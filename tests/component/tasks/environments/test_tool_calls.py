@@ -9,8 +9,8 @@ from scripted_episodes import END, call, spec_with, tokenizer_with
 from vllm.entrypoints.openai.chat_completion.protocol import ChatCompletionRequest
 from vllm.parser.parser_manager import ParserManager
 
-from gvm_trainer.environments.chat_format import ChatFormat
-from gvm_trainer.environments.tool_calls import converted_arguments, looks_like_call, with_declared_types
+from gvm_tasks.environments.chat_format import ChatFormat
+from gvm_tasks.environments.tool_calls import converted_arguments, looks_like_call, with_declared_types
 
 PROPERTIES = {
     "text": {"type": "string"},

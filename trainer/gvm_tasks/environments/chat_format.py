@@ -18,11 +18,11 @@ from transformers import PreTrainedTokenizerBase
 
 from gvm_api.errors import SpecError
 from gvm_api.spec import JobSpec
+from gvm_tasks.environments import templates
+from gvm_tasks.environments.hosted import MAX_CHARACTERS_PER_TOKEN
+from gvm_tasks.environments.tool_calls import Tools as Tools
+from gvm_tasks.environments.tool_calls import family_of, with_declared_types
 from gvm_tasks.prompts.template_date import TemplateDate
-from gvm_trainer.environments import templates
-from gvm_trainer.environments.hosted import MAX_CHARACTERS_PER_TOKEN
-from gvm_trainer.environments.tool_calls import Tools as Tools
-from gvm_trainer.environments.tool_calls import family_of, with_declared_types
 
 Message = dict[str, Any]
 """As chat templates take it: `content` is text, and the arguments of `tool_calls` are objects."""

@@ -7,15 +7,15 @@ from dataclasses import dataclass
 from typing import Any
 
 from gvm_api.spec.environment import EnvironmentSpec
+from gvm_tasks.environments.chat_format import UnrenderableError
+from gvm_tasks.environments.chat_request import ChatRequest
+from gvm_tasks.environments.endpoint import Endpoint, PendingRequest, Refusal
+from gvm_tasks.environments.episodes import prefix_error
+from gvm_tasks.environments.hosted import AgentResult
+from gvm_tasks.environments.recorder import Recorder, Turn
 from gvm_tasks.rewards.snapshot import ObjectSnapshot
 from gvm_tasks.workers.text import CallError, took_longer
 from gvm_tasks.workers.worker import LostError, Worker
-from gvm_trainer.environments.chat_format import UnrenderableError
-from gvm_trainer.environments.chat_request import ChatRequest
-from gvm_trainer.environments.endpoint import Endpoint, PendingRequest, Refusal
-from gvm_trainer.environments.episodes import prefix_error
-from gvm_trainer.environments.hosted import AgentResult
-from gvm_trainer.environments.recorder import Recorder, Turn
 
 _NO_TURN = Turn({"role": "assistant", "content": ""}, is_cut_off=True, num_read=0, num_written=0)
 _LIMIT = Refusal("the episode has reached environment.maxTurns or rollout.maxResponseTokens", "context_length_exceeded")

@@ -2,10 +2,10 @@
 
 from typing import Protocol
 
+from gvm_tasks.datatypes.completion import Completion
 from gvm_tasks.datatypes.prompt import Prompt
 from gvm_tasks.datatypes.samples import Rollout
 from gvm_tasks.images.placement import ModelInput
-from gvm_trainer.rollouts.messages import Completion
 
 
 class Generate(Protocol):

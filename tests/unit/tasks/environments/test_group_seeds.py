@@ -5,9 +5,9 @@ from types import SimpleNamespace
 
 from gvm_tasks.datatypes.frame import NO_FRAME
 from gvm_tasks.datatypes.prompt import Prompt
+from gvm_tasks.environments.groups import Groups
+from gvm_tasks.environments.single_turn import SingleTurn
 from gvm_tasks.rewards.verifier import Verdict
-from gvm_trainer.environments.groups import Groups
-from gvm_trainer.environments.single_turn import SingleTurn
 
 PROMPT = Prompt(id="a", text="", token_ids=(3, 9), answer="7")
 

@@ -4,11 +4,11 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Protocol
 
+from gvm_host.concurrency import gather_or_cancel
 from gvm_tasks.datatypes.prompt import Prompt
 from gvm_tasks.datatypes.samples import Rollout
+from gvm_tasks.environments.base import Generate
 from gvm_tasks.rewards.base import Ending, Reward, with_verdict
-from gvm_trainer.environments.base import Generate
-from gvm_trainer.process.tasks import gather_or_cancel
 
 
 class Attempts(Protocol):

@@ -6,12 +6,12 @@ from copy import copy
 from functools import partial
 from typing import Generic, Protocol, TypeVar
 
+from gvm_tasks.datatypes.completion import Completion
+from gvm_tasks.environments.base import Generate
 from gvm_tasks.images.placement import ModelInput
 from gvm_tasks.workers.outages import Service
 from gvm_tasks.workers.services import Services
 from gvm_tasks.workers.text import CallError
-from gvm_trainer.environments.base import Generate
-from gvm_trainer.rollouts.messages import Completion
 
 
 class PlayedEpisode(Protocol):

@@ -7,9 +7,9 @@ import pytest
 from scripted_episodes import END, Scripted, call, prompt_of, spec_with, tokenizer_with
 
 from gvm_tasks.datatypes.samples import Rollout, TrainingSample
+from gvm_tasks.environments.chat_format import ChatFormat, UnrenderableError
+from gvm_tasks.environments.recorder import Recorder
 from gvm_tasks.rewards.response_text import ResponseText
-from gvm_trainer.environments.chat_format import ChatFormat, UnrenderableError
-from gvm_trainer.environments.recorder import Recorder
 
 PARAMETERS = {"type": "object", "properties": {"step": {"type": "integer", "description": "How much."}}}
 TOOLS = [{"type": "function", "function": {"name": "add", "description": "Add.", "parameters": PARAMETERS}}]

@@ -7,6 +7,11 @@ from typing import Protocol
 from gvm_api.spec import JobSpec
 from gvm_tasks.datatypes.prompt import Prompt
 from gvm_tasks.datatypes.samples import Rollout
+from gvm_tasks.environments.base import Generate
+from gvm_tasks.environments.chat_format import ChatFormat, UnrenderableError
+from gvm_tasks.environments.events import WarnOnce
+from gvm_tasks.environments.recorder import Recorder
+from gvm_tasks.environments.repetition import Repeater
 from gvm_tasks.rewards.base import Ending, Reward, with_verdict
 from gvm_tasks.rewards.response_text import ResponseText
 from gvm_tasks.rewards.snapshot import ObjectSnapshot
@@ -14,11 +19,6 @@ from gvm_tasks.rewards.verifier import Verdict
 from gvm_tasks.workers.forks import Forks
 from gvm_tasks.workers.text import CallError, line
 from gvm_tasks.workers.worker import Worker
-from gvm_trainer.environments.base import Generate
-from gvm_trainer.environments.chat_format import ChatFormat, UnrenderableError
-from gvm_trainer.environments.events import WarnOnce
-from gvm_trainer.environments.recorder import Recorder
-from gvm_trainer.environments.repetition import Repeater
 
 
 class EpisodeRunner(Protocol):

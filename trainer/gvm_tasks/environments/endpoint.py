@@ -15,9 +15,9 @@ from fastapi.responses import JSONResponse
 from pydantic import ValidationError
 from starlette.requests import ClientDisconnect
 
-from gvm_trainer.environments.chat_request import MODEL, ChatRequest
-from gvm_trainer.environments.hosted import RESPONSE_ID
-from gvm_trainer.environments.recorder import Turn
+from gvm_tasks.environments.chat_request import MODEL, ChatRequest
+from gvm_tasks.environments.hosted import RESPONSE_ID
+from gvm_tasks.environments.recorder import Turn
 
 _MAX_BYTES = 32 * 2**20
 _MAX_PENDING = 64
