@@ -83,7 +83,7 @@ STUDIES = [
     _study(replace(examples.ARITHMETIC, first_rate=5e-5), per_update=64, num_updates=36, evaluate_every=6),
     # The rate was tuned for groups on this task. These seeds have held-out sets, and are not the recipe's.
     _study(
-        replace(examples.REASONING, seeds=range(2900, 2904)),
+        replace(examples.REASONING, seeds=range(2900, 2904), products="float32"),
         per_update=16,
         num_updates=40,
         evaluate_every=10,
