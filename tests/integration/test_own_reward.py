@@ -15,6 +15,9 @@ def digits(completion, answer):
 
 def shortest(completions, **kwargs):
     return [float(text == min(completions)) for text in completions]
+
+def scheduled(completions, trainer_state, **kwargs):
+    return [trainer_state.global_step + 0.01 * text.count("1") for text in completions]
 """
 
 
@@ -43,6 +46,14 @@ def test_a_reward_that_never_reaches_1_is_learned_and_only_called_a_reward():
     table = resumed.stdout[resumed.stdout.index("\nmean reward heldout") :]
     for text in (table, Path("out/README.md").read_text(), gvm("eval", RUN.path).stdout):
         assert ("mean reward" in text, "accuracy" in text) == (True, False), text
+
+
+def test_a_reward_with_a_schedule_judges_all_evaluations_alike():
+    write_project("scheduled", **{"algorithm.maxIterations": 2, "algorithm.maxStaleness": 0})
+    assert gvm("run", "job.yaml").code == 0
+    lines = RUN.read_metrics().records
+    assert [int(line.scores["heldout"].reward_mean) for line in (lines[0], lines[-1])] == [2, 2]
+    assert [int(line.reward_mean) for line in lines[1:]] == [0, 1]
 
 
 @pytest.mark.parametrize(

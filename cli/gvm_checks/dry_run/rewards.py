@@ -101,8 +101,10 @@ class _Trials:
         await self._try_evasion(decided)
         try:
             async with asyncio.timeout(_TRIAL_SECONDS):
-                await self._try_scope([attempt for attempt, _ in judged if attempt.example is judged[0][0].example])
-                return await self._try_threshold(decided)
+                found, values = await self._try_threshold(decided)
+                tried = [attempt for attempt, _ in (*found, *judged)]  # `found` has the form that the reward reads
+                await self._try_scope([attempt for attempt in tried if attempt.example is tried[0].example])
+                return found, values
         except TimeoutError:
             self.say(Finding("untried", f"scope and threshold of {self.field}, because its calls take too long"))
             return [], []
@@ -116,7 +118,8 @@ class _Trials:
         group = [(attempt.rollout, attempt.ending) for attempt in (*attempts, attempts[0])]
         if attempts[0].ending is None:
             right = [text for text, kind in replies(example).items() if kind in ("right", "in the form")]
-            others = [*(f"{REASONING} {text}" for text in right), *(t.replace(answer, f"{answer}1") for t in right)]
+            longer = [f"{REASONING} {text}" for text in dict.fromkeys([attempts[0].rollout.text, *right])]
+            others = [*longer, *(text.replace(answer, f"{answer}1") for text in right)]
             group += [(self.writer.reply(prompt, text), None) for text in others]
         if error := await scope_error(self.verifier, self.part, self.field, prompt, group):
             # A job that evaluates or resumes a run keeps the rewards that it has had.

@@ -27,9 +27,16 @@ def undefined_correctness(spec: JobSpec, name: str, value: float, *, trains: boo
 
 
 def ignored_parts(spec: JobSpec) -> SpecError | None:
-    """The error if parts of the reward have a weight, but only the deciding one would be trained on."""
+    """The error if parts of the reward have a weight, but judge nothing, or only the deciding one is trained on."""
     reward = spec.reward
     asked = [source.rewards or reward.deciding_first for source in spec.dataset.sources] or [reward.deciding_first]
+    used = {name for names in (*asked, *(data.rewards for data in spec.evaluation.datasets)) for name in names or ()}
+    if unused := [part.name for part in reward.parts if part.weight and part.name not in used]:
+        return SpecError(
+            "spec.reward.parts",
+            f"{', '.join(unused)} would be ignored, because it is in the rewards of no source",
+            "add it to dataset.sources[].rewards, or remove the part",
+        )
     ignored = [part.name for part in reward.parts if part.weight and any(part.name in names[1:] for names in asked)]
     if not ignored or (use := _training_by_verdicts(spec)) is None:
         return None

@@ -168,7 +168,10 @@ class Change:
         """A warning that the best of several evaluations is biased upwards. Empty for any other evaluation."""
         if self.best_of == 1:
             return ""
-        return f"the highest of {self.best_of} evaluations is probably too high; confirm it on other data with gvm eval"
+        return (
+            f"the highest of {self.best_of} evaluations is probably too high, so its interval is widened; confirm it "
+            "on other data with gvm eval"
+        )
 
 
 def change(

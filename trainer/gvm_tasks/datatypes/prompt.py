@@ -33,6 +33,8 @@ class Prompt:
     """Name of the evaluation set, or of the entry of `dataset.sources`. Otherwise empty."""
     rewards: Sequence[str] = field(default=(), compare=False)
     """The reward parts that judge this prompt, of which the first decides acceptance. Empty means all parts."""
+    is_evaluated: bool = field(default=False, compare=False)
+    """Whether its responses are for an evaluation, which judges every model by the same reward."""
 
     @property
     def images(self) -> tuple[Image, ...]:

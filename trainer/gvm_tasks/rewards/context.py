@@ -33,7 +33,8 @@ class Context:
     source: str = ""
     rewards: Sequence[str] = ()
     token_ids: Sequence[int] = ()
-    policy_version: int = 0
+    step: int = 0
+    """The policy version. In an evaluation it is the last one, so that a reward's schedule does not move the score."""
     max_iterations: int = 1
     ending: Ending | None = None
     frame: Frame = NO_FRAME

@@ -21,11 +21,10 @@ class TrlCall:
         rows = [first, *map(_unshared, others)]
         names = dict.fromkeys(name for row in rows for name in row)
         context = responses[0].context
-        step = max(context.policy_version, 0)  # the version is negative before sft
         self.keywords: dict[str, Any] = {name: [row.get(name) for row in rows] for name in names}
         self.keywords |= {
             "completion_ids": [list(response.context.token_ids) for response in responses],
-            "trainer_state": SimpleNamespace(global_step=step, max_steps=context.max_iterations),
+            "trainer_state": SimpleNamespace(global_step=context.step, max_steps=context.max_iterations),
             "log_metric": lambda name, value: self._log(name, [value] * len(responses)),
             "log_extra": self._log,
         }

@@ -176,8 +176,7 @@ class Verifier:
         future.add_done_callback(self._waiting.pop)
         return future
 
-    @staticmethod
-    def _response(prompt: Prompt, rollout: "Rollout", ending: Ending | None) -> Response:
+    def _response(self, prompt: Prompt, rollout: "Rollout", ending: Ending | None) -> Response:
         # An episode begins with the context of its first turn, which is no part of the response.
         start = int(rollout.loss_mask.argmax()) if len(rollout.loss_mask) else 0
         context = Context(
@@ -186,7 +185,7 @@ class Verifier:
             source=prompt.source,
             rewards=prompt.rewards,
             token_ids=array("i", rollout.token_ids[start:].astype("intc", copy=False).tobytes()),
-            policy_version=rollout.policy_version,
+            step=self._max_iterations if prompt.is_evaluated else max(rollout.policy_version, 0),
             ending=ending,
             frame=rollout.frame,
         )

@@ -4,7 +4,7 @@ import asyncio
 import math
 import statistics
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from fractions import Fraction
 
 from gvm_api.iteration import EvaluationScore, IterationRecord
@@ -97,7 +97,7 @@ class Evaluator:
 
     async def _sample(self, dataset: EvaluationDataset, on_progress: Callable[[float], None]) -> list[Group]:
         prompts = self.held_out[dataset.name].prompts  # tokenised when they are first read
-        groups = await asyncio.to_thread(lambda: [Group(prompt=prompt) for prompt in prompts])
+        groups = await asyncio.to_thread(lambda: [Group(prompt=replace(each, is_evaluated=True)) for each in prompts])
         return await sample_groups(
             self.client,
             self.environment,

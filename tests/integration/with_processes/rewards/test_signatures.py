@@ -116,13 +116,12 @@ def test_a_function_for_verl_gets_only_what_it_takes():
     assert scored("without_source", "", VERL).value == 7
 
 
-@pytest.mark.parametrize(("version", "step"), [(5, 5), (-2, 0)])
-def test_a_function_for_trl_gets_lists_of_one(version, step):
-    context = Context(question="q", row={"prompt": "q", "level": 3}, token_ids=[4, 2], policy_version=version)
+def test_a_function_for_trl_gets_lists_of_one():
+    context = Context(question="q", row={"prompt": "q", "level": 3}, token_ids=[4, 2], step=5)
     assert scored("everything", "a", context) == Score(None)
     seen = sys.modules["brought"].seen[0]
     assert type(seen["completions"][0]) is str
-    assert seen.pop("trainer_state").global_step == step
+    assert seen.pop("trainer_state").global_step == 5
     assert {name: value for name, value in seen.items() if not callable(value)} == {
         "prompts": ["q"],
         "completions": ["a"],

@@ -107,6 +107,14 @@ def test_parts_without_weight_or_for_another_source_are_not_ignored():
     assert ignored_parts(job_spec("raftpp", reward=reward, dataset={"sources": sources})) is None
 
 
+def test_a_part_that_judges_no_source_and_no_evaluation_set_is_refused():
+    job = {"reward": {"parts": PARTS, "acceptBy": "right"}}
+    job["dataset"] = {"sources": [{"name": "a", "path": "a", "rewards": ["right"]}]}
+    assert ignored_parts(job_spec("grpo", **job)).reason.startswith("form would be ignored")
+    held_out = {"datasets": [{"name": "b", "path": "b", "rewards": ["form"]}]}
+    assert ignored_parts(job_spec("grpo", **job, evaluation=held_out)) is None
+
+
 @pytest.mark.parametrize(
     ("value", "threshold", "expected"),
     [
