@@ -31,12 +31,14 @@ def _as_it_was_meant(manifest: dict[str, Any], started: GVMTrainingJob | None) -
 def successions(manifest: dict[str, Any], started: GVMTrainingJob | None) -> list[str]:
     """A warning for each retired field or value in the job with which a run began, with what takes its place."""
     spec, warnings = copy.deepcopy(_as_it_was_meant(manifest, started).get("spec", {})), list[str]()
+    converted = without_retired(spec)  # a later row may replace what an earlier one has set
     for row in table.RETIRED:
         if row.matters_in(spec):
-            section = found_at(spec, row.path.rpartition(".")[0])
+            section, final = (found_at(each, row.path.rpartition(".")[0]) for each in (spec, converted))
             before, error = dict(section), row.refusal(spec)
             row.remove_from(spec)
-            new = ", ".join(f"{name}: {value}" for name, value in section.items() if before.get(name) != value)
+            changed = [name for name, value in section.items() if before.get(name) != value == final.get(name)]
+            new = ", ".join(f"{name}: {section[name]}" for name in changed)
             way = f"with {new:.200}" if new else "without it"
             warnings.append(SpecProblem(error.field, f"{error.reason}, so the run continues {way}"))
     return warnings

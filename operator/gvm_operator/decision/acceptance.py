@@ -145,7 +145,7 @@ def _is_suspended(spec: Manifest) -> bool:
 
 
 def _accept_with_warnings(observed: Observed, job: GVMTrainingJob, manifest: Manifest) -> Acceptance:
-    warnings = [f"{text} from the next start of its learner" for text in successions(manifest, job)]
+    warnings = [f"{text}, unless its learner is still of an earlier release" for text in successions(manifest, job)]
     warnings += [dropped_keys.describe(key) for key in dropped_keys.dropped_keys(manifest)]
     warnings += kept_claim.unapplied_settings(observed, job)
     warnings += job_warnings(job, manifest, written=dropped_keys.last_applied(manifest).get("spec"))

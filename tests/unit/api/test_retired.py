@@ -6,6 +6,7 @@ from job_cases import RETIRED_SPECS, job_with
 from gvm_api.base import section_of
 from gvm_api.errors import RetiredError
 from gvm_api.load import job_warnings, validate_job
+from gvm_api.migrations.continuing import successions
 from gvm_api.migrations.jobs import upgraded_manifest
 from gvm_api.migrations.table import RETIRED, RETIRED_POLICIES
 from gvm_api.spec import JobSpec
@@ -61,6 +62,12 @@ def test_a_retired_policy_keeps_its_budget_and_is_no_plug_in(policy):
 def test_a_budget_in_tokens_becomes_one_in_samples():
     spec = stored(allocation={"policy": "gvm", "tokensPerPrompt": 100}, rollout={"maxResponseTokens": 400})
     assert spec.allocation.samples_per_prompt == 0.5
+
+
+def test_only_the_budget_that_a_run_continues_with_is_announced():
+    job = manifest_with({"allocation": {"policy": "gvm", "tokensPerPrompt": 160}, "rollout": {"maxResponseTokens": 80}})
+    said = " ".join(successions(job, None))
+    assert (said.count("samplesPerPrompt"), "samplesPerPrompt: 4.0" in said) == (1, True)
 
 
 def test_a_status_of_0_1_0_is_read_whole():

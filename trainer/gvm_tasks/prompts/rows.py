@@ -294,9 +294,8 @@ def _check_file(path: Path, data: DataSpec, field: str) -> None:
     if data.split not in ("train", ""):
         raise SpecError(f"{field}.split", f"{data.split!r} is not a split of the file {path}", "remove it")
     if format_of(path) is None:
-        raise SpecError(
-            f"{field}.path", f"{str(path)!r} has an unknown format", f"use one of: {', '.join(FORMATS)}, also with .gz"
-        )
+        fix = f"use one of: {', '.join(FORMATS)}, also with .gz or .zip; a spreadsheet's text with tabs is .tsv"
+        raise SpecError(f"{field}.path", f"{str(path)!r} has an unknown format", fix)
 
 
 class _FileRows:
