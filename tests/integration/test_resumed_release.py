@@ -20,7 +20,6 @@ from warm_python import warm_python
 
 from gvm_api.paths import with_value
 from gvm_runs.directory import RunDirectory
-from gvm_trainer.checkpoints import FORMAT
 
 pytestmark = pytest.mark.servers
 
@@ -29,6 +28,7 @@ RELEASES = [
     pytest.param(archive, id=release_of(archive), marks=() if archive in (FIRST, *ARCHIVES[-2:]) else pytest.mark.slow)
     for archive in ARCHIVES
 ]
+QUICK_KINDS = ("0.12.0-defaults", "0.13.0-ahead")
 
 
 def resumed(archive: Path, folder: Path) -> Path:
@@ -75,8 +75,7 @@ def test_a_run_of_an_earlier_release_is_resumed_and_finishes(
     left = unpack(archive, tmp_path) / "run"
     before, done, used = records(left), iterations_done(left), RunDirectory(left).read_job().spec
     newest = left / f"checkpoints/iteration-{done:06}"
-    has_this_format = json.loads((newest / "loop.json").read_text()).get("format") == FORMAT
-    recorded = shape(newest) if archive == NEWEST and has_this_format else None
+    recorded = shape(newest) if archive == NEWEST else None
 
     folder = resumed(archive, tmp_path_factory.mktemp("resumed"))
     run_dir = folder / "run"
@@ -109,7 +108,7 @@ def test_a_run_of_an_earlier_release_is_resumed_and_finishes(
 @pytest.mark.parametrize(
     "archive",
     [
-        pytest.param(kind, id=release_of(kind), marks=() if "defaults" in kind.name else pytest.mark.slow)
+        pytest.param(kind, id=release_of(kind), marks=() if release_of(kind) in QUICK_KINDS else pytest.mark.slow)
         for kind in KINDS
     ],
 )

@@ -29,9 +29,8 @@ _TEMPLATE = (
 )
 KINDS: dict[str, dict[str, Any]] = {
     "defaults": {},
-    "gvm_auto": {"algorithm": _GRPO, "allocation": _AUTO},
-    "weighted": {"algorithm": _GRPO | {"baseline": "weighted"}, "allocation": _AUTO},
-    "token": {"algorithm": _GRPO | {"baseline": "token"}, "allocation": _AUTO},
+    "group": {"algorithm": _GRPO | {"baseline": "group"}, "allocation": _AUTO},
+    "ahead": {"algorithm": _GRPO | {"maxStaleness": 2}, "allocation": _AUTO},
     "chat": {"algorithm": _GRPO, "allocation": _AUTO, "dataset": {"useChatTemplate": True, "systemPrompt": "#"}},
     "lora": {"algorithm": _GRPO, "allocation": _AUTO, "model": {"lora": {"rank": 2}}},
 }

@@ -18,7 +18,7 @@ from typing import Any
 import pytest
 from app_requests import request
 from cluster_in_memory import FakeCluster, FakeOperator
-from earlier_releases import ADVICE, ARCHIVES, KINDS, release_of, unpack
+from earlier_releases import ADVICE, ARCHIVES, KINDS, NEWEST, release_of, unpack
 from job_lives import DONE, fail_gang, told
 from rendered_chart import objects
 from typer.testing import CliRunner
@@ -58,6 +58,7 @@ def new_database(folder: Path) -> Path:
 def test_changed_tables_have_a_new_version_and_a_migration(tmp_path: Path) -> None:
     advice = "the allocator's tables changed: " + ADVICE.format(module="gvm_allocator.service.store")
     now = tables(new_database(tmp_path))
+    assert now == tables(unpack(NEWEST, tmp_path / "newest") / "run/allocator.sqlite"), advice
     for archive in ARCHIVES:
         file = unpack(archive, tmp_path / release_of(archive)) / "run/allocator.sqlite"
         assert tables(file) == now or version(file) < FORMAT, advice

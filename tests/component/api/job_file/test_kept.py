@@ -37,6 +37,9 @@ from gvm_trainer.records.run_writer import job_to_run
 
 RUN, JOB = RunDirectory(Path("run")), Path("job.yaml")
 EVERY_KIND = pytest.mark.parametrize("archive", KINDS, ids=release_of)
+WITH_OTHER_DEFAULTS = pytest.mark.parametrize(
+    "archive", [archive for archive in KINDS if archive.name.startswith("0.12.0")], ids=release_of
+)
 (BARE,) = (archive for archive in KINDS if release_of(archive) == "0.12.0-defaults")
 
 
@@ -49,7 +52,7 @@ def continued(now, before):
     return with_recorded_defaults(validate_job(job_with(now)), validate_job(job_with(before))).spec
 
 
-@EVERY_KIND
+@WITH_OTHER_DEFAULTS
 def test_the_file_of_an_earlier_run_resumes_it_with_its_settings(archive, tmp_path, monkeypatch):
     monkeypatch.chdir(unpack(archive, tmp_path))
     recorded = RUN.read_job().spec
@@ -86,7 +89,7 @@ def test_a_run_that_only_its_mirror_has_keeps_its_settings(tmp_path, monkeypatch
         )
 
 
-@EVERY_KIND
+@WITH_OTHER_DEFAULTS
 def test_a_stored_job_keeps_its_settings_through_the_upgrade(archive, tmp_path):
     cluster = FakeCluster()
     cluster.hold(yaml_format.load_all((unpack(archive, tmp_path) / "cluster.yaml").read_text()))
