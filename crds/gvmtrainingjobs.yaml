@@ -831,7 +831,6 @@ spec:
                   maxIterations: 100
                   weights: prompt_mean
                   maskTruncated: false
-                  loss: clip
                   dualClip: 3.0
                   cispoCap: 5.0
                   klCoefficient: 0.0
@@ -901,9 +900,10 @@ spec:
                   loss:
                     type: string
                     description: 'How the importance ratio is limited. clip: for each token, as in PPO; raft has no ratio. gspo: for each response, whose ratio is the geometric mean over its tokens; it
-                      needs oldLogprobs learner, and has far narrower bounds. cispo: the ratio is a weight of at most cispoCap, so no token loses its gradient. Or your own loss, as `package.module:function`.'
+                      needs oldLogprobs learner, and has far narrower bounds. cispo: the ratio is a weight of at most cispoCap, so no token loses its gradient. dppo: the ratio is a weight, and a token is
+                      left out once its probability has risen by clipHigh or fallen by clipLow, along its advantage. Or your own loss, as `package.module:function`. Unset: dppo if maxStaleness is above
+                      1, unless the job sets a bound for clipping, replays, has a teacher, or is raft or raftpp; otherwise clip.'
                     maxLength: 253
-                    default: clip
                   advantage:
                     type: string
                     description: Your own advantage, as `package.module:function`, in place of the one that `name` has.
@@ -959,13 +959,13 @@ spec:
                     minimum: 0
                   clipLow:
                     type: number
-                    description: "Importance ratios below 1 \u2212 clipLow are clipped. Unset: 0.2, or 0.0003 with loss gspo."
+                    description: "Importance ratios below 1 \u2212 clipLow are clipped; dppo bounds a probability's fall instead. Unset: 0.2, or 0.0003 with loss gspo."
                     maximum: 1
                     minimum: 0
                     exclusiveMinimum: true
                   clipHigh:
                     type: number
-                    description: 'Importance ratios above 1 + clipHigh are clipped. Unset: 0.2, or 0.0004 with loss gspo.'
+                    description: 'Importance ratios above 1 + clipHigh are clipped; dppo bounds a probability''s rise instead. Unset: 0.2, or 0.0004 with loss gspo.'
                     minimum: 0
                     exclusiveMinimum: true
                   dualClip:
@@ -1045,20 +1045,20 @@ spec:
                   message: importanceCap below 1 would reduce the weight of every token; set it to 1 or more, or to 0 to turn it off
                 - rule: '!(0.0 < double((has(self.maxStaleness)?self.maxStaleness:0))&&!(0.0 < double(self.importanceCap))&&((has(self.name)&&self.name in [''raft''])||self.oldLogprobs in [''learner'']))'
                   message: 'maxStaleness above 0 trains on samples from an older policy, which nothing corrects for with importanceCap 0 and name raft or oldLogprobs learner; set importanceCap: 2'
-                - rule: '!(!(self.loss in [''clip'',''gspo'',''cispo''])&&!(self.loss.matches("^[\\p{L}\\p{N}_.]+:[\\p{L}\\p{N}_]+$")))'
-                  message: loss is not a function's name; write clip, gspo, cispo or package.module:function
+                - rule: '!(!((!has(self.loss)||self.loss in [''clip'',''gspo'',''cispo'',''dppo'']))&&!((has(self.loss)?self.loss:''clip'').matches("^[\\p{L}\\p{N}_.]+:[\\p{L}\\p{N}_]+$")))'
+                  message: loss is not a function's name; write clip, gspo, cispo, dppo or package.module:function
                 - rule: '!(has(self.advantage)&&!(self.advantage.matches("^[\\p{L}\\p{N}_.]+:[\\p{L}\\p{N}_]+$")))'
                   message: advantage is not a function's name; write package.module:function
-                - rule: '!(self.loss in [''gspo'',''cispo'']&&(has(self.name)&&self.name in [''raft'']))'
-                  message: 'loss gspo or cispo limits an importance ratio, but name raft has none; set name: raftpp, or remove loss'
-                - rule: '!(self.loss in [''gspo'']&&self.oldLogprobs in [''rollout''])'
+                - rule: '!((has(self.loss)&&self.loss in [''gspo'',''cispo'',''dppo''])&&(has(self.name)&&self.name in [''raft'']))'
+                  message: 'loss gspo, cispo or dppo limits an importance ratio, but name raft has none; set name: raftpp, or remove loss'
+                - rule: '!((has(self.loss)&&self.loss in [''gspo''])&&self.oldLogprobs in [''rollout''])'
                   message: 'loss gspo does not work with oldLogprobs rollout, because the difference between server and learner would fill its narrow bounds; set oldLogprobs: learner'
                 - rule: '!(!((!has(self.baseline)||self.baseline in [''group'']))&&!((!has(self.name)||self.name in [''grpo'',''dr_grpo'',''rloo''])))||has(self.baseline)&&self.baseline in [''token'']'
                   message: 'baseline weighted is for grpo, dr_grpo, rloo, not for name raft, raftpp or maxrl; set name: grpo, or remove baseline'
                 - rule: '!(!((!has(self.baseline)||self.baseline in [''group'']))&&!(self.weights in [''prompt_mean'']))||has(self.baseline)&&self.baseline in [''token'']'
                   message: 'baseline weighted is biased with weights sequence_mean or token_mean, because a baseline does not cancel out if a response''s weight depends on its length; set weights: prompt_mean,
                     or baseline: group'
-                - rule: '!(!((!has(self.baseline)||self.baseline in [''group'']))&&self.loss in [''gspo''])||has(self.baseline)&&self.baseline in [''token'']'
+                - rule: '!(!((!has(self.baseline)||self.baseline in [''group'']))&&(has(self.loss)&&self.loss in [''gspo'']))||has(self.baseline)&&self.baseline in [''token'']'
                   message: 'baseline weighted is biased with loss gspo, because a baseline does not cancel out if a response''s weight depends on its length; set loss: clip, or baseline: group'
                 - rule: '!(!((!has(self.baseline)||self.baseline in [''group'']))&&self.maskTruncated)||has(self.baseline)&&self.baseline in [''token'']'
                   message: 'baseline weighted is biased with maskTruncated true, because a baseline does not cancel out if a response''s weight depends on its length; set maskTruncated: false, or baseline:
@@ -3276,7 +3276,7 @@ spec:
           message: spec.algorithm.weights cannot be changed after the job has started; change it back or use another name
         - rule: '!has(oldSelf.status.startTime)||(self.spec.algorithm.maskTruncated==oldSelf.spec.algorithm.maskTruncated)'
           message: spec.algorithm.maskTruncated cannot be changed after the job has started; change it back or use another name
-        - rule: '!has(oldSelf.status.startTime)||(self.spec.algorithm.loss==oldSelf.spec.algorithm.loss)'
+        - rule: '!has(oldSelf.status.startTime)||(!has(self.spec.algorithm.loss)||has(oldSelf.spec.algorithm.loss)&&self.spec.algorithm.loss==oldSelf.spec.algorithm.loss)'
           message: spec.algorithm.loss cannot be changed after the job has started; change it back or use another name
         - rule: '!has(oldSelf.status.startTime)||(has(self.spec.algorithm.advantage)==has(oldSelf.spec.algorithm.advantage)&&(!has(self.spec.algorithm.advantage)||self.spec.algorithm.advantage==oldSelf.spec.algorithm.advantage))'
           message: spec.algorithm.advantage cannot be changed after the job has started; change it back or use another name

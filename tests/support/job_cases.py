@@ -205,7 +205,7 @@ BAD: list[tuple[Changes, str, str]] = [
         "write job://NAME",
     ),
     ({"spec/algorithm/rewardWeight": 0}, "spec.algorithm", "needs a teacher; add teacher"),
-    ({"spec/algorithm/loss": "cispo2"}, "spec.algorithm", "write clip, gspo, cispo or package.module:function"),
+    ({"spec/algorithm/loss": "cispo2"}, "spec.algorithm", "write clip, gspo, cispo, dppo or package.module:function"),
     (UNIFORM | {"spec/algorithm": {"name": "rloo", "advantage": "a.py"}}, "spec.algorithm", "is not a function's name"),
     (
         UNIFORM | RAFTPP | {"spec/algorithm/advantage": "own:f"},

@@ -13,9 +13,9 @@ from tests.support.job_files import Settings
 
 TODAY = "lead-1"
 _LOSSES: dict[str, Settings] = {
-    "": {},
-    "+dppo": {"algorithm.loss": "benchmarks.studies.dppo:loss"},
-    "+decoupled": {"algorithm.oldLogprobs": "learner"},
+    "": {"algorithm.loss": "clip"},
+    "+dppo": {"algorithm.loss": "dppo"},
+    "+decoupled": {"algorithm.loss": "clip", "algorithm.oldLogprobs": "learner"},
 }
 _AS_INIT: Settings = {
     "algorithm.name": "grpo",
@@ -63,7 +63,7 @@ def _study(task: Study, *, per_update: int, num_updates: int, evaluate_every: in
         }
         return Design(settings | loss, rate or learning_rate, ideas=["full_focus", "oldest_weights"])
 
-    designs = {TODAY: design(1, 2, {}, None)}
+    designs = {TODAY: design(1, 2, _LOSSES[""], None), f"{TODAY}+dppo": design(1, 2, _LOSSES["+dppo"], TODAY)}
     designs |= {f"lead-2{name}": design(2, 2, loss, TODAY) for name, loss in _LOSSES.items()}
     designs |= {f"lead-3{name}": design(3, 2, loss, "lead-3" if name else None) for name, loss in _LOSSES.items()}
     designs |= {f"lead-6-halves{name}": design(6, 1, loss, "lead-3") for name, loss in _LOSSES.items()}
@@ -83,7 +83,7 @@ STUDIES = [
     _study(replace(examples.ARITHMETIC, first_rate=5e-5), per_update=64, num_updates=36, evaluate_every=6),
     # The rate was tuned for groups on this task. These seeds have held-out sets, and are not the recipe's.
     _study(
-        replace(examples.REASONING, seeds=range(2900, 2904), products="float32"),
+        replace(examples.REASONING, seeds=range(2900, 2904)),
         per_update=16,
         num_updates=40,
         evaluate_every=10,

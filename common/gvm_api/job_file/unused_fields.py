@@ -120,8 +120,8 @@ def _algorithm(spec: JobSpec) -> Iterator[_UnusedFields]:
         yield _UnusedFields("algorithm", "clipLow clipHigh dualClip", "with loss cispo", "its only bound is cispoCap")
     else:
         yield _UnusedFields("algorithm", "cispoCap", f"with loss {algorithm.loss}, only with cispo")
-    if algorithm.loss == "gspo":
-        yield _UnusedFields("algorithm", "dualClip", "with loss gspo, which has no second bound")
+    if algorithm.loss in ("gspo", "dppo"):
+        yield _UnusedFields("algorithm", "dualClip", f"with loss {algorithm.loss}, which has no second bound")
     if algorithm.weighting != algorithm.weights:
         yield _UnusedFields("algorithm", "weights", f"with loss gspo, which reads it as {algorithm.weighting}")
     if name == "raft":

@@ -18,6 +18,7 @@ DERIVED_ANNOTATION = "gvm.rlhflow.dev/derived"
 
 UNRECORDED: Mapping[str, object] = {
     "algorithm.baseline": "group",
+    "algorithm.loss": "clip",
     "algorithm.maxStaleness": 0,
     "evaluation.metric": "accuracy",
     "learner.warmupSteps": 0,

@@ -87,6 +87,15 @@ def _staleness(spec: "JobSpec") -> int:
     return int(are_separate and _allows(spec, "algorithm.maxStaleness", 1))
 
 
+def _loss(spec: "JobSpec") -> str:
+    """Clipping learns less from older samples (benchmarks/results/policies.md). We know that for new responses with
+    advantages of both signs, and a job that tunes its clipping means to clip."""
+    algorithm = spec.algorithm
+    tunes_clipping = any(is_stated(spec, f"algorithm.{name}") for name in ("clipLow", "clipHigh", "dualClip"))
+    is_as_studied = algorithm.family == "rloo" and algorithm.teacher is None and not spec.replays
+    return "dppo" if algorithm.max_staleness > 1 and is_as_studied and not tunes_clipping else "clip"
+
+
 def _learning_rate(spec: "JobSpec") -> float:
     # What a CPU can train is small, and gets few steps.
     full, adapter = (LEARNING_RATE, ADAPTER_LEARNING_RATE) if _on_gpus(spec) else (1e-5, 1e-4)
@@ -139,6 +148,7 @@ DERIVED: Final[Mapping[str, Callable[["JobSpec"], Any]]] = {
     "algorithm.promptsPerIteration": _prompts_per_iteration,
     "algorithm.updatesPerIteration": _updates,
     "algorithm.maxStaleness": _staleness,
+    "algorithm.loss": _loss,
     "algorithm.clipLow": lambda spec: 0.0003 if spec.algorithm.loss == "gspo" else 0.2,
     "algorithm.clipHigh": lambda spec: 0.0004 if spec.algorithm.loss == "gspo" else 0.2,
     "learner.learningRate": _learning_rate,

@@ -84,8 +84,10 @@ class AlgorithmSpec(SpecPart):
     loss: Learning[Name] = "clip"
     """How the importance ratio is limited. clip: for each token, as in PPO; raft has no ratio. gspo: for each response,
     whose ratio is the geometric mean over its tokens; it needs oldLogprobs learner, and has far narrower bounds.
-    cispo: the ratio is a weight of at most cispoCap, so no token loses its gradient. Or your own loss, as
-    `package.module:function`."""
+    cispo: the ratio is a weight of at most cispoCap, so no token loses its gradient. dppo: the ratio is a weight, and a
+    token is left out once its probability has risen by clipHigh or fallen by clipLow, along its advantage. Or your own
+    loss, as `package.module:function`. Unset: dppo if maxStaleness is above 1, unless the job sets a bound for
+    clipping, replays, has a teacher, or is raft or raftpp; otherwise clip."""
 
     advantage: Learning[Name | None] = UNSET
     """Your own advantage, as `package.module:function`, in place of the one that `name` has."""
@@ -98,10 +100,12 @@ class AlgorithmSpec(SpecPart):
     and the training data needs no answers. Unset: 1."""
 
     clip_low: Learning[Fraction] = 0.2
-    """Importance ratios below 1 − clipLow are clipped. Unset: 0.2, or 0.0003 with loss gspo."""
+    """Importance ratios below 1 − clipLow are clipped; dppo bounds a probability's fall instead. Unset: 0.2, or 0.0003
+    with loss gspo."""
 
     clip_high: Learning[Annotated[float, Field(gt=0)]] = 0.2
-    """Importance ratios above 1 + clipHigh are clipped. Unset: 0.2, or 0.0004 with loss gspo."""
+    """Importance ratios above 1 + clipHigh are clipped; dppo bounds a probability's rise instead. Unset: 0.2, or 0.0004
+    with loss gspo."""
 
     dual_clip: Learning[Annotated[float, Field(gt=1)]] = 3.0
     """Limit on the loss of responses with a negative advantage, as a multiple of that advantage (dual-clip PPO). Not

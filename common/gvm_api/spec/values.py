@@ -26,7 +26,7 @@ SERVED_RANKS = (1, 8, 16, 32, 64, 128, 256, 320, 512)
 WITH_BASELINES = ("grpo", "dr_grpo", "rloo")
 """The algorithms that maximise the reward minus a baseline, and therefore have a choice of baselines."""
 
-LOSSES = ("clip", "gspo", "cispo")
+LOSSES = ("clip", "gspo", "cispo", "dppo")
 
 OUR_VOLUMES = ("run", "job", "shm", "tmp")
 """Volumes that the operator adds to pods."""

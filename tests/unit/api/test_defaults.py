@@ -10,6 +10,7 @@ from gvm_api.spec import defaults
 from gvm_operator.children.manifests import job_file
 
 SHORT = {"spec/rollout/maxResponseTokens": 512}
+AHEAD = {"spec/algorithm/maxStaleness": 2}
 LORA = {"spec/model/lora": {}}
 SAMPLES, PROMPTS = "spec/algorithm/samplesPerIteration", "spec/algorithm/promptsPerIteration"
 PER_PROMPT, POLICY = "spec/allocation/samplesPerPrompt", "spec/allocation/policy"
@@ -112,6 +113,13 @@ def test_the_batch_stays_on_small_data():
         ("algorithm.maxStaleness", {}, 0),
         ("algorithm.maxStaleness", COLOCATED, 0),
         ("algorithm.maxStaleness", ON_GPUS | {"spec/allocation": PAPER}, 0),
+        ("algorithm.loss", ON_GPUS, "clip"),
+        ("algorithm.loss", AHEAD, "dppo"),
+        ("algorithm.loss", AHEAD | SHORT, "dppo"),
+        ("algorithm.loss", AHEAD | {"spec/algorithm/clipHigh": 0.28}, "clip"),
+        ("algorithm.loss", AHEAD | {"spec/algorithm/name": "raft"}, "clip"),
+        ("algorithm.loss", AHEAD | {"spec/algorithm/replay/responsesPerIteration": 8}, "clip"),
+        ("algorithm.loss", {"spec/algorithm": TAUGHT | {"maxStaleness": 2}}, "clip"),
         ("storage.size", ON_GPUS, "128Gi"),
         ("algorithm.clipHigh", {"spec/algorithm": GSPO}, 0.0004),
     ],

@@ -43,9 +43,9 @@ ALGORITHM = (
         "write package.module:function",
     ),
     Rule(
-        equals("loss", "gspo", "cispo") & equals("name", "raft"),
+        equals("loss", "gspo", "cispo", "dppo") & equals("name", "raft"),
         "loss",
-        "<loss|gspo or cispo> limits an importance ratio, but name raft has none",
+        "<loss|gspo, cispo or dppo> limits an importance ratio, but name raft has none",
         "set name: raftpp, or remove loss",
     ),
     Rule(

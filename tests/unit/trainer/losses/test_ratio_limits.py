@@ -1,4 +1,4 @@
-"""GSPO, CISPO and the mask for mismatched responses, against their formulas, written for one response at a time."""
+"""GSPO, CISPO, DPPO and the mask for mismatched responses, against their formulas for one response at a time."""
 
 from dataclasses import replace
 
@@ -71,6 +71,29 @@ def test_cispo_weighs_every_token_by_its_ratio_up_to_the_cap(cap: float) -> None
     assert clipped == pytest.approx((np.exp(np.concatenate(LOG_RATIOS)) > cap).mean())
 
 
+@pytest.mark.parametrize(
+    ("old", "new", "advantage", "weight"),
+    [
+        (0.01, 0.05, 1.0, 5.0),  # clipping would stop this token
+        (0.001, 0.1, 1.0, 20.0),
+        (0.5, 0.74, 1.0, 1.48),
+        (0.5, 0.76, 1.0, 0.0),
+        (0.5, 0.1, 1.0, 0.2),  # it has moved against its advantage
+        (0.99, 0.9, -2.0, 0.9 / 0.99),
+        (0.99, 0.88, -2.0, 0.0),  # clipping would let this one go on
+        (0.2, 0.9, -2.0, 4.5),
+    ],
+)
+def test_dppo_weighs_a_token_by_its_ratio_until_its_probability_has_moved_too_far(old, new, advantage, weight) -> None:
+    rollout = rollout_of("accepted", token_ids=[1], logprobs=[np.log(old)])
+    batch = collate([TrainingSample.of(named("a"), rollout, advantage=advantage, weight=1.0)])
+    logprobs = torch.tensor([new]).log().requires_grad_()
+    loss = loss_of(AlgorithmSpec.model_validate({"name": "grpo", "loss": "dppo", "clipLow": 0.1, "clipHigh": 0.25}))
+    value, stats = loss(TokenScores(logprobs, logprobs.detach()), batch)
+    assert torch.autograd.grad(value, logprobs)[0].item() == pytest.approx(-weight * advantage, rel=1e-5)
+    assert stats.means()["clipped"] == (weight == 0)
+
+
 def test_the_mask_drops_new_responses_by_their_mean_log_ratio_and_leaves_the_others_as_they_were() -> None:
     given = samples()
     given[2] = replace(given[2], key=("a", "replay", 0))
@@ -87,7 +110,7 @@ def test_with_the_learners_old_probabilities_the_mask_ignores_the_updates_since(
     assert [bool(response_gradient.any()) for response_gradient in gradients] == [False] + [True] * 5
 
 
-@pytest.mark.parametrize("loss", ["gspo", "cispo"])
+@pytest.mark.parametrize("loss", ["gspo", "cispo", "dppo"])
 def test_a_rank_without_samples_has_no_loss(loss: str) -> None:
     algorithm = AlgorithmSpec.model_validate({"loss": loss, "oldLogprobs": "learner", "maskMismatchAbove": 0.1})
     assert loss_of(algorithm)(TokenScores(torch.zeros(0), torch.zeros(0)), collate([]))[0] == 0

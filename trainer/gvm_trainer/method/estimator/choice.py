@@ -3,6 +3,7 @@
 from gvm_api.spec import AlgorithmSpec, JobSpec
 from gvm_trainer.losses.cispo import CISPO
 from gvm_trainer.losses.custom import custom_loss
+from gvm_trainer.losses.dppo import DPPO
 from gvm_trainer.losses.gspo import GSPO
 from gvm_trainer.losses.policy_loss import PolicyLoss
 from gvm_trainer.losses.terms import Clip
@@ -12,7 +13,7 @@ from gvm_trainer.method.estimator.advantages.custom import Custom
 from gvm_trainer.method.estimator.algorithms import ALGORITHMS
 from gvm_trainer.method.estimator.weighting import Estimator
 
-_LOSSES = {"gspo": GSPO, "cispo": CISPO}
+_LOSSES = {"gspo": GSPO, "cispo": CISPO, "dppo": DPPO}
 
 
 def estimator_of(spec: JobSpec) -> Estimator:

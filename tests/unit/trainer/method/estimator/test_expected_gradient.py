@@ -123,7 +123,7 @@ def test_enumerated_responses_cover_the_whole_distribution() -> None:
 
 
 @pytest.mark.parametrize("temperature", [1.0, 0.6])
-@pytest.mark.parametrize("loss", ["clip", "cispo"])
+@pytest.mark.parametrize("loss", ["clip", "cispo", "dppo"])
 @pytest.mark.parametrize("is_fitted", [False, True])
 def test_single_sample_gradient_is_unbiased_with_any_baseline_fit(
     is_fitted: bool, loss: str, temperature: float
