@@ -18,7 +18,7 @@ data:
       namespace: default
       annotations:
         gvm.rlhflow.dev/derived: algorithm.samplesPerIteration algorithm.maxStaleness
-          algorithm.clipLow algorithm.clipHigh learner.warmupSteps learner.adamEpsilon
+          algorithm.loss algorithm.clipLow algorithm.clipHigh learner.warmupSteps learner.adamEpsilon
           learner.gradientCheckpointing reward.acceptThreshold evaluation.metric learner.stopOnCollapse
           storage.size runPolicy.restartAfterSilenceSeconds
     spec:

@@ -19,7 +19,7 @@ data:
       annotations:
         gvm.rlhflow.dev/derived: dataset.maxPromptTokens algorithm.baseline algorithm.samplesPerIteration
           algorithm.promptsPerIteration algorithm.updatesPerIteration algorithm.maxStaleness
-          algorithm.clipLow algorithm.clipHigh learner.learningRate learner.warmupSteps
+          algorithm.loss algorithm.clipLow algorithm.clipHigh learner.learningRate learner.warmupSteps
           learner.adamEpsilon learner.gradientCheckpointing learner.microBatchTokens reward.acceptThreshold
           evaluation.metric learner.stopOnCollapse storage.size storage.accessModes runPolicy.restartAfterSilenceSeconds
     spec:

@@ -335,7 +335,7 @@ def test_convergence_is_shown_by_tokens_and_time_too(run: Run, open_page: Open) 
         assert table_of(page, "accuracy")[1:] == [["0", "50.0 %"], ["80,000", "60.0 %"]]
         page.get_by_role("radio", name="time").check(force=True)
         assert [row[0] for row in table_of(page, "accuracy")] == ["minutes since the start", "0.5", "1.57"]
-        page.goto(f"{run.origin}/healthz")
+        page.goto("about:blank")  # a page of the server would ask for an icon, and get a 404
         page.go_back()
         expect(page, "#accuracy-plot", "iteration")
         assert page.get_by_role("radio", name="iterations").is_checked(), "the switch agrees with the curves"
