@@ -213,6 +213,17 @@ class Bench:
         self.run_pods(name, "learner")  # before the servers, which a job without a volume does not get
         self.run_pods(name, "rollout", num_servers)
 
+    def run_next_attempt(self, name: str) -> Manifest:
+        """The status of a job that runs again. Its allocator is replaced too, to follow the learner to its node."""
+
+        def is_running() -> bool:
+            self.run_pods(name, "learner")
+            self.run_pods(name, "allocator")
+            return self.phase(name) == "Running"
+
+        eventually(is_running, what=f"{name} runs again")
+        return self.status(name)
+
     def end_learner(self, name: str, *, exit_code: int, message: str = "") -> None:
         """End the learner's pods that run."""
         end = {"exitCode": exit_code, "reason": "Completed" if exit_code == 0 else "Error"}

@@ -90,7 +90,7 @@ def test_a_command_that_waits_for_a_claim_gives_its_cause_and_remedy(
 
 @pytest.mark.slow
 def test_the_client_says_once_that_it_waits_for_a_claim(bench, operator, capsys):
-    bench.apply("a", spec={"storage": {"storageClassName": "absent"}})
+    bench.apply("a", spec={"storage": {"storageClassName": "absent", "accessModes": ["ReadWriteMany"]}})
     bench.until_condition("a", "LearnerRunning", reason="StorageUnsupported")
     bench.until_condition("a", "AllocatorReady", reason="StorageUnsupported")
     with pytest.raises(TimeoutError):

@@ -68,12 +68,15 @@ def scene(
         bench.apply("runs", "waits", spec=GPUS)
         bench.apply("fails", spec={**GPUS, "runPolicy": {"backoffLimit": 0}})
         bench.apply("rests", spec={**GPUS, "suspend": True})
+        allocator.start("fails")
+        allocator.report("fails", phase="Running", maxIterations=20, evalReward={"mean": 1})  # its reward is graded
+        bench.run_all("fails")
+        wait(lambda: bench.status("fails").get("progress", {}).get("evalReward"))
         allocator.start("runs")
         allocator.report(
             "runs", phase="Running", iteration=3, maxIterations=20, step=12, accuracy=0.61, evalReward={"mean": 2}
         )
         bench.run_all("runs")
-        bench.run_all("fails")
         bench.until_phase("runs", "Running")
         bench.until_phase("fails", "Running")
         bench.end_learner("fails", exit_code=1, message="out of luck")

@@ -256,8 +256,7 @@ def test_a_container_that_outlives_the_learner_neither_stops_a_restart_nor_the_e
     bench.until_phase("a", "Running")
     bench.end_beside_proxy("a", exit_code=1)
     wait(lambda: "Job/a-learner-1" in bench.children("a", "Job"), what="the next attempt")
-    bench.run_pods("a", "learner")
-    bench.until_phase("a", "Running")
+    bench.run_next_attempt("a")
     bench.end_beside_proxy("a", exit_code=0)
     status = bench.until_phase("a", "Succeeded")
     assert status["restarts"] == 1

@@ -80,8 +80,7 @@ def test_two_concurrent_operators_restart_a_failed_learner_only_once(
     bench.until_phase("a", "Running")
     bench.end_learner("a", exit_code=1, message="once")
     wait(lambda: "Job/a-learner-1" in bench.children("a", "Job"))
-    bench.run_pods("a", "learner")
-    assert bench.until_phase("a", "Running")["restarts"] == 1
+    assert bench.run_next_attempt("a")["restarts"] == 1
     assert bench.children("a", "Job") == ["Job/a-learner-0", "Job/a-learner-1"], "one restart, not two"
     bench.patch("a", {"suspend": True})
     bench.until_phase("a", "Suspended")

@@ -429,7 +429,7 @@ def _gpu_hours(point):
 
 
 def _job_rows(point):
-    return {f"raftpp {name} m {state.phase} gvm": 1 for name, state in states(point.days, point.scrape).items()}
+    return {f"grpo {name} m {state.phase} gvm_auto": 1 for name, state in states(point.days, point.scrape).items()}
 
 
 def _running_for(point):
@@ -570,7 +570,7 @@ TRAINING = {
         line(lambda each: each.num_explored / each.num_prompts),
     ],
     "Replayed responses": [field("num_replayed"), field("replay_size")],
-    "Age of responses": [field("replay_age_mean"), field("staleness")],
+    "Age of responses": [field("replay_age_mean"), field("staleness"), field("token_age_mean")],
     "Log loss of the estimates": [field("belief_log_loss")],
     "Strength of the prior": [line(lambda each: {each.prior: each.prior_strength})],
     "Samples by share of high rewards": [now(of_latest("plan", _sample_shares))],

@@ -288,6 +288,7 @@ class _Simulator:
                 "iteration": iteration,
                 "step": 2 * iteration,
                 "staleness": iteration % 2,
+                "token_age_mean": 0.5 + iteration % 3,
                 "num_updates_skipped": int(iteration % 17 == 0),
                 "num_prompts": NUM_PROMPTS,
                 "num_samples_pilot": 4 * NUM_PROMPTS,

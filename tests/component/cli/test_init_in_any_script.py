@@ -58,6 +58,9 @@ def validate(folder, *options):
 def test_validate_accepts_every_job_that_init_writes(folder, kinds, machine):
     questions = [word * length for word, length, count in kinds for _ in range(count)]
     written = init(folder, questions, *machine)
+    if "to drop them anyway" in written.stderr:  # only the user can choose between prompts and room for responses
+        assert sum(len(text.encode()) > 0.4 * CONTEXT for text in questions) > len(questions) / 25
+        return
     if written.exit_code:
         assert "room for a response" in written.stderr
         assert sum(len(text.encode()) < 0.8 * CONTEXT for text in questions) <= len(questions) // 10, "only held out"

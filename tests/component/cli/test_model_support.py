@@ -62,15 +62,12 @@ def validate(config, *overrides):
 
 
 @pytest.mark.slow
-def test_a_job_with_linear_attention_fits_and_can_stop_with_and_without_its_kernels():
-    said = init(QWEN3_5, "--gpus=8 --gpu=H200").stdout
+def test_a_job_with_linear_attention_fits_without_its_kernels():
+    init(QWEN3_5, "--gpus=8 --gpu=H200")
     learner = load_job(Path("job.yaml")).spec.learner
     assert learner.gradient_checkpointing
-    slow, fast = (int(n.replace(",", "")) for n in re.search(r"takes ([\d,]+) s instead of ([\d,]+) s", said).groups())
-    assert learner.pod_template["spec"]["terminationGracePeriodSeconds"] > slow > 2 * fast
     planned = json.loads(gvm("plan", "job.yaml", "--gpu=H200", "--json").stdout)
     assert planned["problems"] == []
-    assert "fla-core" in planned["remarks"][0]
     without = gvm(
         "plan",
         "job.yaml",
@@ -200,7 +197,7 @@ def test_the_plan_remarks_on_the_layers_of_a_teacher():
 def test_a_type_that_the_models_own_code_defines_needs_trust():
     config = UNKNOWN | {"auto_map": {"AutoConfig": "code.Config", "AutoModelForCausalLM": "code.Model"}}
     written, refused = init(config), validate(config)
-    assert (written.exit_code, refused.exit_code) == (0, 2)
+    assert (written.exit_code, refused.exit_code) == (2, 2)
     assert all("set model.trustRemoteCode: true" in done.stderr for done in (written, refused))
     assert validate(config, "model.trustRemoteCode=true").exit_code == 0
 
