@@ -27,8 +27,8 @@ from gvm_cli.probe.verdict import choice_of
 _DOCS = Path(__file__).parents[2] / "docs"
 PAGES = (_DOCS / "convergence.md", PUBLISHED.with_name("recipe.md"))
 _PICTURE = _DOCS / "images/learning-curves.png"
-_EARLIER = "0.11.0"
-"""The release whose recommended job has its records in a folder of that name."""
+_SINGLE_SAMPLES = PUBLISHED / "single-samples"
+"""Records of the recipe with one sample for each chosen prompt."""
 _FIRST, _ARITHMETIC = "the first job", "arithmetic"
 _TASKS = {
     _FIRST: "first",
@@ -134,7 +134,7 @@ def _lead_row(progress: Progress, tasks: Mapping[str, Progress]) -> Row:
     rivals = {
         "plain GRPO": with_plain.runs[with_plain.reference] if with_plain else [],
         "groups chosen by `gvm_auto`": progress.runs.get(CHOSEN_GROUPS, []),
-        f"the recipe of {_EARLIER}": list(read_records(PUBLISHED / _EARLIER / f"{progress.study.name}.jsonl").values()),
+        "single samples": list(read_records(_SINGLE_SAMPLES / f"{progress.study.name}.jsonl").values()),
     }
     ours = progress.runs[RECIPE]
     leads = {f"lead over {name}": lead_at_equal_cost(ours, runs) if runs else "" for name, runs in rivals.items()}

@@ -60,7 +60,7 @@ def _against_chosen_groups(task: Study) -> Study:
 
 
 def _at_equal_cost(study: Study, task: Study) -> Study:
-    """Both sides end at the task's budget. The recipe has the learning rate that was tuned for release 0.11.0."""
+    """Both sides end at the task's budget. The recipe has the learning rate that was tuned for single samples."""
     unlimited = {"algorithm.maxIterations": task.job["algorithm.maxIterations"]}
     designs = {name: Design(study.designs[name].settings | unlimited) for name in (*study.references, RECIPE)}
     return replace(study, designs=designs | {RECIPE: replace(designs[RECIPE], learning_rate=1e-4)}, target=None)
