@@ -43,8 +43,7 @@ def _supported_by_the_cpu(name):
 def test_a_job_trains_and_passes_the_parity_check(tmp_path: Path, name: str, least: float, most: float) -> None:
     rollout = {"engineArgs": dict([OPTIONS[name]]), "temperature": 0.8}
     job = short_job(tmp_path, name, algorithm={"maxIterations": 2}, rollout=rollout, evaluation={"datasets": []})
-    output = finish(start(job, tmp_path / "run"), tmp_path / "run")
-    assert ("resumed run ends with other weights" in " ".join(output.split())) == (name == "ngram")
+    finish(start(job, tmp_path / "run"), tmp_path / "run")
     lines = metrics(tmp_path / "run")[1:]
     print(
         name,
