@@ -1,11 +1,13 @@
 # The operator's image and those of a job's three roles; docs/container-images.md says how to build them.
 # In each: pinned requirements first, the code last, so that a change of the code makes a small layer.
-ARG BASE_IMAGE=python:3.11-slim
+ARG BASE_IMAGE=python:3.14-slim
 # A base that brings torch or vLLM: set the REQUIREMENTS of what it brings to nothing.
 ARG TRAINER_BASE=${BASE_IMAGE}
 ARG ROLLOUT_BASE=${BASE_IMAGE}
 # With nvcc and a C++ compiler: Triton and FlashInfer compile kernels when they are first used.
 ARG CUDA_BASE=nvidia/cuda:13.0.2-devel-ubuntu24.04
+# Ubuntu 24.04 has no Python 3.14, so it is taken from this image, whose C library must not be newer.
+ARG CUDA_PYTHON=python:3.14-slim-bookworm
 ARG TORCH_REQUIREMENTS=requirements/torch.txt
 ARG TRAINER_REQUIREMENTS=requirements/trainer.txt
 ARG ROLLOUT_REQUIREMENTS=requirements/rollout.txt
@@ -152,20 +154,25 @@ USER 1000:1000
 ENTRYPOINT []
 
 
+FROM ${CUDA_PYTHON} AS cuda-python
+
+
 # Servers and learner with GPUs. One image for both, because NCCL only connects to its own version. It has the
 # environment that `gvm setup` makes on a machine with GPUs, and needs NVIDIA driver 580 or later.
 FROM ${CUDA_BASE} AS cuda
 USER root
 ENV PIP_NO_CACHE_DIR=1 PIP_DISABLE_PIP_VERSION_CHECK=1 PIP_ROOT_USER_ACTION=ignore PATH=/opt/venv/bin:${PATH} \
     PYTHONDONTWRITEBYTECODE=1 PYTHONUNBUFFERED=1 HOME=/tmp LOGNAME=gvm
+COPY --from=cuda-python /usr/local /opt/python
 # Without the verbs libraries, NCCL would silently use sockets instead of InfiniBand. The base's NCCL goes, so that
 # only the pinned one can be loaded.
 RUN set -e; export DEBIAN_FRONTEND=noninteractive; apt-get update; \
-    apt-get install --yes --no-install-recommends python3-dev python3-venv libnuma1 libibverbs1 ibverbs-providers librdmacm1; \
+    apt-get install --yes --no-install-recommends ca-certificates libexpat1 libffi8 libsqlite3-0 \
+        libnuma1 libibverbs1 ibverbs-providers librdmacm1; \
     dpkg --purge --force-depends --force-hold libnccl2 libnccl-dev; rm -rf /var/lib/apt/lists/*; \
     getent group 1000 || groupadd --gid 1000 gvm; \
     getent passwd 1000 || useradd --uid 1000 --gid 1000 --home-dir /tmp --no-create-home --shell /usr/sbin/nologin gvm; \
-    python3 -m venv /opt/venv
+    /opt/python/bin/python3 -m venv /opt/venv
 ARG PIP_INDEX_URL
 ARG PIP_EXTRA_INDEX_URL
 WORKDIR /opt/gvm

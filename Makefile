@@ -1,10 +1,7 @@
-# make run and make test set up by themselves: all they need is Linux, make, and Python 3.11, 3.12 or 3.13.
-# Each candidate is run, because a version manager has commands for Pythons that it cannot start here. One that can make
-# a virtual environment with pip comes first.
-IS_SUPPORTED := import sys; sys.exit(not (3, 11) <= sys.version_info < (3, 14))
-first_python = $(shell for each in python3.11 python3.12 python3.13 python3 python; do \
-	$$each -c '$(1)' 2>/dev/null && echo $$each && break; done)
-PYTHON ?= $(or $(call first_python,import ensurepip; $(IS_SUPPORTED)),$(call first_python,$(IS_SUPPORTED)))
+# make run and make test set up by themselves: all they need is Linux, make, and the Python that .python-version names.
+# That is 3.14 because vLLM has no build for a newer one.
+PYTHON_VERSION := $(shell read -r version < .python-version; echo $$version)
+PYTHON ?= python$(PYTHON_VERSION)
 VENV := .venv
 BIN := $(VENV)/bin
 READY := $(VENV)/.ready
@@ -39,15 +36,18 @@ setup: $(READY) ## make the environment (.venv) from the pinned requirements
 # $(call environment,FOLDER,LISTS): a virtual environment with these pins and this clone, by the code of `gvm setup`.
 define environment
 @test "$$(uname -s)" = Linux || { echo "make: training needs Linux, and this is $$(uname -s). $(USE_THE_IMAGE)" >&2; exit 1; }
-@test -x $(1)/bin/python || $(or $(PYTHON),false) -c '$(IS_SUPPORTED)' || { echo "make: found no Python 3.11, 3.12 or" \
-	"3.13; install one, or name it with make PYTHON=... $(USE_THE_IMAGE)" >&2; exit 1; }
-test -x $(1)/bin/python || $(PYTHON) -m venv --without-pip $(1)
+@test ! -e $(1)/bin/python || $(call is_supported,$(1)/bin/python) || { echo "make: $(1) was not made with Python" \
+	"$(PYTHON_VERSION); remove that folder, and run make again" >&2; exit 1; }
+@test -e $(1)/bin/python || $(call is_supported,$(PYTHON)) || { echo "make: found no Python $(PYTHON_VERSION);" \
+	"install it (uv python install $(PYTHON_VERSION)), or name it with make PYTHON=... $(USE_THE_IMAGE)" >&2; exit 1; }
+test -e $(1)/bin/python || $(PYTHON) -m venv --without-pip $(1)
 PYTHONPATH=cli $(1)/bin/python -m gvm_cli.setup --torch-index='$(TORCH_INDEX)' requirements $(2)
 $(1)/bin/python -m pip install --quiet --disable-pip-version-check --no-deps --no-build-isolation --editable .
 endef
+is_supported = case "$$($(1) --version 2>/dev/null)" in "Python $(PYTHON_VERSION)."*) true;; *) false;; esac
 USE_THE_IMAGE := Or use the container image: docker build --target quickstart --tag gvm-quickstart . && docker run --rm --network host gvm-quickstart
 
-$(READY): $(addprefix requirements/,cpu.txt dev.txt torch-cpu.txt torch-cuda.txt) pyproject.toml
+$(READY): $(addprefix requirements/,cpu.txt dev.txt torch-cpu.txt torch-cuda.txt) pyproject.toml .python-version
 	$(call environment,$(VENV),cpu dev)
 	touch $@
 
@@ -57,7 +57,7 @@ run: $(READY) ## train the example: examples/arithmetic.yaml into runs/arithmeti
 # These two need no environment, and run on any system with Python 3.9 or newer. docs/install.md lists their variables.
 RELEASE ?= gvm-operator
 OPERATOR_NAMESPACE ?= gvm-system
-DEPLOY = $(or $(PYTHON),python3) -m tools.deploy $@ --context='$(CONTEXT)' --release='$(RELEASE)' \
+DEPLOY = python3 -m tools.deploy $@ --context='$(CONTEXT)' --release='$(RELEASE)' \
 	--operator-namespace='$(OPERATOR_NAMESPACE)'
 
 deploy: ## build the container images, load them into kind, minikube or k3d or push them to REGISTRY=, and install the operator
@@ -101,7 +101,7 @@ test-newest: $(READY) ## tests and a real run with the newest transformers, TRL 
 
 $(MLFLOW): | $(READY)
 	$(BIN)/python -m venv $(dir $(@D))
-	$(@D)/pip install --quiet mlflow==3.18.2
+	$(@D)/pip install --quiet mlflow==3.19.0
 
 $(OPENENV): | $(READY)
 	$(BIN)/python -m venv $(dir $(@D))

@@ -16,6 +16,6 @@ jobs:
     steps:
     - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
     - uses: actions/setup-python@5fda3b95a4ea91299a34e894583c3862153e4b97 # v7.0.0
-      with: {python-version: "3.11"}
+      with: {python-version-file: .python-version}
     - run: pipx run pip-audit==2.10.1 --disable-pip --require-hashes --progress-spinner off
         $(printf -- '--requirement %s ' requirements/{operator,allocator,cli,torch,trainer,tracking,rollout}.txt)

@@ -22,7 +22,7 @@ jobs:
     - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
     - id: python
       uses: actions/setup-python@5fda3b95a4ea91299a34e894583c3862153e4b97 # v7.0.0
-      with: {python-version: "3.11"}
+      with: {python-version-file: .python-version}
     - uses: actions/cache@27d5ce7f107fe9357f9df03efb73ab90386fccae # v5.0.5
       with:
         path: |
@@ -31,4 +31,4 @@ jobs:
         key: ubuntu-24.04-${{ steps.python.outputs.python-version }}-${{ hashFiles('requirements/*.txt', '.ci/run') }}
     - name: Install Prometheus, and micromamba for the other servers
       run: .github/prepare-runner
-    - run: PYTHON=python3.11 bash .ci/run ${{ matrix.target }}
+    - run: bash .ci/run ${{ matrix.target }}

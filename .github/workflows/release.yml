@@ -16,7 +16,7 @@ jobs:
     - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
       with: {fetch-depth: 0} # the check unpacks earlier releases
     - uses: actions/setup-python@5fda3b95a4ea91299a34e894583c3862153e4b97 # v7.0.0
-      with: {python-version: "3.11"}
+      with: {python-version-file: .python-version}
     - run: make release-check
     - name: The tag is the package's version
       if: github.ref_type == 'tag'

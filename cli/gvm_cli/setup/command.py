@@ -13,7 +13,7 @@ from gvm_checks.compilers import flashinfer_problem, triton_problem
 from gvm_checks.local_gpus import DRIVER, LocalGpus, detect_gpus
 from gvm_cli.packages import bundled_folder
 from gvm_cli.setup import pins, pip
-from gvm_cli.setup.system import SetupError, System
+from gvm_cli.setup.system import PYTHON, SetupError, System
 
 
 def setup(
@@ -114,5 +114,5 @@ def _check_environment(*, is_system_allowed: bool) -> None:
     if sys.prefix == sys.base_prefix and not is_conda and not is_system_allowed:
         raise SetupError(
             f"{prefix} is not a virtual environment, and other programs may need the packages that would be replaced "
-            "(--dry-run lists them); install gvm in one (python3 -m venv .venv), or use --system"
+            f"(--dry-run lists them); install gvm in one (python{PYTHON} -m venv .venv), or use --system"
         )

@@ -5,7 +5,8 @@ import platform
 import sysconfig
 from dataclasses import dataclass
 
-PYTHONS = ("3.11", "3.12", "3.13")
+PYTHON = "3.14"
+"""The newest one that vLLM has builds for."""
 MACHINES = ("x86_64", "aarch64")
 GLIBC = "2.31"
 """The oldest version of the C library for which all pins have wheels."""
@@ -29,7 +30,7 @@ class System:
     glibc: str
     """Empty with another C library, such as Alpine's."""
     python: str
-    """Such as 3.12. Builds that take other wheels than CPython's usual one are named, such as `3.11 (PyPy)`."""
+    """Such as 3.14. Builds that take other wheels than CPython's usual one are named: `3.14 (free-threaded)`."""
 
     @classmethod
     def here(cls) -> "System":
@@ -52,8 +53,11 @@ class System:
             needed, actual = " or ".join(MACHINES), self.machine
         elif not self.glibc or _numbers(self.glibc) < _numbers(GLIBC):
             needed, actual = f"glibc {GLIBC} or newer", f"glibc {self.glibc}" if self.glibc else "another C library"
-        elif self.python not in PYTHONS:
-            needed, actual = f"Python {', '.join(PYTHONS[:-1])} or {PYTHONS[-1]}", f"Python {self.python}"
+        elif self.python != PYTHON:
+            raise SetupError(
+                f"training needs Python {PYTHON}, the newest that vLLM supports, and this is Python {self.python}; "
+                f"install gvm in an environment from python{PYTHON} -m venv or uv venv --seed --python {PYTHON}"
+            )
         else:
             return
         raise SetupError(f"training needs {needed}, and this is {actual}. {_IMAGE}")

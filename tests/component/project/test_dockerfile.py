@@ -150,6 +150,7 @@ def test_every_base_is_a_build_argument_or_an_earlier_stage() -> None:
         "allocator": "python",
         "trainer": "${TRAINER_BASE}",
         "rollout": "${ROLLOUT_BASE}",
+        "cuda-python": "${CUDA_PYTHON}",
         "cuda": "${CUDA_BASE}",
         "quickstart": "rollout",
     }

@@ -1,5 +1,6 @@
 """`gvm setup` and `make setup` decide before they download: the system, the Python, the device, the environment."""
 
+import re
 import shutil
 import subprocess
 import sys
@@ -9,10 +10,10 @@ from pathlib import Path
 import pytest
 
 from gvm_cli.packages import vllm_needs_gpu
-from gvm_cli.setup.system import SetupError, System
+from gvm_cli.setup.system import PYTHON, SetupError, System
 
 ROOT = Path(__file__).parents[3]
-SUPPORTED = System(name="Linux", machine="x86_64", glibc="2.36", python="3.11")
+SUPPORTED = System(name="Linux", machine="x86_64", glibc="2.36", python="3.14")
 L4 = "NVIDIA L4, 23034, 8.9"
 IMAGE = "docker build --target quickstart"
 
@@ -31,8 +32,6 @@ def program(folder: Path, name: str, script: str) -> None:
         ({"glibc": ""}, "and this is another C library"),
         ({"glibc": "2.17"}, "and this is glibc 2.17"),
         ({"glibc": "2.5"}, "and this is glibc 2.5"),
-        ({"python": "3.14"}, "needs Python 3.11, 3.12 or 3.13, and this is Python 3.14"),
-        ({"python": "3.13 (free-threaded)"}, "and this is Python 3.13 (free-threaded)"),
     ],
 )
 def test_unsupported_system_error_gives_the_reason_and_suggests_the_image(
@@ -41,6 +40,18 @@ def test_unsupported_system_error_gives_the_reason_and_suggests_the_image(
     with pytest.raises(SetupError, match=IMAGE) as raised:
         replace(SUPPORTED, **change).check()
     assert expected in str(raised.value)
+
+
+@pytest.mark.parametrize("python", ["3.13", "3.15", "3.14 (free-threaded)"])
+def test_another_python_is_refused_with_the_command_for_the_right_one(python: str) -> None:
+    with pytest.raises(SetupError) as raised:
+        replace(SUPPORTED, python=python).check()
+    assert f"this is Python {python}; install gvm in an environment from python3.14 -m venv" in str(raised.value)
+
+
+def test_setup_make_and_the_images_agree_on_the_python() -> None:
+    assert (ROOT / ".python-version").read_text() == f"{PYTHON}\n"
+    assert set(re.findall(r"=python:([\d.]+)", (ROOT / "Dockerfile").read_text())) == {PYTHON}
 
 
 def gvm_setup(
@@ -99,41 +110,39 @@ def test_the_packages_of_a_python_that_is_no_virtual_environment_are_left_alone(
 
 def make(folder: Path, *arguments: str, system: str = "Linux", **pythons: str) -> subprocess.CompletedProcess[str]:
     """`make setup` on a machine whose Pythons claim these versions, or fail to start like a version manager's."""
-    for name in ("Makefile", "pyproject.toml", "requirements"):
+    for name in ("Makefile", "pyproject.toml", "requirements", ".python-version"):
         (folder / name).symlink_to(ROOT / name)
     path = folder / "bin"
     path.mkdir()
     program(path, "uname", f"echo {system}")
     for name, version in pythons.items():
-        claim = f"import sys; sys.version_info = ({version.replace('.', ', ')}, 0)"
-        run = f'[ "$1" = -c ] && exec {sys.executable} -S -c "{claim}; $2"; echo "made by $0"; exit 1'
+        run = f'[ "$1" = --version ] && echo Python {version}.1 && exit; echo "made by $0"; exit 1'
         program(path, name.replace("_", "."), run if version else "exit 127")
     command = [shutil.which("make"), "setup", *arguments]
     return subprocess.run(command, cwd=folder, env={"PATH": str(path)}, capture_output=True, text=True, check=False)
 
 
-@pytest.mark.parametrize(
-    ("pythons", "expected"),
-    [
-        ({"python3_11": "3.11", "python3_13": "3.13", "python3": "3.13"}, "python3.11"),
-        ({"python3_11": "", "python3_12": "", "python3_13": "3.13"}, "python3.13"),
-        ({"python3": "3.12"}, "python3"),
-        ({"python3": "3.9", "python": "3.13"}, "python"),
-    ],
-)
-def test_make_takes_the_first_supported_python_that_starts(
-    tmp_path: Path, pythons: dict[str, str], expected: str
-) -> None:
-    assert make(tmp_path, **pythons).stdout.splitlines()[-1] == f"made by {tmp_path / 'bin' / expected}"
+@pytest.mark.parametrize(("arguments", "expected"), [([], "python3.14"), (["PYTHON=python"], "python")])
+def test_make_takes_the_python_for_vllm_instead_of_the_default(tmp_path: Path, arguments: list[str], expected: str):
+    done = make(tmp_path, *arguments, python3="3.15", python3_14="3.14", python="3.14")
+    assert done.stdout.splitlines()[-1] == f"made by {tmp_path / 'bin' / expected}"
+
+
+def test_make_leaves_an_environment_of_another_python_alone(tmp_path: Path) -> None:
+    (old := tmp_path / ".venv/bin").mkdir(parents=True)
+    program(old, "python", "echo Python 3.11.2")
+    done = make(tmp_path, python3_14="3.14")
+    assert (done.returncode, done.stdout) == (2, "")
+    assert ".venv was not made with Python 3.14; remove that folder" in done.stderr
 
 
 @pytest.mark.parametrize(
     ("arguments", "machine", "expected"),
     [
-        ([], {}, "found no Python 3.11, 3.12 or 3.13"),
-        ([], {"python3": "3.14", "python": "3.10"}, "found no Python 3.11, 3.12 or 3.13"),
-        (["PYTHON=python3"], {"python3": "3.10", "python3_11": "3.11"}, "found no Python 3.11, 3.12 or 3.13"),
-        ([], {"system": "Darwin", "python3": "3.12"}, "training needs Linux, and this is Darwin"),
+        ([], {}, "found no Python 3.14"),
+        ([], {"python3": "3.15", "python3_14": ""}, "found no Python 3.14"),
+        (["PYTHON=python3"], {"python3": "3.15", "python3_14": "3.14"}, "found no Python 3.14"),
+        ([], {"system": "Darwin", "python3_14": "3.14"}, "training needs Linux, and this is Darwin"),
     ],
 )
 def test_make_stops_at_once_where_it_cannot_work_and_names_the_image(
