@@ -15,7 +15,6 @@ from collections.abc import AsyncIterator, Callable, Iterator
 from contextlib import asynccontextmanager, closing, suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
-from typing import TypeVar
 
 import numpy as np
 from benchmarks.servers import rollout_server
@@ -39,7 +38,6 @@ from gvm_trainer.weight_sync.parity import ParityCheck
 from gvm_trainer.weight_sync.policy_sync import PolicySync
 from gvm_trainer.weight_sync.probes import PROBE_TOKENS, probe_every_server
 
-T = TypeVar("T")
 _ROOT = Path(__file__).parents[1]
 
 
@@ -52,7 +50,7 @@ class _Tensors:
     def declared(self) -> list[WeightShape]:
         return [WeightShape(name, tensor.dtype, tuple(tensor.shape)) for name, tensor in self.tensors.items()]
 
-    async def read(self, use: Callable[[Iterator[tuple[str, Tensor]]], T], **_: bool) -> T:
+    async def read[T](self, use: Callable[[Iterator[tuple[str, Tensor]]], T], **_: bool) -> T:
         return use(iter(self.tensors.items()))
 
 

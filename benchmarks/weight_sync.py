@@ -22,7 +22,7 @@ import urllib.request
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 import torch
 from benchmarks.devices import add_device
@@ -37,8 +37,6 @@ from gvm_cli.run.ports import free_ports
 from gvm_trainer.weight_sync import HttpWeightSync
 from gvm_trainer.weight_sync.contract import WeightShape
 
-T = TypeVar("T")
-
 
 class LoadedWeights:
     """`Weights` that are completely in memory."""
@@ -50,7 +48,7 @@ class LoadedWeights:
         """See `Weights.declared`."""
         return [WeightShape(name, tensor.dtype, tuple(tensor.shape)) for name, tensor in self._named]
 
-    async def read(self, use: Callable[[Iterator[tuple[str, Tensor]]], T], *, trained_only: bool = False) -> T:  # noqa: ARG002  # they were chosen before
+    async def read[T](self, use: Callable[[Iterator[tuple[str, Tensor]]], T], *, trained_only: bool = False) -> T:  # noqa: ARG002  # they were chosen before
         """See `Weights.read`."""
         return await asyncio.to_thread(use, iter(self._named))
 

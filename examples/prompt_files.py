@@ -5,13 +5,11 @@ import json
 import random
 from collections.abc import Callable, Hashable, Iterable, Mapping
 from pathlib import Path
-from typing import TypeVar
 
 Row = dict[str, str]
-Kind = TypeVar("Kind")
 
 
-def draw_prompts(
+def draw_prompts[Kind](
     rng: random.Random,
     counts: Mapping[Kind, int],
     draw_prompt: Callable[[random.Random, Kind], str],

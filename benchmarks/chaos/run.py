@@ -12,7 +12,7 @@ from contextlib import suppress
 from dataclasses import asdict, dataclass, field
 from http.client import HTTPException
 from pathlib import Path
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 from urllib.request import urlopen
 
 import psutil
@@ -23,8 +23,6 @@ from benchmarks.chaos.victims import family, strike
 from gvm_cli.records import local_runs
 from gvm_cli.run import shared_memory
 from gvm_runs.directory import RunDirectory
-
-T = TypeVar("T")
 
 _POLL_SECONDS, _STAGE_POLL_SECONDS = 0.2, 0.02
 _STAGE = re.compile(r'^gvm_stage\{.*stage="(\w+)"\} 1\.0$', re.MULTILINE)
@@ -61,7 +59,7 @@ class DisturbedRun:
     """What was hit, where, and the seconds until the current and the next iteration were finished."""
     segments: set[str] = field(default_factory=set)
     """Shared memory segments that its processes used."""
-    _runner: "subprocess.Popen[bytes]" = field(init=False)
+    _runner: subprocess.Popen[bytes] = field(init=False)
     _was_hit: bool = False
 
     def finish(self, points: Sequence[Point]) -> None:
@@ -127,7 +125,7 @@ class DisturbedRun:
             self._start()
         return code == 0
 
-    def _wait(self, look: Callable[[], T | None], pause: float = _POLL_SECONDS) -> T | None:
+    def _wait[T](self, look: Callable[[], T | None], pause: float = _POLL_SECONDS) -> T | None:
         """Wait until `look` returns something, and return it. None if the run ends first."""
         done, since = -1, time.monotonic()
         while not self._is_over():

@@ -12,7 +12,7 @@ import sys
 from collections.abc import AsyncIterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import asynccontextmanager
-from multiprocessing import Pipe, Process
+from multiprocessing import Pipe, get_context
 from multiprocessing.connection import Connection
 from pathlib import Path
 from typing import Any
@@ -36,7 +36,9 @@ class EngineProcess:
 
     def __init__(self, folder: Path) -> None:
         self._pipe, theirs = Pipe()
-        self._process = Process(target=_serve_engine, args=(folder, theirs, self._pipe), name="engine", daemon=True)
+        self._process = get_context("fork").Process(
+            target=_serve_engine, args=(folder, theirs, self._pipe), name="engine", daemon=True
+        )
         self._process.start()
         theirs.close()
         self._caller = ThreadPoolExecutor(max_workers=1)
@@ -49,7 +51,7 @@ class EngineProcess:
         try:
             self._pipe.send(call)
             return self._pipe.recv()
-        except (EOFError, OSError):
+        except EOFError, OSError:
             print("RuntimeError: the engine has died", file=sys.stderr, flush=True)
             os._exit(1)
 

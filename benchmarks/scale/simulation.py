@@ -81,7 +81,7 @@ class Times:
 @dataclass(eq=False, slots=True)
 class _Sample:
     length: int
-    on_end: Callable[["_Sample"], None]
+    on_end: Callable[[_Sample], None]
     starts: dict[int, int] = field(default_factory=dict)
     """The first block of each version."""
     drawn: int = 0

@@ -51,11 +51,11 @@ class Instant(NamedTuple):
     cpu: float
 
     @classmethod
-    def now(cls) -> "Instant":
+    def now(cls) -> Instant:
         """The current moment."""
         return cls(time.perf_counter(), time.process_time())
 
-    def since(self, earlier: "Instant") -> dict[str, float]:
+    def since(self, earlier: Instant) -> dict[str, float]:
         """Time that has passed."""
         return {"seconds": self.wall - earlier.wall, "cpu_seconds": self.cpu - earlier.cpu}
 

@@ -42,6 +42,6 @@ def _num_rows(data: DataSpec, *, asks_hub: bool) -> int | None:
         if is_here(data):
             return len(open_rows(data, field="spec.dataset").rows)
         total = preview(data, max_rows=1).num_rows if asks_hub and not is_missing(data) else None
-    except (ValueError, ModuleNotFoundError):  # the caller then says that the size is not known
+    except ValueError, ModuleNotFoundError:  # the caller then says that the size is not known
         total = None
     return min(filter(None, (total, data.limit)), default=None)

@@ -39,7 +39,7 @@ def preview(data: DataSpec, *, max_rows: int) -> HubPreview:
         UnknownConfigError: the message lists the configurations.
         ValueError: it cannot be read. The message is the cause.
     """
-    with multiprocessing.Pool(1) as pool:
+    with multiprocessing.get_context("fork").Pool(1) as pool:
         try:
             return pool.apply_async(_stream, (data, max_rows)).get(_DEADLINE_SECONDS)
         except multiprocessing.TimeoutError as error:

@@ -60,7 +60,7 @@ def field_docstrings(model: type[BaseModel]) -> dict[str, str]:
             continue
         try:
             (definition,) = ast.parse(textwrap.dedent(inspect.getsource(base))).body
-        except (OSError, TypeError):  # a subclass that was defined in a notebook or at a prompt
+        except OSError, TypeError:  # a subclass that was defined in a notebook or at a prompt
             continue
         assert isinstance(definition, ast.ClassDef)
         for statements in pairwise(definition.body):

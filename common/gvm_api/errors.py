@@ -28,7 +28,7 @@ class SpecProblem(str):
         return problem
 
     @staticmethod
-    def of(source: Exception | str) -> "SpecProblem":
+    def of(source: Exception | str) -> SpecProblem:
         """The problem in an error or a warning. One that has only a text gets that as its reason."""
         if isinstance(source, SpecError):
             return source.problem
@@ -44,7 +44,7 @@ class SpecProblem(str):
         """The text without the fix."""
         return str(SpecProblem(self.field, self.reason))
 
-    def at(self, field: str) -> "SpecProblem":
+    def at(self, field: str) -> SpecProblem:
         """The same problem about another field, such as the option that supplied the value."""
         return SpecProblem(field, self.reason, self.fix, is_proved=self.is_proved)
 
@@ -75,7 +75,7 @@ class SpecError(ValueError):
         inner = SpecProblem.of(source)
         return cls(field, context + inner.finding, inner.fix) if field or context else cls(*inner.parts)
 
-    def at(self, field: str) -> "SpecError":
+    def at(self, field: str) -> SpecError:
         """The same error about another field."""
         return SpecError(field, self.reason, self.fix)
 

@@ -10,7 +10,7 @@ def read_object(text: str | bytes) -> dict[str, Any] | None:
     """Parse a JSON object, replacing NaN and infinities by null; None if the text is not a JSON object."""
     try:
         value = json.loads(text, parse_constant=lambda _: None, parse_float=_finite)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return None
     return value if isinstance(value, dict) else None
 

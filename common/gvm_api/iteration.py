@@ -233,7 +233,7 @@ class Work(Nested):
     """The part of `generated` in responses that produced no gradient: they were not judged, were not trained on, had an
     advantage of 0, were masked, or were in a skipped update."""
 
-    def __add__(self, other: "Work") -> "Work":
+    def __add__(self, other: Work) -> Work:
         return Work(**{kind: getattr(self, kind) + getattr(other, kind) for kind in Work.model_fields})
 
     @property
@@ -781,5 +781,5 @@ def read_record(text: str | bytes) -> IterationRecord | None:
     value = read_object(text)
     try:
         return None if value is None else IterationRecord.model_validate(current_record(value))
-    except (TypeError, ValidationError):
+    except TypeError, ValidationError:
         return None

@@ -52,7 +52,7 @@ class JobModel:
         return PurePosixPath(COPIES, self.job, self.checkpoint or _DEFAULT)
 
     @property
-    def base(self) -> "JobModel":
+    def base(self) -> JobModel:
         """The model that belongs to this one if it is an adapter, unless that model is on the hub."""
         return JobModel(self.job, f"{self.checkpoint or _DEFAULT}-base")
 

@@ -254,7 +254,7 @@ def _existing_prefix(value: Any, location: Sequence[str | int]) -> tuple[str | i
     for depth, part in enumerate(location):
         try:
             value = value[part]
-        except (LookupError, TypeError):
+        except LookupError, TypeError:
             return tuple(location[:depth])
     return tuple(location)
 

@@ -25,30 +25,30 @@ class Expression:
     evaluate: Callable[[Any], Any]
     cel: str
 
-    def __and__(self, other: "Expression") -> "Expression":
+    def __and__(self, other: Expression) -> Expression:
         return Expression(lambda part: self.evaluate(part) and other.evaluate(part), f"{self.cel} && {other.cel}")
 
-    def __or__(self, other: "Expression") -> "Expression":
+    def __or__(self, other: Expression) -> Expression:
         return Expression(lambda part: self.evaluate(part) or other.evaluate(part), f"({self.cel} || {other.cel})")
 
-    def __invert__(self) -> "Expression":
+    def __invert__(self) -> Expression:
         return Expression(lambda part: not self.evaluate(part), f"!({self.cel})")
 
-    def __add__(self, other: "Expression") -> "Expression":
+    def __add__(self, other: Expression) -> Expression:
         return Expression(lambda part: self.evaluate(part) + other.evaluate(part), f"{self.cel} + {other.cel}")
 
-    def __mul__(self, other: "Expression") -> "Expression":
+    def __mul__(self, other: Expression) -> Expression:
         return Expression(lambda part: self.evaluate(part) * other.evaluate(part), f"({self.cel}) * ({other.cel})")
 
-    def differs(self, other: "Expression") -> "Expression":
+    def differs(self, other: Expression) -> Expression:
         """Whether two values differ."""
         return Expression(lambda part: self.evaluate(part) != other.evaluate(part), f"({self.cel}) != ({other.cel})")
 
-    def __lt__(self, other: "Expression | float") -> "Expression":
+    def __lt__(self, other: Expression | float) -> Expression:
         bound = _operand(other)
         return Expression(lambda part: self.evaluate(part) < bound.evaluate(part), f"{self.cel} < {bound.cel}")
 
-    def __gt__(self, other: "Expression | float") -> "Expression":
+    def __gt__(self, other: Expression | float) -> Expression:
         return _operand(other) < self
 
 

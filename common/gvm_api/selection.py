@@ -1,16 +1,12 @@
 """How often a chosen prompt is sampled, and what it is worth. Allocator, learner and `gvm plan` share this. Pure."""
 
 import math
-from typing import Any, TypeVar, cast
+from typing import Any, cast
 
 from gvm_api.spec import AllocationSpec, JobSpec
 from gvm_api.spec.defaults import SHORT_RESPONSE_TOKENS
 from gvm_api.spec.policies import GROUP as GROUP
 from gvm_api.spec.policies import EstimatorKind, estimator_kind
-
-Rates = TypeVar("Rates", bound=Any)
-"""A number, or an array of them."""
-
 
 PREDICTED_POWER = 2.0
 """Under gvm_auto, a prompt's chance grows with this power of the priority that is predicted for it."""
@@ -20,7 +16,7 @@ _HALF_CHANCE, _STEEPNESS = 0.3, 4.0
 chance falls with this power of its priority."""
 
 
-def broad_weight(priority: Rates, typical: float) -> Rates:
+def broad_weight[Rates: Any](priority: Rates, typical: float) -> Rates:
     """What replaces that power in a broad choice: from 0 to 1, and near 1 unless the priority is far below typical."""
     return cast("Rates", 1.0 / (1.0 + (_HALF_CHANCE * typical / priority) ** _STEEPNESS))
 
@@ -55,7 +51,7 @@ def num_stages(allocation: AllocationSpec) -> int:
     return 1 + (allocation.has_two_stages and allocation.pilot_samples + allocation.revisit_pilot_samples > 0)
 
 
-def accepted_weight(accept_rate: Rates, focus: float = 1.0) -> Rates:
+def accepted_weight[Rates: Any](accept_rate: Rates, focus: float = 1.0) -> Rates:
     """The advantage of an accepted response to a chosen prompt with RAFT, from its rate as estimated before.
 
     The mean gradient of accepted responses is proportional to 1 − p, and their noise is not. At full

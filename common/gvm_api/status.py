@@ -59,7 +59,7 @@ class RoleStatus(Contract):
     """ready/desired, for kubectl's table."""
 
     @classmethod
-    def of(cls, name: str, *, desired: int, ready: int, failed: int) -> "RoleStatus":
+    def of(cls, name: str, *, desired: int, ready: int, failed: int) -> RoleStatus:
         """The counts together with their summary."""
         return cls(name=name, desired=desired, ready=ready, failed=failed, summary=f"{ready}/{desired}")
 
@@ -202,7 +202,7 @@ class JobProgress(Contract):
     variance_reduction: float | None = None
     """With policy gvm_paper: 1 − the variance that the last plan predicted, divided by that of equal sample sizes."""
 
-    def updated(self, **figures: Any) -> "JobProgress":
+    def updated(self, **figures: Any) -> JobProgress:
         """A copy with these values changed and the summary updated.
 
         Fractions are rounded, because kubectl's table shows every digit.

@@ -5,7 +5,7 @@ each finding, so that the findings can be read on a machine and in a cluster ali
 """
 
 import json
-from typing import Final, Literal, Self, TypeVar
+from typing import Final, Literal, Self
 
 from pydantic import Field, ValidationError
 
@@ -27,7 +27,6 @@ PROBE_SAMPLES: Final = 4
 _REFUSAL = "gvm-trial Refusal: "
 
 Trial = Literal["probe", "doctor", "eval"]
-Finding = TypeVar("Finding", bound=Contract)
 
 
 class Interval(Contract):
@@ -137,7 +136,7 @@ def as_line(finding: Contract) -> str:
     return f"{_prefix(type(finding))}{finding.model_dump_json(ensure_ascii=True)}"
 
 
-def read_findings(log: str, kind: type[Finding]) -> list[Finding]:
+def read_findings[Finding: Contract](log: str, kind: type[Finding]) -> list[Finding]:
     """The findings of one kind in a learner's log.
 
     Raises:

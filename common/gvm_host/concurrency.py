@@ -3,9 +3,7 @@
 import asyncio
 from collections.abc import AsyncIterator, Coroutine, Iterable
 from contextlib import asynccontextmanager, suppress
-from typing import Any, TypeVar
-
-T = TypeVar("T")
+from typing import Any
 
 
 @asynccontextmanager
@@ -21,7 +19,7 @@ async def in_background(work: Coroutine[Any, Any, None]) -> AsyncIterator[None]:
 
 
 @asynccontextmanager
-async def beside(work: Coroutine[Any, Any, T]) -> AsyncIterator[asyncio.Task[T]]:
+async def beside[T](work: Coroutine[Any, Any, T]) -> AsyncIterator[asyncio.Task[T]]:
     """Run `work` during a block that awaits its result. If the block fails first, only the block's error is raised."""
     task = asyncio.create_task(work)
     try:
@@ -31,7 +29,7 @@ async def beside(work: Coroutine[Any, Any, T]) -> AsyncIterator[asyncio.Task[T]]
         await asyncio.gather(task, return_exceptions=True)
 
 
-async def gather_or_cancel(coroutines: Iterable[Coroutine[None, None, T]]) -> list[T]:
+async def gather_or_cancel[T](coroutines: Iterable[Coroutine[None, None, T]]) -> list[T]:
     """The results of all tasks. If one fails, its error is raised and the others are cancelled."""
     tasks = [asyncio.create_task(coroutine) for coroutine in coroutines]
     try:

@@ -10,7 +10,6 @@ import time
 from collections.abc import Callable, Sequence
 from fnmatch import fnmatch
 from pathlib import Path
-from typing import TypeVar
 
 from gvm_api.errors import SpecError
 from gvm_api.outages import Outage, OutageError, as_transient
@@ -20,7 +19,6 @@ from gvm_host.model_folder import ADAPTER_CONFIG, VERL_ADAPTER, check_model_file
 
 logger = logging.getLogger(__name__)
 
-T = TypeVar("T")
 
 HUB = "the Hugging Face hub"
 """The hub's name in messages."""
@@ -63,7 +61,7 @@ def download(repository: str, revision: str | None, *, with_weights: bool = True
     return patiently(attempt, outage)
 
 
-def patiently(load: Callable[[], T], outage: Outage) -> T:
+def patiently[T](load: Callable[[], T], outage: Outage) -> T:
     """The result of something that reads from the hub. It is repeated while the hub or the network fails.
 
     Raises:

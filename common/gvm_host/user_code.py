@@ -2,15 +2,13 @@
 
 import os
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 from pydantic import BaseModel
 
 from gvm_api import env
 from gvm_api.errors import SpecError
 from gvm_api.spec import GVMTrainingJob, JobSpec
-
-T = TypeVar("T")
 
 
 def declare_code(spec: JobSpec) -> None:
@@ -86,7 +84,7 @@ def with_code(job: GVMTrainingJob) -> GVMTrainingJob:
     return job.model_copy(update={"spec": spec.model_copy(update=data)})
 
 
-def _with_mounted_paths(part: T) -> T:
+def _with_mounted_paths[T](part: T) -> T:
     """A part of the spec in which every `path` is a `mounted_path`."""
     if isinstance(part, tuple):
         return tuple(_with_mounted_paths(element) for element in part)  # type: ignore[return-value]  # the same tuple

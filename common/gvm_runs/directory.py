@@ -155,7 +155,7 @@ def resumption_after(iteration: int | None) -> str:
 def _paths_by_number(folder: Path, pattern: str) -> dict[int, Path]:
     try:
         matches = [re.fullmatch(pattern, path.name) for path in folder.iterdir()]
-    except (FileNotFoundError, NotADirectoryError):
+    except FileNotFoundError, NotADirectoryError:
         return {}
     return dict(sorted((int(match[1]), folder / match[0]) for match in matches if match))
 

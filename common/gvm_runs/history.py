@@ -74,7 +74,7 @@ class History:
         last = next(index for index, period in enumerate(distinct) if period.last_iteration >= until)
         return cls(distinct[last].job, tuple(distinct[:last]))
 
-    def followed_by(self, job: GVMTrainingJob, *, after: int) -> "History":
+    def followed_by(self, job: GVMTrainingJob, *, after: int) -> History:
         """The history once this job has resumed the run after an iteration."""
         return History(job, (*self.earlier, Period(self.job, after)) if _differ(self.job, job) else self.earlier)
 
@@ -132,7 +132,7 @@ def _period(entry: dict[str, Any]) -> Period:
 def _periods_in(folder: Path) -> list[Period]:
     try:
         return list(map(_period, json.loads((folder / HISTORY).read_bytes())))
-    except (FileNotFoundError, NotADirectoryError):
+    except FileNotFoundError, NotADirectoryError:
         return []
     except (ValueError, LookupError, TypeError) as error:
         raise ValueError(f"{folder / HISTORY}: is damaged; restore it, or delete it to go on without it") from error

@@ -22,6 +22,6 @@ def recorded_commits(run_dir: Path, file: str = OF_POLICY) -> dict[str, str]:
     for checkpoint in reversed(RunDirectory(run_dir).find_checkpoints().values()):
         try:
             return HubCommits.model_validate_json((checkpoint / file).read_bytes(), extra="ignore").commits
-        except (OSError, ValueError):  # a damaged checkpoint is reported when it is loaded
+        except OSError, ValueError:  # a damaged checkpoint is reported when it is loaded
             continue
     return {}

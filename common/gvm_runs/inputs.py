@@ -135,7 +135,7 @@ class ModelInput(Contract):
     num_parameters: int | None = UNSET
     """Of the weights in `base`. None if they are not safetensors, and up to release 0.10.0."""
 
-    def has_weights_of(self, other: "ModelInput") -> bool:
+    def has_weights_of(self, other: ModelInput) -> bool:
         """Whether both have the same weights and adapter, regardless of their paths."""
         return (self.weights, self.adapter) == (other.weights, other.adapter)
 
@@ -155,7 +155,7 @@ class EvaluationInput(Contract):
         """The fingerprint that this set's scores record."""
         return f"{self.rows[:12]}-{self.settings[:12]}"
 
-    def changes_from(self, before: "EvaluationInput") -> str:
+    def changes_from(self, before: EvaluationInput) -> str:
         """What differs, for messages: rows, settings, both, or nothing."""
         return " and ".join(name for name in ("rows", "settings") if getattr(self, name) != getattr(before, name))
 
@@ -211,7 +211,7 @@ class RunInputs(_File):
         """The model that the run started from."""
         return self.replaced_model or self.model
 
-    def code_warnings(self, before: "RunInputs") -> list[str]:
+    def code_warnings(self, before: RunInputs) -> list[str]:
         """A warning if the user's code is not the one that judged the earlier scores."""
         if not before.code or before.code == self.code:
             return []

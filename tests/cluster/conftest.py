@@ -312,7 +312,7 @@ class OperatorProcess:
         self._environment = {**os.environ, **{f"GVM_OPERATOR_{name}": value for name, value in settings.items()}}
         self.process: BaseProcess | None = None
 
-    def start(self) -> "OperatorProcess":
+    def start(self) -> OperatorProcess:
         self.process = self._fork(self._environment, self.log)
         eventually(self.is_healthy, what=f"the operator is healthy; see {self.log}")
         return self

@@ -90,6 +90,6 @@ def test_only_speculation_may_make_a_sample_depend_on_its_batch(tmp_path: Path, 
     finally:
         os.killpg(server.pid, signal.SIGTERM)
         server.wait(timeout=60)
-    print(name, sum(map(list.__eq__, together, apart)), "of", NUM_SAMPLES, "are the same")
+    print(name, sum(map(list.__eq__, together, apart, strict=True)), "of", NUM_SAMPLES, "are the same")
     assert re.search({"fp8": 'cache_dtype="fp8"', "ngram": r"spec_decode_num_drafts_total\S* [1-9]"}[name], shown)
     assert together == apart or name == "ngram", "only speculation may let the batch decide"

@@ -17,7 +17,7 @@ from collections.abc import Callable, Coroutine, Iterator, Sequence
 from contextlib import closing
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 from unittest import mock
 
 import httpx
@@ -60,7 +60,6 @@ from gvm_vllm import engine_facts
 
 pytestmark = pytest.mark.servers
 
-T = TypeVar("T")
 
 EOS = 1
 PROMPT = Prompt(id="0", text="2+3=", token_ids=(5, 13, 6, 17), answer="5")
@@ -206,7 +205,7 @@ def compare(servers: Servers, url: str, model: Qwen2ForCausalLM) -> Difference:
     return Difference(gaps.mean(), gaps.max(), len(gaps))
 
 
-async def call(url: str, step: Callable[[ServerControl], Coroutine[Any, Any, T]]) -> T:
+async def call[T](url: str, step: Callable[[ServerControl], Coroutine[Any, Any, T]]) -> T:
     async with httpx.AsyncClient() as http:
         return await step(ServerControl(http, url, timeout_seconds=10))
 
@@ -568,7 +567,7 @@ class OwnServer(NamedTuple):
     """A server with vLLM's LoRA support, which the last test stops."""
 
     url: str
-    process: "subprocess.Popen[bytes]"
+    process: subprocess.Popen[bytes]
 
 
 @pytest.fixture(scope="module")

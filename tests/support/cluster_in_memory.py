@@ -425,7 +425,7 @@ class FakeOperator:
         self.settings = Operator(**{"images": Images(), "neighbours": Neighbours(operator="gvm-system"), **settings})
         self.decision = ReconcileResult()
 
-    def refresh(self) -> "FakeOperator":
+    def refresh(self) -> FakeOperator:
         for kind in (KIND, *CHILD_KINDS, KUEUE_WORKLOAD):
             listing = self.cluster.list(kind)
             self.cache.replace_all(kind, listing.items, listing.resource_version)

@@ -96,7 +96,7 @@ def running(folder: Path, program: str, flags: dict[str, object]) -> Iterator[su
             process.kill()
 
 
-def wait_until_ready(port: int, process: "subprocess.Popen[bytes]", log: Path) -> None:
+def wait_until_ready(port: int, process: subprocess.Popen[bytes], log: Path) -> None:
     deadline = time.monotonic() + START_SECONDS
     while True:
         with contextlib.suppress(httpx.HTTPError):

@@ -24,7 +24,6 @@ ADVICE = (
 def unpack(archive: Path, folder: Path) -> Path:
     """Unpack an archive into `folder`, and return `folder`."""
     with tarfile.open(archive) as packed:
-        packed.extraction_filter = getattr(tarfile, "data_filter", None)  # Python 3.11.2, as in Debian 12, has none
         packed.extractall(folder)
     return folder
 

@@ -57,7 +57,7 @@ def fork_python_modules(*, also_shown: Sequence[str] = ()) -> None:
     subprocess.Popen._execute_child = _execute_child  # type: ignore[attr-defined]
 
 
-def _execute_child(self: "subprocess.Popen[Any]", *arguments: Any) -> None:
+def _execute_child(self: subprocess.Popen[Any], *arguments: Any) -> None:
     call = inspect.signature(_COLD).bind(self, *arguments).arguments
     if _program(call["args"]) is None:
         _COLD(self, *arguments)

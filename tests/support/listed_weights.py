@@ -2,14 +2,11 @@
 
 import asyncio
 from collections.abc import Callable, Iterable, Iterator
-from typing import TypeVar
 
 import torch
 from torch import Tensor
 
 from gvm_trainer.weight_sync.contract import WeightShape
-
-T = TypeVar("T")
 
 WEIGHTS = [
     ("embed", torch.arange(12.0).reshape(3, 4)),
@@ -27,5 +24,5 @@ class ListedWeights:
     def declared(self) -> list[WeightShape]:
         return [WeightShape(name, tensor.dtype, tuple(tensor.shape)) for name, tensor in self._named]
 
-    async def read(self, use: Callable[[Iterator[tuple[str, Tensor]]], T], *, trained_only: bool = False) -> T:
+    async def read[T](self, use: Callable[[Iterator[tuple[str, Tensor]]], T], *, trained_only: bool = False) -> T:
         return await asyncio.to_thread(use, iter(self._named))

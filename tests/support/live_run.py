@@ -147,7 +147,7 @@ class Run:
         with (self.folder / "metrics.jsonl").open("a") as file:
             file.writelines(json.dumps(metrics_line(i)) + "\n" for i in iterations)
 
-    def fill(self, num_iterations: int = 2) -> "Run":
+    def fill(self, num_iterations: int = 2) -> Run:
         """What a learner has written after some iterations."""
         self.append(*range(num_iterations + 1))
         self.put(f"plans/{num_iterations:06}.json", plan(num_iterations))
@@ -179,7 +179,7 @@ class Learner:
             trust_env=False,
         )
 
-    def __enter__(self) -> "Learner":
+    def __enter__(self) -> Learner:
         body = {"allocation": {"policy": "gvm_auto", "samplesPerPrompt": 4}}
         self.http.put(self.url, json=body).raise_for_status()
         return self

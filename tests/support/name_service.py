@@ -3,9 +3,7 @@
 import asyncio
 import socket
 from collections.abc import Callable, Coroutine
-from typing import Any, TypeVar
-
-T = TypeVar("T")
+from typing import Any
 
 
 class NameService(asyncio.SelectorEventLoop):
@@ -28,7 +26,7 @@ class NameService(asyncio.SelectorEventLoop):
         return [(socket.AF_INET, socket.SOCK_STREAM, 6, "", (address, port)) for address in self.addresses]
 
 
-def run_with(names: NameService, main: Callable[[], Coroutine[Any, Any, T]], *, seconds: float = 20.0) -> T:
+def run_with[T](names: NameService, main: Callable[[], Coroutine[Any, Any, T]], *, seconds: float = 20.0) -> T:
     """Run `main()` on the loop; what takes longer than `seconds` hangs."""
 
     async def limited() -> T:

@@ -116,6 +116,6 @@ def processes_of(run_dir: Path) -> list[psutil.Process]:
             shown = [*process.cmdline(), *process.environ().values()]  # a fork has its variables in the command line
             if str(run_dir) in " ".join(shown) and process.pid != os.getpid():
                 processes.append(process)
-        except (psutil.AccessDenied, psutil.NoSuchProcess, psutil.ZombieProcess):
+        except psutil.AccessDenied, psutil.NoSuchProcess, psutil.ZombieProcess:
             continue
     return processes

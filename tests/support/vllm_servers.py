@@ -11,7 +11,7 @@ import torch
 from gvm_operator.children.containers import MIDDLEWARE
 
 
-def start_server(policy: Path, port: int, backend: str, log: Path, *options: str) -> "subprocess.Popen[bytes]":
+def start_server(policy: Path, port: int, backend: str, log: Path, *options: str) -> subprocess.Popen[bytes]:
     env = os.environ | {
         "GVM_PORT": str(port),
         "VLLM_SERVER_DEV_MODE": "1",

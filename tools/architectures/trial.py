@@ -7,7 +7,6 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
-from typing import TypeVar
 
 import numpy as np
 import torch
@@ -25,7 +24,6 @@ from gvm_trainer.weight_sync.fingerprints import ExpectedWeights
 from tools.architectures.served_model import ServedModel
 from tools.architectures.tiny_model import write_tiny_model
 
-T = TypeVar("T")
 Weights = Mapping[str, Tensor]
 
 WAYS = ("all_weights", "nccl", "adapter")
@@ -188,7 +186,7 @@ def _step(failure: str) -> Iterator[None]:
         raise StepError(failure) from error
 
 
-def _attempt(action: Callable[[], T]) -> T | str:
+def _attempt[T](action: Callable[[], T]) -> T | str:
     """The result, or else what has failed."""
     try:
         return action()

@@ -5,7 +5,7 @@ Widths and heights are in Grafana's grid, which is 24 wide. Units are Grafana's 
 
 from collections.abc import Mapping, Sequence
 from string import ascii_uppercase
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 from grafana_foundation_sdk.builders import (
     bargauge,
@@ -53,7 +53,6 @@ Buckets = heatmap.Panel
 States = statetimeline.Panel
 Bars = bargauge.Panel
 Table = table.Panel
-Panel = TypeVar("Panel", Number, Lines, Curves, Buckets, States, Bars, Table)
 
 
 class Query(NamedTuple):
@@ -231,7 +230,7 @@ def column(
     return panel.override_by_name(title, properties)
 
 
-def _framed(
+def _framed[Panel: (Number, Lines, Curves, Buckets, States, Bars, Table)](
     panel: Panel,
     frame: Frame,
     queries: Sequence[Query],

@@ -140,7 +140,7 @@ def _num_cpus(cpu_max: Path = Path("/sys/fs/cgroup/cpu.max")) -> float:
     try:
         quota, period = cpu_max.read_text().split()
         return min(num_cores, int(quota) / int(period))
-    except (OSError, ValueError):  # another version of cgroups, or "max"
+    except OSError, ValueError:  # another version of cgroups, or "max"
         return num_cores
 
 

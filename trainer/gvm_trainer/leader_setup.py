@@ -8,7 +8,6 @@ from contextlib import AsyncExitStack
 from dataclasses import dataclass, replace
 from functools import cached_property, partial
 from pathlib import Path
-from typing import TypeVar
 
 from transformers import PreTrainedTokenizerBase
 
@@ -63,7 +62,6 @@ from gvm_trainer.steps.checkpointing import go_back, prepare, uploader_of
 
 logger = logging.getLogger(__name__)
 
-_T = TypeVar("_T")
 _SFT_AGAIN = SpecProblem(
     "spec.sft", "a release before 0.10.0 began this phase with other examples, so it starts again from the first step"
 )
@@ -262,7 +260,7 @@ class LeaderSetup:
         arguments = run_arguments(self.job, RunDirectory(self.settings.run_dir))
         return [finding.for_run(arguments) for finding in findings(self.spec, lines)]
 
-    async def _when_available(self, start: Callable[[], Awaitable[_T]], what: str, condition: LearnerCondition) -> _T:
+    async def _when_available[T](self, start: Callable[[], Awaitable[T]], what: str, condition: LearnerCondition) -> T:
         outage = self._startup.outage(what, has_worked=self.records.metrics.exists(), condition=condition)
         with as_invalid_input():
             async with self._startup.reporting(self.peers.allocator):

@@ -22,11 +22,11 @@ _REFUSAL = "this server needs the job's token\n"
 class JobToken:
     """Answers with 401 before it reads the body, and passes requests with the token to the server."""
 
-    def __init__(self, app: "ASGIApp") -> None:
+    def __init__(self, app: ASGIApp) -> None:
         self._app = app
         self._expected = f"Bearer {env.require(env.ALLOCATOR_TOKEN)}".encode()
 
-    async def __call__(self, scope: "Scope", receive: "Receive", send: "Send") -> None:
+    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         """Serve one request (ASGI)."""
         if scope["type"] == "lifespan" or scope["path"] in OPEN_PATHS or self._has_token(scope):
             await self._app(scope, receive, send)
@@ -34,5 +34,5 @@ class JobToken:
             refusal = PlainTextResponse(_REFUSAL, HTTPStatus.UNAUTHORIZED, {"WWW-Authenticate": "Bearer"})
             await refusal(scope, receive, send)
 
-    def _has_token(self, scope: "Scope") -> bool:
+    def _has_token(self, scope: Scope) -> bool:
         return hmac.compare_digest(dict(scope["headers"]).get(b"authorization", b""), self._expected)

@@ -10,7 +10,7 @@ if TYPE_CHECKING:
 _PROGRESS = ("vllm:generation_tokens", "vllm:prompt_tokens")
 
 
-def describe(config: "VllmConfig") -> dict[str, int | str | None]:
+def describe(config: VllmConfig) -> dict[str, int | str | None]:
     """The answer to `GET /gvm/v1/info`. What a server does not have, or does not use, is None."""
     from vllm import __version__
 

@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 class ImageInputs:
     """Processes each image of a call once, when its first row needs it."""
 
-    def __init__(self, engine: "EngineClient", call: Call) -> None:
+    def __init__(self, engine: EngineClient, call: Call) -> None:
         self._engine, self._call = engine, call
         self.tasks: dict[int, asyncio.Task[Any]] = {}
         """The processing task of each image. The caller cancels them when the call ends."""

@@ -40,13 +40,13 @@ PATH = "/gvm/v1/prefetch"
 class PrefetchEndpoint:
     """Answers `PATH`, and passes all other requests to the server's own routes."""
 
-    def __init__(self, app: "ASGIApp") -> None:
+    def __init__(self, app: ASGIApp) -> None:
         self._app = app
         self._prefetched: list[Path] = []
         self._relay: FileServer | None = None
         delete_abandoned()
 
-    async def __call__(self, scope: "Scope", receive: "Receive", send: "Send") -> None:
+    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         """Serve one request (ASGI)."""
         if (scope["type"], scope.get("method"), scope.get("path")) != ("http", "POST", PATH):
             await self._app(scope, receive, send)

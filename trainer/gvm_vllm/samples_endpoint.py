@@ -50,10 +50,10 @@ _PAUSED_SECONDS = 0.05
 class SamplesEndpoint:
     """Answers `PATH`, `INFO_PATH` and the route of fingerprints, and passes all other requests to vLLM's routes."""
 
-    def __init__(self, app: "ASGIApp") -> None:
+    def __init__(self, app: ASGIApp) -> None:
         self._app = app
 
-    async def __call__(self, scope: "Scope", receive: "Receive", send: "Send") -> None:
+    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         """Serve one request (ASGI)."""
         route = (scope.get("method"), scope.get("path"))
         if route == ("POST", PATH):
@@ -66,7 +66,7 @@ class SamplesEndpoint:
         else:
             await self._app(scope, receive, send)
 
-    async def _sample(self, scope: "Scope", receive: "Receive", send: "Send") -> None:
+    async def _sample(self, scope: Scope, receive: Receive, send: Send) -> None:
         engine: EngineClient = scope["app"].state.engine_client
         try:
             options = read_options(scope["query_string"])
@@ -86,7 +86,7 @@ class _Answer:
 
     def __init__(
         self,
-        engine: "EngineClient",
+        engine: EngineClient,
         call: Call,
         options: Options,
         params: list[SamplingParams],
@@ -102,7 +102,7 @@ class _Answer:
         # There is at most one line per row, and the number of rows is limited, so a slow client only affects itself.
         self._lines: asyncio.Queue[bytes | None] = asyncio.Queue()
 
-    async def stream(self, receive: "Receive", send: "Send") -> None:
+    async def stream(self, receive: Receive, send: Send) -> None:
         tasks = [asyncio.create_task(self._draw(row)) for row in range(len(self._call.rows))]
         tasks.append(asyncio.create_task(self._watch(receive)))
         if self._options.heartbeat is not None:
@@ -132,7 +132,7 @@ class _Answer:
             line = self._lines.get_nowait()
         return None
 
-    async def _watch(self, receive: "Receive") -> None:
+    async def _watch(self, receive: Receive) -> None:
         while (await receive())["type"] != "http.disconnect":
             pass
         self._lines.put_nowait(None)
@@ -186,7 +186,7 @@ class _Answer:
         return line
 
 
-def _line(row: int, output: "CompletionOutput") -> SampleLine | ErrorLine:
+def _line(row: int, output: CompletionOutput) -> SampleLine | ErrorLine:
     if output.finish_reason not in ("stop", "length"):
         return ErrorLine(row, f"ended by {output.finish_reason!r}")
     logprobs = output.logprobs.logprobs  # flat: one number per token
@@ -216,7 +216,7 @@ def _sampling_params(call: Call, row: int) -> SamplingParams:
     )
 
 
-async def _read_body(receive: "Receive") -> bytes:
+async def _read_body(receive: Receive) -> bytes:
     """Read the request's body.
 
     Raises BadCallError if it is too long, and ConnectionResetError if the client disconnects while sending it.
@@ -235,7 +235,7 @@ async def _read_body(receive: "Receive") -> bytes:
     return b"".join(chunks)
 
 
-async def _cancel(tasks: Iterable["asyncio.Task[Any]"]) -> None:
+async def _cancel(tasks: Iterable[asyncio.Task[Any]]) -> None:
     """Cancel the tasks, which aborts their rows in the engine."""
     tasks = list(tasks)
     for task in tasks:

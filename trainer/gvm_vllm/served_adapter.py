@@ -36,10 +36,10 @@ def _folder() -> Path:
 class AdapterAsPolicy:
     """Makes the served model's name mean the model with its adapter. ASGI middleware for `--middleware`."""
 
-    def __init__(self, app: "ASGIApp") -> None:
+    def __init__(self, app: ASGIApp) -> None:
         self._app = app
 
-    async def __call__(self, scope: "Scope", receive: "Receive", send: "Send") -> None:
+    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         """Register the adapter when the server starts, and pass all requests through (ASGI)."""
         if scope["type"] == "lifespan":
             models = scope["app"].state.openai_serving_models

@@ -56,7 +56,7 @@ class Shard:
     """Where the file is on the learner's machine. A server on the same machine links it instead of downloading it."""
 
     @classmethod
-    def from_wire(cls, wire: dict[str, Any]) -> "Shard":
+    def from_wire(cls, wire: dict[str, Any]) -> Shard:
         """Read one element of the announcement's `shards`.
 
         Raises:
@@ -149,7 +149,7 @@ def verify(shard: Shard, path: Path, *, with_hash: bool = True) -> None:
         raise WeightsRejectedError(f"{shard.location}: BLAKE3 hash is {digest}, announced was {shard.blake3}")
 
 
-def iterate_tensors(paths: Sequence[Path], shards: Sequence[Shard]) -> Iterator[tuple[str, "torch.Tensor"]]:
+def iterate_tensors(paths: Sequence[Path], shards: Sequence[Shard]) -> Iterator[tuple[str, torch.Tensor]]:
     """Yield the tensors in the announced order, one in memory at a time (CPU, memory-mapped)."""
     for path, shard in zip(paths, shards, strict=True):
         with safe_open(path, framework="pt", device="cpu") as file:

@@ -15,10 +15,10 @@ GRACE_SECONDS = 3
 class LimitedShutdown:
     """Sets the limit when the server starts, and passes all requests through."""
 
-    def __init__(self, app: "ASGIApp") -> None:
+    def __init__(self, app: ASGIApp) -> None:
         self._app = app
 
-    async def __call__(self, scope: "Scope", receive: "Receive", send: "Send") -> None:
+    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         """Serve one request (ASGI)."""
         if scope["type"] == "lifespan":
             scope["app"].state.server.config.timeout_graceful_shutdown = GRACE_SECONDS

@@ -3,16 +3,13 @@
 import logging
 from collections.abc import Callable
 from pathlib import Path
-from typing import Generic, TypeVar
-
-T = TypeVar("T")
 
 logger = logging.getLogger(__name__)
 
 _MOST_BYTES = 2**26
 
 
-class KeptFile(Generic[T]):
+class KeptFile[T]:
     """The parsed content of the last requested file. Not safe to call from several threads.
 
     Args:

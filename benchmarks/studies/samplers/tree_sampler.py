@@ -36,7 +36,7 @@ class _Likely(NamedTuple):
     """The cumulative distribution of the whole vocabulary, at each of these tokens."""
 
     @classmethod
-    def of(cls, logits: Tensor) -> "_Likely":
+    def of(cls, logits: Tensor) -> _Likely:
         probabilities = logits.softmax(-1)
         cumulated = probabilities.cumsum(-1, dtype=torch.float64).numpy()
         tokens = np.flatnonzero(probabilities.numpy() > _LIKELY)

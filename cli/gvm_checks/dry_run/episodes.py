@@ -44,7 +44,7 @@ class Attempt(NamedTuple):
 
 async def try_episodes(
     request: Request,
-    tokenizer: "PreTrainedTokenizerBase | None",
+    tokenizer: PreTrainedTokenizerBase | None,
     writer: Writer,
     examples: Sequence[Example],
     say: Callable[[Finding], None],
@@ -107,7 +107,7 @@ def _attempt(example: Example, reply: str, kind: ResponseKind, writer: Writer, *
 
 async def _play_episodes(
     request: Request,
-    tokenizer: "PreTrainedTokenizerBase | None",
+    tokenizer: PreTrainedTokenizerBase | None,
     writer: Writer,
     examples: Sequence[Example],
     say: Callable[[Finding], None],
@@ -163,7 +163,7 @@ def _failure_finding(error: ValueError, request: Request, name: str) -> Finding:
 class _Script:
     """A policy that writes one text, and ends its turn."""
 
-    tokenizer: "PreTrainedTokenizerBase"
+    tokenizer: PreTrainedTokenizerBase
     text: str
     max_tokens: int
     read: ModelInput = ()

@@ -62,7 +62,7 @@ class Finding(NamedTuple):
     seconds: float = 0.0
 
     @classmethod
-    def of(cls, source: ValueError | str) -> "Finding":
+    def of(cls, source: ValueError | str) -> Finding:
         """A problem for an error, and otherwise a warning."""
         return cls("warning" if isinstance(source, str) else "problem", SpecProblem.of(source))
 
@@ -72,7 +72,7 @@ class Finding(NamedTuple):
         return json.dumps([self.kind, text.parts, text.is_proved, self.seconds])
 
     @classmethod
-    def from_line(cls, line: bytes) -> "Finding":
+    def from_line(cls, line: bytes) -> Finding:
         """The finding of which `as_line` wrote this."""
         kind, parts, is_proved, seconds = json.loads(line)
         return cls(kind, SpecProblem(*parts, is_proved=is_proved), seconds)

@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 
 
 async def try_objective(
-    request: Request, tokenizer: "PreTrainedTokenizerBase | None", say: Callable[[Finding], None]
+    request: Request, tokenizer: PreTrainedTokenizerBase | None, say: Callable[[Finding], None]
 ) -> None:
     """Try the parts of `algorithm` that the user provides."""
     await _try_teacher(request, tokenizer, say)
@@ -23,7 +23,7 @@ async def try_objective(
 
 
 async def _try_teacher(
-    request: Request, tokenizer: "PreTrainedTokenizerBase | None", say: Callable[[Finding], None]
+    request: Request, tokenizer: PreTrainedTokenizerBase | None, say: Callable[[Finding], None]
 ) -> None:
     """Compare vocabularies and end tokens. Never downloads weights."""
     if (teacher := request.spec.algorithm.teacher) is None:
@@ -48,7 +48,7 @@ async def _try_teacher(
         say(Finding("warning", str(error)))
 
 
-def _compare_files(request: Request, tokenizer: "PreTrainedTokenizerBase", say: Callable[[Finding], None]) -> None:
+def _compare_files(request: Request, tokenizer: PreTrainedTokenizerBase, say: Callable[[Finding], None]) -> None:
     from gvm_tasks.prompts.tokenizer import load_tokenizer
     from gvm_trainer.factory.checks import check_tokens
 

@@ -59,7 +59,7 @@ class Example(NamedTuple):
 
 
 def try_prompts(
-    request: Request, tokenizer: "PreTrainedTokenizerBase | None", say: Callable[[Finding], None]
+    request: Request, tokenizer: PreTrainedTokenizerBase | None, say: Callable[[Finding], None]
 ) -> list[Example]:
     """The first, middle and last row of each data set on this machine. None at all if a row is faulty."""
     spec = request.spec
@@ -81,7 +81,7 @@ def try_prompts(
 
 
 def _examples(
-    request: Request, tokenizer: "PreTrainedTokenizerBase | None", say: Callable[[Finding], None]
+    request: Request, tokenizer: PreTrainedTokenizerBase | None, say: Callable[[Finding], None]
 ) -> list[Example]:
     spec = request.spec
     problems = read_problems(spec, request.pins, is_wanted=is_here)

@@ -20,7 +20,7 @@ _LONGEST_SHOWN, _SHORTEST_PART = 3000, 200
 _MOST_SEQUENCES = 3
 
 
-def shown_prompt(where: str, token_ids: ModelInput, tokenizer: "PreTrainedTokenizerBase") -> Finding:
+def shown_prompt(where: str, token_ids: ModelInput, tokenizer: PreTrainedTokenizerBase) -> Finding:
     """A prompt as its tokens spell it, which also shows what the tokenizer has lost."""
     text = str(tokenizer.decode(list(token_ids), skip_special_tokens=False, clean_up_tokenization_spaces=False))
     if placed := placed_in(token_ids):
@@ -32,7 +32,7 @@ def shown_prompt(where: str, token_ids: ModelInput, tokenizer: "PreTrainedTokeni
 
 
 def shown_example(
-    where: str, sequences: Sequence[Sequence[tuple[TokenIds, bool]]], tokenizer: "PreTrainedTokenizerBase"
+    where: str, sequences: Sequence[Sequence[tuple[TokenIds, bool]]], tokenizer: PreTrainedTokenizerBase
 ) -> Finding:
     """An example of `sft`. Each of its sequences consists of parts, which are learned or not."""
     lengths = [(len(tokens), is_learned) for parts in sequences for tokens, is_learned in parts]
@@ -71,7 +71,7 @@ def _indented(text: str) -> str:
 
 
 def lost_text(
-    problems: Problems, pairs: Sequence[tuple[Problem, Prompt]], tokenizer: "PreTrainedTokenizerBase"
+    problems: Problems, pairs: Sequence[tuple[Problem, Prompt]], tokenizer: PreTrainedTokenizerBase
 ) -> Iterator[str]:
     """Columns that the chat template cuts or changes, and characters that the tokenizer does not know."""
     for problem, prompt in pairs:

@@ -28,7 +28,7 @@ class ResponseLimit:
     """A job's limits. An evaluation set, which `evaluation_set` names, may have its own."""
 
     spec: JobSpec
-    tokenizer: "PreTrainedTokenizerBase"
+    tokenizer: PreTrainedTokenizerBase
 
     def long_answers(self, task: Task, part: RewardPart, evaluation_set: str | None) -> Iterator[SpecProblem]:
         """A warning that counts the rows whose shortest correct response does not fit, for a built-in reward."""

@@ -37,7 +37,7 @@ _Say = Callable[[Finding], None]
 
 
 async def try_sft(
-    request: Request, tokenizer: "PreTrainedTokenizerBase | None", loaded: Iterable[str], say: _Say
+    request: Request, tokenizer: PreTrainedTokenizerBase | None, loaded: Iterable[str], say: _Say
 ) -> None:
     """Name the rows that are left out or rejected. `loaded` names the reward's parts that work on this machine."""
     spec = request.spec
@@ -118,7 +118,7 @@ def _untokenised(spec: JobSpec, say: _Say, on_progress: OnProgress) -> tuple[str
 
 
 def _tokenised(
-    spec: JobSpec, tokenizer: "PreTrainedTokenizerBase", say: _Say, on_progress: OnProgress
+    spec: JobSpec, tokenizer: PreTrainedTokenizerBase, say: _Say, on_progress: OnProgress
 ) -> tuple[str, Iterator[_Response]]:
     # These need transformers.
     from gvm_tasks.prompts.lazy_prompts import rendered_prompt

@@ -24,7 +24,7 @@ _TEMPLATES = ("*.jinja", "chat_template.json")
 DOWNLOAD_SECONDS = 20.0
 
 
-def find_tokenizer(request: Request, say: Callable[[Finding], None]) -> "PreTrainedTokenizerBase | None":
+def find_tokenizer(request: Request, say: Callable[[Finding], None]) -> PreTrainedTokenizerBase | None:
     """The tokenizer that the learner will load. None if there is nothing to render, or after saying why."""
     spec, model = request.spec, request.spec.model
     if not all(map(is_here, spec.dataset.sets)) and spec.environment is None and spec.algorithm.teacher is None:
@@ -57,13 +57,13 @@ def find_tokenizer(request: Request, say: Callable[[Finding], None]) -> "PreTrai
     return None
 
 
-def weights_folder(model: ModelSpec, tokenizer: "PreTrainedTokenizerBase") -> str:
+def weights_folder(model: ModelSpec, tokenizer: PreTrainedTokenizerBase) -> str:
     """The folder with the configuration of the model or of an adapter's base. It need not have the weights."""
     base = base_of(model.path)
     return base[0] if base and Path(base[0]).is_dir() else str(tokenizer.name_or_path)
 
 
-def num_embeddings(model: ModelSpec, tokenizer: "PreTrainedTokenizerBase") -> int | None:
+def num_embeddings(model: ModelSpec, tokenizer: PreTrainedTokenizerBase) -> int | None:
     """The size of the model's vocabulary. None if its configuration is not on this machine."""
     if not (file := Path(weights_folder(model, tokenizer), "config.json")).is_file():
         return None

@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 class Writer:
     """Writes responses in place of the job's policy. Without a tokenizer, their tokens are bytes."""
 
-    def __init__(self, spec: JobSpec, tokenizer: "PreTrainedTokenizerBase | None" = None) -> None:
+    def __init__(self, spec: JobSpec, tokenizer: PreTrainedTokenizerBase | None = None) -> None:
         self.stops: Sequence[str] = spec.rollout.stop
         self._tokenizer = tokenizer
         if tokenizer is not None:

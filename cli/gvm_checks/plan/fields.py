@@ -1,7 +1,7 @@
 """Other values for the fields of a job, with which the plan tries it. Pure."""
 
 from functools import cache
-from typing import Any, TypeVar
+from typing import Any
 
 from pydantic import BaseModel
 from pydantic.alias_generators import to_snake
@@ -10,12 +10,11 @@ from gvm_api.job_file.changes import as_in_job
 
 Fields = dict[str, Any]
 """Values of a job by their path below spec, e.g. learner.zeroStage."""
-Part = TypeVar("Part", bound=BaseModel)
 
 _attribute = cache(to_snake)
 
 
-def with_fields(part: Part, fields: Fields) -> Part:
+def with_fields[Part: BaseModel](part: Part, fields: Fields) -> Part:
     """A copy with other values. It is not validated, which would take too long for thousands of candidates."""
     changes: dict[str, Any] = {}
     sections: dict[str, Fields] = {}

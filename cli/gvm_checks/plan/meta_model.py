@@ -114,6 +114,6 @@ def _rotates_without_copies(layer: Any) -> bool:
     with torch.enable_grad(), torch.autograd.graph.saved_tensors_hooks(saved.append, lambda nothing: nothing):
         try:
             rotate(heads, heads, angles, angles)
-        except (TypeError, RuntimeError):  # it takes other arguments than Llama's
+        except TypeError, RuntimeError:  # it takes other arguments than Llama's
             return False
     return all(tensor._base is angles for tensor in saved)

@@ -111,7 +111,7 @@ class ModelShape:
     takes_rows: bool = False
     """Whether the learner is known to pack its sequences without padding, which sharing prefixes needs."""
     details: LayerDetails = field(default_factory=LayerDetails)
-    auxiliary: "tuple[ModelShape, ...]" = ()
+    auxiliary: tuple[ModelShape, ...] = ()
     """Other frozen models that the learner runs on every trained token, besides the reference policy."""
 
     @property
@@ -132,7 +132,7 @@ class ModelShape:
         """Whether the plan has no formula for some kind of its layers, so that its guess may be far too low."""
         return self.details.unmeasured_factor >= _OTHER_LAYER_FACTOR
 
-    def in_job(self, spec: JobSpec) -> "ModelShape":
+    def in_job(self, spec: JobSpec) -> ModelShape:
         """The shape as this job's learner runs it."""
         if self.details.pads_images and spec.has_images and spec.rollout.resources.num_gpus:
             return replace(self, details=replace(self.details, is_padded=True))

@@ -69,7 +69,7 @@ def allocate(
         else:
             coefficients = choose(PromptStatistics(accept_rate=p, grad_norm=G), settings)
             sizes = apportion(coefficients, budget, floor=floor, cap=cap)
-        output = msgspec.json.Encoder().encode_lines(map(SizeLine, ids, sizes.tolist()))
+        output = msgspec.json.Encoder().encode_lines(map(SizeLine, ids, sizes.tolist(), strict=True))
     except OverflowError:
         _refuse(f"one of --budget {budget}, --min {floor} and --max {cap} is above 2**53; lower it")
     except ValueError as error:

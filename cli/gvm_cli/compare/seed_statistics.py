@@ -30,7 +30,7 @@ class Interval:
     values: tuple[float, ...] = ()
     """The numbers whose mean it is. Empty for a difference of unpaired seeds."""
 
-    def if_meaningful(self, *, num_seeds: int, scale: float) -> "Interval":
+    def if_meaningful(self, *, num_seeds: int, scale: float) -> Interval:
         """The same, but without the interval if it has too few seeds, no width, or more than the scale's."""
         is_meaningful = num_seeds >= FEWEST_SEEDS and 10.0**-_DIGITS < 2 * self.half <= scale
         return self if is_meaningful else replace(self, half=np.nan)
@@ -84,13 +84,13 @@ class Curves:
     def __len__(self) -> int:
         return len(self.cost)
 
-    def means(self, rows: ArrayLike) -> "Curves":
+    def means(self, rows: ArrayLike) -> Curves:
         """One mean curve for each list of runs in `rows`, shape (means, runs). A list may repeat a run."""
         weights = np.eye(len(self))[np.asarray(rows)].mean(axis=1)
         return Curves(weights @ self.cost, weights @ self.score, self.limit)
 
     @property
-    def mean(self) -> "Curves":
+    def mean(self) -> Curves:
         """The mean curve of all runs."""
         return self.means([range(len(self))])
 

@@ -119,9 +119,9 @@ def states_the_answer(table: Table, column: str, *, least: float = 0.5) -> bool:
     texts = [text_of(row, column) for row in rows]
     finals = [final_answer(plain(value_of(row, table.answer))).removesuffix(".0").strip("$") for row in rows]
     others = [next((other for other in finals[at : at + 20] if other != final), "") for at, final in enumerate(finals)]
-    num_own = sum(map(_contains, texts, finals))
+    num_own = sum(map(_contains, texts, finals, strict=True))
     names_all = least >= 0.5 and all(as_label(final).isalpha() for final in finals)
-    return num_own > max(least * len(rows), 0 if names_all else 1.5 * sum(map(_contains, texts, others)))
+    return num_own > max(least * len(rows), 0 if names_all else 1.5 * sum(map(_contains, texts, others, strict=True)))
 
 
 def _contains(text: str, answer: str) -> bool:

@@ -51,7 +51,7 @@ class DataPlan:
     images_per_prompt: int = 0
     has_tools: bool = False
     template: str = "{prompt}"
-    task: "Task | None" = None
+    task: Task | None = None
     """The training rows, before any instruction is added. None if they could not be read."""
     num_held_out: int = 0
     evaluation_split: str = ""
@@ -59,8 +59,8 @@ class DataPlan:
     evaluation_note: str = ""
     lengths: Sequence[int] = ()
     """Characters of the different training prompts that were read, without the templates, in ascending order."""
-    sample: Sequence["Problem"] = ()
-    held_out: Sequence["Problem"] = ()
+    sample: Sequence[Problem] = ()
+    held_out: Sequence[Problem] = ()
     """A random sample of those prompts, and the prompts of the evaluation."""
     tokens: Sequence[int] = ()
     shortest_held_out: int = 0

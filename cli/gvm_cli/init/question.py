@@ -4,14 +4,11 @@ import shlex
 import sys
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
-from typing import TypeVar
 
 import typer
 
 from gvm_cli.init.plan import DataOptions
 from gvm_cli.terminal import printable
-
-Plan = TypeVar("Plan")
 
 
 class OpenQuestionError(Exception):
@@ -26,7 +23,7 @@ class OpenQuestionError(Exception):
         self.is_free = option != "--answer-parts"
 
 
-def with_replies(plan: Callable[[DataOptions], Plan], options: DataOptions, command: Sequence[str]) -> Plan:
+def with_replies[Plan](plan: Callable[[DataOptions], Plan], options: DataOptions, command: Sequence[str]) -> Plan:
     """The plan, once the user has replied to all its questions. `command` is what the user has typed."""
     while True:
         try:

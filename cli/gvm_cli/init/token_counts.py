@@ -18,7 +18,7 @@ _TEMPLATE_TOKENS = 48
 """Allowance for a chat template that cannot be applied here."""
 
 
-def with_token_counts(recipe: Recipe, tokenizer: "PreTrainedTokenizerBase | None") -> DataPlan:
+def with_token_counts(recipe: Recipe, tokenizer: PreTrainedTokenizerBase | None) -> DataPlan:
     """The recipe's data with the lengths of its prompts in tokens, if both data and tokenizer could be read.
 
     Raises:
@@ -43,7 +43,7 @@ def with_token_counts(recipe: Recipe, tokenizer: "PreTrainedTokenizerBase | None
     return replace(data, tokens=tokens, shortest_held_out=shortest_held_out)
 
 
-def _count(recipe: Recipe, tokenizer: "PreTrainedTokenizerBase", problems: Sequence[Problem]) -> list[int]:
+def _count(recipe: Recipe, tokenizer: PreTrainedTokenizerBase, problems: Sequence[Problem]) -> list[int]:
     """The tokens of each prompt, without those of its images."""
     from gvm_tasks.prompts.lengths import Lengths  # these need transformers
     from gvm_tasks.prompts.rendering import PromptRenderer

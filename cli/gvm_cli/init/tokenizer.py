@@ -11,7 +11,7 @@ if TYPE_CHECKING:
     from transformers import PreTrainedTokenizerBase
 
 
-def read_tokenizer(model: Model) -> "PreTrainedTokenizerBase | None":
+def read_tokenizer(model: Model) -> PreTrainedTokenizerBase | None:
     """The model's tokenizer. None if it cannot be loaded here, in which case `gvm validate` says why."""
     if model.problem:
         return None
@@ -24,14 +24,14 @@ def read_tokenizer(model: Model) -> "PreTrainedTokenizerBase | None":
         return None
 
 
-def can_take_instruction(tokenizer: "PreTrainedTokenizerBase | None", task: Task | None, instruction: str) -> bool:
+def can_take_instruction(tokenizer: PreTrainedTokenizerBase | None, task: Task | None, instruction: str) -> bool:
     """False for a tiny model whose tokenizer can spell the questions, but not the instruction."""
     if tokenizer is None or task is None:
         return True
     return _can_spell(tokenizer, instruction) or not _can_spell(tokenizer, task.rows[0].text)
 
 
-def takes_system_prompt(tokenizer: "PreTrainedTokenizerBase | None", task: Task | None, instruction: str) -> bool:
+def takes_system_prompt(tokenizer: PreTrainedTokenizerBase | None, task: Task | None, instruction: str) -> bool:
     """False if rows have system messages of their own, or if the chat template does not pass this one on."""
     if task and any(row.messages[0]["role"] == "system" for row in task.rows):
         return False
@@ -42,10 +42,10 @@ def takes_system_prompt(tokenizer: "PreTrainedTokenizerBase | None", task: Task 
     messages = [{"role": "system", "content": instruction}, {"role": "user", "content": "1+1"}]
     try:
         return instruction in tokenizer.apply_chat_template(messages, tokenize=False)
-    except (TemplateError, TypeError, LookupError, ValueError):  # it refuses them
+    except TemplateError, TypeError, LookupError, ValueError:  # it refuses them
         return False
 
 
-def _can_spell(tokenizer: "PreTrainedTokenizerBase", text: str) -> bool:
+def _can_spell(tokenizer: PreTrainedTokenizerBase, text: str) -> bool:
     spelt = str(tokenizer.decode(tokenizer.encode(text, add_special_tokens=False), skip_special_tokens=True))
     return {character for character in text.lower() if character.isalnum()} <= set(spelt.lower())

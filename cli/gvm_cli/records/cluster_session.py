@@ -95,7 +95,7 @@ class ClusterSession:
             cluster.patch(kind, namespace, name, change)
 
     @contextmanager
-    def _connection(self) -> Iterator[tuple["Cluster", str]]:
+    def _connection(self) -> Iterator[tuple[Cluster, str]]:
         """The cluster and the namespace, for requests whose errors become `ClusterFilesError`."""
         # Imported here, so that commands on local runs do not have to wait for the Kubernetes client.
         from gvm_cli.cluster_job import connection

@@ -146,7 +146,7 @@ def _job_name(run_dir: Path) -> str | None:
     """The name in a job file, which may be from an older version. None if it cannot be read."""
     try:
         return str(yaml_format.load_all(RunDirectory(run_dir).job.read_text(encoding="utf-8"))[0]["metadata"]["name"])
-    except (OSError, ValueError, LookupError, TypeError):
+    except OSError, ValueError, LookupError, TypeError:
         return None
 
 

@@ -34,7 +34,7 @@ class Location:
     """The directory or the job's name, as the user gave it."""
     directory: Path
     """The local directory. For a job in a cluster it is temporary, with job.yaml and what has been fetched."""
-    files: "JobFiles | None" = None
+    files: JobFiles | None = None
 
     @property
     def arguments(self) -> str:

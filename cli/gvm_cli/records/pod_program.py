@@ -32,7 +32,7 @@ class PodProgram(RawIOBase):
     """The streams of a program. Only a long silence raises TimeoutError, so a file can be of any size."""
 
     def __init__(
-        self, process: "subprocess.Popen[bytes]", errors: IO[bytes], silence_seconds: float, on_read: OnRead
+        self, process: subprocess.Popen[bytes], errors: IO[bytes], silence_seconds: float, on_read: OnRead
     ) -> None:
         assert process.stdin is not None
         assert process.stdout is not None

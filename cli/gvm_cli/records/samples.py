@@ -116,7 +116,7 @@ class _File:
     columns: Sequence[str]
 
     @classmethod
-    def open(cls, run_dir: Path, iteration: int, path: Path, columns: Sequence[str]) -> "_File":
+    def open(cls, run_dir: Path, iteration: int, path: Path, columns: Sequence[str]) -> _File:
         with _explain_read_errors(path):
             source = ds.dataset(path, format="parquet")
         is_whole = set(_PLAN_COLUMNS) <= set(source.schema.names)

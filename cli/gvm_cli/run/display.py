@@ -71,7 +71,7 @@ class Display:
     def __post_init__(self) -> None:
         self._printed_at = self._began_at = self.clock()
 
-    def __enter__(self) -> "Display":
+    def __enter__(self) -> Display:
         self._seen = len(self._read_lines())
         if self.spec is not None and not self.quiet:
             self._print(_loading_message(self.spec))

@@ -166,7 +166,7 @@ class LocalRun:
             if is_refused and (before.phase == "Succeeded" or self._files.pending_job.exists()):  # it is as it was
                 self._update_status(**dict(before))
             raise
-        except (KeyboardInterrupt, SystemExit, BrokenPipeError):  # the last if the reader of our output has ended
+        except KeyboardInterrupt, SystemExit, BrokenPipeError:  # the last if the reader of our output has ended
             self.is_stopping = True
             self._suspend()
             raise

@@ -28,7 +28,7 @@ def check_not_shared(job: GVMTrainingJob, *, beside: Path) -> None:
 def _mirror_of(run: RunDirectory) -> MirrorSpec | None:
     try:
         return run.read_job().spec.storage.mirror if run.find_checkpoints() else None
-    except (InvalidJobError, OSError):  # not a run
+    except InvalidJobError, OSError:  # not a run
         return None
 
 

@@ -22,7 +22,7 @@ def recall_address(run_dir: Path) -> PageAddress | None:
     """The address with which this user last started the run on this machine, if it is known."""
     try:
         return PageAddress.model_validate_json(_file(run_dir).read_bytes())
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return None
 
 

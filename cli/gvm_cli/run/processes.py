@@ -227,7 +227,7 @@ class _Member(BaseModel):
     create_time: float
 
     @classmethod
-    def from_process(cls, process: psutil.Process) -> "_Member":
+    def from_process(cls, process: psutil.Process) -> _Member:
         return cls(pid=process.pid, create_time=process.create_time())
 
     def live_process(self) -> psutil.Process | None:
@@ -261,7 +261,7 @@ def runner_of(path: Path) -> psutil.Process | None:
     """The process that has written a `record`. None if it has ended, or if there is no readable record."""
     try:
         runner = _Record.model_validate_json(path.read_bytes()).runner
-    except (FileNotFoundError, ValidationError):
+    except FileNotFoundError, ValidationError:
         return None
     return runner.live_process() if runner else None
 

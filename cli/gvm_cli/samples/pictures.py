@@ -18,7 +18,7 @@ def picture(thumbnail: str, *, indent: int, has_colours: bool) -> Text:
 
     try:
         image = Image.open(io.BytesIO(base64.b64decode(thumbnail)), formats=["JPEG"]).convert("RGB")
-    except (OSError, ValueError, Image.DecompressionBombError):
+    except OSError, ValueError, Image.DecompressionBombError:
         return Text(f"{'':{indent}}(damaged)\n")
     image.thumbnail(_SIZE)
     pixels, shown = np.asarray(image), Text()

@@ -124,7 +124,7 @@ def run_here(job: GVMTrainingJob, *, beside: Path) -> Outcome:
         failure, subject = str(error).splitlines()[0], error.subject
         if subject == "deadline":
             failure = f"the job ran longer than --timeout ({job.spec.run_policy.active_deadline_seconds})"
-    except (KeyboardInterrupt, SystemExit):
+    except KeyboardInterrupt, SystemExit:
         tidy()
         raise
     log = RunDirectory(run_dir).log(f"{names.LEARNER}-0")

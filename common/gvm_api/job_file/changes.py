@@ -4,7 +4,7 @@ import json
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from types import NoneType
-from typing import Any, TypeVar
+from typing import Any
 
 from pydantic import BaseModel
 from pydantic_core import to_jsonable_python
@@ -14,8 +14,6 @@ from gvm_api.load import one_line
 from gvm_api.spec import JobSpec, RolloutSpec
 from gvm_api.spec.affects import Affects, declared_effect
 from gvm_api.spec.roles import ENGINE_CAPACITY_ARGS
-
-Part = TypeVar("Part", bound=BaseModel)
 
 WHILE_SUSPENDED = Affects.LIMITS
 """The most that a change to a suspended job in a cluster may affect."""
@@ -102,7 +100,7 @@ def _affects(parent: Any, key: str, inherited: Affects | None) -> Affects | None
     return Affects.PODS if inherited is Affects.LIMITS and key in ENGINE_CAPACITY_ARGS else inherited
 
 
-def with_live_changes(started: Part, wanted: Part) -> Part:
+def with_live_changes[Part: BaseModel](started: Part, wanted: Part) -> Part:
     """`started` with those values of `wanted` that may change at any time."""
     update = {}
     for name, field in type(started).model_fields.items():

@@ -61,7 +61,7 @@ def with_larger_micro_batch(manifest: dict[str, Any], overrides: Sequence[str]) 
         sizes = spec["dataset"]["maxPromptTokens"], spec["rollout"]["maxResponseTokens"]
         if (longest := sum(sizes)) <= spec["learner"]["microBatchTokens"]:
             return manifest, []
-    except (KeyError, TypeError):  # validation knows the defaults, and names wrong values
+    except KeyError, TypeError:  # validation knows the defaults, and names wrong values
         return manifest, []
     warning = f"--set: learner.microBatchTokens is raised to {longest}, the longest sequence, which takes more memory"
     return apply_overrides(manifest, [f"learner.microBatchTokens={longest}"]), [warning]

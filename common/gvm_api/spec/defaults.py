@@ -35,28 +35,28 @@ _MAX_UPDATES_ON_GPUS = 2
 """With more, overlap costs accuracy (benchmarks/results/policies.md)."""
 
 
-def _on_gpus(spec: "JobSpec") -> bool:
+def _on_gpus(spec: JobSpec) -> bool:
     return spec.learner.resources.num_gpus > 0
 
 
-def _policy(spec: "JobSpec") -> str:
+def _policy(spec: JobSpec) -> str:
     # A teacher's signal does not depend on how often a prompt is solved.
     return POLICY if spec.algorithm.teacher is None else "uniform"
 
 
-def _baseline(spec: "JobSpec") -> str:
+def _baseline(spec: JobSpec) -> str:
     is_recommended = spec.allocation.policy == POLICY and spec.rollout.max_response_tokens <= SHORT_RESPONSE_TOKENS
     return BASELINE if is_recommended and _allows(spec, "algorithm.baseline", BASELINE) else "group"
 
 
-def _samples_per_iteration(spec: "JobSpec") -> int | None:
+def _samples_per_iteration(spec: JobSpec) -> int | None:
     budget = ("algorithm.promptsPerIteration", "allocation.samplesPerPrompt")
     if any(is_stated(spec, path) for path in budget):
         return None
     return 512 if _on_gpus(spec) or spec.rollout.resources.num_gpus else 128
 
 
-def _samples_per_prompt(spec: "JobSpec") -> float:
+def _samples_per_prompt(spec: JobSpec) -> float:
     algorithm, allocation = spec.algorithm, spec.allocation
     num_samples, has_prompts = algorithm.samples_per_iteration, is_stated(spec, "algorithm.promptsPerIteration")
     if num_samples is not None and has_prompts:
@@ -68,13 +68,13 @@ def _samples_per_prompt(spec: "JobSpec") -> float:
     return max(allocation.default_size(needs_groups=needs_groups), (num_samples or 0) / MAX_PROMPTS)
 
 
-def _prompts_per_iteration(spec: "JobSpec") -> int:
+def _prompts_per_iteration(spec: JobSpec) -> int:
     if (num_samples := spec.algorithm.samples_per_iteration) is None:
         return USUAL_PROMPTS
     return min(max(math.ceil(round(num_samples / spec.allocation.samples_per_prompt, 6)), 1), MAX_PROMPTS)
 
 
-def _updates(spec: "JobSpec") -> int:
+def _updates(spec: JobSpec) -> int:
     algorithm = spec.algorithm
     num_samples = algorithm.prompts_per_iteration * spec.allocation.samples_per_prompt
     most = min(_MAX_UPDATES_ON_GPUS, num_samples // _MIN_SAMPLES_PER_UPDATE) if _on_gpus(spec) else 4
@@ -82,12 +82,12 @@ def _updates(spec: "JobSpec") -> int:
     return max(1, int(min(most, num_groups, algorithm.prompts_per_iteration)))
 
 
-def _staleness(spec: "JobSpec") -> int:
+def _staleness(spec: JobSpec) -> int:
     are_separate = _on_gpus(spec) and spec.rollout.resources.num_gpus > 0
     return int(are_separate and _allows(spec, "algorithm.maxStaleness", 1))
 
 
-def _loss(spec: "JobSpec") -> str:
+def _loss(spec: JobSpec) -> str:
     """Clipping learns less from older samples (benchmarks/results/policies.md). We know that for new responses with
     advantages of both signs, and a job that tunes its clipping means to clip."""
     algorithm = spec.algorithm
@@ -96,18 +96,18 @@ def _loss(spec: "JobSpec") -> str:
     return "dppo" if algorithm.max_staleness > 1 and is_as_studied and not tunes_clipping else "clip"
 
 
-def _learning_rate(spec: "JobSpec") -> float:
+def _learning_rate(spec: JobSpec) -> float:
     # What a CPU can train is small, and gets few steps.
     full, adapter = (LEARNING_RATE, ADAPTER_LEARNING_RATE) if _on_gpus(spec) else (1e-5, 1e-4)
     return full if spec.model.lora is None else adapter
 
 
-def _threshold(spec: "JobSpec") -> float | None:
+def _threshold(spec: JobSpec) -> float | None:
     """Nothing but the job can say which values of a user's reward are those of a correct response."""
     return 1.0 if all(part.is_built_in for part in spec.reward.resolved_parts) else None
 
 
-def _metric(spec: "JobSpec") -> str:
+def _metric(spec: JobSpec) -> str:
     reward, sets, stop = spec.reward, spec.evaluation.datasets, spec.evaluation.stop
     if stop is not None and (stop.at_accuracy, stop.at_reward) != (None, None):
         return "reward" if stop.at_accuracy is None else "accuracy"
@@ -116,7 +116,7 @@ def _metric(spec: "JobSpec") -> str:
     return "reward" if is_own and (spec.counts_rewards or not spec.algorithm.trains_on_reward) else "accuracy"
 
 
-def _access_modes(spec: "JobSpec") -> tuple[str, ...]:
+def _access_modes(spec: JobSpec) -> tuple[str, ...]:
     """Every storage class has ReadWriteOnce, but it ties all pods that mount the claim to one node."""
     servers, path, code = spec.rollout, spec.model.path, spec.code
     is_uploaded = code is not None and bool(code.volume) and path.startswith(f"{code.path.rstrip('/')}/")
@@ -126,7 +126,7 @@ def _access_modes(spec: "JobSpec") -> tuple[str, ...]:
     return ("ReadWriteMany",) if spec.learner.replicas > 1 or (read_claim and need_own_nodes) else ("ReadWriteOnce",)
 
 
-def _evaluation_sets(spec: "JobSpec") -> tuple[EvaluationDataset, ...]:
+def _evaluation_sets(spec: JobSpec) -> tuple[EvaluationDataset, ...]:
     """Rows of the training set, or of each source. The learner decides how many, because it sees the data."""
     sources = sorted(spec.dataset.sources, key=lambda source: -source.weight)  # the first chooses the best model
     names = [source.name for source in sources] or ["heldout"]
@@ -137,7 +137,7 @@ def _evaluation_sets(spec: "JobSpec") -> tuple[EvaluationDataset, ...]:
     return tuple(EvaluationDataset(name=name) for name in names)
 
 
-DERIVED: Final[Mapping[str, Callable[["JobSpec"], Any]]] = {
+DERIVED: Final[Mapping[str, Callable[[JobSpec], Any]]] = {
     "dataset.maxPromptTokens": lambda spec: spec.dataset.max_prompt_tokens,  # `prompt_limit` checks it, if unset
     "evaluation.datasets": _evaluation_sets,
     "allocation.policy": _policy,
@@ -171,19 +171,19 @@ To change a field's default, add it here, and to `migrations.jobs.UNRECORDED` if
 """
 
 
-def with_defaults(spec: "JobSpec") -> "JobSpec":
+def with_defaults(spec: JobSpec) -> JobSpec:
     """The spec with these defaults. Their fields still count as unset."""
     for path in unset(spec):
         spec = with_default(spec, path, DERIVED[path](spec))
     return spec
 
 
-def unset(spec: "JobSpec") -> list[str]:
+def unset(spec: JobSpec) -> list[str]:
     """The paths in `DERIVED` that the job leaves to their defaults. Those of a section that it lacks are left out."""
     return [path for path in DERIVED if section_at(spec, path) is not None and not is_stated(spec, path)]
 
 
-def conflicts(spec: "JobSpec") -> Iterator[SpecError]:
+def conflicts(spec: JobSpec) -> Iterator[SpecError]:
     """The rules that a spec breaks, of all those that read a derived field. Fields are relative to `spec`."""
     for section, part in (("algorithm.", spec.algorithm), ("allocation.", spec.allocation), ("", spec)):
         for rule in part.rules:
@@ -193,7 +193,7 @@ def conflicts(spec: "JobSpec") -> Iterator[SpecError]:
                 yield error.at(section + error.field)
 
 
-def _allows(spec: "JobSpec", path: str, value: object) -> bool:
+def _allows(spec: JobSpec, path: str, value: object) -> bool:
     """Whether the value breaks no rule that the job keeps otherwise."""
     before = {error.problem.finding for error in conflicts(spec)}
     return all(error.problem.finding in before for error in conflicts(with_default(spec, path, value)))

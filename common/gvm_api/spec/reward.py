@@ -241,7 +241,7 @@ class RewardSpec(Judge):
         """Names of the `resolved_parts`, beginning with the one that decides acceptance."""
         return sorted([part.name for part in self.parts], key=lambda name: name != self.accept_by) or ["reward"]
 
-    def parts_for(self, data: "EvaluationDataset", dataset: "DatasetSpec") -> list[str]:
+    def parts_for(self, data: EvaluationDataset, dataset: DatasetSpec) -> list[str]:
         """Names of the `resolved_parts` that judge an evaluation set, beginning with the one that decides."""
         of_source = () if (source := data.source_in(dataset)) is None else dataset.sources[source].rewards
         return list(data.rewards or of_source or self.deciding_first)

@@ -40,7 +40,7 @@ class SetResults(BaseModel):
         estimate = accuracy_estimate if self.rewards == self.accuracies else reward_estimate
         return estimate(list(self.rewards.values())) if self.rewards else None
 
-    def minus(self, before: "SetResults", metric: Metric, *, best_of: int = 1) -> Estimate | None:
+    def minus(self, before: SetResults, metric: Metric, *, best_of: int = 1) -> Estimate | None:
         """The difference from other results on the same prompts. See `paired_difference`."""
         if metric == "accuracy" or all(results.rewards == results.accuracies for results in (before, self)):
             return paired_difference(before.accuracies, self.accuracies, best_of=best_of)
@@ -58,7 +58,7 @@ def read_results(run: RunDirectory, iteration: int) -> dict[str, SetResults]:
     """An evaluation's results by set. Empty if the file is damaged or missing, as in runs up to release 0.4.0."""
     try:
         return EvaluationResults.model_validate_json(run.evaluation_results(iteration).read_bytes()).sets
-    except (FileNotFoundError, ValidationError):
+    except FileNotFoundError, ValidationError:
         return {}
 
 

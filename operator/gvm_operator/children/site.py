@@ -31,7 +31,7 @@ class Images:
     pull_secrets: tuple[str, ...] = ()
     """Names of Secrets for private registries, in the job's namespace."""
 
-    def for_job(self, job: GVMTrainingJob) -> "Images":
+    def for_job(self, job: GVMTrainingJob) -> Images:
         """These images, with CUDA for the roles that request GPUs."""
         rollout = self.rollout_cuda if job.spec.rollout.resources.num_gpus else self.rollout
         on_cpus = self.rollout if job.spec.rollout.colocate else self.learner  # the trainer's image has no vLLM

@@ -196,7 +196,7 @@ def _layers(text: str, num_pods: int) -> list[Manifest]:
     )
     try:
         layers = [{"topology": layer["topology"], "size": layer["size"]} for layer in json.loads(text)]
-    except (ValueError, TypeError, KeyError, RecursionError):
+    except ValueError, TypeError, KeyError, RecursionError:
         raise _invalid(_LAYERS, text, fix) from None
     levels, sizes = {_level(_LAYERS, layer["topology"]) for layer in layers}, [layer["size"] for layer in layers]
     are_counts = all(type(size) is int and 1 <= size <= num_pods for size in sizes)

@@ -27,7 +27,7 @@ def last_applied(job: Manifest) -> Manifest:
     """The job as `kubectl apply` sent it, without defaults. Empty if it was created in another way."""
     try:
         applied = limits.parse_json(job["metadata"]["annotations"][_LAST_APPLIED])
-    except (LookupError, TypeError, ValueError):
+    except LookupError, TypeError, ValueError:
         return {}
     return applied if isinstance(applied, dict) and isinstance(applied.get("spec"), dict) else {}
 

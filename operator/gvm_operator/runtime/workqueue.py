@@ -2,12 +2,9 @@
 
 import asyncio
 from collections.abc import Hashable
-from typing import Generic, TypeVar
-
-K = TypeVar("K", bound=Hashable)
 
 
-class WorkQueue(Generic[K]):
+class WorkQueue[K: Hashable]:
     """Keys waiting for a worker, on one event loop.
 
     A key that is added while a worker has it returns to the queue afterwards. If it is requested several times, the

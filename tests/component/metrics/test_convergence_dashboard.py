@@ -220,7 +220,9 @@ def test_earlier_releases_of_grafana_draw_the_same_lines(watched, tmp_path, vers
     steps = {panel["title"]: panel["transformations"] for panel in panels(board("convergence"))}
     for panel in SPENT:
         answered = answers(watched, "convergence", panel, ".*")
-        tables = list(map(as_table, answered, ["Value #A", "Value #B"] if len(answered) > 1 else ["Value"]))
+        tables = list(
+            map(as_table, answered, ["Value #A", "Value #B"] if len(answered) > 1 else ["Value"], strict=True)
+        )
         given = json.dumps([steps[panel], tables])
         printed = subprocess.check_output(["node", "-e", TRANSFORM], input=given, text=True, cwd=tmp_path, timeout=120)
         assert_a_line_for_each_job(watched, panel, json.loads(printed))

@@ -33,7 +33,6 @@ def start_in(tmp_path):
         if archive.returncode:
             pytest.skip("needs a clone with the history of the releases")
         with tarfile.open(fileobj=io.BytesIO(archive.stdout)) as packed:
-            packed.extraction_filter = getattr(tarfile, "data_filter", None)
             packed.extractall(tmp_path)
         (tmp_path / "gvm_trainer").mkdir(exist_ok=True)
         (tmp_path / "gvm_trainer/__init__.py").touch()

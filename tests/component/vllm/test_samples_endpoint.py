@@ -39,9 +39,7 @@ class FakeEngine:
         self.aborted = 0
         self.versions = ["3"]
 
-    async def generate(
-        self, inputs: dict[str, Any], params: Any, request_id: str, **_: Any
-    ) -> AsyncGenerator[Any, None]:
+    async def generate(self, inputs: dict[str, Any], params: Any, request_id: str, **_: Any) -> AsyncGenerator[Any]:
         self.asked.append((inputs, params, request_id))
         try:
             if params.seed == 999:
@@ -330,7 +328,7 @@ class PausedEngine(FakeEngine):
         self.num_questions -= 1
         return self.num_questions > 0
 
-    async def generate(self, *arguments: Any, **options: Any) -> AsyncGenerator[Any, None]:
+    async def generate(self, *arguments: Any, **options: Any) -> AsyncGenerator[Any]:
         if self.num_questions > 0 or self.always_rejects:
             self.num_rejected += 1
             raise RetryableRequestError("Generation is paused. Please retry after it resumes.")

@@ -41,7 +41,7 @@ class EchoClient:
         self.calls: list[tuple[SamplingParams | None, list[SampleRequest]]] = []
 
     @asynccontextmanager
-    async def stream(self, params: SamplingParams | None = None) -> AsyncIterator["EchoClient"]:
+    async def stream(self, params: SamplingParams | None = None) -> AsyncIterator[EchoClient]:
         self.calls.append((params, []))
         self.names = Names()
         yield self

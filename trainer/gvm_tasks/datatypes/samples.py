@@ -74,13 +74,13 @@ class EpisodeRecord:
 class _Utf8:
     """A field whose text is kept as UTF-8. After a single ≤ or emoji, Python takes 2 or 4 bytes for every character."""
 
-    def __get__(self, rollout: "Rollout | None", _: type) -> str:
+    def __get__(self, rollout: Rollout | None, _: type) -> str:
         if rollout is None:
             raise AttributeError("the field has no default")
         encoded: bytes = vars(rollout)["_utf8"]
         return encoded.decode(errors="surrogatepass")
 
-    def __set__(self, rollout: "Rollout", text: str) -> None:
+    def __set__(self, rollout: Rollout, text: str) -> None:
         vars(rollout)["_utf8"] = text.encode(errors="surrogatepass")
 
 

@@ -81,7 +81,7 @@ class _UserCode(NamedTuple):
     agent: Callable[..., Any] | None
 
     @classmethod
-    def of(cls, spec: EnvironmentSpec) -> "_UserCode":
+    def of(cls, spec: EnvironmentSpec) -> _UserCode:
         functions = [imports.resolve(path, field="spec.environment.tools") for path in spec.tools]
         agent = imports.resolve(spec.agent, field="spec.environment.agent") if spec.agent else None
         return cls(functions, _factories(spec.class_) if spec.class_ else {}, agent)

@@ -4,7 +4,7 @@ import asyncio
 from collections.abc import Awaitable, Callable, Mapping
 from copy import copy
 from functools import partial
-from typing import Generic, Protocol, TypeVar
+from typing import Protocol
 
 from gvm_tasks.datatypes.completion import Completion
 from gvm_tasks.environments.base import Generate
@@ -23,9 +23,6 @@ class PlayedEpisode(Protocol):
         ...
 
 
-E = TypeVar("E", bound=PlayedEpisode)
-
-
 class Repeater:
     """Plays at most `concurrency` episodes at a time, and none while a tool is down. Probes go before all that wait."""
 
@@ -35,7 +32,9 @@ class Repeater:
         self._controls: dict[str, tuple[int, _KeptTurns]] = {}
         """By the name of a tool: the seed and the turns of the last episode in which it has worked."""
 
-    async def play(self, play: Callable[[int, Generate], Awaitable[E]], seed: int, generate: Generate) -> E:
+    async def play[E: PlayedEpisode](
+        self, play: Callable[[int, Generate], Awaitable[E]], seed: int, generate: Generate
+    ) -> E:
         """An episode in which nothing has failed because of an outage. `play` plays one prompt with a seed.
 
         Raises:
@@ -65,13 +64,15 @@ class Repeater:
         """End the probes."""
         await asyncio.gather(*(service.close() for service in self._by_name.values()))
 
-    async def _repeat(self, episode: "_Episode[E]", name: str, failure: CallError | None) -> E:
+    async def _repeat[E: PlayedEpisode](self, episode: _Episode[E], name: str, failure: CallError | None) -> E:
         try:
             return await self._service(name).call(partial(episode.play_with, name), retries=1, failure=failure)
         except CallError:  # the episode itself is at fault, and counts as it is
             return episode.latest
 
-    async def _works_for_prompt(self, play: Callable[[int, Generate], Awaitable[E]], name: str) -> bool:
+    async def _works_for_prompt[E: PlayedEpisode](
+        self, play: Callable[[int, Generate], Awaitable[E]], name: str
+    ) -> bool:
         """Whether the tool works if the prompt gets another episode's turns, for as long as there are any."""
         if name not in self._controls:
             return False
@@ -86,7 +87,7 @@ class Repeater:
         return self._by_name[name]
 
 
-class _Episode(Generic[E]):
+class _Episode[E: PlayedEpisode]:
     latest: E
 
     def __init__(self, play: Callable[[Generate], Awaitable[E]], generate: Generate) -> None:

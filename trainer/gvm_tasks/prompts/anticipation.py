@@ -1,15 +1,13 @@
 """Keeps what was computed from an iteration's prompts ahead of its plan."""
 
 from collections.abc import Callable, Sequence
-from typing import Generic, TypeVar
 
 from gvm_tasks.datatypes.prompt import Prompt
 
-Result = TypeVar("Result")
-Compute = Callable[[Sequence[Prompt]], Result]
+type Compute[Result] = Callable[[Sequence[Prompt]], Result]
 
 
-class Anticipated(Generic[Result]):
+class Anticipated[Result]:
     """A function of a list of prompts that remembers its result for the latest list, by identity.
 
     `compute` may be pickled and called in another process, so it should refer to little, and must change nothing.

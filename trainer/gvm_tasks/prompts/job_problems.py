@@ -4,7 +4,6 @@ import math
 from collections import defaultdict
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
-from typing import TypeVar
 
 from gvm_api.errors import SpecError, SpecProblem
 from gvm_api.job_file.small_data import fits_itself, fitting_warnings, smaller_settings
@@ -20,8 +19,6 @@ from gvm_tasks.prompts.problems import Problems
 from gvm_tasks.prompts.row_images import RowImages
 from gvm_tasks.prompts.rows import SFT_DATASET, Rows, open_rows, training_by_field
 from gvm_tasks.prompts.template import find_placeholders, remarks_on_template
-
-Data = TypeVar("Data", bound=DataSpec)
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -235,7 +232,7 @@ def _read(
     )
 
 
-def _with_optional_answers(data: Data, rows: Rows) -> Data:
+def _with_optional_answers[Data: DataSpec](data: Data, rows: Rows) -> Data:
     is_absent = data.answer_field == DataSpec.model_fields["answer_field"].default and not rows.has("answer")
     return data.model_copy(update={"answer_field": ""}) if is_absent else data
 

@@ -60,7 +60,7 @@ def prompts_of(problems: JobProblems, tokenizer: PreTrainedTokenizerBase) -> tup
         dataset_job = spec.model_copy(update={"dataset": dataset})
         return PromptRenderer(dataset_job, tokenizer, problem_set.placeholders, date=date, images=images)
 
-    renderers = list(map(renderer_of, spec.dataset.sets, problems.training))
+    renderers = list(map(renderer_of, spec.dataset.sets, problems.training, strict=True))
     if spec.dataset.use_chat_template and not renderers[0].has_chat_template:
         logger.info("%s has no chat template, so prompts are plain text", spec.model.path)
     sources = [
@@ -111,7 +111,7 @@ def evaluation_set(
     )
 
 
-def _image_processor(spec: JobSpec, tokenizer: PreTrainedTokenizerBase) -> "ImageProcessor":
+def _image_processor(spec: JobSpec, tokenizer: PreTrainedTokenizerBase) -> ImageProcessor:
     from gvm_tasks.images.processor import ImageProcessor  # loads torch, which text-only jobs can be checked without
 
     is_beside = Path(tokenizer.name_or_path, "config.json").is_file()  # an adapter has none

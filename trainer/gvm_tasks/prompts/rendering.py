@@ -49,7 +49,7 @@ class PromptRenderer:
         placeholders: Sequence[Placeholder],
         *,
         date: datetime | None = None,
-        images: "ImageProcessor | None" = None,
+        images: ImageProcessor | None = None,
     ) -> None:
         self._images = images
         self.special = SpecialText(tokenizer)
@@ -88,7 +88,7 @@ class PromptRenderer:
 
     def prompt_tokens(self, problems: Sequence[Problem], short_texts: Sequence[str]) -> list[ModelInput]:
         """The token IDs of whole prompts, with their images."""
-        encoded = self.token_ids(list(map(self._expand_images, short_texts, problems)))
+        encoded = self.token_ids(list(map(self._expand_images, short_texts, problems, strict=True)))
         return [
             self._images.with_images(ids, problem.images) if self._images and problem.images else tuple(ids)
             for ids, problem in zip(encoded, problems, strict=True)
@@ -249,7 +249,7 @@ class PromptRenderer:
         probe = [as_parts({"role": "user", "content": f"{IMAGE_MARK}x"})]
         try:
             text = self._tokenizer.apply_chat_template(probe, chat_template=self._chat_template, tokenize=False)
-        except (TemplateError, TypeError, LookupError):  # it only takes text
+        except TemplateError, TypeError, LookupError:  # it only takes text
             return False
         return self._images.template_placeholder(self._tokenizer) in text
 

@@ -34,7 +34,7 @@ class RowRecord:
     it has been removed since, and the checksums of its cells."""
 
     @classmethod
-    def of(cls, training: PromptSet, columns: Collection[str], earlier: "RowRecord | None") -> Self:
+    def of(cls, training: PromptSet, columns: Collection[str], earlier: RowRecord | None) -> Self:
         """The record of these prompts. The `earlier` one supplies those that have been removed."""
         names, sources = sorted(columns), by_source(training)
         table = np.zeros((len(training.contents) + len(training.removed), _FIRST_CELL + len(names)), np.uint32)

@@ -7,7 +7,7 @@ import re
 from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 import numpy as np
 
@@ -33,7 +33,6 @@ from gvm_tasks.prompts.packed import PackedRows
 
 logger = logging.getLogger(__name__)
 
-T = TypeVar("T")
 SFT_DATASET = "spec.sft.dataset"
 _MOST_DOUBTS = 5
 _PART_OF_SPLIT = re.compile(r"\s*([^\[\]]+?)(?:\[(-?\d+%?)?:(-?\d+%?)?\])?\s*")
@@ -108,7 +107,7 @@ class Rows:
             self.require(data.id_field, field=f"{field}.idField")
             self._require_unique(data.id_field, field=f"{field}.idField")
 
-    def cell(self, number: int, column: str, meaning: Callable[[Any], T]) -> T:
+    def cell[T](self, number: int, column: str, meaning: Callable[[Any], T]) -> T:
         """The cell of row `number` (from 1), as a function of `cells` reads it.
 
         Raises:

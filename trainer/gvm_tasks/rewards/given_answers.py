@@ -26,7 +26,7 @@ _QUOTED_CHARACTERS = 40
 _MOST_WORDS = 8  # a longer line is a sentence, such as "There are 3 boxes, so she has 15 coins."
 
 
-def judged_text(rollout: "Rollout", reward: Judge) -> str:
+def judged_text(rollout: Rollout, reward: Judge) -> str:
     """A response with the tag that opened its reasoning. Its stop text stays unless the reward ignores it."""
     text, stop = rollout.frame.for_built_in(rollout.text), rollout.frame.stop
     if stop and reward.pattern is not None:
@@ -60,7 +60,7 @@ def reference_texts(answer: Any) -> list[str]:
     """A row's correct answers, without the solution around them. Empty for an object, which only users' code knows."""
     try:
         return [expected_answer(text).strip() for text in references(answer)]
-    except (TypeError, AttributeError):  # the latter for a list of dates, for example
+    except TypeError, AttributeError:  # the latter for a list of dates, for example
         return []
 
 
@@ -78,7 +78,7 @@ def excerpt(text: str) -> str:
     return text if len(text) <= _QUOTED_CHARACTERS else f"…{text[1 - _QUOTED_CHARACTERS :]}"
 
 
-def common_answers(groups: Sequence["Group"], reward: Judge) -> dict[str, CommonAnswer | None]:
+def common_answers(groups: Sequence[Group], reward: Judge) -> dict[str, CommonAnswer | None]:
     """`top_answer` and `top_reference` of an evaluation set's score. Each prompt has the same weight."""
     stated: list[tuple[str, float]] = []
     expected: list[tuple[str, float]] = []

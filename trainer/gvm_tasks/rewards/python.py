@@ -131,7 +131,7 @@ class PythonReward:
             return await self._call_trl_once(responses, as_chat=self._reads_chat)
         try:
             scores = await self._call_trl_once(responses, as_chat=False)
-        except (TypeError, AttributeError, IndexError):
+        except TypeError, AttributeError, IndexError:
             if not await self._probe(responses):
                 raise
         else:

@@ -35,7 +35,7 @@ class ResponseText:
         ResponseText(tokenizer, RewardSpec()).decode(prompt, [19, 2], is_cut_off=False) == "4"
     """
 
-    def __init__(self, tokenizer: "PreTrainedTokenizerBase", reward: RewardSpec, stop: Sequence[str] = ()) -> None:
+    def __init__(self, tokenizer: PreTrainedTokenizerBase, reward: RewardSpec, stop: Sequence[str] = ()) -> None:
         self._tokenizer, self._stop = tokenizer, stop
         self._has_functions = any(part.type == "python" for part in reward.resolved_parts)
         has_template = getattr(tokenizer, "response_template", None) is not None
@@ -91,7 +91,7 @@ class ResponseText:
 
         try:
             return dict(parse_response(self._tokenizer, token_ids.tolist(), prefix=list(map(int, prompt.token_ids))))
-        except (LookupError, AttributeError, RecursionError):  # a malformed tool call is only text
+        except LookupError, AttributeError, RecursionError:  # a malformed tool call is only text
             return None
 
     def _decode_from_table(self, prompt: Prompt, token_ids: TokenIds) -> str | None:

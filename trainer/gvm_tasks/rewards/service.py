@@ -77,7 +77,7 @@ class HttpReward:
             )
         try:
             return json.loads(reply_text)
-        except (ValueError, RecursionError):
+        except ValueError, RecursionError:
             raise CallError(
                 f'replied {reply_text!r}, which is not JSON; reply with a number, or {{"score": 1}}'
             ) from None

@@ -84,7 +84,7 @@ class Parameters:
         """Whether the function can be called with these positional arguments and these keywords."""
         try:
             signature = inspect.signature(self._function, follow_wrapped=False)  # a decorator may add arguments
-        except (TypeError, ValueError):
+        except TypeError, ValueError:
             return True
         try:
             signature.bind(*arguments, **dict.fromkeys(names) | self._arguments)
@@ -244,5 +244,5 @@ def _parameters(function: Callable[..., Any]) -> Mapping[str, inspect.Parameter]
         outer = inspect.signature(function, follow_wrapped=False).parameters
         is_decorator = all(map(_is_variadic, outer.values()))
         return inspect.signature(function).parameters if is_decorator else outer
-    except (TypeError, ValueError):  # some functions written in C do not tell
+    except TypeError, ValueError:  # some functions written in C do not tell
         return {}

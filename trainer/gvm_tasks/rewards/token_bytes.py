@@ -25,7 +25,7 @@ class TokenBytes:
             self._pieces[number] = piece
 
     @classmethod
-    def of(cls, tokenizer: "PreTrainedTokenizerBase", special: Mapping[int, str]) -> Self | None:
+    def of(cls, tokenizer: PreTrainedTokenizerBase, special: Mapping[int, str]) -> Self | None:
         """The table of a tokenizer, with these texts for its special tokens. None if it is of another kind."""
         backend = getattr(tokenizer, "backend_tokenizer", None)
         if backend is None or not isinstance(backend.decoder, ByteLevel):

@@ -37,7 +37,7 @@ class TrlCall:
         if not isinstance(values, list | tuple) or len(values) != num:
             asked = "one completion" if num == 1 else f"{num} completions"
             raise CallError(f"returned {reprlib.repr(result)} for {asked}; return a list with one reward for each")
-        return list(map(_score, values, self._metrics))
+        return list(map(_score, values, self._metrics, strict=True))
 
     def _log(self, column: str, values: Iterable[Any]) -> None:
         for metrics, value in zip(self._metrics, values, strict=False):

@@ -8,7 +8,7 @@ from collections.abc import Callable, Coroutine, Mapping, Sequence
 from concurrent.futures import Future
 from dataclasses import dataclass, field, replace
 from functools import partial
-from typing import TYPE_CHECKING, Any, Literal, Self, TypeVar
+from typing import TYPE_CHECKING, Any, Literal, Self
 
 from gvm_api.spec import JobSpec, RewardSpec
 from gvm_tasks.datatypes.prompt import Prompt
@@ -22,7 +22,6 @@ from gvm_tasks.workers.text import CallError, Cause
 if TYPE_CHECKING:  # it loads NumPy, which workers do not need
     from gvm_tasks.datatypes.samples import Rollout
 
-T = TypeVar("T")
 Outcome = Literal["accepted", "rejected", "timeout", "error"]
 
 
@@ -153,13 +152,13 @@ class Verifier:
         """Like `submit`, for all responses to a prompt. `together` treats each part as if it had `scope: group`."""
         return self._queue(partial(self._judge, responses, together=together), len(responses))
 
-    async def score(self, prompt: Prompt, rollout: "Rollout", ending: Ending | None = None) -> Verdict:
+    async def score(self, prompt: Prompt, rollout: Rollout, ending: Ending | None = None) -> Verdict:
         """See `Reward.score`."""
         (verdict,) = await self.score_group(prompt, [(rollout, ending)])
         return verdict
 
     async def score_group(
-        self, prompt: Prompt, group: Sequence[tuple["Rollout", Ending | None]], *, together: bool = False
+        self, prompt: Prompt, group: Sequence[tuple[Rollout, Ending | None]], *, together: bool = False
     ) -> list[Verdict]:
         """See `Reward.score_group`, and `submit_group` for `together`."""
         if not group or (self._only_reports and self.needs_answer and prompt.answer == ""):
@@ -168,7 +167,7 @@ class Verifier:
         verdicts = await asyncio.wrap_future(self.submit_group(responses, together=together))
         return [self._if_finished(rollout, verdict) for (rollout, _), verdict in zip(group, verdicts, strict=True)]
 
-    def _queue(self, judge: Callable[[], Coroutine[Any, Any, T]], num_responses: int) -> Future[T]:
+    def _queue[T](self, judge: Callable[[], Coroutine[Any, Any, T]], num_responses: int) -> Future[T]:
         if self._loop.is_closed():
             raise RuntimeError("the verifier is closed")
         future = asyncio.run_coroutine_threadsafe(judge(), self._loop)
@@ -176,7 +175,7 @@ class Verifier:
         future.add_done_callback(self._waiting.pop)
         return future
 
-    def _response(self, prompt: Prompt, rollout: "Rollout", ending: Ending | None) -> Response:
+    def _response(self, prompt: Prompt, rollout: Rollout, ending: Ending | None) -> Response:
         # An episode begins with the context of its first turn, which is no part of the response.
         start = int(rollout.loss_mask.argmax()) if len(rollout.loss_mask) else 0
         context = Context(
@@ -191,7 +190,7 @@ class Verifier:
         )
         return Response(rollout.text, prompt.answer, context)
 
-    def _if_finished(self, rollout: "Rollout", verdict: Verdict) -> Verdict:
+    def _if_finished(self, rollout: Rollout, verdict: Verdict) -> Verdict:
         if self.spec.require_finished and rollout.finish_reason != "stop":
             return replace(verdict, reward=cut_off_reward(verdict.reward), outcome="rejected", message="")
         return verdict

@@ -52,7 +52,7 @@ class Records:
         """The position of the current row, such as "line 7". Empty before the first one."""
         return f"line {self._line}" if self._line else f"row {self._row}" if self._row else ""
 
-    def __enter__(self) -> "Records":
+    def __enter__(self) -> Records:
         return self
 
     def __exit__(self, _: object, error: BaseException | None, __: object) -> None:

@@ -9,13 +9,12 @@ import itertools
 import random
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
-from typing import Literal, TypeVar
+from typing import Literal
 
 from gvm_api.outages import Outage, OutageError, backoff_seconds
 from gvm_api.outages.policy import FIRST_CONTACT_SECONDS
 from gvm_tasks.workers.text import CallError
 
-T = TypeVar("T")
 Call = Callable[[], Awaitable[object]]
 """Raises CallError if it fails, and can be repeated."""
 _Finding = Literal["no_outage", "recovered", "unknown"]
@@ -74,7 +73,7 @@ class Service:
         """Whether the service is known to have worked for this run, perhaps before a restart."""
         return self._outage is not None and self._outage.has_worked
 
-    async def call(self, call: Callable[[], Awaitable[T]], *, retries: int, failure: CallError | None = None) -> T:
+    async def call[T](self, call: Callable[[], Awaitable[T]], *, retries: int, failure: CallError | None = None) -> T:
         """The result of a call, which is repeated for as long as the service is down.
 
         Args:
@@ -145,7 +144,7 @@ class Service:
             self._check.cancel()
             await asyncio.gather(self._check, return_exceptions=True)
 
-    async def _attempt(self, call: Callable[[], Awaitable[T]]) -> T:
+    async def _attempt[T](self, call: Callable[[], Awaitable[T]]) -> T:
         self._num_running += 1
         try:
             result = await call()

@@ -6,6 +6,7 @@ Replies are JSON, because unpickling them would run what users' code has put the
 import asyncio
 import inspect
 import json
+import multiprocessing
 import os
 import pickle
 import signal
@@ -73,6 +74,8 @@ def main(descriptor: int) -> None:
     signal.signal(signal.SIGINT, signal.SIG_IGN)  # Ctrl-C reaches the parent too, which ends its workers
     with suppress(OSError):  # only Linux has this: if memory runs out, the system ends the worker before the learner
         Path("/proc/self/oom_score_adj").write_text("1000")
+    # Rewards often limit their time with a Process that runs an inner function, which only a fork can do.
+    multiprocessing.set_start_method("fork", force=True)
     connection = _Connection(descriptor)
     load, arguments = connection.receive()
     try:
@@ -104,7 +107,7 @@ class _Connection:
     def receive(self) -> Any:
         try:
             return pickle.load(self._reader)
-        except (EOFError, OSError, pickle.UnpicklingError):
+        except EOFError, OSError, pickle.UnpicklingError:
             os._exit(0)  # the parent has gone, and threads of users' code must not keep this process alive
 
     def send(self, reply: Reply) -> None:

@@ -2,16 +2,13 @@
 
 import asyncio
 from collections.abc import Awaitable, Callable
-from typing import TypeVar
 
 from gvm_api.outages import Outage
 from gvm_tasks.workers.text import CallError
 from gvm_tasks.workers.worker import LoadError
 
-T = TypeVar("T")
 
-
-async def when_available(set_up: Callable[[], Awaitable[T]], outage: Outage) -> T:
+async def when_available[T](set_up: Callable[[], Awaitable[T]], outage: Outage) -> T:
     """The result of `set_up`, which starts workers. It is repeated while a network fails, if it has worked before.
 
     Raises:

@@ -170,9 +170,9 @@ class Worker:
                     waiting.set_result(
                         reply._replace(failure=reply.failure and redacted(str(reply.failure), secrets()))
                     )
-        except (asyncio.IncompleteReadError, ConnectionError):
+        except asyncio.IncompleteReadError, ConnectionError:
             self._is_stuck = True  # `_monitor` finds out why
-        except (ValueError, TypeError, KeyError, RecursionError):
+        except ValueError, TypeError, KeyError, RecursionError:
             self._terminate(f"sent a reply that is malformed, or has more than {_MAX_REPLY_BYTES // 2**20} MiB")
 
     async def _monitor(self) -> None:

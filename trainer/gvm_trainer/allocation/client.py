@@ -181,7 +181,7 @@ class AllocatorClient:
         sending, deadline = self._change(route, request), time.monotonic() + _REPORT_SECONDS
         try:
             return await stopping.interruptible(sending, when=lambda: time.monotonic() > deadline)
-        except (stopping.StoppedError, AllocatorError):  # it may also have missed an earlier report
+        except stopping.StoppedError, AllocatorError:  # it may also have missed an earlier report
             if not stopping.is_requested():
                 raise
             self._has_missed_a_report = True
@@ -243,5 +243,5 @@ def _json(body: Contract) -> str:
 def _error_detail(response: httpx.Response) -> str:
     try:
         return str(response.json()["detail"])
-    except (ValueError, LookupError, TypeError):
+    except ValueError, LookupError, TypeError:
         return response.text[:500]

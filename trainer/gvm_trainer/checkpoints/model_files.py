@@ -70,7 +70,7 @@ def _rope_parameters(settings: Settings) -> Settings | None:
     """The parameters of rotary positions as transformers reads them. None if it cannot."""
     try:
         config = CONFIG_MAPPING[settings["model_type"]].from_dict(deepcopy(settings))
-    except (AttributeError, KeyError, TypeError, ValueError, StrictDataclassError):  # architectures differ in this
+    except AttributeError, KeyError, TypeError, ValueError, StrictDataclassError:  # architectures differ in this
         return None
     rope = getattr(config.get_text_config(), "rope_parameters", None) or {}
     return {name: value for name, value in rope.items() if name != "type"}  # the old name of rope_type

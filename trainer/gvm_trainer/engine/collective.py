@@ -6,15 +6,12 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from dataclasses import dataclass
 from functools import partial
-from typing import ParamSpec, TypeVar, cast
+from typing import cast
 
 import torch
 
 from gvm_trainer.engine.engine import Engine
 from gvm_trainer.engine.gang import Gang
-
-P = ParamSpec("P")
-T = TypeVar("T")
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -25,12 +22,12 @@ class Collective:
     engine: Engine
     worker: ThreadPoolExecutor
 
-    async def call(self, method: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> T:
+    async def call[**P, T](self, method: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> T:
         """Call a method of the engine on every rank, and return the leader's result."""
         assert not kwargs, "ranks pass arguments by position only"
         return cast(T, await self.in_worker(partial(self.gang.call, self.engine, method.__name__, *args)))
 
-    async def in_worker(self, call: Callable[[], T]) -> T:
+    async def in_worker[T](self, call: Callable[[], T]) -> T:
         """Run a function on the engine's thread."""
         return await asyncio.get_running_loop().run_in_executor(self.worker, call)
 

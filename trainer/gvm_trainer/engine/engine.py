@@ -69,7 +69,7 @@ class Engine:
         spec: JobSpec,
         gang: Gang,
         loss_of: Callable[[AlgorithmSpec], PolicyLoss],
-        hooks_of: Callable[["Engine"], Iterable[ForwardHook]],
+        hooks_of: Callable[[Engine], Iterable[ForwardHook]],
     ) -> None:
         self.spec, self.gang = spec, gang
         seed_everything(spec.algorithm.seed)

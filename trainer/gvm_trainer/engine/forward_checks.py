@@ -6,7 +6,6 @@ Every method is collective. The reference policy is like the policy, so it needs
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 from functools import partial
-from typing import TypeVar
 
 import torch
 import torch.distributed as dist
@@ -17,8 +16,6 @@ from gvm_trainer.engine.model.logits_check import check_logits
 from gvm_trainer.engine.model.packing_check import carries_state
 from gvm_trainer.engine.model.policy_model import TokenLogprobs
 from gvm_trainer.engine.model.prefix_check import kernel_fault, model_fault
-
-_T = TypeVar("_T")
 
 
 @dataclass(kw_only=True, slots=True)
@@ -60,7 +57,7 @@ class ForwardChecks:
                     return False
         return True
 
-    def _of_all_ranks(self, result: _T) -> list[_T]:
+    def _of_all_ranks[T](self, result: T) -> list[T]:
         results = [result] * self.gang.size
         dist.all_gather_object(results, result, group=self.gang.control)
         return results

@@ -8,7 +8,7 @@ from collections.abc import Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, suppress
 from datetime import timedelta
-from typing import Any, TypeVar
+from typing import Any
 
 import numpy as np
 import torch
@@ -19,7 +19,6 @@ from torch import Tensor
 
 from gvm_trainer.process.stopping import StoppedError
 
-T = TypeVar("T")
 Tensors = dict[str, Tensor]
 """Tensors on the CPU, by name."""
 
@@ -88,7 +87,7 @@ class Gang:
         """Leader: let the other ranks end."""
         self._broadcast(None)
 
-    def scatter(self, parts: Sequence[T] | None) -> T:
+    def scatter[T](self, parts: Sequence[T] | None) -> T:
         """Send each rank its part, and return this rank's own. Only the leader passes the parts, ordered by rank."""
         if parts is None:
             received: T = pickle.loads(self._receive(0))

@@ -7,7 +7,6 @@ for one micro-batch at a time.
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
-from typing import Generic, TypeVar
 
 from gvm_tasks.datatypes.samples import TokenSequence
 from gvm_trainer.engine.gang import Gang
@@ -16,12 +15,9 @@ from gvm_trainer.engine.prefix_packing import pack_groups
 from gvm_trainer.losses.batching import TokenBatch
 from gvm_trainer.losses.prefixes import PrefixTree, computed_lengths
 
-Batch = TypeVar("Batch", bound=TokenBatch)
-Row = TypeVar("Row")
-
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class Shard(Generic[Batch]):
+class Shard[Batch: TokenBatch]:
     """A rank's part of the sequences: at least one micro-batch, and as many as every other rank."""
 
     collators: list[Callable[[], Batch]]
@@ -36,14 +32,14 @@ class Shard(Generic[Batch]):
     def __iter__(self) -> Iterator[Batch]:
         return (collate() for collate in self.collators)
 
-    def in_order(self, rows: Iterable[Row]) -> list[Row]:
+    def in_order[Row](self, rows: Iterable[Row]) -> list[Row]:
         """Leader: reorder one result per sequence from the order of the ranks to that of the sequences."""
         by_position = dict(zip(self.order, rows, strict=True))
         by_position.pop(-1, None)
         return [by_position[i] for i in range(len(by_position))]
 
 
-def scatter(
+def scatter[Batch: TokenBatch](
     gang: Gang,
     sequences: Sequence[TokenSequence],
     collator: Callable[[list[int]], Callable[[], Batch]],
@@ -85,5 +81,5 @@ def scatter(
     return Shard(collators=collators, order=order, num_computed=lengths)
 
 
-def _with_prefixes(collate: Callable[[], Batch], sequences: Sequence[TokenSequence]) -> Batch:
+def _with_prefixes[Batch: TokenBatch](collate: Callable[[], Batch], sequences: Sequence[TokenSequence]) -> Batch:
     return replace(collate(), prefixes=PrefixTree.of(sequences))

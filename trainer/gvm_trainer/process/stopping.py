@@ -10,11 +10,10 @@ import signal
 import threading
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import contextmanager
-from typing import NoReturn, TypeVar
+from typing import NoReturn
 
 logger = logging.getLogger(__name__)
 
-T = TypeVar("T")
 
 _POLL_SECONDS = 0.1
 _requested = threading.Event()
@@ -82,7 +81,7 @@ def deferred(announce: Callable[[], None] = lambda: None) -> Iterator[None]:
         _announcements.remove(announce)
 
 
-async def interruptible(work: Awaitable[T], *, when: Callable[[], bool] = lambda: True) -> T:
+async def interruptible[T](work: Awaitable[T], *, when: Callable[[], bool] = lambda: True) -> T:
     """The result of `work`, which is cancelled as soon as a stop is requested and `when` returns True.
 
     Raises:

@@ -36,7 +36,7 @@ def as_invalid_input() -> Iterator[None]:
     """
     try:
         yield
-    except (InvalidInputError, StorageError):
+    except InvalidInputError, StorageError:
         raise
     except (ValueError, OSError) as error:
         if _is_transient(error):

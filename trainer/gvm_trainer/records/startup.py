@@ -7,7 +7,6 @@ import asyncio
 import threading
 from collections.abc import AsyncIterator, Callable, Iterator
 from contextlib import asynccontextmanager, contextmanager, suppress
-from typing import TypeVar
 
 from gvm_api import env
 from gvm_api.errors import InvalidInputError
@@ -21,8 +20,6 @@ from gvm_runs.directory import RunDirectory
 from gvm_runs.disk.storage import StorageError
 from gvm_tasks.prompts.image_downloads import RunContext, run_context
 from gvm_trainer.allocation.client import AllocatorClient, AllocatorError
-
-T = TypeVar("T")
 
 _EVERY_SECONDS = 1.0
 
@@ -79,7 +76,7 @@ class Startup:
                 await allocator.progress(self.progress)
 
 
-def load_with_progress(job: GVMTrainingJob, settings: env.LearnerEnv, load: Callable[[Outage], T]) -> T:
+def load_with_progress[T](job: GVMTrainingJob, settings: env.LearnerEnv, load: Callable[[Outage], T]) -> T:
     """Call a function that reads models or data, and report outages and progress from another thread meanwhile.
 
     From now on, the images that this process downloads are kept in the run directory.

@@ -28,7 +28,7 @@ class Endpoint(Protocol):
 
     def __call__(
         self, url: str, requests: Sequence[SampleRequest], *, num_urgent: int
-    ) -> AsyncGenerator[Completion | NotDrawn, None]:
+    ) -> AsyncGenerator[Completion | NotDrawn]:
         """Yield an answer to each request."""
         ...
 
@@ -63,7 +63,7 @@ class _Call:
         self._dispatcher, self._server, self._endpoint = dispatcher, server, endpoint
         self._num_places, self._is_pinned = num_samples, is_pinned
 
-    async def draw(self, rows: Sequence[Row]) -> AsyncGenerator[tuple[Row, Completion] | CallEnd, None]:
+    async def draw(self, rows: Sequence[Row]) -> AsyncGenerator[tuple[Row, Completion] | CallEnd]:
         """Yield samples as they finish, and finally a CallEnd if some were not drawn. Each sample frees its place."""
         server = self._server
         end: CallEnd | None = None
@@ -86,7 +86,7 @@ class _Call:
         if end is not None:
             yield end
 
-    async def _draw_from_expected_weights(self, rows: Sequence[Row]) -> AsyncGenerator[tuple[Row, Completion], None]:
+    async def _draw_from_expected_weights(self, rows: Sequence[Row]) -> AsyncGenerator[tuple[Row, Completion]]:
         """Yield samples from the expected weights. If the server has other weights, restore them once and ask again."""
         dispatcher, server = self._dispatcher, self._server
         left = {id(row.request): row for row in rows}
@@ -119,7 +119,7 @@ class _Call:
 
     async def _answers(
         self, requests: Sequence[SampleRequest], num_urgent: int
-    ) -> AsyncGenerator[Completion | NotDrawn, None]:
+    ) -> AsyncGenerator[Completion | NotDrawn]:
         """The endpoint's answers, which are recorded in `Usage` unless they are probes."""
         usage, url, clock = self._dispatcher.usage, self._server.url, asyncio.get_running_loop().time
         left = {} if self._is_pinned else {id(request): len(request.token_ids) for request in requests}

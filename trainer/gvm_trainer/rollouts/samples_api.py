@@ -57,7 +57,7 @@ async def stream(
     stop: Stop = _NO_STOP,
     num_urgent: int = 0,
     silence_seconds: float,
-) -> AsyncGenerator[Completion | NotDrawn, None]:
+) -> AsyncGenerator[Completion | NotDrawn]:
     """Draw `requests` from the server `url`, and yield each sample as it finishes, in any order.
 
     Closing the generator ends the call, and the server aborts the remaining samples.

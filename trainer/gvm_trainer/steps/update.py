@@ -2,7 +2,6 @@
 
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
-from typing import TypeVar
 
 import numpy as np
 
@@ -24,8 +23,6 @@ from gvm_trainer.records.reporter import Reporter
 from gvm_trainer.records.work import Updates, num_with_gradient, training_work
 from gvm_trainer.weight_sync.parity import ParityCheck
 from gvm_trainer.weight_sync.probes import Sampled, sampled_in
-
-_T = TypeVar("_T")
 
 
 class Updater:
@@ -165,5 +162,5 @@ class Updater:
         return ages / num_tokens if num_tokens else None
 
 
-def _split(items: Sequence[_T], num_parts: int) -> list[list[_T]]:
+def _split[T](items: Sequence[T], num_parts: int) -> list[list[T]]:
     return [[items[at] for at in part] for part in np.array_split(np.arange(len(items)), num_parts)]

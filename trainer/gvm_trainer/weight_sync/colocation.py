@@ -3,14 +3,11 @@
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass
-from typing import TypeVar
 
 from gvm_trainer.engine.collective import Collective
 from gvm_trainer.rollouts.servers import Address, RolloutError
 from gvm_trainer.weight_sync.control import ServerControl, open_http
 from gvm_trainer.weight_sync.reachable import ReachableServers
-
-T = TypeVar("T")
 
 _POLL_SECONDS = 1.0
 
@@ -56,7 +53,7 @@ class Turns:
 class _CollectiveInTurn(Collective):
     turns: Turns
 
-    async def in_worker(self, call: Callable[[], T]) -> T:
+    async def in_worker[T](self, call: Callable[[], T]) -> T:
         await self.turns.learner()
         return await Collective.in_worker(self, call)
 

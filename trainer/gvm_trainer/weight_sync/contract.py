@@ -2,14 +2,12 @@
 
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
-from typing import NamedTuple, Protocol, TypeVar
+from typing import NamedTuple, Protocol
 
 import torch
 from torch import Tensor
 
 from gvm_trainer.rollouts.servers import ServerError
-
-T = TypeVar("T")
 
 
 class WeightSyncError(ServerError):
@@ -44,7 +42,7 @@ class Weights(Protocol):
         """Names and shapes of what `read` returns, in the same order, without gathering anything."""
         ...
 
-    async def read(self, use: Callable[[Iterator[tuple[str, Tensor]]], T], *, trained_only: bool = False) -> T:
+    async def read[T](self, use: Callable[[Iterator[tuple[str, Tensor]]], T], *, trained_only: bool = False) -> T:
         """Call `use` with the weights, outside the event loop. A tensor is valid until the next one is requested.
 
         Args:

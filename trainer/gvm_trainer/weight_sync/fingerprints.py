@@ -12,7 +12,7 @@ import re
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 from torch import Tensor
 
@@ -22,7 +22,6 @@ from gvm_trainer.weight_sync.weight_names import common_name, expert_name, layer
 
 logger = logging.getLogger(__name__)
 
-T = TypeVar("T")
 Fingerprints = dict[str, Fingerprint]
 Worker = Mapping[str, Fingerprints]
 """What one of a server's workers reports; see `gvm_vllm.fingerprints_endpoint.of_worker`."""
@@ -53,7 +52,7 @@ class Fingerprinted:
         """See `Weights.declared`."""
         return self.weights.declared()
 
-    async def read(self, use: Callable[[Iterator[tuple[str, Tensor]]], T], *, trained_only: bool = False) -> T:
+    async def read[T](self, use: Callable[[Iterator[tuple[str, Tensor]]], T], *, trained_only: bool = False) -> T:
         """See `Weights.read`."""
         return await self.weights.read(lambda tensors: use(self._record(tensors)), trained_only=trained_only)
 

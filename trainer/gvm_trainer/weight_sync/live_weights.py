@@ -6,7 +6,6 @@ Reading is a collective operation: the other ranks take part to the end, whateve
 from collections.abc import Awaitable, Callable, Iterator
 from dataclasses import dataclass
 from functools import partial
-from typing import TypeVar
 
 from torch import Tensor
 
@@ -14,8 +13,6 @@ from gvm_trainer.engine.collective import Collective
 from gvm_trainer.engine.model.adapter import weights
 from gvm_trainer.engine.sharding import whole_shape
 from gvm_trainer.weight_sync.contract import WeightShape
-
-T = TypeVar("T")
 
 
 @dataclass(frozen=True, slots=True)
@@ -33,13 +30,13 @@ class LiveWeights:
             WeightShape(weight.name, weight.parameters[0].dtype, whole_shape(weight.parameters[0])) for weight in named
         ]
 
-    async def read(self, use: Callable[[Iterator[tuple[str, Tensor]]], T], *, trained_only: bool = False) -> T:
+    async def read[T](self, use: Callable[[Iterator[tuple[str, Tensor]]], T], *, trained_only: bool = False) -> T:
         """See `Weights.read`. Runs on the engine's thread."""
         result = await self.collective.in_worker(partial(self._read, use, trained_only))
         await self.then()
         return result
 
-    def _read(self, use: Callable[[Iterator[tuple[str, Tensor]]], T], trained_only: bool) -> T:
+    def _read[T](self, use: Callable[[Iterator[tuple[str, Tensor]]], T], trained_only: bool) -> T:
         engine = self.collective.engine
         self.collective.gang.broadcast_call(engine.follow_weights.__name__, trained_only)
         tensors = engine.each_weight(trained_only)

@@ -11,7 +11,7 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from concurrent.futures import Future
 from contextlib import suppress
 from functools import partial
-from typing import Any, Protocol, TypeVar
+from typing import Any, Protocol
 
 import torch
 from torch import Tensor
@@ -21,8 +21,6 @@ from gvm_trainer.rollouts.servers import resolve_servers
 from gvm_trainer.weight_sync.contract import SyncResult, Weights, WeightShape, WeightSyncError
 from gvm_trainer.weight_sync.control import ServerControl, open_http
 from gvm_trainer.weight_sync.nccl_library import Communicator, NcclError, NcclLibrary
-
-T = TypeVar("T")
 
 
 class Group(Protocol):
@@ -258,7 +256,7 @@ async def _wait_for_all(calls: Iterable[Any]) -> list[Any]:
     return outcomes
 
 
-async def _wait_or_fail_fast(tasks: Sequence["asyncio.Task[Any]"]) -> None:
+async def _wait_or_fail_fast(tasks: Sequence[asyncio.Task[Any]]) -> None:
     """Wait for all, or raise the first error at once, because the others may wait for the failed one forever."""
     try:
         await asyncio.wait(tasks, return_when=asyncio.FIRST_EXCEPTION)
@@ -271,7 +269,7 @@ async def _wait_or_fail_fast(tasks: Sequence["asyncio.Task[Any]"]) -> None:
         await asyncio.gather(*tasks, return_exceptions=True)
 
 
-async def run_in_daemon(work: Callable[[], T], description: str, timeout_seconds: float) -> T:
+async def run_in_daemon[T](work: Callable[[], T], description: str, timeout_seconds: float) -> T:
     """Return the result of `work()`, run in a thread that cannot keep the process from ending if it hangs.
 
     Raises:

@@ -2,13 +2,11 @@
 
 import asyncio
 from collections.abc import Awaitable, Callable
-from typing import TypeVar
 
 from gvm_trainer.rollouts.servers import Address, ServerError, ServerGoneError
 from gvm_trainer.weight_sync.contract import UnreachableError
 from gvm_trainer.weight_sync.control import ServerControl
 
-T = TypeVar("T")
 Step = Callable[[ServerControl], Awaitable[None]]
 
 
@@ -25,7 +23,7 @@ class ReachableServers:
         """The addresses of all servers, including unreachable ones."""
         return list(self._controls)
 
-    async def call_one(self, address: Address, step: Callable[[ServerControl], Awaitable[T]]) -> T | None:
+    async def call_one[T](self, address: Address, step: Callable[[ServerControl], Awaitable[T]]) -> T | None:
         """Call one server. None if it cannot be reached."""
         if address.url in self.lost:
             return None

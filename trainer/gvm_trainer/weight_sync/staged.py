@@ -76,7 +76,7 @@ class StagedWeightSync(ABC):
         """Where a server finds a shard."""
 
     @abstractmethod
-    async def _prefetch(self, written: "asyncio.Queue[Shard | None]") -> None:
+    async def _prefetch(self, written: asyncio.Queue[Shard | None]) -> None:
         """Let the servers download shards while later ones are being written. None follows the last one."""
 
     async def send_ahead(self, weights: Weights, version: int) -> None:
@@ -253,7 +253,7 @@ class HttpWeightSync(StagedWeightSync):
     def _location(self, shard: Shard) -> str:
         return f"{self._base_url}/{shard.path.parent.name}/{shard.path.name}"
 
-    async def _prefetch(self, written: "asyncio.Queue[Shard | None]") -> None:
+    async def _prefetch(self, written: asyncio.Queue[Shard | None]) -> None:
         """See `StagedWeightSync._prefetch`."""
         async with self._track_addresses() as addresses, self._connect(addresses) as reachable:
             relay, sending = Relay(reachable, self._init_info(), port=self._server.port, avoided=self._avoided), []
@@ -286,5 +286,5 @@ class FilesystemWeightSync(StagedWeightSync):
     def _location(self, shard: Shard) -> str:
         return f"{shard.path.parent.name}/{shard.path.name}"
 
-    async def _prefetch(self, written: "asyncio.Queue[Shard | None]") -> None:
+    async def _prefetch(self, written: asyncio.Queue[Shard | None]) -> None:
         """Do nothing, because servers read the files in place."""

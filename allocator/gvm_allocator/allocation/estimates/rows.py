@@ -61,12 +61,12 @@ class Rows:
         self._columns = columns
 
     @classmethod
-    def zeros(cls, size: int) -> "Rows":
+    def zeros(cls, size: int) -> Rows:
         """Prompts that were never visited."""
         return cls({column: np.zeros(size, dtype=ROW[column]) for column in COLUMNS})
 
     @classmethod
-    def from_numbers(cls, ids: Sequence[str], rows: Sequence[Sequence[Any]]) -> "Rows":
+    def from_numbers(cls, ids: Sequence[str], rows: Sequence[Sequence[Any]]) -> Rows:
         """The reverse of `tolist`. `ids` name the prompts in messages.
 
         Raises:
@@ -85,7 +85,7 @@ class Rows:
         """A column, not a copy."""
         return self._columns[column]
 
-    def subset(self, part: slice | IntArray) -> "Rows":
+    def subset(self, part: slice | IntArray) -> Rows:
         """A subset of the prompts: a copy, or a view if `part` is a slice."""
         return Rows({column: values[part] for column, values in self._columns.items()})
 

@@ -45,7 +45,7 @@ class Predictions(NamedTuple):
             return None
         return cls(predicted, np.array(disagreements or [None] * len(rates), dtype=np.float64))
 
-    def subset(self, indices: IntArray) -> "Predictions":
+    def subset(self, indices: IntArray) -> Predictions:
         """The predictions for the prompts at these indices."""
         return Predictions(self.rates[indices], self.disagreements[indices])
 
@@ -80,7 +80,7 @@ class PredictionTrust:
         counts: FloatArray,
         results: FloatArray,
         policy_version: int,
-    ) -> "PredictionTrust":
+    ) -> PredictionTrust:
         """The trust after new `results`. `counts` is what forecasts add to the priors. Both have the shape (2, m)."""
         features = _features(source_prior, predictions)
 

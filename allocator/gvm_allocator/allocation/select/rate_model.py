@@ -40,7 +40,7 @@ class History(NamedTuple):
     """Policy versions since then, shape (m,)."""
     known: FloatArray
 
-    def subset(self, indices: IntArray) -> "History":
+    def subset(self, indices: IntArray) -> History:
         """The history of the prompts at these indices."""
         return History(self.earlier[:, indices], self.age[indices], self.known[:, indices])
 
@@ -88,7 +88,7 @@ class RateModel:
         """What `forecast` adds to the prior, shape (2, m)."""
         return self.remembered_results(history) + np.exp(self.logs[4:, None]) * history.known
 
-    def refit(self, history: History, results: FloatArray, policy_version: int) -> "RateModel":
+    def refit(self, history: History, results: FloatArray, policy_version: int) -> RateModel:
         """The model that has also seen these numbers of accepted and rejected samples, shape (2, m).
 
         Which prompts were sampled depends only on their histories, so the choice does not bias the fit.

@@ -21,7 +21,7 @@ class Form(NamedTuple):
         return f"{self.before}{answer}{self.after}"
 
     @property
-    def innermost(self) -> "Form":
+    def innermost(self) -> Form:
         """The box, if this is a box inside another form."""
         return BOX if self.before.endswith(BOX.before) else self
 

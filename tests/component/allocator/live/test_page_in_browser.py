@@ -18,7 +18,7 @@ WHITE, DARK = "rgb(255, 255, 255)", "rgb(21, 21, 24)"
 
 
 @pytest.fixture(scope="module")
-def browser() -> Iterator["Browser"]:
+def browser() -> Iterator[Browser]:
     api = pytest.importorskip("playwright.sync_api", reason=NO_PLAYWRIGHT)
     if CHROMIUM is None:
         pytest.skip(NO_CHROMIUM)
@@ -50,7 +50,7 @@ def file(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 
 @pytest.mark.parametrize("width", [360, 800, 1600])
-def test_nothing_sticks_out_and_nothing_is_fetched(browser: "Browser", file: Path, width: int) -> None:
+def test_nothing_sticks_out_and_nothing_is_fetched(browser: Browser, file: Path, width: int) -> None:
     shown = browser.new_page(viewport={"width": width, "height": 800})
     requests: list[str] = []
     shown.on("request", lambda request: requests.append(request.url))
@@ -69,7 +69,7 @@ def test_nothing_sticks_out_and_nothing_is_fetched(browser: "Browser", file: Pat
     ],
 )
 def test_page_and_plots_are_dark_on_a_dark_screen_and_never_on_paper(
-    browser: "Browser", file: Path, media: str, scheme: str, background: str, ink: str
+    browser: Browser, file: Path, media: str, scheme: str, background: str, ink: str
 ) -> None:
     shown = browser.new_page()
     shown.emulate_media(media=media, color_scheme=scheme)

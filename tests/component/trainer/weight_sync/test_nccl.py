@@ -55,7 +55,7 @@ class Nccl:
         self._ids.append(bytes([len(self._ids)]) * 128)
         return self._ids[-1]
 
-    def join(self, unique_id: bytes, num_ranks: int) -> "Nccl":
+    def join(self, unique_id: bytes, num_ranks: int) -> Nccl:
         assert unique_id == self._ids[-1]
         self.sizes.append(num_ranks)
         self._met.wait()

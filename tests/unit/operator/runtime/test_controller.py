@@ -68,7 +68,7 @@ class HeldQueue(WorkQueue[Any]):
         else:
             self.pauses[key] = min(seconds, self.pauses.get(key, seconds))
 
-    async def let_pass(self, scene: "Scene", name: str = "a") -> float:
+    async def let_pass(self, scene: Scene, name: str = "a") -> float:
         """Make a job due once it pauses. Returns the seconds that it would have waited."""
         key = ("default", name)
         await scene.until(lambda: key in self.pauses and key not in self._at_work)

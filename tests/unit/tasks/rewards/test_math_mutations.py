@@ -75,7 +75,7 @@ def test_a_changed_formula_is_only_accepted_if_python_finds_the_same_value() -> 
             if is_accepted(given, answer):
                 num_accepted += given != answer
                 python = re.sub(r"(?<=[\d)])(?=\()|(?<=\))(?=\d)", "*", as_python(given))
-                assert all(map(cmath.isclose, values(python), values(as_python(answer)))), (given, answer)
+                assert all(map(cmath.isclose, values(python), values(as_python(answer)), strict=True)), (given, answer)
     assert num_accepted > 5, "some changes, such as swapped terms, keep the value"
 
 
@@ -84,7 +84,7 @@ def test_a_formula_equals_the_decimal_that_python_finds_and_no_other_formula() -
     for _ in range(120):
         (tex, python), (other_tex, other_python) = formula(chance, 2), formula(chance, 2)
         value, other = values(python), values(other_python)
-        assert is_accepted(other_tex, tex) == all(map(cmath.isclose, value, other)), (tex, other_tex)
+        assert is_accepted(other_tex, tex) == all(map(cmath.isclose, value, other, strict=True)), (tex, other_tex)
         assert is_accepted(rf"\frac{{2 \cdot ({tex})}}{{2}}", tex), tex
         if not re.search("[xy]", python) and 1 < abs(value[0]) < 1e4:
             num_constants += 1

@@ -7,7 +7,7 @@ import asyncio
 from collections.abc import Awaitable, Callable
 from dataclasses import replace
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 import httpx
 import pytest
@@ -26,8 +26,6 @@ from gvm_trainer.method.schedules.base import outcomes
 from gvm_trainer.method.schedules.budgets import main_budget, pilot_sizes
 from gvm_trainer.method.schedules.sequential import groups_with_rules
 from gvm_trainer.method.schedules.two_stage.schedule import groups_with_plan
-
-T = TypeVar("T")
 
 PROMPTS = [Prompt(id=name, text="", token_ids=(1,), answer="") for name in ("a", "b", "c")]
 OBSERVATION = wire.ObserveRequest(
@@ -76,7 +74,7 @@ class FlakyAllocator:
         return Response(content, media_type="application/json")
 
 
-def with_client(app: FastAPI, use: Callable[[AllocatorClient], Awaitable[T]], **settings: Any) -> T:
+def with_client[T](app: FastAPI, use: Callable[[AllocatorClient], Awaitable[T]], **settings: Any) -> T:
     async def run() -> T:
         client = AllocatorClient(
             "http://allocator:8001",

@@ -2,7 +2,6 @@
 
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
-from typing import TypeVar
 
 import pytest
 from drawn_samples import completion_of
@@ -10,8 +9,6 @@ from drawn_samples import completion_of
 from gvm_tasks.datatypes.completion import Completion, SampleRequest
 from gvm_trainer.rollouts.client import RolloutError
 from gvm_trainer.rollouts.stream import Call, CallDemand, CallEnd, Row, SampleStream
-
-T = TypeVar("T")
 
 
 def requests(count: int, *, start: int = 0) -> list[SampleRequest]:
@@ -26,7 +23,7 @@ class FakeCall:
     """Draws `good` of its samples (all, if None) and then ends as said: by a `CallEnd`, or an error."""
 
     def __init__(
-        self, servers: "Servers", places: int, *, good: int | None = None, end: CallEnd | Exception | None = None
+        self, servers: Servers, places: int, *, good: int | None = None, end: CallEnd | Exception | None = None
     ) -> None:
         self.servers, self.places, self.good, self.end = servers, places, good, end
         servers.busy += places
@@ -74,7 +71,7 @@ class Servers:
         return FakeCall(self, num, good=good, end=end), num
 
 
-def run(main: Callable[[], Awaitable[T]]) -> T:
+def run[T](main: Callable[[], Awaitable[T]]) -> T:
     async def limited() -> T:
         async with asyncio.timeout(10):
             result = await main()

@@ -3,12 +3,12 @@
 import re
 import unicodedata
 from collections.abc import Iterator
-from typing import Any, TypeAlias
+from typing import Any
 
 from gvm_tasks.rewards.math import tex
 from gvm_tasks.rewards.math.formulas import WORD
 
-Question: TypeAlias = str | list[dict[str, Any]]
+type Question = str | list[dict[str, Any]]
 
 _INTEGER = r"\d+(?:,\d{3})*"
 _COUNT = re.compile(rf"({_INTEGER})(?: | ?\\text\{{ ?)({WORD}|(?=[^ ]*[^ -~])[^\s\d{{}}]{{2,}}) ?\}}?")

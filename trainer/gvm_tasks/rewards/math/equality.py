@@ -93,7 +93,7 @@ def _is_same(gold: Node, given: Node) -> bool:
 
 
 def _is_same_sequence(golds: Sequence[Node], givens: Sequence[Node]) -> bool:
-    return len(golds) == len(givens) and all(map(_is_same, golds, givens))
+    return len(golds) == len(givens) and all(map(_is_same, golds, givens, strict=True))
 
 
 def _is_same_inequality(gold: Node, given: Node) -> bool:
@@ -181,7 +181,7 @@ def _is_same_approximation(gold: Node, given: Node) -> bool:
     """In "1/3 ≈ 0.33" the first value counts, if the second is near it. In "x ≈ 0.33" the second counts."""
     golds, givens = (n.parts[n.parts[0].is_name :] if n.kind == "rounded" else (n,) for n in (gold, given))
     exact, near = (real_number(side.without_unit.formula) or Fraction() for side in (givens[0], givens[-1]))
-    return abs(near - exact) <= abs(exact) / 10 and all(map(_is_same, golds, givens))
+    return abs(near - exact) <= abs(exact) / 10 and all(map(_is_same, golds, givens, strict=False))
 
 
 def _is_same_quantity(gold: Node, given: Node) -> bool:

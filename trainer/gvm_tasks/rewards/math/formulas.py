@@ -10,11 +10,11 @@ atom    = number | mixed number | variable | (sum) | |sum| | \frac | \sqrt | \bi
 import re
 from decimal import Decimal
 from fractions import Fraction
-from typing import Any, TypeAlias
+from typing import Any
 
 from gvm_tasks.rewards.math.tex import GREEK
 
-Formula: TypeAlias = Fraction | str | tuple[Any, ...]
+type Formula = Fraction | str | tuple[Any, ...]
 """A number, the name of a variable or constant, or an operation with its operands: ("+", "x", Fraction(1))."""
 
 FUNCTIONS = "(?:arc)?(?:sin|cos|tan|cot)h?|sec|csc|exp|ln|log|gcd|lcm|max|min"

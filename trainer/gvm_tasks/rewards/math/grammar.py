@@ -40,7 +40,7 @@ class Node(NamedTuple):
 
     kind: str
     text: str
-    parts: tuple["Node", ...] = ()
+    parts: tuple[Node, ...] = ()
     signs: tuple[str, ...] = ()
     formula: Formula = ""
     unit: str = ""
@@ -56,7 +56,7 @@ class Node(NamedTuple):
         return self.kind == "equation" and len(self.parts) == 2 and self.parts[0].is_name
 
     @property
-    def without_unit(self) -> "Node":
+    def without_unit(self) -> Node:
         """The value of a quantity. Anything else stays as it is."""
         return self.parts[0] if self.kind == "quantity" else self
 

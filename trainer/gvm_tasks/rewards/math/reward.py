@@ -25,7 +25,7 @@ _LONGEST_ANSWER = 500  # characters; a model that repeats itself writes thousand
 class MathReward(BuiltInReward):
     """Accepts if the answer that `pattern` captures, or without one that the reply declares, equals the correct one."""
 
-    pattern: "AnswerPattern | None" = None
+    pattern: AnswerPattern | None = None
     require_order: bool = False
     question: Question = ""
     ignores_case: bool = False
@@ -33,7 +33,7 @@ class MathReward(BuiltInReward):
     ignores_order: bool = False
     """Whether an array is one list in any order."""
 
-    def asked(self, question: Question) -> "MathReward":
+    def asked(self, question: Question) -> MathReward:
         """The reward for responses to this question, which may name what they count."""
         return replace(self, question=question)
 

@@ -162,7 +162,7 @@ def _points(formula: Formula) -> Iterator[dict[str, Fraction]]:
     for at, scale in enumerate((1, 4, 20, far, 1, 9, far, far) if names else [1]):
         sizes = (Fraction(draw(1, 9) + 3 * at) if is_whole else Fraction(draw(40, 96) * scale, 97) for _ in names)
         signs = (-1 if at > 3 and n % 4 == at % min(len(names), 4) else 1 for n in range(len(names)))
-        point = zip(names, map(mul, signs, sizes), strict=True)
+        point = zip(names, map(mul, signs, sizes, strict=True), strict=True)
         yield {name: Fraction(math.ceil(abs(value)) + at) if name in counts else value for name, value in point}
 
 

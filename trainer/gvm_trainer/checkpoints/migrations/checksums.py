@@ -40,7 +40,7 @@ def _is_intact(path: Path) -> bool:
     try:
         with zipfile.ZipFile(path) as archive:
             return archive.testzip() is None
-    except (zipfile.BadZipFile, EOFError, NotImplementedError, UnicodeDecodeError):
+    except zipfile.BadZipFile, EOFError, NotImplementedError, UnicodeDecodeError:
         return False
 
 

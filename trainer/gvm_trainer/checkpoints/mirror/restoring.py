@@ -7,7 +7,6 @@ from collections.abc import Callable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
-from typing import TypeVar
 
 from gvm_api.errors import InvalidInputError
 from gvm_api.load import parse_job
@@ -27,7 +26,6 @@ from gvm_trainer.checkpoints.mirror.retrying import retried
 
 logger = logging.getLogger(__name__)
 
-T = TypeVar("T")
 
 _REFUSAL = {"field": "spec.storage.mirror.url", "fix": "give each run its own url"}
 _PROBE = ".probe"
@@ -87,7 +85,7 @@ async def job_in_mirror(bucket: Bucket, outage: Outage) -> GVMTrainingJob | None
     return await _from_newest(bucket, outage, parse, JOB)
 
 
-async def _from_newest(bucket: Bucket, outage: Outage, parse: Callable[..., T], *files: str) -> T | None:
+async def _from_newest[T](bucket: Bucket, outage: Outage, parse: Callable[..., T], *files: str) -> T | None:
     """Parse these files of the newest checkpoint in which the first is intact. Each of the others may be None."""
 
     async def attempt() -> T | None:

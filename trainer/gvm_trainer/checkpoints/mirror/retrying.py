@@ -1,17 +1,14 @@
 """Repeats what uses the mirror, for as long as an outage of its store may last."""
 
 from collections.abc import Awaitable, Callable
-from typing import TypeVar
 
 from tenacity import AsyncRetrying, RetryCallState, retry_if_exception
 
 from gvm_api.outages import Outage
 from gvm_trainer.checkpoints.mirror.bucket import MirrorError
 
-T = TypeVar("T")
 
-
-async def retried(
+async def retried[T](
     attempt: Callable[[], Awaitable[T]], outage: Outage, *, unless: Callable[[MirrorError], bool] = lambda _: False
 ) -> T:
     """The result of the first attempt that succeeds. `attempt` is a coroutine function.

@@ -130,7 +130,7 @@ def residuals_at(inputs: HeadInputs, head: Head, scores: HeadScores, tokens: Tok
     return residuals
 
 
-def _log_partition(slices: "_LogitSlices", targets: Tensor) -> tuple[Tensor, Tensor]:
+def _log_partition(slices: _LogitSlices, targets: Tensor) -> tuple[Tensor, Tensor]:
     """log p and log Σ_v exp(logit_v), both [b, T].
 
     If the policy is certain, 1 − p is far below the rounding error of p, and so would be D = p − 1 at the target. It is

@@ -115,7 +115,8 @@ def packed_attention(
         else None
         for _, length in shapes
     )
-    return _join_batches(map(attend, *(_split_into_batches(x, shapes) for x in (q, k, v)), masks))[None], None
+    outputs = map(attend, *(_split_into_batches(x, shapes) for x in (q, k, v)), masks, strict=True)
+    return _join_batches(outputs)[None], None
 
 
 def flash_attention(
@@ -150,7 +151,7 @@ def _padded_attention(
     padded = branches.padded
     queries = _split_into_batches(query.index_select(0, padded.queries), padded.query_shapes)
     keys, values = (_split_into_batches(select_rows(x, padded.keys), padded.key_shapes) for x in (key, value))
-    outputs = map(attend, queries, keys, values, branches.masks(window, query.dtype))
+    outputs = map(attend, queries, keys, values, branches.masks(window, query.dtype), strict=True)
     return _join_batches(outputs).index_select(0, padded.outputs)
 
 

@@ -39,7 +39,7 @@ def kernel_fault(device: torch.device, dtype: torch.dtype) -> str | None:
             results = (result, *torch.autograd.grad(result, inputs, weights))
         except (RuntimeError, ValueError) as error:
             return f"flash attention refuses more keys than queries ({error})"
-        errors = map(relative_error, results, (expected, *torch.autograd.grad(expected, inputs, weights)))
+        errors = map(relative_error, results, (expected, *torch.autograd.grad(expected, inputs, weights)), strict=True)
         if not all(error <= _KERNEL_TOLERANCE for error in errors):
             return "flash attention does not align a sequence's last query with its last key"
     return None

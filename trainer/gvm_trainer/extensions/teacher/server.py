@@ -125,7 +125,7 @@ class TeacherServer:
         try:
             pairs = zip(tokens[1:], choice["prompt_logprobs"][1:], strict=True)
             return np.array([0.0, *(scores[str(token)]["logprob"] for token, scores in pairs)], np.float32)
-        except (KeyError, TypeError, ValueError):
+        except KeyError, TypeError, ValueError:
             raise InvalidInputError(_FIELD, "the server gave no prompt_logprobs", "use a vLLM server") from None
 
     async def _check_vocabulary(self) -> None:
@@ -206,5 +206,5 @@ class TeacherServer:
             raise CallError(message, transient=of_response(response.status_code, response.headers))
         try:
             return response.json()[key]
-        except (ValueError, KeyError, TypeError):
+        except ValueError, KeyError, TypeError:
             raise CallError(f"replied to {route} without `{key}`: {line(response.text)}") from None

@@ -61,7 +61,7 @@ async def sample_groups(
 
 
 async def _rollouts(
-    environment: Environment, prompt: Prompt, policies: Sequence["_Turns"], *, seed: int
+    environment: Environment, prompt: Prompt, policies: Sequence[_Turns], *, seed: int
 ) -> Sequence[Rollout]:
     if isinstance(environment, Groups):
         return await environment.group(prompt, policies, seed=seed)

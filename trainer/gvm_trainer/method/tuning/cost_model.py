@@ -60,7 +60,7 @@ class CostModel:
     """Samples of a chosen prompt, which share the work on it."""
     selection: Selection
 
-    def of_prompts(self, indices: NDArray[np.intp]) -> "CostModel":
+    def of_prompts(self, indices: NDArray[np.intp]) -> CostModel:
         """The model for some of the prompts. Its arrays have the shape of `indices`."""
         shared = np.broadcast_to(self.shared_tokens, self.rates.shape)[indices]
         return replace(self, rates=self.rates[indices], prompt_tokens=self.prompt_tokens[indices], shared_tokens=shared)

@@ -36,7 +36,7 @@ class Servers:
         self.names = Names()
 
     @asynccontextmanager
-    async def stream(self, params: SamplingParams | None = None) -> AsyncIterator["Servers"]:
+    async def stream(self, params: SamplingParams | None = None) -> AsyncIterator[Servers]:
         self.params.append(params)
         yield self
 

@@ -38,7 +38,7 @@ class Servers:
     training = SamplingParams(max_tokens=8)
 
     @asynccontextmanager
-    async def stream(self, params: SamplingParams | None = None) -> AsyncIterator["Servers"]:
+    async def stream(self, params: SamplingParams | None = None) -> AsyncIterator[Servers]:
         assert params is None
         self.names = Names()
         yield self

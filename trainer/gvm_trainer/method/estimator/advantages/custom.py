@@ -44,7 +44,7 @@ class Custom(Advantage):
         returned = self._function(rewards=np.array(rewards), accepted=np.array(accepted), lengths=np.array(lengths))
         try:
             advantages: list[float] = [float(advantage) for advantage in returned]
-        except (TypeError, ValueError):
+        except TypeError, ValueError:
             advantages = []
         if len(advantages) != len(rewards) or not np.isfinite(advantages).all():
             self._function.refuse(
