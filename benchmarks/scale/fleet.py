@@ -238,7 +238,8 @@ class _Run:
                 runner.run(main)
 
         def client(*arguments: Any, **options: Any) -> RolloutClient:
-            return RolloutClient(*arguments, **options | {"transport": transport})
+            options["transport"] = transport
+            return RolloutClient(*arguments, **options)
 
         return [
             mock.patch.object(Updater, "run", timed_training),

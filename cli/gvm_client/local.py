@@ -120,7 +120,7 @@ def _await_start(runner: psutil.Process, record: Path) -> int | None:
     try:
         while runner_of(record) != runner:
             with suppress(psutil.TimeoutExpired):
-                return int(runner.wait(0.05))
+                return runner.wait(0.05)
             if time.monotonic() > deadline:
                 raise TimeoutError(f"gvm run has not checked the job within {_START_SECONDS:g} s; try gvm validate")
     except BaseException:

@@ -65,10 +65,11 @@ def _restore_added_tokens(backend: Any, file: Path) -> None:
 def _rules(tokenizer: Any) -> list[object]:
     """All that decides IDs and texts, apart from the vocabulary and its merges."""
     backend = tokenizer.backend_tokenizer
-    normalizer, pre_tokenizer, decoder = (
+    steps: list[dict[str, Any]] = [
         {} if step is None else json.loads(step.__getstate__(), object_hook=_without_offsets)
         for step in (backend.normalizer, backend.pre_tokenizer, backend.decoder)
-    )
+    ]
+    normalizer, pre_tokenizer, decoder = steps
     model, kind = backend.model, type(backend.model).__name__
     return [
         normalizer,

@@ -140,7 +140,7 @@ class StagedEngine(WeightTransferEngine[Any, StagedUpdateInfo]):  # type: ignore
         )
 
     def _base_weights(self) -> Iterator[tuple[str, Tensor]]:
-        return iter(self._loader().get_all_weights(self.model_config, self.model))
+        yield from self._loader().get_all_weights(self.model_config, self.model)
 
     def _loader(self) -> Any:
         config = self.vllm_config.load_config

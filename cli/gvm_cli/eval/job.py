@@ -40,7 +40,9 @@ def with_sets(job: GVMTrainingJob, datasets: Sequence[str], fields: Mapping[str,
     changes = {name: value for name, value in fields.items() if value is not None}
     # A limit would change which rows holdOut chooses, so the learner applies it to the chosen ones.
     without_limit = {name: value for name, value in changes.items() if name != "limit"}
-    sets = [data | (without_limit if _holds_out(data | changes) else changes) for data in chosen.values()]
+    sets: list[dict[str, Any]] = [
+        data | (without_limit if _holds_out(data | changes) else changes) for data in chosen.values()
+    ]
     if "samples" in changes:
         sets = [data | {"passAt": [k for k in data.get("passAt", ()) if k <= data["samples"]]} for data in sets]
     manifest["spec"]["evaluation"] = {"datasets": sets, **_manifest(job.spec.evaluation, "metric")}

@@ -11,10 +11,11 @@ from typing import Annotated
 import typer
 
 from gvm_api import names
+from gvm_api.base import Contract
 from gvm_api.errors import SpecError
 from gvm_api.load import InvalidJobError, validate_job
 from gvm_api.spec import GVMTrainingJob
-from gvm_api.trial import TRIAL, Finding, Trial, read_findings
+from gvm_api.trial import TRIAL, Trial, read_findings
 from gvm_cli.run.display import Display
 from gvm_cli.run.local import LocalRun, RunFailedError
 from gvm_cli.run.signals import end_on_signals
@@ -53,7 +54,7 @@ class Outcome:
     """Removes logs and samples, if nobody needs them."""
 
 
-def finding_of(outcome: Outcome, kind: type[Finding], description: str) -> Finding:
+def finding_of[Finding: Contract](outcome: Outcome, kind: type[Finding], description: str) -> Finding:
     """The one finding of a trial. Without it, say why it is missing, naming it by `description`, and exit."""
     if outcome.is_invalid:
         raise InvalidJobError([printable(str(outcome.failure))])

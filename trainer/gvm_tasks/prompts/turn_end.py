@@ -44,7 +44,9 @@ def closing_tokens(tokenizer: PreTrainedTokenizerBase) -> list[int]:
 
 def _render(tokenizer: PreTrainedTokenizerBase, messages: list[dict[str, Any]]) -> str:
     """Empty if the template rejects the conversation, or leaves out the answer. Some only read lists of parts."""
-    as_parts = [message | {"content": [{"type": "text", "text": message["content"]}]} for message in messages]
+    as_parts: list[dict[str, Any]] = [
+        message | {"content": [{"type": "text", "text": message["content"]}]} for message in messages
+    ]
     for conversation in (messages, as_parts):
         with suppress(TemplateError, TypeError, LookupError):  # a template is a program
             if _ANSWER in (text := str(tokenizer.apply_chat_template(conversation, tokenize=False))):

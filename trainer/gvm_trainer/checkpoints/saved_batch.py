@@ -68,21 +68,19 @@ def _read(saved: Any) -> SampledBatch:
 
 def _read_group(saved: dict[str, Any]) -> Group:
     """JSON has no NaN, so an unknown estimate is null or the text "NaN"."""
-    return Group(
-        **saved
-        | {name: np.nan if saved[name] is None else float(saved[name]) for name in ("accept_rate", "grad_norm")}
-        | {
-            "prompt": Prompt(**saved["prompt"] | {"token_ids": tuple(saved["prompt"]["token_ids"])}),
-            "rollouts": tuple(_read_rollout(rollout) for rollout in saved["rollouts"]),
-        }
-    )
+    values = dict(saved)
+    values |= {name: np.nan if saved[name] is None else float(saved[name]) for name in ("accept_rate", "grad_norm")}
+    values["prompt"] = Prompt(**saved["prompt"] | {"token_ids": tuple(saved["prompt"]["token_ids"])})
+    values["rollouts"] = tuple(map(_read_rollout, saved["rollouts"]))
+    return Group(**values)
 
 
 def _read_rollout(saved: dict[str, Any]) -> Rollout:
     saved = saved | {"frame": Frame(*saved.get("frame", ()))}
     if "episode" in saved:
         saved = saved | {"starts": tuple(saved["starts"]), "episode": EpisodeRecord(**saved["episode"])}
-    return Rollout(**saved | {n: np.frombuffer(base64.b64decode(saved[n]), kind) for n, kind in _ARRAYS.items()})
+    saved |= {name: np.frombuffer(base64.b64decode(saved[name]), kind) for name, kind in _ARRAYS.items()}
+    return Rollout(**saved)
 
 
 SavedBatch = Annotated[SampledBatch, PlainValidator(_read), PlainSerializer(_write)]

@@ -41,7 +41,7 @@ from gvm_trainer.engine.model.kernels import kernel_warning
 from gvm_trainer.engine.model.policy_model import TokenLogprobs
 from gvm_trainer.engine.model.pretrained import save_pretrained, switch_off_dropout
 from gvm_trainer.engine.optimizer import build_optimizer, step_if_finite
-from gvm_trainer.engine.scatter import Batch, Shard, scatter
+from gvm_trainer.engine.scatter import Shard, scatter
 from gvm_trainer.engine.scoring_batch import collate_scoring
 from gvm_trainer.engine.sharding import whole_shape
 from gvm_trainer.engine.sketches import HeadSketch
@@ -164,7 +164,7 @@ class Engine:
             self.num_updates += 1
         return update_stats
 
-    def _allows_step(
+    def _allows_step[Batch: TokenBatch](
         self, gate: UpdateGate, shard: Shard[Batch], samples: Sequence[TokenSequence], logprobs: list[Tensor]
     ) -> bool:
         gathered = self.gang.gather({"logprobs": torch.cat(logprobs).float().cpu()})["logprobs"]
@@ -208,7 +208,7 @@ class Engine:
             rows["masked"] = masked
         return scores, rows
 
-    def _scatter(
+    def _scatter[Batch: TokenBatch](
         self,
         sequences: Sequence[TokenSequence],
         collator: Callable[[list[int]], Callable[[], Batch]],

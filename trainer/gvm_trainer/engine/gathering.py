@@ -8,16 +8,19 @@ from torch import Tensor
 
 from gvm_tasks.datatypes.samples import Logprobs, Mask, TokenSequence
 from gvm_trainer.engine.gang import Gang
-from gvm_trainer.engine.scatter import Batch, Shard
+from gvm_trainer.engine.scatter import Shard
+from gvm_trainer.losses.batching import TokenBatch
 
 
-def gather_rows(gang: Gang, shard: Shard[Batch], rows: Sequence[Tensor]) -> np.ndarray | None:
+def gather_rows[Batch: TokenBatch](gang: Gang, shard: Shard[Batch], rows: Sequence[Tensor]) -> np.ndarray | None:
     """Leader: one row per sequence, in their order. None on the other ranks."""
     gathered = gang.gather({"rows": torch.cat(list(rows)).cpu()})["rows"]
     return np.stack(shard.in_order(gathered.numpy())) if gang.is_leader else None
 
 
-def by_sequence(logprobs: Tensor, shard: Shard[Batch], sequences: Sequence[TokenSequence]) -> list[Logprobs]:
+def by_sequence[Batch: TokenBatch](
+    logprobs: Tensor, shard: Shard[Batch], sequences: Sequence[TokenSequence]
+) -> list[Logprobs]:
     """Leader: divide the log-probabilities of all ranks among their sequences."""
     lengths = [int(sequences[i].is_scored.sum()) if i >= 0 else 0 for i in shard.order]
     rows = shard.in_order(torch.split(logprobs, lengths))

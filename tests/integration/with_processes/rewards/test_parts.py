@@ -14,7 +14,7 @@ from gvm_tasks.rewards import Verdict, Verifier, score_lines
 from gvm_tasks.rewards.context import Context, Ending
 
 FUNCTIONS = """
-import asyncio, os, re, signal, subprocess, threading, time
+import asyncio, multiprocessing, os, re, signal, subprocess, threading, time
 
 def style(completions, style, **kwargs):
     if style[0] == "raise":
@@ -56,6 +56,11 @@ def plain(completion, answer):
         except ValueError:
             return 0
     return os.getpid()
+
+def in_a_process(completion, answer):
+    results = multiprocessing.Queue()
+    multiprocessing.Process(target=lambda: results.put(len(completion))).start()
+    return results.get(timeout=60)
 
 def curious(completion, answer):
     if completion == "print":
@@ -151,6 +156,11 @@ def test_with_concurrency_a_plain_function_runs_in_threads_unless_it_needs_signa
     assert alarmed.reward != met[0].reward, "the process with the stuck thread is replaced"
     with pytest.raises(ProcessLookupError):
         os.kill(int(met[0].reward), 0)
+
+
+def test_a_function_may_run_an_inner_function_in_a_process():
+    with Verifier(RewardSpec(type="python", function="several:in_a_process", workers=1)) as verifier:
+        assert [verdict.reward for verdict in score_texts(verifier, [("abc", "")])] == [3]
 
 
 def test_function_sees_only_its_own_key_with_masked_and_rate_limited_output(monkeypatch, capfd):

@@ -1,7 +1,7 @@
 """Corrects what transformers does to a model when it is loaded, trained and saved."""
 
 from pathlib import Path
-from typing import Any
+from typing import Any, cast
 
 import torch
 from transformers import AutoConfig, GenerationConfig, PreTrainedModel
@@ -22,7 +22,6 @@ def load_pretrained(spec: ModelSpec, folder: str, *, dtype: torch.dtype, device:
     """
     hide_kernels_without_gpu()
     config = AutoConfig.from_pretrained(folder, trust_remote_code=spec.trust_remote_code)
-    model: PreTrainedModel
     loader: Any = auto_class(config)  # its hints leave out output_loading_info
     model, loaded = loader.from_pretrained(
         folder,
@@ -44,7 +43,7 @@ def load_pretrained(spec: ModelSpec, folder: str, *, dtype: torch.dtype, device:
             "save the complete model with save_pretrained, without a wrapper such as torch.compile, DDP or PEFT",
         )
     freeze_other_parts(model)
-    return model
+    return cast("PreTrainedModel", model)
 
 
 @torch.no_grad()

@@ -125,7 +125,7 @@ def check_adapter(folder: str) -> None:
     layers = {name.removeprefix("base_model.model.").rpartition(".lora_")[0] for name in names}
     targets = {name: config[name] for name in TARGETS if config.get(name) is not None}
     is_any = str(targets.get("target_modules", "all-linear")).lower() == "all-linear"
-    kinds = {"target_modules": [layer.rpartition(".")[2] for layer in layers]} if is_any else {}
+    kinds: dict[str, Any] = {"target_modules": [layer.rpartition(".")[2] for layer in layers]} if is_any else {}
     fix = f"restore the values from its training in {ADAPTER_CONFIG}"
     try:
         peft = LoraConfig(**targets | kinds)
