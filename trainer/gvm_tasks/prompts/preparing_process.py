@@ -59,6 +59,8 @@ class PreparingProcess:
         """End the process, and with it any call of `prepare`."""
         self._process.kill()
         self._process.wait(_SILENCE_SECONDS)
+        with suppress(ConnectionError):  # a request was only partly sent
+            self._stream.close()
 
 
 def _send(stream: BufferedRWPair, message: object) -> None:

@@ -179,7 +179,7 @@ def test_a_hub_out_of_reach_is_a_fault_that_names_the_path() -> None:
         ("a.jsonl", "[1, 2]", "row 1 is '1', not an object"),
         ("a.jsonl", "\n", "spec.dataset.path: '{path}' has no rows"),
         ("a.csv", "answer\n1,5\n", "row 1 has 2 cells, but the header has 1; put cells that contain ',' in quotes"),
-        ("a.jsonl", '{"answer": 1}\n{"answer": 2,}\n', "line 2, column 14 is not valid JSON: "),
+        ("a.jsonl", '{"answer": 1}\n{"answer": 2,}\n', "line 2, column 13 is not valid JSON: "),
         ("a.json", '[{"answer": 1},\n {"answer" 2}]', "line 2, column 12 is not valid JSON: "),
         ("a.csv", 'answer\n"1\n', "cannot be read: line 2: unexpected end of data"),
         ("a.csv", "answer,answer \n1,2\n", "cannot be read: its header has two columns 'answer'; rename or remove one"),
