@@ -55,8 +55,8 @@ class LocalJob(Job):
             streams = [(os.POSIX_SPAWN_OPEN, 0, os.devnull, os.O_RDONLY, 0)]
             actions = [*streams, *((os.POSIX_SPAWN_DUP2, output.fileno(), stream) for stream in (1, 2))]
             variables = {**os.environ, ERRORS_FILE: errors_file.name}
-            # In its own session, so that interrupting a notebook's kernel does not reach it.
-            runner = psutil.Process(os.posix_spawn(command[0], command, variables, file_actions=actions, setsid=True))
+            # In its own process group, so that interrupting a notebook's kernel does not reach it.
+            runner = psutil.Process(os.posix_spawn(command[0], command, variables, file_actions=actions, setpgroup=0))
             code = _await_start(runner, RunDirectory(chosen).processes)
             output.seek(0)
             lines = [line.removeprefix("gvm: ") for line in output.read().decode(errors="replace").splitlines()]

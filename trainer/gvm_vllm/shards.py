@@ -11,6 +11,7 @@ import http.client
 import os
 import stat
 import time
+import urllib.error
 import urllib.request
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import contextmanager, suppress
@@ -113,6 +114,8 @@ class HttpSource:
                     self._download(shard.location, path)
                 verify(shard, path)
             except (OSError, http.client.HTTPException, WeightsRejectedError) as error:
+                if isinstance(error, urllib.error.HTTPError):
+                    error.close()  # it is also the open response
                 if attempt == self.attempts:
                     raise WeightsRejectedError(
                         f"{shard.location}: gave up after {attempt} attempts: {error}"

@@ -81,5 +81,6 @@ def test_a_server_waits_for_the_allocator_and_loads_the_commit_of_the_run(empty_
         (checkpoint / "hub.json").write_text(json.dumps({"commits": {"org/model": first}}))
         assert loaded_commit() == first
         os.environ[env.ALLOCATOR_TOKEN] = "another"
-        with pytest.raises(urllib.error.HTTPError, match="401"):
+        with pytest.raises(urllib.error.HTTPError, match="401") as refused:
             loaded_commit()
+        refused.value.close()

@@ -127,13 +127,13 @@ class StagedWeightSync(ABC):
         written: asyncio.Queue[Shard | None] = asyncio.Queue()
         loop = asyncio.get_running_loop()
 
-        def announce(shard: Shard) -> None:
+        def announce(shard: Shard | None) -> None:
             loop.call_soon_threadsafe(written.put_nowait, shard)
 
         prefetching = asyncio.create_task(self._prefetch(written))
         try:
             shards = await weights.read(partial(self._stage, folder, announce), trained_only=True)
-            written.put_nowait(None)
+            announce(None)  # the same way as the shards, which it could otherwise overtake
             await prefetching
         finally:
             prefetching.cancel()

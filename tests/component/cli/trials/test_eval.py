@@ -46,7 +46,7 @@ def call(num_right, *options):
         lines[model] = as_line(Evaluated(sets={"test": evaluated_set}))
     job = manifest(
         learner="import os, yaml; spec = yaml.safe_load(open(os.environ['GVM_JOB_FILE']))['spec']\n"
-        f"print({lines!r}[spec['model']['path']])"
+        f"lines = {lines!r}\nprint(lines[spec['model']['path']])"
     )
     job["spec"]["model"] = {"path": "org/model"}
     Path("job.yaml").write_text(json.dumps(job))
