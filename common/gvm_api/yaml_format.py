@@ -47,7 +47,7 @@ class _Loader(yaml.SafeLoader):
         self._values = self._characters = self._depth = self._deepest = 0
         self._anchored: dict[str, _Size] = {}
 
-    def compose_node(self, parent: yaml.Node | None, index: yaml.Node | int | None) -> yaml.Node | None:
+    def compose_node(self, parent: yaml.Node | None, index: yaml.Node | int | None) -> yaml.Node:
         event: Any = self.peek_event()  # type: ignore[no-untyped-call]
         if isinstance(event, yaml.AliasEvent):
             if event.anchor in self.anchors and event.anchor not in self._anchored:

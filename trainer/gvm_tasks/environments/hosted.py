@@ -16,6 +16,7 @@ from gvm_tasks.environments.policy_errors import is_policy_error, unparsed_text
 from gvm_tasks.rewards.score import as_number
 from gvm_tasks.rewards.snapshot import ObjectSnapshot, snapshot_of
 from gvm_tasks.workers import imports
+from gvm_tasks.workers.imports import signature_of
 from gvm_tasks.workers.text import CallError, line, raised
 
 ROUTE_COLUMN = "environment"
@@ -241,7 +242,7 @@ def _schema(name: str, tool: Callable[..., Any]) -> dict[str, Any]:
 
 def _accepted_keywords(function: Callable[..., Any], keywords: dict[str, Any]) -> dict[str, Any]:
     """The subset of the keywords that the function accepts."""
-    parameters = inspect.signature(function).parameters
+    parameters = signature_of(function).parameters
     takes_all = any(parameter.kind is parameter.VAR_KEYWORD for parameter in parameters.values())
     return {name: value for name, value in keywords.items() if takes_all or name in parameters}
 

@@ -9,6 +9,7 @@ from dataclasses import dataclass, field
 from typing import Any, Literal, NamedTuple
 
 from gvm_api.spec.reward import Signature
+from gvm_tasks.workers.imports import signature_of
 
 _OF_TRL = {"prompts", "completions", "completion_ids", "environments"}
 _OF_VERL = {"data_source", "solution_str", "ground_truth", "extra_info"}
@@ -83,7 +84,7 @@ class Parameters:
     def binds(self, *arguments: Any, names: Collection[str] = ()) -> bool:
         """Whether the function can be called with these positional arguments and these keywords."""
         try:
-            signature = inspect.signature(self._function, follow_wrapped=False)  # a decorator may add arguments
+            signature = signature_of(self._function, follow_wrapped=False)  # a decorator may add arguments
         except TypeError, ValueError:
             return True
         try:
@@ -241,8 +242,8 @@ def _is_variadic(parameter: inspect.Parameter) -> bool:
 
 def _parameters(function: Callable[..., Any]) -> Mapping[str, inspect.Parameter]:
     try:
-        outer = inspect.signature(function, follow_wrapped=False).parameters
+        outer = signature_of(function, follow_wrapped=False).parameters
         is_decorator = all(map(_is_variadic, outer.values()))
-        return inspect.signature(function).parameters if is_decorator else outer
+        return signature_of(function).parameters if is_decorator else outer
     except TypeError, ValueError:  # some functions written in C do not tell
         return {}

@@ -1,8 +1,10 @@
 """Imports what a job names as "package.module:name"."""
 
 import importlib
+import inspect
 import os
 import sys
+from annotationlib import Format
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any
@@ -77,3 +79,8 @@ def _user_files(module_name: str) -> list[Path]:
     loaded = [Path(path) for loaded_module in modules if (path := getattr(loaded_module, "__file__", None))]
     beside = {p for p in loaded if p.is_relative_to(folder) and _INSTALLED not in p.relative_to(folder).parts}
     return sorted({file, *filter(Path.is_file, beside)})
+
+
+def signature_of(function: Callable[..., Any], *, follow_wrapped: bool = True) -> inspect.Signature:
+    """The signature of a user's function, whose type hints may name what only a type checker imports."""
+    return inspect.signature(function, follow_wrapped=follow_wrapped, annotation_format=Format.FORWARDREF)

@@ -1,12 +1,11 @@
 """Calls a user's loss or advantage in the learner's own process, with the arguments that it names."""
 
-import inspect
 import traceback
 from collections.abc import Collection
 from typing import Any, NoReturn
 
 from gvm_api.errors import InvalidInputError
-from gvm_tasks.workers.imports import resolve_in_learner
+from gvm_tasks.workers.imports import resolve_in_learner, signature_of
 from gvm_tasks.workers.text import UserCodeError, raised
 
 
@@ -24,7 +23,7 @@ class UserFunction:
     def __init__(self, name: str, *, field: str, offered: Collection[str]) -> None:
         self._name, self._field = name, field
         self._function = resolve_in_learner(name, field=field)
-        parameters = inspect.signature(self._function).parameters.values()
+        parameters = signature_of(self._function).parameters.values()
         by_name = [param for param in parameters if param.kind not in (param.VAR_POSITIONAL, param.VAR_KEYWORD)]
         if unknown := [param.name for param in by_name if param.name not in offered and param.default is param.empty]:
             self.refuse(f"needs the argument {unknown[0]!r}", f"take any of {', '.join(offered)}")

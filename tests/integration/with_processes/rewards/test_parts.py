@@ -57,6 +57,9 @@ def plain(completion, answer):
             return 0
     return os.getpid()
 
+def hinted(completion: OnlyForTypeCheckers, answer):
+    return len(completion)
+
 def in_a_process(completion, answer):
     results = multiprocessing.Queue()
     multiprocessing.Process(target=lambda: results.put(len(completion))).start()
@@ -156,6 +159,11 @@ def test_with_concurrency_a_plain_function_runs_in_threads_unless_it_needs_signa
     assert alarmed.reward != met[0].reward, "the process with the stuck thread is replaced"
     with pytest.raises(ProcessLookupError):
         os.kill(int(met[0].reward), 0)
+
+
+def test_type_hints_need_not_be_defined():
+    with Verifier(RewardSpec(type="python", function="several:hinted", workers=1)) as verifier:
+        assert [verdict.reward for verdict in score_texts(verifier, [("abc", "")])] == [3]
 
 
 def test_a_function_may_run_an_inner_function_in_a_process():
