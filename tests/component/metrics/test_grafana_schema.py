@@ -10,7 +10,7 @@ from tools.dashboards.substitution import panels
 
 pytestmark = [pytest.mark.slow, pytest.mark.skipif(not shutil.which("npm"), reason="no npm (Debian: apt install npm)")]
 
-PACKAGES = ("@grafana/schema@13.2.3", "typescript@5.9.3")
+PACKAGES = ("@grafana/schema@13.2.3", "typescript@7.1.2")
 PLUGINS = {
     "bargauge": "BarGauge",
     "heatmap": "Heatmap",

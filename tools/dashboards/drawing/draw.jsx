@@ -18,7 +18,7 @@ const unchanged = (value) => value;
 function register() {
   const transformers = new Map(Object.values(grafana.standardTransformers).map((each) => [each.id, each]));
   grafana.standardTransformersRegistry.setInit(() =>
-    [...transformers].map(([id, transformation]) => ({ id, name: id, transformation })),
+    [...transformers].map(([id, transformation]) => ({ id, name: id, transformation: async () => transformation })),
   );
   const steps = [{ value: -Infinity, color: "green" }, { value: 80, color: "red" }];
   const defaults = { thresholds: { mode: "absolute", steps } };
