@@ -34,7 +34,7 @@ spec:
     maxResponseTokens: 112                 # of a whole episode, with the calculator's results
   learner:
     resources: {requests: {cpu: 500m, memory: 2Gi}, limits: {memory: 3Gi}}
-    learningRate: 2.0e-4
+    learningRate: 2.0e-4                   # baseline: group needs a lower one, such as 5e-5
     zeroStage: 2
     microBatchTokens: 8192
   allocator:

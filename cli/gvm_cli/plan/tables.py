@@ -48,13 +48,16 @@ def facts(shape: ModelShape, estimate: Estimate, spec: JobSpec, assumed: Assumpt
     room = "" if at_once >= concurrency else waiting
     offloaded = _gigabytes(estimate.offloaded)
     apart = f"{estimate.num_learner_gpus} for the learner, {estimate.num_server_gpus} for servers"
+    if estimate.has_lead:
+        apart += f", which sample up to {spec.algorithm.max_staleness} iterations ahead"
     return [
         f"{counted(estimate.num_gpus, 'GPU')}: {'learner and servers take turns' if estimate.is_shared else apart}. "
         f"The policy ({shape.architecture}) has {shape.num_parameters:,} parameters.",
         f"An iteration draws {work.num_samples:,} samples, generates {work.tokens_generated:,} tokens and trains on "
         f"about {work.tokens_trained:,}. A weight sync sends {_gigabytes(work.bytes_per_sync)} GB to the servers.",
         *([f"Shared prompts save {work.tokens_shared:,} of the trained tokens."] if work.tokens_shared else []),
-        f"A server holds {at_once:,} sequences of full length at once{room}.",
+        f"A server holds {at_once:,} sequences of full length at once{room}. "
+        f"A response ends after {spec.rollout.max_response_tokens:,} tokens (rollout.maxResponseTokens).",
         *([_traffic(estimate, assumed)] if work.bytes_between_nodes else []),
         *([f"Each pod of the learner offloads up to {offloaded} GB to host memory."] if estimate.offloaded else []),
         _storage(shape, spec),
@@ -67,7 +70,8 @@ def run_cost(estimate: Estimate) -> str:
     hours = " to ".join(map(_hours, likely_range(estimate.gpu_hours)))
     return (
         f"The run takes {duration}, or {hours} GPU hours, most likely {_hours(estimate.gpu_hours)}. Evaluations take "
-        f"{estimate.evaluation.seconds / estimate.run_seconds:.0%}, and {estimate.idle_share:.0%} are idle."
+        f"{estimate.evaluation.seconds / estimate.run_seconds:.0%} of that. "
+        f"Of all GPU time, {estimate.idle_share:.0%} is idle."
     )
 
 

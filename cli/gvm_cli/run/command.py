@@ -1,5 +1,6 @@
 """`gvm run`: run a job on this machine and show its progress."""
 
+import contextlib
 from collections.abc import Callable
 from functools import partial
 from pathlib import Path
@@ -245,6 +246,10 @@ def _execute(
     except KeyboardInterrupt as error:
         typer.echo(f"gvm: {local.interrupted_message()}", err=True)
         raise typer.Exit(130) from error
+    except SystemExit:  # from SIGTERM or SIGHUP
+        with contextlib.suppress(OSError):  # the terminal may be gone
+            typer.echo(f"gvm: {local.interrupted_message()}", err=True)
+        raise
     lines = files.read_metrics().records
     rows = closing_rows(
         files,

@@ -29,7 +29,8 @@ from gvm_cli.run.learner_reports import LearnerReports
 from gvm_cli.run.processes import Process
 from gvm_cli.run.restarts import MAX_RESTARTS, Restarts
 from gvm_host.temporary import TemporaryFolder
-from gvm_operator.decision.observed import stamp
+from gvm_operator.decision.observed import saved_report_in, stamp
+from gvm_operator.decision.reports import with_saved_figures
 from gvm_runs.directory import RunDirectory
 from gvm_runs.figures.summary import unchanged_message
 from gvm_runs.models import RunModels
@@ -190,6 +191,8 @@ class LocalRun:
             seconds = stop_seconds(self.job.spec.learner)
             processes.stop(self._learners(), grace_seconds=seconds, is_hurried=lambda: self.is_hurried)
             self._update_status(message=self.interrupted_message())
+            if (saved := saved_report_in(self._termination_message())) is not None:
+                self._update_status(progress=with_saved_figures(self._status, saved).progress)
             self._show(self._status.model_copy(update={"message": ""}))  # an iteration may have ended meanwhile
 
     def _show(self, status: JobStatus) -> None:
@@ -255,7 +258,7 @@ class LocalRun:
         failed = [name for name, code in codes.items() if code not in (None, 0)]
         if failed:
             process = self.running[failed[0]]
-            self._end_gang(process, process.end_in_words(self._termination_message()))
+            self._end_gang(process, process.end_in_words(self._failure_message()))
             return False
         return all(code == 0 for code in codes.values())
 
@@ -300,14 +303,17 @@ class LocalRun:
         self._gang.note_start()
 
     def _termination_message(self) -> str:
-        """The learner's message about its end. Raises an error if a restart cannot help."""
         path = Path(self._layout.site.termination_log)
-        message = path.read_text(errors="replace").strip() if path.exists() else ""
+        return path.read_text(errors="replace").strip() if path.exists() else ""
+
+    def _failure_message(self) -> str:
+        """The learner's message about its end. Raises an error if a restart cannot help."""
+        message = self._termination_message()
         if message.startswith(env.INVALID_INPUT):
             raise InvalidJobError([message.removeprefix(env.INVALID_INPUT)])
         if message.startswith(env.STORAGE_UNUSABLE):
             raise RunFailedError(message.removeprefix(env.STORAGE_UNUSABLE), "volume")
-        return message
+        return "" if message.startswith(env.STOPPED) else message
 
     def _poll(self) -> None:
         time.sleep(_POLL_SECONDS)

@@ -175,7 +175,12 @@ def _last_report(pod: Manifest) -> Progress | None:
 
 def saved_report(pod: Manifest) -> Progress | None:
     """The figures of the checkpoint that a stopped learner has left. None for any other pod."""
-    return _progress_in(stop_message(pod).partition(env.SAVED_PROGRESS)[2])
+    return saved_report_in(stop_message(pod))
+
+
+def saved_report_in(message: str) -> Progress | None:
+    """The same figures, from a learner's termination message."""
+    return _progress_in(message.partition(env.SAVED_PROGRESS)[2])
 
 
 def _progress_in(text: str) -> Progress | None:

@@ -75,9 +75,8 @@ def report_to_doctor(check: str, finding: str, remedy: str) -> None:
 
 
 def leave_stop_message(message: str, saved: Progress) -> None:
-    """In a pod, tell the operator where the run will resume, because the allocator has been stopped too."""
-    if os.environ.get(env.LOG_DIR):
-        _write(f"{message}{env.SAVED_PROGRESS}{saved.model_dump_json(exclude_defaults=True)}", is_final=False)
+    """Tell the operator or `gvm run` where the run will resume. In a cluster, the allocator has been stopped too."""
+    _write(f"{message}{env.SAVED_PROGRESS}{saved.model_dump_json(exclude_defaults=True)}", is_final=False)
 
 
 def _message(error: Exception) -> str:

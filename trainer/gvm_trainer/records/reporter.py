@@ -290,7 +290,8 @@ class Reporter:
         seconds = self.stopwatch.read()
         unused = self._client.usage.unused_share(seconds=seconds["total"], num_servers=self._client.num_servers)
         times = {"seconds": seconds, "time": time.time(), "elapsed_seconds": state.elapsed_seconds}
-        return line.model_copy(update=idle | times | {"unused_rollout": unused})
+        # The two are timed apart, and samples that arrive while rank 0 is busy seem to have taken longer.
+        return line.model_copy(update=idle | times | {"unused_rollout": max(unused, idle["idle_rollout"])})
 
     def show(self, line: IterationRecord) -> None:
         """Report a finished iteration as the newest one, also if a run resumes after it."""

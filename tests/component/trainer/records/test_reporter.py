@@ -126,7 +126,6 @@ def test_iteration_is_reported_to_the_file_metrics_sinks_and_log(
 
 @pytest.mark.parametrize(("checkpoint", "figures"), [(2, (2, 20, 0.2, 0.1)), (None, (0, 0, None, None))])
 def test_a_stop_leaves_the_figures_of_the_checkpoint(tmp_path, monkeypatch, checkpoint, figures) -> None:
-    monkeypatch.setenv(env.LOG_DIR, str(tmp_path))
     monkeypatch.setenv(env.TERMINATION_LOG, str(tmp_path / "message"))
     told = Told(tmp_path)
     for n in (1, 2, 3):

@@ -101,10 +101,9 @@ def test_a_signal_suspends_the_run_and_leaves_no_process(
     assert local_runs.read_status(run_dir).phase == "Suspended"
     assert all(is_gone(pid) for pid in pids)
     assert not folder.exists()
-    if number is signal.SIGINT:
-        assert (run_dir.parent / "out").read_text().splitlines()[-1] == (
-            "gvm: interrupted; run the same command to start from the beginning"
-        )
+    assert (run_dir.parent / "out").read_text().splitlines()[-1] == (
+        "gvm: interrupted; run the same command to start from the beginning"
+    )
 
 
 @pytest.mark.parametrize("ignored", [(signal.SIGHUP, signal.SIGINT)], ids=["nohup gvm run &"])

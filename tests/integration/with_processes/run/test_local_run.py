@@ -180,6 +180,28 @@ def test_the_startup_deadline_no_longer_counts_once_the_learner_runs_and_its_pro
     assert local_runs.read_status(tmp_path) == status
 
 
+def test_an_interrupted_run_has_the_figures_that_its_learner_saved_while_it_stopped(tmp_path: Path) -> None:
+    learner = """
+import os, pathlib, signal, sys, time
+from gvm_api.progress import Progress
+from gvm_trainer.process.termination import leave_stop_message
+saved = Progress(phase="Running", iteration=4, max_iterations=7, step=16)
+signal.signal(signal.SIGTERM, lambda *_: sys.exit(leave_stop_message("stopped; the run will resume", saved)))
+pathlib.Path(os.environ["GVM_RUN_DIR"], "metrics.jsonl").touch()
+time.sleep(3600)
+"""
+
+    def interrupt(status: JobStatus, _: Progress | None) -> None:
+        if status.phase == "Running" and (tmp_path / "metrics.jsonl").exists():
+            assert status.progress.iteration == 3
+            raise KeyboardInterrupt
+
+    with pytest.raises(KeyboardInterrupt):
+        run_of(job_of(learner=learner, allocator=ALLOCATOR), tmp_path, interrupt).execute()
+    status = local_runs.read_status(tmp_path)
+    assert (status.phase, status.progress.summary, status.progress.step) == ("Suspended", "4/7", 16)
+
+
 def test_stale_progress_from_an_earlier_run_does_not_mark_this_one_running(tmp_path: Path) -> None:
     learner = "import os, time; print(os.environ['GVM_LEARNER_ID']); time.sleep(3)"
     remembers = ALLOCATOR.replace('["accuracy"] = 0.75', '["learnerId"] = "of-the-run-before"')
