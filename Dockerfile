@@ -167,7 +167,7 @@ COPY --from=cuda-python /usr/local /opt/python
 # Without the verbs libraries, NCCL would silently use sockets instead of InfiniBand. The base's NCCL goes, so that
 # only the pinned one can be loaded.
 RUN set -e; export DEBIAN_FRONTEND=noninteractive; apt-get update; \
-    apt-get install --yes --no-install-recommends ca-certificates libexpat1 libffi8 libsqlite3-0 \
+    apt-get install --yes --no-install-recommends libexpat1 libffi8 libsqlite3-0 \
         libnuma1 libibverbs1 ibverbs-providers librdmacm1; \
     dpkg --purge --force-depends --force-hold libnccl2 libnccl-dev; rm -rf /var/lib/apt/lists/*; \
     getent group 1000 || groupadd --gid 1000 gvm; \
