@@ -9,7 +9,7 @@ from pathlib import Path
 
 import numpy as np
 import pytest
-from benchmarks.studies import summary
+from benchmarks.studies import overlap, summary
 from benchmarks.studies.__main__ import chosen_studies, new_parser
 from benchmarks.studies.progress import Progress
 from benchmarks.studies.records import PUBLISHED, Record, read_records
@@ -146,7 +146,11 @@ def test_jobs_are_valid_and_published_tables_follow_from_the_records(study):
     for name in study.designs:
         GVMTrainingJob.model_validate(study.manifest(Trial(name, 1e-4, "eval", 0, study.iterations(name)), Path()))
     progress = Progress(study, records := read_records(PUBLISHED / f"{study.name}.jsonl"))
-    if records and not study.name.startswith("recipe"):  # `summary` writes the tables of the others
+    if study in overlap.STUDIES:  # they share one table, with a column for each loss
+        cells = [row["speed-up in GPU hours"] for row in overlap.rows(study, records) if row["design"] != overlap.TODAY]
+        assert cells
+        assert [cell for cell in cells if cell.replace(" (none to none)", " |") not in PAGE.read_text()] == []
+    elif records and not study.name.startswith("recipe"):  # `summary` writes the tables of the others
         pages = PAGE.read_text()
         assert not progress.missing
         assert f"<!-- study: {study.name} -->" in pages
