@@ -290,7 +290,7 @@ class Reporter:
         seconds = self.stopwatch.read()
         unused = self._client.usage.unused_share(seconds=seconds["total"], num_servers=self._client.num_servers)
         times = {"seconds": seconds, "time": time.time(), "elapsed_seconds": state.elapsed_seconds}
-        # The two are timed apart, and samples that arrive while rank 0 is busy seem to have taken longer.
+        # Unused time includes idle time, but the two are estimated apart, and can disagree.
         return line.model_copy(update=idle | times | {"unused_rollout": max(unused, idle["idle_rollout"])})
 
     def show(self, line: IterationRecord) -> None:
