@@ -18,7 +18,6 @@ finish. So the weights are those of a whole iteration, and are saved.
 """
 
 import asyncio
-import time
 from collections.abc import Sequence
 from contextlib import ExitStack, aclosing, closing, suppress
 from dataclasses import dataclass, field
@@ -35,7 +34,7 @@ from gvm_tasks.prompts.mixture import prompt_order
 from gvm_tasks.prompts.prompt_set import PromptSet, remarks
 from gvm_tasks.prompts.upcoming import UpcomingPrompts
 from gvm_tasks.rewards.watch import RewardWatch
-from gvm_trainer.method.schedules.base import Schedule
+from gvm_trainer.method.schedules.base import SamplingPlan, Schedule
 from gvm_trainer.method.schedules.open_iterations import OpenIterations, without_rollouts
 from gvm_trainer.process import full_collections, stopping
 from gvm_trainer.process.stopping import StoppedError, interruptible
@@ -107,8 +106,6 @@ class TrainingLoop:
             trained, state.ahead = await self._train_while_sampling(state, batch)
         else:
             trained, state.ahead = await self._train(batch), None
-        if self.open.tasks:
-            self.reporter.stopwatch.hide("main", self.open.busy_seconds())
         state.count(batch)
         synced = await self._sync_unless_stopped(state, batch)
         scores = await self._evaluate(state) if self.spec.evaluates_after(state.iteration) else None
@@ -118,7 +115,7 @@ class TrainingLoop:
         """Open the iterations that the weights on the servers are recent enough for."""
         algorithm = self.spec.algorithm
         last = min(state.iteration + min(1 + algorithm.max_staleness, MOST_OPEN_ITERATIONS), algorithm.max_iterations)
-        self.open.begin(self.schedule, state.planned)
+        self.open.begin(self._draw, state.planned)
         for iteration in range(state.iteration + bool(state.ahead) + len(state.planned) + 1, last + 1):
             plan = await self.schedule.plan(
                 await self._next_prompts(state),
@@ -127,8 +124,12 @@ class TrainingLoop:
                 num_pending=sum(group.planned_size for batch in state.planned for group in batch.groups),
             )
             state.planned.append(without_rollouts(plan, self.upcoming.drawn))
-            self.open.begin(self.schedule, state.planned)
+            self.open.begin(self._draw, state.planned)
             self._work_beside_sampling(state, iteration=iteration + 1)
+
+    async def _draw(self, plan: SamplingPlan) -> SampledBatch:
+        with self.reporter.stopwatch.alongside("main"):
+            return await self.schedule.sample(plan)
 
     async def _sample(self, state: RunState) -> SampledBatch:
         if state.planned:
@@ -273,10 +274,8 @@ class TrainingLoop:
         planning = self.schedule.plan(prompts, iteration=batch.iteration + 1, policy_version=state.iteration)
         plan = await interruptible(planning)
         self._work_beside_sampling(state, iteration=batch.iteration + 2)
-        started = time.perf_counter()
-        async with beside(self.schedule.sample(plan)) as sampling:
+        async with beside(self._draw(plan)) as sampling:
             trained = await self._train(batch)
-            training_seconds = time.perf_counter() - started
             with self.reporter.timed("sync"), suppress(StoppedError):
                 await interruptible(self.policy_sync.send_ahead(version=batch.iteration))
             try:
@@ -288,7 +287,6 @@ class TrainingLoop:
                 state.order = prompt_order(self.spec, self.training.sizes, order_before, self.training.removed)
                 return trained, None
         full_collections.defer()
-        self.reporter.stopwatch.hide("main", min(training_seconds, next_batch.sampling_seconds))
         return trained, await self._check_reward(await self.schedule.finish(next_batch))
 
     def _may_resample(self) -> bool:

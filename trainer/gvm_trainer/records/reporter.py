@@ -205,7 +205,7 @@ class Reporter:
 
     def restart_stopwatch(self) -> None:
         """Begin to measure an iteration."""
-        self.stopwatch = Stopwatch()
+        self.stopwatch.restart()
         self._client.usage.restart()
 
     def fraction(self, stage: str, fraction: float) -> None:
@@ -290,7 +290,7 @@ class Reporter:
         seconds = self.stopwatch.read()
         unused = self._client.usage.unused_share(seconds=seconds["total"], num_servers=self._client.num_servers)
         times = {"seconds": seconds, "time": time.time(), "elapsed_seconds": state.elapsed_seconds}
-        # Unused time includes idle time, but the two are estimated apart, and can disagree.
+        # Idle time is measured, so it bounds the estimate, which counts a sample's time only when the sample ends.
         return line.model_copy(update=idle | times | {"unused_rollout": max(unused, idle["idle_rollout"])})
 
     def show(self, line: IterationRecord) -> None:

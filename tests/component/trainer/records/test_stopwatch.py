@@ -1,39 +1,60 @@
 """Time per stage, and the idle fraction of each role."""
 
-import time
+from contextlib import ExitStack
+from types import SimpleNamespace
 
 import pytest
 
-from gvm_trainer.records.stopwatch import STAGES, Stopwatch, idle_fractions
+from gvm_trainer.records import stopwatch
+from gvm_trainer.records.stopwatch import STAGES, Stopwatch
 
 
-def test_a_role_idles_while_the_other_works() -> None:
-    seconds = {**dict.fromkeys(STAGES, 0.0), "pilot": 1.0, "main": 4.0, "train": 3.0, "plan": 1.0, "total": 10.0}
-    assert idle_fractions(seconds) == pytest.approx({"rollout": 0.5, "learner": 0.7})
+@pytest.fixture
+def clock(monkeypatch):
+    clock = SimpleNamespace(now=100.0)
+    monkeypatch.setattr(stopwatch, "time", SimpleNamespace(perf_counter=lambda: clock.now))
+    return clock
 
 
-def test_sync_keeps_both_roles_busy_and_idle_fractions_are_never_negative() -> None:
-    seconds = {**dict.fromkeys(STAGES, 0.0), "sync": 10.0, "total": 10.0}
-    assert idle_fractions(seconds) == {"rollout": 0.0, "learner": 0.0}
-    assert idle_fractions({**seconds, "total": 0.0}) == {"rollout": 0.0, "learner": 0.0}
+def go_through(watch, clock, **seconds):
+    for stage, duration in seconds.items():
+        with watch.measure(stage):
+            clock.now += duration
 
 
-def test_overlapped_stage_keeps_its_role_busy_and_adds_no_time() -> None:
+def test_a_role_idles_while_the_other_works(clock):
     watch = Stopwatch()
-    with watch.measure("train"):
-        time.sleep(0.01)
-    watch.hide("main", 0.01)
+    go_through(watch, clock, plan=1, pilot=1, main=4, train=3, records=1)
+    assert watch.idle() == pytest.approx({"rollout": 0.5, "learner": 0.7})
+    spent = {"plan": 1, "pilot": 1, "main": 4, "train": 3, "records": 1, "total": 10}
+    assert watch.read() == dict.fromkeys(STAGES, 0) | spent
+
+
+def test_sync_keeps_both_roles_busy(clock):
+    watch = Stopwatch()
+    assert watch.idle() == {"rollout": 0.0, "learner": 0.0}
+    go_through(watch, clock, sync=10)
+    assert watch.idle() == {"rollout": 0.0, "learner": 0.0}
+
+
+def test_time_in_which_several_stages_run_counts_once(clock):
+    watch = Stopwatch()
+    go_through(watch, clock, plan=1)
+    with watch.alongside("main"), watch.alongside("main"):
+        go_through(watch, clock, train=5, sync=1)
+    go_through(watch, clock, sync=2, records=1)
+    assert watch.idle() == pytest.approx({"rollout": 0.2, "learner": 0.2})
     assert watch.read()["main"] == 0
-    idle = watch.idle()
-    assert 0 <= idle["learner"] < 1
-    assert 0 <= idle["rollout"] < 1
 
 
-def test_stages_are_counted_apart_and_within_the_total() -> None:
-    watch = Stopwatch()
-    with watch.measure("pilot"), watch.measure("main"):
-        pass
-    seconds = watch.read()
-    assert list(seconds) == [*STAGES, "total"]
-    assert 0 < seconds["main"] <= seconds["pilot"] <= seconds["total"]
-    assert seconds["train"] == 0
+def test_servers_that_sample_ahead_are_busy_while_the_next_iteration_is_planned(clock):
+    watch, sampling = Stopwatch(), ExitStack()
+    sampling.enter_context(watch.alongside("main"))
+    go_through(watch, clock, train=7, records=1)
+    assert watch.idle()["rollout"] == 0
+    watch.restart()
+    go_through(watch, clock, plan=3)
+    sampling.close()
+    go_through(watch, clock, train=1)
+    assert watch.idle() == pytest.approx({"rollout": 0.25, "learner": 0.75})
+    assert watch.read()["total"] == 4

@@ -3,11 +3,13 @@
 import asyncio
 import time
 from collections import deque
-from collections.abc import Sequence
+from collections.abc import Callable, Coroutine, Sequence
 from dataclasses import replace
 
 from gvm_tasks.datatypes.samples import SampledBatch
-from gvm_trainer.method.schedules.base import SamplingPlan, Schedule
+from gvm_trainer.method.schedules.base import SamplingPlan
+
+type Draw = Callable[[SamplingPlan], Coroutine[None, None, SampledBatch]]
 
 
 def without_rollouts(plan: SamplingPlan, indices: Sequence[int]) -> SampledBatch:
@@ -27,9 +29,9 @@ class OpenIterations:
 
     def __init__(self) -> None:
         self.tasks: deque[asyncio.Task[SampledBatch]] = deque()
-        self._last_taken = self._last_drawn = time.perf_counter()
+        self._last_taken = time.perf_counter()
 
-    def begin(self, schedule: Schedule, planned: Sequence[SampledBatch]) -> None:
+    def begin(self, draw: Draw, planned: Sequence[SampledBatch]) -> None:
         """Begin to draw those of the open plans that have not begun yet."""
         for batch in planned[len(self.tasks) :]:
             plan = SamplingPlan(
@@ -39,7 +41,7 @@ class OpenIterations:
                 sizes=[group.planned_size for group in batch.groups],
                 figures=batch.plan,
             )
-            self.tasks.append(asyncio.create_task(self._draw(schedule, plan)))
+            self.tasks.append(asyncio.create_task(draw(plan)))
 
     async def take_oldest(self) -> SampledBatch:
         """Wait for its last response. Its sampling time leaves out what earlier iterations have counted."""
@@ -48,19 +50,9 @@ class OpenIterations:
         before, self._last_taken = self._last_taken, time.perf_counter()
         return replace(batch, sampling_seconds=min(batch.sampling_seconds, self._last_taken - before))
 
-    def busy_seconds(self) -> float:
-        """For how long there has been something to draw since the last iteration was taken."""
-        end = self._last_drawn if all(task.done() for task in self.tasks) else time.perf_counter()
-        return max(end - self._last_taken, 0.0)
-
     async def aclose(self) -> None:
         """Abandon all samples. An iteration's error only counts once it is taken."""
         for task in self.tasks:
             task.cancel()
         await asyncio.gather(*self.tasks, return_exceptions=True)
         self.tasks.clear()
-
-    async def _draw(self, schedule: Schedule, plan: SamplingPlan) -> SampledBatch:
-        batch = await schedule.sample(plan)
-        self._last_drawn = time.perf_counter()
-        return batch
