@@ -72,7 +72,8 @@ def resume(
         raise typer.Exit(1) from error
     most, place = job.spec.algorithm.max_iterations, f"{name} -n {job.metadata.namespace}"
     ended = read_status(old)
-    is_known = ended.phase == "Succeeded" and not ended.progress.summary.startswith("?")
+    # A lower count may be old, if the operator could not read the learner's final report.
+    is_known = ended.phase == "Succeeded" and ended.progress.iteration == ended.progress.max_iterations
     start = f", after iteration {ended.progress.iteration}" if is_known else ", from its last checkpoint if it has one"
     if rewind is not None:
         start = f", after going back to iteration {rewind.iteration}"
