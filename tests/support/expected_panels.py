@@ -393,7 +393,7 @@ def _gpus(state):
 
 
 def _reward(state):
-    return None if state.accuracy is None else 2 * state.accuracy
+    return state.reward
 
 
 def _count(*phases):

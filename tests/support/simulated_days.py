@@ -342,6 +342,7 @@ class State:
     restarts: int = 0
     iteration: int = 0
     accuracy: float | None = None
+    reward: float | None = None
     is_silent: bool = False
 
     @property
@@ -378,7 +379,8 @@ def _states_of(run):
         changes.append((end - 2 * MINUTE, {"is_silent": True}))
         changes.append((end, {"phase": "Starting", "restarts": number, "is_silent": False}))
     changes += [(event.time, {"iteration": event.content.iteration}) for event in run.events["shown"]]
-    changes += [(event.time, {"accuracy": event.content.accuracy}) for event in run.events["evaluated"]]
+    for event in run.events["evaluated"]:
+        changes.append((event.time, {"accuracy": event.content.accuracy, "reward": 2 * event.content.accuracy}))
     return _states(run.start, *changes)
 
 
@@ -393,7 +395,7 @@ def _report(metrics, name, state):
     silent = {"type": "LearnerRunning", "status": "True", "reason": SILENT, "message": ""}
     collapsed = {"type": "Learning", "status": "False", "reason": "Collapsed", "message": ""}
     conditions = [silent] * state.is_silent + [collapsed] * state.is_collapsed
-    reward = None if state.accuracy is None else {"mean": 2 * state.accuracy}
+    reward = None if state.reward is None else {"mean": state.reward}
     progress = {"iteration": state.iteration, "maxIterations": MAX_ITERATIONS, "accuracy": state.accuracy}
     status = {
         "phase": state.phase,
@@ -461,7 +463,7 @@ def simulate():
             (START + 2 * HOUR, {"phase": "Running"}),
             (START + 10 * HOUR, {"phase": "Failed", "restarts": 3}),
             (START + 20 * HOUR, {"phase": "Running", "restarts": 0}),
-            (START + 23 * HOUR, {"phase": "Succeeded", "iteration": MAX_ITERATIONS}),
+            (START + 23 * HOUR, {"phase": "Succeeded", "iteration": MAX_ITERATIONS, "reward": 0.7}),  # graded
         ),
         "ruined": _states(START + 50 * HOUR, (START + 51 * HOUR, {"phase": "Failed"})),
         "suspended": _states(START + 40 * HOUR, (START + 41 * HOUR, {"phase": "Suspended"})),
