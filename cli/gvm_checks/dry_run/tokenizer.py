@@ -85,11 +85,13 @@ def tokenizer_folder(path: str, revision: str | None) -> str:
 def _from_hub(repository: str, revision: str | None) -> str:
     """The folder in the hub's cache. There is one attempt to fill it, whereas the learner waits for a busy hub."""
     from huggingface_hub import snapshot_download, try_to_load_from_cache
+    from huggingface_hub.utils.tqdm import disable_progress_bars
 
     cached = try_to_load_from_cache(repository, "tokenizer.json", revision=revision)
     if isinstance(cached, str) and Path(cached).with_name("tokenizer_config.json").is_file():
         return str(Path(cached).parent)
     folder: Future[str] = Future()
+    disable_progress_bars()
 
     def download() -> None:
         try:  # templates first, so that a folder with a tokenizer has them

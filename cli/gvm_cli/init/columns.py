@@ -44,7 +44,7 @@ def question_column(table: Table, given: str) -> str:
     return texts[0] if len(texts) == 1 else ""  # such as a question beside its choices
 
 
-def answer_column(table: Table, given: str, *, question: str, is_needed: bool) -> str:
+def answer_column(table: Table, given: str | None, *, question: str, is_needed: bool) -> str:
     """The column that is `given`, or else the first with a conventional name. Empty if none is there and needed.
 
     Raises:
@@ -52,6 +52,10 @@ def answer_column(table: Table, given: str, *, question: str, is_needed: bool) -
     """
     if given:
         return _existing(table, "--answer-field", given)
+    if given is not None:
+        if is_needed:
+            raise ValueError(f"--answer-field is empty, but a built-in reward needs answers; {_listing(table)}")
+        return ""
     if table.rows.has(VERL_ANSWER):
         return VERL_ANSWER
     if not (names := table.named(ANSWERS)):

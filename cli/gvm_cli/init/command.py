@@ -62,7 +62,9 @@ def init(
         str, typer.Option(help="GRPO's baseline: weighted or group. Default: weighted for short responses.")
     ] = "",
     prompt_field: Annotated[str, typer.Option(help="Column with the question. Default: detected.")] = "",
-    answer_field: Annotated[str, typer.Option(help="Column with the answer. Default: detected.")] = "",
+    answer_field: Annotated[
+        str | None, typer.Option(help="Column with the answer, or '' if your reward needs none. Default: detected.")
+    ] = None,
     prompt_template: Annotated[
         str,
         typer.Option(
@@ -167,7 +169,7 @@ def _typed_command(context: typer.Context) -> list[str]:
             words.append(str(value))
         elif value is True:
             words.append(option)
-        elif value or parameter.name == "gpus":
+        elif value or (value is not None and parameter.name in ("gpus", "answer_field")):
             words += [option, str(value)]
     return words
 

@@ -74,7 +74,7 @@ def plan_data(
     if rows is None:
         note = f"{most_held_out} rows are held out for evaluation."
         return replace(plan, num_held_out=most_held_out, evaluation_note=note)
-    rates, rate_notes = rates_column(rows, taken=(options.prompt_field, options.answer_field))
+    rates, rate_notes = rates_column(rows, taken=(options.prompt_field, options.answer_field or ""))
     training, images = read_task(plan, rows, options, is_compared=is_compared, rates=rates)
     training, parts = read_parts(training, options.answer_parts) if is_compared else (training, "")
     question, answer = training.data.prompt_field, training.data.answer_field
@@ -101,7 +101,7 @@ def _plan_without_reading(plan: DataPlan, options: DataOptions, cause: ValueErro
     return replace(
         plan,
         question=options.prompt_field or ("prompt" if is_default else "problem"),
-        answer=options.answer_field or answer,
+        answer=answer if options.answer_field is None else options.answer_field,
         template=with_line_breaks(options.prompt_template) or plan.template,
         parts=options.answer_parts,
         rates=rates,

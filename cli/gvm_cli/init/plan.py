@@ -29,7 +29,8 @@ class DataOptions:
     """The options that say how to read and judge the rows. Those that are not given are empty."""
 
     prompt_field: str = ""
-    answer_field: str = ""
+    answer_field: str | None = None
+    """None if it is not given, because an empty one says that there are no answers."""
     prompt_template: str = ""
     answer_parts: str = ""
     reward: str = ""

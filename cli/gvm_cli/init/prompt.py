@@ -8,7 +8,7 @@ from functools import cached_property
 from gvm_checks.dry_run.task.labels import NEARLY_ALL, labels_in, offered_labels
 from gvm_cli.init.choices import MEANINGS, Choices, Naming, lists_and_series, placeholder
 from gvm_cli.init.columns import VERL_ANSWER, has_long_texts, may_be_a_solution, which_column
-from gvm_cli.init.other_columns import SOLUTIONS, cannot_matter, is_in_question
+from gvm_cli.init.other_columns import SOLUTIONS, cannot_matter, is_in_question, is_metadata
 from gvm_cli.init.plan import ANSWERS, ONLY_ANSWERS
 from gvm_cli.init.question import OpenQuestionError
 from gvm_cli.init.table import Table, is_one_of, text_of, texts_in
@@ -71,6 +71,12 @@ class Layout:
             raise self.question_about(doubtful, f"{' and '.join(doubtful)} may be part of the question")
         return self._joined([], self._choices)
 
+    def only_text(self) -> str:
+        """The only column that is left for the questions, beside answers and metadata. Empty if there are more."""
+        names = self.telling
+        is_text = len(names) == 1 and all(isinstance(cell, str) for cell in self.table.filled(names[0]))
+        return names[0] if is_text and not is_one_of(names[0], SOLUTIONS) else ""
+
     def question_about(self, doubtful: Sequence[str], reason: str) -> Exception:
         """Offers the prompt with and without these columns. Solutions need answers that may judge them."""
         may_judge = self.is_answer_named and self.table.recurs(self.table.answer)
@@ -83,7 +89,8 @@ class Layout:
         texts = [name for name in offered if name not in listed]
         replies = {self._joined([], self._choices): "without them"} if self.question else {}
         alone = [[name] for name in texts if self.question or isinstance(self.table.filled(name)[0], str)]
-        for part in [texts, *alone] if texts or self.question else []:
+        parts = [texts, *alone] if self.table.answer else [*alone, texts]  # one of them may have the answers
+        for part in parts if texts or self.question else []:
             meaning = f"with {', '.join([*part, *listed])}"
             for naming in namings:
                 replies.setdefault(self._joined(part, choices, naming), f"{meaning}; an answer is {MEANINGS[naming]}")
@@ -103,6 +110,11 @@ class Layout:
         taken += [conversation] if self.question == f"{conversation}.prompt" else []
         taken += self.table.named(name for name in ANSWERS if folded(self.table.answer).startswith(f"{name}."))
         return [name for name in self.table.columns if {name, name.partition(".")[0]}.isdisjoint(taken)]
+
+    @cached_property
+    def telling(self) -> list[str]:
+        """The other columns that are not metadata."""
+        return [name for name in self.others if not is_metadata(self.table, name, self.question)]
 
     @cached_property
     def unused(self) -> list[str]:

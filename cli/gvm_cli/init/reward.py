@@ -1,13 +1,16 @@
 """Chooses the reward of a new job from `--reward` or the answers, and checks the options for the method."""
 
 import re
+import sys
 from collections.abc import Callable
+from pathlib import Path
 
 from gvm_api.spec import RewardSpec
 from gvm_api.spec.defaults import BASELINE
 from gvm_api.spec.rules.rewards import IS_ADDRESS
 from gvm_cli.init.built_in_reward import built_in_reward
 from gvm_cli.init.plan import ANSWER_PARTS, DataPlan, RewardPlan
+from gvm_tasks.rewards import Verifier
 
 _VALUE = (
     "The best model is the one with the highest mean reward. If the reward has other values than 0 and 1, an accuracy "
@@ -52,6 +55,20 @@ def choose_reward(option: str, data: DataPlan, can_be_told: Callable[[str], bool
         note = f"The reward is your function {option}; for a cluster, say in spec.code where its file is. {_VALUE}"
         return RewardPlan(type="python", function=option, note=note)
     return built_in_reward(option, data, can_be_told)
+
+
+def takes_answers(option: str) -> bool:
+    """Whether `--reward` is a function that gets a row's answer. The job's check reports one that cannot be loaded."""
+    if "://" in option:
+        return False
+    sys.path.insert(0, str(Path.cwd()))  # for its worker, as in the learner
+    try:
+        with Verifier(RewardSpec(type="python", function=option, workers=1)) as verifier:
+            return verifier.needs_answer
+    except ValueError:
+        return False
+    finally:
+        del sys.path[0]
 
 
 def check_method(algorithm: str, baseline: str) -> None:

@@ -1,5 +1,7 @@
 """Reads the rows of a new job as questions and answers, and asks if the prompts cannot determine the answers."""
 
+from dataclasses import replace
+
 from gvm_api.spec import DatasetSpec
 from gvm_api.wording import quoted
 from gvm_checks.dry_run.task.labels import NEARLY_ALL, offered_labels
@@ -9,7 +11,9 @@ from gvm_cli.init.columns import agrees, answer_column, has_final_answers, quest
 from gvm_cli.init.other_columns import is_in_question, is_metadata
 from gvm_cli.init.plan import ONLY_ANSWERS, DataOptions, DataPlan
 from gvm_cli.init.prompt import Layout, stated_prompt
-from gvm_cli.init.table import Table, is_one_of
+from gvm_cli.init.question import OpenQuestionError
+from gvm_cli.init.reward import takes_answers
+from gvm_cli.init.table import Table, is_one_of, text_of
 from gvm_tasks.prompts.cells import as_tools
 from gvm_tasks.prompts.image_columns import image_columns
 from gvm_tasks.prompts.problems import TOOLS_COLUMN, VARIABLES_COLUMN, Problems
@@ -43,6 +47,10 @@ def read_task(
         is_compared=is_compared,
         not_text=[*images, *tools, VARIABLES_COLUMN, rates],
     )
+    if not answer and options.answer_field is None:
+        _ask_for_answers(layout, options)
+    if not question and (only := layout.only_text()):
+        layout, data = replace(layout, question=only), data.model_copy(update={"prompt_field": only})
     data = data.model_copy(update={"prompt_template": template or layout.template()})
     placeholders = find_placeholders(data, rows)
     problems = Problems(
@@ -58,6 +66,17 @@ def read_task(
     if is_compared:
         _refuse_placeholder(task, are_classes=are_classes)
     return problems, images
+
+
+def _ask_for_answers(layout: Layout, options: DataOptions) -> None:
+    """The user's function may expect answers from a column without a usual name. It would get empty ones."""
+    table = layout.table
+    left = [name for name in layout.telling if f"{{{name}}}" not in options.prompt_template]
+    if len(left) > (0 if layout.question else 1) and takes_answers(options.reward):
+        left.sort(key=lambda name: sum(len(text_of(row, name)) for row in table.sample))  # answers tend to be short
+        doubt = [f"{options.reward} takes an answer, and no column has a usual name for that:", *table.shown(left)]
+        replies = dict.fromkeys(left, "if this has the answers") | {"": "if the function needs none"}
+        raise OpenQuestionError("--answer-field", doubt, replies)
 
 
 def _ask_about_rivals(task: Task, layout: Layout) -> None:

@@ -32,9 +32,9 @@ def init(*options, stdin=None):
     return CliRunner().invoke(app, words, input=stdin)
 
 
-def commands():
+def commands(*options):
     """What init's question offers to run, by the reply."""
-    result = init()
+    result = init(*options)
     assert (result.exit_code, Path("job.yaml").exists()) == (2, False), result.output
     lines = [shlex.split(line) for line in result.stderr.splitlines() if line.startswith("  gvm init")]
     return {words[-1]: words[1:] for words in lines}
@@ -219,6 +219,43 @@ def test_short_columns_are_a_question_and_are_shown_with_their_names(make_row, s
     assert prompts(written(CliRunner().invoke(app, with_all)))[0] == f"{make_row(0)['question']}\n\n{shown}"
 
 
+def date(at):
+    return {"ID": at, "Request": f"Convert to ISO: January {at + 10}, 2006", "ISO date": f"2006-01-{at + 10}"}
+
+
+def own_reward(parameters):
+    Path("own.py").write_text(f"def score({parameters}):\n    return 0.5\n")
+    return "--reward=own:score"
+
+
+@pytest.mark.parametrize("options", [[], ["--prompt-template={Request}"], ["--prompt-field=Request"]])
+def test_a_function_that_takes_an_answer_gets_one_after_one_reply(options):
+    write(date)
+    replies = commands(own_reward("completion, answer"), *options)
+    assert [name for name in replies if name != "Request"] == ["ISO date", ""]
+    spec = written(CliRunner().invoke(app, next(iter(replies.values()))))
+    assert (prompts(spec)[0], spec.dataset.answer_field) == (date(0)["Request"], "ISO date")
+
+
+def test_the_reply_that_there_are_no_answers_is_kept_for_the_next_question():
+    write(date)
+    second = CliRunner().invoke(app, commands(own_reward("completion, answer"))[""])
+    first_offer = next(line for line in second.stderr.splitlines() if line.startswith("  gvm init"))
+    spec = written(CliRunner().invoke(app, shlex.split(first_offer)[1:]))
+    assert (prompts(spec)[0], spec.dataset.answer_field) == (date(0)["Request"], "")
+
+
+@pytest.mark.parametrize("parameters", ["completion", "completions, **columns"])
+def test_a_function_without_an_answer_needs_no_reply(parameters):
+    write(date)
+    assert written(init(own_reward(parameters), "--prompt-template={Request}")).dataset.answer_field == ""
+
+
+def test_the_only_column_that_is_left_has_the_questions():
+    write(lambda at: {"ID": at, "Request": date(at)["Request"]})
+    assert written(init(own_reward("completion, answer"))).dataset.prompt_field == "Request"
+
+
 def test_spans_of_a_passage_need_one_reply():
     write(lambda at: {"question": f"{at}?", "passage": log(at), "answers": {"text": WORDS[:2], "start": [at, 9]}})
     spec = written(CliRunner().invoke(app, commands()["alternatives"]))
@@ -345,6 +382,7 @@ def test_the_defaults_that_are_shown_fit_the_data():
 @pytest.mark.parametrize(
     ("options", "fault"),
     [
+        (["--answer-field="], "a built-in reward needs answers"),
         (["--answer-parts=any"], "write one of alternatives, all, ordered"),
         (["--answer-parts=all", "--reward=own:f"], "--answer-parts is for math and exact"),
         (["--prompt-template={prompt} {answer}"], "reveals the answer"),
