@@ -199,7 +199,7 @@ class Display:
             self._wait(progress.waiting),
             self._time_left(progress),
             "" if progress.accuracy is None else f"accuracy {progress.accuracy:.3f}",
-            f"mean reward {reward.text}" if reward and reward.mean != progress.accuracy else "",
+            f"eval reward {reward.text}" if reward and reward.mean != progress.accuracy else "",
             "" if progress.samples_per_second is None else f"samples/s {compact(progress.samples_per_second)}",
         ]
 

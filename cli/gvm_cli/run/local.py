@@ -186,7 +186,7 @@ class LocalRun:
         was_training = self._status.phase == "Running" and self._files.metrics.exists()  # a trial has no records
         self._update_status(phase="Suspended", message=self.interrupted_message())
         if was_training:
-            waiting = f"stopping after a checkpoint; press Ctrl-C to stop at once and later {self._files.resumption()}"
+            waiting = f"saving a checkpoint; another Ctrl-C skips that, and the run would {self._files.resumption()}"
             self._show(self._status.model_copy(update={"message": waiting}))
             seconds = stop_seconds(self.job.spec.learner)
             processes.stop(self._learners(), grace_seconds=seconds, is_hurried=lambda: self.is_hurried)

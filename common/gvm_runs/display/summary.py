@@ -5,7 +5,7 @@ from collections.abc import Iterable, Iterator
 from gvm_api.iteration import EvaluationScore, IterationRecord
 from gvm_api.wording import MISSING, counted, finite, percent, shortened, without_numbers
 from gvm_runs.figures.derived import training_reward
-from gvm_runs.figures.score_limits import limits_in_run
+from gvm_runs.figures.score_limits import score_limits
 from gvm_runs.figures.sft import start_label
 from gvm_runs.figures.summary import unjudged_fraction
 from gvm_runs.figures.unjudged import reward_caveat, unjudged_advice, unjudged_share
@@ -21,7 +21,8 @@ def summary_line(line: IterationRecord, max_iterations: int) -> str:
     """
     place = f"iteration {line.iteration:>{len(str(max_iterations))}}/{max_iterations}".ljust(len("before training"))
     first = next(iter((line.eval or {}).values()), None)
-    held_out, seconds = _score(first or EvaluationScore(), line), f"{_seconds(finite(line.stage_seconds('total'))):>6}"
+    held_out = _score(first or EvaluationScore(), line, reward_label="eval reward")  # as in TRL, beside "reward"
+    seconds = f"{_seconds(finite(line.stage_seconds('total'))):>6}"
     if not line.iteration:
         columns = [(start_label([line]) if line.eval else "start").ljust(len(place)), held_out if line.eval else ""]
     else:
@@ -37,9 +38,9 @@ def summary_line(line: IterationRecord, max_iterations: int) -> str:
     return "  ".join(filter(None, [*columns, seconds, *_other_scores(line)])).rstrip()
 
 
-def _score(score: EvaluationScore, line: IterationRecord) -> str:
+def _score(score: EvaluationScore, line: IterationRecord, reward_label: str = "mean reward") -> str:
     if score.has_only_rewards or (score.accuracy is None and line.has_only_rewards):
-        return f"mean reward {_number(score.reward_mean)}"
+        return f"{reward_label} {_number(score.reward_mean)}"
     return f"accuracy {_number(score.accuracy)}"
 
 
@@ -69,9 +70,10 @@ def iteration_warnings(line: IterationRecord, earlier: Iterable[IterationRecord]
         warnings.append(f"{counted(line.num_penalised, 'sample')} failed or timed out, and count as wrong")
     if line.num_updates_skipped:
         warnings.append(f"{counted(line.num_updates_skipped, 'update')} skipped: loss or gradient not finite")
-    for name in line.scores:
-        before, now = (limits_in_run(lines, name, with_unjudged=False) for lines in (earlier, [*earlier, line]))
-        if new := [limit for limit in now if without_numbers(limit) not in map(without_numbers, before)]:
+    for name, score in line.scores.items():
+        previous = [record.scores[name] for record in earlier if name in record.scores][-1:]
+        said = {without_numbers(limit) for each in previous for limit in score_limits(each, with_unjudged=False)}
+        if new := [limit for limit in score_limits(score, with_unjudged=False) if without_numbers(limit) not in said]:
             warnings.append(f"in {name}, {'; '.join(new)}")
     return [f"warning: {warning}" for warning in warnings]
 

@@ -71,7 +71,8 @@ def test_log_table_report_card_and_live_page_show_the_limits(tmp_path):
         assert all(limit in text for limit in (f"{CUT_OFF} (40 % before training)", LEFT_OUT)), text
         assert "mostly that" not in text, "nothing has shown what the responses that were cut off would have got"
     assert LEFT_OUT in iteration_warnings(run.lines[0])[0]
-    assert f"{CUT_OFF} (40 % before training)" in iteration_warnings(run.lines[1], run.lines)[0]
+    assert "40 % of the responses were cut off" in iteration_warnings(run.lines[0])[0]
+    assert iteration_warnings(run.lines[1], run.lines) == [], "fewer cut-off responses are no news to warn of"
 
 
 def test_a_comparison_shows_them_against_the_baseline(tmp_path):

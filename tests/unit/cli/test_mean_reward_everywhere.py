@@ -73,7 +73,7 @@ def test_terminal_report_and_card(tmp_path):
         str(summary.tiles(run, compared)),
         " ".join(card.evaluation(files, SPEC, run.lines, SimpleNamespace(iteration=1, role=""))),
     ):
-        assert re.search(r"(?is)mean reward.*0\.70", text), text
+        assert re.search(r"(?is)(mean|eval) reward.*0\.70", text), text
         assert not re.search("(?i)accura|accepted", text), text
     assert "Mean reward on heldout went from" in page.render(run, defaultdict(tuple), [], compared, arguments="run")
     charts = ChartData(run.lines)
