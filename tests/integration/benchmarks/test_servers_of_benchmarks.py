@@ -6,6 +6,7 @@ from pathlib import Path
 import pytest
 from benchmarks.servers import rollout_server
 
+from gvm_api import env
 from gvm_api.load import load_job
 from gvm_operator.children import containers
 
@@ -13,7 +14,8 @@ pytestmark = pytest.mark.slow
 
 
 def test_a_server_that_ends_while_starting_shows_its_log(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    dying = {"env": [], "command": [sys.executable, "-c", "raise SystemExit('out of memory')"]}
+    variables = [{"name": env.ALLOCATOR_URL, "value": "http://127.0.0.1:1"}]
+    dying = {"env": variables, "command": [sys.executable, "-c", "raise SystemExit('out of memory')"]}
     monkeypatch.setattr(containers, "rollout", lambda *_: dying)
     job = load_job(Path(__file__).parents[3] / "examples/arithmetic.yaml")
     with (

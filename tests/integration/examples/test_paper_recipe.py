@@ -42,7 +42,7 @@ def test_the_committed_jobs_are_what_the_script_writes(tmp_path: Path, monkeypat
     runpy.run_path(str(PAPER / "write_jobs.py"))["main"]()
     written = {path.relative_to(tmp_path).as_posix(): path.read_text() for path in tmp_path.glob("*/*.yaml")}
     assert written == {file: (PAPER / file).read_text() for file in FILES}
-    assert len(FILES) == 2 * 2 * 4
+    assert len(FILES) == 2 * 2 * 3
 
 
 def flat(value: Any, path: str = "") -> dict[str, Any]:
