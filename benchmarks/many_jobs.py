@@ -75,11 +75,11 @@ def measure(folder: Path, *, num_jobs: int, num_probes: int, pause_seconds: floa
     """Start the jobs, wait until each shows progress, and then create new ones with pauses in between."""
     urllib3.disable_warnings(urllib3.exceptions.InsecureRequestWarning)  # the control plane signs its own certificate
     with control_plane(folder) as kubeconfig, _allocators() as allocators:
-        _install_crd(kubeconfig)
+        install_crd(kubeconfig)
         cluster = Cluster(config.new_client_from_config(str(kubeconfig)), namespaces=[_NAMESPACE])
         with _operator(folder, kubeconfig, allocators.server_port) as metrics_url:
             for number in range(num_jobs):
-                cluster.create(_job(f"job-{number}"))
+                cluster.create(smallest_job(f"job-{number}"))
             _until(lambda: _run_pods(cluster), "all jobs run", pause_seconds=5)
             allocators.is_training = True
             _until(
@@ -96,7 +96,8 @@ def measure(folder: Path, *, num_jobs: int, num_probes: int, pause_seconds: floa
             return Result(waits=waits, writes_per_second=num_writes / (time.monotonic() - began))
 
 
-def _install_crd(kubeconfig: Path) -> None:
+def install_crd(kubeconfig: Path) -> None:
+    """Create the CRD, and wait until it is served."""
     kubectl = ["kubectl", f"--kubeconfig={kubeconfig}"]
     subprocess.run([*kubectl, "create", "-f", str(_CRD)], check=True, stdout=subprocess.DEVNULL, timeout=120)
     listing = [*kubectl, "get", "gvmtrainingjobs"]
@@ -140,7 +141,8 @@ def _operator(folder: Path, kubeconfig: Path, allocator_port: int) -> Iterator[s
             process.kill()
 
 
-def _job(name: str) -> Manifest:
+def smallest_job(name: str) -> Manifest:
+    """A job with a model and a data set that need not exist."""
     spec = {"model": {"path": "org/model"}, "dataset": {"path": "org/data"}}
     return {"apiVersion": API_VERSION, "kind": KIND, "metadata": {"name": name, "namespace": _NAMESPACE}, "spec": spec}
 
@@ -159,7 +161,7 @@ def _run_pods(cluster: Cluster) -> bool:
 
 def _seconds_to_status(cluster: Cluster, name: str) -> float:
     began = time.monotonic()
-    cluster.create(_job(name))
+    cluster.create(smallest_job(name))
     _until(lambda: "phase" in cluster.get(KIND, _NAMESPACE, name)["status"], f"{name} has a status", pause_seconds=0.1)
     return time.monotonic() - began
 

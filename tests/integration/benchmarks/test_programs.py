@@ -8,6 +8,7 @@ import subprocess
 import sys
 
 import pytest
+import yaml
 from job_cases import ROOT
 from tests.support.job_files import RAFT_JOB, read_job
 
@@ -154,9 +155,17 @@ def test_a_supervised_step_is_compared_with_trl():
 
 def test_updates_have_the_losses_of_trl(tmp_path):
     small = ("--samples=32", "--repeats=1", "--iterations=3", "--every=3", f"--folder={tmp_path}")
-    (result,) = results("versus_trl", f"--job={RAFT_JOB}", *small, "--json")
+    job = read_job(RAFT_JOB)
+    job["spec"]["learner"]["learningRate"] = 2e-5  # its own rate ruins the model with so few samples
+    (tmp_path / "job.yaml").write_text(yaml.safe_dump(job))
+    (result,) = results("versus_trl", f"--job={tmp_path / 'job.yaml'}", *small, "--json")
     assert result["updates"]["largest_difference_of_losses"] < 1e-4
     assert result["iterations"]
+
+
+def test_commands_are_timed_on_both_inputs(tmp_path):
+    table = rows("commands", "--only", "allocate", "status", "--repeats=1", f"--folder={tmp_path}")
+    assert [len(table[name]) for name in ("allocate", "status")] == [4, 4]
 
 
 def test_an_iteration_is_timed_beside_a_bare_loop_and_trl():
