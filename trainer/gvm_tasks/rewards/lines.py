@@ -22,7 +22,8 @@ from gvm_tasks.rewards.context import Context, Response
 from gvm_tasks.rewards.stop_texts import final_stop
 from gvm_tasks.rewards.verifier import Verdict, Verifier
 
-_MOST_IN_FLIGHT = 1024  # lines or groups, so that endless input needs limited memory
+_BATCH = 128  # lines or groups
+_MOST_IN_FLIGHT = 8  # batches, so that endless input needs limited memory
 _ONE_PER_LINE = 'write one object {"completion": ..., "answer": ...} per line'
 _DECODER = json.JSONDecoder(
     parse_int=WrittenInt, parse_float=WrittenFloat.of, parse_constant=lambda _: None, strict=False
@@ -53,20 +54,20 @@ def score_lines(
         ValueError: a line is invalid. The message names its number (from 1), the key and the fix.
     """
     waiting: deque[Future[list[Verdict]]] = deque()
-    first: list[tuple[list[Response], Future[list[Verdict]]]] = []
+    first: list[tuple[list[list[Response]], Future[list[Verdict]]]] = []
     ahead = (verdict for _, future in first for verdict in future.result())
     as_line = _Lines(verifier.spec.deciding, ahead, has_job=dataset is not None).of
     try:
-        for group in _groups(lines, verifier, dataset, stop):
-            waiting.append(verifier.submit_group(group))
-            first += [(group, waiting[-1])] if len(first) < _MOST_IN_FLIGHT else []
+        for batch in _batches(_groups(lines, verifier, dataset, stop)):
+            waiting.append(verifier.submit_groups(batch))
+            first += [(batch, waiting[-1])] if len(first) < _MOST_IN_FLIGHT else []
             if len(waiting) >= _MOST_IN_FLIGHT:
                 yield from map(as_line, waiting.popleft().result())
     except ValueError:
         yield from (as_line(verdict) for future in waiting for verdict in future.result())
         raise
     yield from (as_line(verdict) for future in waiting for verdict in future.result())
-    if verifier.spec.compares_groups and {len(group) for group, _ in first} == {1}:
+    if verifier.spec.compares_groups and {len(group) for batch, _ in first for group in batch} == {1}:
         warn("scope group had nothing to compare; put the responses to a prompt on consecutive lines")
     results = [verdict for _, future in first for verdict in future.result()]
     for remark in verifier.warnings:
@@ -74,6 +75,21 @@ def score_lines(
     if failed := [verdict for verdict in results if verdict.reward is None and verifier.spec.failure_reward is None]:
         advice = failure_advice(is_timeout=failed[0].outcome == "timeout")
         warn(f"{len(failed):,} of {counted(len(results), 'response')} could not be judged; in a run, {advice}")
+
+
+def _batches(groups: Iterator[list[Response]]) -> Iterator[list[list[Response]]]:
+    """Like `itertools.batched`, which would lose the groups before an invalid line."""
+    batch = []
+    try:
+        for group in groups:
+            batch.append(group)
+            if len(batch) == _BATCH:
+                yield batch
+                batch = []
+    except ValueError:
+        yield batch
+        raise
+    yield batch
 
 
 def _groups(

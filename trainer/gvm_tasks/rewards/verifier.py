@@ -152,6 +152,14 @@ class Verifier:
         """Like `submit`, for all responses to a prompt. `together` treats each part as if it had `scope: group`."""
         return self._queue(partial(self._judge, responses, together=together), len(responses))
 
+    def submit_groups(self, groups: Sequence[Sequence[Response]]) -> Future[list[Verdict]]:
+        """`submit_group` for many prompts, which saves passing each to the verifier's thread and back."""
+
+        async def judge() -> list[Verdict]:
+            return [verdict for verdicts in await asyncio.gather(*map(self._judge, groups)) for verdict in verdicts]
+
+        return self._queue(judge, sum(map(len, groups)))
+
     async def score(self, prompt: Prompt, rollout: Rollout, ending: Ending | None = None) -> Verdict:
         """See `Reward.score`."""
         (verdict,) = await self.score_group(prompt, [(rollout, ending)])
@@ -219,7 +227,8 @@ class Verifier:
             for text, answer, context in responses
         ]
         parts = [self._parts[name] for name in responses[0].context.rewards or self.spec.deciding_first]
-        by_part = await asyncio.gather(*(part.score(responses, together=together) for part in parts))
+        scoring = [part.score(responses, together=together) for part in parts]
+        by_part = await asyncio.gather(*scoring) if len(parts) > 1 else [await scoring[0]]  # a task costs time
         return [self._verdict(parts, results) for results in zip(*by_part, strict=True)]
 
     def _verdict(self, parts: Sequence[Part], results: Sequence[Score | CallError]) -> Verdict:
