@@ -19,7 +19,9 @@ def test_a_new_job_trains_through_an_interruption_and_is_exported(name: str, tmp
 
 def test_a_real_model_of_another_family_trains_through_an_interruption_and_is_exported(tmp_path: Path) -> None:
     """Granite 4 scales its logits, and has its own class in vLLM's plugin."""
-    figures = rehearse(small_job("init-1-lora", "cpu", model="ibm-granite/granite-4.0-350m"), tmp_path)
+    job = small_job("init-1-lora", "cpu", model="ibm-granite/granite-4.0-350m")
+    job["spec"]["rollout"]["temperature"] = 2.0  # or its first words hardly vary, and few groups have a gradient
+    figures = rehearse(job, tmp_path)
     assert 0 < figures["step"][figures["stopped_after"] - 1] < figures["step"][-1]
 
 
