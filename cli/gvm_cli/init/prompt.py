@@ -73,9 +73,10 @@ class Layout:
 
     def only_text(self) -> str:
         """The only column that is left for the questions, beside answers and metadata. Empty if there are more."""
-        names = self.telling
-        is_text = len(names) == 1 and all(isinstance(cell, str) for cell in self.table.filled(names[0]))
-        return names[0] if is_text and not is_one_of(names[0], SOLUTIONS) else ""
+        if len(self.telling) != 1 or is_one_of(name := self.telling[0], SOLUTIONS):
+            return ""
+        has_words = all(isinstance(cell, str) and any(map(str.isalpha, cell)) for cell in self.table.filled(name))
+        return name if has_words else ""
 
     def question_about(self, doubtful: Sequence[str], reason: str) -> Exception:
         """Offers the prompt with and without these columns. Solutions need answers that may judge them."""
