@@ -39,8 +39,8 @@ ARITHMETIC: dict[str, Settings] = {
         "allocation": {"policy": "uniform", "samplesPerPrompt": 8},
         "learner.learningRate": 5e-5,
     },
-    "chosen-groups": {
-        "algorithm": {"name": "grpo", "promptsPerIteration": 256, "maxIterations": 30},
+    "gvm-groups": {
+        "algorithm": {"name": "grpo", "baseline": "group", "promptsPerIteration": 256, "maxIterations": 30},
         "learner.learningRate": 5e-5,
     },
     "recommended": {},
