@@ -39,17 +39,20 @@ def run_in_lab(folder):
     return [(line.get("reward_mean"), line.get("tokens_total")) for line in metrics(folder / "run")]
 
 
-@pytest.mark.parametrize(("policy", "size", "staleness"), [("uniform", 4, 0), ("gvm_auto", 2, 1)])
-def test_the_function_gets_whole_groups_also_after_resuming(tmp_path, policy, size, staleness):
+@pytest.mark.parametrize(
+    ("policy", "baseline", "size", "staleness", "reward"),
+    [("uniform", "group", 4, 0, 41.5), ("gvm_auto", "group", 2, 1, 41.5), ("gvm_auto", "weighted", 2, 1, 20.5)],
+)
+def test_the_function_gets_whole_groups_also_after_resuming(tmp_path, policy, baseline, size, staleness, reward):
     job, run = read_job(ROOT / "examples/ranking/job.yaml"), RunDirectory(tmp_path / "run")
     allocation = {"allocation": {"policy": policy, "samplesPerPrompt": size}, "algorithm.maxStaleness": staleness}
-    set_fields(job["spec"], json.loads(json.dumps(SHORT | allocation)))
+    set_fields(job["spec"], json.loads(json.dumps(SHORT | allocation | {"algorithm.baseline": baseline})))
     (tmp_path / "run.yaml").write_text(json.dumps(job))
     (tmp_path / "placing.py").write_text(PLACE)
 
     whole = run_in_lab(tmp_path)
 
-    assert [mean for mean, _ in whole[1:]] == [41.5] * 3
+    assert [mean for mean, _ in whole[1:]] == [reward] * 3
     assert metrics(run.path)[-1]["eval"]["test"]["reward_mean"] == 31
     for folder in (run.checkpoints / "final", run.checkpoint(2), run.checkpoint(3)):
         shutil.rmtree(folder)
