@@ -123,7 +123,7 @@ def check_job(
         )
         make(partial(_dry_run, request=request, is_brief=is_brief, show=show))
     elif data not in failed:
-        make(_rows)
+        make(partial(_rows, pins=pins))
     if is_new:
         problems += refusals(warnings)
     if problems:
@@ -256,12 +256,12 @@ def _known_rates(spec: JobSpec, *, runs_here: bool, progress: Progress) -> Itera
         yield from warnings
 
 
-def _rows(job: GVMTrainingJob, *, runs_here: bool) -> Iterator[str]:
+def _rows(job: GVMTrainingJob, *, runs_here: bool, pins: RunPins) -> Iterator[str]:
     """What a dry run would find in the data sets."""
     try:
         from gvm_tasks.prompts.file_checks import check_files
 
-        yield from check_files(job.spec, renders=not runs_here)
+        yield from check_files(job.spec, pins, renders=not runs_here)
     except ModuleNotFoundError as error:
         yield not_installed_warning("the data sets were", error.name)
 

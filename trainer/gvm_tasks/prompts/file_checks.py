@@ -5,7 +5,7 @@ from pathlib import Path
 
 from gvm_api.errors import SpecError
 from gvm_api.spec import DataSpec, EvaluationDataset, JobSpec, ModelSpec
-from gvm_runs.pins import NEW_RUN
+from gvm_runs.pins import NEW_RUN, RunPins
 from gvm_tasks.prompts.evaluation_sets import default_split
 from gvm_tasks.prompts.files.formats import one_line
 from gvm_tasks.prompts.job_problems import JobProblems, check_sizes, read_problems
@@ -14,7 +14,7 @@ from gvm_tasks.prompts.row_images import RowImages
 from gvm_tasks.prompts.rows import SFT_DATASET, by_field, open_rows
 
 
-def check_files(spec: JobSpec, *, renders: bool = False) -> list[str]:
+def check_files(spec: JobSpec, pins: RunPins = NEW_RUN, *, renders: bool = False) -> list[str]:
     """Check format, columns, IDs, questions, answers, prompt template and number of rows. Returns warnings.
 
     Hub IDs are left to the learner, because downloading them can take minutes. With `renders`, chat template and
@@ -26,7 +26,7 @@ def check_files(spec: JobSpec, *, renders: bool = False) -> list[str]:
     if not all(map(is_here, spec.dataset.sets)):
         local_sets = {field: data for field, data in by_field(spec).items() if is_here(data) and field != SFT_DATASET}
         return [remark for field, data in local_sets.items() for remark in _check_alone(spec, data, field)]
-    problems = read_problems(spec, is_wanted=is_here)
+    problems = read_problems(spec, pins, is_wanted=is_here)
     if renders and _has_tokenizer(spec.model):
         return _check_rendered(problems)
     return check_problems(problems)
@@ -57,7 +57,7 @@ def _check_rendered(problems: JobProblems) -> list[str]:
     from gvm_tasks.prompts.tokenizer import load_tokenizer
 
     try:
-        tokenizer = load_tokenizer(problems.spec.model)
+        tokenizer = load_tokenizer(problems.spec.model, problems.pins)
     except Exception as error:  # `tokenizers` raises a bare Exception for a damaged file
         raise SpecError(
             "spec.model.path", f"its tokenizer cannot be loaded ({one_line(error)})", "save it again"
