@@ -83,7 +83,7 @@ def measure(folder: Path, *, num_jobs: int, num_probes: int, pause_seconds: floa
             _until(lambda: _run_pods(cluster), "all jobs run", pause_seconds=5)
             allocators.is_training = True
             _until(
-                lambda: all(status["iteration"] for status in _statuses(cluster)),
+                lambda: all(status["progress"]["iteration"] for status in _statuses(cluster)),
                 "all jobs show progress",
                 pause_seconds=5,
             )

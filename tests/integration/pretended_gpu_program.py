@@ -193,6 +193,7 @@ def traffic(folder: Path, gang: Gang) -> list[tuple[JobSpec, dict[str, int]]]:
         fields = spec(folder, "offload2").model_dump(by_alias=True, exclude_unset=True)
         fields["model"] = {"path": str(folder / "wide"), "dtype": dtype}
         fields["algorithm"] |= {"klCoefficient": 0, "updatesPerIteration": 1}
+        fields["algorithm"]["baseline"] = "group"  # the constant matrices of sketches would outweigh so small a model
         fields["learner"] |= {"processesPerNode": gang.size, "offload": "none", "microBatchTokens": 40, **learner}
         job = JobSpec.model_validate(fields)
         engine, longest = build_engine(job, gang), samples(job)[1]  # no two fit in a micro-batch

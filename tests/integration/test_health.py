@@ -26,7 +26,7 @@ CASES = {
     "commas": {"dataset.path": "commas.jsonl"},
     "labels": {
         "dataset.path": "labels.jsonl",
-        "evaluation.datasets": [{"name": "heldout", "path": "labels.jsonl"}],
+        "evaluation.datasets": [{"name": "heldout", "holdOut": 40}],
         "reward.pattern": r"^\d\+\d\+(\d)",  # the first carry, which is always 0
     },
     "marks": {

@@ -202,7 +202,8 @@ def test_an_adapter_needs_the_weights_that_it_was_trained_on_wherever_they_are()
 @pytest.mark.slow
 def test_scores_on_an_earlier_evaluation_set_affect_neither_stopping_nor_the_best_model():
     def write_set(answer):
-        Path("test.jsonl").write_text("".join(f'{{"prompt": "{n}+2=", "answer": "{answer}"}}\n' for n in range(40)))
+        answers = enumerate(["another", *[answer] * 39])  # a single one would be taken for a placeholder
+        Path("test.jsonl").write_text("".join(f'{{"prompt": "{n}+2=", "answer": "{each}"}}\n' for n, each in answers))
 
     write_set("1")
     train(

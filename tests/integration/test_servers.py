@@ -578,6 +578,7 @@ def lora_server(servers: Servers) -> Iterator[OwnServer]:
     server = OwnServer(f"http://127.0.0.1:{port}", start_server(servers.path, port, "gvm_http", log, *options))
     try:
         asyncio.run(wait_until_ready([server.url]))
+        assert compare(servers, server.url, load_policy(servers.path)).max_abs < 1e-4, "it starts without an adapter"
         yield server
     finally:
         server.process.kill()
@@ -636,7 +637,6 @@ def test_vllm_s_lora_support_samples_with_the_adapter_of_each_version(
     servers: Servers, lora_server: OwnServer, tmp_path: Path
 ) -> None:
     url = lora_server.url
-    assert compare(servers, url, load_policy(servers.path)).max_abs < 1e-4
     older, newer = (with_adapter(servers.path, seed=seed) for seed in (1, 2))
     body = samples_api.call_body(ROWS[:1], SamplingParams(max_tokens=48))
     with closing(http_sync(url, tmp_path / "weights")) as sync:
