@@ -18,4 +18,5 @@ def lower_bounds() -> list[str]:
 
 if __name__ == "__main__":
     print("testing with", *install(FOLDER, lower_bounds()), flush=True)
-    sys.exit(run_tests(FOLDER, sys.argv[1:] or TESTS))
+    # This environment registers the hub's plugin for pytest, which an older huggingface_hub does not have.
+    sys.exit(run_tests(FOLDER, ["-p", "no:huggingface_hub", *(sys.argv[1:] or TESTS)]))
