@@ -1,8 +1,6 @@
 """`gvm run`: run a job on this machine and show its progress."""
 
 import contextlib
-from collections.abc import Callable
-from functools import partial
 from pathlib import Path
 from typing import Annotated
 
@@ -28,7 +26,7 @@ from gvm_cli.run.display import Display
 from gvm_cli.run.going_back import check_request, plain_resume, recording_request
 from gvm_cli.run.gpus import visible_gpus
 from gvm_cli.run.local import SAME_COMMAND, LocalRun, RunFailedError
-from gvm_cli.run.page_address import PageAddress, recall_address, remember_address
+from gvm_cli.run.page_address import recall_address, remember_address
 from gvm_cli.run.results import closing_rows, closing_table, resume_command
 from gvm_cli.run.resuming import (
     check_goes_on,
@@ -226,7 +224,12 @@ def _execute(
     display = Display(
         console=console, run_dir=run_dir, spec=job.spec, quiet=quiet, as_json=as_json, printed_warnings=printed_warnings
     )
-    local = _at_its_address(partial(LocalRun, job=job, run_dir=run_dir, on_poll=display.show, again=again), chosen)
+    former_address = recall_address(run_dir) if chosen.resumes else None
+    local = LocalRun(job=job, run_dir=run_dir, on_poll=display.show, again=again, former_address=former_address)
+    try:
+        remember_address(run_dir, local.address)
+    except OSError as error:
+        warn([f"the live page will have another address after gvm resume, because it cannot be stored: {error}"])
     end_on_signals(local)
     if not quiet:
         verb, hint = ("resuming", "; use gvm run --new to start a new run") if chosen.resumes else ("starting", "")
@@ -269,18 +272,6 @@ def _execute(
     if lack := RunModels(files, job.spec).lack_of_good_model:
         typer.echo(f"gvm: {printable(lack)}", err=True)
         raise typer.Exit(1)
-
-
-def _at_its_address(new_run: Callable[..., LocalRun], chosen: local_runs.Choice) -> LocalRun:
-    """The run, with the live page that it had before if it is resumed."""
-    known = recall_address(chosen.path) if chosen.resumes else None
-    local = new_run() if known is None else new_run(token=known.token, page_port=known.port)
-    assert local.page_port is not None
-    try:
-        remember_address(chosen.path, PageAddress(port=local.page_port, token=local.token))
-    except OSError as error:
-        warn([f"the live page will have another address after gvm resume, because it cannot be stored: {error}"])
-    return local
 
 
 def _write_report(run_dir: Path) -> str:

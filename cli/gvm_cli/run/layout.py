@@ -10,7 +10,9 @@ from gvm_api.load import InvalidJobError
 from gvm_api.spec import GVMTrainingJob
 from gvm_checks import local_gpus
 from gvm_cli.records import local_runs
-from gvm_cli.run import gpus, ports, processes
+from gvm_cli.run import gpus, processes
+from gvm_cli.run.page_address import PageAddress
+from gvm_cli.run.ports import Reservation
 from gvm_operator.children import manifests
 from gvm_operator.children.site import Site
 from gvm_runs.directory import RunDirectory
@@ -24,17 +26,14 @@ class Layout:
             has fewer GPUs than the job requests.
     """
 
-    def __init__(self, job: GVMTrainingJob, run_dir: Path, token: str, page_port: int | None = None) -> None:
-        self._job, self._token = job, token
+    def __init__(self, job: GVMTrainingJob, run_dir: Path, address: PageAddress, reservation: Reservation) -> None:
+        self._job, self._token = job, address.token
         learners = [f"{names.LEARNER}-{i}" for i in range(job.spec.learner.replicas)]
         rollouts = [f"{names.ROLLOUT}-{i}" for i in range(job.spec.rollout.replicas)]
         self.servers = (names.ALLOCATOR, *rollouts)
         """The processes that are restarted one by one, unlike the learner's gang."""
-        wanted = [*self.servers, *learners, "weights", "rendezvous"]
-        free = ports.free_ports(len(wanted))
-        if page_port is not None and ports.is_free(page_port):
-            free = [page_port, *(port for port in free if port != page_port)]
-        self.ports = dict(zip(wanted, free, strict=False))
+        others = (*rollouts, *learners, "weights", "rendezvous")
+        self.ports = {names.ALLOCATOR: address.port} | {name: reservation.take_any() for name in others}
         self.site = Site(
             allocator_url=f"http://{env.LOOPBACK}:{self.ports[names.ALLOCATOR]}",
             rollout_urls=tuple(f"http://{env.LOOPBACK}:{self.ports[name]}" for name in rollouts),
@@ -46,7 +45,7 @@ class Layout:
             job_file=str(local_runs.job_file(run_dir).absolute()),
             termination_log=str(RunDirectory(run_dir).termination_log.absolute()),
         )
-        containers = manifests.main_containers(manifests.children(job, self.site, token=token))
+        containers = manifests.main_containers(manifests.children(job, self.site, token=self._token))
         self._gpus = self._shared_gpus(rollouts, learners)
         self.commands: dict[str, tuple[list[str], dict[str, str]]] = {}
         """Command and environment by name of the process."""

@@ -5,6 +5,7 @@ from datetime import UTC, datetime
 from typing import Any
 
 import httpx
+from pydantic import ValidationError
 
 from gvm_api import names
 from gvm_api.progress import Progress
@@ -42,7 +43,10 @@ class LearnerReports:
         self.has_answered = True
         if response.status_code != httpx.codes.OK:
             return None
-        progress = Progress.model_validate(response.json())
+        try:
+            progress = Progress.model_validate_json(response.content)
+        except ValidationError:
+            return None  # another program has taken the port, which the allocator's restart reports
         return progress if progress.is_of(self.learner_id) else None
 
     def note_startup_stage(self, progress: Progress) -> bool:

@@ -4,7 +4,6 @@ Starts the processes of a `Layout`, and owns restarts, deadlines and the status.
 """
 
 import contextlib
-import secrets
 import time
 from collections.abc import Callable
 from dataclasses import dataclass, field
@@ -26,6 +25,7 @@ from gvm_cli.records import local_runs
 from gvm_cli.run import ports, processes, temporary
 from gvm_cli.run.layout import Layout
 from gvm_cli.run.learner_reports import LearnerReports
+from gvm_cli.run.page_address import PageAddress, take_address
 from gvm_cli.run.processes import Process
 from gvm_cli.run.restarts import MAX_RESTARTS, Restarts
 from gvm_host.temporary import TemporaryFolder
@@ -68,9 +68,9 @@ class LocalRun:
     on_poll: Callable[[JobStatus, Progress | None], None]
     again: str = SAME_COMMAND
     """The command that continues the run if it is interrupted."""
-    token: str = field(default_factory=lambda: secrets.token_urlsafe(24))
-    page_port: int | None = None
-    """The port of the live page. Another one is chosen if it is taken."""
+    former_address: PageAddress | None = None
+    """Where the live page was before the run stopped."""
+    address: PageAddress = field(init=False)
     on_page: Callable[[], None] | None = None
     """Called once, as soon as the live page answers."""
     most_restarts: int = MAX_RESTARTS
@@ -94,22 +94,23 @@ class LocalRun:
     """Restarts of the servers, by name."""
     _gang: Restarts = field(init=False)
     _temporary: TemporaryFolder | None = None
+    _reservation: ports.Reservation = field(default_factory=ports.Reservation)
     _layout: Layout = field(init=False)
     _reports: LearnerReports = field(init=False)
     _files: RunDirectory = field(init=False)
 
     def __post_init__(self) -> None:
         self.started, self._files = self.clock(), RunDirectory(self.run_dir)
-        self._layout = Layout(self.job, self.run_dir, self.token, self.page_port)
-        self.page_port = self._layout.ports[names.ALLOCATOR]
-        self._reports = LearnerReports(self.job, self._files, self._layout.site.allocator_url, self.token)
+        self.address = take_address(self.former_address, self._reservation)
+        self._layout = Layout(self.job, self.run_dir, self.address, self._reservation)
+        self._reports = LearnerReports(self.job, self._files, self._layout.site.allocator_url, self.address.token)
         self._restarts = {name: Restarts(clock=self.clock, most=self.most_restarts) for name in self._layout.servers}
         self._gang = Restarts(clock=self.clock, most=None)  # limited by the job's backoffLimit
 
     @property
     def page_url(self) -> str:
         """The live page. The token only reads, and is in the fragment, which browsers do not send."""
-        return f"{self._layout.site.allocator_url}/#token={read_token(self.token)}"
+        return f"{self._layout.site.allocator_url}/#token={read_token(self.address.token)}"
 
     def interrupted_message(self) -> str:
         """What to do about a run that was interrupted."""
@@ -402,6 +403,7 @@ class LocalRun:
     def _stop_all(self) -> None:
         # The last callback runs first, and the others run even if one fails.
         with contextlib.ExitStack() as stack:
+            stack.callback(self._reservation.release)
             stack.callback(self._reports.close)
             stack.callback(self._set_stopped)
             for path in (self._files.processes, self._files.targets):

@@ -1,13 +1,15 @@
-"""Remembers the port and the token of a run's live page, so that its address works again when the run is resumed.
+"""Chooses and remembers the port and the token of a run's live page, so that its address works again after a resume.
 
 They are kept in the user's own state directory, because run directories are shared, mirrored and downloaded.
 """
 
 import hashlib
 import os
+import secrets
 from pathlib import Path
 
 from gvm_api.base import Contract
+from gvm_cli.run.ports import Reservation
 from gvm_runs.directory import replace_file
 
 
@@ -16,6 +18,16 @@ class PageAddress(Contract):
 
     port: int
     token: str
+
+
+def take_address(former: PageAddress | None, reservation: Reservation) -> PageAddress:
+    """The former address if its port can be reserved, or else a new one.
+
+    A new port gets a new token. Whoever has the former port could pass an open page's requests on to the new one.
+    """
+    if former is not None and reservation.take(former.port):
+        return former
+    return PageAddress(port=reservation.take_any(), token=secrets.token_urlsafe(24))
 
 
 def recall_address(run_dir: Path) -> PageAddress | None:

@@ -1,19 +1,18 @@
 """Ports of a local run that another process has taken."""
 
 import socket
+from functools import partial
+from http.server import HTTPServer, SimpleHTTPRequestHandler
 from pathlib import Path
 
 import pytest
-from local_runs import ATTEMPT, job_of, run_of
+from local_runs import ATTEMPT, FOREVER, job_of, run_of
 
 from gvm_api.status import JobStatus
 from gvm_cli.records import local_runs
 from gvm_cli.run.local import LocalRun, RunFailedError
 from gvm_cli.run.page_address import PageAddress, recall_address, remember_address
-
-
-def allocator_port(run: LocalRun) -> int:
-    return int(run.page_url.split("/")[2].partition(":")[2])
+from gvm_cli.run.ports import Reservation
 
 
 def test_a_server_whose_port_was_taken_meanwhile_waits_for_it_and_names_who_holds_it(tmp_path: Path) -> None:
@@ -29,7 +28,7 @@ def test_a_server_whose_port_was_taken_meanwhile_waits_for_it_and_names_who_hold
     def poll(status: JobStatus, _: object) -> None:
         seen.append(status.message)
         if status.message and not held:
-            held.append(socket.create_server(("127.0.0.1", allocator_port(run))))
+            held.append(socket.create_server(("127.0.0.1", run.address.port)))
         elif "is used by" in status.message:
             held[0].close()
 
@@ -37,7 +36,7 @@ def test_a_server_whose_port_was_taken_meanwhile_waits_for_it_and_names_who_hold
     assert run.execute().phase == "Succeeded"
     taken = dict.fromkeys(message for message in seen if "is used by" in message)
     assert list(taken) == [
-        f"allocator: port {allocator_port(run)} is used by another program; stop that, or run "
+        f"allocator: port {run.address.port} is used by another program; stop that, or run "
         "the same command again to resume with other ports; restarting in 2 s"
     ]
 
@@ -63,7 +62,7 @@ def test_a_gang_whose_port_was_taken_meanwhile_waits_for_it_and_no_restart_is_lo
 
 def test_a_port_that_was_taken_before_the_start_fails_the_run_and_nothing_is_started(tmp_path: Path) -> None:
     run = run_of(job_of(learner="pass"), tmp_path)
-    port = allocator_port(run)
+    port = run.address.port
     with (
         socket.create_server(("127.0.0.1", port)),
         pytest.raises(RunFailedError, match=rf"^allocator: port {port} is used by another program; stop that, or"),
@@ -73,16 +72,41 @@ def test_a_port_that_was_taken_before_the_start_fails_the_run_and_nothing_is_sta
     assert local_runs.read_status(tmp_path).phase == "Failed"
 
 
-def test_the_page_gets_its_former_address_unless_the_port_is_taken(tmp_path: Path) -> None:
-    def new_run(**address) -> LocalRun:
-        return LocalRun(job=job_of(learner="pass"), run_dir=tmp_path, on_poll=lambda *_: None, **address)
+def test_another_program_that_answers_in_the_allocators_place_is_named(tmp_path: Path, serve) -> None:
+    def poll(status: JobStatus, progress: object) -> None:
+        assert progress is None
+        if "is used by another program" in status.message:
+            raise KeyboardInterrupt
+        if not others:
+            listing = partial(SimpleHTTPRequestHandler, directory=tmp_path / "site")
+            others.append(serve(HTTPServer(("127.0.0.1", run.address.port), listing)))
 
-    first = new_run()
-    address = {"token": first.token, "page_port": first.page_port}
-    assert new_run(**address).page_url == first.page_url
-    with socket.create_server(("127.0.0.1", first.page_port)):
-        moved = new_run(**address)
-        assert moved.page_port != first.page_port
+    (tmp_path / "site/v1/jobs/a").mkdir(parents=True)
+    (tmp_path / "site/v1/jobs/a/progress").write_text("# HELP no JSON")
+    others: list[HTTPServer] = []
+    run = run_of(job_of(learner=FOREVER, allocator="raise SystemExit('address in use')"), tmp_path / "run", poll)
+    with pytest.raises(KeyboardInterrupt):
+        run.execute()
+
+
+def resumed(run: LocalRun) -> LocalRun:
+    return LocalRun(job=run.job, run_dir=run.run_dir, on_poll=run.on_poll, former_address=run.address)
+
+
+def test_a_run_has_its_ports_to_itself_before_anything_listens_and_frees_them_at_its_end(tmp_path: Path) -> None:
+    run, other = run_of(job_of(learner="pass"), tmp_path), Reservation()
+    assert not any(other.take(port) for port in run._layout.ports.values())
+    run.execute()
+    assert resumed(run).page_url == run.page_url
+
+
+def test_a_page_whose_port_is_taken_gets_another_port_and_another_token(tmp_path: Path) -> None:
+    first = run_of(job_of(learner="pass"), tmp_path)
+    first.execute()
+    with socket.create_server(("127.0.0.1", first.address.port)):
+        moved = resumed(first)
+        assert moved.address.port != first.address.port
+        assert moved.address.token != first.address.token
         assert moved.execute().phase == "Succeeded"
 
 

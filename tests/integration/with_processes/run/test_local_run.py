@@ -37,7 +37,7 @@ def test_a_run_starts_what_is_rendered_and_ends_with_its_learner(tmp_path: Path)
     ports = [environment["GVM_ALLOCATOR_URL"], *environment["GVM_ROLLOUT_URLS"].split(",")]
     assert len(set(ports)) == 3
     assert all(url.startswith("http://127.0.0.1:") for url in ports)
-    assert environment["GVM_ALLOCATOR_TOKEN"] == run.token
+    assert environment["GVM_ALLOCATOR_TOKEN"] == run.address.token
     assert environment["GVM_RUN_DIR"] == str(tmp_path)
     assert environment["JOB_COMPLETION_INDEX"] == "0"
     served = {log(tmp_path, f"rollout-{i}").split()[1] for i in range(2)}
@@ -316,7 +316,7 @@ def test_prometheus_finds_every_process_that_serves_figures_while_the_run_lasts(
     assert len(set(addresses)) == 4
     # The first learner was told the port under which it is announced.
     assert f"seen-{addresses[3].partition(':')[2]}" in [path.name for path in seen]
-    assert run.page_url == f"http://{addresses[0]}/#token={read_token(run.token)}"
+    assert run.page_url == f"http://{addresses[0]}/#token={read_token(run.address.token)}"
     assert not (tmp_path / "targets.json").exists()
 
 
