@@ -20,6 +20,7 @@ from gvm_allocator.live.run_record import RunRecord
 from gvm_allocator.live.run_routes import run_routes
 from gvm_allocator.service.bearer import Bearer, Tokens
 from gvm_allocator.service.body_limit import BodyLimit, LimitedRequest
+from gvm_allocator.service.challenges import CHALLENGE_HEADER, Challenges
 from gvm_allocator.service.jobs import Jobs, NotFoundError, UnknownJobError
 from gvm_allocator.service.ledger import ConflictError
 from gvm_allocator.service.metrics import Metrics
@@ -72,7 +73,8 @@ def create_app(
     Raises:
         ValueError: a token is empty.
     """
-    bearer = Bearer(token)
+    challenges = Challenges()
+    bearer = Bearer(token, challenges)
     # A body without a content type is accepted as JSON. Forms on other sites cannot send the token.
     app = FastAPI(
         title="GVM allocator", version="1", redirect_slashes=False, strict_content_type=False, lifespan=_many_threads
@@ -88,7 +90,7 @@ def create_app(
     app.include_router(_job_routes(jobs, metrics, bearer))
     app.include_router(run_routes(jobs, None if run_dir is None else RunRecord(run_dir), bearer))
     app.include_router(_for_servers(run_dir, bearer))
-    app.include_router(_probes(jobs, metrics))
+    app.include_router(_probes(jobs, metrics, challenges))
     app.include_router(_page())
     app.add_exception_handler(RequestValidationError, _invalid)
     for error, status in (
@@ -228,13 +230,13 @@ def _for_servers(run_dir: Path | None, bearer: Bearer) -> APIRouter:
     return router
 
 
-def _probes(jobs: Jobs, metrics: Metrics) -> APIRouter:
+def _probes(jobs: Jobs, metrics: Metrics, challenges: Challenges) -> APIRouter:
     router = APIRouter()
 
     @router.get("/healthz")
     async def healthz() -> PlainTextResponse:
         """Check that the process responds."""
-        return PlainTextResponse("ok")
+        return PlainTextResponse("ok", headers={CHALLENGE_HEADER: challenges.current()})
 
     @router.get("/readyz")
     def readyz() -> PlainTextResponse:

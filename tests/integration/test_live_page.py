@@ -5,17 +5,20 @@ asks        nothing of any other address; no errors in the console, no violation
 fits        360, 390 and 768 px · light and dark, also when that changes · little motion where that is wished
 keys        skip link, radio groups, tables, samples
 tells       a missing token, a wrong one, a server that is away and comes back, the end
-trusts      no text of a model
+trusts      no text of a model · nobody who takes its port
 """
 
 import base64
 import itertools
 import json
 import re
+import threading
 from collections.abc import Callable, Iterator
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 from typing import Any
 
+import httpx
 import pytest
 from featured_records import MESSAGES, featured
 from graded_runs import graded_results
@@ -619,6 +622,31 @@ def test_lost_connection_is_shown_and_recovers(run: Run, open_page: Open) -> Non
         expect(page, "#connection", "Live")
         expect(page, "#numbers", "60.0 %")
         assert len(table_of(page, "loss")) == 5, "no line stands twice"
+
+
+def test_whoever_takes_the_port_of_a_stopped_run_gets_nothing_that_opens_it(run: Run, open_page: Open) -> None:
+    received: list[str] = []
+
+    class Stranger(BaseHTTPRequestHandler):
+        def do_GET(self) -> None:
+            received.extend(self.headers.get_all("Authorization", []))
+            self.send_response(503)
+            self.send_header("Gvm-Challenge", challenge)
+            self.end_headers()
+
+    run.fill(2)
+    with run.served():
+        page = open_page(may_fail=True)
+        expect(page, "#connection", "Live")
+        challenge = httpx.get(f"{run.origin}/healthz", trust_env=False).headers["Gvm-Challenge"]
+    with ThreadingHTTPServer(("127.0.0.1", run.port), Stranger) as stranger:
+        threading.Thread(target=stranger.serve_forever, daemon=True).start()
+        expect(page, "#connection", "The allocator answers 503")
+        stranger.shutdown()
+    with run.served():
+        answers = [httpx.get(f"{run.origin}/v1/jobs", headers={"Authorization": x}, trust_env=False) for x in received]
+        assert {answer.status_code for answer in answers} == {401}
+        expect(page, "#connection", "Live")
 
 
 def test_finished_run_is_not_shown_as_a_connection_failure(run: Run, open_page: Open) -> None:

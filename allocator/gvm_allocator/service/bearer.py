@@ -5,22 +5,23 @@ from collections.abc import Iterable, Mapping
 
 from fastapi import HTTPException, Request
 
+from gvm_allocator.service.challenges import Challenges
 from gvm_api.tokens import read_token
 
 Tokens = str | Mapping[str, str]
 
 
 class Bearer:
-    """Accepts requests that carry the job's token, or its read token if they only read (GET).
+    """Accepts requests that carry the job's token. To read (GET), its read token or a proof of either is enough.
 
     Raises:
         ValueError: a token is empty.
     """
 
-    def __init__(self, tokens: Tokens) -> None:
+    def __init__(self, tokens: Tokens, challenges: Challenges) -> None:
         if not tokens or not (isinstance(tokens, str) or all(tokens.values())):
             raise ValueError("the bearer token is empty; set GVM_ALLOCATOR_TOKEN to a random string")
-        self._tokens = tokens
+        self._tokens, self._challenges = tokens, challenges
 
     def __call__(self, job: str, request: Request) -> None:
         """Check one job's request.
@@ -45,7 +46,10 @@ class Bearer:
     def _opens(self, job: str, request: Request) -> bool:
         expected = self._tokens if isinstance(self._tokens, str) else self._tokens.get(job, "")
         scheme, _, presented = request.headers.get("authorization", "").partition(" ")
-        accepted = (expected, read_token(expected)) if request.method == "GET" else (expected,)
+        accepted = [expected]
+        if request.method == "GET":
+            reader = read_token(expected)
+            accepted += [reader, *self._challenges.proofs(reader), *self._challenges.proofs(expected)]
         is_right = any(secrets.compare_digest(presented.encode(), token.encode()) for token in accepted)
         return scheme.lower() == "bearer" and bool(expected) and is_right
 

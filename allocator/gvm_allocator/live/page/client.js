@@ -29,17 +29,26 @@ const rememberToken = (token) => sessionStorage.setItem(TOKEN_KEY, token);
 /** No answer came. */
 class Away extends Error {}
 
+const get = (path, options) =>
+  fetch(path, { credentials: "omit", redirect: "error", signal: AbortSignal.timeout(TIMEOUT_MS), ...options });
+
+/** What is sent instead of the token, because another user may have the port by now; see challenges.py. */
+async function proofOf(token) {
+  if (!isSecureContext) return token; // plain HTTP to another machine, where browsers offer no cryptography
+  const challenge = (await get("healthz", { cache: "no-store" })).headers.get("Gvm-Challenge");
+  if (!challenge) throw new Error("something other than the allocator answers");
+  const bytes = (text) => new TextEncoder().encode(text);
+  const key = await crypto.subtle.importKey("raw", bytes(token), { name: "HMAC", hash: "SHA-256" }, false, ["sign"]);
+  const proof = new Uint8Array(await crypto.subtle.sign("HMAC", key, bytes(`page ${challenge}`)));
+  return Array.from(proof, (byte) => byte.toString(16).padStart(2, "0")).join("");
+}
+
 /** JSON of an address beside this page's. A browser that holds the content is answered 304, unseen from here. */
 async function ask(path, token) {
   if (!/^[\x21-\x7e]+$/.test(token)) throw new Refused(401, "it is empty or contains a space");
   try {
-    const response = await fetch(path, {
-      headers: { Authorization: `Bearer ${token}` },
-      cache: "no-cache",
-      credentials: "omit",
-      redirect: "error",
-      signal: AbortSignal.timeout(TIMEOUT_MS),
-    });
+    const headers = { Authorization: `Bearer ${await proofOf(token)}` };
+    const response = await get(path, { headers, cache: "no-cache" });
     const answer = await response.text();
     if (response.ok) return JSON.parse(answer);
     throw new Refused(response.status, detailOf(answer) || response.statusText);

@@ -6,6 +6,7 @@ Each test builds its own application in a fresh folder and calls it through http
 import asyncio
 import contextlib
 import copy
+import hmac
 import json
 import math
 import os
@@ -375,6 +376,15 @@ def test_read_token_allows_reads_but_not_writes(call: Call) -> None:
         assert call(method, f"/v1/jobs/sums/{path}", json=body, headers=reader).status_code == 401
     assert call("PUT", "/v1/jobs/sums", json={"allocation": ALLOCATION}, headers=reader).status_code == 401
     assert call("GET", "/v1/jobs/sums/ledger").json() == ledger
+
+
+@pytest.mark.parametrize("token", ["secret", read_token("secret")])
+def test_a_pages_proof_of_either_token_allows_reads_but_not_writes(call: Call, token: str) -> None:
+    challenge = call("GET", "/healthz").headers["Gvm-Challenge"]
+    proof = hmac.digest(token.encode(), f"page {challenge}".encode(), "sha256").hex()
+    page = {"Authorization": f"Bearer {proof}"}
+    assert call("GET", "/v1/jobs/sums/ledger", headers=page).status_code == 200
+    assert call("PUT", "/v1/jobs/sums/progress", json={"phase": "Running"}, headers=page).status_code == 401
 
 
 def test_each_job_may_have_a_token_of_its_own(store: Store) -> None:
