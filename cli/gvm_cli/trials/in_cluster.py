@@ -28,6 +28,7 @@ from gvm_operator.decision.conditions import ROLLOUT_READY
 _OPERATOR_SECONDS = 60.0
 _BLOCKED = {
     **dead_ends.LASTING,
+    dead_ends.REFUSED: dead_ends.FOR_GOOD,
     **dict.fromkeys(("ImagePullBackOff", "CreateContainerConfigError", "CrashLoopBackOff"), ""),
     **dict.fromkeys(("InvalidSpec", "OperatorNamespace", "InvalidQueue"), ""),
     "FailedMount": "not found|non-existent",

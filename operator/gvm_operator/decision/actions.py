@@ -60,3 +60,16 @@ def describe(action: Action) -> str:
     if isinstance(action, Create):
         return f"{action.manifest['kind']} {action.manifest['metadata']['name']}"
     return f"{action.kind} {action.name}"
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Refusal:
+    """An action that the API server has rejected."""
+
+    action: Action
+    cause: str
+
+    @property
+    def message(self) -> str:
+        """The action's object, and the cause."""
+        return f"{describe(self.action)}: {self.cause}"

@@ -9,42 +9,52 @@ from collections.abc import Sequence
 from gvm_api import names
 from gvm_api.status import Condition
 from gvm_operator.decision import claims, conditions
+from gvm_operator.decision.actions import Create, Refusal
 from gvm_operator.decision.observed import Observed
 
-_FOR_GOOD = "violates PodSecurity|must specify|denied|usage per|is invalid|cannot be handled as"
-"""The API server's words for a refusal that, unlike an exhausted quota, does not pass."""
+REFUSED = "Refused"
+FOR_GOOD = "violates PodSecurity|must specify|denied (the )?request|usage per|is invalid|cannot be handled as"
+"""The API server's words for a refusal that, unlike an exhausted quota, does not pass. Its codes do not tell the two
+apart. Each phrase has a space, so that it cannot match an object's name."""
 LASTING = {
     **dict.fromkeys((claims.UNSUPPORTED, "InvalidImageName", "ErrImageNeverPull"), ""),
-    **dict.fromkeys(("FailedCreate", "Refused"), _FOR_GOOD),
+    "FailedCreate": FOR_GOOD,
 }
-"""Reasons of conditions, and patterns of their messages, for which waiting does not help."""
-_IN_ORDER = (conditions.CREATED, conditions.LEARNER_RUNNING, conditions.ALLOCATOR_READY, conditions.ROLLOUT_READY)
-_OBJECT = re.compile(r"(\w+) (\S+): ")
-"""The beginning of the message about a refused object."""
+"""Reasons of the roles' conditions, and patterns of Kubernetes' words in them, for which waiting does not help."""
+_IN_ORDER = (conditions.LEARNER_RUNNING, conditions.ALLOCATOR_READY, conditions.ROLLOUT_READY)
 
 
-def find(observed: Observed, current: Sequence[Condition]) -> Condition | None:
-    """The one of these conditions that keeps the job from ever starting. None if there is none."""
+def find(current: Sequence[Condition]) -> Condition | None:
+    """The role's condition that keeps the job from ever starting. None if there is none."""
     if conditions.is_true(current, conditions.LEARNER_RUNNING):
         return None
     in_order = filter(None, (conditions.find(current, kind) for kind in _IN_ORDER))
-    return next((condition for condition in in_order if _is_dead_end(observed, condition)), None)
+    return next(filter(_is_dead_end, in_order), None)
+
+
+def find_refusal(refusals: Sequence[Refusal], current: Sequence[Condition]) -> Refusal | None:
+    """The refusal that keeps the job from ever starting. None if there is none."""
+    if conditions.is_true(current, conditions.LEARNER_RUNNING):
+        return None
+    return next((each for each in refusals if _is_needed(each) and re.search(FOR_GOOD, each.cause)), None)
 
 
 def stopped_roles(observed: Observed, current: Sequence[Condition]) -> tuple[str, ...]:
     """The roles that get no pods. A server that has the trouble itself stays, because only it shows when that ends."""
-    refusals = [condition for condition in observed.status.conditions if condition.type == conditions.CREATED]
-    dead_end = find(observed, [*refusals, *current])  # `current` is from before this pass has tried again
+    # This pass has not tried to create anything yet, so the last one's verdict stands.
+    stalled = conditions.find(observed.status.conditions, conditions.STALLED)
+    was_refused = stalled is not None and (stalled.status, stalled.reason) == ("True", REFUSED)
+    if was_refused and not conditions.is_true(current, conditions.LEARNER_RUNNING):
+        return (names.ROLLOUT,)
+    dead_end = find(current)
     return () if dead_end is None or dead_end.type == conditions.ROLLOUT_READY else (names.ROLLOUT,)
 
 
-def _is_dead_end(observed: Observed, condition: Condition) -> bool:
+def _is_dead_end(condition: Condition) -> bool:
     pattern = LASTING.get(condition.reason)
-    if condition.status == "True" or pattern is None or not re.search(pattern, condition.message):
-        return False
-    if condition.type != conditions.CREATED:
-        return True
-    refused = _OBJECT.match(condition.message)
-    if refused is None or refused[1] == "PodDisruptionBudget":  # pods can do without it
-        return False
-    return observed.child(refused[1], refused[2]) is None
+    return condition.status != "True" and pattern is not None and bool(re.search(pattern, condition.message))
+
+
+def _is_needed(refusal: Refusal) -> bool:
+    """Whether the job lacks an object because of it. Pods can do without a disruption budget."""
+    return isinstance(refusal.action, Create) and refusal.action.manifest["kind"] != "PodDisruptionBudget"

@@ -6,6 +6,7 @@ They follow kstatus, https://github.com/kubernetes-sigs/cli-utils/tree/master/pk
 from gvm_api import names
 from gvm_api.status import TERMINAL, Condition, JobStatus
 from gvm_operator.decision import conditions, dead_ends, source_models
+from gvm_operator.decision.actions import Refusal
 from gvm_operator.decision.conditions import Verdict
 from gvm_operator.decision.observed import Observed
 from gvm_operator.decision.reasons import SILENT
@@ -14,9 +15,9 @@ from gvm_operator.decision.verdicts import FINISHED, SERVERS_UNREACHABLE
 NO_GOOD_MODEL = "NoGoodModel"
 
 
-def with_health(observed: Observed, status: JobStatus) -> JobStatus:
-    """The status with the three conditions that follow from the rest of it."""
-    holds, reason, message = _health(observed, status)
+def with_health(observed: Observed, status: JobStatus, *, dead_end: Refusal | None = None) -> JobStatus:
+    """The status with the three conditions that follow from the rest of it, and from a refusal that will not pass."""
+    holds, reason, message = _health(status, dead_end)
     # kstatus waits as long as Ready is False, and a job that is suspended as the user asked will not get further.
     kinds = conditions.HEALTH if holds else (conditions.RECONCILING, conditions.STALLED)
     verdicts = [
@@ -29,7 +30,7 @@ def with_health(observed: Observed, status: JobStatus) -> JobStatus:
     return status.model_copy(update={"conditions": (*others, *sorted(health, key=lambda condition: condition.type))})
 
 
-def _health(observed: Observed, status: JobStatus) -> tuple[str, str, str]:
+def _health(status: JobStatus, refusal: Refusal | None) -> tuple[str, str, str]:
     """The health condition that is true, if any, with its reason and message."""
     accepted = conditions.find(status.conditions, conditions.ACCEPTED)
     suspended = conditions.find(status.conditions, conditions.SUSPENDED)
@@ -46,7 +47,9 @@ def _health(observed: Observed, status: JobStatus) -> tuple[str, str, str]:
     copies = conditions.find(status.conditions, conditions.MODELS_COPIED)
     if status.phase not in TERMINAL and copies is not None and copies.reason in source_models.DEAD_ENDS:
         return conditions.STALLED, copies.reason, copies.message
-    if status.phase not in TERMINAL and (dead_end := dead_ends.find(observed, status.conditions)):
+    if refusal is not None:
+        return conditions.STALLED, dead_ends.REFUSED, refusal.message
+    if status.phase not in TERMINAL and (dead_end := dead_ends.find(status.conditions)):
         return conditions.STALLED, dead_end.reason, dead_end.message
     if status.phase == "Running" and (standstill := _standstill(status)):
         return conditions.RECONCILING, standstill.reason, standstill.message

@@ -10,8 +10,9 @@ from gvm_api.status import TERMINAL, CopiedModels, JobStatus, Phase, RoleStatus
 from gvm_operator.children.labels import JOB_LABEL, ROLE_LABEL
 from gvm_operator.children.placement import followers
 from gvm_operator.children.site import Images
-from gvm_operator.decision import claims, conditions, reports
+from gvm_operator.decision import claims, conditions, dead_ends, reports
 from gvm_operator.decision.acceptance import Acceptance
+from gvm_operator.decision.actions import Refusal
 from gvm_operator.decision.conditions import Verdict
 from gvm_operator.decision.deadlines import startup
 from gvm_operator.decision.failures import history
@@ -229,21 +230,24 @@ def with_images(status: JobStatus, job: GVMTrainingJob, images: Images) -> JobSt
     return status.model_copy(update=for_readers)
 
 
-def with_refusals(observed: Observed, status: JobStatus, refusals: Sequence[str]) -> JobStatus:
+def with_refusals(observed: Observed, status: JobStatus, refusals: Sequence[Refusal]) -> JobStatus:
     """Add rejected actions to the status, because the user must know about them.
 
     `observed` contains the previous status, so that a continuing rejection is not reported as a new transition.
     """
     if not refusals or status.phase in TERMINAL:
         return status
-    verdict = Verdict(type=conditions.CREATED, status=False, reason="Refused", message=refusals[0])
+    dead_end = dead_ends.find_refusal(refusals, status.conditions)
+    message = (dead_end or refusals[0]).message
+    verdict = Verdict(type=conditions.CREATED, status=False, reason=dead_ends.REFUSED, message=message)
     previous = conditions.find(observed.status.conditions, conditions.CREATED)
     kept = [
         previous if previous and condition.type == conditions.CREATED else condition for condition in status.conditions
     ]
     generation = observed.job["metadata"].get("generation")
     updated = conditions.apply_verdicts(kept, [verdict], now=observed.now, generation=generation)
-    return with_health(observed, status.model_copy(update={"conditions": updated, "message": verdict.message}))
+    refused = status.model_copy(update={"conditions": updated, "message": message})
+    return with_health(observed, refused, dead_end=dead_end)
 
 
 def _update_status(observed: Observed, verdicts: Sequence[Verdict], **changes: Any) -> JobStatus:

@@ -10,7 +10,7 @@ from gvm_api.spec import KIND
 from gvm_api.status import JobStatus
 from gvm_operator.children.manifests import WORKLOADS
 from gvm_operator.clients.cluster import Cluster, ClusterError
-from gvm_operator.decision.actions import Action, Adopt, Create, Delete, Patch, describe
+from gvm_operator.decision.actions import Action, Adopt, Create, Delete, Patch, Refusal
 from gvm_operator.decision.adoption import owner_reference
 from gvm_operator.decision.observed import job_uid_in
 
@@ -23,8 +23,7 @@ class ActionResults:
 
     seen: list[Manifest] = field(default_factory=list)
     """The objects as returned by the API server."""
-    refusals: list[str] = field(default_factory=list)
-    """Each rejected action's object, and the reason."""
+    refusals: list[Refusal] = field(default_factory=list)
     error: ClusterError | None = None
     """The last failure that was not the request's fault, e.g. of a webhook that is down."""
 
@@ -57,7 +56,7 @@ class Executor:
                 is_for_good = error.code in (400, 422)
                 lacks_dependency |= bool(created_kind) and (created_kind not in WORKLOADS or is_for_good)
                 lacks_dependency |= _is_job_file(action)
-                done.refusals.append(f"{describe(action)}: {error}")
+                done.refusals.append(Refusal(action=action, cause=str(error)))
                 if not error.is_refusal:
                     done.error = error
                 if error.code in (0, 429):  # more requests would only add to the server's load, and wait as long

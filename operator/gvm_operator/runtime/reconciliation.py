@@ -50,7 +50,7 @@ def carry_out(
     for manifest in done.seen:
         saw(manifest)
     for refusal in done.refusals:
-        logger.warning("%s: %s", _name(observed), refusal)
+        logger.warning("%s: %s", _name(observed), refusal.message)
     status = job_status.with_refusals(observed, decision.status, done.refusals)
     if status.phase not in TERMINAL:
         _write_status(cluster, observed, status, saw)

@@ -19,6 +19,7 @@ from gvm_api.progress import Progress, Waiting
 from gvm_api.status import JobProgress, JobStatus, RoleStatus
 from gvm_operator.decision import conditions, events, job_status, reports
 from gvm_operator.decision.acceptance import Acceptance
+from gvm_operator.decision.actions import Delete, Refusal
 from gvm_operator.decision.gang import Gang
 from gvm_operator.decision.observed import Observed, read_status
 from gvm_operator.runtime.execution import status_patch
@@ -500,7 +501,7 @@ def test_servers_that_the_clean_up_policy_keeps_are_still_desired(make_job, team
 
 
 def test_persistent_refusal_changes_the_condition_only_at_its_start_and_end(make_job, team) -> None:
-    refusal = "Job x: forbidden"
+    refusal = Refusal(action=Delete(kind="Job", name="x"), cause="forbidden")
     job = make_job()
     first = job_status.with_refusals(seen(job), live(make_job, *team), [refusal])
     assert condition(first, "Created") == ("False", "Refused", "Job x: forbidden")
@@ -514,7 +515,7 @@ def test_persistent_refusal_changes_the_condition_only_at_its_start_and_end(make
 
 
 def test_refusal_does_not_change_the_status_of_a_finished_job(make_job) -> None:
-    over, refusal = JobStatus(phase="Succeeded"), "forbidden"
+    over, refusal = JobStatus(phase="Succeeded"), Refusal(action=Delete(kind="Job", name="x"), cause="forbidden")
     assert job_status.with_refusals(seen(make_job(), over), over, [refusal]) is over
 
 

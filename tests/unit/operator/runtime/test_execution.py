@@ -65,7 +65,7 @@ def test_object_with_another_owner_is_left_unchanged_and_reported(cluster, job, 
     done = perform(cluster, job, Create(manifest=service(owner=job["metadata"]["uid"])))
     assert done.seen == []
     (refusal,) = done.refusals
-    assert refusal == (
+    assert refusal.message == (
         "Service a-rollout: exists and does not belong to this job; delete it, unless a job of the same name is being "
         "deleted"
     )
@@ -90,7 +90,7 @@ def test_terminating_object_of_an_earlier_job_is_reported_as_being_deleted(clust
     left = service(owner="uid-of-another")
     cluster.create({**left, "metadata": {**left["metadata"], "deletionTimestamp": "2026-03-02T12:00:00Z"}})
     (refusal,) = perform(cluster, job, Create(manifest=service(owner=job["metadata"]["uid"]))).refusals
-    assert refusal == "Service a-rollout: that of an earlier job is still being deleted"
+    assert refusal.message == "Service a-rollout: that of an earlier job is still being deleted"
 
 
 def test_a_claim_that_an_earlier_job_left_is_used_and_that_of_another_job_is_not(cluster, job) -> None:
@@ -101,7 +101,7 @@ def test_a_claim_that_an_earlier_job_left_is_used_and_that_of_another_job_is_not
         cluster, job, Create(manifest=service("a-run", kind=kind)), Create(manifest=service("b-run", kind=kind))
     )
     assert [each["metadata"]["name"] for each in done.seen] == ["a-run"]
-    assert [each.partition(":")[0] for each in done.refusals] == ["PersistentVolumeClaim b-run"]
+    assert [each.message.partition(":")[0] for each in done.refusals] == ["PersistentVolumeClaim b-run"]
 
 
 def test_no_pods_come_while_the_claim_that_they_need_is_refused(cluster, job) -> None:
@@ -112,7 +112,7 @@ def test_no_pods_come_while_the_claim_that_they_need_is_refused(cluster, job) ->
     cluster.fault = forbid_claims
     kinds = ("PersistentVolumeClaim", "Service", "Deployment", "Job")
     done = perform(cluster, job, *(Create(manifest=service(kind=kind)) for kind in kinds))
-    assert [each.partition(":")[0] for each in done.refusals] == ["PersistentVolumeClaim a-rollout"]
+    assert [each.message.partition(":")[0] for each in done.refusals] == ["PersistentVolumeClaim a-rollout"]
     assert cluster.names(*kinds) == ["a-rollout"], "the Service"
 
 
@@ -165,7 +165,7 @@ def test_refused_action_is_reported_and_later_actions_still_run(cluster, job, co
     cluster.fault = failing(code, reason, "create", "Deployment")
     actions = [Create(manifest=service(kind=kind)) for kind in ("Deployment", "Service")]
     done = perform(cluster, job, *actions)
-    assert done.refusals == [f"Deployment a-rollout: Deployment a-rollout: {reason}"]
+    assert [each.message for each in done.refusals] == [f"Deployment a-rollout: Deployment a-rollout: {reason}"]
     assert cluster.names("Service") == ["a-rollout"]
 
 

@@ -8,13 +8,16 @@ from gvm_operator.runtime.reconciliation import carry_out
 
 INVALID = ClusterError(400, "BadRequest", 'Job in version "v1" cannot be handled as a Job: cannot unmarshal number')
 OVER_QUOTA = ClusterError(403, "Forbidden", "exceeded quota: team")
+OVER_NAMED_QUOTA = ClusterError(403, "Forbidden", "exceeded quota: denied-claims")
+BY_WEBHOOK = ClusterError(403, "Forbidden", 'admission webhook "labels.example.com" denied the request: no team')
+BY_POLICY = ClusterError(403, "Forbidden", "ValidatingAdmissionPolicy 'a' with binding 'b' denied request: no team")
 
 
-def refuse(cluster, operator, name, error):
-    """Reconcile for a while, during which one object cannot be created."""
+def refuse(cluster, operator, errors):
+    """Reconcile for a while, during which these objects cannot be created."""
 
-    def fault(verb, kind, refused):
-        if (verb, f"{kind} {refused}") == ("create", name):
+    def fault(verb, kind, name):
+        if verb == "create" and (error := errors.get(f"{kind} {name}")):
             raise error
 
     serve, cluster.fault = cluster.fault, fault
@@ -34,22 +37,32 @@ def state(cluster):
         ("Job a-learner-0", INVALID, ("True", 0)),
         ("Deployment a-allocator", INVALID, ("True", 0)),
         ("Deployment a-rollout", INVALID, ("True", 0)),
+        ("Job a-learner-0", BY_WEBHOOK, ("True", 0)),
+        ("Job a-learner-0", BY_POLICY, ("True", 0)),
         ("Job a-learner-0", OVER_QUOTA, ("False", 4)),
+        ("Job a-learner-0", OVER_NAMED_QUOTA, ("False", 4)),
     ],
 )
 def test_a_refused_object_frees_the_servers_until_it_is_admitted(cluster, operator, make_job, name, error, expected):
     cluster.apply(make_job(rollout={"replicas": 4}))
-    refuse(cluster, operator, name, error)
+    refuse(cluster, operator, {name: error})
     assert (state(cluster), cluster.pods("learner")) == (expected, [])
     operator.progress = WORKING
     operator.run(5)
     assert (state(cluster), cluster.status()["phase"]) == (("False", 4), "Running")
 
 
+def test_a_refusal_that_passes_does_not_hide_one_that_lasts(cluster, operator, make_job):
+    cluster.apply(make_job(rollout={"replicas": 4}))
+    refuse(cluster, operator, {"Deployment a-allocator": OVER_QUOTA, "Job a-learner-0": BY_WEBHOOK})
+    assert state(cluster) == ("True", 0)
+    assert cluster.condition("Stalled")["message"].endswith("denied the request: no team")
+
+
 def test_a_job_starts_without_its_disruption_budget(cluster, operator, make_job):
     cluster.stuck["rollout"] = {"phase": "Running"}
     cluster.apply(make_job(rollout={"maxUnavailable": 0}))
-    refuse(cluster, operator, "PodDisruptionBudget a-rollout", INVALID)
+    refuse(cluster, operator, {"PodDisruptionBudget a-rollout": INVALID})
     assert (cluster.condition("Created")["reason"], state(cluster)) == ("Refused", ("False", 1))
 
 
