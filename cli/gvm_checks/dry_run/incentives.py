@@ -20,10 +20,11 @@ def incentive_warnings(reward: RewardSpec, judged_by_part: JudgedByPart) -> Iter
     if (example := next((attempt.example for attempt, _ in totals if attempt.kind == "wrong"), None)) is None:
         return
     totals = [(attempt, total) for attempt, total in totals if attempt.example is example]
-    wrong = min(total for attempt, total in totals if attempt.kind == "wrong")
-    if (failure := reward.failure_reward) is not None and failure > wrong:
-        reason = f"a response that makes the reward fail gets {failure:g}, and a wrong answer {wrong:g}, {_RESULT}"
-        yield SpecProblem("spec.reward.failureReward", reason, f"set it to {wrong:g} or less")
+    wrongs = [total for attempt, total in totals if attempt.kind == "wrong"]
+    if (failure := reward.failure_reward) is not None and failure > (lowest := min(wrongs)):
+        reason = f"a response that makes the reward fail gets {failure:g}, and a wrong answer {lowest:g}, {_RESULT}"
+        yield SpecProblem("spec.reward.failureReward", reason, f"set it to {lowest:g} or less")
+    wrong = max(wrongs)  # giving up only pays if it beats a plausible attempt
     limit = wrong + _MARGIN * (max(total for _, total in totals) - wrong)
     for paid in (total for attempt, total in totals if attempt.kind == "evasive" and total > limit):
         reason = f'a response without an answer, "{EVASIVE}", gets {paid:g}, and a wrong answer {wrong:g}, {_RESULT}'

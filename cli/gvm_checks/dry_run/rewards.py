@@ -18,7 +18,7 @@ from gvm_checks.dry_run.evasion import evasion_warning
 from gvm_checks.dry_run.findings import STEP_SECONDS, Finding, Request, load_failure_finding, not_installed_warning
 from gvm_checks.dry_run.incentives import incentive_warnings
 from gvm_checks.dry_run.prompts import Example
-from gvm_checks.dry_run.thresholds import accepted_wrong_answer, confusion, judged_pairs
+from gvm_checks.dry_run.thresholds import accepted_wrong_answer, confusion, judged_pairs, plausible_miss
 from gvm_checks.dry_run.writer import Writer
 from gvm_runs.figures.unjudged import failure_advice
 from gvm_tasks.rewards import Verdict, Verifier
@@ -94,7 +94,7 @@ class _Trials:
     say: Callable[[Finding], None]
 
     async def run(self, judged: Judged) -> tuple[list[tuple[Attempt, Verdict]], list[float]]:
-        """Returns a right and a wrong response for the user to look at, and all values that the part has given."""
+        """Returns right and wrong responses for the user to look at, and all values that the part has given."""
         first = self.request.spec.reward.deciding_first
         decided = [each for each in judged if (each[0].example.prompt.rewards or first)[0] == self.part.name]
         self.say(Finding("step", f"trying other responses with {self.field}", _TRIAL_SECONDS + STEP_SECONDS))
@@ -137,13 +137,14 @@ class _Trials:
         asked, usual = await judged_pairs(self.verifier, part, self.writer, example)
         if not (pairs := asked + usual):
             return [], []
-        tried = [each.value for pair in pairs for each in pair]
+        tried = [each.value for pair in pairs for each in (pair.right, pair.wrong)]
         if finding := confusion(asked or usual, part, self.field):
             self.say(finding)
         if _has_verdicts(part, values + tried) and (finding := accepted_wrong_answer(pairs, part, self.field)):
             self.say(finding)
         best = max(pairs, key=lambda pair: (pair.is_told_apart, pair.right.value))
-        return [(each.attempt, each.verdict) for each in best], tried
+        miss = await plausible_miss(self.verifier, part, self.writer, best)
+        return [(each.attempt, each.verdict) for each in (best.right, best.wrong, miss) if each], tried
 
     async def _try_evasion(self, decided: Judged) -> None:
         """Only patterns and functions get further rows, unless these need a group or an environment's state."""

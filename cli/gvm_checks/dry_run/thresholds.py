@@ -4,6 +4,7 @@ import re
 import string
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
+from functools import partial
 from typing import NamedTuple
 
 from gvm_api.errors import SpecProblem
@@ -45,6 +46,7 @@ class Pair(NamedTuple):
 
     right: Scored
     wrong: Scored
+    form: Form
 
     @property
     def is_told_apart(self) -> bool:
@@ -56,13 +58,7 @@ async def judged_pairs(
     verifier: Verifier, part: RewardPart, writer: Writer, example: Example
 ) -> tuple[list[Pair], list[Pair]]:
     """Pairs in the form that the prompt asks for, and if the reward tells none of them apart, in the usual forms."""
-    prompt = replace(example.prompt, rewards=(part.name,))
-
-    async def scored(kind: ResponseKind, response: str) -> Scored | None:
-        attempt = Attempt(example, kind, writer.reply(prompt, response), None)
-        verdict = await verifier.score(prompt, attempt.rollout)
-        value = verdict.parts.get(part.name, verdict.reward)
-        return None if value is None else Scored(value, attempt, verdict)
+    scored = partial(_scored, verifier, part, writer, example)
 
     async def pairs_of(answer: str, form: Form) -> list[Pair]:
         if (right := await scored("in the form", form.around(answer))) is None:
@@ -71,10 +67,10 @@ async def judged_pairs(
         if wrong is None and example.other_final:  # the reward may fail on a text that is no possible answer
             wrong = await scored("wrong", form.around(example.other_final))
         if wrong is None or wrong.value >= right.value:
-            return [Pair(right, wrong)] if wrong else []
+            return [Pair(right, wrong, form)] if wrong else []
         near = await scored("wrong", form.around(answer[:-1] + ("2" if answer.endswith("1") else "1")))
         # A near miss that gets all is within the reward's tolerance.
-        return [Pair(right, each) for each in (wrong, near) if each and each.value < right.value]
+        return [Pair(right, each, form) for each in (wrong, near) if each and each.value < right.value]
 
     async def pairs_in(forms: Sequence[Form]) -> list[Pair]:
         # Where the column has a worked solution, the reward may expect its result, or all of it.
@@ -88,11 +84,33 @@ async def judged_pairs(
     return asked, await pairs_in([form for form in _USUAL_FORMS if form not in forms])
 
 
+async def plausible_miss(verifier: Verifier, part: RewardPart, writer: Writer, pair: Pair) -> Scored | None:
+    """Another row's answer in the pair's form, if it gets more than the pair's wrong answer and less than the right.
+
+    A pair's wrong answer is gibberish. Under a reward for similarity, a model's real mistakes get far more than that.
+    """
+    example = pair.right.attempt.example
+    if not (example.other_final and pair.is_told_apart):
+        return None
+    miss = await _scored(verifier, part, writer, example, "wrong", pair.form.around(example.other_final))
+    return miss if miss and pair.wrong.value < miss.value < pair.right.value else None
+
+
+async def _scored(
+    verifier: Verifier, part: RewardPart, writer: Writer, example: Example, kind: ResponseKind, response: str
+) -> Scored | None:
+    prompt = replace(example.prompt, rewards=(part.name,))
+    attempt = Attempt(example, kind, writer.reply(prompt, response), None)
+    verdict = await verifier.score(prompt, attempt.rollout)
+    value = verdict.parts.get(part.name, verdict.reward)
+    return None if value is None else Scored(value, attempt, verdict)
+
+
 def confusion(pairs: Sequence[Pair], part: RewardPart, field: str) -> Finding | None:
     """A warning if the part tells none of these pairs apart. Only a remark if it may need what cannot be made up."""
     if any(pair.is_told_apart for pair in pairs):
         return None
-    right, wrong = pairs[0]
+    right, wrong, _ = pairs[0]
     reason = f"a right answer gets no more than a wrong one: {right.text}, and {wrong.text}"
     row = right.attempt.example.row
     if row.kind == "open" or not (part.accepts(wrong.value) or len(list(_asked_forms(row))) == 1):

@@ -13,7 +13,7 @@ from gvm_cli.main import app
 THINK = "Think in <think> </think> tags, and answer in <answer> </answer> tags."
 BOX = r"Put the answer in \boxed{}."
 REWARDS = r"""
-import re
+import difflib, re
 
 def right(text, answer):
     return re.findall(r"\d+", text)[-1:] == [answer]
@@ -32,6 +32,12 @@ def raising(completion, answer):
 
 def lenient(completion, answer):
     return raising(completion, answer) if "boxed" in completion else 0
+
+def similar(completion, answer):
+    return difflib.SequenceMatcher(None, completion, answer).ratio()
+
+def similar_or_modest(completion, answer):
+    return 0.95 if "not know" in completion else similar(completion, answer)
 """
 
 
@@ -104,3 +110,13 @@ def test_validate_warns_if_not_answering_pays_better_than_a_wrong_answer(functio
     init(BOX, function)
     said = validate(*settings)
     assert says in said if says else "give up" not in said
+
+
+@pytest.mark.parametrize(("function", "warns"), [("similar", False), ("similar_or_modest", True)])
+def test_under_a_reward_for_similarity_not_answering_is_compared_with_another_rows_answer(function, warns):
+    names = [f"{first}.{last}" for first in ("amir", "lena", "zoe", "ivo") for last in ("young", "novak", "rossi")]
+    rows = [{"question": f"The address of {name.replace('.', ' ')}?", "answer": f"{name}@globex.com"} for name in names]
+    Path("rows.jsonl").write_text("".join(json.dumps(row) + "\n" for row in rows))
+    words = ["init", "--model=org/model", "--gpus=0", "--dataset=rows.jsonl", f"--reward=own:{function}"]
+    result = CliRunner().invoke(app, words)
+    assert (result.exit_code, "give up" in result.stderr) == (0, warns), result.output
