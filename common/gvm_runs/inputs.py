@@ -184,6 +184,8 @@ class RunInputs(_File):
     """Checksum of the questions and responses for `sft`, as they were when the run began."""
     frame: PromptFrame | None = UNSET
     """None for plain text, images and episodes, and before release 0.8.0."""
+    placeholders: list[str] | None = UNSET
+    """The names in the first source's prompt template that stand for columns. None before release 0.13.0."""
     evaluation: dict[str, EvaluationInput] = Field(default_factory=dict)
     """The evaluation sets by name."""
     code: str = ""

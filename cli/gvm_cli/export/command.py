@@ -136,16 +136,16 @@ def _write(
     base = find_base(run, job.spec, chosen, base_model=base_model, extracts=extracts)
     if extracts or is_adapter(str(chosen.model)):
         warn(check_base(run, chosen, base, merges=form == "merged"))
-    frame = inputs.frame if (inputs := RunInputs.read(run.path)) else None
+    inputs = RunInputs.read(run.path)
     with writing.new_folder(directory) as folder:
         writing.write_model(chosen, folder, job.spec, base, form=form)
-        notes = [*adapt_for_serving(folder, job.spec), *frame_notes(job.spec, frame)]
+        notes = [*adapt_for_serving(folder, job.spec), *frame_notes(job.spec, inputs.frame if inputs else None)]
         if form == "adapter" and (copy := _copy_on_volume(location, base)):
             writing.name_base(folder, f"{RUN_DIR}/{job.metadata.name}/{copy}")
             notes.append(missing_base := _missing_base_note(job.metadata.name, copy))
             warn([missing_base])
         name = repository or directory.resolve().name
-        program = snippet(folder, job.spec, name=name, frame=frame)
+        program = snippet(folder, job.spec, name=name, inputs=inputs)
         text = card.model_card(
             run,
             job.spec,

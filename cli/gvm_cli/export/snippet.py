@@ -1,6 +1,7 @@
 """The model card's program, which asks an exported model one question as it was asked in training."""
 
 import re
+from collections.abc import Sequence
 from contextlib import suppress
 from pathlib import Path
 
@@ -8,7 +9,7 @@ from gvm_api import resolved
 from gvm_api.spec import DatasetSpec, JobSpec
 from gvm_cli.export.serving import read_settings
 from gvm_host.model_folder import is_adapter
-from gvm_runs.inputs import PromptFrame
+from gvm_runs.inputs import PromptFrame, RunInputs
 
 _COLUMN = re.compile(r"(?<![\w^}]){[^\W\d]\w+(?::[A01])?}")
 """Looks like a placeholder for a column, and not like an argument in LaTeX."""
@@ -22,7 +23,7 @@ _PARTS = {
 """The fields of `PromptFrame`, in words."""
 
 
-def snippet(folder: Path, spec: JobSpec, *, name: str, frame: PromptFrame | None = None) -> str:
+def snippet(folder: Path, spec: JobSpec, *, name: str, inputs: RunInputs | None = None) -> str:
     """Python source for the model in `folder`, which users load as `name`. A mixture gets its first source's form.
 
     Empty for jobs with images or episodes, whose questions are more than a text.
@@ -30,6 +31,7 @@ def snippet(folder: Path, spec: JobSpec, *, name: str, frame: PromptFrame | None
     if spec.has_images or spec.environment is not None:
         return ""
     dataset = spec.dataset.sets[0]
+    frame, placeholders = (inputs.frame, inputs.placeholders) if inputs else (None, None)
     settings = read_settings(folder / "tokenizer_config.json")
     file = folder / "chat_template.jinja"
     chat_template = file.read_text(encoding="utf-8") if file.exists() else str(settings.get("chat_template") or "")
@@ -38,9 +40,9 @@ def snippet(folder: Path, spec: JobSpec, *, name: str, frame: PromptFrame | None
     loading = f"{name!r}, trust_remote_code=True" if spec.model.trust_remote_code else repr(name)
     if dataset.use_chat_template and chat_template:
         writes_bos = "bos_token" in chat_template or chat_template.startswith(bos)
-        encoding = _as_chat(spec, dataset, frame, repeated=bos if writes_bos else "")
+        encoding = _as_chat(spec, frame, placeholders, repeated=bos if writes_bos else "")
     else:
-        encoding = _as_plain_text(dataset, bos=bos)
+        encoding = _as_plain_text(dataset, placeholders, bos=bos)
     # For some types of model, AutoTokenizer would put the rules of their usual class in place of the file's.
     is_generic = settings.get("tokenizer_class") in ("PreTrainedTokenizerFast", "TokenizersBackend")
     loader = "PreTrainedTokenizerFast" if is_generic else "AutoTokenizer"
@@ -55,7 +57,6 @@ def snippet(folder: Path, spec: JobSpec, *, name: str, frame: PromptFrame | None
         f"model = AutoModelForCausalLM.from_pretrained({loading}, dtype=torch.{dtype})",
         *(_adapter_defaults(folder, spec) if has_adapter else ()),
         "",
-        'question = "Your question"',
         *encoding,
         "output = model.generate(",
         "    torch.tensor([ids]),",
@@ -83,10 +84,12 @@ def frame_notes(spec: JobSpec, frame: PromptFrame | None) -> list[str]:
     return notes
 
 
-def _as_chat(spec: JobSpec, dataset: DatasetSpec, frame: PromptFrame | None, *, repeated: str) -> list[str]:
+def _as_chat(
+    spec: JobSpec, frame: PromptFrame | None, placeholders: Sequence[str] | None, *, repeated: str
+) -> list[str]:
     """`repeated` is the BOS that the chat template writes, and that training removes from the job's own texts."""
     remark = ["# If the training rows had a system message of their own, put it first."] if frame is None else []
-    frame = frame or PromptFrame()
+    dataset, frame = spec.dataset.sets[0], frame or PromptFrame()
     system = frame.system
     if not system and dataset.system_prompt is not None:
         system = [{"role": "system", "content": dataset.system_prompt.removeprefix(repeated)}]
@@ -101,33 +104,51 @@ def _as_chat(spec: JobSpec, dataset: DatasetSpec, frame: PromptFrame | None, *, 
     if variables:
         options += f", **{variables!r}"
     return [
-        *_prompt(dataset.prompt_template.removeprefix(repeated), dataset),
+        *_prompt(dataset.prompt_template.removeprefix(repeated), dataset, placeholders),
         *remark,
         f"messages = [{', '.join(messages)}]",
         f"ids = tokenizer.apply_chat_template(messages, {options})",
     ]
 
 
-def _as_plain_text(dataset: DatasetSpec, *, bos: str) -> list[str]:
+def _as_plain_text(dataset: DatasetSpec, placeholders: Sequence[str] | None, *, bos: str) -> list[str]:
     text = dataset.prompt_template
     before = "" if dataset.system_prompt is None else f"{dataset.system_prompt}\n\n"
     has_bos = bool(bos) and (before or text).startswith(bos)
     return [
-        *_prompt(text.removeprefix(bos) if before else text, dataset, before=before),
+        *_prompt(text.removeprefix(bos) if before else text, dataset, placeholders, before=before),
         f"ids = tokenizer(prompt{', add_special_tokens=False' if has_bos else ''}).input_ids",
         "if ids[-1] == tokenizer.eos_token_id and not prompt.endswith(tokenizer.eos_token):",
         "    ids.pop()  # some tokenizers add it",
     ]
 
 
-def _prompt(template: str, dataset: DatasetSpec, *, before: str = "") -> list[str]:
-    """The lines that put `question` into the prompt template."""
-    texts = re.split(rf"{{(?:prompt|{re.escape(dataset.prompt_field)})}}", template)
-    columns = dict.fromkeys(_COLUMN.findall(" ".join(texts)))
-    texts[0] = before + texts[0]
-    terms = [term for text in texts for term in ("question", *([repr(text)] if text else []))][1:]
-    remark = [f"# If these are columns, replace them with your values: {', '.join(columns)}"] if columns else []
-    return [*remark, f"prompt = {' + '.join(terms)}"]
+def _prompt(template: str, dataset: DatasetSpec, placeholders: Sequence[str] | None, *, before: str = "") -> list[str]:
+    """The lines that put `question`, and the other columns of `row`, into the prompt template.
+
+    `placeholders` is None if the run has not recorded which of the template's names are columns.
+    """
+    row = {name: _stand_in(name) for name in placeholders or () if name != dataset.prompt_field}
+    variables = dict.fromkeys(("prompt", dataset.prompt_field), "question") | {name: f"row[{name!r}]" for name in row}
+    pieces = re.split(f"{{({'|'.join(map(re.escape, variables))})}}", template)  # texts and names in turn
+    unknown = dict.fromkeys(_COLUMN.findall(" ".join(pieces[::2]))) if placeholders is None else {}
+    pieces[0] = before + pieces[0]
+    terms = [variables[piece] if at % 2 else repr(piece) for at, piece in enumerate(pieces) if piece]
+    lines = ['question = "Your question"']
+    if row:
+        lines = [f"{lines[0]}  # as in the column {dataset.prompt_field!r}", f"row = {row!r}"]
+    if unknown:
+        lines.append(f"# If these are columns, replace them with your values: {', '.join(unknown)}")
+    return [*lines, f"prompt = {' + '.join(terms)}"]
+
+
+def _stand_in(placeholder: str) -> str:
+    """A value for the user to replace. That of a list with labels, as in {choices:A}, shows their form."""
+    from gvm_tasks.prompts.template import LABELLED, OPTIONAL  # it loads pyarrow, which few exports need
+
+    if labelled := LABELLED.fullmatch(placeholder):
+        return f"{labelled[2]}. Your first item\n{chr(ord(labelled[2]) + 1)}. Your second item"
+    return f"Your {placeholder.removesuffix(OPTIONAL)}"
 
 
 def _generation(spec: JobSpec) -> list[str]:

@@ -17,7 +17,8 @@ from gvm_tasks.prompts.rows import Rows
 _FIELD = "spec.dataset.promptTemplate"
 _NAME = re.compile(r"(?<![\w^}]){( *[^\W\d]\w\w+ *)}")
 """Looks like a placeholder, and not like an argument in LaTeX."""
-_LABELLED = re.compile(r"(.+):([A01])")
+LABELLED = re.compile(r"(.+):([A01])")
+"""A column with a list, and the label of its first item."""
 OPTIONAL = "?"
 """After a column's name, it leaves out the template's line in the rows whose cell is empty."""
 
@@ -39,7 +40,7 @@ def find_placeholders(dataset: DatasetSpec, rows: Rows) -> tuple[Placeholder, ..
     """
     template, placeholders = dataset.prompt_template, {}
     for name in set(re.findall(r"{([^{}]*)}", template)) - {"prompt", ""}:
-        labelled = None if name in rows.columns else _LABELLED.fullmatch(name)
+        labelled = None if name in rows.columns else LABELLED.fullmatch(name)
         column, first_label = labelled.groups() if labelled else (name, None)
         meaning: Callable[[Any], str] = partial(_format_cell, first_label=first_label)
         if column not in rows.columns and column.endswith(OPTIONAL):

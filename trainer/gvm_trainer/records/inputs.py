@@ -17,7 +17,7 @@ from gvm_runs.inputs import ModelOrigin, RunInputs
 from gvm_runs.models import run_of_model
 from gvm_tasks.prompts.columns import column_checksums
 from gvm_tasks.prompts.frame import common_frame
-from gvm_tasks.prompts.prompt_set import PromptSet
+from gvm_tasks.prompts.prompt_set import PromptSet, by_source
 from gvm_tasks.prompts.row_record import RowRecord
 
 
@@ -35,6 +35,7 @@ def describe_inputs(
         left_out=sorted(training.left_out),
         sft=sft,
         frame=None if spec.has_images or spec.environment else common_frame(training),
+        placeholders=[each.name for source in by_source(training)[:1] for each in source.problems.placeholders],
         evaluation={name: prompts.record for name, prompts in evaluation.items() if prompts.record},
     )
 
