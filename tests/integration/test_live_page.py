@@ -156,6 +156,14 @@ def test_a_graded_reward_is_shown_from_the_last_change_of_its_set(run: Run, open
         assert table_of(page, "held-out-reward")[1:] == [["1", "−8"], ["2", "−4"]]
 
 
+def test_a_mean_reward_from_before_training_is_labelled_so(run: Run, open_page: Open) -> None:
+    first = metrics_line(0) | {"eval": {"heldout": graded_results(-4)[1].figures()}}
+    (run.folder / "metrics.jsonl").write_text(json.dumps(first) + "\n")
+    run.append(1, 2)
+    with run.served():
+        expect(open_page(), "#numbers", "Mean reward, heldout−495 % interval −4.32 to −3.68before training")
+
+
 def test_a_reward_that_stops_being_0_or_1_ends_the_accuracy(run: Run, open_page: Open) -> None:
     with (run.folder / "metrics.jsonl").open("w") as file:
         for at, (mean, accuracy) in enumerate([(0, 0.0), (4, None)]):
@@ -666,9 +674,13 @@ def test_a_run_that_is_interrupted_restarts_or_fails_is_never_shown_as_running(r
     (run.folder / "checkpoints/iteration-000005").mkdir(parents=True)
     with run.served(), Learner(run) as learner:
         learner.say(stage="main", iteration=7)
-        run.set_status("Suspended")
+        run.set_status("Suspended", roles=[{"name": "learner", "desired": 1, "ready": 1}])
         page = open_page(may_fail=True)
+        expect(page, "#stage", "Stopping")
+        assert (page.inner_text("#phase"), page.is_visible("#time-left")) == ("Stopping", False)
+        run.set_status("Suspended")
         expect(page, "#stage", "Interrupted after iteration 7")
+        expect(page, "#stage-help", f"gvm resume {run.folder}")
         assert (page.inner_text("#phase"), page.is_visible("#time-left")) == ("Interrupted", False)
     run.set_status("Starting")
     with run.served():

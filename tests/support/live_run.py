@@ -154,10 +154,10 @@ class Run:
         self.write_samples(num_iterations, [sample(i) for i in range(12)])
         return self
 
-    def set_status(self, phase: str, message: str = "") -> None:
+    def set_status(self, phase: str, message: str = "", **fields: Any) -> None:
         """What `gvm run` has written while its processes are there."""
         self.put("processes.json", {})
-        self.put("status.json", {"phase": phase, "message": message})
+        self.put("status.json", {"phase": phase, "message": message, **fields})
 
     def write_samples(self, iteration: int, samples: list[dict[str, Any]]) -> None:
         self.put("latest_samples.json", {"iteration": iteration, "samples": samples})

@@ -3,6 +3,7 @@
 from collections.abc import Callable
 from typing import Literal
 
+from gvm_api import names
 from gvm_api.base import Contract
 from gvm_api.progress import Progress
 from gvm_api.status import JobStatus
@@ -14,7 +15,9 @@ _SILENT_SECONDS = 20
 class RunPhase(Contract):
     """What has become of the run."""
 
-    name: Literal["Starting", "Restarting", "Running", "Not reporting", "Interrupted", "Succeeded", "Failed"]
+    name: Literal[
+        "Starting", "Restarting", "Running", "Not reporting", "Stopping", "Interrupted", "Succeeded", "Failed"
+    ]
     title: str = ""
     """Takes the place of the learner's stage."""
 
@@ -28,16 +31,21 @@ def run_phase(
     *,
     iteration: int,
     find_checkpoint: Callable[[], int | None],
+    run: str,
 ) -> RunPhase:
     """The phase by the status of `gvm run`, if there is one, and otherwise by the learner's report and its age.
 
     Args:
         iteration: the last one that is recorded.
         find_checkpoint: returns the iteration from which a learner would continue.
+        run: the arguments that name the run in a command.
     """
     if status is not None and status.phase == "Suspended":
+        if status.role(names.LEARNER).ready:
+            return RunPhase(name="Stopping", title="Stopping", message="The learner saves what it has finished.")
         title = f"Interrupted after iteration {iteration:,}" if iteration else "Interrupted"
-        return RunPhase(name="Interrupted", title=title, message="Continue it with gvm resume, and this page goes on.")
+        message = f"This page goes on after: gvm resume {run}"
+        return RunPhase(name="Interrupted", title=title, message=message)
     if status is not None and status.phase == "Failed":
         return RunPhase(name="Failed", title="Failed", message=status.message)
     message = status.message if status else ""

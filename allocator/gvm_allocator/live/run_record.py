@@ -128,7 +128,12 @@ class RunRecord:
 
         iteration = newest.iteration if newest else 0
         return run_phase(
-            view.progress, view.progress_age_seconds, status, iteration=iteration, find_checkpoint=find_checkpoint
+            view.progress,
+            view.progress_age_seconds,
+            status,
+            iteration=iteration,
+            find_checkpoint=find_checkpoint,
+            run="RUN" if job is None else run_arguments(job, directory),
         )
 
     def plan(self) -> tuple[str, bytes] | None:

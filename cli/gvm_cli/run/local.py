@@ -405,7 +405,7 @@ class LocalRun:
         with contextlib.ExitStack() as stack:
             stack.callback(self._reservation.release)
             stack.callback(self._reports.close)
-            stack.callback(self._set_stopped)
+            stack.callback(self._set_stopped, *names.ROLES)
             for path in (self._files.processes, self._files.targets):
                 stack.callback(_remove, path)
             if self._temporary is not None:
@@ -414,12 +414,13 @@ class LocalRun:
             others = [p for p in self.running.values() if p not in learners]
             stop = partial(processes.stop, is_hurried=lambda: self.is_hurried)
             stack.callback(stop, others)
+            stack.callback(self._set_stopped, names.LEARNER)  # while the allocator can still tell an open page
             stop(learners)  # first, so that the learner does not notice that its servers are gone
 
-    def _set_stopped(self) -> None:
-        failed = {role: self._status.role(role).failed for role in names.ROLES}
-        over = tuple(RoleStatus.of(role, desired=0, ready=0, failed=num) for role, num in failed.items())
-        self._update_status(roles=over, replicas=0)
+    def _set_stopped(self, *stopped: str) -> None:
+        roles = {role: self._status.role(role) for role in names.ROLES}
+        roles |= {role: RoleStatus.of(role, desired=0, ready=0, failed=roles[role].failed) for role in stopped}
+        self._update_status(roles=tuple(roles.values()), replicas=roles[names.ROLLOUT].ready)
 
 
 def _remove(path: Path) -> None:

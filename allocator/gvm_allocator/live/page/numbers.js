@@ -68,18 +68,20 @@ const trainingNumber = (lines, name, read, more, write = short) => ({ name, valu
 
 const signed = (change) => points(change).replace(" points", "");
 
+/** The remark on a set's only score. */
+const whenMeasured = (line) => (line.iteration ? "measured once" : line.sft ? "after SFT" : "before training");
+
 function accuracyNumber(state, name) {
   const lines = scored(state, name, "accuracy");
   const curve = lines.map((line) => line.eval[name].accuracy);
   const interval = last(lines).derived?.accuracyIntervals[name];
-  const once = last(lines).iteration === 0 ? (lines[0].sft ? "after SFT" : "before training") : "measured once";
   const set = state.evaluations?.sets[name];
   const change = set?.change && `: ${points(set.change[0])} (${signed(set.change[1])} to ${signed(set.change[2])}), ${set.verdict}`;
   return {
     name: `Accuracy, ${name}`,
     value: percent(curve.at(-1)),
     more: interval && `95 % interval ${percent(interval[0])} to ${percent(interval[1])}`,
-    caveat: curve.length > 1 ? `from ${percent(curve[0])}${lines[0].sft ? " after SFT" : ""}${change ?? ""}` : once,
+    caveat: curve.length > 1 ? `from ${percent(curve[0])}${lines[0].sft ? " after SFT" : ""}${change ?? ""}` : whenMeasured(lines[0]),
     limits: limitsOf(state, name),
     curve,
     isWide: true,
@@ -100,14 +102,15 @@ function sftNumber({ progress: { sft }, lines }) {
 }
 
 function rewardNumber(state, name) {
-  const scores = scored(state, name, "reward_mean").map((line) => line.eval[name]);
+  const lines = scored(state, name, "reward_mean");
+  const scores = lines.map((line) => line.eval[name]);
   const { reward_mean: mean, reward_interval: interval, reward_part: part } = last(scores);
   const change = state.evaluations?.sets[name]?.rewardChange;
   return {
     name: `Mean reward${part ? ` (only ${part})` : ""}, ${name}`,
     value: short(mean),
     more: interval && `95 % interval ${short(interval[0])} to ${short(interval[1])}`,
-    caveat: scores.length > 1 && `from ${short(scores[0].reward_mean)}${change ? `: ${change}` : ""}`,
+    caveat: scores.length > 1 ? `from ${short(scores[0].reward_mean)}${change ? `: ${change}` : ""}` : whenMeasured(lines[0]),
     limits: hasAccuracy(state, name) ? [] : limitsOf(state, name),
     curve: scores.map(key("reward_mean")),
     isWide: true,

@@ -202,6 +202,24 @@ time.sleep(3600)
     assert (status.phase, status.progress.summary, status.progress.step) == ("Suspended", "4/7", 16)
 
 
+def test_the_status_shows_that_the_learner_has_stopped_while_the_allocator_still_answers(tmp_path: Path) -> None:
+    allocator = (
+        "import os, shutil, signal, sys, time\n"
+        "os.chdir(os.environ['GVM_RUN_DIR'])\n"
+        "signal.signal(signal.SIGTERM, lambda *_: (shutil.copy('status.json', 'last.json'), sys.exit()))\n"
+        "open('up', 'w'); time.sleep(3600)"
+    )
+
+    def interrupt(status: JobStatus, _: Progress | None) -> None:
+        if status.role("learner").ready and (tmp_path / "up").exists():
+            raise KeyboardInterrupt
+
+    with pytest.raises(KeyboardInterrupt):
+        run_of(job_of(learner=FOREVER, allocator=allocator), tmp_path, interrupt).execute()
+    last = JobStatus.model_validate_json((tmp_path / "last.json").read_text())
+    assert (last.phase, last.role("learner").ready, last.role("allocator").ready) == ("Suspended", 0, 1)
+
+
 def test_stale_progress_from_an_earlier_run_does_not_mark_this_one_running(tmp_path: Path) -> None:
     learner = "import os, time; print(os.environ['GVM_LEARNER_ID']); time.sleep(3)"
     remembers = ALLOCATOR.replace('["accuracy"] = 0.75', '["learnerId"] = "of-the-run-before"')
