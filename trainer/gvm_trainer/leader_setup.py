@@ -180,6 +180,7 @@ class LeaderSetup:
         prices = run_prices(spec, config, self.checkpoints, shares_prefixes=engine.shares_prefixes)
         reporter = Reporter(
             max_iterations=spec.algorithm.max_iterations,
+            metric=spec.evaluation.metric,
             learner_id=self.settings.learner_id,
             allocator=self.peers.allocator,
             client=self.peers.client,

@@ -160,7 +160,7 @@ class Display:
             self._printed_at = self.clock()
             print(line.to_json(), flush=True)
             return
-        self._print(summary_line(line, max_iterations))
+        self._print(summary_line(line, max_iterations, self.spec.evaluation.metric if self.spec else "accuracy"))
         for warning in iteration_warnings(line, earlier):
             self._print(f"  {warning}", style="yellow")
 

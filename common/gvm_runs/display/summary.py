@@ -2,26 +2,30 @@
 
 from collections.abc import Iterable, Iterator
 
-from gvm_api.iteration import EvaluationScore, IterationRecord
+from gvm_api.iteration import EvaluationScore, IterationRecord, Metric
 from gvm_api.wording import MISSING, counted, finite, percent, shortened, without_numbers
-from gvm_runs.figures.derived import training_reward
+from gvm_runs.figures.derived import accept_rate_repeats_reward, training_reward
 from gvm_runs.figures.score_limits import score_limits
 from gvm_runs.figures.sft import start_label
 from gvm_runs.figures.summary import unjudged_fraction
 from gvm_runs.figures.unjudged import reward_caveat, unjudged_advice, unjudged_share
 
 
-def summary_line(line: IterationRecord, max_iterations: int) -> str:
+def summary_line(line: IterationRecord, max_iterations: int, metric: Metric = "accuracy") -> str:
     """One iteration as text. Columns keep their position, with a dash for what was not measured.
 
-    The score on the first held-out set comes first, and any other scores last.
+    The first held-out set's score in the job's `metric` comes first, and any other scores last.
 
     Example:
         iteration  4/20  accuracy 0.807  reward 0.677  len   48  cut off  12 %   6.1 s
     """
     place = f"iteration {line.iteration:>{len(str(max_iterations))}}/{max_iterations}".ljust(len("before training"))
     first = next(iter((line.eval or {}).values()), None)
-    held_out = _score(first or EvaluationScore(), line, reward_label="eval reward")  # as in TRL, beside "reward"
+    is_graded = first.is_graded if first else line.reward_mean is not None and not accept_rate_repeats_reward(line)
+    by_reward = metric == "reward" and is_graded
+    label = "eval reward"  # as in TRL, beside "reward"
+    first = first or EvaluationScore()
+    held_out = f"{label} {_number(first.reward_mean)}" if by_reward else _score(first, line, reward_label=label)
     seconds = f"{_seconds(finite(line.stage_seconds('total'))):>6}"
     if not line.iteration:
         columns = [(start_label([line]) if line.eval else "start").ljust(len(place)), held_out if line.eval else ""]
@@ -35,7 +39,7 @@ def summary_line(line: IterationRecord, max_iterations: int) -> str:
             f"cut off {MISSING if cut_off is None else f'{100 * cut_off:.0f} %':>5}",
             "" if line.teacher_kl is None else f"KL to teacher {_number(line.teacher_kl)}",
         ]
-    return "  ".join(filter(None, [*columns, seconds, *_other_scores(line)])).rstrip()
+    return "  ".join(filter(None, [*columns, seconds, *_other_scores(line, by_reward=by_reward)])).rstrip()
 
 
 def _score(score: EvaluationScore, line: IterationRecord, reward_label: str = "mean reward") -> str:
@@ -44,14 +48,16 @@ def _score(score: EvaluationScore, line: IterationRecord, reward_label: str = "m
     return f"accuracy {_number(score.accuracy)}"
 
 
-def _other_scores(line: IterationRecord) -> Iterator[str]:
+def _other_scores(line: IterationRecord, *, by_reward: bool) -> Iterator[str]:
+    """`by_reward`: the line begins with the first set's mean reward, instead of its accuracy."""
     for place, (name, score) in enumerate(line.scores.items()):
         parts = [_score(score, line)] if place else []
         if score.is_graded and not score.has_only_rewards:
-            parts.append(f"{score.label('reward')} {_number(score.reward_mean)}")
+            reward = f"{score.label('reward')} {_number(score.reward_mean)}"
+            parts.append(_score(score, line) if by_reward and not place else reward)
         parts += [f"pass@{k} {_number(chance)}" for k, chance in (score.pass_at or {}).items()]
         if parts:
-            yield f"{name}: {', '.join(parts)}"
+            yield ("" if by_reward and len(line.scores) == 1 else f"{name}: ") + ", ".join(parts)
 
 
 def iteration_warnings(line: IterationRecord, earlier: Iterable[IterationRecord] = ()) -> list[str]:

@@ -18,6 +18,7 @@ from gvm_api.finding import Finding
 from gvm_api.iteration import (
     EvaluationScore,
     IterationRecord,
+    Metric,
     Mirror,
     RetryCounts,
     SftRecord,
@@ -73,6 +74,7 @@ class Reporter:
         self,
         *,
         max_iterations: int,
+        metric: Metric = "accuracy",
         learner_id: str,
         allocator: AllocatorClient,
         client: RolloutClient,
@@ -89,7 +91,7 @@ class Reporter:
         self._records, self._metrics, self._trackers = records, metrics, trackers
         self._progress = Progress(phase="Starting", learner_id=learner_id, max_iterations=max_iterations)
         self._recent: deque[IterationRecord] = deque(maxlen=RECENT_ITERATIONS)
-        self._judge = judge
+        self._judge, self._metric = judge, metric
         self.relevant: list[IterationRecord] = []
         """The records that `judge` needs."""
         self._retries = {names.ROLLOUT: 0, names.ALLOCATOR: 0}
@@ -342,7 +344,7 @@ class Reporter:
         self._records.write_metrics(line)
         earlier_reasons = {finding.reason for finding in self._progress.findings}
         self.show(line)
-        summary = summary_line(line, self._progress.max_iterations)
+        summary = summary_line(line, self._progress.max_iterations, self._metric)
         decisions = [decision_text(name, decision) for name, decision in (line.decisions or {}).items()]
         for text in (summary, *decisions, *iteration_warnings(line, self.relevant)):
             logger.info("%s", text)

@@ -257,3 +257,14 @@ def test_updates_without_any_gradient_leave_the_model_unchanged() -> None:
     assert unchanged_message(lines).startswith("the model is unchanged, apart from any weight decay")
     assert unchanged_message([*lines, line(4, step=3, grad_norm=1e-9)]) == ""
     assert unchanged_message(lines[2:]) == "", "the first iteration's record is lost"
+
+
+def test_a_job_that_ranks_by_mean_reward_shows_that_first_unless_it_is_the_accuracy() -> None:
+    graded = line(4, eval={"held-out": {"accuracy": 0.0, "reward_mean": 0.254}}, truncated_fraction=0.99)
+    assert summary_line(graded, 20, "reward") == (
+        "iteration  4/20  eval reward 0.254  reward 0.400  len   48  cut off  99 %   8.0 s  accuracy 0.000"
+    )
+    assert summary_line(line(5), 20, "reward").startswith("iteration  5/20  eval reward –      reward 0.400")
+    binary = line(4, eval={"held-out": {"accuracy": 0.5, "reward_mean": 0.5}}, reward_mean=0.25)
+    for record in (binary, line(5, reward_mean=0.25)):
+        assert summary_line(record, 20, "reward") == summary_line(record, 20)
