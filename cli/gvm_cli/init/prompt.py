@@ -100,6 +100,8 @@ class Layout:
             return which_column(self.table, "--prompt-field", self.others)
         values = self.table.shown([name for name in (self.question, *doubtful, self.table.answer) if name])
         advice = "Leave out whatever gives the answer away."
+        if not self.question:
+            advice += " If no column says what to do, add that in your own words."
         typed = {template.replace("\n", r"\n"): meaning for template, meaning in replies.items()}
         return OpenQuestionError("--prompt-template", [f"{reason}:", *values, advice], typed)
 

@@ -42,7 +42,7 @@ def _ask(question: OpenQuestionError, command: Sequence[str]) -> str:
         typer.echo(printable("\n".join(lines)), err=True)
         raise typer.Exit(2)
     numbered = {str(number): reply for number, reply in enumerate(question.replies, start=1)}
-    menu = [f"{number}) {reply}    ({question.replies[reply]})" for number, reply in numbered.items()]
+    menu = [f"{number}) {reply or "''"}    ({question.replies[reply]})" for number, reply in numbered.items()]
     typer.echo(printable("\n".join([f"{question.option} is needed, because {first}", *values, *menu])))
     while True:
         typed: str = typer.prompt("A number" + f", or your own {question.option}" * question.is_free).strip()

@@ -73,8 +73,8 @@ def _ask_for_answers(layout: Layout, options: DataOptions) -> None:
     table = layout.table
     left = [name for name in layout.telling if f"{{{name}}}" not in options.prompt_template]
     if len(left) > (0 if layout.question else 1) and takes_answers(options.reward):
-        left.sort(key=lambda name: sum(len(text_of(row, name)) for row in table.sample))  # answers tend to be short
         doubt = [f"{options.reward} takes an answer, and no column has a usual name for that:", *table.shown(left)]
+        left.sort(key=lambda name: sum(len(text_of(row, name)) for row in table.sample))  # answers tend to be short
         replies = dict.fromkeys(left, "if this has the answers") | {"": "if the function needs none"}
         raise OpenQuestionError("--answer-field", doubt, replies)
 

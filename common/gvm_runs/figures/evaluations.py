@@ -169,8 +169,8 @@ class Change:
         if self.best_of == 1:
             return ""
         return (
-            f"the highest of {self.best_of} evaluations is probably too high, so its interval is widened; confirm it "
-            "on other data with gvm eval"
+            f"the highest of {self.best_of} evaluations is probably too high, so the interval of its change is "
+            "widened; confirm it on other data with gvm eval"
         )
 
 
