@@ -375,6 +375,13 @@ def test_change_to_an_immutable_field_is_ignored_and_reported(bench, operator, d
     bench.until_condition("a", "Accepted", status="True")
 
 
+@pytest.mark.slow
+def test_a_job_that_is_suspended_from_the_start_has_no_objects(bench, operator) -> None:
+    bench.apply("a", spec={"suspend": True})
+    bench.until_phase("a", "Suspended")
+    assert bench.children("a") == []
+
+
 def test_a_child_that_somebody_deletes_comes_back(bench, operator, wait) -> None:
     bench.apply("a")
     wait(lambda: bench.has_all_objects("a"))
@@ -404,6 +411,7 @@ def to_restarting(bench, wait) -> None:
 
 
 def to_suspended(bench, wait) -> None:
+    to_pending(bench, wait)  # a job that is suspended before the operator sees it gets no objects
     bench.patch("a", {"suspend": True})
     bench.until_phase("a", "Suspended")
 
