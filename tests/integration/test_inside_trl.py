@@ -1,6 +1,7 @@
 """GVMTrainer on real TRL. A quarter of the rows have mixed rewards; the others are always or never solved."""
 
 import json
+import multiprocessing
 import runpy
 import shutil
 import subprocess
@@ -65,7 +66,16 @@ def test_known_rates_count_from_the_first_batch(tmp_path) -> None:
     assert mixed_share(train(tmp_path, known_rates="rate", config={"max_steps": 2})) > 0.6
 
 
-def test_a_resumed_run_chooses_the_same_prompts_despite_prefetching_and_evaluations(run, tmp_path) -> None:
+@pytest.fixture
+def spawning():
+    """The default fork server would outlive the test. Spawned workers get their data in the same way, by pickling."""
+    before = multiprocessing.get_start_method(allow_none=True)
+    multiprocessing.set_start_method("spawn", force=True)
+    yield
+    multiprocessing.set_start_method(before, force=True)
+
+
+def test_a_resumed_run_chooses_the_same_prompts_despite_prefetching_and_evaluations(run, tmp_path, spawning) -> None:
     evaluation = {"eval_strategy": "steps", "per_device_eval_batch_size": 12}
 
     batches = train(tmp_path, resume=run[1], config={"dataloader_num_workers": 1} | evaluation)
