@@ -9,8 +9,10 @@ import time
 from collections.abc import Callable
 from typing import Any
 
+import httpx
 import pytest
 import yaml
+from probes import OPERATOR, requests_to
 
 from gvm_api import yaml_format
 from gvm_api.load import validate_job
@@ -52,6 +54,9 @@ def test_a_job_goes_through_its_phases_to_the_end_and_frees_what_it_held(bench, 
     reasons = [event["reason"] for event in bench.events("a")]
     assert {"Started", "Accepted", "RolloutReady", "AllocatorReady", "LearnerRunning", "Complete"} <= set(reasons)
     assert all(event["count"] == 1 for event in bench.events("a")), "each is said once"
+    ports = {"health": operator.health_port, "metrics": operator.metrics_port}
+    for port, path in requests_to(OPERATOR):
+        assert httpx.get(f"http://127.0.0.1:{ports[port]}{path}", timeout=60).status_code == 200
 
 
 def test_the_children_are_those_that_gvm_render_prints(bench, operator, wait) -> None:

@@ -779,7 +779,7 @@ spec:
           timeoutSeconds: 5
         livenessProbe:
           httpGet:
-            path: /weight_info
+            path: /health?engine=true
             port: http
           periodSeconds: 20
           timeoutSeconds: 5

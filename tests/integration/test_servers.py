@@ -22,10 +22,12 @@ from unittest import mock
 
 import httpx
 import numpy as np
+import psutil
 import pytest
 import torch
 from drawn_samples import rollout_of
 from listed_weights import ListedWeights
+from probes import containers
 from prometheus_client.parser import text_string_to_metric_families
 from tokenizers import Tokenizer, decoders, models, pre_tokenizers
 from transformers import AutoTokenizer, PreTrainedTokenizerFast, Qwen2Config, Qwen2ForCausalLM
@@ -72,6 +74,7 @@ class Servers:
     path: Path
     http: str
     filesystem: str
+    http_pid: int
 
 
 @pytest.fixture(scope="module")
@@ -86,7 +89,7 @@ def servers(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Servers]:
     urls = [f"http://127.0.0.1:{port}" for port in ports]
     try:
         asyncio.run(wait_until_ready(urls))
-        yield Servers(root / "policy", *urls)
+        yield Servers(root / "policy", *urls, processes[0].pid)
     finally:
         for process in processes:
             os.killpg(process.pid, signal.SIGTERM)
@@ -733,6 +736,20 @@ def test_a_server_that_is_stopped_exits_although_a_request_waits_for_its_engine(
     with httpx.stream("POST", lora_server.url + samples_api.PATH, json=body, timeout=60):
         lora_server.process.terminate()
         lora_server.process.wait(timeout=60)
+
+
+def test_the_liveness_probe_reveals_nothing_and_only_fails_while_the_engine_hangs(servers: Servers) -> None:
+    alive, ready = (containers()["rollout"][probe]["httpGet"]["path"] for probe in ("livenessProbe", "readinessProbe"))
+    (engine,) = (child for child in psutil.Process(servers.http_pid).children() if "EngineCor" in child.name())
+    engine.suspend()
+    try:
+        assert httpx.get(servers.http + ready, timeout=60).status_code == 200
+        with pytest.raises(httpx.ReadTimeout):
+            httpx.get(servers.http + alive, timeout=2)
+    finally:
+        engine.resume()
+    answer = httpx.get(servers.http + alive, timeout=60)
+    assert (answer.status_code, answer.content) == (200, b"")
 
 
 def test_server_sends_heartbeats_and_reports_its_cache_size(servers: Servers) -> None:

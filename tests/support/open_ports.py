@@ -1,6 +1,8 @@
 """Watches what a run that the test has started offers to others: its listening sockets, and its server's routes."""
 
 import re
+import subprocess
+import sys
 import threading
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
@@ -8,8 +10,9 @@ from dataclasses import dataclass, field
 
 import httpx
 import psutil
+from probes import migrated_probe, requests_to
 
-from gvm_api import env
+from gvm_api import env, names
 
 
 @dataclass
@@ -19,16 +22,34 @@ class OpenPorts:
     rendezvous_port: int = 0
     answers: dict[tuple[str, str], set[int]] = field(default_factory=dict)
     """By method and path of the server's routes, the statuses of a request without a token and with a wrong one."""
+    probed: dict[str, dict[str, int]] = field(default_factory=dict)
+    """By role and path, the status of each probe and scrape that a pod of that role gets."""
+    migrated_probe_exits: tuple[int, ...] = ()
+    """With the server's token, and with another one."""
 
     def look(self, process: psutil.Process) -> None:
         sockets = {tuple(each.laddr) for each in process.net_connections("tcp") if each.status == psutil.CONN_LISTEN}
         self.listeners |= sockets
         variables = process.environ() if sockets else {}
         self.rendezvous_port = int(variables.get(env.RENDEZVOUS_PORT, self.rendezvous_port))
-        if "VLLM_SERVER_DEV_MODE" in variables and not self.answers:
-            address = (env.LOOPBACK, int(variables[env.PORT]))
-            if address in sockets:
-                self.answers = _answers("http://{}:{}".format(*address), variables[env.ALLOCATOR_TOKEN])
+        role, address = _role(variables), (env.LOOPBACK, int(variables.get(env.PORT, 0)))
+        if address not in sockets or role in self.probed:
+            return
+        url = "http://{}:{}".format(*address)
+        if role == names.ROLLOUT:
+            self.answers = _answers(url, variables[env.ALLOCATOR_TOKEN])
+            self.migrated_probe_exits = tuple(
+                subprocess.call([sys.executable, *migrated_probe()[1:]], env=variables | token, timeout=60)
+                for token in ({}, {env.ALLOCATOR_TOKEN: "other"})
+            )
+        with httpx.Client(base_url=url, trust_env=False, timeout=60) as http:
+            self.probed[role] = {path: http.get(path).status_code for _, path in requests_to(role)}
+
+
+def _role(variables: dict[str, str]) -> str:
+    if "VLLM_SERVER_DEV_MODE" in variables:
+        return names.ROLLOUT
+    return names.LEARNER if env.RENDEZVOUS_PORT in variables else names.ALLOCATOR
 
 
 def _answers(url: str, token: str) -> dict[tuple[str, str], set[int]]:

@@ -78,7 +78,7 @@ def serve_arguments(arguments: Sequence[str]) -> list[str]:
         resolved += ["--max-lora-rank", str(next((served for served in SERVED_RANKS if served >= rank), rank))]
     # The last middleware sees a request first.
     guard = ["--middleware", "gvm_vllm.bearer.JobToken"] if env.ALLOCATOR_TOKEN in os.environ else []
-    return [*resolved, *passed_on, *guard]
+    return [*resolved, *passed_on, "--middleware", "gvm_vllm.engine_health.EngineHealth", *guard]
 
 
 def _run_commits() -> dict[str, str]:

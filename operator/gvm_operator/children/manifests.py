@@ -227,9 +227,9 @@ def _probes(job: GVMTrainingJob, role: str) -> Manifest:
     ready, alive = ("/readyz", "/healthz") if role == names.ALLOCATOR else ("/health", "/health")
     num_failures = _NUM_FAILURES
     if role == names.ROLLOUT:
-        # /health still succeeds if the engine hangs, as it does with NCCL if the learner dies while it sends weights.
-        # This path needs the engine, which is also busy during an ordinary sync.
-        alive = "/weight_info"
+        # This needs no token, but the engine, which is also busy during an ordinary sync. A job's own image that does
+        # not know the parameter ignores it, whereas it would refuse another path.
+        alive = "/health?engine=true"
         num_failures += math.ceil(job.spec.weight_sync.timeout_seconds / _ALIVE_SECONDS)
     return {
         # Loading a large model takes time, which is limited by the startup deadline.

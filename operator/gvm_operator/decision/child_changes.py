@@ -14,7 +14,7 @@ from gvm_operator.children.labels import ATTEMPT_LABEL, IMAGE_ANNOTATION
 from gvm_operator.children.merge import merge
 from gvm_operator.children.placement import followers
 from gvm_operator.children.site import JOB_FILE_NAME
-from gvm_operator.decision import adoption, nodes
+from gvm_operator.decision import adoption, migrations, nodes
 from gvm_operator.decision.acceptance import job_in
 from gvm_operator.decision.actions import Action, Create, Delete, Patch
 from gvm_operator.decision.gang import Gang, stop
@@ -36,6 +36,7 @@ def _child_actions(observed: Observed, job: GVMTrainingJob, learner: Gang, wante
     elif child is not None:
         renewal = _renewal(child, wanted, observed, job, learner)
         change = renewal or _change(child, wanted) or nodes.server_move(observed, child, wanted)
+        change = change or migrations.probe_change(child)
     elif kind in manifests.WORKLOADS and observed.missing_claims:
         return []
     else:

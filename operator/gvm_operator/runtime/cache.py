@@ -174,11 +174,9 @@ def _trim_manifest(manifest: Manifest) -> Manifest:
         metadata["annotations"] = kept
     full_spec = manifest.get("spec") or {}
     spec = {key: full_spec[key] for key in _SPEC_KEPT.get(kind, ()) if key in full_spec}
-    if kind == "Deployment" and "template" in full_spec:  # of which only images and affinity matter
-        images = [{"image": container["image"]} for container in full_spec["template"]["spec"]["containers"]]
-        spec["template"] = {"spec": {"containers": images}}
-        if affinity := full_spec["template"]["spec"].get("affinity"):
-            spec["template"]["spec"]["affinity"] = affinity
+    if kind == "Deployment" and "template" in full_spec:
+        pods = full_spec["template"]["spec"]
+        spec["template"] = {"spec": {key: pods[key] for key in ("containers", "affinity") if key in pods}}
     if kind == "Pod" and (
         claims := [volume for volume in full_spec.get("volumes") or () if "persistentVolumeClaim" in volume]
     ):

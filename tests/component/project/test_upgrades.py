@@ -4,7 +4,7 @@
 |---|---|
 | a run directory | every command and every route that reads one accepts it |
 | allocator.sqlite | brought up to date; that of a later release is refused |
-| a running job in a cluster | the operator changes no pod, restarts its learner, and sees its end |
+| a running job in a cluster | the operator changes no pod but for a probe, restarts its learner, and sees its end |
 | an installation | its values are valid, and Helm can change its objects into the new ones |
 
 tests/integration/test_resumed_release.py resumes the run. A changed format without a new version fails here or there.
@@ -20,6 +20,7 @@ from app_requests import request
 from cluster_in_memory import FakeCluster, FakeOperator
 from earlier_releases import ADVICE, ARCHIVES, KINDS, NEWEST, release_of, unpack
 from job_lives import DONE, fail_gang, told
+from probes import migrated_probe
 from rendered_chart import objects
 from typer.testing import CliRunner
 
@@ -130,7 +131,14 @@ def test_a_job_that_an_earlier_operator_started_goes_on(archive: Path, tmp_path:
     # The job file may be written anew, with the fields that were added since, and the learner's Job gets the servers.
     allowed = {"Patch ConfigMap a-job", "Patch Deployment a-rollout", "Patch Job a-learner-0"}
     assert set(told(operator.refresh().look())) <= allowed
+    assert set(told(operator.refresh().look())) <= allowed
+    if release_of(archive) == "0.13.0":  # its servers refuse their own probe
+        (refused,) = (each for each in before if each["spec"]["containers"][0]["name"] == "vllm")
+        probe = refused["spec"]["containers"][0]["livenessProbe"]
+        del probe["httpGet"]
+        probe["exec"] = {"command": migrated_probe()}
     assert pod_templates(cluster) == before
+    assert told(operator.refresh().look()) == []
     assert cluster.status()["phase"] == "Running"
     assert cluster.condition("Accepted")["status"] == "True"
     method = started_job(cluster).spec.allocation

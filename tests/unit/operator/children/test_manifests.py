@@ -153,7 +153,7 @@ def test_liveness_probe_detects_an_nccl_hang_but_allows_a_slow_sync() -> None:
     sync = {"backend": "nccl", "timeoutSeconds": 100}
     job = job_with({"weightSync": sync, "rollout": gpu, "learner": gpu})
     probe = manifests.main_containers(children_of(job))["rollout"]["livenessProbe"]
-    assert probe["httpGet"]["path"] == "/weight_info", "/health succeeds without the engine"
+    assert probe["httpGet"]["path"] == "/health?engine=true", "/health succeeds without the engine"
     assert probe["failureThreshold"] * probe["periodSeconds"] == 100 + 120
 
 

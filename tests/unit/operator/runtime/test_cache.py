@@ -178,7 +178,7 @@ def test_the_cache_drops_unused_pod_fields(cache: Cache) -> None:
     big["metadata"] |= {"managedFields": [{"manager": "kubelet"}], "annotations": {"x": "y"}}
     cache.store(big)
     cache.store(child("ConfigMap", "a-job", data={"job.yaml": "text"}))
-    template = {"spec": {"containers": [{"image": "x:1", "env": []}]}}
+    template = {"spec": {"containers": [{"image": "x:1", "env": []}], "volumes": []}}
     cache.store(child("Deployment", spec={"replicas": 2, "template": template}))
     pod, config, deployment = sorted(cache.children(KEY), key=lambda each: each["kind"], reverse=True)[:1] + [
         each for kind in ("ConfigMap", "Deployment") for each in cache.children(KEY) if each["kind"] == kind
@@ -187,7 +187,7 @@ def test_the_cache_drops_unused_pod_fields(cache: Cache) -> None:
     assert pod["status"] == {"phase": "Running"}
     assert pod["metadata"].keys() == {"name", "namespace", "uid", "resourceVersion", "labels", "ownerReferences"}
     assert config["data"] == {"job.yaml": "text"}
-    assert deployment["spec"] == {"replicas": 2, "template": {"spec": {"containers": [{"image": "x:1"}]}}}
+    assert deployment["spec"] == {"replicas": 2, "template": {"spec": {"containers": [{"image": "x:1", "env": []}]}}}
     assert big["metadata"]["annotations"] == {"x": "y"}, "the giver's own object is left as it was"
 
 
