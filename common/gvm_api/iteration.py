@@ -733,6 +733,20 @@ class IterationRecord(Synced, RetryCounts, Updated, Replayed, RandomGroups, Plan
     `train`, `sync`, `evaluate` and `checkpoint`. With `algorithm.maxStaleness` above 0, the servers sample while the
     learner trains, and `main` is the time that the learner waited for them."""
 
+    stage_fractions: dict[str, float | None] | None = None
+    """Each stage's share of `seconds.total`. With `other`, the time between the stages, they add up to 1."""
+
+    learner_tokens_per_second: Annotated[float | None, Gauge("gvm_learner_tokens_per_second", unit="tokens/second")] = (
+        None
+    )
+    """Tokens computed in the updates by all ranks together, divided by the time of the stage `train`. Shared prefixes
+    count once, and padding does not count. Null if there was no update."""
+
+    learner_mfu: Annotated[float | None, Gauge("gvm_learner_mfu")] = None
+    """Model FLOPs utilisation in the stage `train`: the operations of the policy's forward and backward passes over the
+    computed tokens, as a share of the GPUs' dense peak rate. Recomputation, masked attention, the head at unscored
+    tokens and other models do not count. Null on CPUs, and on GPUs whose peak is unknown."""
+
     time: float | None = None
     """When the line was written, as Unix time."""
 

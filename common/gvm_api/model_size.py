@@ -101,6 +101,16 @@ class ModelSize:
         in_window = min(position, self.window or position)
         return (self.num_attending - self.num_windowed) * position + self.num_windowed * in_window
 
+    def keys_seen_until(self, length: int) -> int:
+        """`keys_seen`, summed over the tokens of a sequence."""
+        past_window = length - min(length, self.window or length)
+        return (self.num_attending * length * (length + 1) - self.num_windowed * past_window * (past_window + 1)) // 2
+
+    @property
+    def operations_per_key(self) -> int:
+        """Those of a forward pass that multiply a token's queries with a key, and their scores with its value."""
+        return 4 * self.num_heads * self.head_dim
+
     @property
     def used_mlp_width(self) -> int:
         """Width of the MLP that a token passes through in a layer, summed over its experts."""

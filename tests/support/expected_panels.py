@@ -617,6 +617,8 @@ TRAINING = {
     "Samples drawn": [per_second(lambda each: _counts(each, "num_samples")), field("samples_per_second")],
     "Tokens generated": [per_second(lambda each: _counts(each, "tokens_generated")), field("tokens_per_second")],
     "Prompt tokens": [per_second(lambda each: _counts(each, "tokens_prompt"))],
+    "Tokens trained": [field("learner_tokens_per_second")],
+    "Learner's MFU": [field("learner_mfu")],
     "GPU-hours by role": [in_range("counted", _gpu_hours_by_role)],
     "Idle share": [
         line(lambda each: {"rollout": each.idle_rollout, "learner": each.idle_learner}),

@@ -50,7 +50,7 @@ importance_truncated_fraction masked_fraction grad_norm learning_rate truncated_
 zero_gradient_fraction replay_age_mean belief_log_loss sample_size_gini prior_strength turns_mean
 tool_seconds realised_variance realised_variance_uniform unused_rollout idle_rollout idle_learner samples_per_second
 tokens_per_second no_gradient_token_fraction reward_mean_uniform zero_gradient_fraction_uniform useful_fraction
-useful_fraction_uniform"""
+useful_fraction_uniform learner_tokens_per_second learner_mfu"""
 _RANDOM_COUNTS = """num_sampled num_explored num_samples_solved num_replayed replay_size num_tool_calls num_tool_errors
 tokens_tool num_timeouts num_errors num_at_floor num_at_cap"""
 

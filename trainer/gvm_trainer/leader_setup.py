@@ -53,6 +53,7 @@ from gvm_trainer.records.resumed_prompts import resumed_prompts
 from gvm_trainer.records.run_writer import Records
 from gvm_trainer.records.startup import Startup
 from gvm_trainer.records.trackers import open_trackers
+from gvm_trainer.records.utilisation import Utilisation
 from gvm_trainer.sft.end_token import end_token_warnings
 from gvm_trainer.sft.examples import FILE, Examples, choose_examples, example_tokenizer, read_examples
 from gvm_trainer.sft.resuming import resumed_examples
@@ -188,6 +189,7 @@ class LeaderSetup:
             metrics=metrics,
             trackers=trackers,
             prices=prices,
+            utilisation=await Utilisation.of(self.collective, spec),
             mirror=lambda: None if mirror is None else mirror.state(),
             models=self._models,
             troubles=self._troubles,

@@ -44,7 +44,8 @@ def forward_operations(shape: ModelShape, length: int) -> float:
 
 def attention_operations(shape: ModelShape, length: int) -> float:
     """The operations that multiply queries with keys, and scores with values, for a token in the middle."""
-    operations = 4 * shape.num_heads * shape.head_dim * size_of(shape).keys_seen((length + 1) / 2)
+    size = size_of(shape)
+    operations = size.operations_per_key * size.keys_seen((length + 1) / 2)
     if heads := shape.details.linear_attention:
         k, v = heads.key_dim, heads.value_dim  # three products with the state, and those within a chunk
         per_head = (6 * k * v + CHUNK * (5 * k + 3 * v)) * in_whole_chunks(length) / length
@@ -58,7 +59,7 @@ def masked_operations(shape: ModelShape, length: int) -> float:
         return 0.0
     size = size_of(shape)
     num_masked = size.num_attending * length - size.keys_seen((length + 1) / 2)
-    return 4 * shape.num_heads * shape.head_dim * num_masked
+    return size.operations_per_key * num_masked
 
 
 def num_multiplied(shape: ModelShape) -> int:

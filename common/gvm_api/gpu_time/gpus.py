@@ -36,3 +36,17 @@ GPUS = {
     "B200": Gpu(memory=180 * GB, bandwidth=7700e9, bfloat16=2250e12, float32=75e12, link=900e9),
 }
 """By name, smallest memory first. Data centre GPUs have the figures of their fastest variant (SXM)."""
+_DRIVER_NAMES = {
+    "GeForce RTX 4090": "RTX-4090",
+    "A100-SXM4-40GB": "A100-40",
+    "A100-PCIE-40GB": "A100-40",
+    "A100-SXM4-80GB": "A100-80",
+    "A100 80GB PCIe": "A100-80",
+    "H100 80GB HBM3": "H100",
+}
+
+
+def gpu_called(driver_name: str) -> Gpu | None:
+    """The GPU with the peak rates of a device, such as NVIDIA H200. None for slower variants and for MIG slices."""
+    name = driver_name.removeprefix("NVIDIA ")
+    return GPUS.get(_DRIVER_NAMES.get(name, name))

@@ -46,7 +46,7 @@ def gpu_seconds(spec: JobSpec, size: ModelSize, speed: Speed, *, gpu_memory: int
     def forward(length: int) -> TokenWork:
         return TokenWork(
             matrices=2 * size.num_multiplied,
-            attention=4 * size.num_heads * size.head_dim * size.keys_seen((length + 1) / 2),
+            attention=size.operations_per_key * size.keys_seen((length + 1) / 2),
             elementwise=elementwise_bytes(size, speed.value_bytes, has_adapter=spec.model.lora is not None),
         )
 

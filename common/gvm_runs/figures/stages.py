@@ -1,5 +1,7 @@
 """The stages of the loop, and the time that each one takes."""
 
+from collections.abc import Mapping
+
 from gvm_api.iteration import IterationRecord
 from gvm_api.wording import finite
 
@@ -29,3 +31,9 @@ def other_seconds(line: IterationRecord) -> float:
     """An iteration's time outside its stages, or 0 if that is a negligible share."""
     total, *stages = (finite(line.stage_seconds(stage)) or 0.0 for stage in ("total", *STAGES))
     return rest if (rest := total - sum(stages)) > _SMALLEST_REST * total else 0.0
+
+
+def stage_fractions(seconds: Mapping[str, float]) -> dict[str, float]:
+    """Each stage's share of the `total` seconds, and the rest as `other`."""
+    fractions = {stage: seconds[stage] / max(seconds["total"], 1e-9) for stage in STAGES}
+    return fractions | {"other": max(1.0 - sum(fractions.values()), 0.0)}

@@ -63,8 +63,8 @@ def lines(run_dir: Path) -> list[IterationRecord]:
 def without_times(record: IterationRecord) -> dict[str, Any]:
     """What two runs have in common that are equal."""
     times = {"seconds", "time", "elapsed_seconds", "samples_per_second", "tokens_per_second", "sync_seconds"}
-    idle = {"idle_rollout", "idle_learner", "unused_rollout"}
-    return {name: value for name, value in record.figures().items() if name not in times | idle}
+    shares = {"idle_rollout", "idle_learner", "unused_rollout", "stage_fractions", "learner_tokens_per_second"}
+    return {name: value for name, value in record.figures().items() if name not in times | shares}
 
 
 def test_result_is_independent_of_stage_timing_and_of_a_kill(tmp_path: Path) -> None:

@@ -154,7 +154,7 @@ def _train(job_file: Path, run_dir: Path) -> None:
 def _without_times(value: Any) -> Any:
     if not isinstance(value, dict):
         return value
-    words = ("seconds", "per_second", "idle", "unused")
+    words = ("seconds", "per_second", "idle", "unused", "stage_fractions", "mfu")
     timed = {"time", *(key for key in value if any(word in key for word in words))}
     return {key: _without_times(part) for key, part in value.items() if key not in timed}
 

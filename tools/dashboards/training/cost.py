@@ -9,7 +9,7 @@ from tools.dashboards.promql import ONE_JOB as JOB
 def rows() -> tuple[Row, Row]:
     """Both rows."""
     return (
-        Row("Throughput and cost", (*_drawn(), *_spent())),
+        Row("Throughput and cost", (*_drawn(), *_trained(), *_spent())),
         Row("Time", (*_stages(), *_iterations())),
     )
 
@@ -54,6 +54,34 @@ def _drawn() -> tuple[panels.Lines, ...]:
                 panels.TOKENS_PER_SECOND,
             ),
             Query(_per_second("gvm_prompt_tokens_total"), "{{stage}}"),
+        ),
+    )
+
+
+def _trained() -> tuple[panels.Lines, panels.Lines]:
+    return (
+        lines(
+            Frame(
+                "Tokens trained",
+                "Tokens per second that all ranks of the learner computed while they trained, in the last iteration. "
+                "Shared prefixes count once. Normal: steady.",
+                panels.TOKENS_PER_SECOND,
+                width=12,
+            ),
+            Query(JOB.newest("gvm_learner_tokens_per_second"), "while training"),
+            low=0,
+        ),
+        lines(
+            Frame(
+                "Learner's MFU",
+                "Model FLOPs utilisation while the learner trained, in the last iteration. Recomputation does not "
+                "count. If it is low, try a larger learner.microBatchTokens, or less offloading.",
+                panels.SHARE,
+                width=12,
+                none="only on GPUs whose peak is known",
+            ),
+            Query(JOB.newest("gvm_learner_mfu"), "while training"),
+            low=0,
         ),
     )
 

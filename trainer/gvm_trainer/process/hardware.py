@@ -23,6 +23,7 @@ class RankFacts:
     host: str
     gpu: str
     """Name and memory; empty on a CPU."""
+    gpu_name: str
     driver: str
     versions: dict[str, str]
     """Installed versions, by package name."""
@@ -42,6 +43,7 @@ def survey(device: torch.device, control: dist.ProcessGroup) -> list[RankFacts]:
     facts = RankFacts(
         host=socket.gethostname(),
         gpu=f"{gpu.name} ({gpu.total_memory / 2**30:.0f} GiB)" if gpu else "",
+        gpu_name=gpu.name if gpu else "",
         driver=driver[0] if driver else "",
         versions={name: dep.version for dep in distributions() if _PACKAGES.fullmatch(name := dep.name or "")},
         bytes_per_second=bytes_per_second,

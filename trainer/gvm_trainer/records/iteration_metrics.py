@@ -14,6 +14,7 @@ from gvm_api.iteration import Decision, Planned, RandomGroups, Replayed, RewardP
 from gvm_tasks.datatypes.samples import Group, PlanFigures, Rollout, Stage, Variances
 from gvm_tasks.rewards.watch import penalty_figures, unjudged_message
 from gvm_trainer.engine.update_stats import UpdateStats
+from gvm_trainer.records.work import Updates
 
 STAGES: tuple[Stage, ...] = get_args(Stage)
 _MOST_NAMES = 64
@@ -25,6 +26,7 @@ class Trained:
 
     step: int
     updated: Updated
+    updates: Updates = ()
     replayed: Replayed = field(default_factory=lambda: Replayed(num_replayed=0, replay_size=0, replay_age_mean=None))
     num_with_gradient: int
     """Prompts whose new rollouts were trained on."""

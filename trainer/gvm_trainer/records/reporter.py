@@ -31,12 +31,14 @@ from gvm_api.progress import Progress
 from gvm_api.status import LearnerCondition, MeanReward, Resumed
 from gvm_api.wording import shortened, without_numbers
 from gvm_host.concurrency import in_background
+from gvm_metrics.iteration_gauges import share
 from gvm_runs.directory import resumption_after
 from gvm_runs.display.decisions import decision_text
 from gvm_runs.display.summary import iteration_warnings, summary_line
 from gvm_runs.figures.score_limits import limits_in_run
 from gvm_runs.figures.sft import sft_progress
 from gvm_runs.figures.spending import cost_of
+from gvm_runs.figures.stages import stage_fractions
 from gvm_runs.figures.summary import tool_trouble, unchanged_message, unjudged_fraction
 from gvm_runs.figures.variance import RECENT_ITERATIONS, VARIANCES, variance_saved
 from gvm_runs.history import Switch
@@ -51,6 +53,7 @@ from gvm_trainer.records.prometheus import RESTING, LearnerMetrics
 from gvm_trainer.records.run_writer import Records
 from gvm_trainer.records.stopwatch import Stopwatch
 from gvm_trainer.records.trackers import Trackers
+from gvm_trainer.records.utilisation import Utilisation
 from gvm_trainer.records.work import sampling_work
 from gvm_trainer.rollouts.client import RolloutClient
 from gvm_trainer.run_state import RunState
@@ -64,6 +67,7 @@ class Reporter:
     """Receives everything that the loop reports.
 
     Args:
+        utilisation: None if the learner's peak rate is unknown.
         mirror: reads the state of `storage.mirror`.
         models: reads the fields of `Progress` that name checkpoints, which are written in the background.
         troubles: where other threads and tasks leave messages for `trouble`.
@@ -82,6 +86,7 @@ class Reporter:
         metrics: LearnerMetrics,
         trackers: Trackers,
         prices: Prices,
+        utilisation: Utilisation | None = None,
         mirror: Callable[[], Mirror | None] = lambda: None,
         models: Callable[[], Mapping[str, object]] = dict,
         troubles: dict[LearnerCondition, str] | None = None,
@@ -95,7 +100,7 @@ class Reporter:
         self.relevant: list[IterationRecord] = []
         """The records that `judge` needs."""
         self._retries = {names.ROLLOUT: 0, names.ALLOCATOR: 0}
-        self._prices = prices
+        self._prices, self._utilisation = prices, utilisation
         self._conclusion = self._unchanged = ""
         self._episode_fault = ""
         """Why episodes of the current iteration failed."""
@@ -255,6 +260,7 @@ class Reporter:
         sharing = self._prices.sharing
         work = sampling_work(batch.groups, sharing, tokens_predicted=batch.plan.tokens_predicted) + trained.work
         work_total = None if self._work_total is None else self._work_total + work
+        train_seconds = self.stopwatch.read()["train"]
         return IterationRecord.of(
             sample_metrics(batch.groups, batch.sampling_seconds),
             plan_metrics(batch.plan, batch.groups, batch.realised),
@@ -284,6 +290,8 @@ class Reporter:
             decisions={**batch.plan.decisions, **trained.decisions} or None,
             mirror=self._mirror(),
             eval=scores,
+            learner_tokens_per_second=share(work.trained + work.replayed or None, train_seconds),
+            learner_mfu=self._utilisation.mfu(trained.updates, train_seconds) if self._utilisation else None,
         )
 
     def with_times(self, line: IterationRecord, state: RunState) -> IterationRecord:
@@ -291,7 +299,12 @@ class Reporter:
         idle = {f"idle_{role}": share for role, share in self.stopwatch.idle().items()}
         seconds = self.stopwatch.read()
         unused = self._client.usage.unused_share(seconds=seconds["total"], num_servers=self._client.num_servers)
-        times = {"seconds": seconds, "time": time.time(), "elapsed_seconds": state.elapsed_seconds}
+        times = {
+            "seconds": seconds,
+            "stage_fractions": stage_fractions(seconds),
+            "time": time.time(),
+            "elapsed_seconds": state.elapsed_seconds,
+        }
         # Idle time is measured, so it bounds the estimate, which counts a sample's time only when the sample ends.
         return line.model_copy(update=idle | times | {"unused_rollout": max(unused, idle["idle_rollout"])})
 

@@ -1,6 +1,6 @@
 """Counts the tokens that an iteration sent through the model, by the kind of pass. Pure."""
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from functools import partial
 from itertools import compress
 
@@ -36,9 +36,8 @@ def training_work(groups: Sequence[Group], updates: Updates, *, measures_grad_no
             have then been through that pass twice.
     """
     tokens = {False: 0, True: 0}
-    for samples, stats in updates:
-        for sample, num in zip(samples, stats.num_computed or [sum(s.part_lengths) for s in samples], strict=True):
-            tokens[sample.is_replayed] += num
+    for sample, num in with_computed(updates):
+        tokens[sample.is_replayed] += num
     count = partial(_tokens, groups)
     remeasured = count(lambda r: measures_grad_norms and r.stage == "pilot" and r.is_accepted)
     return Work(
@@ -48,6 +47,12 @@ def training_work(groups: Sequence[Group], updates: Updates, *, measures_grad_no
         replayed=tokens[True],
         without_gradient=tokens_without_gradient(groups, updates),
     )
+
+
+def with_computed(updates: Updates) -> Iterator[tuple[TrainingSample, int]]:
+    """Each sample of the updates, with the number of tokens that the model computed for it."""
+    for samples, stats in updates:
+        yield from zip(samples, stats.num_computed or [sum(s.part_lengths) for s in samples], strict=True)
 
 
 def tokens_without_gradient(groups: Sequence[Group], updates: Updates, *, needs_advantage: bool = True) -> int:

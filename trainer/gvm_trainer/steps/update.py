@@ -145,6 +145,7 @@ class Updater:
         return Trained(
             step=self._collective.engine.num_updates,
             updated=update_metrics([stats for _, stats in updates]),
+            updates=updates,
             num_with_gradient=num_with_gradient(updates),
             token_age_mean=self._token_age(batch, updates),
             work=training_work(batch.groups, updates, measures_grad_norms=self._spec.allocation.has_two_stages),

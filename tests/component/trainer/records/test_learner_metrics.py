@@ -85,6 +85,8 @@ LINE: dict[str, Any] = {
     "idle_rollout": 0.5,
     "idle_learner": 0.7,
     "unused_rollout": 0.6,
+    "learner_tokens_per_second": 9000.0,
+    "learner_mfu": 0.31,
     "token_age_mean": 2.5,
     "eval": {
         "heldout": {
@@ -155,6 +157,8 @@ def test_gauges_match_the_iteration_record() -> None:
     assert value(measures, "gvm_sample_staleness_iterations") == 1
     assert value(measures, "gvm_idle_fraction", role="learner") == 0.7
     assert value(measures, "gvm_rollout_unused_fraction") == 0.6
+    assert value(measures, "gvm_learner_tokens_per_second") == 9000
+    assert value(measures, "gvm_learner_mfu") == 0.31
     assert value(measures, "gvm_parity_mean_abs_nats") == 0.001
     assert value(measures, "gvm_parity_tolerance_nats") == 0.15
     assert value(measures, "gvm_queue_depth", queue="rollout") == 5

@@ -100,6 +100,7 @@ class Told:
             metrics=self.metrics,
             trackers=Trackers([self.sink]),
             prices=Prices(prefilled=0.5, trained=3.0),
+            utilisation=SimpleNamespace(mfu=lambda _, seconds: 1 / seconds if seconds else None),
             judge=partial(findings, job_spec(reward=PYTHON)),
         )
 
@@ -317,6 +318,15 @@ def next_record(told: Told, iteration: int) -> IterationRecord:
     line = told.reporter.record(state, batch, trained, Synced(), None, num_dropped=0)
     told.reporter.show(line)
     return IterationRecord.model_validate_json(line.to_json())
+
+
+def test_the_learner_s_speed_is_that_of_its_training_stage(tmp_path, monkeypatch) -> None:
+    told = Told(tmp_path)
+    seconds = dict.fromkeys(STAGES, 0.0) | {"main": 5.0, "train": 2.0, "total": 8.0}
+    monkeypatch.setattr(told.reporter.stopwatch, "read", lambda: seconds)
+    line = told.reporter.with_times(next_record(told, 1), SimpleNamespace(elapsed_seconds=8.0))
+    assert (line.learner_tokens_per_second, line.learner_mfu) == (1.5, 0.5)
+    assert line.stage_fractions == dict.fromkeys(STAGES, 0) | {"main": 0.625, "train": 0.25, "other": 0.125}
 
 
 def test_totals_go_on_from_the_record_that_a_run_resumes_with(tmp_path: Path) -> None:

@@ -16,6 +16,7 @@ SPEC = validate_job(job_with(ON_GPUS | {"spec/weightSync/backend": "nccl"})).spe
 RANK = RankFacts(
     host="a",
     gpu="NVIDIA H100 (79 GiB)",
+    gpu_name="NVIDIA H100",
     driver="580.65.06",
     versions={"torch": "2.13.0", "nvidia-nccl-cu13": "2.29.7"},
     bytes_per_second=2e11,
