@@ -21,7 +21,7 @@ from gvm_tasks.images.placement import ModelInput
 from gvm_tasks.rewards import Verdict
 from gvm_tasks.rewards.context import Ending
 from gvm_tasks.rewards.math.answers import inside_tags
-from gvm_tasks.workers.text import CallError, Cause
+from gvm_tasks.workers.text import CallError
 from gvm_tasks.workers.worker import LostError
 
 if TYPE_CHECKING:
@@ -153,7 +153,7 @@ def _failure_finding(error: ValueError, request: Request, name: str) -> Finding:
     """The finding for a failed load. A constructor may need the cluster, so its failure here is only a warning."""
     cause = error.__cause__
     if isinstance(cause, CallError):
-        if cause.is_timeout or isinstance(cause, LostError) or cause.cause == Cause("exception"):
+        if cause.is_timeout or isinstance(cause, LostError) or (cause.cause and cause.cause.kind == "exception"):
             return Finding("warning", f"{error}; the job fails if that also happens in the learner")
         return Finding.of(error)
     return load_failure_finding(error, request, field="spec.environment", name=name)

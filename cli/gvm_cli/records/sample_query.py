@@ -33,7 +33,7 @@ COLUMNS = (
 """The columns of every sample, except token_ids, which are long and already contained in completion."""
 
 ALL_COLUMNS = (*COLUMNS, "token_ids")
-OPTIONAL_COLUMNS = ("source", "reward_parts", "reward_metrics", "messages", "images")
+OPTIONAL_COLUMNS = ("error", "source", "reward_parts", "reward_metrics", "messages", "images")
 """Only samples of jobs with these features have them."""
 _RANGE = re.compile(r"(\d+)(?:-(\d+))?")
 
@@ -45,6 +45,8 @@ class Query:
     prompt_id: str | None = None
     source: str | None = None
     outcome: Outcome | None = None
+    """`error` includes the samples that count as wrong because of one."""
+
     stage: Stage | None = None
     min_accept_rate: float | None = None
     """Lower limit for the prompt's estimated acceptance rate p at planning time, inclusive."""

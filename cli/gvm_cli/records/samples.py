@@ -33,6 +33,7 @@ SORT_COLUMNS: Mapping[SortKey, str] = {
 _PLAN_COLUMNS = ("accept_rate", "grad_norm", "sample_size")
 _TEXTS = ("prompt", "answer", "completion")
 _OPTIONAL: Mapping[str, Callable[[Any], Any]] = {
+    "error": str,
     "source": str,
     "reward_parts": dict,
     "reward_metrics": dict,
@@ -91,10 +92,11 @@ def _rows(table: pa.Table) -> Iterator[Row]:
 
 
 def texts_of(row: Row) -> list[tuple[str, str]]:
-    """Label and text of a sample's prompt, its answer, and its completion or else each part of its episode."""
+    """Label and text of a sample's prompt, answer, completion or else each part of its episode, and error."""
     episode = row.get("transcript") or transcript(row.get("messages") or ())
     task = [(label, row.get(label) or "") for label in ("prompt", "answer")]
-    return task + ([(label, text) for label, text in episode] or [("completion", row.get("completion") or "")])
+    response = [(label, text) for label, text in episode] or [("completion", row.get("completion") or "")]
+    return task + response + ([("error", row["error"])] if row.get("error") else [])
 
 
 def scores_of(row: Row) -> list[str]:
@@ -168,9 +170,14 @@ class _File:
 
     def _filter(self, query: Query) -> Any:
         """The query as a single expression. None if everything matches."""
-        equal = {"prompt_id": query.prompt_id, "outcome": query.outcome, "stage": query.stage}
+        equal = {"prompt_id": query.prompt_id, "stage": query.stage}
         parts = [pc.field(name) == value for name, value in equal.items() if value is not None]
         names = self.source.schema.names
+        if query.outcome is not None:
+            has_outcome = pc.field("outcome") == query.outcome
+            if query.outcome == "error" and "error" in names:
+                has_outcome |= pc.field("error").is_valid() & pc.field("reward").is_valid()
+            parts.append(has_outcome)
         if query.source is not None:
             parts.append(pc.field("source") == query.source if "source" in names else pc.scalar(False))
         if query.search:

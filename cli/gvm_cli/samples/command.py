@@ -50,7 +50,7 @@ def samples(
     prompt: Annotated[str | None, typer.Option(help="ID of a prompt.")] = None,
     source: Annotated[str | None, typer.Option(help="Name of one of dataset.sources, or of an evaluation set.")] = None,
     outcome: Annotated[
-        Outcome | None, typer.Option(help="Result of judging. Samples with timeout or error could not be judged.")
+        Outcome | None, typer.Option(help="Result of judging. error includes the failures that count as wrong.")
     ] = None,
     stage: Annotated[
         Stage | None, typer.Option(help="pilot: samples of the first stage under two_stage. main: all others.")

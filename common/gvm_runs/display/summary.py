@@ -61,12 +61,16 @@ def _other_scores(line: IterationRecord, *, by_reward: bool) -> Iterator[str]:
 
 
 def iteration_warnings(line: IterationRecord, earlier: Iterable[IterationRecord] = ()) -> list[str]:
-    """What went wrong in an iteration. Advice, and what limits a score, is only said when it is new."""
+    """What went wrong in an iteration. Advice, a failure's message and what limits a score are said only once."""
     earlier = [record for record in earlier if record.iteration < line.iteration]
+    known = {
+        without_numbers(each.unjudged_message or "") for record in earlier for each in (record, *record.scores.values())
+    }
     unjudged = [("", unjudged_fraction(line), line.unjudged_message)]
     unjudged += [(f" of {name}", each.unjudged_fraction, each.unjudged_message) for name, each in line.scores.items()]
     warnings = [
-        f"{percent(fraction)} of the samples{where} were not judged" + (f": {shortened(why)}" if why else "")
+        f"{percent(fraction)} of the samples{where} were not judged"
+        + (f": {shortened(why)}" if why and without_numbers(why) not in known else "")
         for where, fraction, why in unjudged
         if fraction
     ]

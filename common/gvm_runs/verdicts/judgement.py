@@ -80,7 +80,7 @@ def _has_succeeded(lines: Sequence[IterationRecord]) -> bool:
 
 
 def _count_unjudged(line: IterationRecord) -> Count:
-    return Count(line.num_samples - line.num_judged, line.num_samples)
+    return Count(line.num_samples - line.num_judged + (line.num_penalised or 0), line.num_samples)
 
 
 def _unjudged_finding(lines: Sequence[IterationRecord]) -> Finding | None:
@@ -97,10 +97,12 @@ def _hidden_failures(lines: Sequence[IterationRecord]) -> Finding | None:
 
 
 def _many_unjudged(share: Share) -> Finding:
+    num_penalised = sum(line.num_penalised or 0 for line in share.lines)
+    result = f"{num_penalised:,} of them were trained on as wrong" if num_penalised else "were not trained on"
     return Finding(
         reason="ManyUnjudged",
         summary="many responses cannot be judged",
-        evidence=f"{share.text('response')} ended in an error or a timeout, and were not trained on",
+        evidence=f"{share.text('response')} ended in an error or a timeout, and {result}",
         advice=f"Read some with `gvm samples RUN --outcome error` or `timeout`: {unjudged_advice(share.lines)}",
     )
 

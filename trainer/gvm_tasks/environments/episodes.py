@@ -73,6 +73,9 @@ class Episodes:
         play = partial(self._play, prompt)
         played = await (play(seed, generate) if self.repeater is None else self.repeater.play(play, seed, generate))
         rollout, result = played.recorder.rollout(self.text), played.result
+        if played.is_policy_at_fault:
+            for name in (name for name, error in played.calls.items() if error):
+                played.recorder.events.warnings[f"failure {name}"] = f"the policy made an episode fail: {result}"
         self.warn(played.recorder.events)
         if isinstance(result, Ending):
             return rollout, result

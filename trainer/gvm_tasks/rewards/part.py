@@ -14,6 +14,7 @@ from gvm_api.errors import SpecProblem
 from gvm_api.spec import RewardSpec
 from gvm_tasks.datatypes.frame import Frame
 from gvm_tasks.rewards.context import Context, Response
+from gvm_tasks.rewards.culprits import culprits
 from gvm_tasks.rewards.score import MOST_METRICS, Score, as_score
 from gvm_tasks.rewards.signature import Doubt
 from gvm_tasks.rewards.worker import RewardInfo, load
@@ -47,7 +48,7 @@ class Part:
         self._doubt: Doubt | None = None
         self._pool = None
         self._judged: deque[Response] = deque(maxlen=_NUM_CONTROLS)
-        self.takes_lists = False
+        self.takes_lists = self._has_scored = False
         concurrency = spec.concurrency or max(_CONCURRENCY, reward.workers)
         self._service = Service(concurrency=concurrency, is_remote=spec.type == "http")
         self._retries = spec.retries if spec.type == "http" else 0
@@ -96,6 +97,8 @@ class Part:
         """
         for response in responses:
             self._warn_about(response.answer, response.context.row)
+        if self.spec.scope == "group" and self._proves_failures:
+            return await self._judge_group(responses)
         if together or self.spec.scope == "group":
             return await self._score_together(responses)
         if len(responses) == 1:  # the usual case needs no further task
@@ -114,12 +117,38 @@ class Part:
         if self._pool is not None:
             await self._pool.close()
 
+    async def _judge_group(self, responses: Sequence[Response]) -> list[Score | CallError]:
+        """`_score_together`. Responses that are proved to break the call fail, and the others are compared again."""
+        results = await self._score_together(responses)
+        failures = [result for result in results if isinstance(result, CallError)]
+        # While no call works, timeouts would only be repeated many times.
+        if not failures or not failures[0].may_be_due_to_response or (failures[0].is_timeout and not self._has_scored):
+            return results
+        found = await culprits(len(responses), partial(self._failure_of, responses))
+        if not found:
+            return results
+        rest = iter(await self._score_together([each for at, each in enumerate(responses) if at not in found]))
+        for error in found.values():
+            error.note_control(has_worked=True)
+        return [found.get(at) or next(rest) for at in range(len(responses))]
+
+    async def _failure_of(self, responses: Sequence[Response], places: Sequence[int]) -> CallError | None:
+        try:
+            results = await self._call_once(*(responses[at] for at in places))
+        except CallError as error:
+            return error
+        return next((result for result in self._read(results) if isinstance(result, CallError)), None)
+
     async def _score_together(self, responses: Sequence[Response]) -> list[Score | CallError]:
         try:
             results = await self._call(*responses)
         except CallError as error:
             error.is_isolated &= len(responses) == 1 and not self._proves_failures  # any one may be the cause
             return [error] * len(responses)
+        self._has_scored = True
+        return self._read(results)
+
+    def _read(self, results: Sequence[Any]) -> list[Score | CallError]:
         return [
             CallError(credentials.redacted(result, credentials.secrets()))
             if isinstance(result, str)
@@ -156,7 +185,7 @@ class Part:
                 error.note_control(has_worked=False)
                 raise
             try:
-                result = await self._call_once(response)
+                result = await self._call_once(*response)
             except CallError as again:
                 again.note_control(has_worked=True)
                 raise
@@ -173,18 +202,16 @@ class Part:
         # Some rewards raise for every wrong answer, so the second control gives the right one.
         for control in dict.fromkeys([text, text.replace(str(answer), str(failed.answer)) if answer != "" else text]):
             with suppress(CallError):
-                await self._call_once(Response(control, failed.answer, context))
+                await self._call_once(control, failed.answer, context)
                 return True
         return False
 
-    async def _call_once(self, response: Response) -> Any:
+    async def _call_once(self, *arguments: Any) -> Any:
         assert self._pool is not None
-        return await self._pool.call(*response, seconds=self._seconds)
+        return await self._pool.call(*arguments, seconds=self._seconds)
 
     async def _call(self, *arguments: Any) -> Any:
-        assert self._pool is not None
-        call = partial(self._pool.call, *arguments, seconds=self._seconds)
-        return await self._service.call(call, retries=self._retries)
+        return await self._service.call(partial(self._call_once, *arguments), retries=self._retries)
 
     def _limited(self, score: Score) -> Score:
         """The score without the metrics that exceed this part's limit."""

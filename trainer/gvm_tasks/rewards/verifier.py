@@ -90,6 +90,8 @@ class Verifier:
         self._max_iterations = job.algorithm.max_iterations if job else 1
         self._only_reports = job is not None and not job.algorithm.trains_on_reward
         self._parts: dict[str, Part] = {}
+        self._penalised: dict[object, str] = {}
+        """The first message of each part and kind of failure."""
         self._waiting: dict[Future[Any], int] = {}
         """How many responses each future stands for."""
         # A loop of its own keeps the time limits while the caller's is busy.
@@ -129,6 +131,11 @@ class Verifier:
     def warnings(self) -> list[str]:
         """How functions have been called so far, where their authors may have expected other values."""
         return [warning for part in self._parts.values() for warning in part.warnings]
+
+    @property
+    def penalised_failures(self) -> list[str]:
+        """One message for each kind of failure for which a response has counted as wrong."""
+        return list(self._penalised.values())
 
     def takes_lists(self, name: str) -> bool:
         """Whether this part is a function for TRL."""
@@ -248,9 +255,12 @@ class Verifier:
         ]:
             part, error = failed[0]
             verdict = partial(verdict, message=f"{part.label} {error}", cause=error.cause)
-            if self.spec.failure_reward is not None and all(error.is_due_to_response for _, error in failed):
-                return verdict(reward=self.spec.failure_reward, outcome="rejected")
+            has_penalty = self.spec.failure_reward is not None and all(error.is_due_to_response for _, error in failed)
             is_at_fault = all(error.is_proved for _, error in failed)
+            if has_penalty or is_at_fault:
+                self._penalised.setdefault((part.label, error.cause, error.is_timeout), f"{part.label} {error}")
+            if has_penalty:
+                return verdict(reward=self.spec.failure_reward, outcome="rejected")
             return verdict(reward=None, outcome="timeout" if error.is_timeout else "error", is_at_fault=is_at_fault)
         deciding = parts[0].spec
         if deciding.name not in values:

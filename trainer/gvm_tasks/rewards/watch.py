@@ -4,14 +4,16 @@ import random
 from collections import Counter, defaultdict
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
-from statistics import median_low
-from typing import Any
+from statistics import fmean, median_low
+from typing import Any, NamedTuple
 
 from gvm_api.errors import SpecError
 from gvm_api.iteration import Rejection, RejectionCause
 from gvm_api.job_file.reward_use import ignored_parts
 from gvm_api.spec import JobSpec
+from gvm_api.wording import counted
 from gvm_runs.figures.unjudged import failure_value
+from gvm_runs.verdicts.shares import wilson_interval
 from gvm_tasks.datatypes.samples import Group, Rollout, SampledBatch
 from gvm_tasks.rewards.correctness import Correctness
 from gvm_tasks.rewards.diagnosis import has_other_form, rejection_causes
@@ -20,7 +22,9 @@ from gvm_tasks.rewards.response_text import ResponseText
 from gvm_tasks.rewards.scope import scope_error_in
 from gvm_tasks.rewards.verifier import Verifier
 
-_TOO_MANY = 0.5
+_MANY, _MOST = 1 / 3, 1 / 2
+_TOLERATED = 0.2
+"""A share of failures that does not end a run, even if small batches exceed `_MANY` by chance."""
 _IN_A_ROW = 3
 _FEWEST = 4
 """Number of responses below which equal values say nothing."""
@@ -58,11 +62,18 @@ def negative_fault(rollouts: Sequence[Rollout]) -> str | None:
     )
 
 
+class _Failures(NamedTuple):
+    """The samples of an iteration that were penalised or left out."""
+
+    share: float
+    num_prompts: int
+
+
 class RewardWatch:
     """Checks each iteration's results.
 
-    A reward has failed if it judges no sample of an iteration, or no more than half of the samples in three iterations
-    in a row. This cannot be caused by single responses.
+    A reward has failed if it judges no sample of an iteration, or fails for a third of the samples in three iterations
+    in a row, or in all of a shorter run. Penalised samples count too, because a bug may hit the correct responses.
     """
 
     def __init__(
@@ -78,14 +89,14 @@ class RewardWatch:
         self._needs_positive_rewards = needs_positive_rewards
         self._verifier, self._warned = verifier, set[str]()
         self._parts = {part.name: part for part in spec.reward.resolved_parts}
-        self._num_poor = 0
+        self._poor: list[_Failures] = []
 
     def fault(self, batch: SampledBatch) -> str | None:
         """What is wrong with the reward after an iteration, and how to fix it. None if it works."""
-        unjudged = [rollout for rollout in batch.rollouts if not rollout.is_judged]
+        failed = [rollout for rollout in batch.rollouts if rollout.is_penalised or not rollout.is_judged]
         if not self._spec.algorithm.trains_on_reward:  # the job needs no reward, but it still needs episodes
-            return self._unjudged_fault(batch, [rollout for rollout in unjudged if rollout.has_failed_episode])
-        fault = self._unjudged_fault(batch, unjudged)
+            return self._failure_fault(batch, [rollout for rollout in failed if rollout.has_failed_episode])
+        fault = self._failure_fault(batch, failed)
         if fault is None and self._needs_positive_rewards:
             return negative_fault(batch.rollouts)
         return fault
@@ -97,8 +108,12 @@ class RewardWatch:
         return ignored_parts(self._spec) or await scope_error_in(self._verifier, batch.groups)
 
     def remarks(self, batch: SampledBatch) -> list[str]:
-        """Settings of the reward that may not be what the user meant. Nothing is said twice."""
-        remarks = [warning for warning in self._warnings() if warning not in self._warned]
+        """The reward's failures, and settings that may not be what the user meant. Nothing is said twice."""
+        failures = [
+            f"spec.reward: {message}; such responses count as wrong, and `gvm samples RUN --outcome error` lists them"
+            for message in (self._verifier.penalised_failures if self._verifier else ())
+        ]
+        remarks = [warning for warning in (*failures, *self._warnings()) if warning not in self._warned]
         self._warned.update(remarks)
         if batch.iteration == 1 and self._spec.algorithm.trains_on_reward:
             remarks += self._constant_parts(batch)
@@ -152,27 +167,37 @@ class RewardWatch:
         removed = () if rollout.episode else self._text.removed_tokens(rollout.token_ids, is_cut_off=False)
         return list(rejection_causes(text, group.prompt.answer, part, removed_tokens=removed))
 
-    def _unjudged_fault(self, batch: SampledBatch, unjudged: Sequence[Rollout]) -> str | None:
-        iteration, rollouts, num_unjudged = batch.iteration, batch.rollouts, len(unjudged)
-        if not rollouts:
+    def _failure_fault(self, batch: SampledBatch, failed: Sequence[Rollout]) -> str | None:
+        if not (rollouts := batch.rollouts):
             return None
-        self._num_poor = self._num_poor + 1 if num_unjudged >= _TOO_MANY * len(rollouts) else 0
-        is_hopeless = num_unjudged == len(rollouts)
-        if not is_hopeless and self._num_poor < _IN_A_ROW:
+        latest = _Failures(len(failed) / len(rollouts), sum(bool(group.rollouts) for group in batch.groups))
+        self._poor = [*self._poor, latest] if latest.share >= _MANY else []
+        num_penalised = sum(rollout.is_penalised for rollout in failed)
+        is_hopeless = len(failed) == len(rollouts) and not num_penalised
+        if not (is_hopeless or self._keeps_failing()):
             return None
-        since = "" if is_hopeless else f" (half or more, {_IN_A_ROW} iterations in a row)"
-        if message := episode_fault(unjudged):
-            is_timeout = any(rollout.outcome == "timeout" for rollout in unjudged if rollout.message == message)
+        message = Counter(rollout.message for rollout in failed).most_common(1)[0][0]
+        usual = next(rollout for rollout in failed if rollout.message == message)
+        if usual.has_failed_episode:
+            is_timeout = usual.outcome == "timeout"
             fix = "raise environment.stepTimeoutSeconds, or correct that" if is_timeout else "correct that"
         else:
-            message = f"reward: {unjudged_message(unjudged)}"
-            fix = ". ".join([self._suggest_fix(rollouts), *self._warnings()])
+            message, fix = f"reward: {message}", ". ".join([self._suggest_fix(rollouts), *self._warnings()])
+        since = "" if is_hopeless else f" (a third or more, {counted(len(self._poor), 'iteration')} in a row)"
         if not is_hopeless:
             fix += f". If the responses are at fault, catch the error, and {failure_value(_wrong_reward(rollouts))}"
+        result = f"{num_penalised} of them would be trained on as wrong" if num_penalised else "cannot be trained on"
         return (
-            f"spec.{message}; {num_unjudged} of {len(rollouts)} samples of iteration {iteration} could not be "
-            f"judged{since}, and cannot be trained on: {fix}"
+            f"spec.{message}; {len(failed)} of {len(rollouts)} samples of iteration {batch.iteration} could not be "
+            f"judged{since}, and {result}: {fix}"
         )
+
+    def _keeps_failing(self) -> bool:
+        """Responses to one prompt tend to fail together, so only prompts count as observations."""
+        if len(self._poor) < min(_IN_A_ROW, self._spec.algorithm.max_iterations):
+            return False
+        share, num_prompts = fmean(each.share for each in self._poor), sum(each.num_prompts for each in self._poor)
+        return share >= _MOST or wilson_interval(share, num_prompts)[0] > _TOLERATED
 
     def _suggest_fix(self, rollouts: Sequence[Rollout]) -> str:
         num_timeouts = sum(rollout.outcome == "timeout" for rollout in rollouts)

@@ -155,7 +155,7 @@ async def _serve_concurrently(connection: _Connection, handler: Callable[..., An
 def _failure_reply(number: int, error: BaseException) -> Reply:
     is_timeout = isinstance(error, CallError) and error.is_timeout
     transient = error.transient if isinstance(error, CallError) else as_transient(error)
-    cause = error.cause if isinstance(error, CallError) else Cause("exception")
+    cause = error.cause if isinstance(error, CallError) else Cause("exception", type(error).__name__)
     return Reply(number, failure=raised(error), is_timeout=is_timeout, transient=transient, cause=cause)
 
 

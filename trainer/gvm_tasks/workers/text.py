@@ -11,7 +11,7 @@ _MAX_CHARACTERS = 300  # characters; an exception may quote a whole response
 
 
 class Cause(NamedTuple):
-    """Why the user's code gave no result, for programs. `name` is the missing module or column."""
+    """Why the user's code gave no result, for programs. `name` is that of the exception, module or column."""
 
     kind: Literal["exception", "missing_module", "missing_column", "no_value"]
     name: str = ""
@@ -25,7 +25,7 @@ class UserCodeError(SpecError):
         """The kind of the original exception."""
         if isinstance(self.__cause__, ModuleNotFoundError):
             return Cause("missing_module", self.__cause__.name or line(str(self.__cause__)))
-        return Cause("exception")
+        return Cause("exception", type(self.__cause__).__name__)
 
 
 class CallError(Exception):
@@ -52,7 +52,12 @@ class CallError(Exception):
     @property
     def is_due_to_response(self) -> bool:
         """Whether the response is at fault, and not an outage, the network, a busy server or the job."""
-        if not self.is_isolated or (self.cause is not None and self.cause.kind != "exception"):
+        return self.is_isolated and self.may_be_due_to_response
+
+    @property
+    def may_be_due_to_response(self) -> bool:
+        """Whether a response can cause this kind of failure."""
+        if self.cause is not None and self.cause.kind != "exception":
             return False
         if self.transient is None or self.is_timeout:
             return True

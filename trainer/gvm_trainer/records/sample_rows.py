@@ -23,7 +23,7 @@ _PREVIEW_PARTS = 16
 """Most parts of an episode's transcript that are shown, taken from its beginning and its end."""
 _GROUP_TOKENS = 2**20
 """Tokens per Parquet row group, which is held in memory several times while it is written."""
-_OPTIONAL = ("source", "reward_parts", "reward_metrics", "images")
+_OPTIONAL = ("error", "source", "reward_parts", "reward_metrics", "images")
 
 
 def write_parquet(path: Path, iteration: int, groups: Sequence[Group]) -> None:
@@ -55,6 +55,7 @@ def sample_rows(iteration: int, groups: Sequence[Group]) -> list[Row]:
             "accept_rate": group.accept_rate,
             "grad_norm": None if math.isnan(group.grad_norm) else group.grad_norm,
             "sample_size": len(group.rollouts),
+            "error": rollout.message or None,
             "source": group.prompt.source or None,
             "reward_parts": dict(rollout.reward_parts) or None,
             "reward_metrics": dict(rollout.reward_metrics) or None,
@@ -146,6 +147,7 @@ _SCHEMA = pa.schema(
         "accept_rate": pa.float32(),
         "grad_norm": pa.float32(),
         "sample_size": pa.int32(),
+        "error": pa.string(),
         "source": pa.string(),
         "reward_parts": pa.map_(pa.string(), pa.float64()),
         "reward_metrics": pa.map_(pa.string(), pa.float64()),

@@ -204,6 +204,7 @@ function detailOfSample(sample) {
     ...labelled("Prompt", sample.prompt),
     ...imagesOf(sample),
     ...responseOf(sample),
+    ...(sample.error ? labelled("Error", sample.error) : []),
     ...labelled("Expected answer", sample.answer),
   ];
 }

@@ -219,6 +219,7 @@ def test_samples_are_read_back_with_their_types(tmp_path: Path) -> None:
         "accept_rate": pa.float32(),
         "grad_norm": pa.float32(),
         "sample_size": pa.int32(),
+        "error": pa.string(),
         "source": pa.string(),
         "reward_parts": pa.map_(pa.string(), pa.float64()),
         "reward_metrics": pa.map_(pa.string(), pa.float64()),
@@ -243,7 +244,7 @@ def test_samples_are_read_back_with_their_types(tmp_path: Path) -> None:
         "accept_rate": 0.5,
         "grad_norm": 3.0,
         "sample_size": 2,
-        **dict.fromkeys(("source", "reward_parts", "reward_metrics", "messages", "images")),
+        **dict.fromkeys(("error", "source", "reward_parts", "reward_metrics", "messages", "images")),
     }
     assert [(r["prompt_id"], r["stage"], r["index"], r["reward"], r["outcome"]) for r in rows] == [
         ("a", "pilot", 0, 1.0, "accepted"),

@@ -9,6 +9,7 @@ from local_runs import wait_for
 from gvm_api.outages import policy
 from gvm_api.spec import RewardSpec
 from gvm_tasks.rewards import Verifier
+from gvm_tasks.rewards.context import Context, Response
 from gvm_tasks.workers import outages
 from gvm_tasks.workers.services import Services
 
@@ -19,6 +20,9 @@ def run(completion, answer):
     assert not os.path.exists(answer), "the judge is down"
     exec(completion)
     return 1.0
+
+def ranks(completions, answer):
+    return [len(completions) + eval(text) for text in completions]
 """
 FUNCTION = {"type": "python", "function": "programs:run"}
 PENALISED, ACCEPTED, UNJUDGED = (-1.0, "rejected"), (1.0, "accepted"), (None, "error")
@@ -86,3 +90,26 @@ def test_without_a_failure_reward_only_a_proved_failure_is_marked_for_a_penalty(
         assert verifier.submit("assert answer == 'up'", "up").result(60).outcome == "accepted"
         pairs = [("1 / 0", "up"), ("assert answer == 'wrong'", "other"), ("raise ConnectionResetError", "up")]
         assert [verdict.is_at_fault for verdict in score_texts(verifier, pairs)] == [True, True, False]
+
+
+def test_each_kind_of_exception_is_kept_once_whatever_its_text():
+    with verifier_of({}, **FUNCTION) as verifier:
+        results(verifier, "pass", "int('one')", "int('two')", "1 / 0", "raise ConnectionResetError")
+        assert sorted(message.split(": ")[0] for message in verifier.penalised_failures) == [
+            "programs:run raised ValueError",
+            "programs:run raised ZeroDivisionError",
+        ]
+
+
+def test_responses_that_break_their_group_are_penalised_and_the_others_compared_without_them(monkeypatch):
+    monkeypatch.setattr(outages, "_FIRST_SUCCESS_SECONDS", 0.01)
+    with verifier_of({}, type="python", function="programs:ranks", scope="group") as verifier:
+
+        def rewards(*texts):
+            group = [Response(text, "7", Context(row={"answer": "7"})) for text in texts]
+            return [verdict.reward for verdict in verifier.submit_group(group).result(60)]
+
+        assert rewards("1 / 0", "10", "int('x')", "20") == [-1, 12, -1, 22]
+        assert rewards("10", "float('nan')", "20") == [12, -1, 22]
+        assert rewards("1 / 0", "2 / 0") == [None, None]
+        assert rewards("10", "exec('raise ConnectionResetError')") == [None, None]

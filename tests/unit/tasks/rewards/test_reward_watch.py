@@ -1,10 +1,14 @@
 """When a reward counts as failed, and the resulting errors and warnings."""
 
+import math
+import random
 from dataclasses import replace
 from types import SimpleNamespace
 
 import pytest
 from drawn_samples import named, rollout_of
+from hypothesis import given
+from hypothesis import strategies as st
 
 from gvm_api.spec import JobSpec, RewardSpec
 from gvm_tasks.datatypes.samples import EpisodeRecord, Group, Outcome, PlanFigures, Rollout, SampledBatch
@@ -27,8 +31,9 @@ def batch(iteration: int, rollouts: list[Rollout]) -> SampledBatch:
     return SampledBatch(iteration=iteration, policy_version=0, groups=groups, plan=plan, sampling_seconds=1.0)
 
 
-def watch_of(reward: RewardSpec = PYTHON, algorithm: str = "raftpp") -> RewardWatch:
+def watch_of(reward: RewardSpec = PYTHON, algorithm: str = "raftpp", length: int = 100) -> RewardWatch:
     fields = {"model": {"path": "m"}, "dataset": {"path": "d"}, "reward": reward, "algorithm": {"name": algorithm}}
+    fields["algorithm"]["maxIterations"] = length
     fields["allocation"] = {"policy": "gvm_auto"}
     text = SimpleNamespace(removed_tokens=lambda *_, **__: ())
     return RewardWatch(JobSpec.model_validate(fields), text, needs_positive_rewards=algorithm == "maxrl")
@@ -72,14 +77,43 @@ def test_third_mostly_unjudged_iteration_in_a_row_fails_the_run() -> None:
     first, second, third = faults(poor, poor, poor)
     assert (first, second) == (None, None)
     assert third is not None
-    assert "3 of 4 samples of iteration 3 could not be judged (half or more, 3 iterations in a row), and" in third
+    assert "3 of 4 samples of iteration 3 could not be judged (a third or more, 3 iterations in a row), and" in third
 
 
-def test_half_unjudged_extends_the_streak_and_less_than_half_resets_it() -> None:
-    half, less = samples(judged=2, errors=1, timeouts=1), samples(judged=3, errors=2)
-    assert faults(half, half, less, half, half) == [None] * 5
+def test_an_iteration_with_few_failures_ends_the_streak() -> None:
+    half, few = samples(judged=2, errors=1, timeouts=1), samples(judged=3, errors=1)
+    assert faults(half, half, few, half, half) == [None] * 5
     assert faults(half, half, half)[2] is not None
-    assert faults(*[less] * 9) == [None] * 9
+
+
+def first_fault(num_prompts, size, length, penalised, num_failing):
+    """The iteration in which a run ends, and why. `penalised` is the share of the failures that count as wrong."""
+    watch, draw = watch_of(length=length), random.Random(0)
+    kinds = [rollout_of("error", message=RAISED), rollout_of("rejected", message=RAISED), rollout_of("accepted")]
+    for iteration in range(1, length + 1):
+        rollouts = [kinds[draw.random() < penalised] for _ in range(num_failing(draw, num_prompts * size))]
+        rollouts += [kinds[2]] * (num_prompts * size - len(rollouts))
+        groups = [Group(prompt=named("a"), rollouts=tuple(rollouts[at::num_prompts])) for at in range(num_prompts)]
+        if fault := watch.fault(replace(batch(iteration, []), groups=groups)):
+            return iteration, fault
+    return None
+
+
+@given(st.integers(1, 40), st.integers(2, 8), st.integers(1, 9), st.floats(0, 1), st.floats(0.5, 1))
+def test_failing_for_half_ends_a_run_of_any_size_whether_penalised_or_left_out(prompts, size, length, penalised, share):
+    iteration, fault = first_fault(prompts, size, length, penalised, lambda _, num: math.ceil(share * num))
+    assert iteration <= 3
+    assert RAISED in fault
+
+
+@given(st.integers(16, 40), st.integers(2, 8), st.floats(0, 1), st.floats(0.36, 0.5))
+def test_failing_for_more_than_a_third_ends_a_run_once_that_is_no_chance(prompts, size, penalised, share):
+    assert first_fault(prompts, size, 4, penalised, lambda _, num: math.ceil(share * num)) is not None
+
+
+@given(st.integers(4, 16), st.integers(4, 8), st.integers(3, 20), st.floats(0, 1), st.floats(0, 0.2))
+def test_occasional_failures_end_no_run(prompts, size, length, penalised, rate):
+    assert first_fault(prompts, size, length, penalised, lambda draw, num: draw.binomialvariate(num, rate)) is None
 
 
 def test_most_common_unjudged_message_is_reported() -> None:
