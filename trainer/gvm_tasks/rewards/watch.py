@@ -128,9 +128,8 @@ class RewardWatch:
 
         Without verdicts, only those count that were cut off and got the lowest reward.
         """
-        rejected = [
-            (group, rollout) for group in batch.groups for rollout in group.rollouts if rollout.outcome == "rejected"
-        ]
+        pairs = ((group, rollout) for group in batch.groups for rollout in group.rollouts if not rollout.is_penalised)
+        rejected = [(group, rollout) for group, rollout in pairs if rollout.outcome == "rejected"]
         inspected = random.Random(batch.iteration).sample(rejected, min(len(rejected), _MOST_READ))
         num_judged = sum(group.num_judged for group in batch.groups)
         examples: dict[RejectionCause, list[str]] = defaultdict(list)
